@@ -29,7 +29,9 @@ mod election_safety; // no replica is elected twice for the same reign
 mod leader_append_only; // a leader's log only grows
 mod leader_commits; // entries that a leader has committed stay committed
 mod leader_completeness; // a leader has all entries that were committed before it
+mod moved_gone; // a replica that has left a node never runs there again
 mod one_home; // a replica stays on its node and in its group
+mod ready_voters; // a new replica votes once it has nearly all entries
 mod replaced_gone; // a replaced replica never runs again
 mod self_known; // the role of a replica fits the leader that it names
 mod state_machine_safety; // equal entries give equal content
@@ -49,7 +51,9 @@ use election_safety::ElectionSafety;
 use leader_append_only::LeaderAppendOnly;
 use leader_commits::LeaderCommits;
 use leader_completeness::LeaderCompleteness;
+use moved_gone::MovedGone;
 use one_home::OneHome;
+use ready_voters::ReadyVoters;
 use replaced_gone::ReplacedGone;
 use self_known::SelfKnown;
 use state_machine_safety::StateMachineSafety;
@@ -100,6 +104,8 @@ pub(crate) struct ReplicaReport {
     pub(crate) applied: Option<u64>,
     /// Index of an entry, and the hash of the content as of this entry. `None` if the answer has index 0.
     pub(crate) checksum: Option<(u64, u64)>,
+    /// On the leader: the voters as of their last committed change, each with the last entry that it is known to have.
+    pub(crate) voters: BTreeMap<u64, Option<u64>>,
 }
 
 impl ReplicaReport {
@@ -227,6 +233,8 @@ pub(crate) struct Invariants {
     applied_in_log: AppliedInLog,
     one_home: OneHome,
     replaced_gone: ReplacedGone,
+    moved_gone: MovedGone,
+    ready_voters: ReadyVoters,
 }
 
 impl Invariants {
@@ -248,7 +256,9 @@ impl Invariants {
         check(&mut self.applied_order, look)?;
         check(&mut self.applied_in_log, look)?;
         check(&mut self.one_home, look)?;
-        check(&mut self.replaced_gone, look)
+        check(&mut self.replaced_gone, look)?;
+        check(&mut self.moved_gone, look)?;
+        check(&mut self.ready_voters, look)
     }
 }
 

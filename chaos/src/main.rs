@@ -10,12 +10,14 @@ compile_error!(
     "the simulation does not replay without --cfg tokio_unstable: an environment RUSTFLAGS overrides .cargo/config.toml"
 );
 
+mod actions; // lets simulated clients act on machines
 mod bars; // requirements on the judge itself
 mod cities; // how far regions are apart
 mod elastic; // bars of clusters that change
 mod hosts; // settings of the simulated nodes
 mod invariants; // properties of replicas that hold at any time
 mod ledger; // results of seeds
+mod members; // nodes that join, fail during moves, and are lost for good
 mod mutants; // checks that planted faults are found
 mod operator; // who moves copies and leaders
 mod processes; // what has happened to each process
@@ -23,6 +25,7 @@ mod real; // tests with real processes
 mod record; // the record of a run
 mod releases; // which release each node runs
 mod report; // a run as a page
+mod rest; // checks of a cluster whose moves are done
 mod scenario; // the course of every run
 mod script; // parses stories
 mod shape; // size and kinds of faults of a simulated cluster
@@ -106,6 +109,9 @@ enum Command {
         /// Only seeds whose nodes run two releases
         #[arg(long)]
         mixed: bool,
+        /// Only seeds whose nodes come and go
+        #[arg(long, conflicts_with = "mixed")]
+        members: bool,
         /// File to which one line is added for each seed
         #[arg(long, value_name = "FILE")]
         ledger: Option<PathBuf>,
@@ -198,8 +204,9 @@ fn main() -> ExitCode {
             let chosen = if names.is_empty() { Mutant::ALL } else { &names };
             mutants::run(chosen, seeds, length.seconds)
         }
-        Command::Sweep { seeds, length, jobs, mixed, ledger } => {
-            let seeds = seeds.filter(|seed| !mixed || scenario::shape(*seed).mixed.is_some()).collect();
+        Command::Sweep { seeds, length, jobs, mixed, members, ledger } => {
+            let seeds = seeds.filter(|seed| !mixed || scenario::shape(*seed).mixed.is_some());
+            let seeds = seeds.filter(|seed| !members || scenario::shape(*seed).members.is_some()).collect();
             sweep::run(seeds, length.seconds, jobs, ledger)
         }
         Command::Verify { seeds, length } => verify::run(seeds, length.seconds),

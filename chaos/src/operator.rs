@@ -8,9 +8,10 @@ use meridian_env::{Env, Rng, deadline};
 use meridian_proto::v1;
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_trial::Load;
+use meridian_trial::moves::begin_move;
 use meridian_types::NodeId;
 
-use crate::shape::{LostDisk, Shape};
+use crate::shape::{LostDisk, LostForGood, Shape};
 
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// Longest drain in milliseconds.
@@ -37,7 +38,7 @@ pub(crate) async fn operate(env: &Env, shape: &Shape, load: &Load) {
         }
         let done = match env.rng.below(10) {
             0..4 if std::mem::take(&mut may_remove) => deadline(&*env.clock, until, remove(env, shape, &via)).await,
-            0..3 if !forgets => deadline(&*env.clock, until, move_copy(env, &via)).await,
+            0..3 if !forgets => deadline(&*env.clock, until, move_copy(env, shape, &via)).await,
             0..5 => deadline(&*env.clock, until, drain(env, shape, &via)).await,
             _ => deadline(&*env.clock, until, hand_over(env, shape, &via)).await,
         };
@@ -48,7 +49,9 @@ pub(crate) async fn operate(env: &Env, shape: &Shape, load: &Load) {
 /// True if the cluster can do without a node for good, even if another one is lost later.
 fn may_lose_one(shape: &Shape) -> bool {
     let is_told = shape.mixed.is_none() && shape.lost.is_none_or(|lost| lost.disk == LostDisk::Kept);
-    is_told && shape.nodes as usize >= shape.copies() + 2
+    is_told
+        && shape.members.is_none_or(|lost| lost == LostForGood::Nothing)
+        && shape.nodes as usize >= shape.copies() + 2
 }
 
 /// Has a node leave that is not to be lost later. Some may stay after all.
@@ -102,19 +105,6 @@ async fn drain(env: &Env, shape: &Shape, via: &str) -> Option<()> {
     AdminClient::new(connect(env, via)).drain_node(request).await.ok().map(drop)
 }
 
-/// Moves a copy of any shard to a node that has none.
-async fn move_copy(env: &Env, via: &str) -> Option<()> {
-    let mut client = AdminClient::new(connect(env, via));
-    let status = client.cluster_status(v1::ClusterStatusRequest {}).await.ok()?.into_inner();
-    let one_of = |nodes: &[u32]| nodes.get(env.rng.below(nodes.len().max(1) as u64) as usize).copied();
-    let shards: Vec<u32> = status.shards.iter().map(|shard| shard.id).collect();
-    let id = one_of(&shards)?;
-    let shard = status.shards.iter().find(|shard| shard.id == id)?;
-    let here: Vec<u32> = shard.replicas.iter().map(|replica| replica.node).collect();
-    let nodes = status.nodes.iter().filter_map(|state| Some(state.node.as_ref()?.id));
-    let others: Vec<u32> = nodes.filter(|node| !here.contains(node)).collect();
-    let (from_node, to_node) = (one_of(&here)?, one_of(&others)?);
-    let request = v1::MoveReplicaRequest { shard: shard.id, from_node, to_node };
-    tracing::debug!(?request, "moves");
-    client.move_replica(request).await.ok().map(drop)
+async fn move_copy(env: &Env, shape: &Shape, via: &str) -> Option<()> {
+    begin_move(env, via, |from, to| shape.allows_move(from, to)).await.map(drop)
 }

@@ -72,7 +72,7 @@ pub(crate) fn run(options: Options) -> io::Result<u8> {
         return Err(io::Error::new(io::ErrorKind::NotFound, why));
     }
     if options.faults.iter().any(|kind| kind.needs_privileges()) && !options.apart {
-        return Err(apart(&program));
+        return Err(in_namespaces(&program)?.args(std::env::args_os().skip(1)).arg("--apart").exec());
     }
     let seed = options.seed.unwrap_or_else(|| Rng::from_system().below(1 << 32));
     let kinds = options.faults.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(",");
@@ -137,19 +137,17 @@ fn hold(trial: &Trial) -> io::Result<Result<TrialSummary, TrialError>> {
     held
 }
 
-/// Starts this command again, in namespaces of its own. Returns only if that fails.
-fn apart(program: &Path) -> io::Error {
-    let unshare = || {
+/// Returns the command that runs a program in a network and a mount namespace of its own.
+pub(crate) fn in_namespaces(program: &Path) -> io::Result<Command> {
+    let unshare = |program: &Path| {
         let mut command = Command::new("unshare");
-        command.args(["--net", "--mount", "--propagation", "private", "--"]);
+        command.args(["--net", "--mount", "--propagation", "private", "--"]).arg(program);
         command
     };
-    let why = match unshare().arg("true").output() {
-        Ok(output) if output.status.success() => {
-            unshare().arg(program).args(std::env::args_os().skip(1)).arg("--apart").exec().to_string()
-        }
+    let why = match unshare(Path::new("true")).output() {
+        Ok(output) if output.status.success() => return Ok(unshare(program)),
         Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
         Err(error) => error.to_string(),
     };
-    io::Error::other(format!("these faults take the command unshare of util-linux, and root: {why}"))
+    Err(io::Error::other(format!("these faults take the command unshare of util-linux, and root: {why}")))
 }

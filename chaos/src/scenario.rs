@@ -10,10 +10,11 @@ use meridian_types::NodeId;
 
 use crate::record::Record;
 use crate::report::Target;
+use crate::rest::REST_MAX;
 use crate::shape::{LostDisk, LostNode, Shape};
 use crate::time;
 use crate::trouble::{Layer, Trouble};
-use crate::workload::{self, Clients, WithoutNode};
+use crate::workload::{self, Clients, LEAVE_MAX, WithoutNode};
 use crate::world::World;
 
 /// Time before the first fault, in which the cluster forms and the first rows are written.
@@ -91,9 +92,11 @@ pub(crate) fn shape(seed: u64) -> Shape {
 /// Runs the scenario of a seed with `seconds` of writes. `again` is the command that repeats it.
 pub(crate) fn run(seed: u64, seconds: u64, again: &str) -> RunResult {
     let rng = Rng::from_seed(seed).child("trial");
-    let writes_end = Duration::from_secs(seconds);
     let shape = shape(seed);
-    let limit = writes_end + (CATCH_UP_MAX + HEAL_MAX) * shape.slower();
+    // The planner begins only after ten seconds under one leader, so worlds whose nodes come and go need more time.
+    let (times, rest) = if shape.members.is_some() { (2, LEAVE_MAX + REST_MAX) } else { (1, Duration::ZERO) };
+    let writes_end = Duration::from_secs(seconds * times);
+    let limit = writes_end + (CATCH_UP_MAX + HEAL_MAX + rest) * shape.slower();
     let mut world = World::new(seed, shape, limit);
     let clients = workload::start(&mut world, &rng);
     let nodes = world.shape.nodes as usize;
@@ -109,7 +112,7 @@ pub(crate) fn run(seed: u64, seconds: u64, again: &str) -> RunResult {
     let mut run = Run { world, clients, faults, rng, kills, next, due, layers, has_formed, is_healed, record };
     let outcome = run.live(writes_end);
     let Run { world, clients, mut record, .. } = run;
-    record.count("moved copy", *clients.moved.lock());
+    clients.caused.lock().iter().for_each(|(name, times)| record.count(name, *times));
     record.end(world.sim.elapsed(), time::cpu(), &clients, outcome.as_ref().err());
     RunResult { outcome: outcome.map(|checked| record.summary(&clients.load.summary(), checked.values)), record }
 }
@@ -131,6 +134,7 @@ impl Run {
                 self.due.insert((now + BURIED, node), FaultEnd::Start);
                 self.record.hit("halt", vec![Target::Node(node.to_string())], now..now + BURIED, "a sync failed");
             }
+            self.clients.world.execute(&mut self.world);
             if let Some(broken) = self.clients.broken.lock().take() {
                 return Err(Violation::Other(broken.to_string()).into());
             }

@@ -3,9 +3,11 @@
 //! Each seed draws its own few kinds of faults and its own size, because a few faults that meet find more than all of
 //! them at once.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meridian_env::Rng;
+use meridian_proto::v1;
 use meridian_types::NodeId;
 
 use crate::cities::City;
@@ -36,8 +38,20 @@ pub(crate) struct Shape {
     pub(crate) lost: Option<LostNode>,
     /// Number of nodes that start only when they are told to. They are the last ones.
     pub(crate) late: u32,
+    /// Cities of late nodes that are not in the region of their number.
+    pub(crate) late_cities: BTreeMap<NodeId, City>,
+    /// Set if nodes join, and parties of moves fail. Says what is lost for good besides.
+    pub(crate) members: Option<LostForGood>,
     /// Nodes of two releases in one cluster; `None` if all run the newest.
     pub(crate) mixed: Option<Mixed>,
+}
+
+/// See [`Shape::members`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum LostForGood {
+    Nothing,
+    Node,
+    Region,
 }
 
 /// See [`Shape::mixed`].
@@ -126,6 +140,8 @@ pub(crate) const NEAR: Duration = Duration::from_millis(6);
 const CITIES: f64 = 0.2;
 /// Share of worlds with nodes of two releases.
 const MIXED: f64 = 0.15;
+/// Share of the other worlds whose nodes come and go.
+const MEMBERS: f64 = 0.15;
 /// Replicas of a shard, if the cluster has that many nodes.
 const COPIES: usize = 3;
 
@@ -156,6 +172,8 @@ impl Shape {
                 LostNode { node, disk: if rng.chance(0.5) { LostDisk::Wiped } else { LostDisk::Kept } }
             }),
             late: 0,
+            late_cities: BTreeMap::new(),
+            members: None,
             mixed: None,
         };
         let cities = rng.child("cities");
@@ -175,7 +193,33 @@ impl Shape {
             // when all nodes are there, so none may be lost.
             (shape.mixed, shape.processes, shape.lost) = (Some(Mixed::Drawn), true, None);
         }
+        let members = rng.child("members");
+        if shape.mixed.is_none() && members.chance(MEMBERS) {
+            shape.add_members(&members);
+        }
         shape
+    }
+
+    /// Lets two more nodes join, and draws what is lost for good.
+    fn add_members(&mut self, rng: &Rng) {
+        let lost = match rng.below(3) {
+            0 => LostForGood::Nothing,
+            _ if self.regions >= 3 && rng.chance(0.7) => LostForGood::Region,
+            _ => LostForGood::Node,
+        };
+        (self.members, self.transfers, self.lost) = (Some(lost), true, None);
+        (self.nodes, self.late) = (self.nodes.min(7) + 2, 2);
+        // These worlds last longer, so they write less.
+        (self.rows, self.clients) = (8, self.clients.min(3));
+        if lost != LostForGood::Nothing {
+            self.layers.retain(|kind| !matches!(kind, LayerKind::Rot | LayerKind::Files));
+            self.processes |= self.layers.is_empty();
+        }
+    }
+
+    /// True if an operator may move a copy between these nodes. A region that is to be lost must not get a majority.
+    pub(crate) fn allows_move(&self, from: &v1::Node, to: &v1::Node) -> bool {
+        self.members != Some(LostForGood::Region) || from.region == to.region
     }
 
     /// Makes a shape without any faults.
@@ -197,6 +241,8 @@ impl Shape {
             clients,
             lost: None,
             late: 0,
+            late_cities: BTreeMap::new(),
+            members: None,
             mixed: None,
         }
     }
@@ -238,13 +284,24 @@ impl Shape {
     /// Returns the name of a node's region, which is that of its city if it is in one.
     pub(crate) fn region_name(&self, node: NodeId) -> String {
         let region = self.region(node.0);
-        self.cities.get(region as usize).map_or_else(|| format!("region-{region}"), |city| city.name())
+        let city = self.late_cities.get(&node).or(self.cities.get(region as usize));
+        city.map_or_else(|| format!("region-{region}"), |city| city.name())
+    }
+
+    /// Returns the nodes of a region.
+    pub(crate) fn nodes_in(&self, region: &str) -> Vec<NodeId> {
+        self.nodes().filter(|node| self.region_name(*node) == region).collect()
     }
 
     /// Returns the longest time of a message between two regions, by their numbers.
     pub(crate) fn apart(&self, a: u32, b: u32) -> Duration {
         let (near, far) = (a.min(b), a.max(b));
         if near == far { NEAR } else { NEAR.max(self.far * (2 + (5 * near + 3 * far) % 4) / 5) }
+    }
+
+    /// Returns the host that has this gRPC address.
+    pub(crate) fn host_at(&self, address: &str) -> Option<NodeId> {
+        self.nodes().zip(self.addresses()).find(|(_, own)| own == address).map(|(host, _)| host)
     }
 
     /// Returns the gRPC addresses of all nodes.
@@ -265,6 +322,9 @@ impl std::fmt::Display for Shape {
         let own = [("processes", self.processes), ("transfers", self.transfers)];
         let own = own.into_iter().filter(|(_, on)| *on).map(|(name, _)| name);
         own.chain(self.mixed.map(|_| "mixed"))
+            .chain(
+                self.members.map(|lost| if lost == LostForGood::Nothing { "members" } else { "members lost for good" }),
+            )
             .chain(self.lost.map(|lost| lost.disk.name()))
             .chain(self.layers.iter().map(|layer| layer.name()))
             .try_for_each(|name| write!(f, " {name}"))

@@ -24,8 +24,8 @@ use meridian_env::Env;
 use meridian_proto::v1;
 use meridian_trial::{TrialError, wait_settled};
 use meridian_types::NodeId;
-use tokio::sync::oneshot;
 
+use crate::actions::WorldActions;
 use crate::script::{
     self, Action, Cluster, Far, List, Node, Nodes, Numbered, Outcome, Process, Processes, Script, Span, Step, Within,
 };
@@ -70,21 +70,6 @@ type FailedStatement = Box<(Option<Step>, StoryError)>;
 struct StoryResult {
     outcome: Result<(), FailedStatement>,
     simulated: Duration,
-}
-
-type WorldAction = Box<dyn FnOnce(&mut World)>;
-
-/// Actions on the world that are executed before its next step. Clones share one list.
-#[derive(Clone, Default)]
-struct WorldActions(Rc<RefCell<Vec<WorldAction>>>);
-
-impl WorldActions {
-    /// Queues an action, waits until it is done, and returns its result.
-    async fn act<T: 'static>(&self, act: impl FnOnce(&mut World) -> T + 'static) -> Result<T, StoryError> {
-        let (done, result) = oneshot::channel();
-        self.0.borrow_mut().push(Box::new(move |world| drop(done.send(act(world)))));
-        result.await.map_err(|_| StoryError::Story("the world has ended".into()))
-    }
 }
 
 /// Plays the story in a file, prints the result, and returns the exit code.
@@ -161,10 +146,14 @@ pub(crate) fn holds(text: &str) -> Result<(), String> {
 fn play(script: &Script, seed: u64) -> StoryResult {
     let Cluster { nodes, shards, routers } = script.cluster;
     let mut shape = Shape::calm(nodes, routers, shards);
-    let first_late = script.steps.iter().find_map(|step| match step.action {
-        Action::BeginWithout { first } => Some(first.0),
-        _ => None,
-    });
+    let first_late = script
+        .steps
+        .iter()
+        .filter_map(|step| match step.action {
+            Action::BeginWithout { first } | Action::Start { node: first, .. } => Some(first.0),
+            _ => None,
+        })
+        .min();
     shape.late = first_late.map_or(0, |first| nodes + 1 - first);
     if let Some(cities) = script.steps.iter().find_map(|step| match &step.action {
         Action::NodesAreIn { cities } => Some(&cities.0),
@@ -172,6 +161,11 @@ fn play(script: &Script, seed: u64) -> StoryResult {
     }) {
         shape.cities = cities.iter().map(|city| city.0).collect();
         shape.regions = shape.cities.len() as u32;
+    }
+    for step in &script.steps {
+        if let Action::Start { node, city } = &step.action {
+            shape.late_cities.insert(NodeId(node.0), city.0);
+        }
     }
     shape.mixed = script.steps.iter().any(|step| step.action == Action::BeginOld {}).then_some(Mixed::Told);
     let mut world = World::new(seed, shape, STORY_MAX);
@@ -187,8 +181,7 @@ fn play(script: &Script, seed: u64) -> StoryResult {
     loop {
         let stepped = world.step();
         world.bury();
-        let acts = std::mem::take(&mut *hands.0.borrow_mut());
-        acts.into_iter().for_each(|act| act(&mut world));
+        hands.execute(&mut world);
         let failed = stepped.err().map(|error| Err(Box::new((None, scenario::failed(&*error).into()))));
         if let Some(outcome) = failed.or_else(|| outcome.borrow_mut().take()) {
             return StoryResult { outcome, simulated: world.sim.elapsed() };
@@ -336,6 +329,14 @@ impl StoryRunner {
             | Action::InstallOld { of }
             | Action::SlowDisk { of, .. }
             | Action::SlowLongReads { of, .. } => self.nodes(of).await?,
+            Action::Start { node, .. } => vec![NodeId(node.0).to_string()],
+            Action::Lose { city } => {
+                let nodes = self.sight.shape.nodes_in(&city.0.name());
+                if nodes.is_empty() {
+                    return Err(StoryError::Story(format!("no node is in {}", city.0.name())));
+                }
+                nodes.iter().map(NodeId::to_string).collect()
+            }
             Action::CrashAfterFsync { node } => vec![self.node(node).await?],
             other => return Err(StoryError::Story(format!("{other} is nothing that is done to processes"))),
         };
@@ -368,7 +369,7 @@ impl StoryRunner {
                 }
             }
         };
-        self.hands.act(cut).await
+        Ok(self.hands.act(cut).await?)
     }
 
     async fn sides(&mut self, here: &Processes, there: &Far) -> Result<(Vec<String>, Vec<String>), StoryError> {
@@ -386,7 +387,7 @@ impl StoryRunner {
             world.heal();
             paused.iter().for_each(|host| world.hold(host));
         };
-        self.hands.act(heal).await
+        Ok(self.hands.act(heal).await?)
     }
 
     async fn flush(&mut self, of: &Nodes) -> Result<(), StoryError> {

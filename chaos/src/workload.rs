@@ -1,7 +1,7 @@
 //! The clients of a run: writers, deleters and readers on hosts of their own, spread over all routers, and those that
 //! observe and judge.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use meridian_env::{Env, Rng, deadline};
 use meridian_proto::v1;
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_trial::call::call;
+use meridian_trial::moves::cluster_status;
 use meridian_trial::{
     Generator, Load, ReadCounts, TrialError, Violation, checksums, create_database, led_by, statuses, verify,
     wait_settled,
@@ -17,11 +18,13 @@ use meridian_trial::{
 use meridian_types::NodeId;
 use parking_lot::Mutex;
 
+use crate::actions::WorldActions;
 use crate::invariants::{self, Invariants, NodeReport, ReplicaReport, Role};
 use crate::operator::operate;
 use crate::processes::Starts;
 use crate::shape::{LostDisk, Shape};
 use crate::world::World;
+use crate::{members, rest};
 
 const SERIES: u32 = 24;
 const PAUSE_MS_MAX: u64 = 60;
@@ -32,7 +35,9 @@ const ANSWER_MAX: Duration = Duration::from_millis(200);
 /// Longest time in which a cluster of running nodes must answer everything.
 pub(crate) const HEAL_MAX: Duration = Duration::from_secs(30);
 /// Longest time in which a node that leaves must be gone.
-const LEAVE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(60);
+/// Address of a router that every world has.
+pub(crate) const FRONT: &str = "r1:7171";
 /// The group of the catalogue.
 pub(crate) const META: u32 = 0;
 
@@ -72,25 +77,29 @@ pub(crate) struct Clients {
     pub(crate) without: Arc<Mutex<WithoutNode>>,
     /// Nodes that have left the cluster.
     pub(crate) removed: Arc<Mutex<BTreeSet<NodeId>>>,
-    /// Number of copies that have moved to other nodes.
-    pub(crate) moved: Arc<Mutex<u64>>,
+    /// Numbers of the faults and changes that clients have caused, by their names.
+    pub(crate) caused: Arc<Mutex<BTreeMap<String, u64>>>,
+    pub(crate) world: WorldActions,
     /// Verdict of the judge at the end.
     pub(crate) verdict: Arc<Mutex<Option<Result<ReadCounts, TrialError>>>>,
+}
+
+impl Clients {
+    fn new(load: Load) -> Self {
+        let (busiest, sightings, broken, without, removed, caused, world, verdict) = <_>::default();
+        Self { load, busiest, sightings, broken, without, removed, caused, world, verdict }
+    }
+
+    /// Counts a fault or a change that a client has caused.
+    pub(crate) fn count(&self, name: String) {
+        *self.caused.lock().entry(name).or_default() += 1;
+    }
 }
 
 /// Starts writers, deleters and readers, an observer of leaders, and a judge that waits for them.
 pub(crate) fn start(world: &mut World, rng: &Rng) -> Clients {
     let load = Load::new(Generator::new(rng.child("rows"), SERIES), world.shape.rows, PAUSE_MS_MAX);
-    let clients = Clients {
-        load: load.clone(),
-        busiest: Arc::default(),
-        sightings: Arc::default(),
-        broken: Arc::default(),
-        without: Arc::default(),
-        removed: Arc::default(),
-        moved: Arc::default(),
-        verdict: Arc::default(),
-    };
+    let clients = Clients::new(load.clone());
     let routers: Vec<_> = world.shape.routers().collect();
     // Each client holds a handle. The judge waits until only its own is left.
     let writing = Arc::new(());
@@ -133,6 +142,15 @@ pub(crate) fn start(world: &mut World, rng: &Rng) -> Clients {
             Ok(())
         });
     }
+    if world.shape.members.is_some() {
+        let (shape, clients, handle) = (world.shape.clone(), clients.clone(), Arc::clone(&writing));
+        shape.nodes().skip(shape.first_nodes() as usize).for_each(|late| world.switch_off(&late.to_string()));
+        world.client("members", move |env| async move {
+            members::change(&env, &shape, &clients).await?;
+            drop(handle);
+            Ok(())
+        });
+    }
     let (shape, watched) = (world.shape.clone(), clients.clone());
     world.client("judge", move |env| async move {
         while Arc::strong_count(&writing) > 1 {
@@ -160,12 +178,13 @@ pub(crate) async fn look(env: &Env, nodes: &[String]) -> Vec<Option<v1::NodeStat
     futures::future::join_all(asked).await
 }
 
-/// Records the leaders and checks the invariants, for as long as clients write.
+/// Records the leaders and checks the invariants, for as long as clients write. Where nodes come and go, copies move
+/// after that as well, so it goes on until the verdict.
 async fn observe(env: &Env, shape: &Shape, starts: &Starts, clients: &Clients) {
     let nodes = shape.addresses();
     let mut invariants = Invariants::default();
     let elapsed = || turmoil::sim_elapsed().unwrap_or_default();
-    while clients.load.is_running() {
+    while clients.load.is_running() || shape.members.is_some() && clients.verdict.lock().is_none() {
         let (asked, before) = (elapsed(), shape.nodes().map(|node| starts.of(&node.to_string())).collect::<Vec<_>>());
         let seen = look(env, &nodes).await;
         let led = led_by(&seen);
@@ -188,11 +207,12 @@ async fn observe(env: &Env, shape: &Shape, starts: &Starts, clients: &Clients) {
                 clients.broken.lock().get_or_insert(broken);
             }
         }
-        env.clock.sleep(LOOK_EVERY).await;
+        env.clock.sleep(if clients.load.is_running() { LOOK_EVERY } else { 5 * LOOK_EVERY }).await;
     }
 }
 
 fn replica(node: u32, state: &v1::GroupState) -> ReplicaReport {
+    let voters = state.members.iter().filter(|member| member.votes);
     ReplicaReport {
         group: state.group,
         incarnation: state.incarnation,
@@ -205,6 +225,7 @@ fn replica(node: u32, state: &v1::GroupState) -> ReplicaReport {
         committed: state.committed_index,
         applied: state.applied_index,
         checksum: (state.checksum_index > 0).then_some((state.checksum_index, state.checksum)),
+        voters: voters.map(|member| (member.replica, member.matched_index)).collect(),
     }
 }
 
@@ -221,14 +242,17 @@ async fn judge(env: &Env, shape: &Shape, clients: &Clients) -> Result<ReadCounts
         }
     }
     let nodes = staying(env, shape, clients).await?;
+    if shape.members.is_some() {
+        rest::check(env, shape, clients).await?;
+    }
     wait_settled(env, &nodes, shape.copies(), env.clock.now() + HEAL_MAX * shape.slower()).await?;
     let checked = serves(env, shape, &clients.load).await?;
     // Reading everything back from far regions takes long, so the comparison has a deadline of its own.
     let until = env.clock.now() + HEAL_MAX * shape.slower();
     checksums(env, (&nodes, shape.copies()), &clients.load.last_entries(), until).await?;
-    let moves = call(env, AdminClient::new(connect(env, "r1:7171")).list_moves(v1::ListMovesRequest {})).await;
+    let moves = call(env, AdminClient::new(connect(env, FRONT)).list_moves(v1::ListMovesRequest {})).await;
     let is_done = |one: &&v1::Move| one.phase() == v1::MovePhase::Done;
-    *clients.moved.lock() = moves.map_or(0, |moves| moves.moves.iter().filter(is_done).count() as u64);
+    moves.unwrap_or_default().moves.iter().filter(is_done).for_each(|_| clients.count("moved copy".into()));
     Ok(checked)
 }
 
@@ -236,9 +260,7 @@ async fn judge(env: &Env, shape: &Shape, clients: &Clients) -> Result<ReadCounts
 async fn staying(env: &Env, shape: &Shape, clients: &Clients) -> Result<Vec<String>, TrialError> {
     let until = env.clock.now() + LEAVE_MAX * shape.slower();
     loop {
-        let mut admin = AdminClient::new(connect(env, "r1:7171"));
-        let status = call(env, admin.cluster_status(v1::ClusterStatusRequest {})).await;
-        let nodes = status.map(|status| status.nodes).unwrap_or_default();
+        let nodes = cluster_status(env, FRONT).await.unwrap_or_default().nodes;
         let left = shape.nodes as usize - clients.removed.lock().len();
         let leaves = |state: &v1::NodeState| state.node.as_ref().is_none_or(|node| node.departure != 0);
         if nodes.len() == left && !nodes.iter().any(leaves) {

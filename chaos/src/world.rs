@@ -34,6 +34,8 @@ pub(crate) struct World {
     down: BTreeSet<String>,
     /// Hosts in `down` that ended by themselves.
     halted: BTreeSet<String>,
+    /// Hosts in `down` that the end of another fault does not start.
+    off: BTreeSet<String>,
     /// Hosts in `down` of which only the process has ended: they refuse connections.
     killed: Killed,
     /// Hosts that crash once their disk has made more syncs than this.
@@ -60,10 +62,10 @@ impl World {
             .tcp_capacity(65_536)
             .rng_seed(rng.child("network").u64())
             .build();
-        let (hosts, stands, down, halted, killed, doomed, lying, starts) = <_>::default();
+        let (hosts, stands, down, halted, off, killed, doomed, lying, starts) = <_>::default();
         let (ended, releases) = (Arc::default(), Releases::new(&shape, &rng));
         let mut world =
-            Self { sim, shape, hosts, stands, down, halted, killed, doomed, lying, starts, ended, releases, rng };
+            Self { sim, shape, hosts, stands, down, halted, off, killed, doomed, lying, starts, ended, releases, rng };
         tracing::info!(shape = %world.shape, "the world");
         for node in world.shape.nodes() {
             world.start_node(node);
@@ -284,8 +286,22 @@ impl World {
         }
     }
 
-    /// Starts a host that is down, with what its disk has.
+    /// Cuts the power of a host until [`World::switch_on`].
+    pub(crate) fn switch_off(&mut self, host: &str) {
+        self.crash(host);
+        self.off.insert(host.to_owned());
+    }
+
+    pub(crate) fn switch_on(&mut self, host: &str) {
+        self.off.remove(host);
+        self.restart(host);
+    }
+
+    /// Starts a host that is down, with what its disk has, unless it is switched off.
     pub(crate) fn restart(&mut self, host: &str) {
+        if self.off.contains(host) {
+            return;
+        }
         self.doomed.remove(host);
         if self.hosts[host].disk().faults().crash_next_sync {
             self.disarm(host);

@@ -9,6 +9,8 @@ mod remove;
 pub(crate) mod status;
 mod upgrade;
 
+use std::time::Duration;
+
 use meridian_proto::v1;
 use meridian_types::{Code, Failure};
 
@@ -18,6 +20,8 @@ use crate::cluster::status::without::{self, Gone};
 use crate::failure::CliError;
 use crate::output;
 use crate::server::Server;
+
+const WATCH_EVERY: Duration = Duration::from_secs(2);
 
 /// The cluster: its beginning, its nodes, shards and leaders.
 #[derive(Debug, clap::Args)]
@@ -63,11 +67,15 @@ wait for a majority. The exit code is 6 if something would stop.
 Examples:
   meridian cluster status
   meridian cluster status --json
+  meridian cluster status --watch
   meridian cluster status --without region=eu")]
 struct StatusArgs {
     /// Say what would go on without a region=NAME, a zone=NAME, a provider=NAME or a node=n2; may be repeated
     #[arg(long, value_name = "PART=NAME")]
     without: Vec<Gone>,
+    /// Show it again every two seconds, until interrupted
+    #[arg(long)]
+    watch: bool,
     /// One JSON object
     #[arg(long)]
     json: bool,
@@ -87,11 +95,30 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
         Command::Explain(args) => return plan::explain(args, server).await,
         Command::Status(args) => args,
     };
-    let status = ask_status(server).await?;
-    if !args.without.is_empty() {
-        return say_without(&status, &args);
+    let shown = show_status(&ask_status(server).await?, &args, server).await;
+    if args.watch { watch_status(&args, server, shown).await } else { shown }
+}
+
+/// Shows the status again and again. A cluster that has no majority, or does not answer, is what people watch for.
+async fn watch_status(args: &StatusArgs, server: &Server, mut shown: Result<(), CliError>) -> Result<(), CliError> {
+    while matches!(shown, Ok(()) | Err(CliError::NoMajority)) {
+        server.env.clock.sleep(WATCH_EVERY).await;
+        output::say(&format!("\n{}", server.env.clock.wall()));
+        match ask_status(server).await {
+            Ok(status) => shown = show_status(&status, args, server).await,
+            Err(error) => output::say(&format!("no status: {error}")),
+        }
     }
-    output::say(&format!("{}\n", status.verdict()));
+    shown
+}
+
+async fn show_status(status: &Status, args: &StatusArgs, server: &Server) -> Result<(), CliError> {
+    if !args.without.is_empty() {
+        return say_without(status, args);
+    }
+    let moving =
+        if status.is_served() { moves::lines_under_way(server).await.unwrap_or_default() } else { String::new() };
+    output::say(&format!("{}\n{moving}", status.verdict()));
     output::print(if args.json { status.json() } else { status.table() })?;
     output::say(&status.summary());
     if status.is_served() { Ok(()) } else { Err(CliError::NoMajority) }

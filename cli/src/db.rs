@@ -4,12 +4,14 @@ use std::io::IsTerminal as _;
 
 use meridian_env::Class;
 use meridian_proto::v1;
-use meridian_types::{Code, DatabaseId, Duration, parse_duration};
+use meridian_types::{Code, DATABASE_NAMES, DatabaseId, Duration, Failure, database_name_is_valid, parse_duration};
 use serde::Serialize;
 
 use crate::failure::CliError;
 use crate::server::Server;
 use crate::{input, output, table};
+
+const EXISTS_HELP: &str = "use it, choose another name, or add --if-absent";
 
 /// Databases: each has its own measurements, retention and placement.
 #[derive(Debug, clap::Args)]
@@ -48,6 +50,12 @@ struct Create {
     /// Succeed if a database of this name exists already
     #[arg(long)]
     if_absent: bool,
+    /// Check the name and the placement, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Print the database as one JSON object
+    #[arg(long)]
+    json: bool,
 }
 
 /// Change how long a database keeps its points, how far ahead of the clock they may be, or integers to floats
@@ -107,6 +115,9 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
 }
 
 async fn create(args: Create, server: &Server) -> Result<(), CliError> {
+    if args.dry_run {
+        return check_create(&args, server).await;
+    }
     let request = v1::CreateDatabaseRequest {
         name: args.name.clone(),
         shard_by: args.shard_by,
@@ -119,14 +130,42 @@ async fn create(args: Create, server: &Server) -> Result<(), CliError> {
     let reply =
         server.change(admin.create_database(request), server.deadline()).await.map_err(|failure| {
             match failure.code {
-                Code::DatabaseExists => CliError::with_help(failure, "use it, choose another name, or add --if-absent"),
+                Code::DatabaseExists => CliError::with_help(failure, EXISTS_HELP),
                 Code::Unknown => CliError::with_help(failure, "see `meridian db list`"),
                 _ => failure.into(),
             }
         })?;
-    let id = reply.into_inner().database.map_or(String::new(), |made| format!(" ({})", DatabaseId(made.id)));
-    output::say(&format!("database {:?} is ready{id}", args.name));
-    Ok(())
+    let made = reply.into_inner().database.unwrap_or_default();
+    output::say(&format!("database {:?} is ready ({})", args.name, DatabaseId(made.id)));
+    if args.json { output::print(json(vec![made])) } else { Ok(()) }
+}
+
+/// Says what `create` would do.
+async fn check_create(args: &Create, server: &Server) -> Result<(), CliError> {
+    let Create { name, placement, .. } = args;
+    if !database_name_is_valid(name) {
+        return Err(
+            Failure::new(Code::BadRequest, format!("{name:?} is no name of a database: {DATABASE_NAMES}")).into()
+        );
+    }
+    let mut admin = server.admin().await?;
+    let databases = server.ask(admin.list_databases(v1::ListDatabasesRequest {})).await?.into_inner().databases;
+    let exists = databases.iter().any(|database| database.name == *name);
+    if exists && !args.if_absent {
+        let failure = Failure::new(Code::DatabaseExists, format!("database {name:?} exists"));
+        return Err(CliError::with_help(failure, EXISTS_HELP));
+    }
+    let placements = server.ask(admin.list_placements(v1::ListPlacementsRequest {})).await?.into_inner().placements;
+    if !exists && !placements.iter().any(|known| known.name == *placement && known.shards > 0) {
+        let failure = Failure::new(Code::NoGroup, format!("there is no placement {placement:?} for databases"));
+        return Err(CliError::with_help(failure, "see `meridian placement list`"));
+    }
+    output::say(&match exists {
+        true => format!("database {name:?} exists, and would stay as it is"),
+        false => format!("database {name:?} would be made in placement {placement}"),
+    });
+    let outcome = serde_json::json!({ "name": name, "state": if exists { "exists" } else { "planned" } });
+    if args.json { output::print(format!("{outcome}\n")) } else { Ok(()) }
 }
 
 async fn alter(args: Alter, server: &Server) -> Result<(), CliError> {

@@ -22,6 +22,8 @@ use crate::service::{Node, NodeService};
 const PASS_EVERY: Duration = Duration::from_secs(1);
 /// Time for which a node must have answered before leaders go home to it.
 const STEADY: Duration = Duration::from_secs(10);
+/// The same for a node that has just joined.
+const STEADY_NEW: Duration = Duration::from_secs(60);
 /// Time that a group keeps a leader before it goes home.
 const SETTLED: Duration = Duration::from_secs(30);
 /// The wait for going home doubles with every transfer that did not last, up to so many times.
@@ -39,7 +41,8 @@ const STEP_MAX: Duration = Duration::from_secs(1);
 /// Looks after the groups for as long as the node lives.
 pub(crate) async fn run(node: Node, groups: Groups, service: NodeService) {
     let mut catalogues = node.watch_catalogue();
-    let mut keeper = LeaderKeeper { node, groups, steady: BTreeMap::new(), led: BTreeMap::new(), started: None };
+    let mut keeper =
+        LeaderKeeper { node, groups, steady: BTreeMap::new(), last_node: None, led: BTreeMap::new(), started: None };
     loop {
         catalogues.mark_unchanged();
         keeper.pass().await;
@@ -52,8 +55,10 @@ pub(crate) async fn run(node: Node, groups: Groups, service: NodeService) {
 struct LeaderKeeper {
     node: Node,
     groups: Groups,
-    /// Time since which each other node has answered without a break.
+    /// Time from which leaders may go home to each other node, if it goes on answering.
     steady: BTreeMap<NodeId, Instant>,
+    /// Highest id in the formed cluster at the pass before. Nodes with higher ones have joined since.
+    last_node: Option<NodeId>,
     led: BTreeMap<GroupId, LedGroup>,
     /// Version of the catalogue when this node started. A drain that is not later was for this start.
     started: Option<u64>,
@@ -107,9 +112,13 @@ impl LeaderKeeper {
             self.groups.reachable().into_iter().filter(|(_, answers)| !answers).map(|(node, _)| node).collect();
         let catalogue = self.node.catalogue();
         for node in catalogue.nodes().keys().filter(|node| **node != self.node.id) {
-            self.steady.entry(*node).or_insert(now);
+            let is_new = self.last_node.is_some_and(|last| *node > last);
+            let from = self.steady.entry(*node).or_insert(now + if is_new { STEADY_NEW } else { STEADY });
+            if silent.contains(node) {
+                *from = (*from).max(now + STEADY);
+            }
         }
-        self.steady.retain(|node, _| !silent.contains(node));
+        self.last_node = catalogue.nodes().keys().copied().next_back().filter(|_| catalogue.is_formed());
         let reason = match () {
             () if !catalogue.may_lead(self.node.id, self.node.env.clock.wall()) => Some(Reason::Drained),
             () if self.node.meta.log_stalled() >= DISK_HANGS => Some(Reason::DiskHangs),
@@ -167,7 +176,7 @@ impl LeaderKeeper {
             // A drained node has to lead until the voters have changed, which they cannot under this leader.
             successors = others;
         }
-        let is_steady = |node| self.steady.get(&node).is_some_and(|since| now >= *since + STEADY);
+        let is_steady = |node| self.steady.get(&node).is_some_and(|from| now >= *from);
         let led_for = now.saturating_duration_since(led.since);
         let next = next_leader(led, led_for, (homes, reason), &successors, (is_ready, is_steady));
         let Some(next) = next.filter(|_| led.asked.is_none_or(|asked| now >= asked + ASK_EVERY)) else { return };

@@ -23,6 +23,7 @@ mod reconcile; // keeps the node in step with the catalogue
 mod rediscovery; // finds the other nodes after all addresses changed
 mod register; // keeps the node's record in the catalogue current
 mod replicas; // replicas of shards on this node
+mod reports; // what the planner knows of other nodes
 mod requests;
 mod retention;
 mod retired; // replicas that have moved away

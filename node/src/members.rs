@@ -10,7 +10,7 @@ use std::time::Duration;
 use meridian_env::{Context, Instant};
 use meridian_meta::{Catalogue, Move, MovePhase, MoveStep};
 use meridian_raft::{Group, Groups, Members, MembershipId, Others};
-use meridian_types::{ClusterVersion, LogIndex, NodeId, ReplicaId, ShardId};
+use meridian_types::{ClusterVersion, LogIndex, Mutant, NodeId, ReplicaId, ShardId};
 
 use crate::retired::newest_catalogue;
 use crate::service::{Node, step_request};
@@ -81,7 +81,9 @@ impl MemberKeeper {
         confirm_formed(node, catalogue, shard, group).await;
         let moving = catalogue.move_of(shard.id);
         let mut wanted = wanted(shard, moving, &members);
-        let is_ready = |replica: ReplicaId| recent.is_some() && status.replication.get(&replica).copied() >= recent;
+        let is_ready = |replica: ReplicaId| {
+            Mutant::PromoteEarly.is_planted() || recent.is_some() && status.replication.get(&replica).copied() >= recent
+        };
         let step = next_step(&members, &wanted, is_ready);
         let context = Context::own(now + STEP_MAX);
         let own = group.spec().replica;

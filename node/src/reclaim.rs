@@ -24,10 +24,11 @@ fn preferred_shards(node: &Node) -> Vec<(ShardId, NodeId)> {
     if !catalogue.may_lead(node.id, node.env.clock.wall()) {
         return Vec::new();
     }
-    let shards = catalogue
-        .shards()
-        .values()
-        .filter(|shard| shard.replicas.iter().any(|replica| replica.id == shard.preferred && replica.node == node.id));
+    // A copy that has moved here since the start has nothing to take back.
+    let has_come = |shard| {
+        catalogue.moves().any(|moved| moved.shard == shard && moved.is_to(node.id) && moved.ended >= node.started)
+    };
+    let shards = catalogue.shards().values().filter(|shard| shard.home() == Some(node.id) && !has_come(shard.id));
     shards.filter_map(|shard| Some((shard.id, groups.get(&shard.id)?.leader()?))).collect()
 }
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use meridian_env::{Class, Context, Halt};
+use meridian_meta::MovePhase;
 use meridian_raft::{Group, GroupSpec, Groups, JobError};
 use meridian_types::{Mutant, NodeId, ReplicaId, ShardId};
 
@@ -32,7 +33,7 @@ pub(crate) async fn pass(
 ) -> Result<(), Halt> {
     let (catalogue, mut unplaced) = (node.catalogue(), BTreeSet::new());
     for shard in catalogue.shards().values() {
-        if let Some(replica) = catalogue.replica_on(shard, node.id) {
+        if let Some(replica) = catalogue.replica_on(shard, node.id).or_else(|| planted_replica(node, shard.id)) {
             ensure_replica(node, groups, settings, shard, replica).await?;
         } else if stored.contains(&shard.id) || node.shards.read().contains_key(&shard.id) {
             unplaced.insert(shard.id);
@@ -44,6 +45,13 @@ pub(crate) async fn pass(
         }
     }
     Ok(())
+}
+
+/// With the planted fault, returns a replica that left before this process started, as an old catalogue would.
+fn planted_replica(node: &Node, shard: ShardId) -> Option<ReplicaId> {
+    let catalogue = Mutant::StartTheMovedAgain.is_planted().then(|| node.catalogue())?;
+    let mut done = catalogue.moves().filter(|moved| moved.phase == MovePhase::Done && moved.ended < node.started);
+    Some(done.find(|moved| moved.shard == shard && moved.is_from(node.id))?.from?.id)
 }
 
 /// Makes `replica` the one that runs here, unless its files are damaged.
@@ -187,7 +195,9 @@ async fn start(
         let (files, shards) = (files.clone(), node.dir.join(SHARDS));
         let job = move || match damage::load(&*files.disk, &shards, id, replica)? {
             // The catalogue is being rebuilt from its log, and this replica has moved away since.
-            _ if retired::load(&*files.disk, &shards, id)?.is_some_and(|left| left >= replica) => {
+            _ if !Mutant::StartTheMovedAgain.is_planted()
+                && retired::load(&*files.disk, &shards, id)?.is_some_and(|left| left >= replica) =>
+            {
                 Err(JobError::Full(format!("{replica} has left this node, and the catalogue still tells of it")))
             }
             Some(damage) if damage.replica == replica => Err(JobError::Damaged(damage.why)),

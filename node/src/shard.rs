@@ -6,6 +6,7 @@ pub(crate) mod batch; // writes that share an entry
 mod files; // directory of the shard, and its time partitions
 mod reply; // the outcome of an entry
 mod rules; // the version whose rules apply
+mod write_rate; // points in a second
 
 use std::path::Path;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub(crate) use self::files::ShardFiles;
 use self::files::{partition, partition_of_old};
 pub(crate) use self::reply::Reply;
 pub(crate) use self::rules::ShardVersions;
+use self::write_rate::WriteRate;
 use crate::requests::{Outcome, RequestState, RequestTable, TableLimits};
 use crate::state;
 
@@ -78,6 +80,7 @@ pub(crate) struct Shard {
     checksum: Option<(LogIndex, u64)>,
     /// Index of the newest checksum entry since the files were opened.
     checksum_due: LogIndex,
+    pub(crate) write_rate: WriteRate,
 }
 
 impl Shard {
@@ -102,6 +105,7 @@ impl Shard {
             to_hash: None,
             checksum: None,
             checksum_due: LogIndex(0),
+            write_rate: WriteRate::default(),
         }
     }
 
@@ -250,6 +254,7 @@ impl Shard {
         Ok(match self.engine.accept(database, frame) {
             Ok(accepted) => {
                 let Written { points, series } = accepted.written();
+                self.write_rate.add(*points, self.stamp);
                 let runs = accepted.frame().tables().iter().flat_map(|table| table.runs());
                 let keyed = runs.zip(series).filter(|(run, _)| run.series.number().is_none());
                 let series = keyed.map(|(_, number)| *number).collect();

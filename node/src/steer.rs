@@ -1,56 +1,26 @@
 //! Steers the cluster, as leader of the catalogue: begins the moves that the planner wants, gives up those that cannot
-//! end, and removes nodes that leave and hold nothing any more.
+//! end, spreads leaders, and removes nodes that leave and hold nothing any more.
 //!
 //! Everything that is decided is in the catalogue, so the next leader goes on at any point.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meridian_env::{Class, Instant, deadline};
+use meridian_env::{Class, deadline};
 use meridian_meta::{Catalogue, Command, MovePhase, MoveStep, PlannedMove, Reports};
 use meridian_raft::Groups;
 use meridian_types::{ClusterVersion, Mutant, NodeId, Timestamp};
-use parking_lot::Mutex;
 
 use crate::service::Node;
 
 const PASS_EVERY: Duration = Duration::from_secs(1);
-/// Time after which others take the place of a silent node.
-const SILENT_MAX: Duration = Duration::from_secs(300);
 /// Time for which a node must lead the catalogue before it plans anything. Every node that is there answers in it.
 const SETTLED: Duration = Duration::from_secs(10);
+/// Longest time for which a new leader plans nothing because a node that answers its peers sends no report.
+const REPORTS_MAX: Duration = Duration::from_secs(30);
 const STEP_MAX: Duration = Duration::from_secs(5);
 
-/// Time since which each silent node has not answered this one.
-#[derive(Debug, Default)]
-pub(crate) struct Silence(Mutex<BTreeMap<NodeId, Instant>>);
-
-impl Silence {
-    fn observe(&self, reachable: &[(NodeId, bool)], now: Instant) {
-        let mut since = self.0.lock();
-        since.retain(|node, _| reachable.contains(&(*node, false)));
-        for (node, _) in reachable.iter().filter(|(_, answers)| !answers) {
-            since.entry(*node).or_insert(now);
-        }
-    }
-
-    /// Returns the nodes that have not answered for at least this time.
-    fn longer_than(&self, span: Duration, now: Instant) -> BTreeSet<NodeId> {
-        self.0.lock().iter().filter(|(_, since)| now >= **since + span).map(|(node, _)| *node).collect()
-    }
-}
-
 impl Node {
-    /// Returns what this node knows of the others.
-    pub(crate) fn reports(&self) -> Reports {
-        let now = self.env.clock.now();
-        Reports {
-            now: self.env.clock.wall(),
-            absent: self.silence.longer_than(Duration::ZERO, now),
-            silent: self.silence.longer_than(SILENT_MAX, now),
-        }
-    }
-
     /// Computes something from the catalogue in a job, because planning for hundreds of nodes takes a while.
     pub(crate) async fn in_job<T: Send + 'static>(&self, job: impl FnOnce(&Catalogue) -> T + Send + 'static) -> T {
         let catalogue = self.catalogue();
@@ -69,7 +39,9 @@ pub(crate) async fn run(node: Node, groups: Groups) {
         let since = *leads_since.get_or_insert(clock.now());
         if !node.meta.is_leader() {
             leads_since = None;
-        } else if clock.now() >= since + SETTLED {
+        } else if clock.now() >= since + SETTLED
+            && (node.collect_reports(since).await || clock.now() >= since + REPORTS_MAX)
+        {
             steer(&node, &mut at_rest).await;
         }
         drop(deadline(clock, clock.now() + PASS_EVERY, catalogues.changed()).await);
@@ -129,29 +101,10 @@ fn next_commands(catalogue: &Catalogue, reports: &Reports, voters: &BTreeSet<Nod
     let has_copies = |id: &NodeId| catalogue.holds_copies(*id) && !Mutant::ForgetTooEarly.is_planted();
     let is_empty = |id: &NodeId| !has_copies(id) && !voters.contains(id);
     let forget = catalogue.leaving().into_iter().filter(is_empty).map(|node| Command::ForgetNode { node });
-    give_up.chain(moves).chain(forget).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use meridian_env::Rng;
-    use meridian_env::sim::SimHost;
-
-    use super::*;
-
-    #[test]
-    fn silence_counts_from_its_beginning() {
-        let start = SimHost::new("n1", &Rng::from_seed(1)).env_inline().clock.now();
-        let (silence, at) = (Silence::default(), |seconds| start + Duration::from_secs(seconds));
-        let (two, three) = (NodeId(2), NodeId(3));
-        let silent =
-            |span, now| silence.longer_than(Duration::from_secs(span), at(now)).into_iter().collect::<Vec<_>>();
-        silence.observe(&[(two, false), (three, true)], at(0));
-        silence.observe(&[(two, false), (three, false)], at(10));
-        assert_eq!((silent(0, 10), silent(10, 10), silent(11, 10)), (vec![two, three], vec![two], vec![]));
-        silence.observe(&[(two, true), (three, false)], at(11));
-        assert_eq!(silent(0, 11), [three], "it is back");
-        silence.observe(&[], at(12));
-        assert_eq!(silent(0, 12), [], "it was removed");
+    let mut commands: Vec<Command> = give_up.chain(moves).chain(forget).collect();
+    if commands.is_empty() {
+        let leaders = meridian_meta::spread_leaders(catalogue, reports);
+        commands.extend((!leaders.is_empty()).then_some(Command::PreferLeaders(leaders)));
     }
+    commands
 }

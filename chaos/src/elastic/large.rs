@@ -7,7 +7,8 @@ use std::time::Duration;
 use meridian_client::Map;
 use meridian_env::Clock;
 use meridian_meta::{
-    Catalogue, ClusterId, Command, Departure, Location, MoveStep, NodeSpec, PlannedMove, Reply, Reports, Rules, Voters,
+    Catalogue, ClusterId, Command, Departure, Location, MoveStep, NodeSpec, PlannedMove, Reply, Reports, Rules,
+    ShardUsage, Voters,
 };
 use meridian_node::Updates;
 use meridian_types::{ClusterVersion, NodeId, ShardId, Timestamp};
@@ -55,8 +56,8 @@ pub(super) fn measure(clock: &dyn Clock) -> Row {
     }
 }
 
-/// Forms the cluster, removes two nodes, adds one to each of three regions, and loses a node. After each change, copies
-/// move until the planner wants no more.
+/// Forms the cluster, removes two nodes, adds one to each of three regions, loses a node, and fills the shards. After
+/// each change, copies move until the planner wants no more.
 fn grow_and_shrink(clock: &dyn Clock) -> Result<Cluster<'_>, String> {
     let mut cluster = Cluster::formed(clock)?;
     cluster.settle("it was formed", &Reports::default())?;
@@ -67,7 +68,14 @@ fn grow_and_shrink(clock: &dyn Clock) -> Result<Cluster<'_>, String> {
     (known + 1..=known + 3).try_for_each(|node| cluster.apply(&joins(node)))?;
     cluster.settle("three nodes joined", &Reports::default())?;
     let lost = BTreeSet::from([NodeId(known)]);
-    cluster.settle("a node was lost", &Reports { now, absent: lost.clone(), silent: lost })?;
+    let reports = Reports { absent: lost.clone(), silent: lost, ..Reports::default() };
+    cluster.settle("a node was lost", &reports)?;
+    let usage = |shard: &ShardId| {
+        let (gib, thousands) = (1 + u64::from(shard.0) * 7 % 40, u64::from(shard.0) * 13 % 200);
+        (*shard, ShardUsage { bytes: gib << 30, points_per_second: thousands * 1_000 })
+    };
+    let usage = cluster.catalogue.shards().keys().map(usage).collect();
+    cluster.settle("shards grew unevenly", &Reports { usage, ..reports })?;
     Ok(cluster)
 }
 

@@ -1,5 +1,6 @@
 //! Makes looks for tests: replicas of one group, each on the node with its number.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Invariant, NodeReport, ReplicaReport, Role};
@@ -23,6 +24,7 @@ pub(super) fn follower(replica: u64, term: u64, leader: Option<u64>, last: u64) 
         committed: None,
         applied: None,
         checksum: None,
+        voters: BTreeMap::new(),
     }
 }
 

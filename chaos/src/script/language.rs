@@ -106,6 +106,8 @@ language! {
         Kill: "kill" of: Processes;
         /// Starts processes that are down or halted, with what their disks have.
         Restart: "restart" of: Processes;
+        /// Starts a node for the first time. The cluster begins without it, and without all nodes after it.
+        Start: "start" node: Numbered<'n'>, "in" city: City;
         /// Holds all messages to and from processes until `Resume`, as if the processes stood still.
         Pause: "pause" of: Processes;
         Resume: "resume" of: Processes;
@@ -123,6 +125,8 @@ language! {
         LoseAnswers: "lose the answers of" router: Numbered<'r'>;
         /// Ends the effects of the four statements above.
         Heal: "heal";
+        /// Cuts the power of all nodes in a city.
+        Lose: "lose" city: City;
         /// Fills the disk, so that no further byte fits.
         FillDisk: "fill the disk of" of: Nodes;
         FreeDisk: "free the disk of" of: Nodes;
@@ -303,6 +307,8 @@ language! {
         /// The cluster does not know the node any more.
         IsForgotten: "" node: Node, "is forgotten";
         Is: "" process: Process, "is" state: State;
+        /// The last committed membership has so many voters. A joint one has those from before and after a change.
+        HasVoters: "" place: Place, "has" voters: Count, "voters";
         HasLeader: "" place: Place, "has a leader";
         /// There is one leader all the time, and no election.
         KeepsLeader: "" place: Place, "keeps its leader for" span: Span;

@@ -21,16 +21,7 @@ impl StoryRunner {
     pub(super) async fn until(&mut self, condition: &Condition, span: Duration) -> Result<(), StoryError> {
         let until = self.env.clock.now() + span;
         match condition {
-            Condition::ReplicasAlike {} => {
-                let stays = |node: &NodeId| !self.removed.contains(&node.to_string());
-                let nodes = self.sight.shape.nodes().zip(self.sight.shape.addresses());
-                let nodes: Vec<String> = nodes.filter(|(node, _)| stays(node)).map(|(_, address)| address).collect();
-                let copies = self.copies;
-                let until = until.max(self.env.clock.now() + HASH_MAX);
-                wait_settled(&self.env, &nodes, copies, until).await?;
-                checksums(&self.env, (&nodes, copies), &BTreeMap::new(), until).await?;
-                Ok(())
-            }
+            Condition::ReplicasAlike {} => self.replicas_alike(until).await,
             Condition::Metric { name, process, number } => {
                 let host = self.process(process).await?;
                 let (name, number) = (name.0.clone(), number.0);
@@ -59,6 +50,10 @@ impl StoryRunner {
                 let id = self.sight.id(&host);
                 self.poll(until, async |teller: &mut Self| teller.people.is_forgotten(id).await).await
             }
+            Condition::HasVoters { place, voters } => {
+                let group = self.people.group(place)?;
+                self.poll(until, async |teller: &mut Self| teller.sight.has_voters(group, voters.0).await).await
+            }
             Condition::HasLeader { place } => {
                 let group = self.people.group(place)?;
                 self.poll(until, async |teller: &mut Self| teller.sight.is_led(group).await).await
@@ -81,6 +76,17 @@ impl StoryRunner {
                 .await
             }
         }
+    }
+
+    async fn replicas_alike(&self, until: Instant) -> Result<(), StoryError> {
+        let stays = |node: &NodeId| !self.removed.contains(&node.to_string());
+        let nodes = self.sight.shape.nodes().zip(self.sight.shape.addresses());
+        let nodes: Vec<String> = nodes.filter(|(node, _)| stays(node)).map(|(_, address)| address).collect();
+        let copies = self.copies;
+        let until = until.max(self.env.clock.now() + HASH_MAX);
+        wait_settled(&self.env, &nodes, copies, until).await?;
+        checksums(&self.env, (&nodes, copies), &BTreeMap::new(), until).await?;
+        Ok(())
     }
 
     /// Fails if a group elects another leader within a time.

@@ -92,6 +92,7 @@ impl StoryRunner {
     }
 
     pub(super) async fn move_copy(&mut self, shard: Numbered<'s'>, from: &Node, to: &Node) -> Result<(), StoryError> {
+        self.sight.learn_ids().await;
         let (from, to) = (self.node(from).await?, self.node(to).await?);
         let request =
             v1::MoveReplicaRequest { shard: shard.0, from_node: self.sight.id(&from), to_node: self.sight.id(&to) };

@@ -131,6 +131,14 @@ impl ClusterObserver {
         replicas.into_iter().find(|(on, _)| on == host).map(|(_, replica)| replica.role)
     }
 
+    /// Succeeds if the leader of a group has committed a membership with so many voters.
+    pub(super) async fn has_voters(&self, group: u32, wanted: u64) -> Result<(), String> {
+        let replicas = self.replicas(group).await.into_iter().map(|(_, replica)| replica);
+        let leader = replicas.filter(|replica| replica.role == "leader").max_by_key(|replica| replica.term);
+        let voters = leader.ok_or("nobody leads")?.members.iter().filter(|member| member.votes).count();
+        if voters as u64 == wanted { Ok(()) } else { Err(format!("it has {voters}")) }
+    }
+
     pub(super) async fn is_led(&self, group: u32) -> Result<(), String> {
         self.seen_leader(group).await.map(drop).ok_or_else(|| "nobody leads".into())
     }

@@ -24,6 +24,11 @@ pub(super) fn strike(world: &mut World, action: &Action, host: &str) -> Result<(
         }
         Action::Kill { .. } => world.kill(host),
         Action::Restart { .. } => world.restart(host),
+        Action::Start { city, .. } => {
+            world.stand(host, city.0);
+            world.restart(host);
+        }
+        Action::Lose { .. } => world.crash(host),
         Action::Pause { .. } => world.hold(host),
         Action::Resume { .. } => world.release(host),
         Action::Move { city, .. } => world.stand(host, city.0),

@@ -33,6 +33,9 @@ pub(super) struct MovesArgs {
     /// Leave everything where it was, if it is not too late
     #[arg(long, value_name = "MOVE", value_parser = move_id)]
     cancel: Option<MoveId>,
+    /// Say which move would be cancelled, and change nothing
+    #[arg(long, requires = "cancel")]
+    dry_run: bool,
     /// One JSON object a line
     #[arg(long)]
     json: bool,
@@ -124,11 +127,8 @@ impl MoveRecord {
 /// Runs the command.
 pub(super) async fn run(args: MovesArgs, server: &Server) -> Result<(), CliError> {
     if let Some(id) = args.cancel {
-        let mut admin = server.admin().await?;
-        let request = v1::StepMoveRequest { r#move: id.0, step: v1::MoveStep::Cancel.into(), members: Vec::new() };
-        let reply = server.change(admin.step_move(request), server.deadline()).await.map_err(about_moves)?;
-        let record = MoveRecord::new(&reply.into_inner().r#move.unwrap_or_default(), &BTreeMap::new());
-        output::say(&record.text());
+        let record = if args.dry_run { under_way(id, server).await? } else { cancel(id, server).await? };
+        output::say(&(record.text() + if args.dry_run { ": it would be cancelled" } else { "" }));
         return if args.json { output::print(record.json()) } else { Ok(()) };
     }
     loop {
@@ -146,6 +146,19 @@ pub(super) async fn run(args: MovesArgs, server: &Server) -> Result<(), CliError
     }
 }
 
+async fn cancel(id: MoveId, server: &Server) -> Result<MoveRecord, CliError> {
+    let mut admin = server.admin().await?;
+    let request = v1::StepMoveRequest { r#move: id.0, step: v1::MoveStep::Cancel.into(), members: Vec::new() };
+    let reply = server.change(admin.step_move(request), server.deadline()).await.map_err(about_moves)?;
+    Ok(MoveRecord::new(&reply.into_inner().r#move.unwrap_or_default(), &BTreeMap::new()))
+}
+
+async fn under_way(id: MoveId, server: &Server) -> Result<MoveRecord, CliError> {
+    let found = records(server).await?.into_iter().find(|record| record.id == id.to_string() && record.is_under_way());
+    let none = || Failure::new(Code::BadRequest, format!("no move {id} is under way"));
+    found.ok_or_else(|| CliError::with_help(none(), "see `meridian cluster moves`"))
+}
+
 fn about_moves(failure: Failure) -> CliError {
     match failure.code {
         Code::Unknown => CliError::with_help(failure, "see `meridian cluster moves`, and run it again"),
@@ -160,6 +173,14 @@ pub(super) async fn records(server: &Server) -> Result<Vec<MoveRecord>, CliError
     let status = server.ask(admin.cluster_status(v1::ClusterStatusRequest {})).await?.into_inner();
     let progress = progress(&status);
     Ok(moves.iter().map(|moving| MoveRecord::new(moving, &progress)).collect())
+}
+
+/// Returns a line for each move that is under way.
+pub(super) async fn lines_under_way(server: &Server) -> Result<String, CliError> {
+    let mut admin = server.admin().await?;
+    let moves = server.ask(admin.list_moves(v1::ListMovesRequest {})).await?.into_inner().moves;
+    let records = moves.iter().map(|moving| MoveRecord::new(moving, &BTreeMap::new()));
+    Ok(records.filter(MoveRecord::is_under_way).map(|record| record.text() + "\n").collect())
 }
 
 /// Progress of a replica that follows its leader.

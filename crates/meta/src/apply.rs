@@ -76,6 +76,7 @@ impl Catalogue {
             }
             Command::StepMove { id, step, now } => self.step_move(*id, step, *now),
             Command::RemoveNodes { nodes, how, now } => self.remove_nodes(nodes, *how, *now),
+            Command::PreferLeaders(leaders) => Ok(self.prefer_leaders(leaders)),
             Command::ForgetNode { node } => self.forget_node(*node),
             Command::ApplyPlacement { name, shards, rules } => self.apply_placement(name, *shards, rules),
         }

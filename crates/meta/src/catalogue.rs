@@ -92,6 +92,13 @@ pub struct Shard {
     pub former: Option<ReplicaId>,
 }
 
+impl Shard {
+    /// Returns the node of the preferred leader.
+    pub fn home(&self) -> Option<NodeId> {
+        self.replicas.iter().find(|replica| replica.id == self.preferred).map(|replica| replica.node)
+    }
+}
+
 /// Counters that only grow, so that no id is used twice.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Counters {

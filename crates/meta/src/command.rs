@@ -236,6 +236,8 @@ pub enum Command {
         /// As in `CreateDatabase`.
         if_absent: bool,
     },
+    /// Makes these replicas the preferred leaders of their shards. Idempotent.
+    PreferLeaders(Vec<(ShardId, ReplicaId)>),
 }
 
 impl Command {
@@ -262,7 +264,8 @@ impl Command {
             | Self::RemoveNodes { .. }
             | Self::ForgetNode { .. }
             | Self::ApplyPlacement { .. }
-            | Self::CreatePlacedDatabase { .. } => ClusterVersion::V0_2,
+            | Self::CreatePlacedDatabase { .. }
+            | Self::PreferLeaders(_) => ClusterVersion::V0_2,
         }
     }
 

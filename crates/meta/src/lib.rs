@@ -28,7 +28,9 @@ pub use drains::Drain;
 pub use fields::{FieldRecord, FieldTypes};
 pub use moves::{Move, MovePhase, MoveReason, MoveStep};
 pub use placement::{Apart, PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, Rules, Shortage, Voters};
-pub use plan::{Plan, PlannedMove, Reports, StuckMove, Verdict, explain, lost, plan, preview};
+pub use plan::{
+    Plan, PlannedMove, Reports, ShardUsage, StuckMove, Verdict, explain, lost, plan, preview, spread_leaders,
+};
 pub use reply::{FieldConflict, FieldOverLimit, Refused, Reply};
 pub use ring::{VIRTUAL_NODES, slot_table};
 pub use sections::Change;

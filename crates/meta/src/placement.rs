@@ -7,7 +7,7 @@ use meridian_types::limits::{PLACEMENTS_MAX, SHARDS_MAX, VOTERS_MAX};
 use meridian_types::{Epoch, EpochId, NodeId, ReplicaId, ShardId, TimeRange, database_name_is_valid};
 use serde::{Deserialize, Serialize};
 
-use crate::catalogue::{Catalogue, Placement, Shard};
+use crate::catalogue::{Catalogue, Placement, Replica, Shard};
 use crate::place::{Load, place};
 use crate::reply::{Refused, Reply};
 use crate::ring::slot_table;
@@ -308,25 +308,38 @@ impl Catalogue {
         Ok(())
     }
 
+    /// Returns the replicas of a shard that are in the best of the regions that should lead it.
+    pub(crate) fn best_leaders(&self, shard: &Shard) -> Vec<Replica> {
+        let rules = self.rules(self.placement_of(shard.id));
+        let rank = |replica: &Replica| self.rank(&rules, replica.node).unwrap_or(usize::MAX);
+        let best = shard.replicas.iter().map(rank).min();
+        shard.replicas.iter().filter(|replica| Some(rank(replica)) == best).copied().collect()
+    }
+
     /// Gives a shard another home if a region would lead that should not.
     pub(crate) fn choose_leader(&mut self, shard: ShardId) {
         let known = &self.shards[&shard];
-        let rules = self.rules(self.placement_of(shard));
-        let rank = |node| self.rank(&rules, node).unwrap_or(usize::MAX);
-        let led_by = |node| {
-            let is_home = |other: &&Shard| other.replicas.iter().any(|r| r.node == node && r.id == other.preferred);
-            self.shards.values().filter(is_home).count()
-        };
-        let preferred = known.replicas.iter().find(|replica| replica.id == known.preferred);
-        let best = known.replicas.iter().map(|replica| rank(replica.node)).min();
-        if preferred.map(|replica| rank(replica.node)) == best {
+        let best = self.best_leaders(known);
+        if best.iter().any(|replica| replica.id == known.preferred) {
             return;
         }
-        let best = known.replicas.iter().filter(|replica| Some(rank(replica.node)) == best);
-        if let Some(id) = best.min_by_key(|replica| (led_by(replica.node), replica.id)).map(|replica| replica.id) {
-            self.shards.get_mut(&shard).expect("it was just found").preferred = id;
+        let led_by = |node| self.shards.values().filter(|other| other.home() == Some(node)).count();
+        if let Some(home) = best.iter().min_by_key(|replica| (led_by(replica.node), replica.id)) {
+            self.shards.get_mut(&shard).expect("it was just found").preferred = home.id;
             self.changed.insert(Section::Shards);
         }
+    }
+
+    /// Gives shards other homes. Leaves out replicas that have moved, or whose region should not lead.
+    pub(crate) fn prefer_leaders(&mut self, leaders: &[(ShardId, ReplicaId)]) -> Reply {
+        for (shard, replica) in leaders {
+            let known = self.shards.get(shard).filter(|known| known.preferred != *replica);
+            if known.is_some_and(|known| self.best_leaders(known).iter().any(|best| best.id == *replica)) {
+                self.shards.get_mut(shard).expect("it was just found").preferred = *replica;
+                self.change([Section::Shards]);
+            }
+        }
+        Reply::Confirmed
     }
 
     fn demand(&self, rules: &Rules) -> Demand {

@@ -2,29 +2,30 @@
 //!
 //! First come copies on nodes that are lost, then those on nodes that leave or where the rules of a placement do not
 //! want them. Only when no copy moves any more, the others are spread: over regions, over the zones of a region, and
-//! then over nodes. Each move brings the copies closer to where they belong, so a cluster whose moves are done wants
-//! none.
+//! then over nodes, by bytes, write rate and number. Each move brings the copies closer to where they belong, so a
+//! cluster whose moves are done wants none.
 
+mod balance; // moves that spread copies
 mod explain; // reasons for where copies are
+mod leaders; // spreads leaders
+mod weight; // bytes and write rates of shards and nodes
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_types::{NodeId, ShardId, Timestamp};
 
 pub use self::explain::{Verdict, explain};
+pub use self::leaders::spread_leaders;
+pub use self::weight::ShardUsage;
+use self::weight::Weights;
 use crate::catalogue::Catalogue;
 use crate::departures::Departure;
 use crate::moves::MoveReason;
-use crate::place::{Load, seats};
 use crate::placement::PLACEMENT_DEFAULT;
 use crate::sites::{Demand, Site, Sites, crowd};
 
 /// Number of copies that a node gets at a time. More would slow down writes there, and not arrive any sooner.
 const TOWARDS_MAX: usize = 2;
-/// A copy moves for the balance alone only if its node has more copies than it should, the other one has fewer, and
-/// both together are off by this. So one move by hand stays as it is.
-const UNEVEN: usize = 3;
 
 /// State of the nodes that the catalogue does not have.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -35,6 +36,8 @@ pub struct Reports {
     pub absent: BTreeSet<NodeId>,
     /// Nodes that have not answered for so long that others take their place.
     pub silent: BTreeSet<NodeId>,
+    /// Size and write rate of the shards that nodes have reported.
+    pub usage: BTreeMap<ShardId, ShardUsage>,
 }
 
 /// A move that the cluster should make.
@@ -118,6 +121,8 @@ struct Planner<'a> {
     seats: BTreeMap<ShardId, Vec<NodeId>>,
     /// Number of copies on each node, once all moves so far are done.
     copies: BTreeMap<NodeId, usize>,
+    /// Bytes and writes on each node, once all moves so far are done.
+    weights: Weights,
     /// Number of copies that each node would have if all shards were placed anew.
     share: BTreeMap<NodeId, usize>,
     /// Number of copies that are on their way to each node.
@@ -136,15 +141,6 @@ enum Place {
     Nowhere,
 }
 
-/// A node that could get a copy. Kept beside the planner, because each shard is compared with each node.
-struct Room {
-    node: NodeId,
-    at: Site,
-    /// Number of copies that it lacks for its share.
-    under: usize,
-    takes_more: bool,
-}
-
 impl<'a> Planner<'a> {
     fn new(catalogue: &'a Catalogue, reports: &'a Reports) -> Self {
         let sites = Sites::of(catalogue);
@@ -160,6 +156,7 @@ impl<'a> Planner<'a> {
             demands,
             seats: BTreeMap::new(),
             copies: BTreeMap::new(),
+            weights: Weights::new(&reports.usage),
             share: BTreeMap::new(),
             towards: BTreeMap::new(),
             moving: BTreeSet::new(),
@@ -174,6 +171,7 @@ impl<'a> Planner<'a> {
                 planner.moving.insert(shard.id);
             }
             seats.iter().for_each(|node| *planner.copies.entry(*node).or_default() += 1);
+            seats.iter().for_each(|node| planner.weights.shift(shard.id, None, Some(*node)));
             planner.seats.insert(shard.id, seats);
         }
         planner
@@ -267,7 +265,10 @@ impl<'a> Planner<'a> {
         let can = |node: &NodeId| !seats.contains(node) && demand.allows(&others, self.sites.at(*node));
         let crowd = |node: &NodeId| crowd(&others, self.sites.at(*node));
         let mut nodes: Vec<NodeId> = self.nodes_for_copies().into_iter().filter(can).collect();
-        nodes.sort_by_key(|node| (crowd(node), self.copies_on(*node), *node));
+        let weight = self.weights.of(shard);
+        nodes.sort_by_cached_key(|node| {
+            (crowd(node), weight.cost_beside(self.weights.on(*node)), self.copies_on(*node), *node)
+        });
         let leaves_room = |node: &&NodeId| demand.leaves_room(&others, self.sites.at(**node), free);
         let Some(least) = nodes.iter().find(leaves_room).map(crowd) else { return Place::Nowhere };
         let takes_more = |node: &&NodeId| self.towards.get(*node).copied().unwrap_or(0) < TOWARDS_MAX;
@@ -292,74 +293,6 @@ impl<'a> Planner<'a> {
         self.seats[&shard].iter().filter(|node| **node != from).map(|node| self.sites.at(*node)).collect()
     }
 
-    /// Plans moves that spread the copies better.
-    fn spread(&mut self) {
-        let nodes = self.nodes_for_copies();
-        self.share = self.shares(&nodes);
-        let mut rooms: Vec<Room> = nodes.into_iter().map(|node| self.room(node)).collect();
-        for shard in self.seats.keys().copied().collect::<Vec<_>>() {
-            if let Some((from, to)) = self.better(shard, &rooms).filter(|_| !self.is_busy(shard)) {
-                self.add(PlannedMove { shard, from: Some(from), to: Some(to), reason: MoveReason::Balance });
-                rooms.iter_mut().filter(|room| [from, to].contains(&room.node)).for_each(|r| *r = self.room(r.node));
-            }
-        }
-    }
-
-    fn room(&self, node: NodeId) -> Room {
-        Room {
-            node,
-            at: self.sites.at(node),
-            under: self.share[&node].saturating_sub(self.copies_on(node)),
-            takes_more: self.towards.get(&node).copied().unwrap_or(0) < TOWARDS_MAX,
-        }
-    }
-
-    /// Returns the number of copies that each of these nodes would have if all shards were placed anew.
-    fn shares(&self, nodes: &[NodeId]) -> BTreeMap<NodeId, usize> {
-        let mut load = Load::empty(&self.sites, nodes.iter().copied());
-        let mut share: BTreeMap<NodeId, usize> = nodes.iter().map(|node| (*node, 0)).collect();
-        for (name, demand) in &self.demands {
-            let own = || self.placements.iter().filter(|(_, placement)| *placement == name).map(|(shard, _)| shard);
-            // What cannot be placed anew stays where it is.
-            let anew = seats(&mut load, &self.sites, demand, own().count() as u32);
-            let anew = anew.unwrap_or_else(|| own().map(|shard| self.seats[shard].clone()).collect());
-            for node in anew.into_iter().flatten() {
-                share.get_mut(&node).into_iter().for_each(|copies| *copies += 1);
-            }
-        }
-        share
-    }
-
-    /// Returns the move of one copy that spreads a shard best, if any does. Better is what helps regions, then zones of
-    /// the same region, then the number of copies on the nodes.
-    fn better(&self, shard: ShardId, rooms: &[Room]) -> Option<(NodeId, NodeId)> {
-        let (seats, demand) = (&self.seats[&shard], self.demand(shard));
-        let mut best = None;
-        for from in seats.iter().filter(|from| self.share.contains_key(from)) {
-            let (others, site) = (self.others(shard, *from), self.sites.at(*from));
-            let (here, over) = (crowd(&others, site), self.copies_on(*from).saturating_sub(self.share[from]));
-            if here == (0, 0) && over == 0 {
-                continue;
-            }
-            for Room { node: to, at, under, takes_more } in rooms {
-                let there = crowd(&others, *at);
-                let zones = if site.region == at.region { here.1.saturating_sub(there.1) } else { 0 };
-                let Some(regions) = here.0.checked_sub(there.0) else { continue };
-                if regions == 0 && zones == 0 && (over == 0 || there.1 > here.1) {
-                    continue;
-                }
-                let uneven = if over > 0 && *under > 0 { over + under } else { 0 };
-                let is_free = *takes_more && !seats.contains(to);
-                let is_better = regions > 0 || zones > 0 || uneven >= UNEVEN;
-                if is_free && is_better && demand.allows(&others, *at) {
-                    let zones = if regions > 0 { 0 } else { zones };
-                    best = best.max(Some(((regions, zones, uneven), Reverse((*from, *to)))));
-                }
-            }
-        }
-        best.map(|(_, Reverse(pair))| pair)
-    }
-
     fn add(&mut self, planned: PlannedMove) {
         let PlannedMove { shard, from, to, .. } = planned;
         exchange(self.seats.get_mut(&shard).expect("it is a known shard"), from, to);
@@ -368,6 +301,7 @@ impl<'a> Planner<'a> {
             *self.copies.entry(to).or_default() += 1;
             *self.towards.entry(to).or_default() += 1;
         }
+        self.weights.shift(shard, from, to);
         self.moving.insert(shard);
         self.plan.moves.push(planned);
     }

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use crate::background::Jobs;
 use crate::groups::GroupSpec;
 use crate::machine::{AppliedMark, Entry, Machine, MachineSnapshot, decode_mark, encode_mark};
+use crate::quorum::majorities_meet;
 use crate::snapshot::{Snapshot, SnapshotData, SnapshotMeta};
 use crate::storage::SyncProgress;
 use crate::types::{LogId, Payload, Reply, StoredMembership, TypeConfig};
@@ -89,6 +90,9 @@ impl<M: Machine> Adapter<M> {
             match entry.payload {
                 Payload::Blank => others.extend(responder),
                 Payload::Membership(membership) => {
+                    let (before, after) =
+                        (self.membership.membership().get_joint_config(), membership.get_joint_config());
+                    debug_assert!(majorities_meet(before, after), "{before:?} and {after:?} could elect two leaders");
                     self.membership = StoredMembership::new(self.applied, membership);
                     others.extend(responder);
                 }

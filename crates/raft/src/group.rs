@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_env::{Elapsed, Env, Halt, Instant, deadline};
-use meridian_types::{LogIndex, NodeId, ReplicaId};
+use meridian_types::{GroupId, LogIndex, NodeId, ReplicaId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, InitializeError, RaftError};
 use openraft::{Instant as _, Raft, ServerState};
@@ -71,6 +71,8 @@ pub struct GroupStatus {
     pub purged: Option<LogIndex>,
     /// On the leader: the last entry that each replica is known to have; 0 if none is known.
     pub replication: BTreeMap<ReplicaId, LogIndex>,
+    /// On the leader: the replicas of the last committed membership; true for voters.
+    pub members: BTreeMap<ReplicaId, bool>,
     /// On the leader: time since a majority last answered.
     pub majority: Option<Duration>,
     /// Bytes of a snapshot that have arrived, and its size; both 0 if none arrives.
@@ -228,6 +230,11 @@ impl<M: Machine> Group<M> {
         self.log().writes_for(self.env().clock.now())
     }
 
+    /// Returns all groups of which this node's log holds anything.
+    pub fn logged_groups(&self) -> Vec<GroupId> {
+        self.log().all_groups()
+    }
+
     /// Returns the last entry whose effect the machine has.
     pub fn reached(&self) -> Option<LogIndex> {
         self.jobs().reached().map(|id| LogIndex(id.index))
@@ -268,6 +275,11 @@ impl<M: Machine> Group<M> {
         };
         let matched = metrics.replication.iter().flatten();
         let replication = matched.map(|(replica, last)| (ReplicaId(*replica), index(last).unwrap_or_default()));
+        let committed = Some(metrics.committed_membership_config.membership()).filter(|_| role == "leader");
+        let is_voter =
+            |replica: u64| committed.is_some_and(|members| members.voter_ids().any(|voter| voter == replica));
+        let members = committed.iter().flat_map(|members| members.nodes());
+        let members = members.map(|(replica, _)| (ReplicaId(*replica), is_voter(*replica))).collect();
         GroupStatus {
             spec: self.spec,
             role,
@@ -279,6 +291,7 @@ impl<M: Machine> Group<M> {
             snapshot: index(&metrics.snapshot),
             purged: index(&metrics.purged),
             replication: replication.collect(),
+            members,
             majority: metrics.last_quorum_acked.map(|at| at.elapsed()),
             arrived: self.staging().arrived(),
         }

@@ -62,6 +62,7 @@ mod pace;
 mod peers;
 mod progress;
 mod pulses; // signs of life between nodes
+mod quorum; // invariant of changes of members
 mod reachability;
 mod read;
 mod restart;

@@ -1,28 +1,22 @@
 //! Measures how long writes wait while the nodes of a cluster of real processes end and come back.
 //!
-//! One client writes a row of each of many series, over all shards, as fast as answers come. Every acknowledged row
-//! must be there afterwards.
+//! Each request has a row of each of many series, over all shards. Every acknowledged row must be there afterwards.
 
-use std::cell::Cell;
 use std::time::Duration;
 
-use futures::future;
-use meridian_env::{Env, Instant, deadline};
+use meridian_env::{Env, Instant};
 use meridian_proto::v1;
 use meridian_proto::v1::admin_client::AdminClient;
 
 use crate::beat::Beat;
 use crate::call;
 use crate::nodes::{busiest, led_by, statuses, wait_settled};
-use crate::real::{Cluster, NODES, form};
+use crate::pace::{SERIES, interval_at_peak, write_during};
+use crate::real::{Cluster, NODES, NetworkCut, form};
 use crate::registers::TrialError;
 
-/// Series that are written: enough for each shard to own some.
-const SERIES: u64 = 64;
 /// Undisturbed writes before a node ends, and after it is back.
 const CALM: Duration = Duration::from_millis(500);
-/// Longest gap: a cluster that takes no writes for so long has failed.
-const GAP_MAX: Duration = Duration::from_secs(30);
 const SETTLE_MAX: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -36,6 +30,13 @@ pub struct Gaps {
 }
 
 impl Gaps {
+    /// Ends a measurement: checks that all rows are there.
+    pub(crate) async fn checked(beat: &Beat, mut gaps: Vec<Duration>) -> Result<Self, TrialError> {
+        gaps.sort_unstable();
+        beat.check().await?;
+        Ok(Self { gaps, rows: beat.rows() })
+    }
+
     /// Returns the gap that this share of the trials does not exceed.
     pub fn at(&self, share: f64) -> Duration {
         let place = (self.gaps.len() as f64 * share).ceil() as usize;
@@ -43,51 +44,72 @@ impl Gaps {
     }
 }
 
-/// Kills the node that leads the most, again and again. A gap is the time from a kill to the acknowledgement of a write
-/// that began after it, on all shards.
+/// The way in which a node fails.
+#[derive(Clone, Copy, Debug)]
+enum Outage {
+    Kill,
+    Pause,
+    Cut(NetworkCut),
+}
+
+/// Kills the node that leads the most, again and again, at a quarter of the highest rate. A gap is the time from a kill
+/// to the acknowledgement of a write that began after it, on all shards.
 pub async fn kill_leaders(env: &Env, cluster: &mut Cluster, kills: u32) -> Result<Gaps, TrialError> {
+    fail_leaders(env, cluster, std::iter::repeat_n(Outage::Kill, kills as usize)).await
+}
+
+/// As [`kill_leaders`], but the node is paused or cut off, both ways or one way. Needs network namespaces.
+pub async fn silence_leaders(env: &Env, cluster: &mut Cluster, times: u32) -> Result<Gaps, TrialError> {
+    let cuts = [NetworkCut::Alone, NetworkCut::Apart, NetworkCut::Deaf, NetworkCut::Mute].map(Outage::Cut);
+    fail_leaders(env, cluster, cuts.into_iter().chain([Outage::Pause]).cycle().take(times as usize)).await
+}
+
+async fn fail_leaders(
+    env: &Env,
+    cluster: &mut Cluster,
+    outages: impl Iterator<Item = Outage>,
+) -> Result<Gaps, TrialError> {
     form(env, cluster).await?;
     let beat = Beat::new(env, &cluster.fronts()[0], SERIES);
-    let mut gaps = Vec::new();
-    for _ in 0..kills {
+    let (quarter, mut gaps) = (interval_at_peak(env, &beat).await * 4, Vec::new());
+    for outage in outages {
         // Replicas are found level only while nothing is written.
         wait_settled(env, &cluster.nodes(), NODES, env.clock.now() + SETTLE_MAX).await?;
         let leader = busiest(env, &cluster.nodes()).await;
         let leader = leader.ok_or_else(|| TrialError::Liveness("nobody leads".into()))?;
-        let killed = Cell::new(None);
-        let kill = async {
+        let fail = async {
             env.clock.sleep(CALM).await;
-            killed.set(Some(env.clock.now()));
-            cluster.kill(leader);
+            let began = env.clock.now();
+            match outage {
+                Outage::Kill => cluster.kill(leader),
+                Outage::Pause => cluster.pause(leader),
+                Outage::Cut(cut) => cluster.network()?.cut(cut, leader)?,
+            }
+            beat.write().await;
+            Ok::<_, TrialError>(env.clock.now() - began)
         };
-        let both = future::join(kill, write_past(env, &beat, &killed));
-        match deadline(&*env.clock, env.clock.now() + CALM + GAP_MAX, both).await {
-            Ok(((), gap)) => gaps.push(gap),
-            Err(_) => return Err(TrialError::Liveness(format!("no write for {} s after a kill", GAP_MAX.as_secs()))),
+        gaps.push(write_during(env, &beat, quarter, fail).await.1?);
+        match outage {
+            Outage::Kill => cluster.start_node(leader)?,
+            Outage::Pause => cluster.resume(leader),
+            Outage::Cut(_) => cluster.network()?.heal()?,
         }
-        cluster.start_node(leader)?;
     }
-    end(&beat, gaps).await
+    Gaps::checked(&beat, gaps).await
 }
 
-/// Restarts each node in turn, as operators do: drains it, stops it, and waits until it is back. A gap is the longest
-/// time that one write took meanwhile, with its retries.
+/// Restarts each node in turn at half of the highest rate, as operators do: drains it, stops it, and waits until it is
+/// back. A gap is the longest time without an acknowledgement meanwhile.
 pub async fn restart_in_turn(env: &Env, cluster: &mut Cluster, rounds: u32) -> Result<Gaps, TrialError> {
     form(env, cluster).await?;
     let beat = Beat::new(env, &cluster.fronts()[0], SERIES);
-    let mut gaps = Vec::new();
+    let (half, mut gaps) = (interval_at_peak(env, &beat).await * 2, Vec::new());
     for node in (0..rounds).flat_map(|_| 0..NODES) {
-        let is_over = Cell::new(false);
-        let restarted = async {
-            let restarted = restart(env, cluster, node).await;
-            is_over.set(true);
-            restarted
-        };
-        let (restarted, gap) = future::join(restarted, write_until(env, &beat, &is_over)).await;
+        let (pace, restarted) = write_during(env, &beat, half, restart(env, cluster, node)).await;
         restarted?;
-        gaps.push(gap);
+        gaps.push(pace.gap);
     }
-    end(&beat, gaps).await
+    Gaps::checked(&beat, gaps).await
 }
 
 async fn restart(env: &Env, cluster: &mut Cluster, node: usize) -> Result<(), TrialError> {
@@ -123,32 +145,4 @@ async fn wait(env: &Env, until: Instant, late: impl FnOnce() -> TrialError) -> R
 
 fn late(what: &str, node: usize, why: &str) -> TrialError {
     TrialError::Liveness(format!("node {} never {what}: {why}", node + 1))
-}
-
-/// Writes until a request that began after `killed` is acknowledged; returns the time between the two.
-async fn write_past(env: &Env, beat: &Beat, killed: &Cell<Option<Instant>>) -> Duration {
-    loop {
-        let began = env.clock.now();
-        beat.write().await;
-        if let Some(killed) = killed.get().filter(|killed| began >= *killed) {
-            return env.clock.now() - killed;
-        }
-    }
-}
-
-/// Writes until `is_over`. Returns the longest time that one request took.
-async fn write_until(env: &Env, beat: &Beat, is_over: &Cell<bool>) -> Duration {
-    let mut longest = Duration::ZERO;
-    while !is_over.get() {
-        let began = env.clock.now();
-        beat.write().await;
-        longest = longest.max(env.clock.now() - began);
-    }
-    longest
-}
-
-async fn end(beat: &Beat, mut gaps: Vec<Duration>) -> Result<Gaps, TrialError> {
-    gaps.sort_unstable();
-    beat.check().await?;
-    Ok(Gaps { gaps, rows: beat.rows() })
 }

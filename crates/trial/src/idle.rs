@@ -1,6 +1,5 @@
 //! Measures what a cluster of real processes costs while nobody uses it: elections and processor time.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meridian_env::{Env, Instant};
@@ -8,7 +7,7 @@ use meridian_proto::v1;
 use meridian_proto::v1::admin_client::AdminClient;
 
 use crate::call::call;
-use crate::nodes::{statuses, wait_settled};
+use crate::nodes::{elections, statuses, wait_settled};
 use crate::real::{Cluster, NODES, SETTLE_MAX, form};
 use crate::registers::TrialError;
 
@@ -42,32 +41,26 @@ pub async fn stay_idle(env: &Env, cluster: &Cluster, span: Duration) -> Result<I
     let before = look(env, cluster).await?;
     env.clock.sleep(span).await;
     let after = look(env, cluster).await?;
-    let elections = after.terms.iter().map(|(group, term)| term - before.terms.get(group).copied().unwrap_or(0));
     let passed = (after.at - before.at).as_secs_f64();
     let shares = after.cpu.iter().zip(&before.cpu).map(|(after, before)| (after - before) / passed);
-    Ok(Idle { elections: elections.sum(), share: shares.fold(0.0, f64::max) })
+    Ok(Idle { elections: after.elections.abs_diff(before.elections), share: shares.fold(0.0, f64::max) })
 }
 
 /// State of all nodes at one moment.
 struct Look {
     at: Instant,
-    /// Highest term of each group.
-    terms: BTreeMap<u32, u64>,
+    elections: u64,
     /// Processor time of each node in seconds.
     cpu: Vec<f64>,
 }
 
 async fn look(env: &Env, cluster: &Cluster) -> Result<Look, TrialError> {
-    let mut terms = BTreeMap::new();
-    for group in statuses(env, &cluster.nodes()).await.iter().flatten().flat_map(|status| &status.groups) {
-        let term = terms.entry(group.group).or_insert(group.term);
-        *term = group.term.max(*term);
-    }
+    let elections = elections(env, &cluster.nodes()).await;
     let mut cpu = Vec::new();
     for node in 0..NODES {
         let metrics = cluster.get(env, node, "/metrics").await.unwrap_or_default();
         let used = metrics.lines().find_map(|line| line.strip_prefix("process_cpu_seconds_total ")?.parse().ok());
         cpu.push(used.ok_or_else(|| TrialError::Harness(format!("node {} tells no processor time", node + 1)))?);
     }
-    Ok(Look { at: env.clock.now(), terms, cpu })
+    Ok(Look { at: env.clock.now(), elections, cpu })
 }

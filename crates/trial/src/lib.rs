@@ -10,6 +10,7 @@
 mod beat; // one row of each series, again and again
 pub mod call; // single calls to a router
 mod failover; // gaps in writes while nodes end and come back
+mod far; // real processes in regions that are far apart
 mod faults; // schedule of faults
 mod file; // a trial as a file
 mod history; // operations and their outcomes
@@ -17,7 +18,9 @@ mod idle; // cost of a cluster that nobody uses
 pub mod linearizability; // search for an order of operations
 mod lines; // writes over HTTP
 mod load; // clients of a trial
+pub mod moves; // moves of copies, and failures of their parties
 mod nodes; // status of nodes, and hashes of replicas
+mod pace; // writes at a steady rate
 mod questions; // random queries with known answers
 pub mod real; // trials of real processes
 mod registers; // check of each answer
@@ -26,15 +29,17 @@ mod rows; // generated rows and deletes
 mod verify; // final check of all data
 mod witness; // check of log positions
 
-pub use failover::{Gaps, kill_leaders, restart_in_turn};
+pub use failover::{Gaps, kill_leaders, restart_in_turn, silence_leaders};
+pub use far::{idle_far_apart, lose_region};
 pub use faults::{Fault, Faults, Victim};
 pub use file::{HistoryCounts, judge_file};
 pub use history::{ClientOutcome, History, OpId, Operation};
 pub use idle::{GROUPS, Idle, stay_idle};
 pub use load::{Answer, Load, create_database};
-pub use nodes::{busiest, checksums, led_by, statuses, wait_settled};
+pub use nodes::{busiest, checksums, elections, led_by, statuses, wait_settled};
+pub use pace::Pace;
 pub use registers::{Read, Registers, Scope, TrialError, Violation};
-pub use resize::{Pace, Resized, grow_and_shrink};
+pub use resize::{Resized, grow_and_shrink};
 pub use rows::{DATABASE, Delete, Field, Generator, MEASUREMENTS, Place, Row, Series};
 pub use verify::{ReadCounts, verify};
 pub use witness::Witness;

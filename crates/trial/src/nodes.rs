@@ -44,6 +44,16 @@ pub async fn busiest(env: &Env, nodes: &[String]) -> Option<usize> {
     led.iter().position(|led| led == most)
 }
 
+/// Returns the number of elections in all groups so far: the sum of their terms.
+pub async fn elections(env: &Env, nodes: &[String]) -> u64 {
+    let mut terms = BTreeMap::new();
+    for group in statuses(env, nodes).await.iter().flatten().flat_map(|status| &status.groups) {
+        let term = terms.entry(group.group).or_insert(group.term);
+        *term = group.term.max(*term);
+    }
+    terms.values().sum()
+}
+
 /// Waits until every group has one leader, and all replicas have applied the whole log. A shard has `copies` replicas;
 /// the catalogue has one on each node.
 pub async fn wait_settled(env: &Env, nodes: &[String], copies: usize, until: Instant) -> Result<(), TrialError> {

@@ -25,6 +25,7 @@ use tokio::task::JoinSet;
 
 pub use self::cluster::{Cluster, NODES};
 pub use self::plan::Kind;
+pub(crate) use self::plan::NetworkCut;
 use self::plan::{FaultAction, FaultPlan, FaultStep};
 use crate::faults::Victim;
 use crate::file;

@@ -1,48 +1,22 @@
 //! Measures how writes go on while a cluster of real processes grows to twice its nodes, and shrinks again.
 
-use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use futures::future;
 use meridian_env::{Env, Instant};
 use meridian_proto::v1;
 use meridian_proto::v1::admin_client::AdminClient;
-use meridian_types::Failure;
 
 use crate::beat::Beat;
 use crate::call::call;
+use crate::moves::open_moves;
 use crate::nodes::statuses;
+use crate::pace::{Pace, SERIES, interval_at_peak, write_during};
 use crate::real::{Cluster, NODES, form};
 use crate::registers::TrialError;
 
-/// Rows of one request, each of another series.
-const SERIES: u64 = 200;
-/// Requests that are under way at a time.
-const WRITERS: usize = 8;
 /// Longest time for all copies to move.
 const MOVES_MAX: Duration = Duration::from_secs(600);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-
-/// Writes in a span of time.
-#[derive(Clone, Debug, Default)]
-pub struct Pace {
-    /// Acknowledged requests in a second.
-    pub rate: f64,
-    /// Time from the moment at which each request was due to its acknowledgement, in ascending order.
-    took: Vec<Duration>,
-}
-
-impl Pace {
-    fn new(mut took: Vec<Duration>, span: Duration) -> Self {
-        took.sort_unstable();
-        Self { rate: took.len() as f64 / span.as_secs_f64(), took }
-    }
-
-    /// Returns the time that 99 of 100 requests did not exceed.
-    pub fn p99(&self) -> Duration {
-        self.took.get((self.took.len() * 99).div_ceil(100).saturating_sub(1)).copied().unwrap_or_default()
-    }
-}
 
 /// Result of a measurement.
 #[derive(Clone, Debug)]
@@ -58,48 +32,12 @@ pub struct Resized {
 pub async fn grow_and_shrink(env: &Env, cluster: &mut Cluster, calm: Duration) -> Result<Resized, TrialError> {
     form(env, cluster).await?;
     let beat = Beat::new(env, &cluster.fronts()[0], SERIES);
-    let calmly = || async {
-        env.clock.sleep(calm).await;
-        Ok(())
-    };
-    let (peak, _) = write_during(env, &beat, None, calmly()).await?;
-    let half = Duration::from_secs_f64(2.0 / peak.rate);
-    let (before, _) = write_during(env, &beat, Some(half), calmly()).await?;
-    let (meanwhile, _) = write_during(env, &beat, Some(half), resize(env, cluster)).await?;
+    let half = interval_at_peak(env, &beat).await * 2;
+    let (before, ()) = write_during(env, &beat, half, env.clock.sleep(calm)).await;
+    let (meanwhile, resized) = write_during(env, &beat, half, resize(env, cluster)).await;
+    resized?;
     beat.check().await?;
     Ok(Resized { before, meanwhile })
-}
-
-/// Writes until `act` is done: a request each `every`, or as many as possible.
-async fn write_during<T>(
-    env: &Env,
-    beat: &Beat,
-    every: Option<Duration>,
-    act: impl Future<Output = Result<T, TrialError>>,
-) -> Result<(Pace, T), TrialError> {
-    let (began, is_over, took) = (env.clock.now(), Cell::new(false), RefCell::new(Vec::new()));
-    // Writers take turns, so that a slow request delays no other one.
-    let writer = async |place: usize| {
-        let step = every.map(|every| every * WRITERS as u32);
-        let mut due = began + every.unwrap_or_default() * place as u32;
-        while !is_over.get() {
-            match step {
-                Some(_) => env.clock.sleep_until(due).await,
-                None => due = env.clock.now(),
-            }
-            beat.write().await;
-            took.borrow_mut().push(env.clock.now() - due);
-            due += step.unwrap_or_default();
-        }
-    };
-    let acting = async {
-        let done = act.await;
-        is_over.set(true);
-        done
-    };
-    let (done, _) = future::join(acting, future::join_all((0..WRITERS).map(writer))).await;
-    let span = env.clock.now() - began;
-    Ok((Pace::new(took.into_inner(), span), done?))
 }
 
 async fn resize(env: &Env, cluster: &mut Cluster) -> Result<(), TrialError> {
@@ -125,16 +63,7 @@ async fn resize(env: &Env, cluster: &mut Cluster) -> Result<(), TrialError> {
 /// True if each node has copies of shards, and no copy moves or is to move.
 async fn is_spread(env: &Env, nodes: &[String], front: &str) -> bool {
     let has_copies = |status: &Option<v1::NodeStatusReply>| status.as_ref().is_some_and(|s| s.groups.len() > 1);
-    if !statuses(env, nodes).await.iter().all(has_copies) {
-        return false;
-    }
-    let mut admin = AdminClient::new(meridian_client::connect(env, front));
-    let rest = async {
-        let planned = call(env, admin.plan_moves(v1::PlanMovesRequest::default())).await?;
-        let moves = call(env, admin.list_moves(v1::ListMovesRequest {})).await?;
-        Ok::<_, Failure>(planned.moves.len() + moves.moves.iter().filter(|moving| moving.ended == 0).count())
-    };
-    rest.await.is_ok_and(|rest| rest == 0)
+    statuses(env, nodes).await.iter().all(has_copies) && open_moves(env, front).await.is_ok_and(|open| open.is_empty())
 }
 
 async fn wait(env: &Env, until: Instant, late: &str) -> Result<(), TrialError> {

@@ -62,6 +62,10 @@ mutants! {
     RaiseTooEarly = "raise-too-early",
     /// A replica that has just moved to a node forms the group anew, with itself alone.
     FormTwice = "form-twice",
+    /// A copy votes before it has the entries of the group.
+    PromoteEarly = "promote-early",
+    /// A node that restarts runs the replicas again that have left it.
+    StartTheMovedAgain = "start-the-moved-again",
     /// A node that leaves is removed before its copies are on other nodes.
     ForgetTooEarly = "forget-too-early",
 }

@@ -4,7 +4,7 @@ use meridian_env::{Class, Instant, deadline};
 use meridian_meta::{Catalogue, Command, PLACEMENT_DEFAULT, Refused, Reply};
 use meridian_proto::v1;
 use meridian_proto::v1::admin_server::Admin;
-use meridian_raft::{Group, GroupStatus, Header, ProposeError, ReadError};
+use meridian_raft::{Header, ProposeError, ReadError};
 use meridian_types::{
     ClusterVersion, Code, DatabaseId, Duration, Failure, FieldType, GroupId, LogIndex, NodeId, ReplicaId, RequestId,
     SessionId, ShardId, Stamp, Timestamp, limits,
@@ -13,7 +13,6 @@ use tonic::{Request, Response, Status};
 
 use super::proposal::{FailureWithLeader, check_log_space, check_log_writes, check_not_stalled};
 use super::{Node, NodeService, convert, deadline_in, departures, internal, moves, not_leader, placements, status};
-use crate::damage::Damage;
 use crate::meta::KIND_COMMAND;
 use crate::shard::{self, KIND_CHECKSUM};
 
@@ -67,22 +66,6 @@ impl Node {
         self.catalogue().version()
     }
 
-    /// Returns the state of all replicas on this node.
-    pub(crate) fn groups(&self) -> Vec<v1::GroupState> {
-        let shards = self.shards.read().clone();
-        let damaged =
-            self.damages.lock().iter().map(|(shard, damage)| damaged_state(*shard, damage)).collect::<Vec<_>>();
-        let running = shards.iter().filter(|(shard, _)| damaged.iter().all(|state| state.group != shard.0));
-        let meta = group_state(&self.meta.status());
-        std::iter::once(meta).chain(running.map(|(_, group)| shard_state(group))).chain(damaged.clone()).collect()
-    }
-
-    /// Returns the round-trip times to the other nodes.
-    pub(crate) fn round_trips(&self) -> Vec<v1::RoundTrip> {
-        let us = |took: std::time::Duration| u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        self.meta.round_trips().into_iter().map(|(node, took)| v1::RoundTrip { node: node.0, us: us(took) }).collect()
-    }
-
     /// Makes all replicas of a shard that this node leads hash their content at one entry of the log. Returns that
     /// entry's index.
     pub(crate) async fn checksum(&self, shard: ShardId, at: Instant) -> Result<LogIndex, FailureWithLeader> {
@@ -103,45 +86,6 @@ impl Node {
 
 fn failure_of(refused: &Refused) -> Failure {
     Failure::new(refused.code(), refused.to_string())
-}
-
-fn shard_state(group: &Group<shard::Shard>) -> v1::GroupState {
-    // The status is taken first. So the machine has applied at least the entries that the status reports.
-    let state = group_state(&group.status());
-    let machine = group.machine().read();
-    let (stats, (index, hash)) = (machine.engine().stats(), machine.checksum().unwrap_or_default());
-    v1::GroupState {
-        series: stats.series,
-        points: stats.points,
-        file_bytes: stats.file_bytes,
-        checksum_index: index.0,
-        checksum: hash,
-        checksum_due: machine.checksum_due().0,
-        ..state
-    }
-}
-
-/// Returns the state of a damaged replica that left service.
-fn damaged_state(shard: ShardId, damage: &Damage) -> v1::GroupState {
-    v1::GroupState { group: shard.0, replica: damage.replica.0, role: "damaged".to_owned(), ..Default::default() }
-}
-
-fn group_state(status: &GroupStatus) -> v1::GroupState {
-    v1::GroupState {
-        group: status.spec.group.0,
-        incarnation: status.spec.incarnation.0,
-        replica: status.spec.replica.0,
-        role: status.role.to_owned(),
-        term: status.term,
-        leader: status.leader.map(|r| r.0),
-        last_index: status.last.map(|i| i.0),
-        committed_index: status.committed.map(|i| i.0),
-        applied_index: status.applied.map(|i| i.0),
-        arrived_bytes: status.arrived.0,
-        arriving_bytes: status.arrived.1,
-        majority_ms: status.majority.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX)),
-        ..Default::default()
-    }
 }
 
 fn create(catalogue: &Catalogue, request: v1::CreateDatabaseRequest) -> Result<Command, Failure> {

@@ -16,6 +16,7 @@ mod propose;
 mod raise;
 mod scan;
 mod scan_plan;
+mod states; // state of the replicas
 mod tags;
 mod transfer;
 mod watch;
@@ -47,8 +48,8 @@ use self::proposal::FailureWithLeader;
 use crate::damage::Damage;
 use crate::meta::Meta;
 use crate::metrics::{Metrics, NodeCollector, ScanMetrics};
+use crate::reports::{Silence, UsageReports};
 use crate::shard::{Shard, ShardVersions};
-use crate::steer::Silence;
 use crate::storage::MemoryPressure;
 
 pub(crate) use convert::nodes as node_list;
@@ -77,6 +78,8 @@ pub(crate) struct Node {
     pub(crate) cluster: Arc<str>,
     /// Newest version of formats and rules that this node can follow.
     pub(crate) newest: ClusterVersion,
+    /// Time at which this process opened the node.
+    pub(crate) started: Timestamp,
     pub(crate) meta: Group<Meta>,
     published: Receiver<Arc<Catalogue>>,
     pub(crate) shards: Arc<RwLock<BTreeMap<ShardId, Group<Shard>>>>,
@@ -98,6 +101,8 @@ pub(crate) struct Node {
     pub(crate) shard_versions: ShardVersions,
     /// Nodes that do not answer this one.
     pub(crate) silence: Arc<Silence>,
+    /// Sizes and write rates that the nodes have reported to this one.
+    pub(crate) usage: Arc<UsageReports>,
     /// First local fault that was found outside of Raft.
     halted: Sender<Option<Halt>>,
     /// Client for calls to the other nodes.
@@ -138,6 +143,7 @@ impl Node {
             clock: Arc::clone(&env.clock),
         };
         Self {
+            started: env.clock.wall(),
             env,
             id,
             cluster,
@@ -154,6 +160,7 @@ impl Node {
             dir: storage.dir.into(),
             stamps: Arc::default(),
             shard_versions: ShardVersions::default(),
+            usage: Arc::default(),
             silence: Arc::default(),
             halted: Sender::new(None),
             client,

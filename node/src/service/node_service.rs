@@ -183,6 +183,7 @@ impl NodeService {
             node: node.as_ref().map_or(0, |node| node.id.0),
             groups: node.as_ref().map_or_else(Vec::new, Node::groups),
             round_trips: node.as_ref().map_or_else(Vec::new, Node::round_trips),
+            logged_groups: node.iter().flat_map(|node| node.meta.logged_groups()).map(|group| group.0).collect(),
             phase: phase.into(),
             cluster: node.as_ref().map_or_else(String::new, |node| node.cluster.to_string()),
             at: Some((*self.advertised).clone()),

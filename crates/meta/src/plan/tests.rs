@@ -97,7 +97,7 @@ fn what_nobody_can_take_waits_for_a_new_node() {
 fn the_copies_of_a_silent_node_are_made_anew_unless_it_will_come_back() {
     let silent = |nodes: &[u32]| {
         let nodes: BTreeSet<_> = nodes.iter().copied().map(NodeId).collect();
-        Reports { now: Timestamp::default(), absent: nodes.clone(), silent: nodes }
+        Reports { absent: nodes.clone(), silent: nodes, ..Reports::default() }
     };
     let mut catalogue = formed(&["a", "a", "a", "b"], 2, 2);
     let reasons = |catalogue: &Catalogue, reports: &Reports| {
@@ -126,6 +126,43 @@ fn a_new_node_gets_its_share_and_one_move_by_hand_stays() {
     assert_eq!(catalogue.apply(&joins(5, "b")), Reply::Joined(NodeId(5)));
     settle(&mut catalogue, &Reports::default());
     assert_eq!(on(&catalogue, 5), 8, "each shard has a copy in the second region");
+}
+
+/// Reports for shards of so many GiB, and so many thousand points a second, from the first shard on.
+fn using(shards: impl IntoIterator<Item = (u64, u64)>) -> Reports {
+    let usage = |(gib, thousands): (u64, u64)| ShardUsage { bytes: gib << 30, points_per_second: thousands * 1_000 };
+    Reports { usage: (1..).map(ShardId).zip(shards.into_iter().map(usage)).collect(), ..Reports::default() }
+}
+
+#[test]
+fn large_and_busy_shards_are_spread_if_that_gains_a_tenth() {
+    // Returns how many of the first node's four shards stay there, if they differ from the four of the second node.
+    let staying = |first: (u64, u64), second: (u64, u64)| {
+        let mut catalogue = formed(&["a", "a"], 8, 1);
+        let on_first = |catalogue: &Catalogue| -> Vec<bool> {
+            catalogue.shards().values().map(|shard| shard.home() == Some(NodeId(1))).collect()
+        };
+        let before = on_first(&catalogue);
+        settle(&mut catalogue, &using(before.iter().map(|is_first| if *is_first { first } else { second })));
+        before.into_iter().zip(on_first(&catalogue)).filter(|both| *both == (true, true)).count()
+    };
+    assert_eq!(staying((100, 0), (1, 0)), 2, "by bytes");
+    assert_eq!(staying((0, 900), (0, 10)), 2, "by write rate");
+    assert_eq!(staying((10, 900), (10, 10)), 2, "by write rate, and others make room");
+    assert_eq!(staying((100, 0), (70, 0)), 4, "380 GiB on the second node would gain too little");
+    assert_eq!(staying((0, 9), (0, 0)), 4, "nobody notices so few writes");
+}
+
+#[test]
+fn leaders_are_spread_but_wait_for_a_node_that_is_away() {
+    let mut catalogue = formed(&["a", "b", "c"], 9, 3);
+    let on_first = |shard: &crate::Shard| Some((shard.id, catalogue.replica_on(shard, NodeId(1))?));
+    catalogue.apply(&Command::PreferLeaders(catalogue.shards().values().filter_map(on_first).collect()));
+    assert_eq!(spread_leaders(&catalogue, &Reports { absent: [NodeId(1)].into(), ..Reports::default() }), []);
+    catalogue.apply(&Command::PreferLeaders(spread_leaders(&catalogue, &Reports::default())));
+    let led_by = |node| catalogue.shards().values().filter(|shard| shard.home() == Some(NodeId(node))).count();
+    assert_eq!([1, 2, 3].map(led_by), [3, 3, 3]);
+    assert_eq!(spread_leaders(&catalogue, &Reports::default()), []);
 }
 
 #[test]
@@ -161,11 +198,12 @@ proptest! {
         later in prop::collection::vec(prop::sample::select(vec!["a", "b", "e"]), 0..3),
         (shards, copies) in (1_u32..20, 1_u8..4),
         gone in prop::collection::btree_set(1_u32..9, 0..3),
+        usage in prop::collection::vec((0_u64..100, 0_u64..100), 0..20),
     ) {
         let copies = copies.min(regions.len() as u8);
         let mut catalogue = formed(&regions, shards, copies);
-        let calm = Reports::default();
-        prop_assert_eq!(plan(&catalogue, &calm), Plan::default(), "what was just placed stays");
+        prop_assert_eq!(plan(&catalogue, &Reports::default()), Plan::default(), "what was just placed stays");
+        let calm = using(usage);
         for (id, region) in (regions.len() as u32 + 1..).zip(&later) {
             catalogue.apply(&joins(id, region));
         }
@@ -177,6 +215,12 @@ proptest! {
         let settled = settle(&mut catalogue, &calm);
         prop_assert_eq!(&settled.stuck, &[]);
         prop_assert_eq!(all.moves.is_empty(), settled.moves.is_empty());
+        let leaders_rest = (0..100).any(|_| {
+            let leaders = spread_leaders(&catalogue, &calm);
+            catalogue.apply(&Command::PreferLeaders(leaders.clone()));
+            leaders.is_empty()
+        });
+        prop_assert!(leaders_rest);
         for node in gone.iter().filter(|_| leaves) {
             prop_assert_eq!(on(&catalogue, node.0), 0);
             prop_assert_eq!(catalogue.apply(&Command::ForgetNode { node: *node }), Reply::Leaving);

@@ -197,6 +197,11 @@ pub(crate) struct GroupLog {
 }
 
 impl GroupLog {
+    /// Returns all groups of which the node's log holds anything.
+    pub(crate) fn all_groups(&self) -> Vec<GroupId> {
+        self.shared.groups().into_iter().map(|(group, _)| group).collect()
+    }
+
     /// Returns the time for which the present write to the disk has lasted; zero if there is none.
     pub(crate) fn writes_for(&self, now: Instant) -> Duration {
         self.shared.writes_for(now)

@@ -136,7 +136,6 @@ impl SharedLog {
         *self.tasks.lock() = tasks;
     }
 
-    #[cfg(test)]
     pub(super) fn groups(&self) -> Vec<Key> {
         let state = self.state.lock();
         let is_known = |group: &GroupIndex| group.metadata != GroupMetadata::default();

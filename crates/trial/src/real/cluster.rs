@@ -79,7 +79,8 @@ impl Cluster {
         let dir = tempfile::tempdir()?;
         let network = apart.then(|| Network::make(NODES)).transpose()?;
         let disk = |node| Disk::make(&dir.path().join(format!("disk{}", node + 1)));
-        let disks = (0..if apart { NODES } else { 0 }).map(disk).collect::<Result<_, _>>()?;
+        let has_disks = kinds.iter().any(|kind| matches!(kind, Kind::PowerCut | Kind::FullDisk | Kind::FailingSync));
+        let disks = (0..if has_disks { NODES } else { 0 }).map(disk).collect::<Result<_, _>>()?;
         let meridian = meridian.to_owned();
         let mut cluster = Self { meridian, nodes: Vec::new(), routers: Vec::new(), network, disks, dir };
         let mut ports = Ports { env: env.clone(), taken: Vec::new() };
@@ -178,16 +179,16 @@ impl Cluster {
     }
 
     /// Pauses a running node, until [`Cluster::resume`].
-    pub(super) fn pause(&self, node: usize) {
+    pub(crate) fn pause(&self, node: usize) {
         self.nodes[node].process.iter().for_each(Process::pause);
     }
 
-    pub(super) fn resume(&self, node: usize) {
+    pub(crate) fn resume(&self, node: usize) {
         self.nodes[node].process.iter().for_each(Process::resume);
     }
 
     /// Returns the network of the nodes.
-    pub(super) fn network(&self) -> Result<&Network, TrialError> {
+    pub(crate) fn network(&self) -> Result<&Network, TrialError> {
         self.network.as_ref().ok_or_else(|| TrialError::Harness("the nodes have no network of their own".into()))
     }
 

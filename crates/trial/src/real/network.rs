@@ -14,7 +14,7 @@ use super::tool;
 pub(super) const HERE: &str = "192.0.2.1";
 
 #[derive(Debug)]
-pub(super) struct Network {
+pub(crate) struct Network {
     nodes: usize,
     /// Links from the nodes to the bridge.
     links: Vec<Link>,
@@ -67,7 +67,7 @@ impl Network {
         command
     }
 
-    pub(super) fn cut(&self, cut: NetworkCut, node: usize) -> io::Result<()> {
+    pub(crate) fn cut(&self, cut: NetworkCut, node: usize) -> io::Result<()> {
         let peers = (0..self.nodes).filter(|peer| *peer != node);
         match cut {
             NetworkCut::Apart => {
@@ -86,12 +86,12 @@ impl Network {
     }
 
     /// Delays all packets to and from a node.
-    pub(super) fn delay(&self, node: usize, by: Duration) {
+    pub(crate) fn delay(&self, node: usize, by: Duration) {
         self.links[node].delay(by);
     }
 
     /// Delivers all packets again, without delay.
-    pub(super) fn heal(&self) -> io::Result<()> {
+    pub(crate) fn heal(&self) -> io::Result<()> {
         self.links.iter().for_each(|link| link.delay(Duration::ZERO));
         (0..self.nodes).try_for_each(|node| nft(node, "flush table ip cut"))
     }

@@ -1,0 +1,73 @@
+//! A new replica votes only once it has nearly all entries of its group. Otherwise a change of members would lower the
+//! number of complete copies.
+//!
+//! Source: `node/src/members.rs`, which waits until the replica lacks less than the writes of a second.
+//!
+//! Sound: the leader shows its members together with the entries that it knows each to have. If it showed them without
+//! the new voter before, under the same leadership, then it has made the change itself, and had heard of these entries.
+//! It looks at its log twice a second, and its clock may be slow, so entries count only after [`LACKS_MAX`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{GroupIncarnation, Invariant, Leadership, NodeReport};
+
+/// Age from which on a new voter has an entry.
+const LACKS_MAX: Duration = Duration::from_secs(4);
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct ReadyVoters {
+    /// For each group, the times at which entries were known to be committed.
+    committed: BTreeMap<GroupIncarnation, Vec<(Duration, u64)>>,
+    /// For each group, the last leadership that was seen, when, and its voters.
+    voters: BTreeMap<GroupIncarnation, (Leadership, Duration, BTreeSet<u64>)>,
+}
+
+impl Invariant for ReadyVoters {
+    const NAME: &'static str = "ready voters";
+
+    fn see(&mut self, look: &NodeReport) -> Result<(), String> {
+        for seen in look.told().filter(|seen| !seen.voters.is_empty()) {
+            let (Some(reign), life) = (seen.reign(), seen.life()) else { continue };
+            let committed = self.committed.entry(life).or_default();
+            let now = (reign, look.asked, seen.voters.keys().copied().collect());
+            if let Some((_, at, before)) = self.voters.insert(life, now).filter(|(before, ..)| *before == reign) {
+                let old = committed.iter().rev().find(|(known, _)| *known + LACKS_MAX <= at).map(|(_, index)| *index);
+                let new = seen.voters.iter().filter(|(replica, _)| !before.contains(replica));
+                if let Some((replica, has)) = new.into_iter().find(|(_, has)| **has < old) {
+                    return Err(format!("r{replica} of {life} votes, and has {has:?} of {old:?} entries"));
+                }
+            }
+            committed.extend(seen.committed.map(|index| (look.at, index)));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::ReplicaReport;
+    use super::super::made::{leader, look, see};
+    use super::*;
+
+    fn led(at: u64, term: u64, voters: &[(u64, Option<u64>)]) -> NodeReport {
+        let voters = voters.iter().copied().collect();
+        let shown = ReplicaReport { committed: Some(100 * at), voters, ..leader(1, term, 100 * at) };
+        let at = Duration::from_secs(at);
+        NodeReport { at, asked: at, ..look(1, shown) }
+    }
+
+    #[test]
+    fn who_lacks_old_entries_does_not_vote_yet() {
+        let old = [(1, Some(9)), (2, None), (3, Some(9))];
+        let after = |at, term, has| {
+            let new = [(1, Some(9)), (3, None), (7, has)];
+            see::<ReadyVoters>([led(1, 5, &old), led(2, 5, &old), led(6, 5, &old), led(at, term, &new)])
+        };
+        assert_eq!(after(7, 5, Some(650)), Ok(()));
+        assert_eq!(after(7, 5, Some(200)), Ok(()), "what is older than four seconds");
+        assert!(after(7, 5, Some(199)).is_err() && after(7, 5, None).is_err());
+        assert_eq!(after(7, 6, None), Ok(()), "a new leader has not heard of it yet");
+    }
+}

@@ -1,0 +1,96 @@
+//! Moves that no rule demands, and that spread the copies better.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use meridian_types::{NodeId, ShardId};
+
+use super::weight::Weight;
+use super::{PlannedMove, Planner, TOWARDS_MAX};
+use crate::moves::MoveReason;
+use crate::place::{Load, seats};
+use crate::sites::{Site, crowd};
+
+/// A copy moves for the number of copies only if its node has more than it should, the other one has fewer, and both
+/// together are off by this. So one move by hand stays as it is.
+const UNEVEN: usize = 3;
+
+/// A node that could get a copy. Kept beside the planner, because each shard is compared with each node.
+struct Room {
+    node: NodeId,
+    at: Site,
+    /// Number of copies that it lacks for its share.
+    under: usize,
+    weight: Weight,
+    takes_more: bool,
+}
+
+impl Planner<'_> {
+    /// Plans moves that spread the copies better.
+    pub(super) fn spread(&mut self) {
+        let nodes = self.nodes_for_copies();
+        self.share = self.shares(&nodes);
+        let mut rooms: Vec<Room> = nodes.into_iter().map(|node| self.room(node)).collect();
+        for shard in self.seats.keys().copied().collect::<Vec<_>>() {
+            if let Some((from, to)) = self.better(shard, &rooms).filter(|_| !self.is_busy(shard)) {
+                self.add(PlannedMove { shard, from: Some(from), to: Some(to), reason: MoveReason::Balance });
+                rooms.iter_mut().filter(|room| [from, to].contains(&room.node)).for_each(|r| *r = self.room(r.node));
+            }
+        }
+    }
+
+    fn room(&self, node: NodeId) -> Room {
+        Room {
+            node,
+            at: self.sites.at(node),
+            under: self.share[&node].saturating_sub(self.copies_on(node)),
+            weight: self.weights.on(node),
+            takes_more: self.towards.get(&node).copied().unwrap_or(0) < TOWARDS_MAX,
+        }
+    }
+
+    /// Returns the number of copies that each of these nodes would have if all shards were placed anew.
+    fn shares(&self, nodes: &[NodeId]) -> BTreeMap<NodeId, usize> {
+        let mut load = Load::empty(&self.sites, nodes.iter().copied());
+        let mut share: BTreeMap<NodeId, usize> = nodes.iter().map(|node| (*node, 0)).collect();
+        for (name, demand) in &self.demands {
+            let own = || self.placements.iter().filter(|(_, placement)| *placement == name).map(|(shard, _)| shard);
+            // What cannot be placed anew stays where it is.
+            let anew = seats(&mut load, &self.sites, demand, own().count() as u32);
+            let anew = anew.unwrap_or_else(|| own().map(|shard| self.seats[shard].clone()).collect());
+            for node in anew.into_iter().flatten() {
+                share.get_mut(&node).into_iter().for_each(|copies| *copies += 1);
+            }
+        }
+        share
+    }
+
+    /// Returns the move of one copy that spreads a shard best, if any does. Better is what helps regions, then zones of
+    /// the same region, then bytes and write rate, then the number of copies on the nodes.
+    fn better(&self, shard: ShardId, rooms: &[Room]) -> Option<(NodeId, NodeId)> {
+        let (seats, demand, copy) = (&self.seats[&shard], self.demand(shard), self.weights.of(shard));
+        let mut best = None;
+        for from in seats.iter().filter(|from| self.share.contains_key(from)) {
+            let (others, site) = (self.others(shard, *from), self.sites.at(*from));
+            let (here, over) = (crowd(&others, site), self.copies_on(*from).saturating_sub(self.share[from]));
+            if here == (0, 0) && over == 0 && copy.is_nothing() {
+                continue;
+            }
+            let source = self.weights.on(*from);
+            for Room { node: to, at, under, weight, .. } in rooms.iter().filter(|room| room.takes_more) {
+                let there = crowd(&others, *at);
+                let Some(regions) = here.0.checked_sub(there.0) else { continue };
+                let zones = if regions == 0 && site.region == at.region { here.1.saturating_sub(there.1) } else { 0 };
+                let gain = copy.gain(source, *weight);
+                let uneven = if over > 0 && *under > 0 { over + under } else { 0 };
+                let evens_weight = gain > 0 && copy.is_worth_moving(source, *weight);
+                let evens_number = gain >= 0 && uneven >= UNEVEN;
+                let is_better = regions > 0 || zones > 0 || there.1 <= here.1 && (evens_weight || evens_number);
+                if is_better && !seats.contains(to) && demand.allows(&others, *at) {
+                    best = best.max(Some(((regions, zones, gain, uneven), Reverse((*from, *to)))));
+                }
+            }
+        }
+        best.map(|(_, Reverse(pair))| pair)
+    }
+}

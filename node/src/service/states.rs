@@ -1,0 +1,74 @@
+//! State of this node's replicas, as `NodeStatus` reports it.
+
+use meridian_proto::v1;
+use meridian_raft::{Group, GroupStatus};
+use meridian_types::{ShardId, Stamp};
+
+use super::Node;
+use crate::damage::Damage;
+use crate::shard::Shard;
+
+impl Node {
+    /// Returns the state of all replicas on this node.
+    pub(crate) fn groups(&self) -> Vec<v1::GroupState> {
+        let shards = self.shards.read().clone();
+        let damaged =
+            self.damages.lock().iter().map(|(shard, damage)| damaged_state(*shard, damage)).collect::<Vec<_>>();
+        let running = shards.iter().filter(|(shard, _)| damaged.iter().all(|state| state.group != shard.0));
+        let (meta, now) = (group_state(&self.meta.status()), Stamp(self.hybrid_time().nanos()));
+        std::iter::once(meta).chain(running.map(|(_, group)| shard_state(group, now))).chain(damaged.clone()).collect()
+    }
+
+    /// Returns the round-trip times to the other nodes.
+    pub(crate) fn round_trips(&self) -> Vec<v1::RoundTrip> {
+        let us = |took: std::time::Duration| u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        self.meta.round_trips().into_iter().map(|(node, took)| v1::RoundTrip { node: node.0, us: us(took) }).collect()
+    }
+}
+
+fn shard_state(group: &Group<Shard>, now: Stamp) -> v1::GroupState {
+    // The status is taken first. So the machine has applied at least the entries that the status reports.
+    let state = group_state(&group.status());
+    let machine = group.machine().read();
+    let (stats, (index, hash)) = (machine.engine().stats(), machine.checksum().unwrap_or_default());
+    v1::GroupState {
+        series: stats.series,
+        points: stats.points,
+        file_bytes: stats.file_bytes,
+        points_per_second: machine.write_rate.per_second(now) as u64,
+        checksum_index: index.0,
+        checksum: hash,
+        checksum_due: machine.checksum_due().0,
+        ..state
+    }
+}
+
+/// Returns the state of a damaged replica that left service.
+fn damaged_state(shard: ShardId, damage: &Damage) -> v1::GroupState {
+    v1::GroupState { group: shard.0, replica: damage.replica.0, role: "damaged".to_owned(), ..Default::default() }
+}
+
+fn group_state(status: &GroupStatus) -> v1::GroupState {
+    let matched = |replica| status.replication.get(&replica).filter(|index| index.0 > 0).map(|index| index.0);
+    let members = status.members.iter().map(|(replica, votes)| v1::GroupMember {
+        replica: replica.0,
+        votes: *votes,
+        matched_index: matched(*replica),
+    });
+    v1::GroupState {
+        members: members.collect(),
+        group: status.spec.group.0,
+        incarnation: status.spec.incarnation.0,
+        replica: status.spec.replica.0,
+        role: status.role.to_owned(),
+        term: status.term,
+        leader: status.leader.map(|r| r.0),
+        last_index: status.last.map(|i| i.0),
+        committed_index: status.committed.map(|i| i.0),
+        applied_index: status.applied.map(|i| i.0),
+        arrived_bytes: status.arrived.0,
+        arriving_bytes: status.arrived.1,
+        majority_ms: status.majority.map(|ago| u64::try_from(ago.as_millis()).unwrap_or(u64::MAX)),
+        ..Default::default()
+    }
+}
