@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use meridian_env::Env;
+use meridian_meta::PLACEMENT_DEFAULT;
 use meridian_proto::v1;
 use meridian_trial::moves::{cluster_status, open_moves};
 use meridian_trial::{TrialError, Violation, statuses};
@@ -34,7 +35,9 @@ pub(crate) async fn check(env: &Env, shape: &Shape, clients: &Clients) -> Result
     let nodes: Vec<&v1::Node> = status.nodes.iter().flat_map(|state| &state.node).collect();
     ensure(nodes.len() + removed.len() == shape.nodes as usize, || format!("one of {removed:?} is back: {nodes:?}"))?;
     for shard in &status.shards {
-        let rules = status.placements.iter().find(|rules| rules.name == shard.placement);
+        let rules = status.placements.iter().find(|rules| {
+            rules.name == shard.placement || shard.placement.is_empty() && rules.name == PLACEMENT_DEFAULT
+        });
         ensure(rules.is_some_and(|rules| obeys(shard, rules, &nodes)), || {
             format!("{shard:?} breaks {rules:?} on {nodes:?}")
         })?;

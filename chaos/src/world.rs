@@ -21,6 +21,8 @@ use crate::{time, upgrade};
 
 /// Host of the client that plays a story.
 pub(crate) const PEOPLE: &str = "people";
+/// Shortest time of a message.
+const WAY_MIN: Duration = Duration::from_millis(1);
 /// Share of messages that a lossy link loses.
 const LOSS: f64 = 0.02;
 
@@ -57,7 +59,7 @@ impl World {
         let sim = turmoil::Builder::new()
             .simulation_duration(limit)
             .tick_duration(Duration::from_millis(1))
-            .min_message_latency(Duration::from_millis(1))
+            .min_message_latency(WAY_MIN)
             .max_message_latency(NEAR)
             .tcp_capacity(65_536)
             .rng_seed(rng.child("network").u64())
@@ -378,7 +380,11 @@ impl World {
     /// Puts a host into a city.
     pub(crate) fn stand(&mut self, host: &str, city: City) {
         self.stands.insert(host.to_owned(), city);
-        self.others(host).for_each(|other| self.set_way(host, &other, Duration::ZERO));
+        for other in self.others(host) {
+            // A link between two cities has a shortest time, too, which must go if both are in one city.
+            self.sim.set_link_latency(host, &*other, WAY_MIN);
+            self.set_way(host, &other, Duration::ZERO);
+        }
     }
 
     /// Sets the time of messages between two hosts: a fixed time between cities, and a longest time elsewhere. On a

@@ -98,7 +98,9 @@ impl MemberKeeper {
                 group.add_learner(replica, on, context.deadline).await.map_err(|error| error.to_string())
             }
             (MembershipStep::SetVoters, _) => set_voters(node, catalogue, group, (&wanted, &seen), moving).await,
-            (MembershipStep::Switch, Some(moving)) if hears_majorities(groups, group, &wanted.voters, moving) => {
+            (MembershipStep::Switch, Some(moving))
+                if hears_majorities(groups, group, &wanted.voters, (moving, recent)) =>
+            {
                 let request = step_request(moving.id, &MoveStep::Switch);
                 node.client.step_move(&context, request).await.map(drop).map_err(|failure| failure.to_string())
             }
@@ -158,9 +160,16 @@ async fn is_settled(group: &Group<Shard>, seen: &MembershipId, at: Instant) -> b
     group.read_index(at).await.is_ok() && group.membership_id() == *seen
 }
 
-/// True if a majority has answered just now, both of the voters before a move and of those after it.
-fn hears_majorities(groups: &Groups, group: &Group<Shard>, before: &Replicas, moving: &Move) -> bool {
-    let mut heard: Vec<ReplicaId> = group.successors().iter().map(|other| other.replica).collect();
+/// True if a majority has answered just now and has the entry `recent`, both of the voters before a move and of those
+/// after it.
+fn hears_majorities(
+    groups: &Groups,
+    group: &Group<Shard>,
+    before: &Replicas,
+    (moving, recent): (&Move, Option<LogIndex>),
+) -> bool {
+    let mut heard: Vec<ReplicaId> =
+        group.successors().iter().filter(|other| other.last >= recent).map(|other| other.replica).collect();
     heard.push(group.spec().replica);
     heard.extend(moving.to.filter(|to| groups.reachable().contains(&(to.node, true))).map(|to| to.id));
     let is_majority = |voters: &[ReplicaId]| 2 * voters.iter().filter(|id| heard.contains(id)).count() > voters.len();

@@ -27,6 +27,8 @@ use crate::types::{LogId, Payload, Reply, StoredMembership, TypeConfig};
 /// Most entries in one batch, and the bytes after which a batch takes no more.
 const BATCH_ENTRIES_MAX: usize = 256;
 const BATCH_BYTES_MAX: usize = 4 << 20;
+/// Smaller batches are stored in less time than it takes to give up the CPU and get it back.
+const YIELD_BYTES_MIN: usize = 2 << 10;
 /// A replica is behind if more entries than this are committed after the current batch.
 const BEHIND_MAX: u64 = 8;
 
@@ -113,6 +115,7 @@ impl<M: Machine> Adapter<M> {
         let span = tracing::debug_span!("apply", group = %self.spec.group, replica = %self.spec.replica);
         let job = move || {
             let mut left = entries.len();
+            let is_long = entries.iter().map(|entry| entry.payload.len()).sum::<usize>() > YIELD_BYTES_MIN;
             let mut answer = |place: usize, reply| {
                 let (id, responder) = &mut waiting[place];
                 jobs.note_applied(*id);
@@ -120,7 +123,7 @@ impl<M: Machine> Adapter<M> {
                 if let Some(responder) = responder.take() {
                     responder.send(Reply(Some(Box::new(reply))));
                 }
-                if left == 0 && !is_behind {
+                if left == 0 && is_long && !is_behind {
                     // Gives way to threads that send answers and sync the log. The scheduler would otherwise let this
                     // thread go on for milliseconds. Yielding costs the thread its share of the CPU, so a replica that
                     // is behind must not yield: it would fall back for good.

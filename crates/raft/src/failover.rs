@@ -33,17 +33,16 @@ const ROUNDS: u32 = 2;
 /// Reports the node at the other end of a stream once the stream has ended, for whatever reason.
 pub(crate) struct StreamEnd {
     pub(crate) from: NodeId,
-    pub(crate) ended: mpsc::UnboundedSender<NodeId>,
+    pub(crate) peers: Arc<Peers>,
 }
 
 impl Drop for StreamEnd {
     fn drop(&mut self) {
-        // Nobody listens any more once the node stops.
-        let _ = self.ended.send(self.from);
+        self.peers.suspect(self.from);
     }
 }
 
-/// Checks each node whose stream has ended, and starts elections in the groups that it led if its process has ended.
+/// Checks each suspected node, and starts elections in the groups that it led if its process has ended.
 pub(crate) async fn watch(
     mut ended: mpsc::UnboundedReceiver<NodeId>,
     peers: Weak<Peers>,

@@ -31,9 +31,8 @@ const SNAPSHOT_KNOWN_STEP: Duration = Duration::from_millis(500);
 const SNAPSHOT_KNOWN_STEPS: usize = 10;
 /// Time that a stopped replica has to finish the entries that it is applying.
 const STOP_MAX: Duration = Duration::from_secs(10);
-/// Bound for the log during a snapshot transfer, as a multiple of the tail that is kept for slow followers. The
-/// follower needs the log entries behind the snapshot. If it needs more than this, it gets another snapshot, and has
-/// most of that already.
+/// Bound for the log while a follower catches up, as a multiple of the tail that is always kept. If it needs more than
+/// this, it gets another snapshot, and has most of that already.
 const TAILS_MAX: u64 = 8;
 
 /// Reason why a proposal has no reply.
@@ -317,11 +316,12 @@ impl<M: Machine> Group<M> {
     }
 
     /// Purges log entries that the machine's files cover. Keeps about `keep_bytes` of them, so that slow followers do
-    /// not need a snapshot. While a snapshot is being sent, also keeps the entries that its receiver will need next,
-    /// within a bound.
+    /// not need a snapshot. Within a bound, also keeps the entries that a replica needs next which answers, or which
+    /// gets a snapshot. Otherwise one that catches up could be overtaken again and again.
     pub async fn purge(&self, keep_bytes: u64) -> Result<(), Halt> {
         let Some(mut upto) = self.log().index_keeping(keep_bytes) else { return Ok(()) };
-        if let Some(needed_after) = self.parts.network.transfers.needed_after(self.spec.group) {
+        let sent = self.parts.network.transfers.needed_after(self.spec.group);
+        if let Some(needed_after) = sent.into_iter().chain(self.slowest_follower()).min() {
             let bound = self.log().index_keeping(keep_bytes.saturating_mul(TAILS_MAX));
             upto = upto.min(bound.map_or(needed_after, |bound| bound.max(needed_after)));
         }

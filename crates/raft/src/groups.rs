@@ -66,8 +66,6 @@ pub struct Groups {
     incoming: Arc<Path>,
     replicas: Replicas,
     halted: watch::Sender<Option<Halt>>,
-    /// Takes the sender of each append stream that has ended.
-    ended_streams: mpsc::UnboundedSender<NodeId>,
 }
 
 impl std::fmt::Debug for Groups {
@@ -80,9 +78,9 @@ impl Groups {
     /// Opens the node's log in `dir`, and prepares to start groups.
     pub async fn open(env: Env, dir: &Path, config: GroupsConfig) -> Result<Self, Halt> {
         let log = Log::open(&env, dir, config.log).await?;
-        let peers = Arc::new(Peers::new(env.clone(), config.cluster.into(), config.node, config.timing));
+        let (suspects, ended) = mpsc::unbounded_channel();
+        let peers = Arc::new(Peers::new(env.clone(), config.cluster.into(), config.node, config.timing, suspects));
         let transfers = Arc::new(Transfers::new(Arc::clone(&env.clock), config.snapshot_bytes_per_second));
-        let (ended_streams, ended) = mpsc::unbounded_channel();
         let groups = Self {
             env,
             timing: config.timing,
@@ -92,7 +90,6 @@ impl Groups {
             incoming: config.incoming.into(),
             replicas: Replicas::default(),
             halted: watch::Sender::new(None),
-            ended_streams,
         };
         let (log, halted) = (groups.log.clone(), groups.halted.clone());
         tokio::spawn(async move { halt(&halted, log.failed().await) });
@@ -216,7 +213,7 @@ impl Groups {
     /// Returns the gRPC service that other nodes' replicas call.
     pub fn service(&self) -> tonic::service::Routes {
         let (peers, replicas) = (Arc::clone(&self.peers), Arc::clone(&self.replicas));
-        let service = Service { peers, replicas, full: self.log.full(), ended: self.ended_streams.clone() };
+        let service = Service { peers, replicas, full: self.log.full() };
         tonic::service::Routes::new(service.server())
     }
 

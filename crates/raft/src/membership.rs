@@ -193,6 +193,16 @@ impl<M: Machine> Group<M> {
         successors
     }
 
+    /// On the leader, returns the last entry of the replica that is furthest behind, among those whose nodes answer.
+    pub(crate) fn slowest_follower(&self) -> Option<u64> {
+        let (metrics, peers) = (self.raft().metrics(), self.peers());
+        let metrics = metrics.borrow_watched();
+        let (membership, now) = (metrics.membership_config.membership(), peers.clock().now());
+        let answers = |id| membership.get_node(id).is_some_and(|member| peers.distances().is_heard(member.node, now));
+        let followers = metrics.replication.iter().flatten().filter(|(id, _)| answers(id));
+        followers.map(|(_, last)| last.map_or(0, |last| last.index)).min()
+    }
+
     /// True if enough voters have answered recently to elect a leader, including this replica.
     pub fn hears_majority(&self) -> bool {
         let (effective, peers) = (self.effective(), self.peers());

@@ -41,6 +41,10 @@ pub(crate) type RpcError = RPCError<TypeConfig>;
 /// than those.
 const STREAM_IDLE_MIN: Duration = Duration::from_secs(1);
 
+/// Pause after an append has failed. It is short, because the next write may need this replica for its majority.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// The same if the replica's node answers no call at all.
+const SILENT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Pause between two tries to send a snapshot.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -295,7 +299,15 @@ impl RaftNetworkV2<TypeConfig> for Link {
     fn backoff(&self) -> Option<Backoff> {
         // The reason why a snapshot fails, such as a full disk, often lasts for a while, and each try lists and opens
         // files.
-        (self.purpose == Purpose::Bulk).then(|| Backoff::new(std::iter::repeat(SNAPSHOT_RETRY_INTERVAL)))
+        if self.purpose == Purpose::Bulk {
+            return Some(Backoff::new(std::iter::repeat(SNAPSHOT_RETRY_INTERVAL)));
+        }
+        let (peers, node) = (Arc::clone(&self.peers), self.node);
+        let pause = move || match peers.distances().is_heard(node, peers.clock().now()) {
+            true => RETRY_INTERVAL,
+            false => SILENT_RETRY_INTERVAL,
+        };
+        Some(Backoff::new(std::iter::repeat_with(pause)))
     }
 }
 

@@ -11,7 +11,7 @@ use meridian_proto::v1::peer_client::PeerClient;
 use meridian_proto::{PROTOCOL_VERSION, failure_of, v1};
 use meridian_types::{Code, NodeId, limits};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tonic::metadata::MetadataMap;
 
 use crate::confirm::ConfirmTimes;
@@ -38,7 +38,8 @@ pub(crate) enum Purpose {
 /// An open channel, with its address.
 type OpenChannel = (Arc<str>, NodeChannel);
 
-/// Identity of this node, with the addresses of its peers and the connections to them.
+/// Identity of this node, with the addresses of its peers and the connections to them. Wide because all groups
+/// share it.
 #[derive(Debug)]
 pub(crate) struct Peers {
     pub(crate) env: Env,
@@ -57,10 +58,18 @@ pub(crate) struct Peers {
     removed: Mutex<BTreeSet<NodeId>>,
     /// True once another node has said that this one was removed.
     is_removed: watch::Sender<bool>,
+    /// Takes nodes whose processes may have ended.
+    suspects: mpsc::UnboundedSender<NodeId>,
 }
 
 impl Peers {
-    pub(crate) fn new(env: Env, cluster: Arc<str>, node: NodeId, timing: Timing) -> Self {
+    pub(crate) fn new(
+        env: Env,
+        cluster: Arc<str>,
+        node: NodeId,
+        timing: Timing,
+        suspects: mpsc::UnboundedSender<NodeId>,
+    ) -> Self {
         Self {
             env,
             cluster,
@@ -75,6 +84,7 @@ impl Peers {
             channels: Mutex::default(),
             removed: Mutex::default(),
             is_removed: watch::Sender::new(false),
+            suspects,
         }
     }
 
@@ -86,6 +96,14 @@ impl Peers {
         let mut addresses = self.addresses.lock();
         let since = addresses.get(&node).map_or_else(|| self.env.clock.now(), |(_, since)| *since);
         addresses.insert(node, (address.into(), since));
+    }
+
+    /// Has `failover` check if the process of a node has ended.
+    pub(crate) fn suspect(&self, node: NodeId) {
+        if node != self.node {
+            // Nobody listens any more once this node stops.
+            let _ = self.suspects.send(node);
+        }
     }
 
     /// Ends all contact with a node that was removed from the cluster.

@@ -12,7 +12,7 @@ use meridian_proto::{PROTOCOL_VERSION, failure_of, status_of, v1};
 use meridian_types::{Code, Failure, GroupId, Incarnation, NodeId, ReplicaId, limits};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use parking_lot::RwLock;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::entry::EntryError;
@@ -85,8 +85,6 @@ pub(crate) struct Service {
     pub(crate) replicas: Replicas,
     /// True while the disk is too full for the log to take more entries.
     pub(crate) full: watch::Receiver<bool>,
-    /// Takes the sender of each append stream that has ended.
-    pub(crate) ended: mpsc::UnboundedSender<NodeId>,
 }
 
 impl Service {
@@ -208,7 +206,7 @@ impl Peer for Service {
         let replica = self.replica(first.group, first.vote)?;
         let (full, previous_crc) = (self.full.clone(), first.previous_crc);
         // Requests that are refused here are sent again when the stream is reopened.
-        let end = StreamEnd { from, ended: self.ended.clone() };
+        let end = StreamEnd { from, peers: Arc::clone(&self.peers) };
         let requests = requests(first, stream).take_while(move |_| {
             // Moves the guard into the stream, so that it is dropped with it.
             let _ = &end;

@@ -20,6 +20,9 @@ impl<M: Machine> Group<M> {
             let metrics = metrics.borrow_watched();
             (metrics.vote.leader_id.term, metrics.state == ServerState::Leader)
         };
+        // The caller may have come here because the leader refuses connections. A follower that has no stream from the
+        // leader at the moment would not notice that.
+        self.leader().into_iter().for_each(|leader| self.peers().suspect(leader));
         let next = async {
             loop {
                 {
