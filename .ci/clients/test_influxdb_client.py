@@ -13,6 +13,7 @@ import re
 import subprocess
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from influxdb_client import (
     BucketRetentionRules,
@@ -156,6 +157,28 @@ class InfluxdbClient(unittest.TestCase):
                 for name, value in point.fields.items():
                     told = f"{measurement} {key} {name}: {got[key][name]!r} for {value!r}"
                     self.assertTrue(same(got[key][name], value), told)
+
+    def test_small_writes_of_many_clients_have_their_own_outcomes(self):
+        api = self.client.write_api(write_options=SYNCHRONOUS)
+
+        def write(number):
+            """Every fifth request has a line of a wrong type, and every seventh a field that is new."""
+            fields = {"value": number} | ({f"new_{number}": True} if number % 7 == 0 else {})
+            sent = [Sent("crowd", {"host": f"h{host}"}, fields, BASE + number, WritePrecision.S) for host in range(4)]
+            lines = [point.line() for point in sent]
+            if number % 5 < 4:
+                api.write(BUCKET, record=lines, write_precision=WritePrecision.S)
+                return sent
+            with self.assertRaises(ApiException) as refused:
+                api.write(BUCKET, record=[*lines, 'crowd value="text"'], write_precision=WritePrecision.S)
+            self.assertEqual(refused.exception.status, 400)
+            self.assertIn("line 5", refused.exception.message)
+            return sent
+
+        first = write(0)
+        with ThreadPoolExecutor(16) as pool:
+            others = [point for sent in pool.map(write, range(1, 400)) for point in sent]
+        self.assert_reads_back(first + others)
 
     def test_ping(self):
         self.assertTrue(self.client.ping())

@@ -152,12 +152,22 @@ fn main() -> ExitCode {
 fn start(cli: Cli) -> Result<(), CliError> {
     let cli = Cli { log: cli.log.or(cli.command.log_default()), ..cli };
     cli.log.start()?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(CliError::Start)?;
+    let runtime = runtime().map_err(CliError::Start)?;
     let env = real::env().map_err(CliError::Start)?;
     let outcome = runtime.block_on(run(cli, env));
     // A thread may still wait for stdin; the end of the process ends it.
     runtime.shutdown_background();
     outcome
+}
+
+/// Makes the async runtime, with a thread for every second core. The other cores are for the threads that parse, sync,
+/// apply and scan. More threads would mostly wake each other.
+fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        builder.worker_threads(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)));
+    }
+    builder.enable_all().build()
 }
 
 async fn run(cli: Cli, env: Env) -> Result<(), CliError> {

@@ -16,7 +16,7 @@ use crate::Config;
 use crate::metrics::Metrics;
 use crate::ready::ReadyCache;
 use crate::tags::KnownTags;
-use crate::write::{Budget, SeriesCache};
+use crate::write::{Budget, Combiner, SeriesCache};
 
 /// Limit on the queries in progress. Each one buffers a window of bytes for each shard.
 const QUERIES_MAX: usize = 128;
@@ -25,7 +25,7 @@ pub(crate) const QUERY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 /// Longest timeout that a client may set for a query.
 pub(crate) const QUERY_TIMEOUT_MAX: Duration = Duration::from_hours(24);
 
-/// Shared state of one router.
+/// Shared state of one router. Wide because every path through the router takes this one handle.
 #[derive(Debug)]
 pub(crate) struct RouterState {
     pub(crate) env: Env,
@@ -35,6 +35,7 @@ pub(crate) struct RouterState {
     pub(crate) sessions: Sessions,
     pub(crate) series_cache: Arc<SeriesCache>,
     pub(crate) budget: Budget,
+    pub(crate) combiner: Combiner,
     pub(crate) queries: Arc<Semaphore>,
     pub(crate) metrics: Metrics,
     pub(crate) ready: ReadyCache,
@@ -52,6 +53,7 @@ impl RouterState {
             sessions: Sessions::new(&env),
             series_cache: Arc::new(SeriesCache::new(&env.rng)),
             budget: Budget::default(),
+            combiner: Combiner::default(),
             queries: Arc::new(Semaphore::new(QUERIES_MAX)),
             metrics: Metrics::default(),
             ready: ReadyCache::default(),

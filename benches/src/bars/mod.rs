@@ -4,9 +4,11 @@
 //! A bar that could not be measured does not hold, because missing figures must not look like good ones. If one
 //! measurement fails, the others still count.
 
+mod clients; // thousands of connections
 mod disk; // the disk alone
 mod idle; // a cluster without work
 mod lines; // line protocol against VictoriaMetrics
+mod million; // a million series, asked and started
 mod table; // the bars, and their report
 mod writes; // measurements of Meridian alone
 
@@ -91,6 +93,7 @@ struct Effort {
     engine_points: u64,
     half_load_seconds: u64,
     idle_seconds: u64,
+    client_seconds: u64,
     /// Appends with fdatasync before the run at half load, and as many after it.
     syncs: u32,
     /// Executions of each query type.
@@ -105,6 +108,7 @@ const FULL: Effort = Effort {
     engine_points: 40_000_000,
     half_load_seconds: 30,
     idle_seconds: 60,
+    client_seconds: 20,
     syncs: 2_000,
     executions: 20,
 };
@@ -116,6 +120,7 @@ const QUICK: Effort = Effort {
     engine_points: 20_000_000,
     half_load_seconds: 10,
     idle_seconds: 15,
+    client_seconds: 5,
     syncs: 500,
     executions: 5,
 };
@@ -143,6 +148,8 @@ async fn measure(env: &Env, args: &Args, program: &Path) -> Vec<Figure> {
         let made = match measure {
             Measure::Compare => lines::large(env, program, &parent, &effort).await,
             Measure::Small => lines::small(env, program, &parent, &effort).await,
+            Measure::Clients => clients::clients(env, program, &parent, &effort).await,
+            Measure::Million => million::million(env, program, &parent).await,
             Measure::Frames => writes::frames(env, program, &parent, &effort).await,
             Measure::Series => writes::series(env, program, &parent, &effort).await,
             Measure::Engine => engine_alone(&parent, &effort),

@@ -24,6 +24,10 @@ pub(crate) enum Measure {
     Frames,
     /// Frames of a million series and of ten thousand.
     Series,
+    /// Thousands of connections that write once a second, against VictoriaMetrics.
+    Clients,
+    /// Memory, queries and the start with a million series, against VictoriaMetrics.
+    Million,
     /// The storage of one shard alone.
     Engine,
     /// The query types of TSBS, against all peers.
@@ -47,7 +51,7 @@ pub(crate) struct Bar {
 }
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 14] = [
+pub(crate) const BARS: [Bar; 21] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
@@ -137,6 +141,69 @@ pub(crate) const BARS: [Bar; 14] = [
         aim: 0.8,
         measure: Measure::Series,
         command: "bars --only series",
+    },
+    Bar {
+        key: "clients_2000_rate_ratio",
+        name: "2,000 connections: rate by VictoriaMetrics'",
+        rule: Rule::AtLeast,
+        bar: 0.95,
+        aim: 0.99,
+        measure: Measure::Clients,
+        command: "bars --only clients",
+    },
+    Bar {
+        key: "clients_10000_rate_ratio",
+        name: "the same of 10,000 connections",
+        rule: Rule::AtLeast,
+        bar: 0.95,
+        aim: 0.99,
+        measure: Measure::Clients,
+        command: "bars --only clients",
+    },
+    Bar {
+        key: "clients_memory_gib",
+        name: "10,000 connections: GiB of memory",
+        rule: Rule::AtMost,
+        bar: 1.0,
+        aim: 1.0,
+        measure: Measure::Clients,
+        command: "bars --only clients",
+    },
+    Bar {
+        key: "million_count_ratio",
+        name: "1 M series: a count's time by VictoriaMetrics'",
+        rule: Rule::AtMost,
+        bar: 1.0,
+        aim: 0.5,
+        measure: Measure::Million,
+        command: "bars --only million",
+    },
+    Bar {
+        key: "million_newest_ratio",
+        name: "the same of the newest row of each",
+        rule: Rule::AtMost,
+        bar: 1.0,
+        aim: 0.5,
+        measure: Measure::Million,
+        command: "bars --only million",
+    },
+    Bar {
+        key: "million_memory_ratio",
+        name: "1 M series: memory by VictoriaMetrics'",
+        rule: Rule::AtMost,
+        bar: 1.5,
+        aim: 1.0,
+        measure: Measure::Million,
+        command: "bars --only million",
+    },
+    Bar {
+        key: "million_start_seconds",
+        name: "1 M series: seconds to start after kill -9",
+        rule: Rule::AtMost,
+        bar: 5.0,
+        aim: 2.0,
+        measure: Measure::Million,
+        command: "bars --only million",
     },
     Bar {
         key: "engine_series_ratio",

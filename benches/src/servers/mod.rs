@@ -213,6 +213,15 @@ impl Server {
         }
     }
 
+    /// Ends it as `kill -9` does, and starts it again. Returns the time from the start until it is ready.
+    pub(crate) async fn kill_and_start(&mut self) -> Result<Duration, ServerError> {
+        self.process.kill();
+        let began = self.env.clock.now();
+        self.process = spawn(self.product, &self.program, &self.place, self.dir.path())?;
+        self.ready().await?;
+        Ok(self.env.clock.now() - began)
+    }
+
     /// Returns its size on disk.
     pub(crate) fn stored(&self) -> Result<Stored, ServerError> {
         let mut stored = Stored::default();

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use futures::{FutureExt, TryStreamExt, stream};
 use meridian_env::Context;
 use meridian_proto::v1;
-use meridian_types::{Code, DatabaseId, Failure, ShardId};
+use meridian_types::{Code, DatabaseId, Failure, NodeId, ShardId};
 
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+use crate::scan::shard_refs;
 use crate::tags::ASKED_MAX;
 
 impl Cluster {
@@ -31,47 +32,59 @@ impl Cluster {
             traceparent: context.traceparent().to_owned(),
             ..Default::default()
         };
-        let asks: Vec<_> = shards.iter().map(|shard| Ok(self.names_in(context, *shard, request.clone()))).collect();
-        let asks = stream::iter(asks).try_buffer_unordered(ASKED_MAX);
+        let by_leader = self.by_leader(shards).into_iter();
+        let asks: Vec<_> =
+            by_leader.map(|(leader, led)| Ok(self.names_of_led(context, leader, led, &request))).collect();
         let join = async |mut all: BTreeSet<String>, some: Vec<String>| {
             all.extend(some);
             Ok(all)
         };
-        asks.try_fold(BTreeSet::new(), join).await
+        stream::iter(asks).try_buffer_unordered(ASKED_MAX).try_fold(BTreeSet::new(), join).await
     }
 
-    async fn names_in(
+    /// Asks a node for all shards that it leads in one call. If that fails, asks the leader of each shard.
+    async fn names_of_led(
         &self,
         context: &Context,
-        shard: ShardId,
-        request: v1::NamesRequest,
+        leader: Option<(NodeId, Arc<str>)>,
+        shards: Vec<ShardId>,
+        request: &v1::NamesRequest,
     ) -> Result<Vec<String>, Failure> {
-        let call = |_, address: Arc<str>| {
-            let mut request = v1::NamesRequest { shard: shard.0, ..request.clone() };
-            async move {
-                let not_known = || Failure::new(Code::NotReady, format!("{shard} is not known here yet"));
-                let map = self.map();
-                let known =
-                    map.shards.get(&shard).ok_or_else(|| FailedAttempt { failure: not_known(), leader: None })?;
-                let left = context.deadline.saturating_duration_since(self.inner.env.clock.now());
-                request.incarnation = known.incarnation.0;
-                request.deadline_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
-                // The call changes nothing, so it may be repeated after any failure.
-                let failed = |status: tonic::Status| FailedAttempt::status(&status, false);
-                let mut replies =
-                    self.inner.channels.scans(&address).names(request).await.map_err(failed)?.into_inner();
-                let mut names = Vec::new();
-                while let Some(part) = replies.message().await.map_err(failed)? {
-                    names.extend(part.names);
-                    if part.end {
-                        return Ok(names);
-                    }
-                }
-                let failure = Failure::new(Code::Unreachable, "a node's answer broke off");
-                Err(FailedAttempt { failure, leader: None })
+        if let Some((node, address)) = leader.filter(|_| shards.len() > 1) {
+            let call = self.names_at(context, &shards, request, address).boxed();
+            if let Ok(names) = self.try_on(context, node, AttemptLimit::Repeatable, call).await {
+                return Ok(names);
             }
-            .boxed()
+        }
+        let alone = |shard: ShardId| async move {
+            let shards = [shard];
+            let call = |_, address| self.names_at(context, &shards, request, address).boxed();
+            self.on_leader(context, shard.into(), AttemptLimit::Repeatable, call).await
         };
-        self.on_leader(context, shard.into(), AttemptLimit::Repeatable, call).await
+        let asks: Vec<_> = shards.into_iter().map(|shard| Ok(alone(shard))).collect();
+        stream::iter(asks).try_buffer_unordered(ASKED_MAX).try_concat().await
+    }
+
+    async fn names_at(
+        &self,
+        context: &Context,
+        shards: &[ShardId],
+        request: &v1::NamesRequest,
+        address: Arc<str>,
+    ) -> Result<Vec<String>, FailedAttempt> {
+        let left = context.deadline.saturating_duration_since(self.inner.env.clock.now());
+        let deadline_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
+        let request = v1::NamesRequest { shards: shard_refs(&self.map(), shards)?, deadline_ms, ..request.clone() };
+        // The call changes nothing, so it may be repeated after any failure.
+        let failed = |status: tonic::Status| FailedAttempt::status(&status, false);
+        let mut replies = self.inner.channels.scans(&address).names(request).await.map_err(failed)?.into_inner();
+        let mut names = Vec::new();
+        while let Some(part) = replies.message().await.map_err(failed)? {
+            names.extend(part.names);
+            if part.end {
+                return Ok(names);
+            }
+        }
+        Err(FailedAttempt { failure: Failure::new(Code::Unreachable, "a node's answer broke off"), leader: None })
     }
 }

@@ -16,6 +16,7 @@ use meridian_proto::{failure_of, v1};
 use meridian_types::{Code, DatabaseId, Failure, GroupId, Kind, NodeId, ReplicaId, ShardId, Witness};
 
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+use crate::map::Map;
 use crate::votes::Votes;
 
 /// Interval at which a node reports that it is at work on a scan. Several reports fit into the time after which it
@@ -166,10 +167,7 @@ impl Cluster {
         may_gather: bool,
         question: Question<'_>,
     ) -> Result<Vec<Scan>, Failure> {
-        let mut by_leader: BTreeMap<_, Vec<ShardId>> = BTreeMap::new();
-        for shard in shards {
-            by_leader.entry(self.known_leader((*shard).into())).or_default().push(*shard);
-        }
+        let by_leader = self.by_leader(shards);
         let asked = by_leader.keys().flatten().map(|(node, _)| *node).collect();
         let is_gathered = may_gather && self.hold_majorities(shards, &asked);
         let others = |led: &[ShardId]| -> Vec<ShardId> {
@@ -189,6 +187,15 @@ impl Cluster {
             }
         });
         Ok(try_join_all(scans).await?.into_iter().flatten().collect())
+    }
+
+    /// Groups shards by their last known leaders.
+    pub(crate) fn by_leader(&self, shards: &[ShardId]) -> BTreeMap<Option<(NodeId, Arc<str>)>, Vec<ShardId>> {
+        let mut by_leader: BTreeMap<_, Vec<ShardId>> = BTreeMap::new();
+        for shard in shards {
+            by_leader.entry(self.known_leader((*shard).into())).or_default().push(*shard);
+        }
+        by_leader
     }
 
     /// Records that a replica which claims to lead a shard may be deposed by the one that this vote is for.
@@ -254,23 +261,16 @@ impl Cluster {
         (node, address): (NodeId, Arc<str>),
     ) -> Result<Scan, FailedAttempt> {
         let map = self.map();
-        let known = |shard: &ShardId| {
-            let known = map.shards.get(shard).ok_or_else(|| FailedAttempt {
-                failure: Failure::new(Code::NotReady, format!("{shard} is not known here yet")),
-                leader: None,
-            })?;
-            Ok(v1::ShardRef { shard: shard.0, incarnation: known.incarnation.0 })
-        };
         let clock = Arc::clone(&self.inner.env.clock);
         let left = context.deadline.saturating_duration_since(clock.now());
         let request = v1::ScanRequest {
-            shards: shards.iter().map(known).collect::<Result<_, FailedAttempt>>()?,
+            shards: shard_refs(&map, shards)?,
             map_version: map.version,
             database: question.database.0,
             plan: question.plan.clone(),
             deadline_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX),
             traceparent: context.traceparent().to_owned(),
-            others: others.iter().map(known).collect::<Result<_, FailedAttempt>>()?,
+            others: shard_refs(&map, others)?,
             sign_every_ms: SIGN_EVERY_MS,
             catalogue: question.catalogue,
         };
@@ -297,4 +297,16 @@ impl Cluster {
         }
         Ok(scan)
     }
+}
+
+/// Names shards as requests do.
+pub(crate) fn shard_refs(map: &Map, shards: &[ShardId]) -> Result<Vec<v1::ShardRef>, FailedAttempt> {
+    let known = |shard: &ShardId| {
+        let known = map.shards.get(shard).ok_or_else(|| FailedAttempt {
+            failure: Failure::new(Code::NotReady, format!("{shard} is not known here yet")),
+            leader: None,
+        })?;
+        Ok(v1::ShardRef { shard: shard.0, incarnation: known.incarnation.0 })
+    };
+    shards.iter().map(known).collect()
 }

@@ -36,6 +36,7 @@ pub async fn deadline<F: Future>(clock: &dyn Clock, at: Instant, future: F) -> R
     tokio::select! {
         biased;
         output = future => Ok(output),
-        () = clock.sleep_until(at) => Err(Elapsed),
+        // The timer is made only if the future is not ready at once.
+        () = async { clock.sleep_until(at).await } => Err(Elapsed),
     }
 }

@@ -75,6 +75,11 @@ pub trait Answer: Send {
     /// Takes some of the names that were asked for.
     fn names(&mut self, names: Vec<String>) -> Result<(), Failure>;
 
+    /// Returns about how many rows the next call computes, if so many have come. `None` if that cannot be told.
+    fn work_for(&self, _rows: usize) -> Option<usize> {
+        None
+    }
+
     /// Takes the failure of the last step. Returns it if the whole answer has failed.
     fn failed(&mut self, failure: Failure) -> Result<(), Failure> {
         Err(failure)

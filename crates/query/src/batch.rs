@@ -9,6 +9,7 @@
 //! names and values of its tags, `[str]`. `number` is the index of the row's key if raw, else that of its
 //! group. The plan decides how many cells a row has, and of which kind; their layouts are beside `Cell::put`.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -34,13 +35,28 @@ const VERSION: u8 = 1;
 pub(crate) type Group = Arc<[String]>;
 
 /// Position of a row in the answer; smaller comes first.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RowKey {
     pub(crate) group: Group,
     /// Time of the row, or label of the window, after [`Plan::flip`].
     pub(crate) order: i64,
     /// Key of the series for raw rows; empty for aggregates.
     pub(crate) key: Arc<SeriesKey>,
+}
+
+impl Ord for RowKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // Most rows share the memory of their group with their neighbours.
+        let groups =
+            if Arc::ptr_eq(&self.group, &other.group) { Ordering::Equal } else { self.group.cmp(&other.group) };
+        groups.then(self.order.cmp(&other.order)).then_with(|| self.key.cmp(&other.key))
+    }
+}
+
+impl PartialOrd for RowKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl Plan {

@@ -1,17 +1,19 @@
 //! Names of the series that a plan reads: their tags, the values of one tag, or the series themselves.
 
 use futures::StreamExt;
+use futures::future::join;
 use futures::stream::BoxStream;
 use meridian_engine::NamesOf;
 use meridian_env::{Class, run};
 use meridian_proto::v1;
 use meridian_query::Plan;
+use meridian_raft::Group;
 use meridian_types::{Code, DatabaseId, Failure};
 use tonic::Status;
 
-use super::Node;
 use super::proposal::FailureWithLeader;
-use super::tags::confirmed_group;
+use super::scan::{groups_of, refused};
+use super::{Node, deadline_in};
 
 /// Limit on the bytes of the names in one part, unless one name alone is larger.
 const PART_BYTES_MAX: usize = 1 << 20;
@@ -23,8 +25,10 @@ pub(super) async fn serve(
 ) -> Result<BoxStream<'static, Result<v1::NamesReply, Status>>, FailureWithLeader> {
     let plain = |failure: Failure| (failure, None);
     let plan = Plan::decode(&request.plan).map_err(|error| plain(Failure::new(error.code(), error.to_string())))?;
-    let shard = (request.shard, request.incarnation);
-    let (group, _) = confirmed_group(node, shard, request.deadline_ms, &request.traceparent).await?;
+    let one = [v1::ShardRef { shard: request.shard, incarnation: request.incarnation }];
+    let groups = groups_of(node, if request.shards.is_empty() { &one } else { &request.shards }).map_err(plain)?;
+    let (_, reads) =
+        Group::prepare_read(&groups, deadline_in(&node.env, request.deadline_ms)).await.map_err(refused)?;
     let job = move || {
         let of = match request.of() {
             v1::NamesOf::Tags => NamesOf::Tags,
@@ -32,13 +36,19 @@ pub(super) async fn serve(
             v1::NamesOf::Series => NamesOf::Series,
             v1::NamesOf::Unspecified => return Err(Failure::new(Code::BadRequest, "the names asked for have no kind")),
         };
-        let (machine, database) = (group.machine().read(), DatabaseId(request.database));
-        if machine.engine().is_dropped(database) {
-            return Err(Failure::new(Code::NoDatabase, "the database was dropped"));
+        let (mut names, database) = (Vec::new(), DatabaseId(request.database));
+        for group in groups {
+            let machine = group.machine().read();
+            if machine.engine().is_dropped(database) {
+                return Err(Failure::new(Code::NoDatabase, "the database was dropped"));
+            }
+            names.extend(machine.engine().names(database, &plan, of));
         }
-        Ok(parts(machine.engine().names(database, &plan, of)))
+        Ok(parts(names))
     };
-    let parts = run(&*node.env.work, Class::Scan, job).await.map_err(plain)?;
+    let (parts, confirmed) = join(run(&*node.env.work, Class::Scan, job), reads.confirm()).await;
+    confirmed.map_err(refused)?;
+    let parts = parts.map_err(plain)?;
     Ok(futures::stream::iter(parts.into_iter().map(Ok)).boxed())
 }
 

@@ -88,27 +88,10 @@ async fn answer(
     is_reading: Arc<AtomicBool>,
 ) -> Result<ReplyStream, FailureWithLeader> {
     let plain = |failure: Failure| (failure, None);
-    // A shard that is named several times is read once.
-    let mut shards = BTreeMap::new();
-    for asked in &request.shards {
-        shards.insert(asked.shard, node.shard(asked.shard, asked.incarnation).map_err(plain)?);
-    }
-    let groups: Vec<_> = shards.into_values().collect();
+    let groups = groups_of(&node, &request.shards).map_err(plain)?;
     let plan = ScanPlan::decode(&request.plan).map_err(|e| plain(Failure::new(e.code(), e.to_string())))?;
     let database = DatabaseId(request.database);
     let until = node.env.clock.now() + Duration::from_millis(request.deadline_ms.into());
-    if groups.is_empty() {
-        return Err(plain(Failure::new(Code::BadRequest, "a scan names no shard")));
-    }
-    let refused = |(spec, error): FailedRead| {
-        let shard = ShardId(spec.group.0);
-        match error {
-            ReadError::Moved(leader) => not_leader(&shard, leader),
-            ReadError::Unconfirmed(why) => {
-                plain(Failure::new(Code::NoLeader, format!("{shard}: {why}")).retry_after_ms(100))
-            }
-        }
-    };
     let (_, unconfirmed) = Group::prepare_read(&groups, until).await.map_err(refused)?;
     let held = |other: &v1::ShardRef| node.shard(other.shard, other.incarnation).ok()?.held_vote();
     let mut votes: Vec<_> = request.others.iter().filter_map(held).collect();
@@ -144,6 +127,29 @@ async fn answer(
     let witnesses = witnesses.into_iter().map(Into::into).collect();
     let start = v1::ScanStart { witnesses, claims, votes, catalogue_version };
     Ok(stream(Arc::clone(&node.env.work), &plan, start, plan.merged(answers)))
+}
+
+/// Returns the replicas of some shards, at least one. A shard that is named several times is read once.
+pub(super) fn groups_of(node: &Node, shards: &[v1::ShardRef]) -> Result<Vec<Group<Shard>>, Failure> {
+    let mut groups = BTreeMap::new();
+    for asked in shards {
+        groups.insert(asked.shard, node.shard(asked.shard, asked.incarnation)?);
+    }
+    if groups.is_empty() {
+        return Err(Failure::new(Code::BadRequest, "a scan names no shard"));
+    }
+    Ok(groups.into_values().collect())
+}
+
+/// Returns the failure of a read that this node may not answer.
+pub(super) fn refused((spec, error): FailedRead) -> FailureWithLeader {
+    let shard = ShardId(spec.group.0);
+    match error {
+        ReadError::Moved(leader) => not_leader(&shard, leader),
+        ReadError::Unconfirmed(why) => {
+            (Failure::new(Code::NoLeader, format!("{shard}: {why}")).retry_after_ms(100), None)
+        }
+    }
 }
 
 /// Returns the version of the catalogue if this node leads it, and the confirmation that is still needed. Without one,

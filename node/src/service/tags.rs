@@ -4,11 +4,12 @@
 use meridian_engine::Tags;
 use meridian_env::{Class, Context, run};
 use meridian_proto::v1;
-use meridian_raft::{Group, ReadError};
-use meridian_types::{Code, DatabaseId, Failure, ShardId};
+use meridian_raft::Group;
+use meridian_types::{Code, DatabaseId, Failure};
 
 use super::proposal::FailureWithLeader;
-use super::{Node, deadline_in, not_leader};
+use super::scan::refused;
+use super::{Node, deadline_in};
 use crate::shard::Shard;
 
 /// Longest list of tag names for people to read, in bytes.
@@ -46,13 +47,8 @@ pub(super) async fn confirmed_group(
     traceparent: &str,
 ) -> Result<(Group<Shard>, Context), FailureWithLeader> {
     let group = node.shard(shard, incarnation).map_err(|failure| (failure, None))?;
-    let (shard, context) = (ShardId(shard), node.context(deadline_in(&node.env, deadline_ms), traceparent));
-    group.read_index(context.deadline).await.map_err(|error| match error {
-        ReadError::Moved(leader) => not_leader(&shard, leader),
-        ReadError::Unconfirmed(why) => {
-            (Failure::new(Code::NoLeader, format!("{shard}: {why}")).retry_after_ms(100), None)
-        }
-    })?;
+    let context = node.context(deadline_in(&node.env, deadline_ms), traceparent);
+    group.read_index(context.deadline).await.map_err(|error| refused((group.spec(), error)))?;
     Ok((group, context))
 }
 

@@ -8,11 +8,12 @@ mod change; // changes that statements ask for
 mod checked_map; // the newest map, asked for while the query runs
 mod explain; // what runs where
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::FusedFuture;
 use meridian_client::{Database, Map};
 use meridian_env::{Class, Context, deadline, run};
 use meridian_language::{
@@ -37,8 +38,6 @@ const WHOLE_BYTES_MAX: usize = 1 << 20;
 const PARTS_WAITING: usize = 4;
 /// Up to this many rows are processed in place, because passing them to the threads for scans would cost more.
 const INLINE_ROWS_MAX: usize = 1_024;
-/// Texts up to this size are parsed in place.
-const INLINE_TEXT_MAX: usize = 4 << 10;
 /// Pause that a client is told to make while too many queries are in progress.
 const RETRY_AFTER_MS: u32 = 500;
 
@@ -67,8 +66,7 @@ impl Question {
     }
 
     pub(crate) fn influxql(query: InfluxqlQuery, explains: bool) -> Self {
-        // Compiling a regular expression may take long. It stands between slashes.
-        let is_short = query.text.len() <= INLINE_TEXT_MAX && !query.text.contains('/');
+        let is_short = query.is_short();
         let begin = move |catalogue, now, stop| {
             let run: Box<dyn Answer> = Box::new(InfluxqlRun::new(query.clone(), catalogue, now, stop)?);
             Ok(run)
@@ -82,7 +80,7 @@ impl Question {
 pub(crate) enum Reply {
     Whole(Vec<u8>),
     /// The first parts, and the channel of the others. An error there means that the answer has broken off.
-    Parts(VecDeque<Bytes>, Receiver<Result<Bytes, Failure>>),
+    Parts(Vec<Bytes>, Receiver<Result<Bytes, Failure>>),
 }
 
 /// Stops the work on a query once nobody waits for it any more.
@@ -124,17 +122,25 @@ impl RouterState {
             }
             router.metrics.query_took(router.env.clock.now() - started);
         };
-        tokio::spawn(answering.instrument(span));
-        let (mut first, mut bytes) = (VecDeque::new(), 0);
-        while let Some(part) = parts.recv().await {
-            let part = part?;
+        // Only a long answer, which goes on after this call, needs a task of its own.
+        let mut answering = Box::pin(answering.instrument(span).fuse());
+        let (mut first, mut bytes) = (Vec::new(), 0);
+        loop {
+            let part = tokio::select! {
+                biased;
+                () = &mut answering => continue,
+                part = parts.recv() => part,
+            };
+            let Some(part) = part.transpose()? else { return Ok(Reply::Whole(first.concat())) };
             bytes += part.len();
-            first.push_back(part);
+            first.push(part);
             if bytes > WHOLE_BYTES_MAX {
+                if !answering.is_terminated() {
+                    tokio::spawn(answering);
+                }
                 return Ok(Reply::Parts(first, parts));
             }
         }
-        Ok(Reply::Whole(first.iter().flatten().copied().collect()))
     }
 
     /// Answers a query. Begins again if its map was old, or if a field has become one of floats meanwhile, and nothing
@@ -244,6 +250,9 @@ impl RouterState {
                 Ok(some) => some,
                 Err(failure) => return Ok((answer, Err(failure))),
             };
+            if some.is_empty() {
+                continue;
+            }
             rows += some.len();
             let part;
             (answer, part) = self.step(answer, some.len(), move |answer| answer.rows(some)).await?;
@@ -255,18 +264,19 @@ impl RouterState {
         Ok((answer, Ok(rows)))
     }
 
-    /// Lets the language go on. Many rows are processed on the threads for scans.
+    /// Lets the language go on. All that may take long runs on the threads for scans.
     async fn step<T: Send + 'static>(
         &self,
         mut answer: Box<dyn Answer>,
         rows: usize,
         step: impl FnOnce(&mut dyn Answer) -> Result<T, Failure> + Send + 'static,
     ) -> Result<(Box<dyn Answer>, T), Failure> {
+        let is_quick = answer.work_for(rows).is_some_and(|rows| rows <= INLINE_ROWS_MAX);
         let job = move || {
             let result = step(&mut *answer)?;
             Ok((answer, result))
         };
-        if rows <= INLINE_ROWS_MAX { job() } else { run(&*self.env.work, Class::Scan, job).await }
+        if is_quick { job() } else { run(&*self.env.work, Class::Scan, job).await }
     }
 
     fn database_in(map: &Map, name: &str) -> Result<Arc<Database>, Failure> {

@@ -22,7 +22,7 @@ pub(super) async fn ask(
     let question = question(request)?;
     let (first, parts) = match router.ask(context, question).await? {
         Reply::Whole(bytes) => (vec![bytes.into()], None),
-        Reply::Parts(first, parts) => (first.into(), Some(parts)),
+        Reply::Parts(first, parts) => (first, Some(parts)),
     };
     let part = |part| v1::AskReply { part, end: false };
     let rest = parts.map(ReceiverStream::new).into_iter().map(|parts| parts.boxed());

@@ -69,7 +69,7 @@ async fn handle(
 
 async fn write(
     dialect: Dialect,
-    router: &RouterState,
+    router: &Arc<RouterState>,
     peer: Identity,
     params: ParsedParams,
     request: Request,
@@ -86,8 +86,12 @@ async fn write(
     tracing::Span::current().record("database", &database);
     // The bytes are held in the budget until the result is known, because the frames made from the body live as long.
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
-    let sent = body.clone();
-    let mut written = router.write(&context, &database, Source::Lines { body, precision }, ids).await;
+    let (sent, source) = (body.clone(), Source::Lines { body, precision });
+    // A frame has one request id, and belongs to one trace.
+    let mut written = match (ids, traceparent) {
+        (RequestIds::Router, None) => router.write_combined(&context, &database, source).await,
+        _ => Box::pin(router.write(&context, &database, source, ids)).await,
+    };
     if let Ok(stored) = &mut written
         && stored.refused.total() == stored.rows
         && let Some(help) = encoding::mistaken(&sent)

@@ -5,6 +5,7 @@
 //! have stored its part.
 
 mod budget; // bytes of requests in progress
+mod combine; // small writes that share frames
 mod frames; // frames that clients have encoded
 mod new_fields; // fields that must be registered first, pure
 mod prepare; // rows to frames, pure
@@ -31,6 +32,7 @@ use target::{earliest, is_created, latest};
 use verdict::AllStored;
 
 pub(crate) use budget::{Budget, Reservation};
+pub(crate) use combine::Combiner;
 #[cfg(test)]
 pub(crate) use refused::RowError;
 pub(crate) use refused::{Cause, Refusal, RefusedRows};
@@ -121,9 +123,15 @@ impl RouterState {
                 .map_err(|failure| FailedWrite { failure, refused, rows })?;
             prepared = self.prepare(&rules, &source).await?;
         }
-        let Prepared { frames, refused, rows, replaced, .. } = prepared;
+        let stored = self.propose(context, rules.database.id, std::mem::take(&mut prepared.frames), ids).await;
+        self.summary(prepared, stored)
+    }
+
+    /// Counts a write whose shards have all answered, and returns its result.
+    fn summary(&self, prepared: Prepared, stored: Result<AllStored, Failure>) -> Result<WriteSummary, FailedWrite> {
+        let Prepared { refused, rows, replaced, .. } = prepared;
         self.metrics.lines_refused.inc_by(refused.total());
-        match self.propose(context, rules.database.id, frames, ids).await {
+        match stored {
             Ok(AllStored { points, witnesses, .. }) => {
                 self.metrics.points_written.inc_by(points);
                 self.metrics.points_replaced.inc_by(replaced);

@@ -39,11 +39,16 @@ pub(crate) struct Rules {
     pub(crate) registered: bool,
 }
 
+/// Frames that each fit one proposal. Those of a shard have the order of the rows.
+pub(super) type Frames = BTreeMap<ShardId, Vec<EncodedFrame>>;
+
 /// The rows of one request, checked and encoded.
 #[derive(Default, Debug)]
 pub(crate) struct Prepared {
-    /// Valid rows, in frames that each fit one proposal. The frames of a shard have the order of the rows.
-    pub(crate) frames: BTreeMap<ShardId, Vec<EncodedFrame>>,
+    /// Valid rows.
+    pub(super) frames: Frames,
+    /// Shards that get rows, each with the number of their field values.
+    pub(super) points: Vec<(ShardId, u64)>,
     pub(crate) refused: RefusedRows,
     /// Number of rows, valid or not.
     pub(crate) rows: u64,
@@ -57,19 +62,78 @@ pub(crate) struct Prepared {
 
 /// Checks and encodes all rows of a request. An error refuses the request as a whole.
 pub(crate) fn prepare(rules: &Rules, cache: &SeriesCache, source: &Source) -> Result<Prepared, Failure> {
-    let mut rows = Rows::new(rules, source.unit());
-    match source {
-        Source::Lines { body, precision } => rows.read_lines(cache, body, *precision)?,
-        Source::Rows { rows: list, .. } => rows.read_list(list)?,
+    let mut batches = BTreeMap::new();
+    let mut prepared = read(rules, cache, source, &mut batches)?;
+    if !prepared.new_fields.is_empty() {
+        return Ok(prepared);
     }
-    rows.finish()
+    prepared.frames = encode(batches);
+    prepared.replaced = replaced(&prepared.frames);
+    match prepared.frames.iter().find(|(_, frames)| rules.one_frame && frames.len() > 1) {
+        Some((shard, _)) => Err(not_one_frame(*shard)),
+        None => Ok(prepared),
+    }
+}
+
+/// Encodes the rows of several requests to one database in the same frames. Returns these, and the rest of what is known
+/// of each request. A request that is `None` has no row in them, and must be prepared alone: it is refused, or needs the
+/// catalogue.
+pub(super) fn prepare_together(requests: &[(Rules, Source)], cache: &SeriesCache) -> (Frames, Vec<Option<Prepared>>) {
+    let mut takes_part = vec![true; requests.len()];
+    // The first pass finds the requests that must be left out, and most often there are none.
+    for _ in 0..2 {
+        let mut batches = BTreeMap::new();
+        let read_one = |((rules, source), takes_part): (&(Rules, Source), &bool)| {
+            let prepared = takes_part.then(|| read(rules, cache, source, &mut batches))?.ok()?;
+            (prepared.new_fields.is_empty() && !prepared.may_be_outdated).then_some(prepared)
+        };
+        let all: Vec<_> = requests.iter().zip(&takes_part).map(read_one).collect();
+        let fits: Vec<bool> = all.iter().map(Option::is_some).collect();
+        if fits != takes_part {
+            takes_part = fits;
+            continue;
+        }
+        let frames = encode(batches);
+        // Each request is told how many of its own values it has replaced, which shared frames do not say.
+        if replaced(&frames) > 0 {
+            break;
+        }
+        return (frames, all);
+    }
+    (Frames::new(), requests.iter().map(|_| None).collect())
+}
+
+/// Checks the rows of a request, and adds the valid ones to the batches of their shards. The result has no frames yet.
+fn read(
+    rules: &Rules,
+    cache: &SeriesCache,
+    source: &Source,
+    batches: &mut BTreeMap<ShardId, ShardBatch>,
+) -> Result<Prepared, Failure> {
+    let mut rows = Rows::new(rules, source.unit(), batches);
+    let all_read = match source {
+        Source::Lines { body, precision } => rows.read_lines(cache, body, *precision),
+        Source::Rows { rows: list, .. } => rows.read_list(list),
+    };
+    let Rows { refused, count, new_fields, may_be_outdated, .. } = rows;
+    let points = batches.iter_mut().map(|(shard, batch)| (*shard, batch.end_request()));
+    let points = points.filter(|(_, points)| *points > 0).collect();
+    all_read.map(|()| Prepared { points, refused, rows: count, new_fields, may_be_outdated, ..Prepared::default() })
+}
+
+fn encode(batches: BTreeMap<ShardId, ShardBatch>) -> Frames {
+    batches.into_iter().map(|(shard, batch)| (shard, batch.finish())).filter(|(_, frames)| !frames.is_empty()).collect()
+}
+
+fn replaced(frames: &Frames) -> u64 {
+    frames.values().flatten().map(|frame| frame.replaced).sum()
 }
 
 /// The rows read so far: the valid ones in a batch for each shard.
 #[derive(Debug)]
 struct Rows<'a> {
     rules: &'a Rules,
-    shards: BTreeMap<ShardId, ShardBatch>,
+    shards: &'a mut BTreeMap<ShardId, ShardBatch>,
     new_fields: NewFields,
     refused: RefusedRows,
     count: u64,
@@ -120,10 +184,10 @@ impl LastRow {
 type NewFieldsOf<'a> = Vec<(&'a str, FieldType)>;
 
 impl<'a> Rows<'a> {
-    fn new(rules: &'a Rules, unit: Option<Precision>) -> Self {
+    fn new(rules: &'a Rules, unit: Option<Precision>, shards: &'a mut BTreeMap<ShardId, ShardBatch>) -> Self {
         Self {
             rules,
-            shards: BTreeMap::new(),
+            shards,
             new_fields: NewFields::default(),
             refused: RefusedRows::default(),
             count: 0,
@@ -278,25 +342,6 @@ impl<'a> Rows<'a> {
             }
             (_, seen) => RowError::Type { measurement, field, stored, seen },
         }
-    }
-
-    fn finish(self) -> Result<Prepared, Failure> {
-        let (refused, rows, may_be_outdated) = (self.refused, self.count, self.may_be_outdated);
-        let mut prepared = Prepared { refused, rows, may_be_outdated, ..Prepared::default() };
-        if !self.new_fields.is_empty() {
-            prepared.new_fields = self.new_fields;
-            return Ok(prepared);
-        }
-        for (shard, batch) in self.shards {
-            let frames = batch.finish();
-            if self.rules.one_frame && frames.len() > 1 {
-                return Err(not_one_frame(shard));
-            }
-            prepared.replaced += frames.iter().map(|frame| frame.replaced).sum::<u64>();
-            prepared.frames.insert(shard, frames);
-        }
-        prepared.frames.retain(|_, frames| !frames.is_empty());
-        Ok(prepared)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Proposes frames to their shards. All shards work in parallel, but each gets its frames one after another. So of two
 //! values for the same point, that of the later row is kept, whatever the network does.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use futures::future::join_all;
 use meridian_client::{Proposal, Written};
@@ -9,6 +9,7 @@ use meridian_env::Context;
 use meridian_types::{Code, DatabaseId, Failure, RequestId, ShardId};
 
 use super::RequestIds;
+use super::prepare::Frames;
 use super::shard_batch::EncodedFrame;
 use super::verdict::{AllStored, ShardOutcome, verdict};
 use crate::state::RouterState;
@@ -19,7 +20,7 @@ impl RouterState {
         &self,
         context: &Context,
         database: DatabaseId,
-        frames: BTreeMap<ShardId, Vec<EncodedFrame>>,
+        frames: Frames,
         ids: RequestIds,
     ) -> Result<AllStored, Failure> {
         let shards =
@@ -29,7 +30,7 @@ impl RouterState {
 
     /// Stores the frames of one shard. Stops at the first one that fails, because later frames would overtake its
     /// retry.
-    async fn propose_shard(
+    pub(super) async fn propose_shard(
         &self,
         context: &Context,
         database: DatabaseId,

@@ -1,4 +1,4 @@
-//! Collects the rows of a request for one shard and encodes them as frames. Learns the numbers of their series from the
+//! Collects the rows of requests for one shard and encodes them as frames. Learns the numbers of their series from the
 //! shard's answer. Pure.
 
 use std::sync::Arc;
@@ -61,22 +61,40 @@ pub(super) struct ShardBatch {
     /// Position in `series` of the next row's series, if the rows repeat the order of the first ones, as they mostly
     /// do.
     expected: usize,
+    /// Field values of the present request.
+    points: u64,
 }
 
 impl ShardBatch {
     pub(super) fn new(shard: ShardId, by_number: bool) -> Self {
         let next = FrameBuilder::bounded(limits::PROPOSAL_BYTES_MAX);
-        Self { shard, by_number, full: Vec::new(), next, series: Vec::new(), by_id: Map::default(), expected: 0 }
+        Self {
+            shard,
+            by_number,
+            full: Vec::new(),
+            next,
+            series: Vec::new(),
+            by_id: Map::default(),
+            expected: 0,
+            points: 0,
+        }
     }
 
     pub(super) fn push(&mut self, row: &Row<'_>, time: Timestamp) -> Result<(), PushError> {
         match self.try_push(row, time) {
             Err(PushError::FrameFull { .. }) if !self.next.is_empty() => {
                 self.close();
-                self.try_push(row, time)
+                self.try_push(row, time)?;
             }
-            other => other,
+            other => other?,
         }
+        self.points += row.fields.len() as u64;
+        Ok(())
+    }
+
+    /// Ends the rows of a request, and returns the number of their field values. Those of another one may follow.
+    pub(super) fn end_request(&mut self) -> u64 {
+        std::mem::take(&mut self.points)
     }
 
     fn try_push(&mut self, row: &Row<'_>, time: Timestamp) -> Result<(), PushError> {
@@ -84,7 +102,9 @@ impl ShardBatch {
             Series::Key(key) => self.next.push(row.measurement, key, time, row.fields),
             Series::Cached(series) => {
                 let place = self.place(series)?;
-                self.next.push_shaped(place, time, row.fields, row.shape)
+                // Each request numbers its shapes anew, so its first row is like none before.
+                let shape = if self.points == 0 { 0 } else { row.shape };
+                self.next.push_shaped(place, time, row.fields, shape)
             }
         }
     }

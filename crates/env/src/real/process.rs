@@ -48,12 +48,17 @@ impl Process {
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.0.try_wait()
     }
+
+    /// Sends SIGKILL, and waits until the child has ended.
+    pub fn kill(&mut self) {
+        // Both calls fail only if the child has ended already.
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
 }
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Both calls fail only if the child has ended already.
-        drop(self.0.kill());
-        drop(self.0.wait());
+        self.kill();
     }
 }

@@ -52,6 +52,7 @@ pub struct InfluxqlRun {
     statements: VecDeque<(usize, Statement)>,
     current: StatementRun,
     writer: Writer,
+    is_short: bool,
     is_done: bool,
 }
 
@@ -61,6 +62,13 @@ enum StatementRun {
     Select(Box<SelectRun>),
     Show(Box<ShowRun>),
     Changes(VecDeque<Change>),
+}
+
+impl InfluxqlQuery {
+    /// True if the text is parsed and planned in no time: it is short, and has no regular expression between slashes.
+    pub fn is_short(&self) -> bool {
+        self.text.len() <= 4 << 10 && !self.text.contains('/')
+    }
 }
 
 impl InfluxqlRun {
@@ -80,6 +88,7 @@ impl InfluxqlRun {
             Err(_) => Arc::clone(&context.database),
         };
         Ok(Self {
+            is_short: query.is_short(),
             text: query.text,
             context: Arc::new(Context { database, ..context }),
             may_change: query.may_change,
@@ -232,6 +241,15 @@ impl Answer for InfluxqlRun {
             StatementRun::None | StatementRun::Changes(_) => {}
         }
         Ok(())
+    }
+
+    fn work_for(&self, rows: usize) -> Option<usize> {
+        match &self.current {
+            _ if !self.is_short => None,
+            StatementRun::Select(select) => select.work_for(rows),
+            StatementRun::Show(_) => None,
+            StatementRun::None | StatementRun::Changes(_) => Some(rows),
+        }
     }
 
     /// Writes errors of the query into the answer, as InfluxDB does. Others fail the whole request, so that clients try

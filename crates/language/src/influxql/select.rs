@@ -211,7 +211,7 @@ impl SelectRun {
         }
         loop {
             match std::mem::replace(&mut self.reading, Reading::None) {
-                Reading::Rows(reader) => self.finish_rows(*reader)?,
+                Reading::Rows(mut reader) => self.finish_group(&mut reader)?,
                 Reading::Select(mut inner, mut groups) => match inner.next()? {
                     SelectStep::Parts(parts) => {
                         self.collect(parts, &mut groups);
@@ -239,6 +239,14 @@ impl SelectRun {
                 return Ok(SelectStep::Parts(std::mem::take(&mut self.ready)));
             }
         }
+    }
+
+    /// Returns how many rows may come of so many: each can be of another group, whose empty windows are filled.
+    pub(super) fn work_for(&self, rows: usize) -> Option<usize> {
+        let frame = self.frame().ok().filter(|_| !matches!(self.reading, Reading::Select(..)))?;
+        let Some(windows) = &frame.windows else { return Some(rows) };
+        let windows = usize::try_from(frame.end.saturating_sub(frame.start?) / windows.fixed()?.0).ok()?;
+        Some(rows.max(if self.dimensions.is_empty() { windows } else { windows.saturating_mul(rows.max(1)) }))
     }
 
     fn prepared(&self) -> Arc<Prepared> {
@@ -324,10 +332,6 @@ impl SelectRun {
         }
         self.reading = Reading::Rows(reader);
         Ok(std::mem::take(&mut self.ready))
-    }
-
-    fn finish_rows(&mut self, mut reader: Reader) -> Result<()> {
-        self.finish_group(&mut reader)
     }
 
     /// Returns the head of the next series, unless `SLIMIT` and `SOFFSET` leave it out.
@@ -455,7 +459,7 @@ fn has_calls(fields: &[Field]) -> bool {
 }
 
 /// Computes a row of the answer from a row of the source.
-fn raw_row(prepared: &Prepared, (time, values): Row) -> Vec<Scalar> {
+fn raw_row(prepared: &Prepared, (time, mut values): Row) -> Vec<Scalar> {
     use super::prepare::Node;
     fn value(node: &Node, values: &[Scalar]) -> Scalar {
         match node {
@@ -468,6 +472,11 @@ fn raw_row(prepared: &Prepared, (time, values): Row) -> Vec<Scalar> {
                 .map_or(Scalar::Null, |function| super::math::of_one(name, function, &value(inner, values))),
             Node::Call(_) | Node::Transformed(..) => Scalar::Null,
         }
+    }
+    let is_as_read = |(at, node): (usize, &Node)| matches!(node, Node::Input(input) if *input == at);
+    if prepared.columns.len() == values.len() && prepared.columns.iter().enumerate().all(is_as_read) {
+        values.insert(0, Scalar::Time(time));
+        return values;
     }
     std::iter::once(Scalar::Time(time)).chain(prepared.columns.iter().map(|node| value(node, &values))).collect()
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_query::{Aggregate, MATCHERS_MAX, Matcher, Plan, PlanBuilder, Predicate, Row as StoredRow, Tags, Window};
-use meridian_types::{Duration, FieldType, SeriesKey, TimeRange, policy_database};
+use meridian_types::{Duration, FieldType, Map, SeriesKey, TimeRange, policy_database};
 
 use super::condition::{self, Conditions};
 use super::functions::Function;
@@ -16,6 +16,9 @@ use crate::catalogue::{Fields, NamesLeaf, NamesOf};
 use crate::fault::{Fault, Result};
 use crate::scalar::{Kind, Scalar};
 use crate::table::Name;
+
+/// Series whose tags are kept ready. Rows come in the order of time, so their series take turns.
+const RECENT_SERIES_MAX: usize = 1_024;
 
 /// A measurement of a database.
 #[derive(Clone, Debug)]
@@ -117,8 +120,8 @@ pub(super) struct Reader {
     whole: Option<i64>,
     pub(super) tags: Vec<Name>,
     last: Option<Tags>,
-    /// Values of the inputs that are tags, for the series of the last row.
-    series: Option<(Tags, Vec<Option<Scalar>>)>,
+    /// Values of the inputs that are tags, for recent series by the address of their tags.
+    series: Map<usize, (Tags, Vec<Option<Scalar>>)>,
     data: GroupData,
     /// Head of the current series, once it is known. The inner option is none if the series is left out.
     pub(super) head: Option<Option<Arc<Head>>>,
@@ -183,7 +186,7 @@ impl Reader {
             whole: None,
             tags: Vec::new(),
             last: None,
-            series: None,
+            series: Map::default(),
             data: GroupData::Rows(Vec::new()),
             head: None,
             sent: 0,
@@ -334,11 +337,13 @@ impl Reader {
             return;
         }
         let Tags::Series(key) = &row.tags else { return };
-        let is_same = self.series.as_ref().is_some_and(|(tags, _)| tags.address() == row.tags.address());
-        if !is_same {
-            let tag = |bound: &Bound| matches!(bound, Bound::Tag(_)).then(|| value(bound, &row, key));
-            self.series = Some((row.tags.clone(), self.inputs.iter().map(tag).collect()));
+        if self.series.len() > RECENT_SERIES_MAX {
+            self.series.clear();
         }
+        let (_, tags) = self.series.entry(row.tags.address()).or_insert_with(|| {
+            let tag = |bound: &Bound| matches!(bound, Bound::Tag(_)).then(|| value(bound, &row, key));
+            (row.tags.clone(), self.inputs.iter().map(tag).collect())
+        });
         let value = |bound: &Bound| value(bound, &row, key);
         // In a condition, a missing tag is the empty text.
         let tested = |name: &str| match self.tested.iter().find(|(tested, _)| **tested == *name) {
@@ -347,9 +352,10 @@ impl Reader {
             None => Scalar::Null,
         };
         let is_kept = self.conditions.rest.iter().all(|rest| condition::holds(rest, &tested));
-        let tags = self.series.iter().flat_map(|(_, tags)| tags);
-        let inputs = self.inputs.iter().zip(tags);
-        let values: Vec<_> = inputs.map(|(bound, tag)| tag.clone().unwrap_or_else(|| value(bound))).collect();
+        let inputs = self.inputs.iter().zip(&*tags);
+        // The row of the answer has its time before these.
+        let mut values = Vec::with_capacity(self.inputs.len() + 1);
+        values.extend(inputs.map(|(bound, tag)| tag.clone().unwrap_or_else(|| value(bound))));
         let has_field = self
             .inputs
             .iter()

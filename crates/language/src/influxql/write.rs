@@ -4,6 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use meridian_types::Timestamp;
 
 use super::select::{Head, Part};
 use crate::scalar::{Scalar, float, time};
@@ -165,8 +166,12 @@ impl Writer {
     fn json(&self, out: &mut Vec<u8>, value: &Scalar) {
         let written = match (value, self.epoch) {
             (Scalar::Null, _) => out.write_all(b"null"),
-            (Scalar::Time(nanos), Some(unit)) => write!(out, "{}", nanos / unit),
+            (Scalar::Time(nanos), Some(unit)) => serde_json::to_writer(out, &(nanos / unit)).map_err(Into::into),
+            (Scalar::Time(nanos), None) if self.zone == TimeZone::UTC => {
+                write!(out, "\"{}\"", Timestamp::default().saturating_add(*nanos))
+            }
             (Scalar::Time(nanos), None) => write!(out, "\"{}\"", time_in(&self.zone, *nanos)),
+            (Scalar::Int(value), _) => serde_json::to_writer(out, value).map_err(Into::into),
             (Scalar::Float(value), _) => out.write_all(number(*value).as_bytes()),
             (Scalar::Text(text), _) => serde_json::to_writer(out, &**text).map_err(Into::into),
             (other, _) => write!(out, "{other}"),

@@ -82,7 +82,9 @@ impl RawRows {
             None => source.columns = Vec::new(),
         };
         sources.iter_mut().enumerate().for_each(|(index, source)| advance(&mut heads, source, index));
-        Ok(Box::new(std::iter::from_fn(move || {
+        // The range tells callers the most rows that can come, by which they decide where to make the batches.
+        let rows = heads.len() + sources.iter().map(|source| source.left.len()).sum::<usize>();
+        Ok(Box::new((0..rows).map_while(move |_| {
             let Reverse((place, index, row)) = heads.pop()?;
             let source = &mut sources[index];
             let cells = source.columns.iter().map(|c| Cell::Raw(c.as_ref().and_then(|c| c.value(row)))).collect();

@@ -84,6 +84,31 @@ fn refused(prepared: &Prepared) -> Vec<String> {
     prepared.refused.first().iter().map(|r| format!("{} {} {}", r.number, r.code, r.reason)).collect()
 }
 
+/// Prepares texts together. Returns all rows, and for each text its points and refused lines unless it must go alone.
+fn together(rules: &Rules, texts: &[&str]) -> (Vec<String>, Vec<Option<(u64, u64)>>) {
+    let requests: Vec<_> = texts.iter().map(|text| (rules.clone(), lines(text))).collect();
+    let (frames, all) = prepare_together(&requests, &empty_cache());
+    let counts = |one: Prepared| (one.points.iter().map(|(_, points)| points).sum(), one.refused.total());
+    (rows(&Prepared { frames, ..Prepared::default() }), all.into_iter().map(|one| one.map(counts)).collect())
+}
+
+#[test]
+fn requests_that_share_frames_keep_their_own_fields_and_refusals() {
+    let rules = rules(&[("v", FieldType::F64), ("w", FieldType::F64)]);
+    let texts =
+        ["cpu v=1 1\ncpu v=2 2\ncpu v=3 3", "cpu w=4 4\ncpu w=5 5\nbad", "cpu w=6,v=7 6\ncpu,host=a w=8,v=9 7", ""];
+    let alone = prepare(&rules, &lines(&texts.join("\n"))).expect("no failure of the whole");
+    assert_eq!(together(&rules, &texts), (rows(&alone), vec![Some((3, 0)), Some((2, 1)), Some((4, 0)), Some((0, 0))]));
+}
+
+#[test]
+fn a_request_that_must_go_alone_leaves_no_row_in_shared_frames() {
+    let rules = rules(&[("v", FieldType::F64), ("n", FieldType::I64)]);
+    let (rows, counts) = together(&rules, &["cpu v=1 1\ncpu new=1 1", "cpu v=2 2", "cpu v=3 3\ncpu n=0.5 3"]);
+    assert_eq!((rows.len(), counts), (1, vec![None, Some((1, 0)), None]));
+    assert_eq!(together(&rules, &["cpu v=1 1", "cpu v=2 1"]), (Vec::new(), vec![None, None]), "who replaced whom?");
+}
+
 #[test]
 fn values_that_later_lines_replace_are_counted() {
     let rules = rules(&[("v", FieldType::F64), ("w", FieldType::F64)]);

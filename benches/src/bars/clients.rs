@@ -1,0 +1,63 @@
+//! Measures thousands of connections that each write ten rows once a second, as agents do.
+
+use std::path::Path;
+
+use meridian_env::Env;
+
+use super::table::Figure;
+use super::{BarsError, Effort, lines};
+use crate::drive::{Driven, Way, drive};
+use crate::feed::Feed;
+use crate::generate::Shape;
+use crate::load::Mode;
+use crate::servers::{Product, Server};
+use crate::source::Source;
+
+const ROWS: u32 = 10;
+const FIELDS: u32 = 10;
+/// Numbers of connections, with the keys of their bars.
+const CLIENTS: [(u32, &str); 2] = [(2_000, "clients_2000_rate_ratio"), (10_000, "clients_10000_rate_ratio")];
+
+/// Offers the same requests to both products. A request that is not acknowledged fails the measurement.
+pub(crate) async fn clients(
+    env: &Env,
+    program: &Path,
+    parent: &Path,
+    effort: &Effort,
+) -> Result<Vec<Figure>, BarsError> {
+    let found = lines::peer()?;
+    let (peer, peer_program) = &found.there[0];
+    let (mut figures, mut peak_bytes) = (Vec::new(), 0);
+    for (connections, key) in CLIENTS {
+        let offer = async |product, program| {
+            let server = Server::start(env, product, program, parent).await?;
+            write_each_second(env, &server, connections, effort.client_seconds).await
+        };
+        let both = [offer(Product::Meridian, program).await?, offer(*peer, peer_program).await?];
+        let [ours, theirs] = both.each_ref().map(|run| run.tally.requests as f64 / run.seconds);
+        let [our_p99, their_p99] = both.each_ref().map(|run| run.tally.latency.value_at_quantile(0.99) / 1_000);
+        let detail = format!("requests a second: {ours:.0} by {theirs:.0}; p99 {our_p99} ms and {their_p99} ms");
+        figures.push(Figure::new(key, ours / theirs, detail));
+        peak_bytes = both[0].peak_bytes;
+    }
+    let detail = "of the router and three nodes together".to_owned();
+    figures.push(Figure::new("clients_memory_gib", peak_bytes as f64 / f64::from(1 << 30), detail));
+    Ok(figures)
+}
+
+/// Makes all series known, and then sends as many requests a second as there are connections.
+async fn write_each_second(env: &Env, server: &Server, connections: u32, seconds: u64) -> Result<Driven, BarsError> {
+    let shape = Shape {
+        source: Source::Cpu,
+        series: connections * ROWS,
+        fields: FIELDS,
+        rows_per_batch: ROWS,
+        points: 1,
+        seed: 1,
+    };
+    let rate = u64::from(shape.series * FIELDS);
+    let mut feed = Feed::lines(env, &shape, &[rate, rate * seconds])?;
+    drive(env, server, Way { mode: Mode::Lines, concurrency: 64, rate: None }, &shape, &feed.round(rate)?).await?;
+    let way = Way { mode: Mode::Lines, concurrency: connections, rate: Some(rate) };
+    Ok(drive(env, server, way, &shape, &feed.round(rate * seconds)?).await?)
+}

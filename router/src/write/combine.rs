@@ -1,0 +1,167 @@
+//! Combines small writes without a request id into one frame for each shard, because a frame costs far more than a few
+//! rows. Writes that arrive while others are on their way wait for them. Without other writes nobody waits.
+//!
+//! Each write keeps its own outcome. It waits only for the shards of its own rows, and is never refused for the rows of
+//! another.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared, join_all};
+use meridian_env::{Class, Context, deadline, run};
+use meridian_types::{DatabaseId, Kind, ShardId};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+
+use super::prepare::{Prepared, Rules, prepare_together};
+use super::verdict::{ShardOutcome, verdict};
+use super::{FailedWrite, INLINE_BYTES_MAX, RequestIds, Source, WriteSummary};
+use crate::state::RouterState;
+
+/// Larger writes have frames of their own, and wait for no other.
+const SMALL_BYTES_MAX: usize = 64 << 10;
+/// Writes that wait together leave at once when they have this size.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Longest wait for the writes before. A disk syncs in this time, but a far majority does not answer.
+const WAIT_MAX: Duration = Duration::from_millis(5);
+
+/// Writes that wait for those before them. `None` while none is on its way.
+#[derive(Debug, Default)]
+pub(crate) struct Combiner(Mutex<Option<WriteBatches>>);
+
+/// Writes by their database and the version of their map, so that all of a batch agree on the types of fields.
+type WriteBatches = BTreeMap<(DatabaseId, u64), WriteBatch>;
+
+#[derive(Debug, Default)]
+struct WriteBatch {
+    requests: Vec<(Rules, Source)>,
+    /// Channel to each request. One that must go alone gets nothing.
+    replies: Vec<oneshot::Sender<CombinedWrite>>,
+    /// Context of the first request.
+    context: Option<Context>,
+    bytes: usize,
+}
+
+/// The proposal of shared frames to one shard. It goes on for as long as one of their writes waits for it.
+type SharedProposal = Shared<BoxFuture<'static, ShardOutcome>>;
+
+/// A write whose rows are in shared frames, with a proposal for each of its shards.
+type CombinedWrite = (Prepared, Vec<SharedProposal>);
+
+/// Held by each proposal, so that the next writes leave when all have ended.
+type UnderWay = mpsc::Sender<Infallible>;
+
+impl RouterState {
+    /// Stores the valid rows of a request without an id, together with those of others if it is small.
+    pub(crate) async fn write_combined(
+        self: &Arc<Self>,
+        context: &Context,
+        database: &str,
+        source: Source,
+    ) -> Result<WriteSummary, FailedWrite> {
+        // Writes share a deadline, so one whose body came slowly would leave the others no time.
+        let has_time = context.deadline >= self.env.clock.now() + self.config.request_timeout * 9 / 10;
+        let known = self.cluster.map().databases.get(database).cloned();
+        if let Some(known) = known.filter(|_| has_time && source.bytes() <= SMALL_BYTES_MAX) {
+            let request = (self.rules(known, RequestIds::Router, self.env.clock.wall()), source.clone());
+            if let Ok((prepared, proposals)) = self.enqueue(context, request.clone()).await {
+                let mut outcomes = join_all(proposals).await;
+                for (outcome, (_, points)) in outcomes.iter_mut().zip(&prepared.points) {
+                    outcome.points = *points;
+                }
+                if outcomes.iter().any(may_blame_rows) {
+                    Box::pin(self.repeat_alone(context, &request, &mut outcomes)).await;
+                }
+                return self.summary(prepared, verdict(outcomes));
+            }
+        }
+        Box::pin(self.write(context, database, source, RequestIds::Router)).await
+    }
+
+    fn enqueue(self: &Arc<Self>, context: &Context, request: (Rules, Source)) -> oneshot::Receiver<CombinedWrite> {
+        let (reply, combined) = oneshot::channel();
+        let mut waiting = self.combiner.0.lock();
+        if waiting.is_none() {
+            tokio::spawn(Arc::clone(self).send_in_turn());
+        }
+        let batch = waiting.get_or_insert_default().entry((request.0.database.id, request.0.map.version)).or_default();
+        batch.context.get_or_insert_with(|| context.clone());
+        batch.bytes += request.1.bytes();
+        batch.requests.push(request);
+        batch.replies.push(reply);
+        if batch.bytes >= BATCH_BYTES_MAX {
+            tokio::spawn(Arc::clone(self).send(std::mem::take(batch), None));
+        }
+        combined
+    }
+
+    /// Sends the waiting writes, then those that have arrived meanwhile, until none is left.
+    async fn send_in_turn(self: Arc<Self>) {
+        loop {
+            // Requests that are in their sockets already are read first.
+            tokio::task::yield_now().await;
+            let Some(batches) = self.combiner.take() else { return };
+            let (under_way, mut ended) = mpsc::channel(1);
+            for batch in batches.into_values() {
+                tokio::spawn(Arc::clone(&self).send(batch, Some(under_way.clone())));
+            }
+            drop(under_way);
+            // Proposals that take longer go on.
+            let _ = deadline(&*self.env.clock, self.env.clock.now() + WAIT_MAX, ended.recv()).await;
+        }
+    }
+
+    /// Encodes a batch, and hands each of its writes the proposals of its shards.
+    async fn send(self: Arc<Self>, batch: WriteBatch, under_way: Option<UnderWay>) {
+        let WriteBatch { requests, replies, context: Some(context), bytes } = batch else { return };
+        let (database, cache) = (requests[0].0.database.id, Arc::clone(&self.series_cache));
+        let job = move || prepare_together(&requests, &cache);
+        let (frames, all) =
+            if bytes <= INLINE_BYTES_MAX { job() } else { run(&*self.env.work, Class::Scan, job).await };
+        let proposal = |(shard, frames)| {
+            let (router, context, under_way) = (Arc::clone(&self), context.clone(), under_way.clone());
+            let proposing = async move {
+                let outcome = router.propose_shard(&context, database, shard, frames, RequestIds::Router).await;
+                drop(under_way);
+                ShardOutcome { series: Vec::new(), ..outcome }
+            };
+            (shard, proposing.boxed().shared())
+        };
+        let proposals: BTreeMap<ShardId, SharedProposal> = frames.into_iter().map(proposal).collect();
+        for (reply, prepared) in replies.into_iter().zip(all) {
+            let Some(prepared) = prepared else { continue };
+            let own = prepared.points.iter().map(|(shard, _)| proposals[shard].clone()).collect();
+            // The client may have gone.
+            drop(reply.send((prepared, own)));
+        }
+    }
+
+    /// Sends the rows of one write to the shards that have refused shared frames.
+    async fn repeat_alone(&self, context: &Context, (rules, source): &(Rules, Source), outcomes: &mut [ShardOutcome]) {
+        let Ok(Prepared { mut frames, .. }) = self.prepare(rules, source).await else { return };
+        for outcome in outcomes.iter_mut().filter(|outcome| may_blame_rows(outcome)) {
+            let Some(frames) = frames.remove(&outcome.shard) else { continue };
+            let alone = self.propose_shard(context, rules.database.id, outcome.shard, frames, RequestIds::Router).await;
+            // A shared frame before the refused one may have stored some of the rows.
+            *outcome = ShardOutcome { witness: alone.witness.or(outcome.witness), ..alone };
+        }
+    }
+}
+
+impl Combiner {
+    /// Takes the waiting writes. If there are none, the next one that comes leaves at once.
+    fn take(&self) -> Option<WriteBatches> {
+        let mut waiting = self.0.lock();
+        let batches = waiting.take().filter(|batches| !batches.is_empty())?;
+        *waiting = Some(BTreeMap::new());
+        Some(batches)
+    }
+}
+
+/// True if a shard has refused a frame for its content.
+fn may_blame_rows(outcome: &ShardOutcome) -> bool {
+    outcome.failure.as_ref().is_some_and(|failure| failure.kind() == Kind::Fix)
+}
