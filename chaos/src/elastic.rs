@@ -100,7 +100,7 @@ const MEASUREMENTS: [(RowName, Method, Measure); 13] = [
 /// simulation takes over the clock of its process, and links need a namespace.
 pub(crate) fn run(options: &Options) -> io::Result<u8> {
     if let Some((name, method, measure)) = options.measurement.and_then(|number| MEASUREMENTS.get(number)) {
-        let mut events = trace::start(options.events.as_ref().map(|_| "-"), options.events.as_deref().or(Some("off")))?;
+        let mut events = trace::start(Some("-"), options.events.as_deref().or(Some("off")))?;
         let Row { figure, bar, holds } = measure(options)?;
         events.flush()?;
         let verdict = if holds { "holds" } else { "FAILS" };

@@ -140,7 +140,7 @@ impl LeaderKeeper {
                 };
                 let leaving = catalogue.move_of(shard.id).filter(leaves).and_then(|moving| moving.from);
                 let (leaving, own) = (leaving.map(|from| from.id), group.spec().replica);
-                let reason = reason.or((Some(own) == leaving).then_some(Reason::Leaves));
+                let reason = (Some(own) == leaving).then_some(Reason::Leaves).or(reason);
                 let mut homes = catalogue.homes(shard, Some(own).filter(|_| reason.is_none()));
                 homes.retain(|home| Some(*home) != leaving);
                 self.tend(&catalogue, &group, (&homes, reason), leaving).await;
@@ -173,7 +173,7 @@ impl LeaderKeeper {
         others.retain(|other| Some(other.replica) != leaving);
         let mut successors: Vec<Successor> = others.iter().filter(may_lead).copied().collect();
         if successors.is_empty() && reason == Some(Reason::Leaves) {
-            // A drained node has to lead until the voters have changed, which they cannot under this leader.
+            // A node that is drained or leaves has to lead, because the voters cannot change under this leader.
             successors = others;
         }
         let is_steady = |node| self.steady.get(&node).is_some_and(|from| now >= *from);

@@ -41,8 +41,8 @@ impl VoterKeeper {
         let votes: BTreeSet<NodeId> = members.voters.values().copied().collect();
         let reports = node.reports();
         let mut wanted = catalogue.voters(&votes, &meridian_meta::lost(&catalogue, &reports));
-        if votes.len() == 1 && wanted != votes {
-            // The only voter has nobody to hand over to, so it votes beside the new ones for a while.
+        if wanted.is_disjoint(&votes) {
+            // No voter stays that could take over, so this one votes beside the new ones for a while.
             wanted.insert(node.id);
         }
         let is_there = |id: &NodeId| {

@@ -252,7 +252,7 @@ impl StoryClients {
         loop {
             self.learn(sent, &told);
             if outcomes.0.iter().any(|outcome| fits(outcome, &told)) {
-                return Ok(());
+                return self.in_time(within, until);
             }
             if self.env.clock.now() >= until {
                 return Err(unexpected(&told).into());
@@ -391,9 +391,7 @@ impl StoryClients {
                 Answer::Error {} => false,
                 Answer::Number { number } => answer == Some(number.0),
             };
-            if matches!(within, Within::Span { .. }) && self.env.clock.now() > until {
-                return Err(TrialError::Liveness("the answer came too late".into()).into());
-            }
+            self.in_time(within, until)?;
             if answers.0.iter().any(fits) {
                 return Ok(());
             }
@@ -421,6 +419,15 @@ impl StoryClients {
     fn until(&self, within: &Within) -> Instant {
         let span = if let Within::Span { span } = within { span.0 } else { Duration::ZERO };
         self.env.clock.now() + span
+    }
+
+    /// Fails if the statement names a time, and that is over.
+    fn in_time(&self, within: &Within, until: Instant) -> Result<(), StoryError> {
+        let late = self.env.clock.now().saturating_duration_since(until);
+        if matches!(within, Within::Span { .. }) && !late.is_zero() {
+            return Err(TrialError::Liveness(format!("the answer came {} ms too late", late.as_millis())).into());
+        }
+        Ok(())
     }
 
     /// Waits a little before a query is sent again. Fails if there is no time left.

@@ -144,7 +144,7 @@ impl Load {
         let mut full = BTreeSet::new();
         loop {
             let here = |region: usize| others.iter().filter(|site| site.region == region).count();
-            let open = self.0.iter_mut().filter(|(region, _)| !full.contains(*region));
+            let open = self.0.iter_mut().filter(|(region, _)| demand.has_region(**region) && !full.contains(*region));
             let (number, region) = open.min_by(|(a_number, a), (b_number, b)| {
                 // Compares a.total / a.size with b.total / b.size, without division.
                 let by_share = (a.total * b.size()).cmp(&(b.total * a.size()));

@@ -124,6 +124,11 @@ impl Demand {
         }
     }
 
+    /// True if any copy may be in this region.
+    pub(crate) fn has_region(&self, region: usize) -> bool {
+        self.regions.as_ref().is_none_or(|regions| regions.contains_key(&region))
+    }
+
     pub(crate) fn allows(&self, others: &[Site], at: Site) -> bool {
         self.clash(others, at).is_none()
     }

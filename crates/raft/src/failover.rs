@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_env::deadline;
-use meridian_types::NodeId;
+use meridian_types::{NodeId, ReplicaId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use parking_lot::RwLock;
@@ -83,18 +83,33 @@ async fn has_ended(node: NodeId, peers: &Peers) -> bool {
 }
 
 impl<M: Machine> Group<M> {
-    /// Asks for votes without waiting for the lease of the leader to end, if the leader is on `gone`.
+    /// Finds another leader if the process of the replica that was asked to take over has ended. openraft would propose
+    /// nothing until an election timeout has passed.
+    pub(crate) async fn watch_successor(self, successor: ReplicaId) {
+        let Some(node) = self.members().voters.get(&successor).copied() else { return };
+        self.env().clock.sleep(self.election_step()).await;
+        if node == self.peers().node() || self.leader() == Some(node) || !has_ended(node, self.peers()).await {
+            return;
+        }
+        match self.successors().into_iter().find(|other| other.replica != successor) {
+            Some(other) => drop(self.raft().trigger().transfer_leader(other.replica.0).await),
+            None => self.stand_for_election(node).await,
+        }
+    }
+
+    /// Returns a time in which a request for a vote reaches all replicas.
+    fn election_step(&self) -> Duration {
+        Duration::from_millis(self.run().timing.election_ms_min / 8)
+    }
+
+    /// Asks for votes at once, if the leader or candidate that has this replica's vote is on `gone`.
     pub(crate) async fn stand_for_election(&self, gone: NodeId) {
         let (raft, metrics) = (self.raft(), self.raft().metrics());
-        let (vote, leader) = {
-            let metrics = metrics.borrow_watched();
-            (metrics.vote, metrics.current_leader)
-        };
-        let members = self.members();
-        let Some(leader) = leader.filter(|leader| members.voters.iter().any(|(r, n)| (r.0, *n) == (*leader, gone)))
-        else {
+        let vote = metrics.borrow_watched().vote;
+        let (leader, members) = (vote.leader_id.node_id, self.members());
+        if members.voters.get(&ReplicaId(leader)) != Some(&gone) {
             return;
-        };
+        }
         self.pace().forget_leader();
         // openraft ends the lease when a leader hands over, and does no more than that if the successor is another
         // replica.
@@ -105,7 +120,7 @@ impl<M: Machine> Group<M> {
         let Some(turn) = others.iter().position(|replica| *replica == self.spec().replica.0) else { return };
         let (turn, turns) = (u32::try_from(turn).unwrap_or(u32::MAX), u32::try_from(others.len()).unwrap_or(u32::MAX));
         // By then the others have noticed as well, and a vote has arrived everywhere before the next one is asked for.
-        let step = Duration::from_millis(self.run().timing.election_ms_min / 8);
+        let step = self.election_step();
         let clock = &*self.env().clock;
         clock.sleep(step * (turn + 1) / 2).await;
         for _ in 0..ROUNDS {

@@ -254,6 +254,7 @@ impl<M: Machine> Group<M> {
 
     /// Asks this replica, if it leads, to hand over to `to`. Later calls of `status` show the outcome.
     pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), Halt> {
+        tokio::spawn(self.clone().watch_successor(to));
         self.raft().trigger().transfer_leader(to.0).await.map_err(|e| Halt::new(e.to_string()))
     }
 

@@ -42,12 +42,13 @@ pub async fn grow_and_shrink(env: &Env, cluster: &mut Cluster, calm: Duration) -
 
 async fn resize(env: &Env, cluster: &mut Cluster) -> Result<(), TrialError> {
     let front = cluster.fronts()[0].clone();
+    let until = env.clock.now() + MOVES_MAX;
+    // One after the other: a new node fills its first log segment at full speed, and here all nodes share one disk.
     for _ in 0..NODES {
         cluster.add_node(env).await?;
-    }
-    let until = env.clock.now() + MOVES_MAX;
-    while !is_spread(env, &cluster.nodes(), &front).await {
-        wait(env, until, "the new nodes never got their share").await?;
+        while !is_spread(env, &cluster.nodes(), &front).await {
+            wait(env, until, "a new node never got its share").await?;
+        }
     }
     let new = statuses(env, &cluster.nodes()[NODES..]).await;
     let nodes = new.iter().flatten().map(|status| status.node).collect();
