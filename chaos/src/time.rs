@@ -20,6 +20,11 @@ pub(crate) fn set(elapsed: Duration) {
     NOW.store(nanos + 1, Ordering::Relaxed);
 }
 
+/// Returns the time since the simulation's start, if one runs.
+pub(crate) fn elapsed() -> Option<Duration> {
+    Duration::from_nanos(NOW.load(Ordering::Relaxed).checked_sub(1)?).checked_sub(START)
+}
+
 /// Returns the CPU time that this process has used.
 pub(crate) fn cpu() -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };

@@ -15,7 +15,8 @@ struct SimTime;
 
 impl FormatTime for SimTime {
     fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
-        match turmoil::sim_elapsed() {
+        // turmoil's own clock panics for a host that has never run.
+        match crate::time::elapsed() {
             Some(elapsed) => write!(writer, "{:>12.6}", elapsed.as_secs_f64()),
             None => write!(writer, "{:>12}", "-"),
         }

@@ -20,6 +20,8 @@ use crate::shard::{Shard, ShardFiles};
 
 /// Directory of the replicas' files, below the node's directory.
 pub(crate) const SHARDS: &str = "shards";
+/// Directory in which snapshots arrive.
+pub(crate) const INCOMING: &str = "incoming";
 /// Longest time for one step of a pass.
 const STEP_MAX: Duration = Duration::from_secs(5);
 

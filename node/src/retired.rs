@@ -16,16 +16,17 @@ use meridian_raft::{Groups, JobError};
 use meridian_types::{ReplicaId, ShardId};
 
 use crate::damage;
-use crate::replicas::{SHARDS, files_of};
+use crate::replicas::{INCOMING, SHARDS, files_of};
 use crate::service::Node;
 use crate::shard::Shard;
 
 /// Longest wait for the newest catalogue.
 const STEP_MAX: Duration = Duration::from_secs(5);
 
-/// Returns the shards of which this directory has files.
+/// Returns the shards of which this directory has files, a log, or a part of a snapshot.
 pub(crate) async fn stored(node: &Node) -> Result<BTreeSet<ShardId>, Halt> {
     let (disk, shards) = (Arc::clone(&node.env.disk), node.dir.join(SHARDS));
+    let (incoming, logged) = (node.dir.join(INCOMING), node.meta.logged_groups());
     let job = move || {
         let shard = |name: &String| name.strip_prefix('s')?.parse().ok().map(ShardId);
         let has_files = |shard: &ShardId| {
@@ -35,7 +36,11 @@ pub(crate) async fn stored(node: &Node) -> Result<BTreeSet<ShardId>, Halt> {
             };
             disk.list(&dir).unwrap_or_default().iter().any(is_used)
         };
-        Ok(names(&*disk, &shards)?.iter().filter_map(shard).filter(has_files).collect())
+        let is_staged = |name: &&String| disk.list(&incoming.join(name)).is_ok_and(|names| !names.is_empty());
+        let mut stored: BTreeSet<ShardId> = logged.iter().map(|group| ShardId(group.0)).collect();
+        stored.extend(names(&*disk, &shards)?.iter().filter_map(shard).filter(has_files));
+        stored.extend(names(&*disk, &incoming)?.iter().filter(is_staged).filter_map(shard));
+        Ok(stored)
     };
     meridian_env::run(&*node.env.work, Class::Flush, job).await
 }

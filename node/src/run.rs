@@ -182,7 +182,7 @@ async fn open_node(
         node: id,
         timing: config.timing,
         log: config.log.clone(),
-        incoming: data_dir.path().join("incoming"),
+        incoming: data_dir.path().join(crate::replicas::INCOMING),
         snapshot_bytes_per_second: config.storage.snapshot_bytes_per_second,
     };
     let groups = Groups::open(env.clone(), &data_dir.path().join(LOG), settings).await?;

@@ -76,8 +76,8 @@ pub(crate) struct Inner {
     /// Time until which scans are not asked for the version of the catalogue, because their nodes could not confirm it.
     pub(crate) version_apart: Mutex<Option<Instant>>,
     /// Nodes that did not answer the last call, with the time until which redirects to them are ignored. Others are
-    /// asked first.
-    silent: Mutex<BTreeMap<NodeId, Instant>>,
+    /// asked first. The flag is true if the call failed at once, so that asking again costs little.
+    silent: Mutex<BTreeMap<NodeId, (Instant, bool)>>,
 }
 
 impl Inner {
@@ -313,7 +313,7 @@ impl Cluster {
     }
 
     /// Chooses the node for this attempt: the last known leader, otherwise the replicas in turn, the preferred one
-    /// first. Nodes that were silent are asked only if all were.
+    /// first. Nodes that were silent are asked only if all were, or if they had refused at once and may be back.
     fn target(&self, group: GroupId, attempt: u32) -> Option<(NodeId, Arc<str>)> {
         let map = self.map();
         let known = self.inner.leaders.lock().get(&group).copied();
@@ -321,8 +321,10 @@ impl Cluster {
             Some(shard) => shard.preferred.into_iter().chain(shard.replicas.values().copied()).collect(),
             None => map.nodes.keys().copied().collect(),
         };
-        let silent = self.inner.silent.lock();
-        let heard: Vec<NodeId> = candidates.iter().copied().filter(|node| !silent.contains_key(node)).collect();
+        let (silent, now) = (self.inner.silent.lock(), self.inner.env.clock.now());
+        let may_be_back = |(until, was_quick): &(Instant, bool)| *was_quick && attempt > 0 && *until <= now;
+        let heard: Vec<NodeId> =
+            candidates.iter().copied().filter(|node| silent.get(node).is_none_or(may_be_back)).collect();
         let candidates = if heard.is_empty() { candidates } else { heard };
         let turn = candidates.get(attempt as usize % candidates.len().max(1)).copied();
         let node = known.filter(|node| map.nodes.contains_key(node)).or(turn)?;
@@ -340,13 +342,13 @@ impl Cluster {
     fn note_silence(&self, node: NodeId, asked: Instant) {
         let now = self.inner.env.clock.now();
         let doubt = now.saturating_duration_since(asked).clamp(DOUBT_MIN, DOUBT_MAX);
-        self.inner.silent.lock().insert(node, now + doubt);
+        self.inner.silent.lock().insert(node, (now + doubt, doubt == DOUBT_MIN));
     }
 
     /// Records the leader of a group that the node `asked` has named, or that it named none.
     pub(crate) fn note_leader(&self, group: GroupId, asked: NodeId, leader: Option<NodeId>) {
         let now = self.inner.env.clock.now();
-        let is_doubted = |node: &NodeId| self.inner.silent.lock().get(node).is_some_and(|until| *until > now);
+        let is_doubted = |node: &NodeId| self.inner.silent.lock().get(node).is_some_and(|(until, _)| *until > now);
         let mut leaders = self.inner.leaders.lock();
         match leader.filter(|leader| *leader != asked && !is_doubted(leader)) {
             Some(leader) => leaders.insert(group, leader),

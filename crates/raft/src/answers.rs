@@ -108,7 +108,7 @@ impl<M: Machine> Replica for Group<M> {
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {
-        self.shutdown().boxed()
+        self.shutdown().then(|()| self.staging().close()).boxed()
     }
 
     fn replace_leader(&self, gone: NodeId) -> BoxFuture<'_, ()> {

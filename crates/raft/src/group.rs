@@ -46,7 +46,7 @@ pub enum ProposeError {
     Unknown(String),
 }
 
-/// Status of one replica, for operators.
+/// Status of one replica, for operators. Wide because it is one row of their table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupStatus {
     /// The replica.

@@ -1,9 +1,10 @@
-//! The lease of a quiet leader. It ends between two of its few heartbeats, and openraft takes no entry without a lease.
-//! So the first entry after a quiet time may have to wait for one more heartbeat.
+//! openraft takes no entry without a lease. A new leader has none yet, and that of a quiet one ends between two of its
+//! few heartbeats. So their first entry may have to wait for one more heartbeat.
 
 use std::time::Duration;
 
 use meridian_env::{Elapsed, Instant, deadline};
+use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
 
@@ -15,7 +16,7 @@ use crate::types::TypeConfig;
 type WriteError = RaftError<TypeConfig, ClientWriteError<TypeConfig>>;
 
 impl<M: Machine> Group<M> {
-    /// Runs `write`, which proposes an entry. If it is refused because a quiet leader has no lease, renews the lease
+    /// Runs `write`, which proposes an entry. If it is refused because a new or quiet leader has no lease, gets one
     /// and runs it again.
     pub(crate) async fn with_lease<T, F>(
         &self,
@@ -28,10 +29,18 @@ impl<M: Machine> Group<M> {
         let clock = &*self.env().clock;
         let ended = deadline(clock, at, write()).await;
         let Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) = &ended else { return ended };
-        if to.reason == ForwardReason::LeaseExpired && self.pace().is_quiet() && self.renew_lease(at).await {
+        if to.reason == ForwardReason::LeaseExpired && self.expects_lease() && self.renew_lease(at).await {
             return deadline(clock, at, write()).await;
         }
         ended
+    }
+
+    /// False if this leader has long asked for a majority in vain. Callers should then look for another one at once.
+    fn expects_lease(&self) -> bool {
+        let run = self.run();
+        let acked = run.raft.metrics().borrow_watched().last_quorum_acked;
+        let patience = Duration::from_millis(run.timing.election_ms_min);
+        self.pace().is_quiet() || acked.is_none_or(|at| at.elapsed() < patience)
     }
 
     /// Sends heartbeats at once. Returns true when a majority has answered.

@@ -13,6 +13,8 @@ use super::proposal::FailureWithLeader;
 use super::{Node, not_leader};
 use crate::shard::Shard;
 
+/// Longest wait for the other replica before the transfer begins.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 /// Longest time for the transfer: the other replica's log must catch up, and it must win an election.
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
 /// Time between two checks of the leader.
@@ -34,6 +36,7 @@ impl Node {
         if to == self.id {
             return Ok(v1::TransferShardLeaderReply { changed: false, term: group.status().term });
         }
+        self.wait_for_log(&group, replica, to).await?;
         group
             .transfer_leader(replica)
             .await
@@ -49,6 +52,28 @@ impl Node {
         let replica = known.replicas.iter().find(|replica| replica.node == node);
         let none = || Failure::new(Code::NoGroup, format!("{node} has no replica of {shard}"));
         replica.map(|replica| replica.id).ok_or_else(none)
+    }
+
+    /// Waits until a replica has all entries so far. A transfer to one that is behind would stop the writes in vain.
+    async fn wait_for_log(
+        &self,
+        group: &Group<Shard>,
+        replica: ReplicaId,
+        on: NodeId,
+    ) -> Result<(), FailureWithLeader> {
+        let (shard, last) = (ShardId(group.spec().group.0), group.status().last);
+        let until = self.env.clock.now() + CATCH_UP_MAX;
+        while group.status().replication.get(&replica).copied() < last {
+            if !group.is_leader() {
+                return Err(not_leader(&shard, group.leader()));
+            }
+            if self.env.clock.now() >= until {
+                let text = format!("{on} lacks entries of {shard}: ask again when it has caught up");
+                return Err((Failure::new(Code::NotReady, text), None));
+            }
+            self.env.clock.sleep(POLL_EVERY).await;
+        }
+        Ok(())
     }
 
     async fn wait_for_leader(

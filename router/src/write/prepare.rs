@@ -75,9 +75,9 @@ pub(crate) fn prepare(rules: &Rules, cache: &SeriesCache, source: &Source) -> Re
     }
 }
 
-/// Encodes the rows of several requests to one database in the same frames. Returns these, and the rest of what is known
-/// of each request. A request that is `None` has no row in them, and must be prepared alone: it is refused, or needs the
-/// catalogue.
+/// Encodes the rows of several requests to one database in the same frames. Returns these, and the rest of what is
+/// known of each request. A request that is `None` has no row in them, and must be prepared alone: it is refused, or
+/// needs the catalogue.
 pub(super) fn prepare_together(requests: &[(Rules, Source)], cache: &SeriesCache) -> (Frames, Vec<Option<Prepared>>) {
     let mut takes_part = vec![true; requests.len()];
     // The first pass finds the requests that must be left out, and most often there are none.

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -45,6 +46,7 @@ pub(crate) struct SnapshotStaging {
     env: Env,
     dir: PathBuf,
     lock: Arc<Mutex<()>>,
+    is_closed: AtomicBool,
     /// Last entry that arrived by a leader's appends, with that leader's vote.
     appended: parking_lot::Mutex<Option<(Vote, u64)>>,
     /// Bytes of the offered files that are here, and their size; both 0 if nothing arrives.
@@ -54,7 +56,15 @@ pub(crate) struct SnapshotStaging {
 
 impl SnapshotStaging {
     pub(crate) fn new(env: Env, dir: PathBuf, halted: watch::Sender<Option<Halt>>) -> Self {
-        Self { env, dir, lock: Arc::default(), appended: <_>::default(), arrived: <_>::default(), halted }
+        let (lock, is_closed, appended, arrived) = <_>::default();
+        Self { env, dir, lock, is_closed, appended, arrived, halted }
+    }
+
+    /// Ends the transfer that is under way, so that no file arrives for a replica that has stopped.
+    pub(crate) async fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+        // A transfer that keeps the lock for longer waits for its sender, and ends at its next job.
+        drop(self.lock().await);
     }
 
     /// Records that entries up to `index` arrive by appends of the leader with this vote.
@@ -255,6 +265,9 @@ impl SnapshotStaging {
         &self,
         job: impl FnOnce(&dyn Disk, &Path) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Status> {
+        if self.is_closed.load(Ordering::Relaxed) {
+            return Err(refuse(Code::NotReady, "this replica has stopped"));
+        }
         let (disk, dir) = (Arc::clone(&self.env.disk), self.dir.clone());
         let job = move || {
             let done = job(&*disk, &dir);
