@@ -6,6 +6,7 @@
 //! Sound: the leader shows its members together with the entries that it knows each to have. If it showed them without
 //! the new voter before, under the same leadership, then it has made the change itself, and had heard of these entries.
 //! It looks at its log twice a second, and its clock may be slow, so entries count only after [`LACKS_MAX`].
+//! Entries age only while the group commits, because a change that was right may wait long for its majority.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,11 +15,13 @@ use super::{GroupIncarnation, Invariant, Leadership, NodeReport};
 
 /// Age from which on a new voter has an entry.
 const LACKS_MAX: Duration = Duration::from_secs(4);
+/// Longest time between two commits that counts for this age.
+const STALL_MAX: Duration = Duration::from_millis(500);
 
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct ReadyVoters {
-    /// For each group, the times at which entries were known to be committed.
+    /// For each group, the times at which entries were first known to be committed.
     committed: BTreeMap<GroupIncarnation, Vec<(Duration, u64)>>,
     /// For each group, the last leadership that was seen, when, and its voters.
     voters: BTreeMap<GroupIncarnation, (Leadership, Duration, BTreeSet<u64>)>,
@@ -33,16 +36,26 @@ impl Invariant for ReadyVoters {
             let committed = self.committed.entry(life).or_default();
             let now = (reign, look.asked, seen.voters.keys().copied().collect());
             if let Some((_, at, before)) = self.voters.insert(life, now).filter(|(before, ..)| *before == reign) {
-                let old = committed.iter().rev().find(|(known, _)| *known + LACKS_MAX <= at).map(|(_, index)| *index);
+                let old = last_old_entry(committed, at);
                 let new = seen.voters.iter().filter(|(replica, _)| !before.contains(replica));
                 if let Some((replica, has)) = new.into_iter().find(|(_, has)| **has < old) {
                     return Err(format!("r{replica} of {life} votes, and has {has:?} of {old:?} entries"));
                 }
             }
-            committed.extend(seen.committed.map(|index| (look.at, index)));
+            let last = committed.last().map(|(_, index)| *index);
+            committed.extend(seen.committed.filter(|index| Some(*index) > last).map(|index| (look.at, index)));
         }
         Ok(())
     }
+}
+
+/// Returns the last entry that had the age [`LACKS_MAX`] at this time.
+fn last_old_entry(committed: &[(Duration, u64)], at: Duration) -> Option<u64> {
+    let (mut age, mut later) = (Duration::ZERO, at);
+    committed.iter().rev().filter(|(known, _)| *known <= at).find_map(|(known, index)| {
+        age += std::mem::replace(&mut later, *known).saturating_sub(*known).min(STALL_MAX);
+        (age >= LACKS_MAX).then_some(*index)
+    })
 }
 
 #[cfg(test)]
@@ -54,20 +67,22 @@ mod tests {
     fn led(at: u64, term: u64, voters: &[(u64, Option<u64>)]) -> NodeReport {
         let voters = voters.iter().copied().collect();
         let shown = ReplicaReport { committed: Some(100 * at), voters, ..leader(1, term, 100 * at) };
-        let at = Duration::from_secs(at);
+        let at = STALL_MAX * at as u32;
         NodeReport { at, asked: at, ..look(1, shown) }
     }
 
     #[test]
     fn who_lacks_old_entries_does_not_vote_yet() {
         let old = [(1, Some(9)), (2, None), (3, Some(9))];
-        let after = |at, term, has| {
+        let after = |looks: &[u64], term, has| {
             let new = [(1, Some(9)), (3, None), (7, has)];
-            see::<ReadyVoters>([led(1, 5, &old), led(2, 5, &old), led(6, 5, &old), led(at, term, &new)])
+            let looks: Vec<_> = looks.iter().map(|at| led(*at, 5, &old)).chain([led(11, term, &new)]).collect();
+            see::<ReadyVoters>(looks)
         };
-        assert_eq!(after(7, 5, Some(650)), Ok(()));
-        assert_eq!(after(7, 5, Some(200)), Ok(()), "what is older than four seconds");
-        assert!(after(7, 5, Some(199)).is_err() && after(7, 5, None).is_err());
-        assert_eq!(after(7, 6, None), Ok(()), "a new leader has not heard of it yet");
+        let steady: Vec<u64> = (1..=10).collect();
+        assert_eq!(after(&steady, 5, Some(200)), Ok(()), "what is older than four seconds");
+        assert!(after(&steady, 5, Some(199)).is_err() && after(&steady, 5, None).is_err());
+        assert_eq!(after(&steady, 6, None), Ok(()), "a new leader has not heard of it yet");
+        assert_eq!(after(&[1, 2, 10], 5, Some(199)), Ok(()), "the group has stalled");
     }
 }
