@@ -7,9 +7,9 @@ use meridian_client::connect;
 use meridian_env::{Env, deadline};
 use meridian_proto::v1;
 use meridian_proto::v1::admin_client::AdminClient;
-use meridian_trial::TrialError;
 use meridian_trial::call::call;
 use meridian_trial::moves::{MoveFault, begin_move, cluster_status};
+use meridian_trial::{TrialError, Violation};
 use meridian_types::NodeId;
 
 use crate::shape::{LostForGood, Shape};
@@ -17,6 +17,8 @@ use crate::workload::{Clients, FRONT};
 
 /// Longest wait for the moment at which the party of a move fails.
 const MOMENT_MAX: Duration = Duration::from_secs(5);
+/// Longest time for which nodes that leave are watched.
+const DEPARTURE_SPAN: Duration = Duration::from_secs(10);
 
 /// Changes the members of the cluster. Ends when all nodes have joined, and the lost ones are given up.
 pub(crate) async fn change(env: &Env, shape: &Shape, clients: &Clients) -> Result<(), TrialError> {
@@ -79,9 +81,27 @@ async fn lose(env: &Env, shape: &Shape, clients: &Clients) -> Result<(), TrialEr
     loop {
         pause(env, 3_000).await;
         if call(env, AdminClient::new(connect(env, FRONT)).remove_nodes(request.clone())).await.is_ok() {
-            return Ok(());
+            return check_departure(env, &request.nodes).await;
         }
     }
+}
+
+/// Checks for a while that these nodes are not forgotten before all their copies have moved.
+async fn check_departure(env: &Env, leaving: &[u32]) -> Result<(), TrialError> {
+    let until = env.clock.now() + DEPARTURE_SPAN;
+    while env.clock.now() < until {
+        pause(env, 400).await;
+        let Ok(status) = cluster_status(env, FRONT).await else { continue };
+        let is_known = |id: u32| status.nodes.iter().flat_map(|state| &state.node).any(|node| node.id == id);
+        let mut copies = status.shards.iter().flat_map(|shard| &shard.replicas);
+        if let Some(copy) = copies.find(|copy| !is_known(copy.node)) {
+            return Err(Violation::Other(format!("n{} is forgotten, and still holds a copy", copy.node)).into());
+        }
+        if !leaving.iter().copied().any(is_known) {
+            break;
+        }
+    }
+    Ok(())
 }
 
 async fn pause(env: &Env, ms_max: u64) {

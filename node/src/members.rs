@@ -144,14 +144,27 @@ async fn set_voters(
     (wanted, seen): (&Wanted, &MembershipId),
     moving: Option<&Move>,
 ) -> Result<(), String> {
+    let began = node.env.clock.now();
     // An old catalogue could undo a change that was made since.
     let newest = newest_catalogue(node).await.ok_or("the newest catalogue is not known yet")?;
     let shard = ShardId(group.spec().group.0);
     if newest.move_of(shard) != moving || newest.shards().get(&shard) != catalogue.shards().get(&shard) {
         return Err("the catalogue has changed".into());
     }
+    // The new voters were ready before that wait.
+    if node.env.clock.now() > began + LACKS_MAX && !new_voters_keep_up(node, group, &wanted.voters).await {
+        return Err("a new replica has fallen behind".into());
+    }
     let by = node.env.clock.now() + STEP_MAX;
     group.set_voters(&wanted.voters, Others::Leave, seen, by).await.map_err(|error| error.to_string())
+}
+
+/// True if those of `voters` that do not vote yet have all present entries after [`LACKS_MAX`].
+async fn new_voters_keep_up(node: &Node, group: &Group<Shard>, voters: &Replicas) -> bool {
+    let (last, old) = (group.status().last, group.members().voters);
+    node.env.clock.sleep(LACKS_MAX).await;
+    let replication = group.status().replication;
+    voters.keys().all(|replica| old.contains_key(replica) || replication.get(replica).copied() >= last)
 }
 
 /// True if the members are still those that were seen, and a majority confirms that this replica leads. Then no change
