@@ -16,6 +16,7 @@ mod nodes;
 mod placement_file;
 mod propose;
 mod scan;
+mod scan_stream;
 mod session;
 mod tags;
 mod votes;

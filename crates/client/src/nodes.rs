@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic_health::pb::health_client::HealthClient;
 
+use crate::scan_stream::IdleStreams;
+
 /// Makes a channel to a server at `host:port`, for programs that call one server's services themselves.
 pub fn connect(env: &Env, address: &str) -> Channel {
     channel(Arc::clone(&env.net), address, ChannelSettings::default())
@@ -35,11 +37,12 @@ const SCAN_CONNECTION_WINDOW: u32 = (1 << 31) - 1;
 pub(crate) struct Channels {
     env: Env,
     open: Mutex<BTreeMap<(Arc<str>, Traffic), NodeChannel>>,
+    pub(crate) idle: IdleStreams,
 }
 
 impl Channels {
     pub(crate) fn new(env: Env) -> Self {
-        Self { env, open: Mutex::default() }
+        Self { env, open: Mutex::default(), idle: IdleStreams::default() }
     }
 
     fn channel(&self, address: &Arc<str>, traffic: Traffic) -> NodeChannel {

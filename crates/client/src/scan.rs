@@ -13,10 +13,11 @@ use futures::FutureExt;
 use futures::future::{try_join, try_join_all};
 use meridian_env::{Clock, Context, Instant, deadline};
 use meridian_proto::{failure_of, v1};
-use meridian_types::{Code, DatabaseId, Failure, GroupId, Kind, NodeId, ReplicaId, ShardId, Witness};
+use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, GroupId, Kind, NodeId, ReplicaId, ShardId, Witness};
 
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
 use crate::map::Map;
+use crate::scan_stream::ScanStream;
 use crate::votes::Votes;
 
 /// Interval at which a node reports that it is at work on a scan. Several reports fit into the time after which it
@@ -36,11 +37,13 @@ pub struct Scan {
     votes: Vec<v1::HeldVote>,
     /// Version of the catalogue, if it was asked for and this node leads it.
     catalogue: Option<CatalogueRead>,
+    /// Tags of the measurement, if they were asked for.
+    tags: Option<v1::MeasurementTags>,
     /// The first part, which came together with them.
     first: Option<v1::ScanReply>,
     /// True once the last part has come.
     ended: bool,
-    replies: tonic::Streaming<v1::ScanReply>,
+    replies: ScanStream,
     clock: Arc<dyn Clock>,
     deadline: Instant,
 }
@@ -61,6 +64,8 @@ struct Question<'a> {
     plan: &'a Bytes,
     /// True if the version of the catalogue is asked for as well.
     catalogue: bool,
+    /// True if the tags of the plan's measurement are asked for instead of its rows.
+    tags_only: bool,
 }
 
 impl Scan {
@@ -103,7 +108,26 @@ impl Cluster {
         database: DatabaseId,
         plan: &Bytes,
     ) -> Result<Vec<Scan>, Failure> {
-        Ok(self.scan_confirmed(context, shards, Question { database, plan, catalogue: false }).await?.0)
+        let question = Question { database, plan, catalogue: false, tags_only: false };
+        Ok(self.scan_confirmed(context, shards, question).await?.0)
+    }
+
+    /// Returns the tags of a plan's measurement, at the cost of a short scan. Returns `None` if only [`Cluster::names`]
+    /// can list them.
+    pub async fn scan_tags(
+        &self,
+        context: &Context,
+        shards: &[ShardId],
+        database: DatabaseId,
+        plan: &Bytes,
+    ) -> Result<Option<BTreeSet<String>>, Failure> {
+        if self.map().cluster_version < ClusterVersion::V0_2 {
+            return Ok(None);
+        }
+        let question = Question { database, plan, catalogue: false, tags_only: true };
+        let (scans, _) = self.scan_confirmed(context, shards, question).await?;
+        let tags: Option<Vec<_>> = scans.into_iter().map(|scan| scan.tags).collect();
+        Ok(tags.map(|all| all.into_iter().flat_map(|of_node| of_node.tags).collect()))
     }
 
     /// Like [`Cluster::scan`], and also returns a version of the catalogue that holds everything acknowledged before
@@ -115,7 +139,7 @@ impl Cluster {
         database: DatabaseId,
         plan: &Bytes,
     ) -> Result<(Vec<Scan>, u64), Failure> {
-        let question = |catalogue| Question { database, plan, catalogue };
+        let question = |catalogue| Question { database, plan, catalogue, tags_only: false };
         if !self.lead_catalogue(shards) {
             let scans = self.scan_confirmed(context, shards, question(false));
             let ((scans, _), version) = try_join(scans, self.catalogue_version(context)).await?;
@@ -154,7 +178,9 @@ impl Cluster {
         deposed.for_each(|claim| self.note_vote(claim, votes.newest(claim)));
         let again: Vec<ShardId> =
             unconfirmed.iter().flat_map(|scan| &scan.witnesses).map(|witness| witness.shard).collect();
-        confirmed.extend(self.scans(context, &again, false, Question { catalogue: false, ..question }).await?);
+        if !again.is_empty() {
+            confirmed.extend(self.scans(context, &again, false, Question { catalogue: false, ..question }).await?);
+        }
         Ok((confirmed, version))
     }
 
@@ -273,10 +299,10 @@ impl Cluster {
             others: shard_refs(&map, others)?,
             sign_every_ms: SIGN_EVERY_MS,
             catalogue: question.catalogue,
+            tags_only: question.tags_only,
         };
-        let mut client = self.inner.channels.scans(&address);
         // A read changes nothing, so it may be repeated after any failure.
-        let mut replies = client.scan(request).await.map_err(|s| FailedAttempt::status(&s, false))?.into_inner();
+        let mut replies = self.send_scan(address, request).await.map_err(|s| FailedAttempt::status(&s, false))?;
         let deadline = context.deadline;
         let mut first = loop {
             match replies.message().await.map_err(|s| FailedAttempt::status(&s, false))? {
@@ -285,12 +311,12 @@ impl Cluster {
             }
         };
         let start = first.as_mut().and_then(|first| first.start.take()).unwrap_or_default();
-        let v1::ScanStart { witnesses, claims, votes, catalogue_version } = start;
+        let v1::ScanStart { witnesses, claims, votes, catalogue_version, tags } = start;
         let (mut catalogue, claims): (Vec<_>, Vec<_>) =
             claims.into_iter().partition(|claim| claim.shard == GroupId::META.0);
         let catalogue = catalogue_version.map(|version| CatalogueRead { version, claim: catalogue.pop() });
         let witnesses = witnesses.into_iter().map(Witness::from).collect();
-        let scan = Scan { witnesses, claims, votes, catalogue, first, ended: false, replies, clock, deadline };
+        let scan = Scan { witnesses, claims, votes, catalogue, tags, first, ended: false, replies, clock, deadline };
         if scan.witnesses.iter().map(|witness| witness.shard).ne(shards.iter().copied()) {
             let failure = Failure::new(Code::Unreachable, "an answer did not begin with the witness of each shard");
             return Err(FailedAttempt { failure, leader: None });

@@ -72,6 +72,11 @@ impl Sources {
         self.blocks.iter().map(|stored| stored.record.meta.rows).sum::<u64>() + frozen
     }
 
+    /// Returns the number of blocks.
+    pub(crate) fn blocks(&self) -> usize {
+        self.blocks.len()
+    }
+
     /// Begins to read. Series must be read in increasing order of their numbers.
     pub(crate) fn reader(self) -> SeriesReader {
         let cursors = self.blocks.iter().map(|stored| stored.block.cursor()).collect();
@@ -112,6 +117,11 @@ pub(crate) struct SeriesChunks {
 }
 
 impl SeriesReader {
+    /// Makes all further reads fail instead of waiting for the disk.
+    pub(crate) fn read_cached_only(&mut self) {
+        self.cursors.iter_mut().for_each(Cursor::read_cached_only);
+    }
+
     /// Reads all rows of a series that may be inside `range`, with the columns of `projection` and perhaps more.
     /// `series` has the rows that are in the memtable. Applies `pushdown` to the chunks where this cannot change the
     /// answer.

@@ -13,9 +13,12 @@ pub struct Tags<'e>(Vec<&'e Postings>);
 impl Engine {
     /// Returns the tags of a measurement, or of all measurements if `measurement` is `None`.
     pub fn tags(&self, database: DatabaseId, measurement: Option<&str>) -> Tags<'_> {
-        let measurements = self.databases.get(&database).into_iter().flat_map(|db| &db.measurements);
-        let named = measurements.filter(|(name, _)| measurement.is_none_or(|named| named == &***name));
-        Tags(named.map(|(_, one)| one.postings()).filter(|postings| postings.has_series()).collect())
+        let measurements = self.databases.get(&database).map(|db| &db.measurements);
+        let named: Vec<_> = match measurement {
+            Some(name) => measurements.and_then(|all| all.get(name)).into_iter().collect(),
+            None => measurements.iter().flat_map(|all| all.values()).collect(),
+        };
+        Tags(named.into_iter().map(|one| one.postings()).filter(|postings| postings.has_series()).collect())
     }
 
     /// Returns the tags of each measurement that has series, with the measurement's name.

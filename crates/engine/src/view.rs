@@ -29,8 +29,11 @@ const PART_ROWS_MIN: u64 = if cfg!(test) { 16 } else { 4_096 };
 const LONG_ROWS: u64 = 1 << 16;
 /// Reading a series takes as long as reading this many rows, even if it has fewer.
 const SERIES_ROWS: u64 = 16;
+/// Finding a series in a block and opening a chunk of it takes as long as reading this many rows.
+const LOOKUP_ROWS: u64 = 256;
 
 /// The series that a plan asks for, as of one moment.
+#[derive(Clone)]
 pub struct View {
     /// `None` if everything in the plan's range is expired.
     range: Option<TimeRange>,
@@ -124,6 +127,36 @@ impl View {
         })
     }
 
+    /// Reads all rows at once without waiting for the disk, and subtracts the cost from a budget of `values`. Returns
+    /// `None` if the budget is too small, or if the page cache lacks good bytes. [`View::read`] then has the answer.
+    pub fn read_inline(&self, needed: &NeededRange, values: &mut u64) -> Option<Vec<SeriesRows>> {
+        let width = self.fields.len() as u64;
+        let lookups = (self.series.len() * self.sources.blocks().max(1)) as u64 * LOOKUP_ROWS * width;
+        // Texts may have any size.
+        if self.fields.iter().flatten().any(|column| column.field_type == FieldType::Str) {
+            return None;
+        }
+        *values = values.checked_sub(lookups)?;
+        let mut reading = self.clone().read();
+        reading.reader.reader.read_cached_only();
+        if reading.rows_left().ok()?.saturating_mul(width) > *values {
+            return None;
+        }
+        let mut all = Vec::new();
+        loop {
+            let rows = match reading.step(needed).ok()? {
+                Step::Rows(rows) => Some(rows),
+                Step::Nothing => None,
+                Step::End => return Some(all),
+            };
+            // The estimate takes rows to be evenly spread over time, so the real cost is counted too.
+            let count = rows.as_ref().map_or(0, |rows| rows.times.len() as u64);
+            let count = if reading.open.is_some() { reading.rows_max } else { count };
+            *values = std::mem::take(values).checked_sub(count * width)?;
+            all.extend(rows);
+        }
+    }
+
     /// Begins to read.
     pub fn read(self) -> Reading {
         let Self { range, fields, pushdown, newest, descending, series, sources } = self;
@@ -181,7 +214,12 @@ pub enum Step {
 impl Reading {
     /// True if the rest will take long to read. Estimates this without reading rows.
     pub fn is_long(&mut self) -> Result<bool, StoreError> {
-        let Some(range) = self.range else { return Ok(false) };
+        Ok(self.rows_left()? > LONG_ROWS)
+    }
+
+    /// Estimates the cost of the rest, in rows.
+    fn rows_left(&mut self) -> Result<u64, StoreError> {
+        let Some(range) = self.range else { return Ok(0) };
         let (series, reader) = (self.series.as_slice(), &mut self.reader.reader);
         let mut rows = SERIES_ROWS * series.len() as u64;
         if self.newest.is_none() {
@@ -191,7 +229,7 @@ impl Reading {
                 rows += reader.estimate_rows(std::slice::from_ref(series), part)?;
             }
         }
-        Ok(rows > LONG_ROWS)
+        Ok(rows)
     }
 
     /// Reads the next part of a series, in order of series numbers. Most series have one part. The parts of a long

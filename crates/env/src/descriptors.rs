@@ -245,6 +245,13 @@ impl File for Handle {
         self.file()?.read_at(buffer, offset)
     }
 
+    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> bool {
+        // The lock is held while a file is reopened.
+        let file = self.reader.state.try_lock().and_then(|state| state.file.clone());
+        self.reader.was_read.store(true, Ordering::Relaxed);
+        file.is_some_and(|file| file.read_cached(buffer, offset))
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.file()?.write_at(bytes, offset)
     }

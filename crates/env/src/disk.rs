@@ -1,4 +1,5 @@
-//! The file system. Every call may wait for the disk, so call it inside jobs of [`crate::Work`] only.
+//! The file system. Every call but [`File::read_cached`] may wait for the disk, so call it inside jobs of
+//! [`crate::Work`] only.
 //!
 //! A crash may lose, keep or tear everything that was not synced: the bytes of a file until `sync_data`, and the
 //! entries of a directory (created, renamed and removed names) until `sync_dir`.
@@ -91,6 +92,11 @@ pub trait Disk: Send + Sync + Debug + 'static {
 pub trait File: Send + Sync + Debug {
     /// Reads at most `buffer.len()` bytes. Returns 0 at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
+
+    /// Fills `buffer` from the page cache, without waiting for the disk. Returns false if it cannot.
+    fn read_cached(&self, _buffer: &mut [u8], _offset: u64) -> bool {
+        false
+    }
 
     /// Writes all bytes. They are not durable before `sync_data`.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;

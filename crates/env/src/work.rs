@@ -63,6 +63,11 @@ pub trait Work: Send + Sync + Debug + 'static {
         true
     }
 
+    /// True if a short read may run in its caller's task. A simulation says no at times, so that it tests both ways.
+    fn allows_inline(&self) -> bool {
+        true
+    }
+
     /// Returns the number of steps after which a long job must yield, even if its time is not up. A simulation needs
     /// this limit, because simulated time stands still during a job.
     fn steps_max(&self) -> usize {

@@ -13,6 +13,7 @@ mod pattern;
 mod scalar;
 mod span;
 mod table;
+mod utc_writer; // times as text
 
 pub use answer::{Answer, Change, Step, Stop};
 pub use catalogue::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf};

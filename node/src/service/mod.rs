@@ -16,6 +16,7 @@ mod propose;
 mod raise;
 mod scan;
 mod scan_plan;
+mod scan_shard;
 mod states; // state of the replicas
 mod tags;
 mod transfer;
@@ -41,7 +42,6 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 use tokio::sync::watch::{Receiver, Sender};
 use tonic::{Request, Response, Status, Streaming};
-use tracing::Instrument;
 
 use self::batcher::Batcher;
 use self::proposal::FailureWithLeader;
@@ -69,10 +69,20 @@ fn deadline_in(env: &Env, ms: u32) -> Instant {
     env.clock.now() + left.min(DEADLINE_MAX)
 }
 
-/// Handle that the services share once the node belongs to a cluster. Clones are the same node. Wide because every
-/// service and every background task of a node takes this one handle.
+/// Handle that the services share once the node belongs to a cluster. Clones are the same node.
 #[derive(Clone)]
-pub(crate) struct Node {
+pub(crate) struct Node(Arc<NodeParts>);
+
+impl std::ops::Deref for Node {
+    type Target = NodeParts;
+
+    fn deref(&self) -> &NodeParts {
+        &self.0
+    }
+}
+
+/// State of a node. Wide because every service and every background task of a node takes one handle to it.
+pub(crate) struct NodeParts {
     pub(crate) env: Env,
     pub(crate) id: NodeId,
     pub(crate) cluster: Arc<str>,
@@ -142,7 +152,7 @@ impl Node {
             scans: ScanMetrics::default(),
             clock: Arc::clone(&env.clock),
         };
-        Self {
+        Self(Arc::new(NodeParts {
             started: env.clock.wall(),
             env,
             id,
@@ -165,7 +175,7 @@ impl Node {
             halted: Sender::new(None),
             client,
             closing,
-        }
+        }))
     }
 
     /// Resolves when open streams must end.
@@ -276,6 +286,7 @@ fn status((failure, leader): FailureWithLeader) -> Status {
 impl Shards for NodeService {
     type ProposeStream = futures::stream::BoxStream<'static, Result<v1::ShardReply, Status>>;
     type ScanStream = futures::stream::BoxStream<'static, Result<v1::ScanReply, Status>>;
+    type ScansStream = Self::ScanStream;
     type NamesStream = futures::stream::BoxStream<'static, Result<v1::NamesReply, Status>>;
     type WatchStream = futures::stream::BoxStream<'static, Result<v1::CatalogueUpdate, Status>>;
 
@@ -291,11 +302,11 @@ impl Shards for NodeService {
     }
 
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Result<Response<Self::ScanStream>, Status> {
-        let (node, request) = (self.node()?, request.into_inner());
-        let trace = Trace::named(&request.traceparent);
-        let trace = trace.as_ref().map(tracing::field::display);
-        let span = tracing::debug_span!("scan", node = %node.id, shards = request.shards.len(), trace);
-        scan::serve(node, request).instrument(span).await.map(Response::new).map_err(status)
+        scan::serve(self.node()?, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn scans(&self, request: Request<Streaming<v1::ScanRequest>>) -> Result<Response<Self::ScansStream>, Status> {
+        Ok(Response::new(scan::serve_each(self.node()?, request.into_inner())))
     }
 
     async fn tags(&self, request: Request<v1::TagsRequest>) -> Result<Response<v1::TagsReply>, Status> {

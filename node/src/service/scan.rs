@@ -1,53 +1,55 @@
 //! Linearizable reads of shards that this node leads. Gets the read index of each shard, opens a view of it, and runs
-//! the plan over all views at the same time, off the async threads. The results are merged here, so the caller gets one
-//! answer for each node. A caller that asks several nodes confirms the leaders itself, by the votes in their answers.
+//! the plan over all views at the same time. The results are merged here, so the caller gets one answer for each node.
+//! A caller that asks several nodes confirms the leaders itself, by the votes in their answers.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join_all, try_join3};
 use futures::stream::BoxStream;
-use futures::{FutureExt, StreamExt};
-use meridian_engine::{Reading, Step, StoreError, View};
-use meridian_env::{Class, Clock, Env, Instant, Work, deadline, run};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use meridian_env::{Class, Clock, Instant, Trace, Work, deadline, run};
 use meridian_proto::v1;
-use meridian_query::{ExecError, Plan};
-use meridian_raft::{FailedRead, Group, JobError, ReadError, UnconfirmedReads};
+use meridian_raft::{FailedRead, Group, ReadError, UnconfirmedReads};
 use meridian_types::{Code, DatabaseId, Failure, ShardId, Witness};
-use tonic::Status;
+use tonic::{Status, Streaming};
+use tracing::Instrument;
 
 use super::proposal::FailureWithLeader;
-use super::scan_plan::{ScanAnswer, ScanPlan, ScanRun};
+use super::scan_plan::{ScanAnswer, ScanPlan};
+use super::scan_shard::ShardReader;
 use super::{Node, not_leader, status};
 use crate::shard::Shard;
 
 /// Batches of up to so many rows are encoded in place, because passing them to the threads for scans would cost more.
 const INLINE_ROWS_MAX: usize = 1_024;
 
-/// Longest turn of one query on a shard while others wait.
-const TURN_MAX: Duration = Duration::from_millis(5);
-/// Longest turn while no other query waits. After it, the query counts as long, and ends if its caller has gone.
-const ALONE_MAX: Duration = Duration::from_millis(25);
-
-/// Looking up so many series and tag values in place costs no more than passing the work to the threads for scans.
-const INLINE_LOOKUPS_MAX: usize = 256;
+/// Limit on the bytes of the tags that a scan lists.
+const TAGS_BYTES_MAX: usize = 64 << 10;
 
 /// Stream of the parts of an answer.
 pub(super) type ReplyStream = BoxStream<'static, Result<v1::ScanReply, Status>>;
 
+/// Answers one scan after the other, until one fails, the caller leaves, or the node ends.
+pub(super) fn serve_each(node: Node, requests: Streaming<v1::ScanRequest>) -> ReplyStream {
+    requests.take_until(node.closed()).and_then(move |request| serve(node.clone(), request)).try_flatten().boxed()
+}
+
 /// Answers a scan: first the witnesses, then batches as the caller takes them. If the first part takes long, sends
 /// progress messages before it. Dropping the answer, or the wait for it, ends the work.
-pub(super) async fn serve(node: Node, request: v1::ScanRequest) -> Result<ReplyStream, FailureWithLeader> {
+pub(super) async fn serve(node: Node, request: v1::ScanRequest) -> Result<ReplyStream, Status> {
+    let trace = || Trace::named(&request.traceparent).map(tracing::field::display);
+    let span = tracing::debug_span!("scan", node = %node.id, shards = request.shards.len(), trace = trace());
     let every = Duration::from_millis(request.sign_every_ms.into());
     let (clock, is_reading) = (Arc::clone(&node.env.clock), Arc::default());
-    let mut answer = answer(node, request, Arc::clone(&is_reading)).boxed();
+    let mut answer = answer(node, request, Arc::clone(&is_reading)).instrument(span).boxed();
     if every.is_zero() {
-        return answer.await;
+        return answer.await.map_err(status);
     }
     match deadline(&*clock, clock.now() + every, &mut answer).await {
-        Ok(answer) => answer,
+        Ok(answer) => answer.map_err(status),
         Err(_) => Ok(with_progress(clock, every, answer, is_reading)),
     }
 }
@@ -97,9 +99,9 @@ async fn answer(
     let mut votes: Vec<_> = request.others.iter().filter_map(held).collect();
     let catalogue = if request.catalogue { read_catalogue(&node, until).await } else { None };
     votes.extend(node.meta.held_vote().filter(|_| request.catalogue));
-    let scans = groups.into_iter().map(|group| scan(&node, group, database, plan.clone(), until));
+    let reader = ShardReader::new(&node, database, &plan, until);
     is_reading.store(true, Ordering::Relaxed);
-    let scans = try_join_all(scans).inspect(|_| is_reading.store(false, Ordering::Relaxed));
+    let scans = read(&reader, groups, request.tags_only).inspect(|_| is_reading.store(false, Ordering::Relaxed));
     let confirmed =
         |unconfirmed: UnconfirmedReads| unconfirmed.confirm().map(move |confirmed| confirmed.map_err(refused));
     // A failed scan does not end the call. Only a confirmed leader may return the failure, and a confirmation under way
@@ -120,13 +122,39 @@ async fn answer(
         claims.extend(reads.iter().flat_map(UnconfirmedReads::claims));
         (scans, claims, version)
     };
-    let (witnesses, answers): (Vec<Witness>, _) = scans.map_err(plain)?.into_iter().unzip();
+    let ShardResults { witnesses, answers, tags } = scans.map_err(plain)?;
     for Witness { shard, index, .. } in &witnesses {
         tracing::debug!(%shard, %index, "reads");
     }
     let witnesses = witnesses.into_iter().map(Into::into).collect();
-    let start = v1::ScanStart { witnesses, claims, votes, catalogue_version };
+    let start = v1::ScanStart { witnesses, claims, votes, catalogue_version, tags };
     Ok(stream(Arc::clone(&node.env.work), &plan, start, plan.merged(answers)))
+}
+
+/// The results of all shards of a scan.
+struct ShardResults {
+    witnesses: Vec<Witness>,
+    answers: Vec<ScanAnswer>,
+    tags: Option<v1::MeasurementTags>,
+}
+
+/// Reads the rows of all shards at the same time, or only their tags.
+async fn read(reader: &ShardReader<'_>, groups: Vec<Group<Shard>>, tags_only: bool) -> Result<ShardResults, Failure> {
+    if tags_only {
+        let found = try_join_all(groups.into_iter().map(|group| reader.tags(group))).await?;
+        let (witnesses, tags): (_, Vec<_>) = found.into_iter().unzip();
+        return Ok(ShardResults { witnesses, answers: Vec::new(), tags: united(tags) });
+    }
+    let found = try_join_all(groups.into_iter().map(|group| reader.rows(group))).await?;
+    let (witnesses, answers): (_, Vec<_>) = found.into_iter().unzip();
+    Ok(ShardResults { witnesses, answers: answers.into_iter().flatten().collect(), tags: None })
+}
+
+/// Unites the tags of several shards. Returns `None` if a shard has too many to list them, or all have together.
+fn united(tags: Vec<Option<Vec<String>>>) -> Option<v1::MeasurementTags> {
+    let tags: BTreeSet<String> = tags.into_iter().collect::<Option<Vec<_>>>()?.into_iter().flatten().collect();
+    let fits = tags.iter().map(String::len).sum::<usize>() <= TAGS_BYTES_MAX;
+    fits.then(|| v1::MeasurementTags { tags: tags.into_iter().collect(), ..Default::default() })
 }
 
 /// Returns the replicas of some shards, at least one. A shard that is named several times is read once.
@@ -189,170 +217,16 @@ fn take_batch(mut answer: ScanAnswer) -> (Vec<u8>, Option<ScanAnswer>) {
     (batch, (!is_done).then_some(answer))
 }
 
-/// Reads one shard. Returns the result, and the position in the log that it covers. Reads in turns, so that other
-/// queries are served in between, and the work ends if the caller has gone.
-async fn scan(
-    node: &Node,
-    group: Group<Shard>,
-    database: DatabaseId,
-    plan: ScanPlan,
-    deadline: Instant,
-) -> Result<(Witness, ScanAnswer), Failure> {
-    let env = node.env.clone();
-    let _under_way = node.metrics.scans.begin(env.clock.now());
-    let shard = ShardId(group.spec().group.0);
-    let failed = |error| node.scan_failed(shard, error);
-    let seen = match try_views(&group, database, &plan) {
-        // Most shards have none of the series that a short query asks for.
-        Some(Ok((witness, views))) if views.iter().all(View::is_empty) => {
-            return Ok((witness, plan.run().finish().map_err(|e| failed(e.into()))?));
-        }
-        seen => seen.transpose()?,
-    };
-    let in_time = || match node.env.clock.now() < deadline {
-        true => Ok(()),
-        false => Err(Failure::new(Code::Unreachable, "the query took longer than its timeout")),
-    };
-    in_time()?;
-    let first = move || -> Result<ScanTurn, ScanError> {
-        let (witness, views) = match seen {
-            Some(seen) => seen,
-            None => open_views(&group.machine().read(), database, &plan)?,
-        };
-        let readings = views.into_iter().map(View::read).enumerate().collect();
-        ShardScan { env, witness, readings, run: plan.run() }.run_turn(Class::Scan)
-    };
-    let mut turn = run(&*node.env.work, Class::Scan, first).await.map_err(failed)?;
-    loop {
-        match turn {
-            ScanTurn::Done(answer) => return Ok(answer),
-            ScanTurn::Paused(left) => {
-                in_time()?;
-                let next = move || left.run_turn(Class::LongScan);
-                turn = run(&*node.env.work, Class::LongScan, next).await.map_err(failed)?;
-            }
-        }
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Reads one shard for a query, turn by turn.
-struct ShardScan {
-    env: Env,
-    witness: Witness,
-    /// Unread series, by the number of the plan that asks for them.
-    readings: VecDeque<(usize, Reading)>,
-    run: ScanRun,
-}
-
-/// Result of one turn.
-enum ScanTurn {
-    Done((Witness, ScanAnswer)),
-    Paused(Box<ShardScan>),
-}
-
-impl ShardScan {
-    /// Reads until the end, or until others should have their turn. Runs in a job of `class`. Long reads leave the
-    /// class `Scan` to the short ones. Short reads stay in it to their end, because behind long ones they would wait
-    /// for many turns.
-    fn run_turn(mut self, class: Class) -> Result<ScanTurn, ScanError> {
-        let (began, steps_max, mut is_long) = (self.env.clock.now(), self.env.work.steps_max(), None);
-        for steps in 0_usize.. {
-            if self.readings.is_empty() {
-                return Ok(ScanTurn::Done((self.witness, self.run.finish()?)));
-            }
-            let took = self.env.clock.now() - began;
-            if steps >= steps_max || took >= ALONE_MAX {
-                break;
-            }
-            if self.env.work.has_waiting(class) {
-                let is_turn_over = match (class, is_long) {
-                    (Class::Scan, Some(is_long)) => is_long,
-                    (Class::Scan, None) => *is_long.insert(self.is_long()?),
-                    _ => took >= TURN_MAX,
-                };
-                if is_turn_over {
-                    break;
-                }
-            }
-            let (source, reading) = &mut self.readings[0];
-            match reading.step(self.run.needed()).map_err(ScanError::Files)? {
-                Step::Rows(rows) => self.run.push(*source, rows)?,
-                Step::Nothing => {}
-                Step::End => drop(self.readings.pop_front()),
-            }
-        }
-        Ok(ScanTurn::Paused(Box::new(self)))
-    }
-
-    fn is_long(&mut self) -> Result<bool, ScanError> {
-        for (_, reading) in &mut self.readings {
-            if reading.is_long().map_err(ScanError::Files)? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-}
-
-/// Opens views of the shard in place, if that takes no time: no entry is being applied, and there are few series to
-/// look up.
-fn try_views(
-    group: &Group<Shard>,
-    database: DatabaseId,
-    plan: &ScanPlan,
-) -> Option<Result<(Witness, Vec<View>), Failure>> {
-    let machine = group.machine().try_read()?;
-    let sources = plan.sources();
-    let is_quick =
-        |source: &Arc<Plan>| machine.engine().is_view_at_most(INLINE_LOOKUPS_MAX / sources.len(), database, source);
-    sources.iter().all(is_quick).then(|| open_views(&machine, database, plan))
-}
-
-/// Opens a view for each source of the plan, all of one moment.
-fn open_views(machine: &Shard, database: DatabaseId, plan: &ScanPlan) -> Result<(Witness, Vec<View>), Failure> {
-    if machine.engine().is_dropped(database) {
-        return Err(Failure::new(Code::NoDatabase, "the database was dropped"));
-    }
-    let view = |source: &Arc<Plan>| match machine.engine().outdated(database, source) {
-        Some(field) => Err(Failure::new(Code::TypeConflict, format!("field {field:?} has become one of floats"))),
-        None => Ok(machine.engine().view(database, source)),
-    };
-    Ok((machine.witness(), plan.sources().iter().map(view).collect::<Result<_, _>>()?))
-}
-
-/// Reason why a scan has no result.
-enum ScanError {
-    /// The request cannot be answered.
-    Request(Failure),
-    /// The replica's own files failed.
-    Files(StoreError),
-}
-
-impl From<ExecError> for ScanError {
-    fn from(error: ExecError) -> Self {
-        Self::Request(Failure::new(error.code(), error.to_string()))
-    }
-}
-
-impl From<Failure> for ScanError {
-    fn from(failure: Failure) -> Self {
-        Self::Request(failure)
-    }
-}
-
-impl Node {
-    /// Returns the failure for the caller. Takes a replica with damaged files out of service, and halts the node if its
-    /// disk fails.
-    fn scan_failed(&self, shard: ShardId, error: ScanError) -> Failure {
-        let error = match error {
-            ScanError::Request(failure) => return failure,
-            ScanError::Files(error) => crate::shard::failed(error),
-        };
-        let message = format!("{} cannot read its replica of {shard}: {error}", self.id);
-        match error {
-            JobError::Halt(halt) => self.halt(halt),
-            error => self.report_damage(shard, &error.to_string()),
-        }
-        Failure::new(Code::Moved, message).retry_after_ms(100)
+    #[test]
+    fn tags_are_listed_whole_or_not_at_all() {
+        let of = |names: &[&str]| Some(names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
+        let tags = |shards| united(shards).map(|found| found.tags);
+        assert_eq!(tags(vec![of(&["host", "지역"]), of(&[]), of(&["az", "host"])]), of(&["az", "host", "지역"]));
+        assert_eq!(tags(vec![of(&["host"]), None]), None);
+        assert_eq!(tags(vec![of(&["host"]), of(&[&"x".repeat(TAGS_BYTES_MAX)])]), None);
     }
 }

@@ -315,9 +315,16 @@ impl RouterState {
         leaf: NamesLeaf,
         output: &mut Output<'_>,
     ) -> Result<Vec<String>, Failure> {
-        output.map.ask();
         let database = Self::database_in(map, &leaf.database)?;
         let (bytes, shards) = (Bytes::from(leaf.plan.encode()), database.shards_in(leaf.plan.range));
+        let is_of_all_series = leaf.plan.matchers.is_empty() && leaf.plan.predicate.is_none();
+        if matches!(leaf.of, NamesOf::Tags)
+            && is_of_all_series
+            && let Some(tags) = self.cluster.scan_tags(context, &shards, database.id, &bytes).await?
+        {
+            return Ok(tags.into_iter().collect());
+        }
+        output.map.ask();
         let of = match &leaf.of {
             NamesOf::Tags => (v1::NamesOf::Tags, ""),
             NamesOf::Values(tag) => (v1::NamesOf::Values, tag.as_str()),

@@ -12,13 +12,15 @@ use meridian_env::File;
 pub(super) struct ReadBuffer {
     /// Bytes that are read at a time, at least. Near the end of the range they may be fewer.
     ahead: u64,
+    /// True if reads fail with `WouldBlock` instead of waiting for the disk.
+    pub(super) cached_only: bool,
     offset: u64,
     bytes: Vec<u8>,
 }
 
 impl ReadBuffer {
     pub(super) fn new(ahead: u64) -> Self {
-        Self { ahead, offset: 0, bytes: Vec::new() }
+        Self { ahead, cached_only: false, offset: 0, bytes: Vec::new() }
     }
 
     /// Returns the `bytes` bytes at `offset`. Reads ahead up to `end`, which must not be before the end of these bytes.
@@ -27,12 +29,33 @@ impl ReadBuffer {
         if !(held.start <= offset && offset + bytes <= held.end) {
             let wanted = bytes.max(self.ahead.min(end.saturating_sub(offset)));
             self.bytes.resize(wanted as usize, 0);
-            if let Err(error) = file.read_exact_at(&mut self.bytes, offset) {
+            let read = match self.cached_only {
+                true if file.read_cached(&mut self.bytes, offset) => Ok(()),
+                true => Err(io::ErrorKind::WouldBlock.into()),
+                false => file.read_exact_at(&mut self.bytes, offset),
+            };
+            if let Err(error) = read {
                 self.bytes.clear();
                 return Err(error);
             }
             self.offset = offset;
         }
         Ok(&self.bytes[(offset - self.offset) as usize..][..bytes as usize])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_env::MemoryFile;
+
+    use super::*;
+
+    #[test]
+    fn bytes_outside_the_page_cache_are_not_waited_for() {
+        let (file, mut buffer) = (MemoryFile("block".into()), ReadBuffer::new(0));
+        buffer.cached_only = true;
+        assert_eq!(buffer.get(&file, 0, 5, 5).map_err(|error| error.kind()), Err(io::ErrorKind::WouldBlock));
+        buffer.cached_only = false;
+        assert_eq!(buffer.get(&file, 0, 5, 5).expect("read"), b"block");
     }
 }

@@ -22,6 +22,8 @@ use crate::tail::overlaps;
 
 /// Series up to this size are read at once, even if only a part is needed.
 const SERIES_READ_WHOLE_BYTES: u64 = 64 << 10;
+/// The same in the page cache, where another read costs as much as copying so many bytes.
+const CACHED_READ_WHOLE_BYTES: u64 = 8 << 10;
 
 /// Bytes that are read at a time when a whole block is verified, about.
 const AHEAD_BYTES: u64 = 256 << 10;
@@ -63,7 +65,8 @@ impl Block {
             IndexLayout::new(&footer, bytes).ok_or_else(|| damaged(footer_at, "the index cannot be where it says"))?;
         let mut block = Self { meta: meta.clone(), path: path.to_owned(), file, index, first_numbers: Box::default() };
         let (offset, bytes) = index.page_table();
-        let table = block.part(offset, bytes)?;
+        let mut buffer = ReadBuffer::new(0);
+        let table = block.part(&mut buffer, offset, bytes)?;
         let numbers: Box<[SeriesNumber]> =
             table.as_chunks().0.iter().map(|number| SeriesNumber(u32::from_le_bytes(*number))).collect();
         if !numbers.is_sorted_by(|a, b| a < b) {
@@ -140,8 +143,12 @@ impl Block {
 
     /// Reads one index page. `page` must be below [`IndexLayout::pages`].
     pub(super) fn page(&self, page: usize) -> Result<Vec<IndexEntry>, BlockError> {
+        self.read_page(&mut ReadBuffer::new(0), page)
+    }
+
+    fn read_page(&self, buffer: &mut ReadBuffer, page: usize) -> Result<Vec<IndexEntry>, BlockError> {
         let (offset, bytes) = self.index.page(page);
-        let content = self.part(offset, bytes)?;
+        let content = self.part(buffer, offset, bytes)?;
         let entries: Option<Vec<IndexEntry>> = content.chunks(ENTRY_BYTES).map(IndexEntry::take).collect();
         let begins =
             |entries: &[IndexEntry]| entries.first().map(|entry| entry.number) == Some(self.first_numbers[page]);
@@ -178,7 +185,7 @@ impl Block {
         range: TimeRange,
         buffer: &mut ReadBuffer,
     ) -> Result<Vec<ChunkLocation>, BlockError> {
-        let whole = entry.bytes <= SERIES_READ_WHOLE_BYTES;
+        let whole = entry.bytes <= if buffer.cached_only { CACHED_READ_WHOLE_BYTES } else { SERIES_READ_WHOLE_BYTES };
         let front = self.read(buffer, entry.offset, if whole { entry.bytes } else { entry.directory_bytes() })?;
         let directory = &front[..entry.directory_bytes() as usize];
         let slots = layout::take_directory(self.meta.number, entry, directory)
@@ -224,12 +231,11 @@ impl Block {
     }
 
     /// Reads a part of the index and compares its checksum. Returns the part without the checksum.
-    fn part(&self, offset: u64, bytes: usize) -> Result<Vec<u8>, BlockError> {
-        let mut buffer = ReadBuffer::new(0);
-        let part = self.read(&mut buffer, offset, bytes as u64)?;
+    fn part<'w>(&self, buffer: &'w mut ReadBuffer, offset: u64, bytes: usize) -> Result<&'w [u8], BlockError> {
+        let part = self.read(buffer, offset, bytes as u64)?;
         let content = layout::verify(self.meta.number, offset, part);
         let differs = || self.damaged(offset, Corruption::Layout("the checksum of this part of the index differs"));
-        content.map(<[u8]>::to_vec).ok_or_else(differs)
+        content.ok_or_else(differs)
     }
 
     /// Reads some bytes. Fails if they are not all inside the file.
@@ -284,6 +290,11 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
+    /// Makes all further reads fail instead of waiting for the disk.
+    pub(crate) fn read_cached_only(&mut self) {
+        self.buffer.cached_only = true;
+    }
+
     /// Finds the chunks of a series that overlap `range`, in order of time. Returns none if the block does not have the
     /// series. A shared chunk is read at once, with the columns of `projection`.
     pub(crate) fn find(
@@ -362,7 +373,7 @@ impl Cursor {
     fn page(&mut self, page: usize) -> Result<&[IndexEntry], BlockError> {
         let held = match self.page.take() {
             Some((number, entries)) if number == page => entries,
-            _ => self.block.page(page)?,
+            _ => self.block.read_page(&mut self.buffer, page)?,
         };
         Ok(&self.page.insert((page, held)).1)
     }

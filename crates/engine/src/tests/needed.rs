@@ -37,10 +37,17 @@ pub(super) fn check(engine: &Engine, database: DatabaseId) {
         let rows: Vec<SeriesRows> =
             engine.view(database, &all).series(&NeededRange::of(&all)).map(|rows| rows.expect("whole files")).collect();
         let sent = |batch: Batch| batch.encode();
-        let of_all = execute(plan, rows.into_iter(), &NeededRange::of(plan)).expect("small").map(sent);
+        let of_all: Vec<_> =
+            execute(plan, rows.into_iter(), &NeededRange::of(plan)).expect("small").map(sent).collect();
         let needed = NeededRange::of(plan);
         let rows = engine.view(database, plan).series(&needed).map(|rows| rows.expect("whole files"));
         let of_needed = execute(plan, rows, &needed).expect("small").map(sent);
-        assert_eq!(of_all.collect::<Vec<_>>(), of_needed.collect::<Vec<_>>(), "{plan:?}");
+        assert_eq!(of_all, of_needed.collect::<Vec<_>>(), "{plan:?}");
+
+        let (view, needed, mut budget) = (engine.view(database, plan), NeededRange::of(plan), u64::MAX);
+        assert_eq!(view.read_inline(&needed, &mut 0).is_some(), view.is_empty(), "each series has a cost");
+        let rows = view.read_inline(&needed, &mut budget).expect("simulated files are in memory");
+        let of_inline = execute(plan, rows.into_iter(), &needed).expect("small").map(sent);
+        assert_eq!(of_all, of_inline.collect::<Vec<_>>(), "{plan:?}");
     }
 }

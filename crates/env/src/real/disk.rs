@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -149,6 +150,15 @@ impl File for OpenFile {
                 read => return read.map_err(with_path("read", &self.path)),
             }
         }
+    }
+
+    #[expect(unsafe_code, reason = "the standard library has no read that refuses to wait")]
+    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> bool {
+        let Ok(offset) = libc::off_t::try_from(offset) else { return false };
+        let part = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
+        // SAFETY: the descriptor is open, and the call writes only to `buffer`, which is borrowed until it returns.
+        let read = unsafe { libc::preadv2(self.file.as_raw_fd(), &raw const part, 1, offset, libc::RWF_NOWAIT) };
+        usize::try_from(read) == Ok(buffer.len())
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {

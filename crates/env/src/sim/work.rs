@@ -85,6 +85,10 @@ impl Work for SimWork {
         Box::pin(async move { ended.await.expect("a host outlives its jobs unless one of them panics") })
     }
 
+    fn allows_inline(&self) -> bool {
+        self.delays.scans.load(Ordering::Relaxed) == 0 && self.rng.chance(0.5)
+    }
+
     fn steps_max(&self) -> usize {
         if self.delays.scans.load(Ordering::Relaxed) > 0 { SLOW_STEPS_MAX } else { STEPS_MAX }
     }

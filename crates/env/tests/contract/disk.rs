@@ -11,6 +11,7 @@ crate::on_both!(
     names_are_taken_once,
     reads_see_writes_and_holes,
     the_end_of_a_file,
+    cached_reads_are_whole_or_refused,
     renames_replace,
     removed_files_live_on_for_their_handles,
     lists_are_sorted,
@@ -72,6 +73,14 @@ fn the_end_of_a_file(world: &World) {
     assert_eq!(file.read_at(&mut buffer, 5).expect("read"), 0);
     assert_eq!(file.read_at(&mut buffer, 5_000).expect("read"), 0);
     assert_eq!(kind(file.read_exact_at(&mut buffer, 3)), ErrorKind::UnexpectedEof);
+}
+
+fn cached_reads_are_whole_or_refused(world: &World) {
+    put(world, "a", b"hello");
+    let (file, mut bytes) = (world.env.disk.open(&world.dir.join("a"), Open::Read).expect("opened"), [0; 3]);
+    // Some file systems refuse all such reads.
+    assert!(!file.read_cached(&mut bytes, 1) || bytes == *b"ell");
+    assert!(!file.read_cached(&mut bytes, 3), "beyond the end");
 }
 
 fn renames_replace(world: &World) {

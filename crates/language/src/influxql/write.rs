@@ -8,6 +8,7 @@ use meridian_types::Timestamp;
 
 use super::select::{Head, Part};
 use crate::scalar::{Scalar, float, time};
+use crate::utc_writer::UtcWriter;
 
 /// Rows of a chunk, if the client names no other number.
 const CHUNK_ROWS: usize = 10_000;
@@ -32,6 +33,7 @@ pub(super) struct Writer {
     epoch: Option<i64>,
     /// Time zone of RFC 3339.
     zone: TimeZone,
+    utc: UtcWriter,
     pub(super) out: Vec<u8>,
     statement: usize,
     statements: usize,
@@ -45,8 +47,8 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(format: Format, epoch: Option<i64>) -> Self {
         let out = if format == Format::Json { b"{\"results\":[".to_vec() } else { Vec::new() };
-        let header = Vec::new();
-        Self { format, epoch, zone: TimeZone::UTC, out, statement: 0, statements: 0, series: None, count: 0, header }
+        let (zone, utc, header) = (TimeZone::UTC, UtcWriter::default(), Vec::new());
+        Self { format, epoch, zone, utc, out, statement: 0, statements: 0, series: None, count: 0, header }
     }
 
     fn push(&mut self, text: &str) {
@@ -152,7 +154,7 @@ impl Writer {
         self.out = out;
     }
 
-    fn row(&self, out: &mut Vec<u8>, row: &[Scalar]) {
+    fn row(&mut self, out: &mut Vec<u8>, row: &[Scalar]) {
         out.push(b'[');
         for (number, value) in row.iter().enumerate() {
             if number > 0 {
@@ -163,12 +165,14 @@ impl Writer {
         out.push(b']');
     }
 
-    fn json(&self, out: &mut Vec<u8>, value: &Scalar) {
+    fn json(&mut self, out: &mut Vec<u8>, value: &Scalar) {
         let written = match (value, self.epoch) {
             (Scalar::Null, _) => out.write_all(b"null"),
             (Scalar::Time(nanos), Some(unit)) => serde_json::to_writer(out, &(nanos / unit)).map_err(Into::into),
             (Scalar::Time(nanos), None) if self.zone == TimeZone::UTC => {
-                write!(out, "\"{}\"", Timestamp::default().saturating_add(*nanos))
+                out.push(b'"');
+                self.utc.write(out, Timestamp::default().saturating_add(*nanos));
+                out.write_all(b"\"")
             }
             (Scalar::Time(nanos), None) => write!(out, "\"{}\"", time_in(&self.zone, *nanos)),
             (Scalar::Int(value), _) => serde_json::to_writer(out, value).map_err(Into::into),

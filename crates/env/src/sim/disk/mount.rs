@@ -151,6 +151,10 @@ impl File for Handle {
         Ok(self.node.lock().read_at(buffer, offset))
     }
 
+    fn read_cached(&self, buffer: &mut [u8], offset: u64) -> bool {
+        self.read_exact_at(buffer, offset).is_ok()
+    }
+
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.mount.lock()?;
         if !self.writable {
