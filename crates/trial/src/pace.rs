@@ -12,6 +12,8 @@ use crate::beat::Beat;
 pub(crate) const SERIES: u64 = 200;
 /// Requests that are under way at a time.
 const WRITERS: u32 = 8;
+/// Limit on them in an open loop.
+const OPEN_LOOP_WRITERS: u32 = 64;
 /// Time for which the highest rate is measured.
 const PEAK_SPAN: Duration = Duration::from_secs(10);
 
@@ -39,11 +41,31 @@ pub(crate) async fn interval_at_peak(env: &Env, beat: &Beat) -> Duration {
     Duration::from_secs_f64(1.0 / peak.rate)
 }
 
-/// Sends a request each `every` until `act` is done.
+/// Sends a request each `every` until `act` is done, with a few under way at a time.
 pub(crate) async fn write_during<T>(
     env: &Env,
     beat: &Beat,
     every: Duration,
+    act: impl Future<Output = T>,
+) -> (Pace, T) {
+    write_with(env, beat, (every, WRITERS), act).await
+}
+
+/// Like [`write_during`], but sends each request when it is due, even if many are unanswered. So no time that is
+/// measured is spent in a queue of this client.
+pub(crate) async fn write_open_loop<T>(
+    env: &Env,
+    beat: &Beat,
+    every: Duration,
+    act: impl Future<Output = T>,
+) -> (Pace, T) {
+    write_with(env, beat, (every, OPEN_LOOP_WRITERS), act).await
+}
+
+async fn write_with<T>(
+    env: &Env,
+    beat: &Beat,
+    (every, writers): (Duration, u32),
     act: impl Future<Output = T>,
 ) -> (Pace, T) {
     let began = env.clock.now();
@@ -59,7 +81,7 @@ pub(crate) async fn write_during<T>(
             let (now, mut pace) = (env.clock.now(), pace.borrow_mut());
             pace.took.push(now - due);
             pace.gap = pace.gap.max(now - last_ack.replace(now));
-            due += every * WRITERS;
+            due += every * writers;
         }
     };
     let acting = async {
@@ -67,7 +89,7 @@ pub(crate) async fn write_during<T>(
         is_over.set(true);
         done
     };
-    let (done, _) = future::join(acting, future::join_all((0..WRITERS).map(writer))).await;
+    let (done, _) = future::join(acting, future::join_all((0..writers).map(writer))).await;
     let mut pace = pace.into_inner();
     pace.took.sort_unstable();
     pace.rate = pace.took.len() as f64 / (env.clock.now() - began).as_secs_f64();

@@ -10,7 +10,7 @@ use crate::beat::Beat;
 use crate::call::call;
 use crate::moves::open_moves;
 use crate::nodes::statuses;
-use crate::pace::{Pace, SERIES, interval_at_peak, write_during};
+use crate::pace::{Pace, SERIES, interval_at_peak, write_open_loop};
 use crate::real::{Cluster, NODES, form};
 use crate::registers::TrialError;
 
@@ -33,8 +33,8 @@ pub async fn grow_and_shrink(env: &Env, cluster: &mut Cluster, calm: Duration) -
     form(env, cluster).await?;
     let beat = Beat::new(env, &cluster.fronts()[0], SERIES);
     let half = interval_at_peak(env, &beat).await * 2;
-    let (before, ()) = write_during(env, &beat, half, env.clock.sleep(calm)).await;
-    let (meanwhile, resized) = write_during(env, &beat, half, resize(env, cluster)).await;
+    let (before, ()) = write_open_loop(env, &beat, half, env.clock.sleep(calm)).await;
+    let (meanwhile, resized) = write_open_loop(env, &beat, half, resize(env, cluster)).await;
     resized?;
     beat.check().await?;
     Ok(Resized { before, meanwhile })
