@@ -45,7 +45,7 @@ impl<M: Machine> Replica for Group<M> {
         requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
     ) -> BoxStream<'static, Result<v1::AppendReply, Status>> {
         let group = self.clone();
-        let requests = requests.inspect(move |request| {
+        let requests = self.clone().pace_catch_up(requests).inspect(move |request| {
             let last = request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id);
             last.into_iter().for_each(|last| group.staging().note_append(request.vote, last.index));
         });

@@ -45,6 +45,7 @@
 mod adapter;
 mod answers;
 mod background;
+mod catch_up;
 mod commits;
 mod confirm;
 mod entry;
