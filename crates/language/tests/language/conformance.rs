@@ -184,12 +184,18 @@ fn variables(query: &str) -> serde_json::Value {
     json!({"body": [{"type": "OptionStatement", "assignment": assignment}]})
 }
 
+/// True if a query imports a package that calls another service, which no query here may do.
+fn calls_service(query: &str) -> bool {
+    let packages = ["experimental/http", "experimental/usage", "slack"];
+    packages.iter().any(|package| query.contains(&format!("import \"{package}\"")))
+}
+
 #[test]
 fn public_dashboards_are_answered() {
     let Some(text) = read("public.flux") else { return };
     let bucket = regex::Regex::new(r#"bucket:\s*"[^"]*""#).expect("valid");
     let (mut passed, mut refused) = (0, BTreeMap::<String, Vec<&str>>::new());
-    let queries: Vec<_> = text.split("--- next").map(str::trim).collect();
+    let queries: Vec<_> = text.split("--- next").map(str::trim).filter(|query| !calls_service(query)).collect();
     for query in &queries {
         let text = bucket.replace_all(query, r#"bucket: "answers""#).into_owned();
         let attempts = ["N.5", "Ni", "\"N\""].map(|value| {
@@ -214,5 +220,5 @@ fn public_dashboards_are_answered() {
     }
     let share = 100.0 * f64::from(passed) / queries.len() as f64;
     eprintln!("{passed} of {} answered: {share:.1} %", queries.len());
-    assert!(share >= 84.0, "{share:.1} %");
+    assert!(share >= 95.0, "{share:.1} %");
 }
