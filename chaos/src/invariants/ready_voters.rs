@@ -7,11 +7,15 @@
 //! the new voter before, under the same leadership, then it has made the change itself, and had heard of these entries.
 //! It looks at its log twice a second, and its clock may be slow, so entries count only after [`LACKS_MAX`].
 //! Entries age only while the group commits, because a change that was right may wait long for its majority.
+//!
+//! A catalogue with one voter is exempt. A new cluster chooses its voters without waiting for all of them, and that
+//! change commits only on a majority of them, so there are never fewer complete copies than the one before.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{GroupIncarnation, Invariant, Leadership, NodeReport};
+use crate::workload::META;
 
 /// Age from which on a new voter has an entry.
 const LACKS_MAX: Duration = Duration::from_secs(4);
@@ -36,7 +40,7 @@ impl Invariant for ReadyVoters {
             let committed = self.committed.entry(life).or_default();
             let now = (reign, look.asked, seen.voters.keys().copied().collect());
             if let Some((_, at, before)) = self.voters.insert(life, now).filter(|(before, ..)| *before == reign) {
-                let old = last_old_entry(committed, at);
+                let old = last_old_entry(committed, at).filter(|_| seen.group != META || before.len() > 1);
                 let new = seen.voters.iter().filter(|(replica, _)| !before.contains(replica));
                 if let Some((replica, has)) = new.into_iter().find(|(_, has)| **has < old) {
                     return Err(format!("r{replica} of {life} votes, and has {has:?} of {old:?} entries"));
