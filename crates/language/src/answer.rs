@@ -1,19 +1,15 @@
 //! The way in which every language answers: it says what it needs of the stored data, and makes parts of the answer of
 //! what it gets.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use meridian_query::{Matcher, Row};
-use meridian_types::{Code, Duration, Failure, TimeRange};
+use meridian_types::{Duration, Failure, TimeRange};
 
 use crate::catalogue::{Leaf, NamesLeaf};
-use crate::fault::{Fault, Result};
 
 /// Size from which a part of an answer is sent.
 pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// Limit on the memory that one query may hold.
-const HELD_BYTES_MAX: usize = 256 << 20;
+/// Size at which a part is complete even if rows are left. Few rows can make a large answer, as with empty windows.
+pub(crate) const PART_BYTES_MAX: usize = 1 << 20;
 
 /// The next thing that an answer needs or has.
 #[derive(Debug)]
@@ -72,6 +68,9 @@ pub trait Answer: Send {
     /// Takes rows of the scan that was asked for. Returns a part of the answer if there is one already.
     fn rows(&mut self, rows: Vec<Row>) -> Result<Option<Vec<u8>>, Failure>;
 
+    /// True if the last part was complete before all rows were used. [`Answer::rows`] then goes on without new ones.
+    fn has_rows_left(&self) -> bool;
+
     /// Takes some of the names that were asked for.
     fn names(&mut self, names: Vec<String>) -> Result<(), Failure>;
 
@@ -83,35 +82,5 @@ pub trait Answer: Send {
     /// Takes the failure of the last step. Returns it if the whole answer has failed.
     fn failed(&mut self, failure: Failure) -> Result<(), Failure> {
         Err(failure)
-    }
-}
-
-/// Tells a query to stop, because nobody waits for its answer any more.
-#[derive(Clone, Default, Debug)]
-pub struct Stop(Arc<AtomicBool>);
-
-impl Stop {
-    /// Makes the query fail soon.
-    pub fn stop(&self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-
-    /// Fails if the query should stop.
-    pub(crate) fn check(&self) -> Result<()> {
-        match self.0.load(Ordering::Relaxed) {
-            false => Ok(()),
-            true => Err(Fault { code: Code::Unreachable, ..Fault::new("the query was stopped") }),
-        }
-    }
-}
-
-/// Refuses a query that holds too much.
-pub(crate) fn too_large(held: usize) -> Result<()> {
-    match held <= HELD_BYTES_MAX {
-        true => Ok(()),
-        false => Err(Fault::limit(format!(
-            "the query holds more than {} MiB in memory: ask for a shorter range or fewer series, or aggregate first",
-            HELD_BYTES_MAX >> 20
-        ))),
     }
 }

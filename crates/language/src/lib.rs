@@ -4,6 +4,7 @@
 //! Pure: waits for nothing, reads no clock, and holds no more memory than its limit.
 
 mod answer;
+mod budget;
 mod catalogue;
 mod fault;
 mod flux;
@@ -15,7 +16,8 @@ mod span;
 mod table;
 mod utc_writer; // times as text
 
-pub use answer::{Answer, Change, Step, Stop};
+pub use answer::{Answer, Change, Step};
+pub use budget::Stop;
 pub use catalogue::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf};
 pub use flux::{Dialect, FluxQuery, FluxRun};
 pub use influxql::{Format, InfluxqlQuery, InfluxqlRun};

@@ -1,19 +1,27 @@
 //! Regular expressions as people write them for programs in Go, compiled under limits.
 
+use std::sync::Arc;
+
 use meridian_query::{MatchOp, Matcher, PlanError};
-use meridian_types::limits;
+use meridian_types::{Code, limits};
 use regex::{Regex, RegexBuilder};
 
+use crate::budget::Budget;
 use crate::fault::{Fault, Result};
 
 /// Limit on the bytes of a compiled pattern, and on those of the cache that one match of it may fill.
 const COMPILED_BYTES_MAX: usize = 1 << 20;
+/// The same limit for patterns that count as small, as nearly all do.
+const SMALL_BYTES_MAX: usize = 128 << 10;
+/// Bytes that a large pattern counts as. They are more than it takes, because compiling it takes milliseconds, too.
+const LARGE_COST: usize = 8 << 20;
 
 /// A pattern that matches any part of a text.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
     text: String,
     regex: Regex,
+    is_small: bool,
 }
 
 impl Pattern {
@@ -22,11 +30,13 @@ impl Pattern {
             let limit = limits::TAG_VALUE_BYTES_MAX;
             return Err(Fault::limit(format!("a pattern of {} bytes is over the limit of {limit}", text.len())));
         }
-        let build = |text: &str| {
-            RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).dfa_size_limit(COMPILED_BYTES_MAX).build()
+        let within = |text: &str, bytes| RegexBuilder::new(text).size_limit(bytes).dfa_size_limit(bytes).build();
+        let build = |text: &str| match within(text, SMALL_BYTES_MAX) {
+            Err(regex::Error::CompiledTooBig(_)) => within(text, COMPILED_BYTES_MAX).map(|regex| (regex, false)),
+            small => small.map(|regex| (regex, true)),
         };
         // Go takes braces that count nothing as text.
-        let (text, regex) = match build(text) {
+        let (text, (regex, is_small)) = match build(text) {
             Ok(regex) => (text.to_owned(), regex),
             Err(error) => {
                 let escaped = with_plain_braces(text);
@@ -34,7 +44,24 @@ impl Pattern {
                 (escaped, regex)
             }
         };
-        Ok(Self { text, regex })
+        Ok(Self { text, regex, is_small })
+    }
+
+    /// Compiles a pattern, and counts it against a budget.
+    pub(crate) fn held(text: &str, budget: &mut Budget) -> Result<Arc<Self>> {
+        let pattern = Self::new(text)?;
+        pattern.hold(budget).map(|()| Arc::new(pattern))
+    }
+
+    /// Counts the pattern against a budget.
+    pub(crate) fn hold(&self, budget: &mut Budget) -> Result<()> {
+        let too_many = |fault: Fault| match fault.code {
+            Code::OverLimit => Fault::limit(
+                "the query has too many regular expressions, over 1,024 small or 32 large ones: join them by |",
+            ),
+            _ => fault,
+        };
+        budget.hold(if self.is_small { 2 * SMALL_BYTES_MAX } else { LARGE_COST }).map_err(too_many)
     }
 
     pub(crate) fn is_match(&self, text: &str) -> bool {

@@ -92,7 +92,12 @@ impl Scalar {
 
     /// Returns about how many bytes the value takes.
     pub(crate) fn bytes(&self) -> usize {
-        size_of::<Self>() + if let Self::Text(text) = self { text.len() } else { 0 }
+        size_of::<Self>() + self.text_bytes()
+    }
+
+    /// Returns the length of a text, and 0 for other values.
+    pub(crate) fn text_bytes(&self) -> usize {
+        if let Self::Text(text) = self { text.len() } else { 0 }
     }
 }
 

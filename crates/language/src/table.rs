@@ -1,9 +1,15 @@
 //! Tables, as Flux has them: rows of named columns, some of which are the key that tells the table from others and have
 //! the same value in all its rows.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::budget::{Budget, COLUMNS_MAX};
+use crate::fault::{Fault, Result};
 use crate::scalar::{Kind, Scalar};
+
+/// Limit on the columns of a table. It leaves room for the tags beside all fields that a query may read.
+const TABLE_COLUMNS_MAX: usize = 2 * COLUMNS_MAX;
 
 /// Name of a column.
 pub(crate) type Name = Arc<str>;
@@ -140,15 +146,20 @@ impl Table {
     }
 
     /// Appends the rows of another table with the same key. Columns that only one of them has are absent in the rows of
-    /// the other. Returns the name of a column that has another type there.
-    pub(crate) fn append(&mut self, other: &Self) -> Result<(), Name> {
+    /// the other. Fails if a column has another type there.
+    pub(crate) fn append(&mut self, other: &Self, budget: &mut Budget) -> Result<()> {
         let rows = self.rows;
         for column in &mut self.columns {
             let same = other.column(&column.name);
             if let Some(same) = same {
                 match (column.kind, same.kind) {
                     (Kind::Null, kind) => column.kind = kind,
-                    (kind, other) if kind != other && other != Kind::Null => return Err(Arc::clone(&column.name)),
+                    (kind, other) if kind != other && other != Kind::Null => {
+                        return Err(Fault::new(format!(
+                            "column {:?} has values of two types in one table: filter one of them out",
+                            column.name
+                        )));
+                    }
                     _ => {}
                 }
             }
@@ -157,8 +168,9 @@ impl Table {
             {
                 continue;
             }
+            budget.hold_values(other.rows)?;
             let mut values = match std::mem::replace(&mut column.cells, Cells::Each(Vec::new())) {
-                Cells::Same(value) => vec![value; rows],
+                Cells::Same(value) => budget.hold_values(rows).map(|()| vec![value; rows])?,
                 Cells::Each(values) => values,
             };
             match same {
@@ -170,13 +182,19 @@ impl Table {
         let new = other.columns.iter().filter(|column| self.column(&column.name).is_none());
         let new: Vec<_> = new
             .map(|column| {
+                budget.hold_values(rows + other.rows)?;
                 let absent = std::iter::repeat_n(&Scalar::Null, rows);
-                column.with(column.kind, absent.chain(column.values(other.rows)).cloned().collect())
+                Ok(column.with(column.kind, absent.chain(column.values(other.rows)).cloned().collect()))
             })
-            .collect();
+            .collect::<Result<_>>()?;
         self.columns.extend(new);
         self.rows += other.rows;
-        Ok(())
+        check_width(self.columns.len())
+    }
+
+    /// Returns the number of columns that have a value for each row.
+    pub(crate) fn varying_columns(&self) -> usize {
+        self.columns.iter().filter(|column| matches!(column.cells, Cells::Each(_))).count()
     }
 
     /// Returns about how many bytes the table takes.
@@ -186,6 +204,79 @@ impl Table {
             Cells::Each(values) if column.kind == Kind::Text => values.iter().map(Scalar::bytes).sum(),
             Cells::Each(values) => values.len() * size_of::<Scalar>(),
         };
-        self.columns.iter().map(|column| size_of::<Column>() + cells(column)).sum()
+        self.columns.iter().map(|column| size_of::<Column>() + column.name.len() + cells(column)).sum()
+    }
+}
+
+/// Refuses a table with so many columns.
+pub(crate) fn check_width(columns: usize) -> Result<()> {
+    match columns <= TABLE_COLUMNS_MAX {
+        true => Ok(()),
+        false => Err(Fault::limit(format!(
+            "a table has more than {TABLE_COLUMNS_MAX} columns: filter first, or keep the values in rows"
+        ))),
+    }
+}
+
+/// Returns the type that a column of these values has.
+pub(crate) fn kind_of(values: &[Scalar]) -> Kind {
+    values.iter().map(Scalar::kind).find(|kind| *kind != Kind::Null).unwrap_or(Kind::Null)
+}
+
+/// Collects columns value by value. Rows that get no value in a column are absent there.
+#[derive(Default, Debug)]
+pub(crate) struct ColumnsBuilder(BTreeMap<Name, PartialColumn>);
+
+#[derive(Debug)]
+enum PartialColumn {
+    /// So many rows from the first one on have this value.
+    Same(Scalar, usize),
+    Each(Vec<Scalar>),
+}
+
+impl ColumnsBuilder {
+    /// Sets one value. It replaces an earlier one.
+    pub(crate) fn set(&mut self, name: &Name, row: usize, value: Scalar, budget: &mut Budget) -> Result<()> {
+        let Some(column) = self.0.get_mut(name) else {
+            check_width(self.0.len() + 1)?;
+            budget.hold(name.len() + value.bytes())?;
+            self.0.insert(Arc::clone(name), PartialColumn::Same(value.clone(), 0));
+            return self.set(name, row, value, budget);
+        };
+        match column {
+            PartialColumn::Same(same, rows) if *rows == row && *same == value => *rows += 1,
+            _ => {
+                let mut values = column.take_values(row + 1, budget)?;
+                budget.hold(value.text_bytes())?;
+                values[row] = value;
+                *column = PartialColumn::Each(values);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the columns in the order of their names. Those for which `is_key` holds keep a value only once if all
+    /// rows have it.
+    pub(crate) fn finish(self, rows: usize, is_key: impl Fn(&str) -> bool, budget: &mut Budget) -> Result<Vec<Column>> {
+        let finish = |(name, mut column): (Name, PartialColumn)| match column {
+            PartialColumn::Same(value, count) if count == rows && is_key(&name) => Ok(Column::key(name, value)),
+            _ => column.take_values(rows, budget).map(|values| Column::each(name, kind_of(&values), values)),
+        };
+        self.0.into_iter().map(finish).collect()
+    }
+}
+
+impl PartialColumn {
+    /// Takes the values, with absent ones added up to so many rows.
+    fn take_values(&mut self, rows: usize, budget: &mut Budget) -> Result<Vec<Scalar>> {
+        let mut values = match self {
+            Self::Same(value, count) => budget.hold_values(*count).map(|()| vec![value.clone(); *count])?,
+            Self::Each(values) => std::mem::take(values),
+        };
+        if values.len() < rows {
+            budget.hold_values(rows - values.len())?;
+            values.resize(rows, Scalar::Null);
+        }
+        Ok(values)
     }
 }

@@ -246,18 +246,18 @@ impl RouterState {
         };
         let mut rows = 0;
         while !merged.is_done() {
-            let some: Vec<Row> = match merged.next(&self.env).await {
+            let mut some: Vec<Row> = match merged.next(&self.env).await {
                 Ok(some) => some,
                 Err(failure) => return Ok((answer, Err(failure))),
             };
-            if some.is_empty() {
-                continue;
-            }
             rows += some.len();
-            let part;
-            (answer, part) = self.step(answer, some.len(), move |answer| answer.rows(some)).await?;
-            if let Some(part) = part {
-                output.send(part).await?;
+            while !some.is_empty() || answer.has_rows_left() {
+                let some = std::mem::take(&mut some);
+                let part;
+                (answer, part) = self.step(answer, some.len(), move |answer| answer.rows(some)).await?;
+                if let Some(part) = part {
+                    output.send(part).await?;
+                }
             }
         }
         self.metrics.rows_read.inc_by(rows as u64);

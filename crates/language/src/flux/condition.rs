@@ -9,7 +9,6 @@ use super::evaluate::Machine;
 use super::syntax::{Expression, Form, Operator, Statement, Step};
 use super::value::{Closure, Scope, Value};
 use crate::fault::Result;
-use crate::pattern::Pattern;
 use crate::scalar::Scalar;
 use crate::table::Name;
 
@@ -52,6 +51,17 @@ impl Test {
     /// Returns the condition that a column has this text.
     pub(crate) fn equal(column: &Name, text: &str) -> Result<Self> {
         matcher(column, MatchOp::Eq, text).map(Self::Text)
+    }
+
+    /// Returns about how many bytes the condition takes.
+    pub(crate) fn bytes(&self) -> usize {
+        let inner = match self {
+            Self::All(tests) | Self::Any(tests) => tests.iter().map(Self::bytes).sum(),
+            Self::Not(test) => test.bytes(),
+            Self::Text(matcher) => matcher_bytes(matcher),
+            Self::Constant(_) | Self::Exists(_) | Self::Compare(..) => 0,
+        };
+        size_of::<Self>() + inner
     }
 
     /// True if the condition asks whether a column has a value.
@@ -113,6 +123,22 @@ impl Test {
     }
 }
 
+/// Returns about how many bytes a condition for the shards takes.
+pub(crate) fn predicate_bytes(predicate: &Predicate) -> usize {
+    let inner = match predicate {
+        Predicate::All(parts) | Predicate::Any(parts) => parts.iter().map(predicate_bytes).sum(),
+        Predicate::Not(inner) => predicate_bytes(inner),
+        Predicate::Tag(matcher) | Predicate::Text(matcher) => matcher_bytes(matcher),
+        Predicate::Field(Condition { value: Stored::Str(text), .. }, _) => text.len(),
+        Predicate::Field(..) => 0,
+    };
+    size_of::<Predicate>() + inner
+}
+
+fn matcher_bytes(matcher: &Matcher) -> usize {
+    matcher.tag().len() + matcher.value().len()
+}
+
 fn is_always(predicate: &Predicate) -> bool {
     matches!(predicate, Predicate::All(parts) if parts.is_empty())
 }
@@ -162,6 +188,7 @@ struct Reader<'a, 'g> {
 
 impl Reader<'_, '_> {
     fn test(&mut self, expression: &Expression) -> Option<Test> {
+        self.machine.budget.check().ok()?;
         match &expression.form {
             Form::Binary(first, others) => {
                 let operators: Vec<_> = others.iter().map(|(operator, _)| *operator).collect();
@@ -200,7 +227,7 @@ impl Reader<'_, '_> {
         }
         let Value::List(items) = self.machine.value(set, self.scope).ok()? else { return None };
         let equal = |item: &Value| match item {
-            Value::Scalar(literal) => compare(&column, CompareOp::Eq, literal.clone()),
+            Value::Scalar(literal) => self.held(compare(&column, CompareOp::Eq, literal.clone())?),
             _ => None,
         };
         items.iter().map(equal).collect::<Option<Vec<_>>>().map(Test::Any)
@@ -224,12 +251,19 @@ impl Reader<'_, '_> {
             (Operator::Ge, false) | (Operator::Le, true) => CompareOp::Ge,
             (Operator::Matches | Operator::MatchesNot, false) => {
                 let Value::Pattern(pattern) = self.machine.value(other, self.scope).ok()? else { return None };
-                return of_pattern(&column, &pattern, operator == Operator::Matches);
+                // The matcher compiles the pattern once more.
+                pattern.hold(&mut self.machine.budget).ok()?;
+                return pattern.matcher(&column, operator == Operator::Matches).ok().map(Test::Text);
             }
             _ => return None,
         };
         let Value::Scalar(literal) = self.machine.value(other, self.scope).ok()? else { return None };
-        compare(&column, op, literal)
+        self.held(compare(&column, op, literal)?)
+    }
+
+    /// Counts a condition. If it exceeds the budget, the program fails at its next step.
+    fn held(&mut self, test: Test) -> Option<Test> {
+        self.machine.budget.hold(test.bytes()).ok().map(|()| test)
     }
 
     /// Returns the column of `r.column`.
@@ -242,10 +276,6 @@ impl Reader<'_, '_> {
             _ => None,
         }
     }
-}
-
-fn of_pattern(column: &str, pattern: &Pattern, matches: bool) -> Option<Test> {
-    pattern.matcher(column, matches).ok().map(Test::Text)
 }
 
 fn compare(column: &Name, op: CompareOp, literal: Scalar) -> Option<Test> {

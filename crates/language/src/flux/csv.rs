@@ -1,7 +1,11 @@
 //! Annotated CSV, in which InfluxDB 2 answers. Tables of the same columns share a header.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::answer::PART_BYTES_MAX;
 use crate::scalar::Kind;
-use crate::table::{Column, Table};
+use crate::table::{Column, Name, Table};
 
 /// Form of the CSV that a client asks for.
 #[derive(Clone, Debug)]
@@ -23,7 +27,7 @@ impl Default for Dialect {
 /// Name of a result, and the columns of its tables: name, type, and whether it is part of the group key.
 type Header = (String, Vec<(String, Kind, bool)>);
 
-/// Writes tables.
+/// Writes tables, in parts of a bounded size.
 #[derive(Debug)]
 pub(crate) struct Writer {
     dialect: Dialect,
@@ -33,32 +37,65 @@ pub(crate) struct Writer {
     is_empty: bool,
     /// Name of the last result, and the number of tables in it.
     result: (String, usize),
+    /// Tables that are not written whole, with the names of their results.
+    waiting: VecDeque<(Name, Arc<Table>)>,
+    /// Number of rows of the first of them that are written.
+    written: usize,
 }
 
 impl Writer {
     pub(crate) fn new(dialect: Dialect) -> Self {
-        Self { dialect, out: Vec::new(), header: None, is_empty: true, result: (String::new(), 0) }
+        let (out, result, waiting) = (Vec::new(), (String::new(), 0), VecDeque::new());
+        Self { dialect, out, header: None, is_empty: true, result, waiting, written: 0 }
     }
 
-    /// Writes one table of a result.
-    pub(crate) fn table(&mut self, result: &str, table: &Table) {
+    /// Adds a table of a result to those that wait.
+    pub(crate) fn push(&mut self, result: &Name, table: &Arc<Table>) {
+        self.waiting.push_back((Arc::clone(result), Arc::clone(table)));
+    }
+
+    /// Writes the tables that wait. Returns false if the part is complete, whether or not some are left.
+    pub(crate) fn write_waiting(&mut self) -> bool {
+        while self.out.len() < PART_BYTES_MAX {
+            let Some((result, table)) = self.waiting.pop_front() else { return true };
+            let columns: Vec<_> = table.columns.iter().filter(|column| !column.name.starts_with('\0')).collect();
+            if self.written == 0 {
+                self.begin_table(&result, &columns, table.rows == 0);
+            }
+            self.write_rows(&result, &columns, table.rows);
+            match self.written < table.rows {
+                true => self.waiting.push_front((result, table)),
+                false => self.written = 0,
+            }
+        }
+        false
+    }
+
+    fn begin_table(&mut self, result: &str, columns: &[&Column], is_empty: bool) {
         if self.result.0 != result {
             self.result = (result.to_owned(), 0);
         }
         let number = self.result.1;
         self.result.1 += 1;
-        let columns: Vec<_> = table.columns.iter().filter(|column| !column.name.starts_with('\0')).collect();
         let kinds = columns.iter().map(|column| (column.name.to_string(), column.kind, column.is_key)).collect();
         let header = Some((result.to_owned(), kinds));
-        if self.header != header || table.rows == 0 {
-            self.write_header(result, &columns, (table.rows == 0).then_some(number));
-            self.header = header.filter(|_| table.rows > 0);
+        if self.header != header || is_empty {
+            self.write_header(result, columns, is_empty.then_some(number));
+            self.header = header.filter(|_| !is_empty);
         }
+    }
+
+    /// Writes at least one of the rows that are left, and more until the part is complete.
+    fn write_rows(&mut self, result: &str, columns: &[&Column], rows: usize) {
         let has_default = self.dialect.annotations.iter().any(|name| name == "default");
-        let result = if has_default { "" } else { result };
-        for row in 0..table.rows {
+        let (result, number) = (if has_default { "" } else { result }, self.result.1 - 1);
+        for row in self.written..rows {
             let values = columns.iter().map(|column| column.get(row).to_string());
             self.row("", [result.to_owned(), number.to_string()].into_iter().chain(values));
+            self.written += 1;
+            if self.out.len() >= PART_BYTES_MAX {
+                break;
+            }
         }
     }
 

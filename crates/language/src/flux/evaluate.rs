@@ -8,8 +8,8 @@ use super::graph::Graph;
 use super::library::{self, Builtin};
 use super::operators;
 use super::syntax::{Arguments, Expression, Form, Operator, Statement, Step};
-use super::value::{Closure, Record, Scope, Value};
-use crate::answer::Stop;
+use super::value::{Closure, Record, Scope, Value, check_string};
+use crate::budget::{Budget, Stop};
 use crate::fault::{Fault, Result};
 use crate::scalar::Scalar;
 use crate::table::Name;
@@ -18,6 +18,8 @@ use crate::table::Name;
 const STEPS_MAX: usize = 1_000_000;
 /// Limit on calls inside of calls.
 const CALLS_MAX: usize = 64;
+/// Limit on expressions inside of each other, over all calls. It bounds the stack.
+const DEPTH_MAX: usize = 256;
 
 /// A program, or a function for the rows of a table, while it is evaluated.
 #[derive(Debug)]
@@ -29,8 +31,11 @@ pub(crate) struct Machine<'g> {
     /// Time zone of dates and windows.
     pub(crate) zone: TimeZone,
     stop: Stop,
+    /// Counts all values that have been made, whether or not they are still there.
+    pub(crate) budget: Budget,
     steps: usize,
     calls: usize,
+    depth: usize,
 }
 
 /// Arguments of a call, by name.
@@ -45,7 +50,11 @@ impl<'g> Machine<'g> {
     /// Evaluates a program.
     pub(crate) fn new(graph: &'g mut Graph) -> Self {
         let (now, stop) = (graph.now, graph.stop.clone());
-        Self { graph: Some(graph), now, zone: TimeZone::UTC, stop, steps: 0, calls: 0 }
+        Self { graph: Some(graph), ..Self::without_tables(now, TimeZone::UTC, stop) }
+    }
+
+    fn without_tables(now: i64, zone: TimeZone, stop: Stop) -> Self {
+        Self { graph: None, now, zone, budget: Budget::new(&stop), stop, steps: 0, calls: 0, depth: 0 }
     }
 
     /// Returns a function in the form in which it is called for each row of a table.
@@ -106,7 +115,22 @@ impl<'g> Machine<'g> {
         if self.steps > STEPS_MAX {
             return Err(Fault::limit(format!("the query evaluates more than {STEPS_MAX} expressions: split it")));
         }
-        self.form(&expression.form, scope).map_err(|fault| fault.or_at(expression.at))
+        if self.depth >= DEPTH_MAX {
+            let text = format!("more than {DEPTH_MAX} expressions are nested here, with those of the calls around");
+            return Err(Fault::limit(text).or_at(expression.at));
+        }
+        self.budget.check()?;
+        self.depth += 1;
+        let value = self.form(&expression.form, scope);
+        self.depth -= 1;
+        let is_new = matches!(expression.form, Form::Text(_) | Form::List(_) | Form::Dict(_) | Form::Record { .. });
+        if is_new { value.and_then(|value| self.held(value)) } else { value }
+            .map_err(|fault| fault.or_at(expression.at))
+    }
+
+    /// Counts a value that has just been made.
+    fn held(&mut self, value: Value) -> Result<Value> {
+        value.hold(&mut self.budget).map(|()| value)
     }
 
     fn form(&mut self, form: &Form, scope: &Scope) -> Result<Value> {
@@ -180,6 +204,7 @@ impl<'g> Machine<'g> {
                 Value::Scalar(value) => text.push_str(&value.to_string()),
                 other => return Err(Fault::at(part.at, format!("a {} is no text", other.type_name()))),
             }
+            check_string(text.len())?;
         }
         Ok(Value::text(&text))
     }
@@ -212,7 +237,8 @@ impl<'g> Machine<'g> {
             };
             if !is_decided {
                 let value = self.value(right, scope)?;
-                left = operators::apply(*operator, &left, &value).map_err(|fault| fault.or_at(right.at))?;
+                let result = operators::apply(*operator, &left, &value).and_then(|result| self.held(result));
+                left = result.map_err(|fault| fault.or_at(right.at))?;
             }
         }
         Ok(left)
@@ -276,7 +302,8 @@ impl<'g> Machine<'g> {
     }
 
     fn call_builtin(&mut self, builtin: &'static Builtin, called: CallArguments) -> Result<Value> {
-        library::Arguments::new(builtin, called)?.call(self)
+        let value = library::Arguments::new(builtin, called)?.call(self)?;
+        self.held(value)
     }
 
     fn call_closure(&mut self, closure: &Closure, called: CallArguments) -> Result<Value> {
@@ -339,9 +366,7 @@ pub(crate) struct RowFunction {
 impl RowFunction {
     /// Calls the function with these arguments.
     pub(crate) fn call(&self, arguments: Vec<(Name, Value)>) -> Result<Value> {
-        self.stop.check()?;
-        let (zone, stop) = (self.zone.clone(), self.stop.clone());
-        let mut machine = Machine { graph: None, now: self.now, zone, stop, steps: 0, calls: 0 };
+        let mut machine = Machine::without_tables(self.now, self.zone.clone(), self.stop.clone());
         machine.call(&self.function, CallArguments { values: arguments, piped: None })
     }
 

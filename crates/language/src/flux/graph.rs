@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::names::Names;
 use super::source::Source;
 use super::value::{Origin, Tables};
-use crate::answer::Stop;
+use crate::budget::{Budget, Stop};
 use crate::catalogue::Catalogue;
 use crate::fault::{Fault, Result};
 use crate::table::{Name, Table};
@@ -19,8 +19,8 @@ const RESULTS_MAX: usize = 1_000;
 
 /// Makes tables of one table.
 pub(crate) type EachTable = Arc<dyn Fn(Table) -> Result<Vec<Table>> + Send + Sync>;
-/// Makes tables of all tables of some nodes.
-pub(crate) type AllTables = Arc<dyn Fn(Vec<Vec<Table>>) -> Result<Vec<Table>> + Send + Sync>;
+/// Makes tables of all tables of some nodes. The budget has counted what the query holds besides them.
+pub(crate) type AllTables = Arc<dyn Fn(Vec<Vec<Table>>, &Budget) -> Result<Vec<Table>> + Send + Sync>;
 
 /// Description of some tables.
 #[derive(Clone)]
@@ -43,6 +43,8 @@ pub(crate) struct Graph {
     /// Time at which the query began, in nanoseconds since 1970.
     pub(crate) now: i64,
     pub(crate) stop: Stop,
+    /// Counts what the nodes hold.
+    budget: Budget,
     /// True if shards only return rows.
     pub(crate) is_plain: bool,
     /// Options that the client has set.
@@ -67,6 +69,7 @@ impl Graph {
     ) -> Self {
         Self {
             now,
+            budget: Budget::new(&stop),
             stop,
             is_plain: false,
             options: BTreeSet::new(),
@@ -82,6 +85,11 @@ impl Graph {
     fn add(&mut self, node: Node) -> Result<usize> {
         if self.nodes.len() >= NODES_MAX {
             return Err(Fault::limit(format!("the query has more than {NODES_MAX} steps: split it")));
+        }
+        match &node {
+            Node::Tables(tables) => self.budget.hold(tables.iter().map(Table::bytes).sum())?,
+            Node::Source(source) => self.budget.hold(source.bytes())?,
+            Node::Names(_) | Node::Each(..) | Node::All(..) => {}
         }
         self.nodes.push(node);
         Ok(self.nodes.len() - 1)
@@ -119,7 +127,7 @@ impl Graph {
     pub(crate) fn all(
         &mut self,
         inputs: &[Tables],
-        function: impl Fn(Vec<Vec<Table>>) -> Result<Vec<Table>> + Send + Sync + 'static,
+        function: impl Fn(Vec<Vec<Table>>, &Budget) -> Result<Vec<Table>> + Send + Sync + 'static,
     ) -> Result<Tables> {
         let nodes = inputs.iter().map(|tables| self.node(tables)).collect::<Result<_>>()?;
         self.tables(Node::All(nodes, Arc::new(function)))

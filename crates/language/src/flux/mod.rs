@@ -15,6 +15,7 @@ mod parse; // text to tree
 mod reader; // rows of the shards to tables
 mod run; // the answer, step by step
 mod source; // stored data with what is pushed down
+mod stages; // the graph in the order in which it is computed
 mod syntax; // the tree
 mod token; // text to tokens
 mod value; // values of a running program

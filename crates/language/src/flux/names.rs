@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::source::Source;
+use crate::budget::Budget;
 use crate::catalogue::{Catalogue, NamesLeaf, NamesOf};
 use crate::fault::Result;
 use crate::scalar::{Kind as Type, Scalar};
@@ -31,8 +32,12 @@ const OTHER_COLUMNS: [&str; 4] = ["_field", "_measurement", "_start", "_stop"];
 
 impl Names {
     /// Returns the names that the catalogue knows, and what the shards must be asked for the others.
-    pub(crate) fn plan(&self, catalogue: &dyn Catalogue) -> Result<(BTreeSet<String>, Vec<NamesLeaf>)> {
-        let leaves = self.source.leaves(catalogue)?;
+    pub(crate) fn plan(
+        &self,
+        catalogue: &dyn Catalogue,
+        budget: &Budget,
+    ) -> Result<(BTreeSet<String>, Vec<NamesLeaf>)> {
+        let leaves = self.source.leaves(catalogue, budget)?;
         let mut known = BTreeSet::new();
         let of = match &self.kind {
             Kind::Measurements => {

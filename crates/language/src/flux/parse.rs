@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::syntax::{Arguments, Expression, Form, Function, Operator, Parameter, Program, Statement, Step};
 use super::token::{Piece, Token, tokens};
+use crate::budget::Budget;
 use crate::fault::{Fault, Result};
 use crate::pattern::Pattern;
 use crate::scalar::Scalar;
@@ -13,6 +14,8 @@ use crate::table::Name;
 pub(crate) const TEXT_BYTES_MAX: usize = 1 << 20;
 /// Limit on nested brackets, functions and conditions.
 const DEPTH_MAX: usize = 100;
+/// Limit on the parameters of a function, and on the arguments of a call.
+const PARAMETERS_MAX: usize = 1_000;
 /// Rank of comparisons, which bind closer than `not`.
 const COMPARISON: u8 = 4;
 
@@ -44,6 +47,8 @@ struct Parser<'a> {
     behind: Vec<usize>,
     next: usize,
     depth: usize,
+    /// Counts the regular expressions.
+    patterns: Budget,
 }
 
 impl<'a> Parser<'a> {
@@ -57,7 +62,7 @@ impl<'a> Parser<'a> {
                 _ => {}
             }
         }
-        Ok(Self { text, tokens, behind, next: 0, depth })
+        Ok(Self { text, tokens, behind, next: 0, depth, patterns: Budget::default() })
     }
 
     fn peek(&self) -> &Token {
@@ -297,6 +302,7 @@ impl<'a> Parser<'a> {
                 false => Expression { at, form: Form::Name(Arc::clone(&name)) },
             };
             arguments.push((name, value));
+            check_parameters(at, arguments.len())?;
             if !self.takes(",") {
                 self.expect(")")?;
                 break;
@@ -323,7 +329,7 @@ impl<'a> Parser<'a> {
                 return Err(Fault::at(at, format!("expected a value, found {name:?}")));
             }
             Token::Name(name) => Form::Name(name.as_str().into()),
-            Token::Pattern(text) => Form::Pattern(Arc::new(Pattern::new(&text).map_err(|fault| fault.or_at(at))?)),
+            Token::Pattern(text) => Form::Pattern(Pattern::held(&text, &mut self.patterns).map_err(|f| f.or_at(at))?),
             Token::Text(pieces) => self.text(at, pieces)?,
             Token::Sign("(") => {
                 let inner = self.expression()?;
@@ -338,14 +344,16 @@ impl<'a> Parser<'a> {
         Ok(Expression { at, form })
     }
 
-    fn text(&self, at: usize, pieces: Vec<Piece>) -> Result<Form> {
+    fn text(&mut self, at: usize, pieces: Vec<Piece>) -> Result<Form> {
         let mut parts = Vec::new();
         for piece in pieces {
             match piece {
                 Piece::Text(text) => parts.push(Expression { at, form: Form::Literal(Scalar::text(&text)) }),
                 Piece::Expression(place) => {
                     let mut inner = Parser::new(self.text, place, self.depth)?;
+                    inner.patterns = self.patterns.clone();
                     parts.push(inner.expression()?);
+                    self.patterns = inner.patterns.clone();
                     if *inner.peek() != Token::End {
                         return Err(inner.unexpected("\"}\""));
                     }
@@ -424,6 +432,7 @@ impl<'a> Parser<'a> {
                 };
             }
             parameters.push(parameter.unwrap_or(Parameter { name, is_piped: false, default: None }));
+            check_parameters(at, parameters.len())?;
             if !self.takes(",") {
                 self.expect(")")?;
                 break;
@@ -453,6 +462,15 @@ impl<'a> Parser<'a> {
         match body.last() {
             Some(Statement::Return(_)) => Ok(body),
             _ => Err(Fault::at(at, "a function in braces ends with return")),
+        }
+    }
+}
+
+fn check_parameters(at: usize, count: usize) -> Result<()> {
+    match count <= PARAMETERS_MAX {
+        true => Ok(()),
+        false => {
+            Err(Fault::limit(format!("a function has at most {PARAMETERS_MAX} parameters: pass a record")).or_at(at))
         }
     }
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use meridian_query::{Aggregate, BORDERS_MAX, Row, Tags};
 
 use super::source::{Shape, Source, SourceLeaf, WindowShape, is_selector};
+use crate::budget::{Budget, check_held};
 use crate::fault::Result;
 use crate::scalar::{Kind, Scalar};
-use crate::table::{Column, Name, Table};
+use crate::table::{Column, Name, Table, kind_of};
 
 /// Collects the rows of one leaf. The rows of a table follow each other.
 #[derive(Debug)]
@@ -17,18 +18,20 @@ pub(crate) struct Reader {
     tags: Option<Tags>,
     /// For each field the times and the values so far.
     fields: Vec<(Vec<i64>, Vec<Scalar>)>,
+    /// Size of these.
+    bytes: usize,
 }
 
 impl Reader {
     pub(crate) fn new(source: Arc<Source>, leaf: SourceLeaf) -> Self {
         let fields = vec![Default::default(); leaf.fields.len()];
-        Self { source, leaf, tags: None, fields }
+        Self { source, leaf, tags: None, fields, bytes: 0 }
     }
 
     /// Adds a row. Returns the tables that end before it.
-    pub(crate) fn push(&mut self, row: Row) -> Result<Vec<Table>> {
+    pub(crate) fn push(&mut self, row: Row, budget: &Budget) -> Result<Vec<Table>> {
         let is_same = self.tags.as_ref().is_some_and(|tags| tags.address() == row.tags.address() || *tags == row.tags);
-        let ended = if is_same { Vec::new() } else { self.finish()? };
+        let ended = if is_same { Vec::new() } else { self.finish(budget)? };
         self.tags = Some(row.tags);
         let is_timed = matches!(self.source.shape, Shape::One(aggregate) if is_selector(aggregate));
         let mut values = row.values.into_iter();
@@ -37,24 +40,27 @@ impl Reader {
             let time = if is_timed { values.next().flatten().map(Scalar::from) } else { None };
             let Some(value) = value else { continue };
             times.push(if let Some(Scalar::Int(time)) = time { time } else { row.time.nanos() });
-            cells.push(value.into());
+            let value = Scalar::from(value);
+            self.bytes += size_of::<i64>() + value.bytes();
+            cells.push(value);
         }
+        check_held(self.bytes)?;
         Ok(ended)
     }
 
-    /// Returns about how many bytes the rows of the current table take.
-    pub(crate) fn bytes(&self) -> usize {
-        self.fields.iter().map(|(times, _)| times.len() * (size_of::<i64>() + size_of::<Scalar>())).sum()
-    }
-
     /// Returns the last tables.
-    pub(crate) fn finish(&mut self) -> Result<Vec<Table>> {
+    pub(crate) fn finish(&mut self, budget: &Budget) -> Result<Vec<Table>> {
         let Some(tags) = self.tags.take() else { return Ok(Vec::new()) };
-        let mut tables = Vec::new();
+        let (mut tables, mut budget) = (Vec::new(), budget.clone());
+        self.bytes = 0;
         for (number, field) in self.fields.iter_mut().enumerate() {
             let (times, values) = std::mem::take(field);
             let name = &self.leaf.fields[number].0;
-            tables.extend(table(&self.source, &self.leaf, name, &tags, (times, values))?);
+            let stored = values.len();
+            let Some(table) = table(&self.source, &self.leaf, name, &tags, (times, values))? else { continue };
+            // Windows without rows have a time and a value, too.
+            budget.hold_values(2 * table.rows.saturating_sub(stored))?;
+            tables.push(table);
         }
         Ok(tables)
     }
@@ -88,7 +94,7 @@ fn table(
         |times: Vec<i64>| Column::each("_time", Kind::Time, times.into_iter().map(Scalar::Time).collect());
     let value_column = |values: Vec<Scalar>| {
         let values: Vec<_> = values.into_iter().map(|value| if counts { as_int(value) } else { value }).collect();
-        Column::each("_value", super::value::kind_of(&values), values)
+        Column::each("_value", kind_of(&values), values)
     };
     Ok(Some(match &source.shape {
         Shape::One(aggregate) if !is_selector(*aggregate) => {

@@ -1,7 +1,7 @@
-//! Answers a Flux program, step by step. The graph of its tables is cut into stages: each reads stored data, or the
-//! tables of earlier stages, and passes table after table through functions that need only one at a time.
+//! Answers a Flux program, stage by stage. Rows and tables wait in queues, and are taken up only while the current part
+//! of the answer has room.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use meridian_query::Row;
@@ -10,18 +10,20 @@ use serde_json::Value as Json;
 
 use super::csv::{Dialect, Writer};
 use super::evaluate::Machine;
-use super::graph::{EachTable, Graph, Node};
+use super::graph::{Graph, Node};
 use super::names;
 use super::parse::parse;
 use super::reader::Reader;
 use super::source::{Source, SourceLeaf};
+use super::stages::{Stage, Stored, stages};
 use super::syntax::{Program, Statement};
 use super::value::Scope;
 use super::{check, options};
-use crate::answer::{ANSWER_BYTES_MAX, Answer, Step, Stop, too_large};
+use crate::answer::{ANSWER_BYTES_MAX, Answer, Step};
+use crate::budget::{Budget, Stop, check_held};
 use crate::catalogue::{Catalogue, NamesLeaf};
 use crate::fault::{Fault, Result};
-use crate::table::{Name, Table};
+use crate::table::{Name, Table, check_width};
 
 /// Times that a program may look into its own tables.
 const LOOKS_MAX: usize = 100;
@@ -53,6 +55,8 @@ pub struct FluxRun {
     is_plain: bool,
     /// Tables that the program has looked into.
     looked_into: Vec<Arc<Vec<Table>>>,
+    /// Has counted these tables.
+    budget: Budget,
     work: Work,
     writer: Writer,
 }
@@ -62,11 +66,14 @@ pub struct FluxRun {
 struct Work {
     nodes: Vec<Node>,
     stages: VecDeque<Stage>,
-    /// Tables of earlier stages, with the number of stages that still need them.
-    stored: BTreeMap<usize, (Vec<Table>, usize)>,
+    stored: Stored,
     /// The stage under way.
     stage: Option<Stage>,
     input: Input,
+    /// Rows of the shards that are in no table yet.
+    rows: VecDeque<Row>,
+    /// Tables that the stage has not passed through its functions yet.
+    tables: VecDeque<Table>,
     /// Node whose tables the program looks into.
     looks_into: Option<usize>,
     is_done: bool,
@@ -84,25 +91,10 @@ enum Input {
     },
     Names {
         found: BTreeSet<String>,
+        /// Counts them.
+        budget: Budget,
         left: VecDeque<NamesLeaf>,
     },
-}
-
-/// A node with the functions behind it that need one table at a time.
-struct Stage {
-    from: usize,
-    each: Vec<EachTable>,
-    to: usize,
-    /// Results that these tables are.
-    results: Vec<Name>,
-    /// Number of later stages that need these tables.
-    uses: usize,
-}
-
-impl std::fmt::Debug for Stage {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Stage").field("from", &self.from).field("to", &self.to).finish_non_exhaustive()
-    }
 }
 
 impl FluxRun {
@@ -113,15 +105,16 @@ impl FluxRun {
             let program = parse(&text)?;
             let mut options = options::of_extern(&options)?;
             options.extend(options::of_params(&params));
-            let mut known = Vec::new();
+            let mut known = check::KnownNames::default();
             check::statements(&options, &mut known).map_err(|fault| Fault { at: None, ..fault })?;
             check::statements(&program.statements, &mut known)?;
             Ok((program, options))
         };
         let (program, options) = prepare().map_err(|fault: Fault| fault.in_text(&text))?;
         let (looked_into, work, writer) = (Vec::new(), Work::default(), Writer::new(dialect));
+        let (now, budget) = (now.nanos(), Budget::new(&stop));
         let mut run =
-            Self { options, program, catalogue, now: now.nanos(), stop, is_plain, looked_into, work, writer, text };
+            Self { options, program, catalogue, now, stop, is_plain, looked_into, budget, work, writer, text };
         run.begin().map_err(|fault| fault.in_text(&run.text))?;
         Ok(run)
     }
@@ -158,42 +151,56 @@ impl FluxRun {
 
     fn advance(&mut self) -> Result<Step> {
         loop {
+            if !self.drain()? || self.writer.out.len() >= ANSWER_BYTES_MAX {
+                return Ok(Step::Part(std::mem::take(&mut self.writer.out)));
+            }
             match &mut self.work.input {
-                Input::Rows { source, left, reader } => {
-                    let ended = reader.take().map_or_else(|| Ok(Vec::new()), |mut reader| reader.finish())?;
-                    if let Some(leaf) = left.pop_front() {
-                        let scan = leaf.leaf.clone();
-                        *reader = Some(Box::new(Reader::new(Arc::clone(source), leaf)));
-                        self.pass(ended)?;
-                        return Ok(Step::Scan(scan));
-                    }
-                    self.work.input = Input::None;
-                    self.pass(ended)?;
-                    self.end_stage()?;
-                }
-                Input::Names { found, left } => {
+                Input::Rows { source, left, reader } => match reader.take() {
+                    Some(mut reader) => self.work.tables = reader.finish(&self.budget)?.into(),
+                    None => match left.pop_front() {
+                        Some(leaf) => {
+                            let scan = leaf.leaf.clone();
+                            *reader = Some(Box::new(Reader::new(Arc::clone(source), leaf)));
+                            return Ok(Step::Scan(scan));
+                        }
+                        None => self.work.input = Input::None,
+                    },
+                },
+                Input::Names { found, left, .. } => {
                     if let Some(leaf) = left.pop_front() {
                         return Ok(Step::Names(leaf));
                     }
-                    let table = names::table(found);
+                    self.work.tables = [names::table(found)].into();
                     self.work.input = Input::None;
-                    self.pass(vec![table])?;
-                    self.end_stage()?;
                 }
-                Input::None => {
-                    let Some(stage) = self.work.stages.pop_front() else { return self.end() };
-                    self.start(stage)?;
-                }
-            }
-            if self.writer.out.len() >= ANSWER_BYTES_MAX {
-                return Ok(Step::Part(std::mem::take(&mut self.writer.out)));
+                Input::None => match self.work.stages.pop_front() {
+                    Some(stage) => self.start(stage)?,
+                    None => return self.end(),
+                },
             }
         }
     }
 
+    /// Takes up the rows and tables that wait. Returns false if the part of the answer is complete before that.
+    fn drain(&mut self) -> Result<bool> {
+        while self.writer.write_waiting() {
+            if let Some(table) = self.work.tables.pop_front() {
+                self.pass(table)?;
+                continue;
+            }
+            let Input::Rows { reader: Some(reader), .. } = &mut self.work.input else { return Ok(true) };
+            while self.work.tables.is_empty() {
+                let Some(row) = self.work.rows.pop_front() else { return Ok(true) };
+                self.work.tables.extend(reader.push(row, &self.budget)?);
+            }
+        }
+        Ok(false)
+    }
+
     fn end(&mut self) -> Result<Step> {
         if let Some(node) = self.work.looks_into.take() {
-            let (tables, _) = self.work.stored.remove(&node).unwrap_or_default();
+            let tables = self.work.stored.take(node, &mut self.budget.clone())?;
+            self.budget.hold(tables.iter().map(Table::bytes).sum())?;
             self.looked_into.push(Arc::new(tables));
             self.begin()?;
             return self.advance();
@@ -205,75 +212,69 @@ impl FluxRun {
         Ok(Step::Part(std::mem::take(&mut self.writer.out)))
     }
 
-    /// Starts a stage. If it needs no stored data, it ends as well.
+    /// Starts a stage: plans its scans, or puts its tables into the queue.
     fn start(&mut self, stage: Stage) -> Result<()> {
-        let from = stage.from;
+        let (from, mut copies) = (stage.from, self.budget.clone());
+        let is_stored = self.work.stored.has(from);
+        if stage.uses > 0 {
+            self.work.stored.add(&stage, Vec::new());
+        }
         self.work.stage = Some(stage);
-        let tables = if self.work.stored.contains_key(&from) {
-            self.work.take(from)
-        } else {
-            match self.work.nodes[from].clone() {
-                Node::Source(source) => {
-                    let left = source.leaves(&*self.catalogue)?.into();
-                    self.work.input = Input::Rows { source, left, reader: None };
-                    return Ok(());
-                }
-                Node::Names(names) => {
-                    let (found, left) = names.plan(&*self.catalogue)?;
-                    self.work.input = Input::Names { found, left: left.into() };
-                    return Ok(());
-                }
-                Node::Tables(tables) => tables.to_vec(),
-                Node::All(inputs, function) => {
-                    let inputs = inputs.iter().map(|node| self.work.take(*node)).collect();
-                    let made = function(inputs)?;
-                    made.iter().try_for_each(check_names)?;
-                    made
-                }
-                Node::Each(..) => return Err(Fault::new("a stage begins in its middle: this is a bug, report it")),
+        let tables = match self.work.nodes[from].clone() {
+            _ if is_stored => self.work.stored.take(from, &mut copies)?,
+            Node::Source(source) => {
+                let left = source.leaves(&*self.catalogue, &self.budget)?.into();
+                self.work.input = Input::Rows { source, left, reader: None };
+                return Ok(());
             }
+            Node::Names(names) => {
+                let (found, left) = names.plan(&*self.catalogue, &self.budget)?;
+                self.work.input = Input::Names { found, budget: self.budget.clone(), left: left.into() };
+                return Ok(());
+            }
+            Node::Tables(tables) => tables.to_vec(),
+            Node::All(inputs, function) => {
+                let inputs = inputs.iter().map(|node| self.work.stored.take(*node, &mut copies));
+                let made = function(inputs.collect::<Result<_>>()?, &self.budget)?;
+                made.iter().try_for_each(check_columns)?;
+                made
+            }
+            Node::Each(..) => return Err(Fault::new("a stage begins in its middle: this is a bug, report it")),
         };
-        self.pass(tables)?;
-        self.end_stage()
-    }
-
-    /// Passes tables through the functions of the stage.
-    fn pass(&mut self, tables: Vec<Table>) -> Result<()> {
-        let Some(stage) = &self.work.stage else { return Ok(()) };
-        for table in tables {
-            self.stop.check()?;
-            let mut made = vec![table];
-            for function in &stage.each {
-                let mut next = Vec::new();
-                for table in made {
-                    next.extend(function(table)?);
-                }
-                next.iter().try_for_each(check_names)?;
-                made = next;
-            }
-            for name in stage.results.iter().filter(|name| !name.is_empty()) {
-                made.iter().for_each(|table| self.writer.table(name, table));
-            }
-            if stage.uses > 0 {
-                let (stored, uses) = self.work.stored.entry(stage.to).or_default();
-                *uses = stage.uses;
-                stored.extend(made);
-            }
-        }
-        let held = self.work.stored.values().flat_map(|(tables, _)| tables).map(Table::bytes).sum::<usize>();
-        too_large(held)
-    }
-
-    fn end_stage(&mut self) -> Result<()> {
-        if let Some(stage) = self.work.stage.take().filter(|stage| stage.uses > 0) {
-            self.work.stored.entry(stage.to).or_insert((Vec::new(), stage.uses));
-        }
+        self.work.tables = tables.into();
         Ok(())
+    }
+
+    /// Passes a table through the functions of the stage.
+    fn pass(&mut self, table: Table) -> Result<()> {
+        let Some(stage) = &self.work.stage else { return Ok(()) };
+        let mut made = vec![table];
+        for function in &stage.each {
+            self.stop.check()?;
+            let mut next = Vec::new();
+            for table in made {
+                next.extend(function(table)?);
+            }
+            next.iter().try_for_each(check_columns)?;
+            check_held(next.iter().map(Table::bytes).sum())?;
+            made = next;
+        }
+        let results: Vec<_> = stage.results.iter().filter(|name| !name.is_empty()).collect();
+        if stage.uses > 0 {
+            let stored = if results.is_empty() { std::mem::take(&mut made) } else { made.clone() };
+            self.work.stored.add(stage, stored);
+        }
+        let made: Vec<_> = made.into_iter().map(Arc::new).collect();
+        for name in results {
+            made.iter().for_each(|table| self.writer.push(name, table));
+        }
+        self.budget.clone().hold(self.work.stored.bytes())
     }
 }
 
-/// Refuses a table if two of its columns have the same name.
-fn check_names(table: &Table) -> Result<()> {
+/// Refuses a table if it has too many columns, or two of the same name.
+fn check_columns(table: &Table) -> Result<()> {
+    check_width(table.columns.len())?;
     let mut names: Vec<&str> = table.columns.iter().map(|column| &*column.name).collect();
     names.sort_unstable();
     match names.windows(2).find(|pair| pair[0] == pair[1]) {
@@ -290,81 +291,29 @@ impl Answer for FluxRun {
     }
 
     fn rows(&mut self, rows: Vec<Row>) -> Result<Option<Vec<u8>>, Failure> {
-        let push = || {
-            for row in rows {
-                let Input::Rows { reader: Some(reader), .. } = &mut self.work.input else { return Ok(()) };
-                let ended = reader.push(row)?;
-                if !ended.is_empty() {
-                    self.pass(ended)?;
-                }
-            }
-            match &self.work.input {
-                Input::Rows { reader: Some(reader), .. } => too_large(reader.bytes()),
-                _ => Ok(()),
-            }
-        };
-        push().map_err(|fault| fault.in_text(&self.text))?;
+        self.work.rows.extend(rows);
+        self.drain().map_err(|fault| fault.in_text(&self.text))?;
         let is_full = self.writer.out.len() >= ANSWER_BYTES_MAX;
         Ok(is_full.then(|| std::mem::take(&mut self.writer.out)))
     }
 
+    fn has_rows_left(&self) -> bool {
+        !self.work.rows.is_empty()
+    }
+
     fn names(&mut self, names: Vec<String>) -> Result<(), Failure> {
-        if let Input::Names { found, .. } = &mut self.work.input {
-            found.extend(names);
+        let Input::Names { found, budget, .. } = &mut self.work.input else { return Ok(()) };
+        let mut bytes = 0;
+        for name in names {
+            let size = size_of::<String>() + name.len();
+            bytes += if found.insert(name) { size } else { 0 };
         }
-        Ok(())
+        budget.hold(bytes).map_err(|fault| fault.in_text(&self.text))
     }
 }
 
 impl Work {
-    /// Cuts the part of the graph that some results need into stages.
     fn new(nodes: Vec<Node>, results: &[(Name, usize)]) -> Self {
-        let (mut uses, mut by_each) = (vec![0_usize; nodes.len()], vec![false; nodes.len()]);
-        let is_result = |node: usize| results.iter().any(|(_, result)| *result == node);
-        let is_needed = |uses: &[usize], node: usize| uses[node] > 0 || is_result(node);
-        // Each node uses earlier ones only.
-        for node in (0..nodes.len()).rev().filter(|_| true) {
-            if !is_needed(&uses, node) {
-                continue;
-            }
-            match &nodes[node] {
-                Node::Each(input, _) => {
-                    by_each[*input] = uses[*input] == 0;
-                    uses[*input] += 1;
-                }
-                Node::All(inputs, _) => {
-                    for input in inputs {
-                        by_each[*input] = false;
-                        uses[*input] += 1;
-                    }
-                }
-                Node::Source(_) | Node::Names(_) | Node::Tables(_) => {}
-            }
-        }
-        let ends = |node: usize| is_needed(&uses, node) && (is_result(node) || uses[node] != 1 || !by_each[node]);
-        let mut stages = VecDeque::new();
-        for to in (0..nodes.len()).filter(|node| ends(*node)) {
-            let (mut from, mut each) = (to, Vec::new());
-            while let Node::Each(input, function) = &nodes[from] {
-                each.push(Arc::clone(function));
-                from = *input;
-                if ends(from) {
-                    break;
-                }
-            }
-            each.reverse();
-            let of_stage = results.iter().filter(|(_, node)| *node == to);
-            let results: Vec<_> = of_stage.map(|(name, _)| Arc::clone(name)).collect();
-            let is_looked_into = results.iter().any(|name| name.is_empty());
-            stages.push_back(Stage { from, each, to, results, uses: uses[to] + usize::from(is_looked_into) });
-        }
-        Self { nodes, stages, ..Self::default() }
-    }
-
-    /// Returns the tables of an earlier stage, and forgets them if no later one needs them.
-    fn take(&mut self, node: usize) -> Vec<Table> {
-        let Some((tables, uses)) = self.stored.get_mut(&node) else { return Vec::new() };
-        *uses -= 1;
-        if *uses > 0 { tables.clone() } else { self.stored.remove(&node).map(|(tables, _)| tables).unwrap_or_default() }
+        Self { stages: stages(&nodes, results), nodes, ..Self::default() }
     }
 }

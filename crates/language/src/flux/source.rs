@@ -6,18 +6,16 @@ use std::sync::Arc;
 use meridian_query::{Aggregate, BORDERS_MAX, MATCHERS_MAX, Plan, PlanBuilder, Predicate, Window};
 use meridian_types::{Duration, FieldType, TimeRange, Timestamp};
 
-use super::condition::Test;
+use super::condition::{Test, predicate_bytes};
 use super::graph::AllTables;
 use super::library::regroup;
 use super::value::{Origin, Tables};
+use crate::budget::{Budget, COLUMNS_MAX};
 use crate::catalogue::{Catalogue, Leaf};
 use crate::fault::{Fault, Result};
 use crate::scalar::{Kind, Scalar};
 use crate::span::Windows;
-use crate::table::{Column, Name, Table};
-
-/// Limit on the fields of all measurements that one source reads.
-const FIELDS_MAX: usize = 10_000;
+use crate::table::{Column, Name, Table, check_width};
 
 /// Stored data.
 #[derive(Clone, Debug)]
@@ -91,6 +89,12 @@ impl Source {
         }
     }
 
+    /// Returns about how many bytes the description takes.
+    pub(crate) fn bytes(&self) -> usize {
+        let names = self.group.iter().flatten().map(|name| size_of::<Name>() + name.len());
+        self.tests.iter().map(Test::bytes).chain(names).sum()
+    }
+
     /// Checks that the data can be read.
     pub(crate) fn check(&self) -> Result<()> {
         match self.range {
@@ -114,7 +118,8 @@ impl Source {
             (Some(columns), Shape::Rows) => {
                 let columns = columns.clone();
                 let plain = Self { group: None, ..(**source).clone() };
-                let all: AllTables = Arc::new(move |tables| grouped(tables.into_iter().flatten(), &columns));
+                let all: AllTables =
+                    Arc::new(move |tables, budget| grouped(tables.into_iter().flatten(), &columns, budget));
                 (Arc::new(plain), Some(all))
             }
             _ => (Arc::clone(source), None),
@@ -122,41 +127,48 @@ impl Source {
     }
 
     /// Returns the source with an aggregate, if the shards can compute it.
-    pub(crate) fn aggregated(&self, shape: Shape, catalogue: &dyn Catalogue) -> Result<Option<Self>> {
+    pub(crate) fn aggregated(&self, shape: Shape, catalogue: &dyn Catalogue, budget: &Budget) -> Result<Option<Self>> {
         let (Shape::One(aggregate) | Shape::Windows(aggregate, _)) = &shape else { return Ok(None) };
-        if !self.is_open() || self.group.is_some() && (is_selector(*aggregate) || !self.is_told_apart(catalogue)?) {
+        if !self.is_open()
+            || self.group.is_some() && (is_selector(*aggregate) || !self.is_told_apart(catalogue, budget)?)
+        {
             return Ok(None);
         }
         Ok(Some(Self { shape, ..self.clone() }))
     }
 
     /// True if no table has rows of several fields.
-    fn is_told_apart(&self, catalogue: &dyn Catalogue) -> Result<bool> {
+    fn is_told_apart(&self, catalogue: &dyn Catalogue, budget: &Budget) -> Result<bool> {
         let Some(group) = &self.group else { return Ok(true) };
         if group.contains("_measurement") && group.contains("_field") {
             return Ok(true);
         }
-        Ok(self.fields(catalogue)?.iter().map(|(_, fields)| fields.len()).sum::<usize>() <= 1)
+        Ok(self.fields(catalogue, budget)?.iter().map(|(_, fields)| fields.len()).sum::<usize>() <= 1)
     }
 
     /// Returns the fields that can fulfil the conditions, by measurement, with what is left of the conditions.
-    fn fields(&self, catalogue: &dyn Catalogue) -> Result<Vec<(String, Vec<FieldTest>)>> {
+    fn fields(&self, catalogue: &dyn Catalogue, budget: &Budget) -> Result<Vec<(String, Vec<FieldTest>)>> {
         let measurements = catalogue.measurements(&self.database).ok_or_else(|| Fault {
             code: meridian_types::Code::NoDatabase,
             ..Fault::new(format!("could not find bucket {:?}: meridian db create {}", self.database, self.database))
         })?;
         let (mut found, mut count, all) = (Vec::new(), 0, Test::All(self.tests.clone()));
+        let (mut budget, group_bytes) =
+            (budget.clone(), self.group.iter().flatten().map(|name| name.len()).sum::<usize>());
         for (measurement, fields) in measurements {
             let mut of_measurement = Vec::new();
             for (field, field_type) in fields.iter() {
+                budget.check()?;
                 if let Some(left) = all.of_field(&measurement, field, *field_type)? {
+                    // Each plan has a copy of the names by which it groups.
+                    budget.hold(predicate_bytes(&left) + group_bytes)?;
                     of_measurement.push((field.clone(), *field_type, left));
                 }
             }
             count += of_measurement.len();
-            if count > FIELDS_MAX {
+            if count > COLUMNS_MAX {
                 return Err(Fault::limit(format!(
-                    "the query reads more than {FIELDS_MAX} fields: filter by _measurement and _field"
+                    "the query reads more than {COLUMNS_MAX} fields: filter by _measurement and _field"
                 )));
             }
             if !of_measurement.is_empty() {
@@ -167,14 +179,15 @@ impl Source {
     }
 
     /// Returns the scans that the data needs. Fields with the same conditions are read together.
-    pub(crate) fn leaves(&self, catalogue: &dyn Catalogue) -> Result<Vec<SourceLeaf>> {
+    pub(crate) fn leaves(&self, catalogue: &dyn Catalogue, budget: &Budget) -> Result<Vec<SourceLeaf>> {
         let (start, end) = self.range.unwrap_or_default();
         let at = |nanos| Timestamp::default().saturating_add(nanos);
         let Ok(range) = TimeRange::new(at(start), at(end)) else { return Ok(Vec::new()) };
         let mut leaves = Vec::new();
-        for (measurement, fields) in self.fields(catalogue)? {
+        for (measurement, fields) in self.fields(catalogue, budget)? {
             let mut together: Vec<(Predicate, Vec<(String, FieldType)>)> = Vec::new();
             for (field, field_type, left) in fields {
+                budget.check()?;
                 self.check_type(&measurement, &field, field_type)?;
                 let same = together
                     .iter_mut()
@@ -270,14 +283,19 @@ pub(crate) fn is_plain(tables: &Tables) -> bool {
 
 /// Puts rows of stored data into other tables. As in InfluxDB their key keeps the range, and has an empty text for a
 /// tag that a series lacks.
-pub(crate) fn grouped(tables: impl Iterator<Item = Table>, columns: &BTreeSet<Name>) -> Result<Vec<Table>> {
+pub(crate) fn grouped(
+    tables: impl Iterator<Item = Table>,
+    columns: &BTreeSet<Name>,
+    budget: &Budget,
+) -> Result<Vec<Table>> {
+    check_width(columns.len())?;
     let with_all = tables.map(|mut table| {
         let missing = columns.iter().filter(|name| table.column(name).is_none());
         let missing: Vec<_> = missing.map(|name| Column::key(Arc::clone(name), Scalar::text(""))).collect();
         table.columns.extend(missing);
         table
     });
-    regroup(with_all, |name| columns.contains(name) || is_bound(name))
+    regroup(with_all, |name| columns.contains(name) || is_bound(name), budget)
 }
 
 /// True for the columns that hold the range. They belong to each key.

@@ -6,10 +6,16 @@ use std::sync::Arc;
 use super::library::Builtin;
 use super::source::Source;
 use super::syntax::Function;
+use crate::budget::Budget;
 use crate::fault::{Fault, Result};
 use crate::pattern::Pattern;
-use crate::scalar::{Kind, Scalar};
+use crate::scalar::Scalar;
 use crate::table::{Name, Table};
+
+/// Limit on the bytes of a string.
+const STRING_BYTES_MAX: usize = 1 << 20;
+/// Limit on arrays, records and dictionaries inside of each other. JSON may nest as deep.
+const NESTED_MAX: usize = 128;
 
 /// A value that an expression can have.
 #[derive(Clone, Debug)]
@@ -100,13 +106,40 @@ impl Scope {
 }
 
 impl Drop for Binding {
-    /// Frees the outer scopes one after the other, so that many names cannot exhaust the stack.
+    /// Frees scopes and functions one after the other, so that long chains of them cannot exhaust the stack.
     fn drop(&mut self) {
-        let mut outer = self.outer.0.take();
-        while let Some(mut binding) = outer.and_then(Arc::into_inner) {
-            outer = binding.outer.0.take();
+        let (mut scope, mut values) = (self.outer.0.take(), Vec::new());
+        let mut value = Some(std::mem::replace(&mut self.value, Value::NULL));
+        loop {
+            match value.take().or_else(|| values.pop()) {
+                Some(Value::List(items)) => values.extend(Arc::into_inner(items).into_iter().flatten()),
+                Some(Value::Dict(pairs)) => {
+                    values.extend(Arc::into_inner(pairs).into_iter().flat_map(BTreeMap::into_values));
+                }
+                Some(Value::Record(Record::Fields(fields))) => {
+                    values.extend(Arc::into_inner(fields).into_iter().flatten().map(|(_, value)| value));
+                }
+                Some(Value::Function(closure)) => {
+                    let mut inner = Arc::into_inner(closure).and_then(|closure| closure.scope.0);
+                    while let Some(value) = take_binding(&mut inner) {
+                        values.push(value);
+                    }
+                }
+                Some(_) => {}
+                None => match take_binding(&mut scope) {
+                    Some(next) => value = Some(next),
+                    None => return,
+                },
+            }
         }
     }
+}
+
+/// Removes the innermost name of a scope and returns its value, unless another scope shares it.
+fn take_binding(scope: &mut Option<Arc<Binding>>) -> Option<Value> {
+    let mut binding = Arc::into_inner(scope.take()?)?;
+    *scope = binding.outer.0.take();
+    Some(std::mem::replace(&mut binding.value, Value::NULL))
 }
 
 impl Record {
@@ -170,9 +203,40 @@ impl Value {
     pub(crate) fn is_null(&self) -> bool {
         matches!(self, Self::Scalar(Scalar::Null))
     }
+
+    /// Counts the value against a budget, as if it shared nothing. Refuses it if it is too long or too deep.
+    pub(crate) fn hold(&self, budget: &mut Budget) -> Result<()> {
+        self.hold_at(0, budget)
+    }
+
+    fn hold_at(&self, depth: usize, budget: &mut Budget) -> Result<()> {
+        if depth > NESTED_MAX {
+            return Err(Fault::limit(format!("more than {NESTED_MAX} arrays and records are nested here")));
+        }
+        budget.hold(size_of::<Self>())?;
+        let mut named = |name_bytes: usize, value: &Self| {
+            budget.hold(name_bytes)?;
+            value.hold_at(depth + 1, budget)
+        };
+        match self {
+            Self::List(items) => items.iter().try_for_each(|item| named(0, item)),
+            Self::Dict(pairs) => pairs.iter().try_for_each(|(key, value)| named(key.bytes(), value)),
+            Self::Record(Record::Fields(fields)) => {
+                fields.iter().try_for_each(|(name, value)| named(name.len(), value))
+            }
+            Self::Scalar(Scalar::Text(text)) => check_string(text.len()).and_then(|()| budget.hold(text.len())),
+            Self::Tables(Tables { from: Origin::Source(source), .. }) => budget.hold(source.bytes()),
+            _ => Ok(()),
+        }
+    }
 }
 
-/// Returns the type that a column of these values has.
-pub(crate) fn kind_of(values: &[Scalar]) -> Kind {
-    values.iter().map(Scalar::kind).find(|kind| *kind != Kind::Null).unwrap_or(Kind::Null)
+/// Refuses a string of so many bytes.
+pub(crate) fn check_string(bytes: usize) -> Result<()> {
+    match bytes <= STRING_BYTES_MAX {
+        true => Ok(()),
+        false => Err(Fault::limit(format!(
+            "a string of {bytes} bytes is over the limit of {STRING_BYTES_MAX}: keep its parts in rows"
+        ))),
+    }
 }

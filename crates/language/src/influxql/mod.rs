@@ -12,9 +12,11 @@ mod select; // SELECT, source after source
 mod series; // rows of one group of an answer
 mod show; // SHOW
 mod source; // measurements as sources
+mod subquery; // subqueries as sources
 mod syntax; // the tree
 mod times; // conditions on time
 mod token; // text to tokens
+mod wildcards; // * and patterns among the columns
 mod write; // JSON and CSV
 
 pub use run::{InfluxqlQuery, InfluxqlRun};

@@ -10,6 +10,7 @@ use super::syntax::{
     ColumnKind, Dimension, Expression, Field, Fill, MeasurementSource, Names, Operator, Select, Source, Statement,
 };
 use super::token::{Token, tokens};
+use crate::budget::Budget;
 use crate::fault::{Fault, Result};
 use crate::pattern::Pattern;
 use crate::scalar::{Kind, Scalar};
@@ -20,6 +21,8 @@ use crate::table::Name;
 const TEXT_BYTES_MAX: usize = 1 << 20;
 /// Limit on nested brackets and subqueries.
 const DEPTH_MAX: usize = 100;
+/// Limit on the subqueries of a statement.
+const SUBQUERIES_MAX: usize = 256;
 
 /// Words that end an expression or a list, and are no names without quotes.
 const KEYWORDS: [&str; 24] = [
@@ -57,13 +60,15 @@ pub(crate) fn parse(text: &str, parameters: &BTreeMap<String, Json>) -> Result<V
     if text.len() > TEXT_BYTES_MAX {
         return Err(Fault::limit(format!("the query has {} bytes, over the limit of {TEXT_BYTES_MAX}", text.len())));
     }
-    let mut parser = Parser { tokens: tokens(text, parameters)?, next: 0, depth: 0 };
+    let mut parser =
+        Parser { tokens: tokens(text, parameters)?, next: 0, depth: 0, subqueries: 0, patterns: Budget::default() };
     let mut statements = Vec::new();
     loop {
         while parser.takes_sign(";") {}
         if *parser.peek() == Token::End {
             return Ok(statements);
         }
+        parser.subqueries = 0;
         statements.push(parser.statement()?);
         if *parser.peek() != Token::End && !parser.takes_sign(";") {
             return Err(parser.unexpected(";"));
@@ -75,6 +80,10 @@ pub(super) struct Parser {
     tokens: Vec<(usize, Token)>,
     next: usize,
     depth: usize,
+    /// Subqueries of the statement so far.
+    subqueries: usize,
+    /// Counts the regular expressions.
+    patterns: Budget,
 }
 
 impl Parser {
@@ -183,7 +192,7 @@ impl Parser {
     pub(super) fn pattern(&mut self) -> Result<Arc<Pattern>> {
         let at = self.at();
         match self.advance() {
-            Token::Pattern(text) => Pattern::new(&text).map(Arc::new).map_err(|fault| fault.or_at(at)),
+            Token::Pattern(text) => Pattern::held(&text, &mut self.patterns).map_err(|fault| fault.or_at(at)),
             _ => Err(Fault::at(at, "expected a regular expression, such as /cpu.*/")),
         }
     }
@@ -247,6 +256,11 @@ impl Parser {
         let mut sources = Vec::new();
         loop {
             if may_select && self.takes_sign("(") {
+                self.subqueries += 1;
+                if self.subqueries > SUBQUERIES_MAX {
+                    let text = format!("the statement has more than {SUBQUERIES_MAX} subqueries: split it");
+                    return Err(Fault::limit(text).or_at(self.at()));
+                }
                 sources.push(Source::Select(Box::new(self.select()?)));
                 self.expect_sign(")")?;
             } else {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use super::functions::{Function, Transformation};
 use super::math;
-use super::syntax::{ColumnKind, Expression, Field, Names, Operator, Select};
+use super::syntax::{ColumnKind, Expression, Field, Operator, Select};
+use super::wildcards::{expand, is_wildcard};
+use crate::budget::{Budget, COLUMNS_MAX};
 use crate::fault::{Fault, Result};
 use crate::scalar::{Kind, Scalar};
 use crate::table::Name;
 
-/// Limit on the columns of an answer.
-const COLUMNS_MAX: usize = 10_000;
 const SECOND: i64 = 1_000_000_000;
 
 /// Columns that the sources of a `SELECT` have.
@@ -59,41 +59,33 @@ pub(crate) struct Call {
 }
 
 impl Prepared {
-    pub(crate) fn new(select: &Select, schema: &Schema, dimensions: &[Name]) -> Result<Self> {
-        let fields = expand(select, schema, dimensions)?;
+    pub(crate) fn new(select: &Select, schema: &Schema, dimensions: &[Name], budget: &Budget) -> Result<Self> {
+        let fields = expand(select, schema, dimensions, budget.clone())?;
         let mut prepared = Self { names: Vec::new(), columns: Vec::new(), inputs: Vec::new(), calls: Vec::new() };
+        let mut names = UniqueNames::default();
         let every = select.every.map(|(every, _)| every.nanos);
         for Field { expression, alias } in fields {
             if matches!(&expression, Expression::Column(name, None) if &**name == "time") {
                 continue;
             }
             let name = alias.unwrap_or_else(|| name_of(&expression).into());
-            let mut compiler = Compiler { prepared: &mut prepared, schema, every, ahead: 0 };
+            let mut compiler = Compiler { prepared: &mut prepared, schema, every, ahead: 0, budget };
             let more = compiler.tags_of_extremes(&expression)?;
             let node = compiler.node(&expression)?;
             if !uses_source(&node) {
                 return Err(Fault::new("field must contain at least one variable"));
             }
-            prepared.add(name, node);
-            for (name, node) in more {
-                prepared.add(name, node);
+            for (name, node) in std::iter::once((name, node)).chain(more) {
+                prepared.names.push(names.add(name));
+                prepared.columns.push(node);
             }
+            check_columns(prepared.columns.len())?;
         }
         if prepared.columns.is_empty() && !select.fields.iter().any(|field| is_wildcard(&field.expression)) {
             return Err(Fault::new("at least 1 non-time field must be queried"));
         }
         prepared.check(select)?;
         Ok(prepared)
-    }
-
-    fn add(&mut self, name: Name, node: Node) {
-        let (mut unique, mut number) = (Arc::clone(&name), 0);
-        while self.names.contains(&unique) {
-            number += 1;
-            unique = format!("{name}_{number}").into();
-        }
-        self.names.push(unique);
-        self.columns.push(node);
     }
 
     /// True if each row of the source makes one row of the answer.
@@ -135,6 +127,31 @@ impl Prepared {
     }
 }
 
+/// Names of the columns so far, each with the last number that was appended to it.
+#[derive(Default)]
+struct UniqueNames(BTreeMap<Name, usize>);
+
+impl UniqueNames {
+    /// Returns the name, or if it is taken the first of `name_1`, `name_2` and so on that is not.
+    fn add(&mut self, name: Name) -> Name {
+        let (mut unique, mut number) = (Arc::clone(&name), self.0.get(&name).copied().unwrap_or(0));
+        while self.0.contains_key(&unique) {
+            number += 1;
+            unique = format!("{name}_{number}").into();
+        }
+        self.0.insert(Arc::clone(&unique), 0);
+        self.0.insert(name, number);
+        unique
+    }
+}
+
+pub(super) fn check_columns(count: usize) -> Result<()> {
+    match count <= COLUMNS_MAX {
+        true => Ok(()),
+        false => Err(Fault::limit(format!("the query has more than {COLUMNS_MAX} columns: name the ones you need"))),
+    }
+}
+
 fn is_transformed(node: &Node) -> bool {
     match node {
         Node::Transformed(..) => true,
@@ -163,101 +180,6 @@ fn uses_source(node: &Node) -> bool {
     }
 }
 
-fn is_wildcard(expression: &Expression) -> bool {
-    match expression {
-        Expression::All(_) | Expression::Pattern(_) => true,
-        Expression::Call(_, _, arguments) => arguments.first().is_some_and(is_wildcard),
-        _ => false,
-    }
-}
-
-/// Replaces wildcards by the columns that they mean, in the order of their names.
-fn expand(select: &Select, schema: &Schema, dimensions: &[Name]) -> Result<Vec<Field>> {
-    let mut fields = Vec::new();
-    for field in &select.fields {
-        if !is_wildcard(&field.expression) {
-            fields.push(field.clone());
-            continue;
-        }
-        match &field.expression {
-            Expression::Call(_, name, _) => {
-                let takes = innermost(&field.expression);
-                for (column, kind) in &schema.fields {
-                    let pattern = wildcard_of(&field.expression);
-                    if accepts(takes, *kind) && pattern.is_none_or(|names| names.has(column)) {
-                        let prefix = field.alias.as_deref().unwrap_or(name);
-                        let expression = with_column(&field.expression, column);
-                        fields.push(Field { expression, alias: Some(format!("{prefix}_{column}").into()) });
-                    }
-                }
-            }
-            wildcard => {
-                let only = if let Expression::All(only) = wildcard { *only } else { None };
-                let pattern = wildcard_of(wildcard);
-                let tags =
-                    schema.tags.iter().filter(|tag| !dimensions.contains(tag) && only != Some(ColumnKind::Fields));
-                let columns = schema
-                    .fields
-                    .keys()
-                    .filter(|_| only != Some(ColumnKind::Tags))
-                    .map(|name| (name, ColumnKind::Fields));
-                let mut all: Vec<_> = columns.chain(tags.map(|name| (name, ColumnKind::Tags))).collect();
-                all.sort_by_key(|(name, _)| *name);
-                let all = all.into_iter().filter(|(name, _)| pattern.as_ref().is_none_or(|names| names.has(name)));
-                fields.extend(all.map(|(name, only)| Field {
-                    expression: Expression::Column(Arc::clone(name), Some(only)),
-                    alias: None,
-                }));
-            }
-        }
-        if fields.len() > COLUMNS_MAX {
-            return Err(Fault::limit(format!(
-                "the answer has more than {COLUMNS_MAX} columns: name the ones you need"
-            )));
-        }
-    }
-    Ok(fields)
-}
-
-fn wildcard_of(expression: &Expression) -> Option<Names> {
-    match expression {
-        Expression::Pattern(pattern) => Some(Names::Matching(Arc::clone(pattern))),
-        Expression::Call(_, _, arguments) => wildcard_of(arguments.first()?),
-        _ => None,
-    }
-}
-
-/// Returns the name of the function that takes the columns themselves.
-fn innermost(expression: &Expression) -> &str {
-    match expression {
-        Expression::Call(_, name, arguments) => match arguments.first() {
-            Some(inner @ Expression::Call(..)) => innermost(inner),
-            _ => name,
-        },
-        _ => "",
-    }
-}
-
-/// True if a wildcard in this function means columns of this type.
-fn accepts(function: &str, kind: Kind) -> bool {
-    match kind {
-        Kind::Int | Kind::UInt | Kind::Float | Kind::Null => true,
-        Kind::Bool => matches!(function, "count" | "first" | "last" | "distinct" | "mode" | "min" | "max" | "elapsed"),
-        _ => matches!(function, "count" | "first" | "last" | "distinct" | "mode" | "elapsed"),
-    }
-}
-
-fn with_column(expression: &Expression, column: &Name) -> Expression {
-    match expression {
-        Expression::Call(at, name, arguments) => {
-            let mut arguments = arguments.clone();
-            arguments[0] = with_column(&arguments[0], column);
-            Expression::Call(*at, name.clone(), arguments)
-        }
-        _ => Expression::Column(Arc::clone(column), Some(ColumnKind::Fields)),
-    }
-}
-
 /// Returns the name of a column that has no alias.
 fn name_of(expression: &Expression) -> String {
     match expression {
@@ -278,16 +200,13 @@ struct Compiler<'p> {
     every: Option<i64>,
     /// Windows before the range that the function around needs.
     ahead: usize,
+    budget: &'p Budget,
 }
 
 impl Compiler<'_> {
-    fn input(&mut self, name: &Name, only: Option<ColumnKind>) -> usize {
-        let wanted = (Arc::clone(name), only);
-        let inputs = &mut self.prepared.inputs;
-        inputs.iter().position(|known| *known == wanted).unwrap_or_else(|| {
-            inputs.push(wanted);
-            inputs.len() - 1
-        })
+    fn input(&mut self, name: &Name, only: Option<ColumnKind>) -> Result<usize> {
+        self.budget.check()?;
+        number_in(&mut self.prepared.inputs, (Arc::clone(name), only))
     }
 
     /// Returns the columns that `top(field, tag, n)` has besides its own.
@@ -297,7 +216,7 @@ impl Compiler<'_> {
             return Ok(Vec::new());
         }
         let tag = |argument: &Expression| match argument {
-            Expression::Column(name, only) => Ok((Arc::clone(name), Node::Input(self.input(name, *only)))),
+            Expression::Column(name, only) => Ok((Arc::clone(name), Node::Input(self.input(name, *only)?))),
             _ => Err(Fault::new(format!("only fields or tags are allowed in {function}()"))),
         };
         arguments[1..arguments.len() - 1].iter().map(tag).collect()
@@ -306,7 +225,7 @@ impl Compiler<'_> {
     fn node(&mut self, expression: &Expression) -> Result<Node> {
         Ok(match expression {
             Expression::Literal(literal) => Node::Literal(literal.clone()),
-            Expression::Column(name, only) => Node::Input(self.input(name, *only)),
+            Expression::Column(name, only) => Node::Input(self.input(name, *only)?),
             Expression::Binary(first, others) => {
                 if others.iter().any(|(operator, _)| !operator.is_arithmetic()) {
                     return Err(Fault::new("a column is computed by + - * / % & | ^ only"));
@@ -354,20 +273,15 @@ impl Compiler<'_> {
         let Expression::Column(column, only) = field else {
             return Err(Fault::new(format!("expected field argument in {name}()")));
         };
-        let input = self.input(column, *only);
+        let input = self.input(column, *only)?;
         let tag = |tag: &Expression| match tag {
-            Expression::Column(name, only) => Ok(self.input(name, *only)),
+            Expression::Column(name, only) => self.input(name, *only),
             _ => Err(Fault::new(format!("only fields or tags are allowed in {name}()"))),
         };
         let tags = tags.iter().map(tag).collect::<Result<_>>()?;
         let kind = self.schema.fields.get(column).copied().unwrap_or(Kind::Null);
         let call = Call { function, input, tags, ahead: self.ahead, kind };
-        let calls = &mut self.prepared.calls;
-        let number = calls.iter().position(|known| *known == call).unwrap_or_else(|| {
-            calls.push(call);
-            calls.len() - 1
-        });
-        Ok(Node::Call(number))
+        number_in(&mut self.prepared.calls, call).map(Node::Call)
     }
 
     fn transformed(&mut self, name: &str, transformation: Transformation, inner: &Expression) -> Result<Node> {
@@ -410,6 +324,15 @@ impl Compiler<'_> {
         check_count(name, arguments, 1..=most)?;
         Ok(Some(transformation))
     }
+}
+
+/// Returns the place of an input or a call in its list, and adds it if it is new.
+fn number_in<T: PartialEq>(list: &mut Vec<T>, item: T) -> Result<usize> {
+    if let Some(number) = list.iter().position(|known| *known == item) {
+        return Ok(number);
+    }
+    list.push(item);
+    check_columns(list.len()).map(|()| list.len() - 1)
 }
 
 fn check_count(name: &str, arguments: &[Expression], expected: std::ops::RangeInclusive<usize>) -> Result<()> {

@@ -13,10 +13,11 @@ use super::parse::parse;
 use super::select::{Context, SelectRun, SelectStep};
 use super::show::ShowRun;
 use super::source::{Measurement, database_of};
-use super::syntax::{Expression, MeasurementSource, Statement};
+use super::syntax::{Expression, MeasurementSource, Source, Statement};
 use super::times::{self, Times};
 use super::write::{Format, Writer};
-use crate::answer::{ANSWER_BYTES_MAX, Answer, Change, Step, Stop};
+use crate::answer::{ANSWER_BYTES_MAX, Answer, Change, Step};
+use crate::budget::{Budget, Stop};
 use crate::catalogue::{Catalogue, Fields};
 use crate::fault::{Fault, Result};
 use crate::span::Span;
@@ -51,8 +52,11 @@ pub struct InfluxqlRun {
     may_change: bool,
     statements: VecDeque<(usize, Statement)>,
     current: StatementRun,
+    /// Rows of the shards that the statement has not taken yet.
+    rows: VecDeque<Row>,
     writer: Writer,
-    is_short: bool,
+    /// True if the query is short, and one `SELECT` without subqueries.
+    is_simple: bool,
     is_done: bool,
 }
 
@@ -62,12 +66,17 @@ enum StatementRun {
     Select(Box<SelectRun>),
     Show(Box<ShowRun>),
     Changes(VecDeque<Change>),
+    /// The writer has all rows of the statement.
+    Written,
 }
 
 impl InfluxqlQuery {
-    /// True if the text is parsed and planned in no time: it is short, and has no regular expression between slashes.
+    /// True if the text is parsed and planned in no time: it is short, and has no regular expression, neither between
+    /// slashes nor as a parameter.
     pub fn is_short(&self) -> bool {
-        self.text.len() <= 4 << 10 && !self.text.contains('/')
+        self.text.len() <= 4 << 10
+            && !self.text.contains('/')
+            && (!self.text.contains('$') || self.parameters.is_empty())
     }
 }
 
@@ -81,14 +90,18 @@ impl InfluxqlRun {
     ) -> Result<Self, Failure> {
         let statements = parse(&query.text, &query.parameters).map_err(|fault| fault.in_text(&query.text))?;
         let (database, is_plain) = (query.database.as_str().into(), query.is_plain);
-        let context = Context { catalogue, now: now.nanos(), stop, database, is_plain };
+        let context = Context { catalogue, now: now.nanos(), budget: Budget::new(&stop), database, is_plain };
         let policy = Name::from(query.policy.as_str());
         let database = match database_of(&context, None, Some(&policy)) {
             Ok(database) => database,
             Err(_) => Arc::clone(&context.database),
         };
+        let is_measurement = |source: &Source| matches!(source, Source::MeasurementSource(_));
+        let is_one =
+            matches!(&statements[..], [Statement::Select(select)] if select.sources.iter().all(is_measurement));
         Ok(Self {
-            is_short: query.is_short(),
+            is_simple: query.is_short() && is_one,
+            rows: VecDeque::new(),
             text: query.text,
             context: Arc::new(Context { database, ..context }),
             may_change: query.may_change,
@@ -104,11 +117,16 @@ impl InfluxqlRun {
         if is_change && !self.may_change {
             return Err(Fault::new("this statement changes something: send it by POST"));
         }
+        let mut budget = self.context.budget.clone();
+        budget.check()?;
         let change = |change| Ok(StatementRun::Changes([change].into()));
         match statement {
-            Statement::Select(select) => {
-                Ok(StatementRun::Select(Box::new(SelectRun::new(&self.context, *select, Times::default())?)))
-            }
+            Statement::Select(select) => Ok(StatementRun::Select(Box::new(SelectRun::new(
+                &self.context,
+                *select,
+                Times::default(),
+                &mut budget,
+            )?))),
             Statement::Show(show) => Ok(StatementRun::Show(Box::new(ShowRun::new(&self.context, show)?))),
             Statement::CreateDatabase { name, retention } => {
                 change(Change::CreateDatabase { name: name.to_string(), retention: kept_for(retention)? })
@@ -118,12 +136,19 @@ impl InfluxqlRun {
                 let name = policy_database(&database, &policy).unwrap_or_else(|| database.to_string());
                 change(Change::KeepFor { name, retention: kept_for(retention)? })
             }
-            Statement::Delete { sources, condition } => self.deletes(sources, condition).map(StatementRun::Changes),
+            Statement::Delete { sources, condition } => {
+                self.deletes(sources, condition, budget).map(StatementRun::Changes)
+            }
             Statement::Refused(instead) => Err(Fault::new(instead)),
         }
     }
 
-    fn deletes(&self, mut sources: Vec<MeasurementSource>, condition: Option<Expression>) -> Result<VecDeque<Change>> {
+    fn deletes(
+        &self,
+        mut sources: Vec<MeasurementSource>,
+        condition: Option<Expression>,
+        mut budget: Budget,
+    ) -> Result<VecDeque<Change>> {
         let (times, rest) = match condition {
             Some(condition) => times::split(condition, self.context.now, &TimeZone::UTC)?,
             None => Default::default(),
@@ -145,8 +170,10 @@ impl InfluxqlRun {
         }
         let mut found = Vec::new();
         for source in &sources {
-            found.extend(Measurement::find(&self.context, source)?);
+            found.extend(Measurement::find(&self.context, source, &mut budget)?);
         }
+        let bytes = matchers.iter().map(|matcher| size_of_val(matcher) + matcher.tag().len() + matcher.value().len());
+        budget.hold(bytes.sum::<usize>().saturating_mul(found.len()))?;
         let may_lack_tags = found.len() > 1;
         let changes = found.into_iter().map(|measurement| Change::Delete {
             database: measurement.database.to_string(),
@@ -170,25 +197,42 @@ impl InfluxqlRun {
             StatementRun::Select(select) => match select.next()? {
                 SelectStep::Scan(leaf) => return Ok(Some(Step::Scan(leaf))),
                 SelectStep::Names(leaf) => return Ok(Some(Step::Names(leaf))),
-                SelectStep::Parts(parts) => parts.into_iter().for_each(|part| self.writer.part(part)),
+                SelectStep::Parts(parts) => self.writer.add(parts),
                 SelectStep::End => self.end(None),
             },
             StatementRun::Show(show) => match show.next()? {
                 Some(leaf) => return Ok(Some(Step::Names(leaf))),
                 None => {
-                    show.parts().into_iter().for_each(|part| self.writer.part(part));
-                    self.end(None);
+                    self.writer.add(show.parts());
+                    self.current = StatementRun::Written;
                 }
             },
             StatementRun::Changes(changes) => match changes.pop_front() {
                 Some(change) => return Ok(Some(Step::Change(change))),
                 None => self.end(None),
             },
+            StatementRun::Written => self.end(None),
         }
         Ok(Some(Step::Part(Vec::new())))
     }
 
+    /// Takes up the rows that wait. Returns false if the part of the answer is complete before that.
+    fn drain(&mut self) -> Result<bool, Failure> {
+        while self.writer.write_waiting() {
+            let StatementRun::Select(select) = &mut self.current else { return Ok(true) };
+            if self.rows.is_empty() {
+                return Ok(true);
+            }
+            match select.rows(&mut self.rows) {
+                Ok(parts) => self.writer.add(parts),
+                Err(fault) => self.failed(fault.in_text(&self.text))?,
+            }
+        }
+        Ok(false)
+    }
+
     fn end(&mut self, error: Option<&str>) {
+        self.rows.clear();
         self.writer.end(error);
         self.current = StatementRun::None;
         if error.is_some() {
@@ -207,7 +251,7 @@ fn kept_for(retention: Option<Span>) -> Result<Option<Duration>> {
 impl Answer for InfluxqlRun {
     fn next(&mut self) -> Result<Step, Failure> {
         loop {
-            let is_full = self.writer.out.len() >= ANSWER_BYTES_MAX;
+            let is_full = !self.drain()? || self.writer.out.len() >= ANSWER_BYTES_MAX;
             if is_full || self.is_done {
                 let part = std::mem::take(&mut self.writer.out);
                 return Ok(if part.is_empty() { Step::End } else { Step::Part(part) });
@@ -225,30 +269,35 @@ impl Answer for InfluxqlRun {
     }
 
     fn rows(&mut self, rows: Vec<Row>) -> Result<Option<Vec<u8>>, Failure> {
-        let StatementRun::Select(select) = &mut self.current else { return Ok(None) };
-        match select.rows(rows) {
-            Ok(parts) => parts.into_iter().for_each(|part| self.writer.part(part)),
-            Err(fault) => self.failed(fault.in_text(&self.text))?,
+        if let StatementRun::Select(_) = self.current {
+            self.rows.extend(rows);
         }
+        self.drain()?;
         let is_full = self.writer.out.len() >= ANSWER_BYTES_MAX;
         Ok(is_full.then(|| std::mem::take(&mut self.writer.out)))
     }
 
+    fn has_rows_left(&self) -> bool {
+        !self.rows.is_empty()
+    }
+
     fn names(&mut self, names: Vec<String>) -> Result<(), Failure> {
-        match &mut self.current {
+        let taken = match &mut self.current {
             StatementRun::Select(select) => select.names(&names),
             StatementRun::Show(show) => show.names(names),
-            StatementRun::None | StatementRun::Changes(_) => {}
-        }
-        Ok(())
+            StatementRun::None | StatementRun::Changes(_) | StatementRun::Written => Ok(()),
+        };
+        taken.or_else(|fault| self.failed(fault.in_text(&self.text)))
     }
 
     fn work_for(&self, rows: usize) -> Option<usize> {
         match &self.current {
-            _ if !self.is_short => None,
-            StatementRun::Select(select) => select.work_for(rows),
-            StatementRun::Show(_) => None,
-            StatementRun::None | StatementRun::Changes(_) => Some(rows),
+            _ if !self.is_simple || self.writer.has_waiting() => None,
+            StatementRun::Select(select) => {
+                // A longer text has more to compute for each row.
+                Some(select.work_for(rows + self.rows.len())?.saturating_mul(self.text.len().div_ceil(1 << 10)))
+            }
+            _ => Some(rows),
         }
     }
 

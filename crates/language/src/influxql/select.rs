@@ -1,24 +1,28 @@
 //! Answers a `SELECT`, source after source. Shards compute what they can; a subquery is answered first, and its rows
 //! are the source of the outer one.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use meridian_query::{Plan, Row as StoredRow};
 use meridian_types::{TimeRange, Timestamp};
 
-use super::condition::{self, Conditions};
+use super::condition::Conditions;
 use super::prepare::{Prepared, Schema};
-use super::series::{Frame, Group, Row, rows};
+use super::series::{Frame, Group, Row, raw_row, rows};
 use super::source::{GroupData, Measurement, Reader};
+use super::subquery::{GroupsLeft, SubqueryRows};
 use super::syntax::{Dimension, Expression, Field, Names, Select, Source};
 use super::times::{self, Times};
-use crate::answer::{Stop, too_large};
+use crate::budget::{Budget, check_held};
 use crate::catalogue::{Catalogue, Leaf, NamesLeaf};
 use crate::fault::{Fault, Result};
 use crate::scalar::{Kind, Scalar};
 use crate::span::Windows;
 use crate::table::Name;
+
+/// Rows of a raw answer are passed on whenever they have about so many values.
+const STREAMED_VALUES: usize = 1 << 15;
 
 /// Settings and data that all statements of a query share.
 #[derive(Debug)]
@@ -26,7 +30,8 @@ pub(super) struct Context {
     pub(super) catalogue: Arc<dyn Catalogue>,
     /// Time at which the query began.
     pub(super) now: i64,
-    pub(super) stop: Stop,
+    /// Has counted nothing; each step counts with a clone.
+    pub(super) budget: Budget,
     /// Database of names without one; may be empty.
     pub(super) database: Name,
     /// True if shards only return rows.
@@ -66,8 +71,8 @@ pub(super) struct SelectRun {
     condition: Option<Expression>,
     origins: VecDeque<Origin>,
     schema: Schema,
-    /// Questions for the tags of measurements, before the columns are known.
-    tags_wanted: VecDeque<NamesLeaf>,
+    /// Measurements whose tags must be asked for before the columns are known.
+    tags_wanted: VecDeque<Measurement>,
     pub(super) dimensions: Vec<Name>,
     pub(super) prepared: Option<Arc<Prepared>>,
     reading: Reading,
@@ -87,12 +92,15 @@ enum Origin {
 enum Reading {
     None,
     Rows(Box<Reader>),
-    /// A subquery, with its rows by name and tags.
-    Select(Box<SelectRun>, BTreeMap<(Name, Vec<Name>), Vec<Row>>),
+    /// A subquery, with its rows so far.
+    Select(Box<SelectRun>, SubqueryRows),
+    /// The groups of a subquery that has ended.
+    Groups(GroupsLeft),
 }
 
 impl SelectRun {
-    pub(super) fn new(context: &Arc<Context>, mut select: Select, outer: Times) -> Result<Self> {
+    /// Finds the sources. `budget` counts those of the whole statement.
+    pub(super) fn new(context: &Arc<Context>, mut select: Select, outer: Times, budget: &mut Budget) -> Result<Self> {
         let (times, condition) = match select.condition.take() {
             Some(condition) => times::split(condition, context.now, &select.zone)?,
             None => (Times::default(), None),
@@ -115,17 +123,18 @@ impl SelectRun {
         for source in std::mem::take(&mut run.select.sources) {
             match source {
                 Source::MeasurementSource(measured) => {
-                    let found = Measurement::find(context, &measured)?;
+                    let found = Measurement::find(context, &measured, budget)?;
                     run.origins.extend(found.into_iter().map(Origin::Measurement));
                 }
                 Source::Select(mut inner) => {
                     // The groups and the windows of the outer query hold inside, too.
+                    budget.hold(size_of_val(&run.select.dimensions[..]))?;
                     inner.dimensions.extend(run.select.dimensions.iter().cloned());
                     inner.every = inner.every.or(run.select.every.filter(|_| has_calls(&inner.fields)));
                     if inner.fill == super::syntax::Fill::Null {
                         inner.fill = super::syntax::Fill::None;
                     }
-                    run.origins.push_back(Origin::Select(Box::new(Self::new(context, *inner, times)?)));
+                    run.origins.push_back(Origin::Select(Box::new(Self::new(context, *inner, times, budget)?)));
                 }
             }
         }
@@ -134,11 +143,11 @@ impl SelectRun {
             Origin::Select(_) => None,
         });
         if run.needs_tags() {
-            let leaf = |origin: &Origin| match origin {
-                Origin::Measurement(measurement) => measurement.tags_leaf(),
+            let measurement = |origin: &Origin| match origin {
+                Origin::Measurement(measurement) => Some(measurement.clone()),
                 Origin::Select(_) => None,
             };
-            run.tags_wanted = run.origins.iter().filter_map(leaf).collect();
+            run.tags_wanted = run.origins.iter().filter_map(measurement).collect();
         }
         Ok(run)
     }
@@ -161,10 +170,11 @@ impl SelectRun {
                 return Ok(Some(leaf));
             }
         }
-        if let Some(leaf) = self.tags_wanted.pop_front() {
+        if let Some(leaf) = std::iter::from_fn(|| self.tags_wanted.pop_front()).find_map(|wanted| wanted.tags_leaf()) {
             return Ok(Some(leaf));
         }
         for origin in &self.origins {
+            self.context.budget.check()?;
             match origin {
                 Origin::Measurement(measurement) => {
                     for (name, field_type) in measurement.fields.iter() {
@@ -189,12 +199,13 @@ impl SelectRun {
             }
         }
         self.dimensions = dimensions.into_iter().collect();
-        self.prepared = Some(Arc::new(Prepared::new(&self.select, &self.schema, &self.dimensions)?));
+        self.prepared =
+            Some(Arc::new(Prepared::new(&self.select, &self.schema, &self.dimensions, &self.context.budget)?));
         Ok(None)
     }
 
     /// Takes the names that were asked for last.
-    pub(super) fn names(&mut self, names: &[String]) {
+    pub(super) fn names(&mut self, names: &[String]) -> Result<()> {
         for origin in &mut self.origins {
             if let Origin::Select(inner) = origin
                 && inner.prepared.is_none()
@@ -203,6 +214,7 @@ impl SelectRun {
             }
         }
         self.schema.tags.extend(names.iter().map(|name| Name::from(name.as_str())));
+        check_held(self.schema.tags.len() * size_of::<Name>())
     }
 
     pub(super) fn next(&mut self) -> Result<SelectStep> {
@@ -210,23 +222,33 @@ impl SelectRun {
             return Ok(SelectStep::Names(leaf));
         }
         loop {
+            self.context.budget.check()?;
             match std::mem::replace(&mut self.reading, Reading::None) {
                 Reading::Rows(mut reader) => self.finish_group(&mut reader)?,
                 Reading::Select(mut inner, mut groups) => match inner.next()? {
                     SelectStep::Parts(parts) => {
-                        self.collect(parts, &mut groups);
+                        groups.collect(parts, self.condition.as_ref())?;
                         self.reading = Reading::Select(inner, groups);
                     }
-                    SelectStep::End => self.finish_groups(groups)?,
+                    SelectStep::End => self.reading = Reading::Groups(groups.finish()),
                     other => {
                         self.reading = Reading::Select(inner, groups);
                         return Ok(other);
                     }
                 },
+                Reading::Groups(mut groups) => {
+                    if let Some(((name, tags), rows)) = groups.next() {
+                        self.answer_rows(&name, &tags, rows)?;
+                        self.reading = Reading::Groups(groups);
+                    }
+                }
                 Reading::None => match self.origins.pop_front() {
                     None if self.ready.is_empty() => return Ok(SelectStep::End),
                     None => {}
-                    Some(Origin::Select(inner)) => self.reading = Reading::Select(inner, BTreeMap::new()),
+                    Some(Origin::Select(inner)) => {
+                        let rows = SubqueryRows::new(self.prepared(), self.dimensions.clone(), &self.context.budget);
+                        self.reading = Reading::Select(inner, rows);
+                    }
                     Some(Origin::Measurement(measurement)) => {
                         if let Some((reader, leaf)) = self.read(measurement)? {
                             self.reading = Reading::Rows(Box::new(reader));
@@ -241,12 +263,15 @@ impl SelectRun {
         }
     }
 
-    /// Returns how many rows may come of so many: each can be of another group, whose empty windows are filled.
+    /// Returns how many rows may come of so many: each can be of another group, whose empty windows are filled. Wide
+    /// rows count several times.
     pub(super) fn work_for(&self, rows: usize) -> Option<usize> {
-        let frame = self.frame().ok().filter(|_| !matches!(self.reading, Reading::Select(..)))?;
-        let Some(windows) = &frame.windows else { return Some(rows) };
+        let frame = self.frame().ok()?;
+        let width = self.prepared.as_ref().map_or(1, |prepared| prepared.columns.len().div_ceil(32));
+        let Some(windows) = &frame.windows else { return Some(rows.saturating_mul(width)) };
         let windows = usize::try_from(frame.end.saturating_sub(frame.start?) / windows.fixed()?.0).ok()?;
-        Some(rows.max(if self.dimensions.is_empty() { windows } else { windows.saturating_mul(rows.max(1)) }))
+        let made = if self.dimensions.is_empty() { windows } else { windows.saturating_mul(rows.max(1)) };
+        Some(rows.max(made).saturating_mul(width))
     }
 
     fn prepared(&self) -> Arc<Prepared> {
@@ -298,40 +323,43 @@ impl SelectRun {
         Ok(Some((reader, Leaf { database: plan.0, plan: plan.1 })))
     }
 
-    /// Takes rows of the scan that was asked for last.
-    pub(super) fn rows(&mut self, rows: Vec<StoredRow>) -> Result<Vec<Part>> {
-        match &mut self.reading {
-            Reading::Select(inner, _) => {
-                let parts = inner.rows(rows)?;
-                if !parts.is_empty() {
-                    let Reading::Select(inner, mut groups) = std::mem::replace(&mut self.reading, Reading::None) else {
-                        return Ok(Vec::new());
-                    };
-                    self.collect(parts, &mut groups);
-                    self.reading = Reading::Select(inner, groups);
-                }
-                return Ok(Vec::new());
+    /// Takes rows of the scan that was asked for last, at least one, until there is something to pass on.
+    pub(super) fn rows(&mut self, rows: &mut VecDeque<StoredRow>) -> Result<Vec<Part>> {
+        match std::mem::replace(&mut self.reading, Reading::None) {
+            Reading::Select(mut inner, mut groups) => {
+                groups.collect(inner.rows(rows)?, self.condition.as_ref())?;
+                self.reading = Reading::Select(inner, groups);
             }
-            Reading::Rows(_) => {}
-            Reading::None => return Ok(Vec::new()),
+            Reading::Rows(mut reader) => {
+                self.read_rows(&mut reader, rows)?;
+                self.reading = Reading::Rows(reader);
+            }
+            other => {
+                rows.clear();
+                self.reading = other;
+            }
         }
-        let Reading::Rows(mut reader) = std::mem::replace(&mut self.reading, Reading::None) else {
-            return Ok(Vec::new());
-        };
-        for row in rows {
+        Ok(std::mem::take(&mut self.ready))
+    }
+
+    fn read_rows(&mut self, reader: &mut Reader, rows: &mut VecDeque<StoredRow>) -> Result<()> {
+        let prepared = self.prepared();
+        let is_raw = prepared.is_raw();
+        let mut room = if is_raw { STREAMED_VALUES.div_ceil(prepared.columns.len().max(1)) } else { usize::MAX };
+        while room > 0
+            && self.ready.is_empty()
+            && let Some(row) = rows.pop_front()
+        {
+            self.context.budget.check()?;
             if !reader.is_of_group(&row) {
-                self.context.stop.check()?;
-                self.finish_group(&mut reader)?;
+                self.finish_group(reader)?;
                 reader.begin(&row);
             }
             reader.push(row);
+            check_held(reader.bytes)?;
+            room -= 1;
         }
-        too_large(reader.bytes())?;
-        if self.prepared().is_raw() {
-            self.stream(&mut reader);
-        }
-        self.reading = Reading::Rows(reader);
-        Ok(std::mem::take(&mut self.ready))
+        if is_raw { self.stream(reader) } else { Ok(()) }
     }
 
     /// Returns the head of the next series, unless `SLIMIT` and `SOFFSET` leave it out.
@@ -348,33 +376,40 @@ impl SelectRun {
     }
 
     /// Sends the rows of a raw answer that are there.
-    fn stream(&mut self, reader: &mut Reader) {
+    fn stream(&mut self, reader: &mut Reader) -> Result<()> {
         let rows = reader.take_rows();
         if rows.is_empty() {
-            return;
+            return Ok(());
         }
         if reader.head.is_none() {
             reader.head = Some(self.head(&Arc::clone(&reader.measurement.name), &reader.tags.clone()));
         }
         let prepared = self.prepared();
         let rows = rows.into_iter().map(|row| raw_row(&prepared, row));
-        let rows = self.limited(rows, &mut reader.sent);
+        let rows = self.limited(rows, &mut reader.sent)?;
         if let Some(Some(head)) = &reader.head
             && !rows.is_empty()
         {
             self.ready.push(Part { head: Arc::clone(head), rows });
         }
+        Ok(())
     }
 
     /// Returns the rows between `OFFSET` and `LIMIT`. `sent` counts those that came before.
-    fn limited(&self, rows: impl Iterator<Item = Vec<Scalar>>, sent: &mut usize) -> Vec<Vec<Scalar>> {
+    fn limited(&self, rows: impl Iterator<Item = Vec<Scalar>>, sent: &mut usize) -> Result<Vec<Vec<Scalar>>> {
         let (first, limit) = (self.select.offset, self.select.limit);
         let is_taken = |_: &Vec<Scalar>| {
             *sent += 1;
             let number = *sent - 1;
             number >= first && (limit == 0 || number - first < limit)
         };
-        rows.filter(is_taken).collect()
+        let mut budget = self.context.budget.clone();
+        let held = |row: Vec<Scalar>| {
+            // The rows share their texts, but the answer has each row in one piece.
+            check_held(row.iter().map(Scalar::text_bytes).sum())?;
+            budget.hold_values(row.len()).map(|()| row)
+        };
+        rows.filter(is_taken).map(held).collect()
     }
 
     fn finish_group(&mut self, reader: &mut Reader) -> Result<()> {
@@ -382,8 +417,7 @@ impl SelectRun {
             return Ok(());
         }
         if self.prepared().is_raw() {
-            self.stream(reader);
-            return Ok(());
+            return self.stream(reader);
         }
         let (name, tags) = (Arc::clone(&reader.measurement.name), reader.tags.clone());
         match reader.take() {
@@ -394,8 +428,13 @@ impl SelectRun {
 
     /// Computes and sends the rows of a group.
     fn answer(&mut self, name: &Name, tags: &[Name], group: &Group<'_>) -> Result<()> {
-        let made = rows(&self.prepared(), &self.frame()?, group)?;
-        let made = self.limited(made.into_iter(), &mut 0);
+        let made = rows(&self.prepared(), &self.frame()?, group, &self.context.budget)?;
+        self.send(name, tags, made.into_iter())
+    }
+
+    /// Sends all rows of a series.
+    fn send(&mut self, name: &Name, tags: &[Name], rows: impl Iterator<Item = Vec<Scalar>>) -> Result<()> {
+        let made = self.limited(rows, &mut 0)?;
         if !made.is_empty()
             && let Some(head) = self.head(name, tags)
         {
@@ -404,46 +443,14 @@ impl SelectRun {
         Ok(())
     }
 
-    /// Puts rows of a subquery into the groups of this query.
-    fn collect(&self, parts: Vec<Part>, groups: &mut BTreeMap<(Name, Vec<Name>), Vec<Row>>) {
+    /// Answers with the rows that a subquery has made of one group.
+    fn answer_rows(&mut self, name: &Name, tags: &[Name], rows: Vec<Row>) -> Result<()> {
         let prepared = self.prepared();
-        for Part { head, rows } in parts {
-            let tag = |name: &str| head.tags.iter().find(|(tag, _)| **tag == *name).map(|(_, value)| Arc::clone(value));
-            let column = |name: &str| head.columns.iter().position(|column| **column == *name);
-            let tags: Vec<_> = self.dimensions.iter().map(|name| tag(name).unwrap_or_else(|| "".into())).collect();
-            let group = groups.entry((Arc::clone(&head.name), tags)).or_default();
-            for row in rows {
-                let value = |name: &str| match column(name) {
-                    Some(at) => row[at].clone(),
-                    None => tag(name).map_or(Scalar::Null, Scalar::Text),
-                };
-                if self.condition.as_ref().is_some_and(|condition| !condition::holds(condition, &value)) {
-                    continue;
-                }
-                let Scalar::Time(time) = row[0] else { continue };
-                group.push((time, prepared.inputs.iter().map(|(name, _)| value(name)).collect()));
-            }
+        match prepared.is_raw() {
+            _ if rows.is_empty() => Ok(()),
+            true => self.send(name, tags, rows.into_iter().map(|row| raw_row(&prepared, row))),
+            false => self.answer(name, tags, &Group::Rows(&rows)),
         }
-    }
-
-    fn finish_groups(&mut self, groups: BTreeMap<(Name, Vec<Name>), Vec<Row>>) -> Result<()> {
-        let prepared = self.prepared();
-        for ((name, tags), rows) in groups {
-            if rows.is_empty() {
-                continue;
-            }
-            if !prepared.is_raw() {
-                self.answer(&name, &tags, &Group::Rows(&rows))?;
-                continue;
-            }
-            let rows = self.limited(rows.into_iter().map(|row| raw_row(&prepared, row)), &mut 0);
-            if !rows.is_empty()
-                && let Some(head) = self.head(&name, &tags)
-            {
-                self.ready.push(Part { head, rows });
-            }
-        }
-        Ok(())
     }
 }
 
@@ -456,29 +463,6 @@ fn has_calls(fields: &[Field]) -> bool {
         }
     }
     fields.iter().any(|field| has(&field.expression))
-}
-
-/// Computes a row of the answer from a row of the source.
-fn raw_row(prepared: &Prepared, (time, mut values): Row) -> Vec<Scalar> {
-    use super::prepare::Node;
-    fn value(node: &Node, values: &[Scalar]) -> Scalar {
-        match node {
-            Node::Literal(literal) => literal.clone(),
-            Node::Input(input) => values[*input].clone(),
-            Node::Math(first, others) => others.iter().fold(value(first, values), |left, (operator, other)| {
-                super::math::apply(*operator, &left, &value(other, values))
-            }),
-            Node::OfOne(name, inner) => super::math::function(name)
-                .map_or(Scalar::Null, |function| super::math::of_one(name, function, &value(inner, values))),
-            Node::Call(_) | Node::Transformed(..) => Scalar::Null,
-        }
-    }
-    let is_as_read = |(at, node): (usize, &Node)| matches!(node, Node::Input(input) if *input == at);
-    if prepared.columns.len() == values.len() && prepared.columns.iter().enumerate().all(is_as_read) {
-        values.insert(0, Scalar::Time(time));
-        return values;
-    }
-    std::iter::once(Scalar::Time(time)).chain(prepared.columns.iter().map(|node| value(node, &values))).collect()
 }
 
 /// Returns the error for a database that does not exist.

@@ -2,11 +2,13 @@
 //! and functions over the series that they make.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use super::functions::{Function, Point, integral};
 use super::math;
 use super::prepare::{Call, Node, Prepared};
 use super::syntax::Fill;
+use crate::budget::Budget;
 use crate::fault::Result;
 use crate::scalar::{Kind, Scalar};
 use crate::span::{Windows, nanos_between};
@@ -60,20 +62,55 @@ enum Column {
     Cells(Vec<(i64, Scalar)>),
 }
 
+impl Column {
+    fn len(&self) -> usize {
+        if let Self::Cells(cells) = self { cells.len() } else { 0 }
+    }
+}
+
 /// Returns the rows of the answer, each of which begins with its time.
-pub(crate) fn rows(prepared: &Prepared, frame: &Frame, group: &Group<'_>) -> Result<Vec<Vec<Scalar>>> {
+pub(crate) fn rows(prepared: &Prepared, frame: &Frame, group: &Group<'_>, budget: &Budget) -> Result<Vec<Vec<Scalar>>> {
     let is_alone = matches!(&prepared.calls[..], [call] if call.function.is_selector());
-    let mut calls = Vec::new();
+    let (mut calls, mut held) = (Vec::new(), budget.clone());
     for (number, call) in prepared.calls.iter().enumerate() {
         let cells = match group {
             Group::Rows(rows) => called(call, frame, rows, is_alone)?,
             Group::Called(series) => series[number].iter().map(|(time, value)| (*time, value.clone(), None)).collect(),
         };
-        calls.push(in_order(frame, filled(call, frame, cells)?));
+        let cells = filled(call, frame, cells)?;
+        held.hold_values(cells.len())?;
+        calls.push(in_order(frame, cells));
     }
-    let computed = ColumnEvaluator { prepared, frame, group, calls };
-    let columns: Vec<_> = prepared.columns.iter().map(|node| computed.column(node)).collect::<Result<_>>()?;
-    Ok(joined(frame.descending, &columns))
+    let (computed, mut held) = (ColumnEvaluator { prepared, frame, group, calls }, budget.clone());
+    let mut columns = Vec::new();
+    for node in &prepared.columns {
+        let column = computed.column(node, budget)?;
+        held.hold_values(column.len())?;
+        columns.push(column);
+    }
+    joined(frame.descending, &columns, budget.clone())
+}
+
+/// Computes a row of the answer from a row of the source.
+pub(crate) fn raw_row(prepared: &Prepared, (time, mut values): Row) -> Vec<Scalar> {
+    fn value(node: &Node, values: &[Scalar]) -> Scalar {
+        match node {
+            Node::Literal(literal) => literal.clone(),
+            Node::Input(input) => values[*input].clone(),
+            Node::Math(first, others) => others.iter().fold(value(first, values), |left, (operator, other)| {
+                math::apply(*operator, &left, &value(other, values))
+            }),
+            Node::OfOne(name, inner) => math::function(name)
+                .map_or(Scalar::Null, |function| math::of_one(name, function, &value(inner, values))),
+            Node::Call(_) | Node::Transformed(..) => Scalar::Null,
+        }
+    }
+    let is_as_read = |(at, node): (usize, &Node)| matches!(node, Node::Input(input) if *input == at);
+    if prepared.columns.len() == values.len() && prepared.columns.iter().enumerate().all(is_as_read) {
+        values.insert(0, Scalar::Time(time));
+        return values;
+    }
+    std::iter::once(Scalar::Time(time)).chain(prepared.columns.iter().map(|node| value(node, &values))).collect()
 }
 
 /// Returns the window of a time, as the time of its row and its end.
@@ -219,7 +256,9 @@ struct ColumnEvaluator<'a> {
 }
 
 impl ColumnEvaluator<'_> {
-    fn column(&self, node: &Node) -> Result<Column> {
+    /// Computes a column. `budget` has counted the operands that wait for it.
+    fn column(&self, node: &Node, budget: &Budget) -> Result<Column> {
+        budget.check()?;
         Ok(match node {
             Node::Literal(literal) => Column::Constant(literal.clone()),
             Node::Call(number) => {
@@ -232,14 +271,14 @@ impl ColumnEvaluator<'_> {
                 Column::Cells(fill(&self.frame.fill, is_count, &like(&cells), cells))
             }
             Node::Input(input) => Column::Cells(self.input(*input)),
-            Node::Transformed(transformation, inner) => match self.column(inner)? {
+            Node::Transformed(transformation, inner) => match self.column(inner, budget)? {
                 Column::Cells(cells) => Column::Cells(transformation.apply(cells)?),
                 constant => constant,
             },
             Node::OfOne(name, inner) => {
                 let apply =
                     |value: &Scalar| math::function(name).map_or(Scalar::Null, |f| math::of_one(name, f, value));
-                match self.column(inner)? {
+                match self.column(inner, budget)? {
                     Column::Constant(value) => Column::Constant(apply(&value)),
                     Column::Cells(cells) => {
                         Column::Cells(cells.into_iter().map(|(time, value)| (time, apply(&value))).collect())
@@ -247,8 +286,10 @@ impl ColumnEvaluator<'_> {
                 }
             }
             Node::Math(first, others) => {
-                others.iter().try_fold(self.column(first)?, |left, (operator, other)| -> Result<Column> {
-                    let right = self.column(other)?;
+                others.iter().try_fold(self.column(first, budget)?, |left, (operator, other)| -> Result<Column> {
+                    let mut budget = budget.clone();
+                    budget.hold_values(left.len())?;
+                    let right = self.column(other, &budget)?;
                     Ok(combined(self.frame.descending, left, right, |a, b| math::apply(*operator, a, b)))
                 })?
             }
@@ -328,19 +369,39 @@ fn combined(descending: bool, left: Column, right: Column, apply: impl Fn(&Scala
 }
 
 /// Puts the columns side by side, by time.
-fn joined(descending: bool, columns: &[Column]) -> Vec<Vec<Scalar>> {
+fn joined(descending: bool, columns: &[Column], mut budget: Budget) -> Result<Vec<Vec<Scalar>>> {
+    let mut new_row = |time: i64| {
+        let mut row = vec![Scalar::Null; columns.len() + 1];
+        row[0] = Scalar::Time(time);
+        budget.hold_values(row.len()).map(|()| row)
+    };
+    let filled = || {
+        columns.iter().enumerate().filter_map(|(number, column)| match column {
+            Column::Cells(cells) => Some((number + 1, cells)),
+            Column::Constant(_) => None,
+        })
+    };
+    // Mostly all columns have the same times, in the order of the answer.
+    let Some((_, first)) = filled().next() else { return Ok(Vec::new()) };
+    let times = || first.iter().map(|(time, _)| *time);
+    if times().is_sorted_by(|a, b| if descending { a >= b } else { a <= b })
+        && filled().all(|(_, cells)| cells.iter().map(|(time, _)| *time).eq(times()))
+    {
+        let mut rows = times().map(new_row).collect::<Result<Vec<_>>>()?;
+        for (number, cells) in filled() {
+            rows.iter_mut().zip(cells).for_each(|(row, (_, value))| row[number] = value.clone());
+        }
+        return Ok(rows);
+    }
     let mut rows: BTreeMap<Place, Vec<Scalar>> = BTreeMap::new();
-    for (number, column) in columns.iter().enumerate() {
-        let Column::Cells(cells) = column else { continue };
+    for (number, cells) in filled() {
         for (place, value) in by_place(descending, cells) {
-            let row = rows.entry(place).or_insert_with(|| {
-                let time = if descending { !place.0 } else { place.0 };
-                let mut row = vec![Scalar::Null; columns.len() + 1];
-                row[0] = Scalar::Time(time);
-                row
-            });
-            row[number + 1] = value.clone();
+            let row = match rows.entry(place) {
+                Entry::Occupied(row) => row.into_mut(),
+                Entry::Vacant(row) => row.insert(new_row(if descending { !place.0 } else { place.0 })?),
+            };
+            row[number] = value.clone();
         }
     }
-    rows.into_values().collect()
+    Ok(rows.into_values().collect())
 }

@@ -12,10 +12,14 @@ use super::select::{Context, Head, Part};
 use super::source::{Measurement, database_of};
 use super::syntax::{MeasurementSource, Show, ShowKind};
 use super::times;
+use crate::budget::Budget;
 use crate::catalogue::{Fields, NamesLeaf, NamesOf};
 use crate::fault::{Fault, Result};
 use crate::scalar::{Scalar, float};
 use crate::table::Name;
+
+/// Size of a row with one name, without its text.
+const ROW_BYTES: usize = size_of::<Vec<Scalar>>() + size_of::<Scalar>();
 
 /// A `SHOW` statement that is being answered.
 #[derive(Debug)]
@@ -29,6 +33,7 @@ pub(super) struct ShowRun {
     /// Rows by measurement.
     found: BTreeMap<Name, Vec<Vec<Scalar>>>,
     columns: &'static [&'static str],
+    budget: Budget,
 }
 
 fn text(text: &str) -> Vec<Scalar> {
@@ -50,7 +55,8 @@ impl ShowRun {
         let range = TimeRange::new(start, end).map_err(|error| Fault::new(error.to_string()))?;
         let conditions = conditions.pushed;
         let (left, found) = (VecDeque::new(), BTreeMap::new());
-        let mut run = Self { show, conditions, range, left, asked: None, found, columns: &[] };
+        let mut run =
+            Self { show, conditions, range, left, asked: None, found, columns: &[], budget: context.budget.clone() };
         run.begin(context)?;
         Ok(run)
     }
@@ -95,9 +101,10 @@ impl ShowRun {
         }
         for source in &self.show.sources {
             let source = MeasurementSource { database: source.database.clone().or(database.clone()), ..source.clone() };
-            measurements.extend(Measurement::find(context, &source)?);
+            measurements.extend(Measurement::find(context, &source, &mut self.budget)?);
         }
         for measurement in measurements {
+            self.budget.check()?;
             let name = Arc::clone(&measurement.name);
             let of = match &self.show.what {
                 ShowKind::Measurements if self.conditions.is_empty() => {
@@ -150,8 +157,11 @@ impl ShowRun {
     }
 
     /// Takes the answer to the last question.
-    pub(super) fn names(&mut self, names: Vec<String>) {
-        let Some((measurement, of)) = self.asked.take() else { return };
+    pub(super) fn names(&mut self, names: Vec<String>) -> Result<()> {
+        let Some((measurement, of)) = self.asked.take() else { return Ok(()) };
+        if !matches!(self.show.what, ShowKind::Measurements | ShowKind::SeriesCount { .. }) {
+            self.budget.hold(names.iter().map(|name| ROW_BYTES + name.len()).sum())?;
+        }
         let name = Arc::clone(&measurement.name);
         match (&self.show.what, of) {
             (ShowKind::TagValues(keys, is_one_of), NamesOf::Tags) => {
@@ -182,6 +192,7 @@ impl ShowRun {
             }
             _ => {}
         }
+        Ok(())
     }
 
     /// Returns the whole answer.

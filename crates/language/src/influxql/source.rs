@@ -1,5 +1,6 @@
 //! Measurements as sources of a `SELECT`: the plan for the shards, and the rows that they return.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_query::{Aggregate, MATCHERS_MAX, Matcher, Plan, PlanBuilder, Predicate, Row as StoredRow, Tags, Window};
@@ -12,6 +13,7 @@ use super::prepare::{Call, Prepared};
 use super::select::{Context, Head, no_database};
 use super::series::{Frame, Row};
 use super::syntax::{ColumnKind, MeasurementSource, Names};
+use crate::budget::Budget;
 use crate::catalogue::{Fields, NamesLeaf, NamesOf};
 use crate::fault::{Fault, Result};
 use crate::scalar::{Kind, Scalar};
@@ -47,7 +49,8 @@ pub(super) fn database_of(context: &Context, database: Option<&Name>, policy: Op
 
 impl Measurement {
     /// Returns the measurements that a source names, in the order of their names.
-    pub(super) fn find(context: &Context, measured: &MeasurementSource) -> Result<Vec<Self>> {
+    pub(super) fn find(context: &Context, measured: &MeasurementSource, budget: &mut Budget) -> Result<Vec<Self>> {
+        budget.check()?;
         let database = database_of(context, measured.database.as_ref(), measured.policy.as_ref())?;
         if let Names::One(name) = &measured.name {
             let fields = context.catalogue.fields(&database, name);
@@ -57,7 +60,9 @@ impl Measurement {
         let found = all.into_iter().filter(|(name, _)| measured.name.has(name));
         let measurement =
             |(name, fields): (String, Fields)| Self { database: Arc::clone(&database), name: name.into(), fields };
-        Ok(found.map(measurement).collect())
+        let found: Vec<_> = found.map(measurement).collect();
+        budget.hold(found.iter().map(|found| size_of::<Self>() + found.name.len()).sum())?;
+        Ok(found)
     }
 
     pub(super) fn tags_leaf(&self) -> Option<NamesLeaf> {
@@ -112,7 +117,7 @@ pub(super) struct Reader {
     dimensions: Vec<Name>,
     inputs: Vec<Bound>,
     /// Columns that only conditions look at.
-    tested: Vec<(Name, Bound)>,
+    tested: BTreeMap<Name, Bound>,
     fields: Vec<(String, FieldType)>,
     /// For each call the aggregates that the shards compute; empty if they return rows.
     picks: Vec<Vec<Aggregate>>,
@@ -123,6 +128,8 @@ pub(super) struct Reader {
     /// Values of the inputs that are tags, for recent series by the address of their tags.
     series: Map<usize, (Tags, Vec<Option<Scalar>>)>,
     data: GroupData,
+    /// About how many bytes the data take.
+    pub(super) bytes: usize,
     /// Head of the current series, once it is known. The inner option is none if the series is left out.
     pub(super) head: Option<Option<Arc<Head>>>,
     /// Rows of the current series that are sent, or left out.
@@ -174,13 +181,14 @@ impl Reader {
         }
         let mut named = Vec::new();
         conditions.rest.iter().for_each(|rest| condition::columns(rest, &mut named));
-        let tested = named.into_iter().map(|(name, only)| (Arc::clone(name), bind(name, only))).collect();
+        // Of two uses of a name, the first counts.
+        let tested: Vec<_> = named.into_iter().map(|(name, only)| (Arc::clone(name), bind(name, only))).collect();
         Some(Self {
             measurement,
             conditions,
             dimensions: dimensions.to_vec(),
             inputs,
-            tested,
+            tested: tested.into_iter().rev().collect(),
             fields,
             picks: Vec::new(),
             whole: None,
@@ -188,6 +196,7 @@ impl Reader {
             last: None,
             series: Map::default(),
             data: GroupData::Rows(Vec::new()),
+            bytes: 0,
             head: None,
             sent: 0,
         })
@@ -328,6 +337,7 @@ impl Reader {
                     (Some(_), Some(Scalar::Int(time))) => (time, value),
                     _ => (start, value),
                 };
+                self.bytes += size_of::<i64>() + value.bytes();
                 match (value, picks[0]) {
                     (Scalar::Null, _) | (Scalar::UInt(0), Aggregate::Count) => {}
                     (Scalar::UInt(count), Aggregate::Count) => call.push((time, Scalar::Int(count.cast_signed()))),
@@ -346,9 +356,9 @@ impl Reader {
         });
         let value = |bound: &Bound| value(bound, &row, key);
         // In a condition, a missing tag is the empty text.
-        let tested = |name: &str| match self.tested.iter().find(|(tested, _)| **tested == *name) {
-            Some((_, bound @ Bound::Tag(_))) => Some(value(bound)).filter(|v| !v.is_null()).unwrap_or(Scalar::text("")),
-            Some((_, bound)) => value(bound),
+        let tested = |name: &str| match self.tested.get(name) {
+            Some(bound @ Bound::Tag(_)) => Some(value(bound)).filter(|v| !v.is_null()).unwrap_or(Scalar::text("")),
+            Some(bound) => value(bound),
             None => Scalar::Null,
         };
         let is_kept = self.conditions.rest.iter().all(|rest| condition::holds(rest, &tested));
@@ -365,6 +375,9 @@ impl Reader {
             && is_kept
             && has_field
         {
+            // The texts of tags are shared.
+            let own = tags.iter().zip(&values).filter(|(tag, _)| tag.is_none()).map(|(_, value)| value.text_bytes());
+            self.bytes += size_of::<Row>() + size_of_val(&values[..]) + own.sum::<usize>();
             rows.push((row.time.nanos(), values));
         }
     }
@@ -379,6 +392,7 @@ impl Reader {
 
     /// Returns the rows so far.
     pub(super) fn take_rows(&mut self) -> Vec<Row> {
+        self.bytes = 0;
         if let GroupData::Rows(rows) = &mut self.data { std::mem::take(rows) } else { Vec::new() }
     }
 
@@ -388,15 +402,8 @@ impl Reader {
             GroupData::Rows(_) => GroupData::Rows(Vec::new()),
             GroupData::Called(series) => GroupData::Called(vec![Vec::new(); series.len()]),
         };
+        self.bytes = 0;
         std::mem::replace(&mut self.data, empty)
-    }
-
-    /// Returns about how many bytes the group takes.
-    pub(super) fn bytes(&self) -> usize {
-        match &self.data {
-            GroupData::Rows(rows) => rows.len() * (size_of::<Row>() + self.inputs.len() * size_of::<Scalar>()),
-            GroupData::Called(series) => series.iter().map(|series| series.len() * size_of::<(i64, Scalar)>()).sum(),
-        }
     }
 }
 

@@ -130,6 +130,17 @@ pub(crate) enum Expression {
     Binary(Box<Expression>, Vec<(Operator, Expression)>),
 }
 
+impl Expression {
+    /// Returns the number of expressions that this one consists of, with itself.
+    pub(crate) fn terms(&self) -> usize {
+        1 + match self {
+            Self::Call(_, _, arguments) => arguments.iter().map(Self::terms).sum(),
+            Self::Binary(first, others) => first.terms() + others.iter().map(|(_, other)| other.terms()).sum::<usize>(),
+            Self::Literal(_) | Self::Pattern(_) | Self::Column(..) | Self::All(_) => 0,
+        }
+    }
+}
+
 /// An operator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Operator {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
+use crate::budget::Budget;
 use crate::fault::{Fault, Result};
 use crate::span::Span;
 
@@ -34,7 +35,7 @@ const SIGNS: [&str; 24] = [
 
 /// Returns the tokens with their places. `parameters` are the values of names such as `$host`.
 pub(crate) fn tokens(text: &str, parameters: &BTreeMap<String, Json>) -> Result<Vec<(usize, Token)>> {
-    let mut lexer = Lexer { text, at: 0 };
+    let (mut lexer, mut budget) = (Lexer { text, at: 0 }, Budget::default());
     let mut tokens: Vec<(usize, Token)> = Vec::new();
     loop {
         lexer.skip_space()?;
@@ -44,6 +45,10 @@ pub(crate) fn tokens(text: &str, parameters: &BTreeMap<String, Json>) -> Result<
                 let name = word(rest);
                 lexer.at += 1 + name.len();
                 let value = parameters.get(name).and_then(parameter);
+                // Each use of a parameter is a copy of it.
+                if let Some(Token::Text(text) | Token::Quoted(text) | Token::Pattern(text)) = &value {
+                    budget.hold(text.len()).map_err(|fault| fault.or_at(at))?;
+                }
                 value.ok_or_else(|| Fault::new(format!("missing parameter: {name}")))
             }
             None if is_pattern => lexer.pattern(),

@@ -1,5 +1,6 @@
 //! Writes answers in the formats of InfluxDB 1: JSON in one piece or in chunks, and CSV.
 
+use std::collections::VecDeque;
 use std::io::Write;
 use std::sync::Arc;
 
@@ -7,6 +8,7 @@ use jiff::tz::TimeZone;
 use meridian_types::Timestamp;
 
 use super::select::{Head, Part};
+use crate::answer::PART_BYTES_MAX;
 use crate::scalar::{Scalar, float, time};
 use crate::utc_writer::UtcWriter;
 
@@ -25,7 +27,7 @@ pub enum Format {
     Csv,
 }
 
-/// Writes the answers of statements.
+/// Writes the answers of statements, in parts of a bounded size.
 #[derive(Debug)]
 pub(super) struct Writer {
     format: Format,
@@ -37,8 +39,10 @@ pub(super) struct Writer {
     pub(super) out: Vec<u8>,
     statement: usize,
     statements: usize,
-    /// The series that is open, and the rows of its chunk that are not written yet.
-    series: Option<(Arc<Head>, Vec<Vec<Scalar>>)>,
+    /// Rows that are not written yet.
+    waiting: VecDeque<(Arc<Head>, std::vec::IntoIter<Vec<Scalar>>)>,
+    /// The series that is open, and the number of its rows in the open object.
+    series: Option<(Arc<Head>, usize)>,
     /// Series of the statement so far.
     count: usize,
     header: Vec<String>,
@@ -48,7 +52,19 @@ impl Writer {
     pub(super) fn new(format: Format, epoch: Option<i64>) -> Self {
         let out = if format == Format::Json { b"{\"results\":[".to_vec() } else { Vec::new() };
         let (zone, utc, header) = (TimeZone::UTC, UtcWriter::default(), Vec::new());
-        Self { format, epoch, zone, utc, out, statement: 0, statements: 0, series: None, count: 0, header }
+        Self {
+            format,
+            epoch,
+            zone,
+            utc,
+            out,
+            statement: 0,
+            statements: 0,
+            waiting: VecDeque::new(),
+            series: None,
+            count: 0,
+            header,
+        }
     }
 
     fn push(&mut self, text: &str) {
@@ -65,37 +81,74 @@ impl Writer {
         self.statements += 1;
     }
 
-    /// Writes some rows. Parts with the same head continue a series.
-    pub(super) fn part(&mut self, part: Part) {
-        let is_same = self.series.as_ref().is_some_and(|(head, _)| Arc::ptr_eq(head, &part.head));
-        match self.format {
-            Format::Csv => self.csv(&part),
-            Format::Json => {
-                if !is_same {
-                    self.end_series();
-                    let before = if self.count == 0 { ",\"series\":[" } else { "," };
-                    let head = head_of(&part.head);
-                    self.push(&format!("{before}{head},\"values\":["));
-                    self.series = Some((Arc::clone(&part.head), Vec::new()));
-                    self.count += 1;
-                }
-                self.rows(&part.rows, is_same);
+    /// Adds rows to those that wait. Parts with the same head continue a series.
+    pub(super) fn add(&mut self, parts: Vec<Part>) {
+        self.waiting.extend(parts.into_iter().map(|part| (part.head, part.rows.into_iter())));
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Writes the rows that wait. Returns false if the part is complete, whether or not some are left.
+    pub(super) fn write_waiting(&mut self) -> bool {
+        while self.out.len() < PART_BYTES_MAX {
+            let Some((head, mut rows)) = self.waiting.pop_front() else { return true };
+            match self.format {
+                Format::Csv => self.csv(&head, &mut rows),
+                Format::Json | Format::Chunks(_) => self.json_rows(&head, &mut rows),
             }
-            Format::Chunks(size) => {
-                let size = if size == 0 { CHUNK_ROWS } else { size };
-                if !is_same {
-                    self.chunk(false, true);
-                    self.series = Some((Arc::clone(&part.head), Vec::new()));
-                }
-                for row in part.rows {
-                    if self.series.as_ref().is_some_and(|(_, rows)| rows.len() >= size) {
-                        self.chunk(true, true);
-                        self.series = Some((Arc::clone(&part.head), Vec::new()));
-                    }
-                    self.series.iter_mut().for_each(|(_, rows)| rows.push(row.clone()));
-                }
+            if !rows.as_slice().is_empty() {
+                self.waiting.push_front((head, rows));
             }
         }
+        false
+    }
+
+    /// Writes rows as JSON until the part is complete.
+    fn json_rows(&mut self, head: &Arc<Head>, rows: &mut impl Iterator<Item = Vec<Scalar>>) {
+        let mut written = match &self.series {
+            Some((open, written)) if Arc::ptr_eq(open, head) => *written,
+            _ => {
+                self.begin_series(head, false);
+                0
+            }
+        };
+        let most = match self.format {
+            Format::Chunks(0) => CHUNK_ROWS,
+            Format::Chunks(size) => size,
+            Format::Json | Format::Csv => usize::MAX,
+        };
+        while self.out.len() < PART_BYTES_MAX
+            && let Some(row) = rows.next()
+        {
+            if written == most {
+                self.begin_series(head, true);
+                written = 0;
+            }
+            let mut out = std::mem::take(&mut self.out);
+            out.extend((written > 0).then_some(b','));
+            self.row(&mut out, &row);
+            (self.out, written) = (out, written + 1);
+        }
+        self.series = Some((Arc::clone(head), written));
+    }
+
+    /// Ends the open series or chunk, and begins the next.
+    fn begin_series(&mut self, head: &Arc<Head>, is_same: bool) {
+        let before = match self.format {
+            Format::Chunks(_) => {
+                self.end_chunk(is_same, true);
+                format!("{{\"results\":[{{\"statement_id\":{},\"series\":[", self.statement)
+            }
+            Format::Json | Format::Csv => {
+                self.end_series();
+                if self.count == 0 { ",\"series\":[" } else { "," }.to_owned()
+            }
+        };
+        self.push(&format!("{before}{},\"values\":[", head_of(head)));
+        self.series = Some((Arc::clone(head), 0));
+        self.count += 1;
     }
 
     fn end_series(&mut self) {
@@ -104,8 +157,9 @@ impl Writer {
         }
     }
 
-    /// Ends the answer of a statement.
+    /// Ends the answer of a statement. Rows wait at this point only if it has failed, and are left out.
     pub(super) fn end(&mut self, error: Option<&str>) {
+        self.waiting.clear();
         if let (Format::Csv, Some(text)) = (self.format, error) {
             return self.push(&format!("error\n{}\n", csv_cell(text)));
         }
@@ -116,8 +170,9 @@ impl Writer {
                 let close = if self.count > 0 { "]" } else { "" };
                 self.push(&format!("{close}{error}}}"));
             }
-            Format::Chunks(_) if self.series.is_some() => self.chunk(false, false),
+            Format::Chunks(_) if self.series.is_some() && error.is_empty() => self.end_chunk(false, false),
             Format::Chunks(_) => {
+                self.end_chunk(false, true);
                 let text = format!("{{\"results\":[{{\"statement_id\":{}{error}}}]}}\n", self.statement);
                 self.push(&text);
             }
@@ -132,26 +187,12 @@ impl Writer {
         }
     }
 
-    /// Writes the rows of a chunk. More rows of the series, and more series, may follow.
-    fn chunk(&mut self, is_series_partial: bool, is_partial: bool) {
-        let Some((head, rows)) = self.series.take() else { return };
-        let (statement, head) = (self.statement, head_of(&head));
-        self.push(&format!("{{\"results\":[{{\"statement_id\":{statement},\"series\":[{head},\"values\":["));
-        self.rows(&rows, false);
-        let partial = |is: bool| if is { ",\"partial\":true" } else { "" };
-        self.push(&format!("]{}}}]{}}}]}}\n", partial(is_series_partial), partial(is_partial)));
-    }
-
-    /// Writes rows of a series. `has_rows` is true if others stand before them.
-    fn rows(&mut self, rows: &[Vec<Scalar>], has_rows: bool) {
-        let mut out = std::mem::take(&mut self.out);
-        for (number, row) in rows.iter().enumerate() {
-            if has_rows || number > 0 {
-                out.push(b',');
-            }
-            self.row(&mut out, row);
+    /// Ends the open chunk, if there is one. More rows of the series, and more series, may follow.
+    fn end_chunk(&mut self, is_series_partial: bool, is_partial: bool) {
+        if self.series.take().is_some() {
+            let partial = |is: bool| if is { ",\"partial\":true" } else { "" };
+            self.push(&format!("]{}}}]{}}}]}}\n", partial(is_series_partial), partial(is_partial)));
         }
-        self.out = out;
     }
 
     fn row(&mut self, out: &mut Vec<u8>, row: &[Scalar]) {
@@ -183,9 +224,10 @@ impl Writer {
         written.expect("a vector takes all that is written, and a text is always valid JSON");
     }
 
-    fn csv(&mut self, part: &Part) {
+    /// Writes rows as CSV until the part is complete.
+    fn csv(&mut self, head: &Head, rows: &mut impl Iterator<Item = Vec<Scalar>>) {
         let header: Vec<_> =
-            ["name", "tags"].into_iter().chain(part.head.columns.iter().map(|c| &**c)).map(str::to_owned).collect();
+            ["name", "tags"].into_iter().chain(head.columns.iter().map(|c| &**c)).map(str::to_owned).collect();
         if self.header != header {
             if !self.header.is_empty() {
                 self.push("\n");
@@ -194,9 +236,9 @@ impl Writer {
             self.push(&(line.join(",") + "\n"));
             self.header = header;
         }
-        let tags: Vec<_> = part.head.tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        let first = format!("{},{}", csv_cell(&part.head.name), csv_cell(&tags.join(",")));
-        for row in &part.rows {
+        let tags: Vec<_> = head.tags.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let first = format!("{},{}", csv_cell(&head.name), csv_cell(&tags.join(",")));
+        for row in rows {
             let cells: Vec<_> = row
                 .iter()
                 .map(|value| match value {
@@ -205,6 +247,9 @@ impl Writer {
                 })
                 .collect();
             self.push(&format!("{first},{}\n", cells.join(",")));
+            if self.out.len() >= PART_BYTES_MAX {
+                break;
+            }
         }
     }
 }
@@ -265,18 +310,29 @@ mod tests {
         assert_eq!(number(f64::NAN), "null");
     }
 
-    #[test]
-    fn chunks_say_if_more_follows() {
+    /// Returns the lines of three rows in chunks of two.
+    fn chunks(error: Option<&str>) -> Vec<String> {
         let head = Arc::new(Head { name: "m".into(), tags: Vec::new(), columns: vec!["time".into()].into() });
-        let rows = |count: i64| (0..count).map(|at| vec![Scalar::Time(at)]).collect();
         let mut writer = Writer::new(Format::Chunks(2), Some(1));
         writer.begin(0, TimeZone::UTC);
-        writer.part(Part { head: Arc::clone(&head), rows: rows(3) });
-        writer.end(None);
-        let text = String::from_utf8(writer.out).expect("text");
-        let lines: Vec<_> = text.lines().collect();
+        writer.add(vec![Part { head, rows: (0..3).map(|at| vec![Scalar::Time(at)]).collect() }]);
+        assert!(writer.write_waiting());
+        writer.end(error);
+        String::from_utf8(writer.out).expect("text").lines().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn chunks_say_if_more_follows() {
+        let lines = chunks(None);
         assert_eq!(lines.len(), 2);
-        assert!(lines[0].ends_with("\"values\":[[0],[1]],\"partial\":true}],\"partial\":true}]}"), "{text}");
-        assert!(lines[1].ends_with("\"values\":[[2]]}]}]}"), "{text}");
+        assert!(lines[0].ends_with("\"values\":[[0],[1]],\"partial\":true}],\"partial\":true}]}"), "{lines:?}");
+        assert!(lines[1].ends_with("\"values\":[[2]]}]}]}"), "{lines:?}");
+    }
+
+    #[test]
+    fn an_error_behind_rows_has_a_chunk() {
+        let lines = chunks(Some("no"));
+        assert!(lines[1].ends_with("\"values\":[[2]]}],\"partial\":true}]}"), "{lines:?}");
+        assert_eq!(lines[2..], [r#"{"results":[{"statement_id":0,"error":"no"}]}"#]);
     }
 }

@@ -4,6 +4,7 @@
 mod conformance; // answers recorded from other databases
 mod extremes; // questions with extreme times and numbers
 mod golden; // answers that were checked once, and stay
+mod limits; // short questions that ask for very much
 mod script; // questions and answers as text
 mod ways; // random questions, whose answer must not depend on push-down
 mod world; // stored rows in memory

@@ -69,6 +69,14 @@ pub(crate) fn answer_of(ask: Ask, world: &World, question: &str, way: Way) -> St
 }
 
 pub(crate) fn flux(world: &World, text: &str, way: Way) -> Result<String, Failure> {
+    world.answer(begin_flux(world, text, way)?, way.shards)
+}
+
+pub(crate) fn influxql(world: &World, text: &str, way: Way) -> Result<String, Failure> {
+    world.answer(begin_influxql(world, text, way)?, way.shards)
+}
+
+pub(crate) fn begin_flux(world: &World, text: &str, way: Way) -> Result<Box<dyn Answer>, Failure> {
     let annotations = ["datatype", "group", "default"].map(str::to_owned).to_vec();
     let query = FluxQuery {
         text: text.into(),
@@ -76,11 +84,10 @@ pub(crate) fn flux(world: &World, text: &str, way: Way) -> Result<String, Failur
         is_plain: way.is_plain,
         ..FluxQuery::default()
     };
-    let run: Box<dyn Answer> = Box::new(FluxRun::new(query, Arc::new(world.clone()), now(), Stop::default())?);
-    world.answer(run, way.shards)
+    Ok(Box::new(FluxRun::new(query, Arc::new(world.clone()), now(), Stop::default())?))
 }
 
-pub(crate) fn influxql(world: &World, text: &str, way: Way) -> Result<String, Failure> {
+pub(crate) fn begin_influxql(world: &World, text: &str, way: Way) -> Result<Box<dyn Answer>, Failure> {
     let query = InfluxqlQuery {
         text: text.into(),
         database: "answers".into(),
@@ -88,6 +95,5 @@ pub(crate) fn influxql(world: &World, text: &str, way: Way) -> Result<String, Fa
         is_plain: way.is_plain,
         ..InfluxqlQuery::default()
     };
-    let run: Box<dyn Answer> = Box::new(InfluxqlRun::new(query, Arc::new(world.clone()), now(), Stop::default())?);
-    world.answer(run, way.shards)
+    Ok(Box::new(InfluxqlRun::new(query, Arc::new(world.clone()), now(), Stop::default())?))
 }

@@ -8,12 +8,12 @@ use meridian_language::{Answer, Catalogue, DatabaseEntry, Fields, Leaf, NamesLea
 use meridian_query::{Batch, Column, Merge, NeededRange, Plan, Row, SeriesRows, execute};
 use meridian_types::{Duration, Failure, FieldType, SeriesKey, Timestamp, Value};
 
-type Row1 = BTreeMap<String, Value>;
+type Values = BTreeMap<String, Value>;
 
 /// Rows of one database, whose name is `answers`.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct World {
-    rows: BTreeMap<String, BTreeMap<(SeriesKey, i64), Row1>>,
+    rows: BTreeMap<String, BTreeMap<(SeriesKey, i64), Values>>,
     fields: BTreeMap<String, Fields>,
 }
 
@@ -97,22 +97,35 @@ impl World {
     }
 
     /// Returns the whole answer. Its data is spread over `shards` shards.
-    pub(crate) fn answer(&self, mut answer: Box<dyn Answer>, shards: usize) -> Result<String, Failure> {
+    pub(crate) fn answer(&self, answer: Box<dyn Answer>, shards: usize) -> Result<String, Failure> {
         let mut out = Vec::new();
+        self.parts(answer, shards, &mut |part| out.extend(part))?;
+        Ok(String::from_utf8(out).expect("text"))
+    }
+
+    /// Passes the parts of the answer to `take`. A change is not made, but described in a part.
+    pub(crate) fn parts(
+        &self,
+        mut answer: Box<dyn Answer>,
+        shards: usize,
+        take: &mut dyn FnMut(Vec<u8>),
+    ) -> Result<(), Failure> {
         loop {
             match answer.next()? {
                 Step::Scan(leaf) => {
                     // In two parts, as rows come from a cluster.
                     let mut rows = self.scan(&leaf, shards)?;
                     let rest = rows.split_off(rows.len() / 2);
-                    for part in [rows, rest] {
-                        out.extend(answer.rows(part)?.into_iter().flatten());
+                    for mut rows in [rows, rest] {
+                        while !rows.is_empty() || answer.has_rows_left() {
+                            answer.rows(std::mem::take(&mut rows))?.into_iter().for_each(&mut *take);
+                        }
                     }
                 }
                 Step::Names(leaf) => answer.names(self.names(&leaf))?,
-                Step::Change(change) => panic!("a question changes nothing: {change:?}"),
-                Step::Part(part) => out.extend(part),
-                Step::End => return Ok(String::from_utf8(out).expect("text")),
+                Step::Change(change) => take(format!("{change:?}").into_bytes()),
+                Step::Part(part) => take(part),
+                Step::End => return Ok(()),
             }
         }
     }

@@ -6,6 +6,7 @@ use meridian_query::Aggregate;
 
 use super::groups::merged;
 use super::{Arguments, Builtin, dates, prelude};
+use crate::budget::Budget;
 use crate::fault::{Fault, Result};
 use crate::flux::evaluate::Machine;
 use crate::flux::fold::{Fold, keys_beside, times, values};
@@ -98,7 +99,7 @@ fn fold(machine: &mut Machine<'_>, arguments: &Arguments, name: &'static str, fo
 fn push_down(machine: &mut Machine<'_>, tables: &Tables, shape: Shape) -> Result<Option<Tables>> {
     let Origin::Source(source) = &tables.from else { return Ok(None) };
     let catalogue = Arc::clone(&machine.graph()?.catalogue);
-    let pushed = source.aggregated(shape, &*catalogue)?;
+    let pushed = source.aggregated(shape, &*catalogue, &machine.budget)?;
     Ok(pushed.map(|source| Tables { from: Origin::Source(Arc::new(source)), is_yielded: false }))
 }
 
@@ -223,6 +224,6 @@ fn aggregate_window(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<
         return Ok(Value::Tables(made));
     }
     // Windows have times of their own, so tables that only their times told apart become one.
-    let all = |inputs: Vec<Vec<Table>>| merged(inputs.into_iter().flatten().map(Ok));
+    let all = |inputs: Vec<Vec<Table>>, budget: &Budget| merged(inputs.into_iter().flatten().map(Ok), budget);
     machine.graph()?.all(&[made], all).map(Value::Tables)
 }

@@ -1,16 +1,17 @@
 //! Functions that keep, rename, add or compute columns.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::groups::{merged, regroup};
+use super::groups::{merged, merged_parts, regroup};
 use super::{Arguments, Builtin, convert};
+use crate::budget::{Budget, check_held};
 use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
+use crate::flux::evaluate::{Machine, RowFunction};
 use crate::flux::fold::{keys_beside, no_column};
-use crate::flux::value::{Record, Value, kind_of};
+use crate::flux::value::{Record, Value};
 use crate::scalar::{Kind, Scalar};
-use crate::table::{Cells, Column, Name, Table};
+use crate::table::{Cells, Column, ColumnsBuilder, Name, Table};
 
 /// A conversion of the column `_value`.
 macro_rules! conversion {
@@ -47,7 +48,7 @@ fn changed(
     arguments: &Arguments,
     change: impl Fn(Table) -> Result<Table> + Send + Sync + 'static,
 ) -> Result<Value> {
-    let all = move |inputs: Vec<Vec<Table>>| merged(inputs.into_iter().flatten().map(&change));
+    let all = move |inputs: Vec<Vec<Table>>, budget: &Budget| merged(inputs.into_iter().flatten().map(&change), budget);
     machine.graph()?.all(std::slice::from_ref(arguments.tables()?), all).map(Value::Tables)
 }
 
@@ -56,8 +57,8 @@ type NameTest = Box<dyn Fn(&str) -> Result<bool> + Send + Sync>;
 /// Returns a test of column names: those in a list, or those for which a function holds.
 fn names_of(machine: &Machine<'_>, arguments: &Arguments) -> Result<NameTest> {
     if arguments.get("columns").is_some() {
-        let columns = arguments.texts("columns")?;
-        return Ok(Box::new(move |name| Ok(columns.iter().any(|column| **column == *name))));
+        let columns: BTreeSet<_> = arguments.texts("columns")?.into_iter().collect();
+        return Ok(Box::new(move |name| Ok(columns.contains(name))));
     }
     let function = machine.for_rows(arguments.function("fn")?);
     Ok(Box::new(move |name| match function.call(vec![("column".into(), Value::text(name))])? {
@@ -97,6 +98,7 @@ fn rename(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         None => Some(machine.for_rows(arguments.function("fn")?)),
     };
     changed(machine, arguments, move |mut table| {
+        let mut bytes = 0;
         for column in &mut table.columns {
             let new = match (&names, &function) {
                 (Some(names), _) => names.get(&column.name).cloned(),
@@ -111,6 +113,8 @@ fn rename(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
                 (None, None) => None,
             };
             column.name = new.unwrap_or_else(|| Arc::clone(&column.name));
+            bytes += column.name.len();
+            check_held(bytes)?;
         }
         Ok(table)
     })
@@ -137,39 +141,32 @@ fn set(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
 
 fn map(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     let (function, merges_key) = (machine.for_rows(arguments.function("fn")?), arguments.bool_or("mergeKey", false)?);
-    let all = move |inputs: Vec<Vec<Table>>| {
-        let mut tables = Vec::new();
-        for table in inputs.into_iter().flatten() {
-            let table = Arc::new(table);
-            let mut columns: BTreeMap<Name, Vec<Scalar>> = BTreeMap::new();
-            for row in 0..table.rows {
-                let record = Value::Record(Record::Row(Arc::clone(&table), row));
-                let Value::Record(made) = function.call(vec![("r".into(), record)])? else {
-                    return Err(Fault::new("map() needs a function that returns a record: write ({r with …})"));
-                };
-                for (name, value) in made.fields() {
-                    let column = columns.entry(name).or_default();
-                    column.resize(row, Scalar::Null);
-                    column.push(value.scalar()?);
-                }
-            }
-            let keys: Vec<_> =
-                table.columns.iter().filter(|column| column.is_key).map(|c| Arc::clone(&c.name)).collect();
-            let columns = columns.into_iter().map(|(name, mut values)| {
-                values.resize(table.rows, Scalar::Null);
-                Column::each(name, kind_of(&values), values)
-            });
-            let mut made = Table::new(columns.collect(), table.rows);
-            if merges_key {
-                let missing = table.key_columns().into_iter().filter(|column| made.column(&column.name).is_none());
-                let missing: Vec<_> = missing.collect();
-                made.columns.extend(missing);
-            }
-            tables.extend(regroup(std::iter::once(made), |name| keys.iter().any(|key| **key == *name))?);
-        }
-        merged(tables.into_iter().map(Ok))
+    let all = move |inputs: Vec<Vec<Table>>, budget: &Budget| {
+        merged_parts(inputs.into_iter().flatten().map(|table| mapped(table, &function, merges_key, budget)), budget)
     };
     machine.graph()?.all(std::slice::from_ref(arguments.tables()?), all).map(Value::Tables)
+}
+
+/// Returns the tables of the records that a function makes of the rows of one.
+fn mapped(table: Table, function: &RowFunction, merges_key: bool, budget: &Budget) -> Result<Vec<Table>> {
+    let (table, mut columns, mut held) = (Arc::new(table), ColumnsBuilder::default(), budget.clone());
+    for row in 0..table.rows {
+        let record = Value::Record(Record::Row(Arc::clone(&table), row));
+        let Value::Record(made) = function.call(vec![("r".into(), record)])? else {
+            return Err(Fault::new("map() needs a function that returns a record: write ({r with …})"));
+        };
+        for (name, value) in made.fields() {
+            columns.set(&name, row, value.scalar()?, &mut held)?;
+        }
+    }
+    let keys: BTreeSet<_> = table.columns.iter().filter(|column| column.is_key).map(|c| Arc::clone(&c.name)).collect();
+    let mut made = Table::new(columns.finish(table.rows, |name| keys.contains(name), &mut held)?, table.rows);
+    if merges_key {
+        let missing = table.key_columns().into_iter().filter(|column| made.column(&column.name).is_none());
+        let missing: Vec<_> = missing.collect();
+        made.columns.extend(missing);
+    }
+    regroup([made], |name| keys.contains(name), budget)
 }
 
 fn reduce(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
@@ -180,13 +177,11 @@ fn reduce(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         for row in 0..table.rows {
             let record = Value::Record(Record::Row(Arc::clone(&table), row));
             value = function.call(vec![("r".into(), record), ("accumulator".into(), value)])?;
+            // Arrays and functions could keep a little more with each row.
+            accumulated(&value)?;
         }
-        let Value::Record(record) = value else {
-            return Err(Fault::new("reduce() needs a function that returns a record"));
-        };
         let mut made = Table::new(table.key_columns(), 1);
-        for (name, value) in record.fields() {
-            let value = value.scalar()?;
+        for (name, value) in accumulated(&value)? {
             match made.key_value(&name) {
                 Some(key) if *key == value => {}
                 Some(_) => _ = keys_beside("reduce", &name, &table)?,
@@ -195,6 +190,14 @@ fn reduce(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         }
         Ok(made)
     })
+}
+
+/// Returns the columns of an accumulator.
+fn accumulated(value: &Value) -> Result<Vec<(Name, Scalar)>> {
+    let Value::Record(record) = value else {
+        return Err(Fault::new("reduce() needs a function that returns a record"));
+    };
+    record.fields().into_iter().map(|(name, value)| Ok((name, value.scalar()?))).collect()
 }
 
 fn listed(machine: &mut Machine<'_>, arguments: &Arguments, only_keys: bool) -> Result<Value> {

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use super::groups::regroup;
 use super::{Arguments, Builtin, convert};
+use crate::budget::Budget;
 use crate::fault::{Fault, Result};
 use crate::flux::evaluate::Machine;
 use crate::flux::graph::Node;
 use crate::flux::value::Value;
 use crate::scalar::{Kind, Scalar};
-use crate::table::{Column, Table};
+use crate::table::{Column, Table, check_width};
 
 pub(super) const FUNCTIONS: &[Builtin] =
     &[Builtin { name: "from", parameters: &["csv?", "mode?", "file?", "url?"], run: from }];
@@ -24,7 +25,7 @@ fn from(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     let records = records(&arguments.text("csv")?)?;
     let tables = match arguments.choice("mode", &["annotations", "raw"])? {
         "raw" => plain(records)?,
-        _ => annotated(records)?,
+        _ => annotated(records, machine.budget.clone())?,
     };
     machine.graph()?.tables(Node::Tables(Arc::new(tables))).map(Value::Tables)
 }
@@ -96,13 +97,13 @@ struct Section {
     numbers: BTreeMap<(String, String), usize>,
 }
 
-fn annotated(records: Vec<Record>) -> Result<Vec<Table>> {
+fn annotated(records: Vec<Record>, mut budget: Budget) -> Result<Vec<Table>> {
     let (mut tables, mut section) = (Vec::new(), Section::default());
     for record in records {
         let name = record[0].strip_prefix('#');
         let is_new = is_blank(&record) || name.is_some();
         if is_new && !section.header.is_empty() {
-            tables.extend(section.take_tables()?);
+            tables.extend(section.take_tables(&budget)?);
         }
         match name {
             _ if is_blank(&record) => {}
@@ -117,12 +118,13 @@ fn annotated(records: Vec<Record>) -> Result<Vec<Table>> {
                          mode: \"raw\" if it is plain CSV",
                     ));
                 }
+                check_width(record.len())?;
                 section.header = record;
             }
-            None => section.push(record)?,
+            None => section.push(record, &mut budget)?,
         }
     }
-    tables.extend(section.take_tables()?);
+    tables.extend(section.take_tables(&budget)?);
     Ok(tables)
 }
 
@@ -145,8 +147,9 @@ impl Section {
         cell.cloned().unwrap_or_default()
     }
 
-    fn push(&mut self, row: Record) -> Result<()> {
+    fn push(&mut self, row: Record, budget: &mut Budget) -> Result<()> {
         check_length(&row, &self.header)?;
+        budget.hold((0..row.len()).map(|at| self.cell(&row, at).len()).sum())?;
         let of = |name: &str| {
             let at = self.header.iter().position(|column| column == name);
             at.map(|at| self.cell(&row, at)).unwrap_or_default()
@@ -161,7 +164,7 @@ impl Section {
     }
 
     /// Returns the tables, and makes room for another header.
-    fn take_tables(&mut self) -> Result<Vec<Table>> {
+    fn take_tables(&mut self, budget: &Budget) -> Result<Vec<Table>> {
         let mut made = Vec::new();
         for rows in &self.tables {
             let mut columns = Vec::new();
@@ -180,7 +183,7 @@ impl Section {
                 let at = self.header.iter().position(|column| column == name);
                 at.and_then(|at| self.groups.get(at)).is_some_and(|group| group == "true")
             };
-            made.extend(regroup(std::iter::once(Table::new(columns, rows.len())), is_key)?);
+            made.extend(regroup(std::iter::once(Table::new(columns, rows.len())), is_key, budget)?);
         }
         self.header.clear();
         self.tables.clear();

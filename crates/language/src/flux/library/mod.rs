@@ -5,8 +5,9 @@ mod columns; // keep, rename, map, …
 mod convert; // string(), int(), …
 mod csv_text; // package csv
 mod dates; // package date
-mod groups; // group, window, join, pivot, …
+mod groups; // group, window, union, …
 mod inputs; // from, range, filter, buckets, …
+mod joins; // join and pivot
 mod json_text; // package experimental/json
 mod numbers; // package math
 mod prelude; // functions that are written in Flux
@@ -49,6 +50,7 @@ const PACKAGES: &[(&str, &[&[Builtin]])] = &[
             rows::FUNCTIONS,
             columns::FUNCTIONS,
             groups::FUNCTIONS,
+            joins::FUNCTIONS,
             records::FUNCTIONS,
             convert::FUNCTIONS,
             prelude::FUNCTIONS,

@@ -8,9 +8,9 @@ use crate::fault::{Fault, Result};
 use crate::flux::evaluate::Machine;
 use crate::flux::fold::no_column;
 use crate::flux::graph::Node;
-use crate::flux::value::{Record, Value, kind_of};
+use crate::flux::value::{Record, Value};
 use crate::scalar::Scalar;
-use crate::table::{Column, Name, Table};
+use crate::table::{ColumnsBuilder, Name, Table};
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     Builtin { name: "findRecord", parameters: &["<tables", "fn", "idx"], run: find_record },
@@ -117,20 +117,14 @@ fn items(arguments: &Arguments, name: &str) -> Result<Vec<Value>> {
 
 fn array_from(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     let rows = items(arguments, "rows")?;
-    let mut columns: BTreeMap<Name, Vec<Scalar>> = BTreeMap::new();
+    let (mut columns, mut budget) = (ColumnsBuilder::default(), machine.budget.clone());
     for (number, row) in rows.iter().enumerate() {
         let Value::Record(record) = row else { return Err(Fault::new("array.from() takes a list of records")) };
         for (name, value) in record.fields() {
-            let column = columns.entry(name).or_default();
-            column.resize(number, Scalar::Null);
-            column.push(value.scalar()?);
+            columns.set(&name, number, value.scalar()?, &mut budget)?;
         }
     }
-    let columns = columns.into_iter().map(|(name, mut values)| {
-        values.resize(rows.len(), Scalar::Null);
-        Column::each(name, kind_of(&values), values)
-    });
-    let table = Table::new(columns.collect(), rows.len());
+    let table = Table::new(columns.finish(rows.len(), |_| false, &mut budget)?, rows.len());
     machine.graph()?.tables(Node::Tables(Arc::new(vec![table]))).map(Value::Tables)
 }
 

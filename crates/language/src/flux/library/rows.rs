@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Arguments, Builtin};
+use crate::budget::{Budget, check_held};
 use crate::fault::{Fault, Result};
 use crate::flux::evaluate::Machine;
 use crate::flux::fold::{ErrorContext, exact_difference as minus, keys_beside, no_column, times, values};
 use crate::flux::source::{Shape, Source};
-use crate::flux::value::{Origin, Tables, Value, kind_of};
+use crate::flux::value::{Origin, Tables, Value};
 use crate::moving::moving_means;
 use crate::scalar::{Kind, Scalar};
 use crate::span::{Span, nanos_between};
-use crate::table::{Column, Name, Table};
+use crate::table::{Column, Name, Table, kind_of};
 
 const SECOND: Span = Span::nanos(1_000_000_000);
 
@@ -97,6 +98,8 @@ fn order(name: &str, table: &Table, columns: &[Name], is_descending: bool) -> Re
     if let Some(missing) = missing.filter(|_| columns.is_empty()) {
         return Err(no_column(name, missing, table));
     }
+    // Each comparison may look at every column, so their number bounds the time.
+    check_held(columns.len().saturating_mul(table.rows))?;
     let mut rows: Vec<_> = (0..table.rows).collect();
     rows.sort_by(|a, b| {
         let order = columns.iter().map(|column| column.get(*a).total_cmp(column.get(*b)));
@@ -161,8 +164,10 @@ fn change(
     columns: &[Name],
     change: impl Fn(&[Scalar]) -> Option<Vec<Scalar>>,
 ) -> Result<()> {
+    let mut budget = Budget::default();
     for column in columns {
         let Some(old) = table.column(column) else { continue };
+        budget.hold_values(table.rows)?;
         let values: Vec<_> = old.values(table.rows).cloned().collect();
         let changed = change(&values).ok_or_else(|| ErrorContext { name, column, table }.overflow())?;
         let kind = match kind_of(&changed) {

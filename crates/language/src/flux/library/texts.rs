@@ -1,10 +1,12 @@
 //! Packages `strings` and `regexp`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Arguments, Builtin};
+use crate::budget::check_held;
 use crate::fault::{Fault, Result};
-use crate::flux::value::Value;
+use crate::flux::value::{Value, check_string};
 use crate::pattern::Pattern;
 use crate::scalar::Scalar;
 
@@ -42,12 +44,20 @@ pub(super) const STRINGS: &[Builtin] = &[
     text!("toUpper", ["v"], |texts| texts[0].to_uppercase()),
     text!("toLower", ["v"], |texts| texts[0].to_lowercase()),
     text!("trimSpace", ["v"], |texts| texts[0].trim().to_owned()),
-    text!("trim", ["v", "cutset"], |texts| texts[0].trim_matches(|c| texts[1].contains(c)).to_owned()),
-    text!("trimLeft", ["v", "cutset"], |texts| texts[0].trim_start_matches(|c| texts[1].contains(c)).to_owned()),
-    text!("trimRight", ["v", "cutset"], |texts| texts[0].trim_end_matches(|c| texts[1].contains(c)).to_owned()),
+    text!("trim", ["v", "cutset"], |texts| texts[0].trim_matches(one_of(texts[1])).to_owned()),
+    text!("trimLeft", ["v", "cutset"], |texts| texts[0].trim_start_matches(one_of(texts[1])).to_owned()),
+    text!("trimRight", ["v", "cutset"], |texts| texts[0].trim_end_matches(one_of(texts[1])).to_owned()),
     text!("trimPrefix", ["v", "prefix"], |texts| texts[0].strip_prefix(texts[1]).unwrap_or(texts[0]).to_owned()),
     text!("trimSuffix", ["v", "suffix"], |texts| texts[0].strip_suffix(texts[1]).unwrap_or(texts[0]).to_owned()),
-    text!("replaceAll", ["v", "t", "u"], |texts| texts[0].replace(texts[1], texts[2])),
+    Builtin {
+        name: "replaceAll",
+        parameters: &["v", "t", "u"],
+        run: |_, a| {
+            let (text, old, new) = (a.text("v")?, a.text("t")?, a.text("u")?);
+            check_string(text.matches(&*old).count().saturating_mul(new.len()))?;
+            Ok(Value::text(&text.replace(&*old, &new)))
+        },
+    },
     text!("title", ["v"], |texts| {
         let mut starts = true;
         let letter = |c: char| {
@@ -79,7 +89,13 @@ pub(super) const STRINGS: &[Builtin] = &[
     Builtin {
         name: "joinStr",
         parameters: &["arr", "v"],
-        run: |_, a| Ok(Value::text(&a.texts("arr")?.join(&*a.text("v")?))),
+        run: |_, a| {
+            let (parts, between) = (a.texts("arr")?, a.text("v")?);
+            check_string(
+                parts.iter().map(|part| part.len() + between.len()).sum::<usize>().saturating_sub(between.len()),
+            )?;
+            Ok(Value::text(&parts.join(&between)))
+        },
     },
     Builtin {
         name: "substring",
@@ -96,7 +112,7 @@ pub(super) const REGEXP: &[Builtin] = &[
     Builtin {
         name: "compile",
         parameters: &["v"],
-        run: |_, a| Ok(Value::Pattern(Arc::new(Pattern::new(&a.text("v")?)?))),
+        run: |machine, a| Pattern::held(&a.text("v")?, &mut machine.budget).map(Value::Pattern),
     },
     text!("quoteMeta", ["v"], |texts| regex::escape(texts[0])),
     Builtin {
@@ -123,10 +139,18 @@ pub(super) const REGEXP: &[Builtin] = &[
         parameters: &["r", "v", "t"],
         run: |_, a| {
             let (text, new) = (a.text("v")?, a.text("t")?);
+            // Each character may be a match, and each `$` may stand for all of one.
+            check_held((text.len() + 1).saturating_mul(new.len()))?;
             Ok(Value::text(&pattern(a)?.regex().replace_all(&text, &*new)))
         },
     },
 ];
+
+/// Returns the test whether a character is one of these.
+fn one_of(characters: &str) -> impl Fn(char) -> bool {
+    let characters: BTreeSet<char> = characters.chars().collect();
+    move |character| characters.contains(&character)
+}
 
 fn int(value: usize) -> Value {
     Value::Scalar(Scalar::Int(value as i64))

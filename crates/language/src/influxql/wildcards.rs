@@ -1,0 +1,104 @@
+//! Expands `*` and regular expressions among the columns of a `SELECT`.
+
+use std::sync::Arc;
+
+use super::prepare::{Schema, check_columns};
+use super::syntax::{ColumnKind, Expression, Field, Names, Select};
+use crate::budget::Budget;
+use crate::fault::Result;
+use crate::scalar::Kind;
+use crate::table::Name;
+
+/// True for a wildcard, alone or inside of functions.
+pub(super) fn is_wildcard(expression: &Expression) -> bool {
+    match expression {
+        Expression::All(_) | Expression::Pattern(_) => true,
+        Expression::Call(_, _, arguments) => arguments.first().is_some_and(is_wildcard),
+        _ => false,
+    }
+}
+
+/// Replaces wildcards by the columns that they mean, in the order of their names.
+pub(super) fn expand(select: &Select, schema: &Schema, dimensions: &[Name], mut budget: Budget) -> Result<Vec<Field>> {
+    let mut fields = Vec::new();
+    for field in &select.fields {
+        budget.check()?;
+        if !is_wildcard(&field.expression) {
+            fields.push(field.clone());
+            continue;
+        }
+        match &field.expression {
+            Expression::Call(_, name, _) => {
+                let takes = innermost(&field.expression);
+                for (column, kind) in &schema.fields {
+                    let pattern = wildcard_of(&field.expression);
+                    if accepts(takes, *kind) && pattern.is_none_or(|names| names.has(column)) {
+                        let prefix = field.alias.as_deref().unwrap_or(name);
+                        budget.hold(prefix.len() + field.expression.terms() * size_of::<Expression>())?;
+                        let expression = with_column(&field.expression, column);
+                        fields.push(Field { expression, alias: Some(format!("{prefix}_{column}").into()) });
+                    }
+                }
+            }
+            wildcard => {
+                let only = if let Expression::All(only) = wildcard { *only } else { None };
+                let pattern = wildcard_of(wildcard);
+                let tags =
+                    schema.tags.iter().filter(|tag| !dimensions.contains(tag) && only != Some(ColumnKind::Fields));
+                let columns = schema
+                    .fields
+                    .keys()
+                    .filter(|_| only != Some(ColumnKind::Tags))
+                    .map(|name| (name, ColumnKind::Fields));
+                let mut all: Vec<_> = columns.chain(tags.map(|name| (name, ColumnKind::Tags))).collect();
+                all.sort_by_key(|(name, _)| *name);
+                let all = all.into_iter().filter(|(name, _)| pattern.as_ref().is_none_or(|names| names.has(name)));
+                fields.extend(all.map(|(name, only)| Field {
+                    expression: Expression::Column(Arc::clone(name), Some(only)),
+                    alias: None,
+                }));
+            }
+        }
+        check_columns(fields.len())?;
+    }
+    Ok(fields)
+}
+
+fn wildcard_of(expression: &Expression) -> Option<Names> {
+    match expression {
+        Expression::Pattern(pattern) => Some(Names::Matching(Arc::clone(pattern))),
+        Expression::Call(_, _, arguments) => wildcard_of(arguments.first()?),
+        _ => None,
+    }
+}
+
+/// Returns the name of the function that takes the columns themselves.
+fn innermost(expression: &Expression) -> &str {
+    match expression {
+        Expression::Call(_, name, arguments) => match arguments.first() {
+            Some(inner @ Expression::Call(..)) => innermost(inner),
+            _ => name,
+        },
+        _ => "",
+    }
+}
+
+/// True if a wildcard in this function means columns of this type.
+fn accepts(function: &str, kind: Kind) -> bool {
+    match kind {
+        Kind::Int | Kind::UInt | Kind::Float | Kind::Null => true,
+        Kind::Bool => matches!(function, "count" | "first" | "last" | "distinct" | "mode" | "min" | "max" | "elapsed"),
+        _ => matches!(function, "count" | "first" | "last" | "distinct" | "mode" | "elapsed"),
+    }
+}
+
+fn with_column(expression: &Expression, column: &Name) -> Expression {
+    match expression {
+        Expression::Call(at, name, arguments) => {
+            let mut arguments = arguments.clone();
+            arguments[0] = with_column(&arguments[0], column);
+            Expression::Call(*at, name.clone(), arguments)
+        }
+        _ => Expression::Column(Arc::clone(column), Some(ColumnKind::Fields)),
+    }
+}
