@@ -89,7 +89,7 @@ impl Matcher {
     pub fn one_of<'a>(tag: &str, texts: impl Iterator<Item = &'a str>) -> Option<Self> {
         let texts: Vec<_> = texts.collect();
         let is_plain = texts.iter().all(|text| is_list(text) && !text.contains('|'));
-        Self::new(tag, MatchOp::Re, texts.join("|")).ok().filter(|_| is_plain)
+        is_plain.then(|| Self::new(tag, MatchOp::Re, texts.join("|")).ok())?
     }
 
     /// Returns the same condition on another tag.

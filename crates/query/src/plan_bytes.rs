@@ -75,13 +75,23 @@ impl Plan {
 
     /// Decodes what [`Plan::encode`] wrote. Any other bytes are an error.
     pub fn decode(bytes: &[u8]) -> Result<Self, PlanError> {
+        Self::read(bytes, false)
+    }
+
+    /// Decodes a plan in no time. Returns `None` if it has regular expressions to compile, or if it is malformed.
+    pub fn decode_inline(bytes: &[u8]) -> Option<Self> {
+        Self::read(bytes, true).ok()
+    }
+
+    fn read(bytes: &[u8], refuses_patterns: bool) -> Result<Self, PlanError> {
         let has_newer_parts = bytes.first() == Some(&VERSION_WITH_PICKS);
         let reader = &mut Reader::new(bytes, if has_newer_parts { VERSION_WITH_PICKS } else { VERSION })?;
+        reader.refuses_patterns = refuses_patterns;
         let measurement = reader.str("the measurement")?;
         let fields = reader.list("the fields", limits::FIELDS_MAX, read_field)?;
         let range = read_range(reader)?;
         let matchers = reader.list("the matchers", MATCHERS_MAX, read_matcher)?;
-        let matchers = matchers.into_iter().map(|(tag, op, value)| Matcher::new(tag, op, value));
+        let matchers = matchers.into_iter().map(|parts| matcher_of(reader, parts));
         let builder: PlanBuilder = Self::builder(measurement, range)
             .fields(fields)
             .matchers(matchers.collect::<Result<Vec<_>, _>>()?)
@@ -151,6 +161,14 @@ pub(crate) fn read_matcher<'a>(reader: &mut Reader<'a>) -> Result<(&'a str, Matc
     let number = reader.u8("a matcher's comparison")?;
     let op = reader.check(MatchOp::from_stored(number), "a matcher's comparison")?;
     Ok((tag, op, reader.str("a matcher's value")?))
+}
+
+/// Makes a matcher of what [`read_matcher`] has read.
+pub(crate) fn matcher_of(reader: &Reader<'_>, (tag, op, value): (&str, MatchOp, &str)) -> Result<Matcher, PlanError> {
+    match reader.refuses_patterns && Matcher::is_compiled(op, value) {
+        true => Err(reader.malformed("a pattern").into()),
+        false => Matcher::new(tag, op, value),
+    }
 }
 
 fn put_conditions(out: &mut Vec<u8>, conditions: &[(Condition, FieldType)]) {
@@ -243,6 +261,16 @@ mod tests {
         let bytes = example().encode();
         let other = [&[9], &bytes[1..]].concat();
         assert_eq!(Plan::decode(&other).map_err(|e| e.code()), Err(meridian_types::Code::WrongVersion));
+    }
+
+    #[test]
+    fn only_plans_without_patterns_are_decoded_inline() {
+        assert_eq!(Plan::decode_inline(&newer_example().encode()), Some(newer_example()));
+        assert_eq!(Plan::decode_inline(&example().encode()), None);
+        let pattern = Predicate::Tag(Matcher::new("host", MatchOp::NotRe, "web.*").expect("valid"));
+        let builder = Plan::builder("cpu", TimeRange::ALL).fields([("usage".to_owned(), FieldType::F64)]);
+        let plan = builder.predicate(Some(Predicate::Not(Box::new(pattern)))).build().expect("valid");
+        assert_eq!(Plan::decode_inline(&plan.encode()), None);
     }
 
     proptest! {

@@ -152,7 +152,8 @@ impl Predicate {
         let matcher = |reader: &mut Reader<'_>| {
             let number = reader.u8(WHAT)?;
             let op = reader.check(crate::MatchOp::from_stored(number), WHAT)?;
-            Matcher::new(reader.str(WHAT)?, op, reader.str(WHAT)?)
+            let parts = (reader.str(WHAT)?, op, reader.str(WHAT)?);
+            crate::plan_bytes::matcher_of(reader, parts)
         };
         Ok(match kind {
             1..=3 => {

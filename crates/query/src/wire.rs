@@ -38,6 +38,8 @@ impl DecodeError {
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
     len: usize,
+    /// True if a regular expression counts as malformed, so that none is compiled.
+    pub(crate) refuses_patterns: bool,
 }
 
 macro_rules! integer {
@@ -53,7 +55,7 @@ macro_rules! integer {
 impl<'a> Reader<'a> {
     /// Reads `bytes` after their version, which must be `known`.
     pub(crate) fn new(bytes: &'a [u8], known: u8) -> Result<Self, DecodeError> {
-        let mut reader = Self { rest: bytes, len: bytes.len() };
+        let mut reader = Self { rest: bytes, len: bytes.len(), refuses_patterns: false };
         let found = reader.u8("the version")?;
         if found == known { Ok(reader) } else { Err(DecodeError::Version { found, known }) }
     }

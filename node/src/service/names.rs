@@ -24,12 +24,12 @@ pub(super) async fn serve(
     request: v1::NamesRequest,
 ) -> Result<BoxStream<'static, Result<v1::NamesReply, Status>>, FailureWithLeader> {
     let plain = |failure: Failure| (failure, None);
-    let plan = Plan::decode(&request.plan).map_err(|error| plain(Failure::new(error.code(), error.to_string())))?;
     let one = [v1::ShardRef { shard: request.shard, incarnation: request.incarnation }];
     let groups = groups_of(node, if request.shards.is_empty() { &one } else { &request.shards }).map_err(plain)?;
     let (_, reads) =
         Group::prepare_read(&groups, deadline_in(&node.env, request.deadline_ms)).await.map_err(refused)?;
     let job = move || {
+        let plan = Plan::decode(&request.plan).map_err(|error| Failure::new(error.code(), error.to_string()))?;
         let of = match request.of() {
             v1::NamesOf::Tags => NamesOf::Tags,
             v1::NamesOf::Values => NamesOf::Values(&request.tag),

@@ -91,7 +91,7 @@ async fn answer(
 ) -> Result<ReplyStream, FailureWithLeader> {
     let plain = |failure: Failure| (failure, None);
     let groups = groups_of(&node, &request.shards).map_err(plain)?;
-    let plan = ScanPlan::decode(&request.plan).map_err(|e| plain(Failure::new(e.code(), e.to_string())))?;
+    let plan = ScanPlan::decode(&*node.env.work, &request.plan).await.map_err(plain)?;
     let database = DatabaseId(request.database);
     let until = node.env.clock.now() + Duration::from_millis(request.deadline_ms.into());
     let (_, unconfirmed) = Group::prepare_read(&groups, until).await.map_err(refused)?;

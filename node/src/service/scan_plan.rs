@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use meridian_env::{Class, Work, run};
 use meridian_query::{
-    Batches, ExecError, Execution, NeededRange, Plan, PlanError, SeriesRows, StepAnswer, StepExecution, StepPlan,
+    Batches, ExecError, Execution, NeededRange, Plan, SeriesRows, StepAnswer, StepExecution, StepPlan,
 };
+use meridian_types::Failure;
 
 /// A plan of either kind.
 #[derive(Clone, Debug)]
@@ -28,12 +31,18 @@ pub(super) enum ScanAnswer {
 }
 
 impl ScanPlan {
-    /// Decodes a plan that a router has sent.
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, PlanError> {
-        Ok(match StepPlan::is_encoded(bytes) {
-            true => Self::Steps(Arc::new(StepPlan::decode(bytes)?)),
-            false => Self::Rows(Arc::new(Plan::decode(bytes)?)),
-        })
+    /// Decodes a plan that a router has sent. Compiling regular expressions can take long, so a plan that may have
+    /// some is decoded on the threads for scans.
+    pub(super) async fn decode(work: &dyn Work, bytes: &Bytes) -> Result<Self, Failure> {
+        if let Some(plan) = Plan::decode_inline(bytes) {
+            return Ok(Self::Rows(Arc::new(plan)));
+        }
+        let bytes = bytes.clone();
+        let decode = move || match StepPlan::is_encoded(&bytes) {
+            true => StepPlan::decode(&bytes).map(Arc::new).map(Self::Steps),
+            false => Plan::decode(&bytes).map(Arc::new).map(Self::Rows),
+        };
+        run(work, Class::Scan, decode).await.map_err(|error| Failure::new(error.code(), error.to_string()))
     }
 
     /// Returns the plans by which rows are read, one after the other.
