@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use meridian_client::Cluster;
 use meridian_env::{Class, Env, Halt, Listener, deadline};
 use meridian_raft::{Group, GroupSpec, Groups, GroupsConfig};
@@ -50,6 +51,24 @@ pub async fn run(
     started: impl FnOnce(Addresses) + Send,
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), RunError> {
+    run_boxed(env, config, Box::new(started), stop.boxed()).await
+}
+
+/// Callback that gets the addresses.
+type Started<'a> = Box<dyn FnOnce(Addresses) + Send + 'a>;
+
+/// Async and generic code is compiled in each crate that awaits it. Behind this box, the node is compiled once, here.
+#[inline(never)]
+fn run_boxed<'a>(
+    env: Env,
+    config: Config,
+    started: Started<'a>,
+    stop: BoxFuture<'a, ()>,
+) -> BoxFuture<'a, Result<(), RunError>> {
+    run_node(env, config, started, stop).boxed()
+}
+
+async fn run_node(env: Env, config: Config, started: Started<'_>, stop: BoxFuture<'_, ()>) -> Result<(), RunError> {
     let mut data_dir = DataDir::open(&env, &config).boxed().await.map_err(Failure::from)?;
     let listen = &config.listen;
     let (data, mut raft, web) =

@@ -21,6 +21,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use meridian_env::{Env, Listener, deadline};
 use tokio::sync::watch;
 
@@ -91,9 +92,27 @@ pub enum RunError {
 pub async fn run(
     env: Env,
     config: Config,
-    started: impl FnOnce(RouterAddresses),
-    stop: impl Future<Output = ()>,
+    started: impl FnOnce(RouterAddresses) + Send,
+    stop: impl Future<Output = ()> + Send,
 ) -> Result<(), RunError> {
+    run_boxed(env, config, Box::new(started), Box::pin(stop)).await
+}
+
+/// Callback that gets the addresses.
+type Started<'a> = Box<dyn FnOnce(RouterAddresses) + Send + 'a>;
+
+/// Async and generic code is compiled in each crate that awaits it. Behind this box, the router is compiled once, here.
+#[inline(never)]
+fn run_boxed<'a>(
+    env: Env,
+    config: Config,
+    started: Started<'a>,
+    stop: BoxFuture<'a, ()>,
+) -> BoxFuture<'a, Result<(), RunError>> {
+    Box::pin(run_router(env, config, started, stop))
+}
+
+async fn run_router(env: Env, config: Config, started: Started<'_>, stop: BoxFuture<'_, ()>) -> Result<(), RunError> {
     if config.nodes.is_empty() {
         return Err(RunError::NoNodes);
     }

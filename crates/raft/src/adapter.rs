@@ -1,4 +1,4 @@
-//! Drives a [`Machine`] for openraft. Entries are applied in batches, outside the async threads, and never before this
+//! Drives a [`Machine`](crate::Machine) for openraft. Entries are applied in batches, outside the async threads, and never before this
 //! replica's own log has synced them.
 //!
 //! A snapshot consists of the files that the machine's last flush left on disk. No snapshot is made for openraft alone,
@@ -16,9 +16,9 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use tokio::sync::watch;
 
-use crate::background::Jobs;
+use crate::any_machine::AnyMachine;
 use crate::groups::GroupSpec;
-use crate::machine::{AppliedMark, Entry, Machine, MachineSnapshot, decode_mark, encode_mark};
+use crate::machine::{AppliedMark, Entry, MachineSnapshot, decode_mark, encode_mark};
 use crate::quorum::majorities_meet;
 use crate::snapshot::{Snapshot, SnapshotData, SnapshotMeta};
 use crate::storage::SyncProgress;
@@ -33,9 +33,9 @@ const YIELD_BYTES_MIN: usize = 2 << 10;
 const BEHIND_MAX: u64 = 8;
 
 /// The state machine, as openraft sees it.
-pub(crate) struct Adapter<M: Machine> {
+pub(crate) struct Adapter {
     spec: GroupSpec,
-    jobs: Arc<Jobs<M>>,
+    machine: Arc<dyn AnyMachine>,
     env: Env,
     synced: watch::Receiver<SyncProgress>,
     committed: Arc<AtomicU64>,
@@ -47,10 +47,10 @@ pub(crate) struct Adapter<M: Machine> {
     alive: watch::Sender<()>,
 }
 
-impl<M: Machine> Adapter<M> {
+impl Adapter {
     pub(crate) fn open(
         spec: GroupSpec,
-        jobs: Arc<Jobs<M>>,
+        machine: Arc<dyn AnyMachine>,
         env: Env,
         (synced, committed): (watch::Receiver<SyncProgress>, Arc<AtomicU64>),
     ) -> Result<Self, Halt> {
@@ -59,13 +59,13 @@ impl<M: Machine> Adapter<M> {
             Some(mark) => decode_mark(&mark).map_err(|e| Halt::new(format!("the machine's applied mark: {e}"))),
         };
         // The previous run of openraft left the machine's memory ahead of its files.
-        let (applied, membership) = match jobs.take_applied_state() {
+        let (applied, membership) = match machine.position().take_applied_state() {
             Some(left) => left,
-            None => mark(jobs.machine().read().applied())?,
+            None => mark(machine.applied())?,
         };
-        jobs.note_reached(applied);
+        machine.position().note_reached(applied);
         let (alive, is_applying) = (watch::Sender::new(()), false);
-        Ok(Self { spec, jobs, env, synced, committed, applied, membership, is_applying, alive })
+        Ok(Self { spec, machine, env, synced, committed, applied, membership, is_applying, alive })
     }
 
     /// Returns a receiver whose sender is dropped with this adapter.
@@ -114,17 +114,17 @@ impl<M: Machine> Adapter<M> {
         let is_urgent = is_behind || waiting.iter().any(|(_, responder)| responder.is_some());
         let class = if is_urgent { Class::Answer } else { Class::Apply };
         let mark = encode_mark(self.applied.as_ref(), &self.membership);
-        let jobs = Arc::clone(&self.jobs);
+        let machine = Arc::clone(&self.machine);
         let span = tracing::debug_span!("apply", group = %self.spec.group, replica = %self.spec.replica);
         let job = move || {
             let mut left = entries.len();
             let is_long = entries.iter().map(|entry| entry.payload.len()).sum::<usize>() > YIELD_BYTES_MIN;
             let mut answer = |place: usize, reply| {
                 let (id, responder) = &mut waiting[place];
-                jobs.note_applied(*id);
+                machine.position().note_applied(*id);
                 left -= 1;
                 if let Some(responder) = responder.take() {
-                    responder.send(Reply(Some(Box::new(reply))));
+                    responder.send(reply);
                 }
                 if left == 0 && is_long && !is_behind {
                     // Gives way to threads that send answers and sync the log. The scheduler would otherwise let this
@@ -133,29 +133,29 @@ impl<M: Machine> Adapter<M> {
                     std::thread::yield_now();
                 }
             };
-            let applied = span.in_scope(|| jobs.machine().write().apply(&entries, &mark, &mut answer));
+            let applied = span.in_scope(|| machine.apply(&entries, &mark, &mut answer));
             assert!(applied.is_err() || left == 0, "a machine answers every entry of a run");
             applied
         };
         meridian_env::run(&*self.env.work, class, job).await.map_err(io::Error::other)?;
-        self.applied.into_iter().for_each(|id| self.jobs.note_applied(id));
+        self.applied.into_iter().for_each(|id| self.machine.position().note_applied(id));
         others.into_iter().for_each(|responder| responder.send(Reply(None)));
         self.is_applying = false;
         Ok(())
     }
 }
 
-impl<M: Machine> Drop for Adapter<M> {
+impl Drop for Adapter {
     fn drop(&mut self) {
         if !self.is_applying {
-            self.jobs.save_applied_state(self.applied, self.membership.clone());
+            self.machine.position().save_applied_state(self.applied, self.membership.clone());
         }
     }
 }
 
-impl<M: Machine> RaftStateMachine<TypeConfig> for Adapter<M> {
+impl RaftStateMachine<TypeConfig> for Adapter {
     type SnapshotData = SnapshotData;
-    type SnapshotBuilder = Builder<M>;
+    type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.applied, self.membership.clone()))
@@ -181,13 +181,13 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for Adapter<M> {
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder<M>> {
-        let is_there = force || self.jobs.snapshot().await.is_some();
-        is_there.then(|| Builder { jobs: Arc::clone(&self.jobs) })
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        let is_there = force || Arc::clone(&self.machine).snapshot().await.is_some();
+        is_there.then(|| Builder { machine: Arc::clone(&self.machine) })
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder<M> {
-        Builder { jobs: Arc::clone(&self.jobs) }
+    async fn get_snapshot_builder(&mut self) -> Builder {
+        Builder { machine: Arc::clone(&self.machine) }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: SnapshotData) -> io::Result<()> {
@@ -196,16 +196,18 @@ impl<M: Machine> RaftStateMachine<TypeConfig> for Adapter<M> {
             // because the machine's memory starts at its files.
             SnapshotData::Own(_) if meta.last_log_id <= self.applied => return Ok(()),
             SnapshotData::Own(_) => return Err(io::Error::other("the machine is behind its own files")),
-            SnapshotData::ReceivedSnapshot(received) => self.jobs.adopt(received).await.map_err(io::Error::other)?,
+            SnapshotData::ReceivedSnapshot(received) => {
+                Arc::clone(&self.machine).adopt(received).await.map_err(io::Error::other)?
+            }
         }
         self.applied = meta.last_log_id;
-        self.jobs.note_reached(self.applied);
+        self.machine.position().note_reached(self.applied);
         self.membership = meta.last_membership.clone();
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        self.jobs.snapshot().await.map(to_openraft).transpose()
+        Arc::clone(&self.machine).snapshot().await.map(to_openraft).transpose()
     }
 }
 
@@ -215,18 +217,18 @@ fn to_openraft(files: MachineSnapshot) -> io::Result<Snapshot> {
 }
 
 /// Returns the files of the last flush as a snapshot.
-pub(crate) struct Builder<M: Machine> {
-    jobs: Arc<Jobs<M>>,
+pub(crate) struct Builder {
+    machine: Arc<dyn AnyMachine>,
 }
 
-impl<M: Machine> RaftSnapshotBuilder<TypeConfig> for Builder<M> {
+impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let mut files = self.jobs.snapshot().await;
+        let mut files = Arc::clone(&self.machine).snapshot().await;
         if files.is_none() {
-            self.jobs.flush().await.map_err(io::Error::other)?;
-            files = self.jobs.snapshot().await;
+            Arc::clone(&self.machine).flush().await.map_err(io::Error::other)?;
+            files = Arc::clone(&self.machine).snapshot().await;
         }
         to_openraft(files.ok_or_else(|| io::Error::other("nothing is applied that a snapshot could hold"))?)
     }

@@ -13,7 +13,7 @@ use tokio::sync::{Mutex, watch};
 
 use crate::groups::halt;
 use crate::machine::{Job, JobError, Machine, MachineSnapshot, ReceivedSnapshot};
-use crate::types::{LogId, StoredMembership};
+use crate::position::Position;
 
 /// Pause between two tries to adopt a snapshot for which there is no disk space.
 const ADOPT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,18 +27,11 @@ pub(crate) enum EndReason {
     Damaged(String),
 }
 
-type AppliedState = (Option<LogId>, StoredMembership);
-
 /// A replica's machine, with the jobs that run on it.
 #[derive(Debug)]
 pub(crate) struct Jobs<M> {
     machine: RwLock<M>,
-    /// Last entry that the machine has applied since it was opened.
-    applied: parking_lot::Mutex<Option<LogId>>,
-    /// Last entry whose effect the machine has, including those that its files held when it was opened.
-    reached: parking_lot::Mutex<Option<LogId>>,
-    /// Last applied entry and membership at the end of the previous run of openraft.
-    applied_state: parking_lot::Mutex<Option<AppliedState>>,
+    pub(crate) position: Position,
     env: Env,
     job_lock: Mutex<()>,
     ended: watch::Sender<Option<EndReason>>,
@@ -49,46 +42,11 @@ impl<M: Machine> Jobs<M> {
     pub(crate) fn new(machine: M, env: Env, halted: watch::Sender<Option<Halt>>) -> Arc<Self> {
         let ended = watch::Sender::new(None);
         let machine = RwLock::new(machine);
-        let (applied, reached, applied_state) = Default::default();
-        Arc::new(Self { machine, applied, reached, applied_state, env, job_lock: Mutex::new(()), ended, halted })
+        Arc::new(Self { machine, position: Position::default(), env, job_lock: Mutex::new(()), ended, halted })
     }
 
     pub(crate) fn machine(&self) -> &RwLock<M> {
         &self.machine
-    }
-
-    /// Returns the last entry that the machine has applied since it was opened. An entry counts as soon as it is
-    /// answered, even if the machine is still applying it under its lock. So the value is recorded before any client
-    /// gets the answer, and reading it never waits for apply.
-    pub(crate) fn applied(&self) -> Option<LogId> {
-        *self.applied.lock()
-    }
-
-    pub(crate) fn note_applied(&self, id: LogId) {
-        *self.applied.lock() = Some(id);
-        *self.reached.lock() = Some(id);
-    }
-
-    /// Returns the last entry whose effect the machine has, from the log, its files or a snapshot.
-    pub(crate) fn reached(&self) -> Option<LogId> {
-        *self.reached.lock()
-    }
-
-    pub(crate) fn note_reached(&self, id: Option<LogId>) {
-        *self.reached.lock() = id;
-    }
-
-    /// Saves the position and the membership at the end of a run of openraft, for the next run.
-    pub(crate) fn save_applied_state(&self, applied: Option<LogId>, membership: StoredMembership) {
-        *self.applied_state.lock() = Some((applied, membership));
-    }
-
-    pub(crate) fn has_applied_state(&self) -> bool {
-        self.applied_state.lock().is_some()
-    }
-
-    pub(crate) fn take_applied_state(&self) -> Option<AppliedState> {
-        self.applied_state.lock().take()
     }
 
     pub(crate) fn ended(&self) -> Option<EndReason> {
@@ -150,7 +108,7 @@ impl<M: Machine> Jobs<M> {
             let job = jobs.on_machine(M::reopen).await;
             let job = job.ok_or_else(|| JobError::Damaged("the machine cannot go back to its files".into()))?;
             jobs.finish(Class::Flush, job).await?;
-            (*jobs.applied.lock(), *jobs.reached.lock(), *jobs.applied_state.lock()) = (None, None, None);
+            jobs.position.reset();
             Ok(())
         })
         .await

@@ -82,7 +82,7 @@ pub struct GroupStatus {
 pub struct Group<M: Machine> {
     spec: GroupSpec,
     parts: Arc<Parts<M>>,
-    run: Arc<RwLock<Run<M>>>,
+    run: Arc<RwLock<Run>>,
     /// Held while one run of openraft is replaced by the next, or ends for good.
     run_lock: Arc<Mutex<()>>,
     progress: Arc<Progress>,
@@ -112,22 +112,22 @@ impl<M: Machine> std::fmt::Debug for Group<M> {
 }
 
 impl<M: Machine> Group<M> {
-    pub(crate) fn new(spec: GroupSpec, parts: Parts<M>, run: Run<M>) -> Self {
+    pub(crate) fn new(spec: GroupSpec, parts: Parts<M>, run: Run) -> Self {
         let (run_lock, progress, pace) = (Arc::default(), Arc::default(), Arc::default());
         let group = Self { spec, parts: Arc::new(parts), run: Arc::new(RwLock::new(run)), run_lock, progress, pace };
         group.watch();
         group
     }
 
-    pub(crate) fn raft(&self) -> Raft<TypeConfig, Adapter<M>> {
+    pub(crate) fn raft(&self) -> Raft<TypeConfig, Adapter> {
         self.run.read().raft.clone()
     }
 
-    pub(crate) fn run(&self) -> Run<M> {
+    pub(crate) fn run(&self) -> Run {
         self.run.read().clone()
     }
 
-    pub(crate) fn set_run(&self, run: Run<M>) {
+    pub(crate) fn set_run(&self, run: Run) {
         *self.run.write() = run;
     }
 
@@ -236,7 +236,7 @@ impl<M: Machine> Group<M> {
 
     /// Returns the last entry whose effect the machine has.
     pub fn reached(&self) -> Option<LogIndex> {
-        self.jobs().reached().map(|id| LogIndex(id.index))
+        self.jobs().position.reached().map(|id| LogIndex(id.index))
     }
 
     /// True if this replica leads, as far as it knows.

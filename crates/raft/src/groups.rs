@@ -128,7 +128,7 @@ impl Groups {
             incarnation: spec.incarnation,
             replica: spec.replica,
         };
-        let run = Run::begin(spec, &jobs, &self.env, network.clone(), self.timing).await?;
+        let run = Run::begin(spec, Arc::clone(&jobs) as _, self.env.clone(), network.clone(), self.timing).await?;
         let (env, staging, halted) = (self.env.clone(), self.staging(spec.group), self.halted.clone());
         let group = Group::new(spec, Parts { env, jobs, network, staging, halted }, run);
         self.replicas.write().insert(spec.group, Arc::new(group.clone()));

@@ -141,7 +141,7 @@ impl<M: Machine> Group<M> {
     /// Returns the last entry that this replica must not give up: it is applied, or openraft knows it to be committed.
     fn settled(&self) -> Option<LogId> {
         let committed = self.log().state().committed.and_then(|id| entry::decode_log_id(&id).ok());
-        committed.into_iter().chain(self.jobs().reached()).max_by_key(|id| id.index)
+        committed.into_iter().chain(self.jobs().position.reached()).max_by_key(|id| id.index)
     }
 
     /// True if this replica has another entry in that place and knows it to be committed, or if its entry has the same

@@ -44,6 +44,7 @@
 
 mod adapter;
 mod answers;
+mod any_machine; // a machine without its type
 mod background;
 mod catch_up;
 mod commits;
@@ -61,6 +62,7 @@ mod membership;
 mod network;
 mod pace;
 mod peers;
+mod position; // entries that a machine has applied
 mod progress;
 mod pulses; // signs of life between nodes
 mod quorum; // invariant of changes of members

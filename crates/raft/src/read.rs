@@ -149,7 +149,7 @@ impl<M: Machine> Group<M> {
             let metrics = metrics.borrow_watched();
             metrics.state == ServerState::Leader && metrics.vote.leader_id == vote.leader_id
         };
-        let applied = self.jobs().applied().filter(|applied| leads && applied.leader_id == vote.leader_id)?;
+        let applied = self.jobs().position.applied().filter(|applied| leads && applied.leader_id == vote.leader_id)?;
         Some(LogIndex(applied.index))
     }
 

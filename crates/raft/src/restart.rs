@@ -1,6 +1,8 @@
 //! Successive runs of openraft for one replica. Each run is watched for failures. A replica gets a new run when it
 //! needs other timeouts.
 
+use std::sync::Arc;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -75,12 +77,14 @@ impl<M: Machine> Group<M> {
         }
         before.stopped_applying().await;
         // A run that failed in the middle of a batch of entries cannot be continued.
-        self.jobs().ended().is_none() && self.jobs().has_applied_state()
+        self.jobs().ended().is_none() && self.jobs().position.has_applied_state()
     }
 
     /// Begins the next run. Returns true if it has begun.
     pub(crate) async fn begin_run(&self, timing: Timing) -> bool {
-        match Run::begin(self.spec(), self.jobs(), self.env(), self.network().clone(), timing).await {
+        match Run::begin(self.spec(), Arc::clone(self.jobs()) as _, self.env().clone(), self.network().clone(), timing)
+            .await
+        {
             Ok(run) => self.set_run(run),
             Err(reason) => {
                 halt(self.halted(), reason);

@@ -6,48 +6,47 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use meridian_env::{Env, Halt};
 use openraft::{Config, Raft, SnapshotPolicy};
 use tokio::sync::watch;
 
 use crate::adapter::Adapter;
-use crate::background::Jobs;
+use crate::any_machine::AnyMachine;
 use crate::groups::GroupSpec;
-use crate::machine::Machine;
 use crate::network::Network;
 use crate::storage::Storage;
 use crate::timing::Timing;
 use crate::types::TypeConfig;
 
 /// A running openraft, with its timeouts.
-pub(crate) struct Run<M: Machine> {
-    pub(crate) raft: Raft<TypeConfig, Adapter<M>>,
+#[derive(Clone)]
+pub(crate) struct Run {
+    pub(crate) raft: Raft<TypeConfig, Adapter>,
     /// Closed when openraft applies no more entries.
     pub(crate) applies: watch::Receiver<()>,
     pub(crate) timing: Timing,
 }
 
-impl<M: Machine> Clone for Run<M> {
-    fn clone(&self) -> Self {
-        Self { raft: self.raft.clone(), applies: self.applies.clone(), timing: self.timing }
-    }
-}
-
-impl<M: Machine> Run<M> {
-    /// Starts a replica from the current state of its machine and its log.
-    pub(crate) async fn begin(
+impl Run {
+    /// Starts a replica from the current state of its machine and its log. The future is boxed so that openraft is
+    /// compiled here, and not in each crate that awaits it.
+    #[inline(never)]
+    pub(crate) fn begin(
         spec: GroupSpec,
-        jobs: &Arc<Jobs<M>>,
-        env: &Env,
+        machine: Arc<dyn AnyMachine>,
+        env: Env,
         network: Network,
         timing: Timing,
-    ) -> Result<Self, Halt> {
-        let storage = Storage::new(network.log.clone());
-        let adapter = Adapter::open(spec, Arc::clone(jobs), env.clone(), (storage.synced(), storage.committed()))?;
-        let (applies, config) = (adapter.alive(), Arc::new(config(network.peers.cluster(), timing)?));
-        let raft = Raft::new(spec.replica.0, config, network, storage, adapter).await;
-        let raft = raft.map_err(|error| Halt::new(format!("starting {}: {error}", spec.group)))?;
-        Ok(Self { raft, applies, timing })
+    ) -> BoxFuture<'static, Result<Self, Halt>> {
+        Box::pin(async move {
+            let storage = Storage::new(network.log.clone());
+            let adapter = Adapter::open(spec, machine, env, (storage.synced(), storage.committed()))?;
+            let (applies, config) = (adapter.alive(), Arc::new(config(network.peers.cluster(), timing)?));
+            let raft = Raft::new(spec.replica.0, config, network, storage, adapter).await;
+            let raft = raft.map_err(|error| Halt::new(format!("starting {}: {error}", spec.group)))?;
+            Ok(Self { raft, applies, timing })
+        })
     }
 
     /// Waits until openraft applies no more entries. After a shutdown, it still applies the entries that it was told to

@@ -69,7 +69,7 @@ type Snapshot = SnapshotOf<TypeConfig, Option<AppliedMark>>;
 struct Snapshotting {
     env: Env,
     jobs: Arc<Jobs<Mark>>,
-    adapter: Adapter<Mark>,
+    adapter: Adapter,
     snapshot: Arc<RwLock<Option<Snapshot>>>,
 }
 
@@ -79,7 +79,7 @@ impl Snapshotting {
         // The suite applies entries that it never appended.
         let progress = (watch::channel(Ok(u64::MAX)).1, Arc::default());
         let spec = GroupSpec { group: GroupId(1), incarnation: Incarnation(1), replica: ReplicaId(1) };
-        let adapter = Adapter::open(spec, Arc::clone(&jobs), env.clone(), progress).expect("it wrote the mark");
+        let adapter = Adapter::open(spec, Arc::clone(&jobs) as _, env.clone(), progress).expect("it wrote the mark");
         Self { env, jobs, adapter, snapshot: Arc::default() }
     }
 }

@@ -1,0 +1,49 @@
+//! A machine and its jobs without the machine's type. openraft is generic over what it drives, and would otherwise be
+//! compiled anew for each kind of machine.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use meridian_env::Halt;
+
+use crate::background::Jobs;
+use crate::machine::{Answer, AppliedMark, Entry, JobError, Machine, MachineSnapshot, ReceivedSnapshot};
+use crate::position::Position;
+use crate::types::Reply;
+
+/// The methods of [`Machine`] and of [`Jobs`] that openraft needs.
+pub(crate) trait AnyMachine: Send + Sync {
+    fn position(&self) -> &Position;
+    fn applied(&self) -> Option<AppliedMark>;
+    fn apply(&self, run: &[Entry], applied: &AppliedMark, answer: &mut Answer<'_, Reply>) -> Result<(), Halt>;
+    fn snapshot(self: Arc<Self>) -> BoxFuture<'static, Option<MachineSnapshot>>;
+    fn flush(self: Arc<Self>) -> BoxFuture<'static, Result<bool, JobError>>;
+    fn adopt(self: Arc<Self>, received: ReceivedSnapshot) -> BoxFuture<'static, Result<(), JobError>>;
+}
+
+impl<M: Machine> AnyMachine for Jobs<M> {
+    fn position(&self) -> &Position {
+        &self.position
+    }
+
+    fn applied(&self) -> Option<AppliedMark> {
+        self.machine().read().applied()
+    }
+
+    fn apply(&self, run: &[Entry], applied: &AppliedMark, answer: &mut Answer<'_, Reply>) -> Result<(), Halt> {
+        self.machine().write().apply(run, applied, &mut |place, reply| answer(place, Reply(Some(Box::new(reply)))))
+    }
+
+    fn snapshot(self: Arc<Self>) -> BoxFuture<'static, Option<MachineSnapshot>> {
+        async move { Self::snapshot(&self).await }.boxed()
+    }
+
+    fn flush(self: Arc<Self>) -> BoxFuture<'static, Result<bool, JobError>> {
+        async move { Self::flush(&self).await }.boxed()
+    }
+
+    fn adopt(self: Arc<Self>, received: ReceivedSnapshot) -> BoxFuture<'static, Result<(), JobError>> {
+        async move { Self::adopt(&self, received).await }.boxed()
+    }
+}
