@@ -1,37 +1,31 @@
-//! Runs queries as text over a database without rows.
+//! Answers queries as text over a few rows, as the tests of the languages do.
 
-use std::sync::Arc;
+#[path = "../../crates/language/tests/language/world.rs"]
+#[expect(dead_code, reason = "the tests use the rest")]
+mod world;
 
-use meridian_language::{Answer, Catalogue, DatabaseEntry, Fields, Step};
-use meridian_types::FieldType;
+use std::sync::{Arc, LazyLock};
 
-/// Steps after which an answer without rows must have ended.
-const STEPS_MAX: usize = 100_000;
+use meridian_language::{Answer, Catalogue};
+use meridian_types::{Failure, Timestamp};
+use world::World;
 
-/// A database `d` with a measurement `m`.
-#[derive(Debug)]
-pub struct Empty;
+/// Rows of all types, with gaps, and at the ends of time and of numbers.
+const ROWS: &str = r#"
+m,host=a,site=Łódź f=1.5,i=3i,u=7u,s="on",b=true 1767225600
+m,host=a,site=Łódź f=-1e308,i=9223372036854775807i,s="" 1767225630
+m,host=a,site=Łódź i=-9223372036854775808i,u=18446744073709551615u,b=false 1767229200
+m,host=b f=1e308,i=0i,s="ä,\"" 1767225600
+m,host=b f=0 -9214560000
+m,host=b f=2 9214646399
+n,host=a,le=0.5 f=4 1767225600"#;
 
-impl Catalogue for Empty {
-    fn databases(&self) -> Vec<DatabaseEntry> {
-        vec![DatabaseEntry { name: "d".into(), id: 1, retention: Default::default() }]
+static WORLD: LazyLock<Arc<World>> = LazyLock::new(|| Arc::new(World::load(ROWS)));
+
+/// Begins a query on the day after these rows, and takes its whole answer. The database is called `answers`.
+pub fn take_all<A: Answer + 'static>(begin: impl FnOnce(Arc<dyn Catalogue>, Timestamp) -> Result<A, Failure>) {
+    let now = Timestamp::default().saturating_add(1_767_312_000_000_000_000);
+    if let Ok(answer) = begin(Arc::clone(&WORLD) as _, now) {
+        drop(WORLD.parts(Box::new(answer), 2, &mut drop));
     }
-
-    fn measurements(&self, database: &str) -> Option<Vec<(String, Fields)>> {
-        let fields = [("f", FieldType::F64), ("i", FieldType::I64), ("s", FieldType::Str), ("b", FieldType::Bool)];
-        let fields = fields.map(|(name, field_type)| (name.to_owned(), field_type)).into();
-        (database == "d").then(|| vec![("m".to_owned(), Arc::new(fields))])
-    }
-}
-
-/// Takes all steps of an answer. Panics if it does not end.
-pub fn take_all(mut run: impl Answer) {
-    for _ in 0..STEPS_MAX {
-        match run.next() {
-            Ok(Step::Names(_)) => drop(run.names(Vec::new())),
-            Ok(Step::End) | Err(_) => return,
-            Ok(Step::Scan(_) | Step::Change(_) | Step::Part(_)) => {}
-        }
-    }
-    panic!("the answer does not end");
 }

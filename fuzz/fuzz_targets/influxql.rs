@@ -1,16 +1,13 @@
-//! Fuzzes the parser and the planner of InfluxQL, and the answer over a database without rows.
+//! Fuzzes InfluxQL from the text to the answer. The length of the text chooses the format.
 #![no_main]
 
 mod answer;
 
-use std::sync::Arc;
-
-use meridian_language::{InfluxqlQuery, InfluxqlRun, Stop};
-use meridian_types::Timestamp;
+use meridian_language::{Format, InfluxqlQuery, InfluxqlRun, Stop};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
-    let query = InfluxqlQuery { text: text.into(), may_change: true, database: "d".into(), ..Default::default() };
-    if let Ok(run) = InfluxqlRun::new(query, Arc::new(answer::Empty), Timestamp::default(), Stop::default()) {
-        answer::take_all(run);
-    }
+    let format = [Format::Json, Format::Chunks(2), Format::Csv][text.len() % 3];
+    let database = "answers".into();
+    let query = InfluxqlQuery { text: text.into(), database, format, may_change: true, ..Default::default() };
+    answer::take_all(|catalogue, now| InfluxqlRun::new(query, catalogue, now, Stop::default()));
 });

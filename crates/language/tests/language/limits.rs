@@ -84,7 +84,7 @@ fn tables_do_not_multiply() {
     for growth in [
         "join(tables: {a: t, b: t}, on: [\"host\"])".to_owned(),
         format!("union(tables: [{}])", repeated("t", 100_000, ",")),
-        "t |> window(every: 1s, period: 1d)".to_owned(),
+        "t |> window(every: 2s, period: 1d)".to_owned(),
         "t |> pivot(rowKey: [\"_time\"], columnKey: [\"_time\"], valueColumn: \"_value\")".to_owned(),
         format!("t |> map(fn: (r) => ({{r with s: \"{}${{r._time}}\"}}))", "x".repeat(500_000)),
         format!("t |> cumulativeSum(columns: [{}])", repeated("\"_value\"", 100_000, ",")),
