@@ -1,9 +1,8 @@
 //! Successive runs of openraft for one replica. Each run is watched for failures. A replica gets a new run when it
 //! needs other timeouts.
 
-use std::sync::Arc;
-
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_env::Halt;

@@ -87,7 +87,7 @@ fn tables_do_not_multiply() {
         "t |> window(every: 2s, period: 1d)".to_owned(),
         "t |> pivot(rowKey: [\"_time\"], columnKey: [\"_time\"], valueColumn: \"_value\")".to_owned(),
         format!("t |> map(fn: (r) => ({{r with s: \"{}${{r._time}}\"}}))", "x".repeat(500_000)),
-        format!("t |> cumulativeSum(columns: [{}])", repeated("\"_value\"", 100_000, ",")),
+        format!("t |> toFloat() |> cumulativeSum(columns: [{}])", repeated("\"_value\"", 100_000, ",")),
     ] {
         flux_says(&format!("{many}{growth}"), MEMORY);
     }
