@@ -26,7 +26,7 @@ use crate::tombstone::{self, Tombstone};
 const SAMPLE_SERIES: usize = 32;
 
 /// The blocks, the frozen memtable and the tombstones of one database at one moment. The files stay while this lives.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(crate) struct Sources {
     /// Blocks that overlap in time are in log order.
     blocks: Vec<Arc<StoredBlock>>,

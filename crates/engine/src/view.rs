@@ -33,7 +33,7 @@ const SERIES_ROWS: u64 = 16;
 const LOOKUP_ROWS: u64 = 256;
 
 /// The series that a plan asks for, as of one moment.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct View {
     /// `None` if everything in the plan's range is expired.
     range: Option<TimeRange>,
@@ -74,6 +74,10 @@ impl Engine {
     /// has another type here than in the plan has no values.
     pub fn view(&self, database: DatabaseId, plan: &Plan) -> View {
         let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&*plan.measurement));
+        let matching =
+            measurement.map(|measurement| measurement.postings().matching(&plan.matchers, &keys(&self.series)));
+        // Most shards have none of the series that a short query asks for.
+        let Some(matching) = matching.filter(|numbers| !numbers.is_empty()) else { return View::default() };
         let stored =
             |name: &str, field_type: FieldType| measurement?.column(name).and_then(|column| column.read_as(field_type));
         let fields: Vec<Option<FieldColumn>> = plan.read_fields().map(|(name, kind)| stored(name, kind)).collect();
@@ -88,11 +92,10 @@ impl Engine {
         let range = self.visible_range(database, plan.range);
         let sources = self.sources(database, range.unwrap_or(plan.range));
         let may_have_rows = |series: &Series| !sources.is_empty() || series.overlaps(plan.range);
-        let series = measurement
-            .filter(|_| range.is_some() && fields.iter().any(Option::is_some))
-            .map(|measurement| measurement.postings().matching(&plan.matchers, &keys(&self.series)))
+        let has_values = range.is_some() && fields.iter().any(Option::is_some);
+        let series = matching
             .into_iter()
-            .flatten()
+            .filter(|_| has_values)
             .filter_map(|number| self.series[number.0 as usize].as_ref())
             .filter(|series| may_have_rows(series) && plan.may_hold(series.key()))
             .cloned()

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 use crate::network::RpcError;
 use crate::peers::Peers;
-use crate::types::{Membership, Vote};
+use crate::types::{StoredMembership, Vote};
 use crate::wire;
 
 /// A confirmation is late after this time, plus four times the usual time of the node.
@@ -35,22 +35,28 @@ const STALE_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct Claim {
     vote: Vote,
     group: v1::GroupRef,
-    /// All voters except this node's, with their nodes.
-    others: BTreeMap<u64, NodeId>,
-    /// Voters of each configuration. A majority of every configuration is needed.
-    configs: Vec<BTreeSet<u64>>,
-    /// Voters that still hold the vote, this replica included.
+    /// A majority of every configuration is needed.
+    membership: Arc<StoredMembership>,
+    /// Other voters that still hold the vote.
     held: BTreeSet<u64>,
 }
 
 impl Claim {
     /// Makes the claim of the replica `group.from`, whose own log holds the vote.
-    pub(crate) fn new(vote: Vote, group: v1::GroupRef, membership: &Membership) -> Self {
-        let node = |id: &u64| membership.get_node(id).map(|member| (*id, member.node));
-        let others = membership.voter_ids().filter(|id| *id != group.from);
-        let others = others.filter_map(|id| node(&id)).collect();
-        let held = BTreeSet::from([group.from]);
-        Self { vote, group, others, configs: membership.get_joint_config().clone(), held }
+    pub(crate) fn new(vote: Vote, group: v1::GroupRef, membership: Arc<StoredMembership>) -> Self {
+        Self { vote, group, membership, held: BTreeSet::new() }
+    }
+
+    /// Returns the voters of each configuration.
+    fn configs(&self) -> &[BTreeSet<u64>] {
+        self.membership.membership().get_joint_config()
+    }
+
+    /// Returns all voters except this node's, with their nodes.
+    fn others(&self) -> impl Iterator<Item = (u64, NodeId)> {
+        let membership = self.membership.membership();
+        let others = membership.voter_ids().filter(|id| *id != self.group.from);
+        others.filter_map(|id| Some((id, membership.get_node(&id)?.node)))
     }
 
     /// Returns the vote by which the replica leads.
@@ -62,11 +68,12 @@ impl Claim {
     pub(crate) fn to_proto(&self) -> v1::Claim {
         let voters = |ids: &BTreeSet<u64>| v1::Voters { replicas: ids.iter().copied().collect() };
         let (shard, replica, term) = (self.group.group, self.group.from, self.vote.leader_id.term);
-        v1::Claim { shard, replica, term, configurations: self.configs.iter().map(voters).collect() }
+        v1::Claim { shard, replica, term, configurations: self.configs().iter().map(voters).collect() }
     }
 
     fn is_confirmed(&self) -> bool {
-        self.configs.iter().all(|voters| 2 * voters.intersection(&self.held).count() > voters.len())
+        let holds = |replica: &&u64| **replica == self.group.from || self.held.contains(replica);
+        self.configs().iter().all(|voters| 2 * voters.iter().filter(holds).count() > voters.len())
     }
 
     fn ask(&self, replica: u64) -> v1::Leadership {
@@ -86,7 +93,7 @@ type VotersOnNode = Vec<(usize, u64)>;
 pub(crate) async fn confirm(peers: &Arc<Peers>, mut claims: Vec<Claim>) -> Result<(), (GroupId, String)> {
     let mut by_node: BTreeMap<NodeId, VotersOnNode> = BTreeMap::new();
     for (index, claim) in claims.iter().enumerate().filter(|(_, claim)| !claim.is_confirmed()) {
-        claim.others.iter().for_each(|(replica, node)| by_node.entry(*node).or_default().push((index, *replica)));
+        claim.others().for_each(|(replica, node)| by_node.entry(node).or_default().push((index, replica)));
     }
     let clock = Arc::clone(peers.clock());
     let (now, confirm_times) = (clock.now(), peers.confirm_times());
@@ -194,7 +201,7 @@ mod tests {
     use openraft::impls::leader_id_adv::LeaderId;
 
     use super::*;
-    use crate::types::Member;
+    use crate::types::{Member, Membership};
 
     fn claim(configs: &[&[u64]]) -> Claim {
         let configs: Vec<BTreeSet<u64>> = configs.iter().map(|ids| ids.iter().copied().collect()).collect();
@@ -202,7 +209,11 @@ mod tests {
         let nodes: BTreeMap<u64, Member> = ids.iter().map(|id| (*id, Member { node: NodeId(*id as u32) })).collect();
         let membership = Membership::new(configs, nodes).expect("every voter has its node");
         let vote = Vote { leader_id: LeaderId { term: 3, node_id: 1 }, committed: true };
-        Claim::new(vote, v1::GroupRef { group: 7, incarnation: 1, from: 1, to: 0 }, &membership)
+        Claim::new(
+            vote,
+            v1::GroupRef { group: 7, incarnation: 1, from: 1, to: 0 },
+            Arc::new(StoredMembership::new(None, membership)),
+        )
     }
 
     fn confirmed(mut claim: Claim, by: &[u64]) -> bool {
@@ -258,7 +269,7 @@ mod tests {
     #[test]
     fn each_other_voter_is_asked_for_itself() {
         let claim = claim(&[&[1, 2, 3], &[1, 4]]);
-        assert_eq!(claim.others.keys().copied().collect::<Vec<_>>(), [2, 3, 4]);
+        assert_eq!(claim.others().map(|(replica, _)| replica).collect::<Vec<_>>(), [2, 3, 4]);
         let asked = claim.ask(4);
         assert_eq!(asked.group.map(|group| (group.group, group.from, group.to)), Some((7, 1, 4)));
         assert_eq!(asked.vote.map(|vote| (vote.term, vote.replica)), Some((3, 1)));

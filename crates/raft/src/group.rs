@@ -81,12 +81,17 @@ pub struct GroupStatus {
 /// Handle to this node's replica of one group. Clones share the replica.
 pub struct Group<M: Machine> {
     spec: GroupSpec,
-    parts: Arc<Parts<M>>,
-    run: Arc<RwLock<Run>>,
+    shared: Arc<Shared<M>>,
+}
+
+/// The state behind all handles to a replica. It is one allocation, because each read clones many handles.
+struct Shared<M> {
+    parts: Parts<M>,
+    run: RwLock<Run>,
     /// Held while one run of openraft is replaced by the next, or ends for good.
-    run_lock: Arc<Mutex<()>>,
-    progress: Arc<Progress>,
-    pace: Arc<Pace>,
+    run_lock: Mutex<()>,
+    progress: Progress,
+    pace: Pace,
 }
 
 /// The parts of a replica that stay the same over all runs of openraft.
@@ -100,8 +105,7 @@ pub(crate) struct Parts<M> {
 
 impl<M: Machine> Clone for Group<M> {
     fn clone(&self) -> Self {
-        let (run, run_lock, progress) = (Arc::clone(&self.run), Arc::clone(&self.run_lock), Arc::clone(&self.progress));
-        Self { spec: self.spec, parts: Arc::clone(&self.parts), run, run_lock, progress, pace: Arc::clone(&self.pace) }
+        Self { spec: self.spec, shared: Arc::clone(&self.shared) }
     }
 }
 
@@ -113,58 +117,58 @@ impl<M: Machine> std::fmt::Debug for Group<M> {
 
 impl<M: Machine> Group<M> {
     pub(crate) fn new(spec: GroupSpec, parts: Parts<M>, run: Run) -> Self {
-        let (run_lock, progress, pace) = (Arc::default(), Arc::default(), Arc::default());
-        let group = Self { spec, parts: Arc::new(parts), run: Arc::new(RwLock::new(run)), run_lock, progress, pace };
+        let (run_lock, progress, pace) = Default::default();
+        let group = Self { spec, shared: Arc::new(Shared { parts, run: RwLock::new(run), run_lock, progress, pace }) };
         group.watch();
         group
     }
 
     pub(crate) fn raft(&self) -> Raft<TypeConfig, Adapter> {
-        self.run.read().raft.clone()
+        self.shared.run.read().raft.clone()
     }
 
     pub(crate) fn run(&self) -> Run {
-        self.run.read().clone()
+        self.shared.run.read().clone()
     }
 
     pub(crate) fn set_run(&self, run: Run) {
-        *self.run.write() = run;
+        *self.shared.run.write() = run;
     }
 
     pub(crate) fn pace(&self) -> &Pace {
-        &self.pace
+        &self.shared.pace
     }
 
     pub(crate) fn run_lock(&self) -> &Mutex<()> {
-        &self.run_lock
+        &self.shared.run_lock
     }
 
     pub(crate) fn network(&self) -> &Network {
-        &self.parts.network
+        &self.shared.parts.network
     }
 
     pub(crate) fn halted(&self) -> &watch::Sender<Option<Halt>> {
-        &self.parts.halted
+        &self.shared.parts.halted
     }
 
     pub(crate) fn env(&self) -> &Env {
-        &self.parts.env
+        &self.shared.parts.env
     }
 
     pub(crate) fn jobs(&self) -> &Arc<Jobs<M>> {
-        &self.parts.jobs
+        &self.shared.parts.jobs
     }
 
     pub(crate) fn log(&self) -> &GroupLog {
-        &self.parts.network.log
+        &self.shared.parts.network.log
     }
 
     pub(crate) fn peers(&self) -> &Arc<Peers> {
-        &self.parts.network.peers
+        &self.shared.parts.network.peers
     }
 
     pub(crate) fn staging(&self) -> &SnapshotStaging {
-        &self.parts.staging
+        &self.shared.parts.staging
     }
 
     /// Returns the ids of the group and the replica.
@@ -174,7 +178,7 @@ impl<M: Machine> Group<M> {
 
     /// Returns the machine. Hold the lock for a short time only, because apply waits for it.
     pub fn machine(&self) -> &RwLock<M> {
-        self.parts.jobs.machine()
+        self.shared.parts.jobs.machine()
     }
 
     /// Forms the group with these members, unless this replica has entries already. Returns false if it has none but
@@ -199,7 +203,7 @@ impl<M: Machine> Group<M> {
         }
         let raft = self.raft();
         let clock = &*self.env().clock;
-        let waiting = self.progress.begin(clock.now());
+        let waiting = self.shared.progress.begin(clock.now());
         let write = || raft.client_write(Command { header, payload: payload.clone() });
         let ended = self.with_lease(at, write).await;
         if ended.is_ok() {
@@ -221,7 +225,7 @@ impl<M: Machine> Group<M> {
 
     /// Returns the time for which proposals have been waiting here without any of them ending; zero if none is waiting.
     pub fn stalled(&self) -> Duration {
-        self.progress.stalled(self.env().clock.now())
+        self.shared.progress.stalled(self.env().clock.now())
     }
 
     /// Returns the time for which the node's log has waited for one write to the disk; zero if it does not wait.
@@ -321,7 +325,7 @@ impl<M: Machine> Group<M> {
     /// gets a snapshot. Otherwise one that catches up could be overtaken again and again.
     pub async fn purge(&self, keep_bytes: u64) -> Result<(), Halt> {
         let Some(mut upto) = self.log().index_keeping(keep_bytes) else { return Ok(()) };
-        let sent = self.parts.network.transfers.needed_after(self.spec.group);
+        let sent = self.shared.parts.network.transfers.needed_after(self.spec.group);
         if let Some(needed_after) = sent.into_iter().chain(self.slowest_follower()).min() {
             let bound = self.log().index_keeping(keep_bytes.saturating_mul(TAILS_MAX));
             upto = upto.min(bound.map_or(needed_after, |bound| bound.max(needed_after)));
@@ -343,7 +347,7 @@ impl<M: Machine> Group<M> {
     /// Returns the damage that was found in this replica's files while they were sent as a snapshot. Each finding is
     /// returned once. The replica must then leave service, or other replicas wait for that snapshot for ever.
     pub fn take_suspicion(&self) -> Option<String> {
-        self.parts.network.transfers.take_suspicion(self.spec.group, self.spec.replica)
+        self.shared.parts.network.transfers.take_suspicion(self.spec.group, self.spec.replica)
     }
 
     /// Returns the bytes of the entries in the log.
@@ -394,7 +398,7 @@ impl<M: Machine> Group<M> {
     pub async fn shutdown(&self) {
         let clock = &*self.env().clock;
         // A run that is being replaced may itself wait for space in the log, so this wait has a limit.
-        let _lock = deadline(clock, clock.now() + STOP_MAX, self.run_lock.lock()).await;
+        let _lock = deadline(clock, clock.now() + STOP_MAX, self.shared.run_lock.lock()).await;
         let run = self.run();
         match deadline(clock, clock.now() + STOP_MAX, run.raft.shutdown()).await {
             Ok(Ok(())) => {}

@@ -2,6 +2,7 @@
 //! the complete result, so that the next leader can repeat it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_env::{Elapsed, Instant};
@@ -221,10 +222,10 @@ impl<M: Machine> Group<M> {
         nodes.filter_map(|node| Some((node, self.peers().distances().to(node)?))).collect()
     }
 
-    pub(crate) fn effective(&self) -> StoredMembership {
+    pub(crate) fn effective(&self) -> Arc<StoredMembership> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
-        StoredMembership::clone(&metrics.membership_config)
+        Arc::clone(&metrics.membership_config)
     }
 
     fn check_leads(&self) -> Result<(), MembershipError> {

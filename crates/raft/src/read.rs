@@ -95,6 +95,8 @@ impl<M: Machine> Group<M> {
         let is_stale = Mutant::StaleRead.is_planted() && groups.iter().all(Self::is_leader);
         let (indexes, claims): (Vec<_>, Vec<_>) = if is_stale {
             groups.iter().map(|group| (group.status().applied.unwrap_or_default(), None)).unzip()
+        } else if let Some(settled) = groups.iter().map(Self::settled_read_point).collect::<Option<Vec<_>>>() {
+            settled.into_iter().map(|(index, claim)| (index, Some(claim))).unzip()
         } else {
             let read = try_join_all(groups.iter().map(|group| group.read_point(until)));
             deadline(&*groups[0].env().clock, until, read).await.map_err(late(specs[0]))??.into_iter().unzip()
@@ -105,24 +107,19 @@ impl<M: Machine> Group<M> {
 
     /// Returns the last vote in this replica's log, for a client that must confirm a read of the group's leader.
     pub fn held_vote(&self) -> Option<v1::HeldVote> {
-        let vote = entry::decode_vote(&self.log().state().vote?).ok()?.leader_id;
+        let vote = entry::decode_vote(&self.log().vote()?).ok()?.leader_id;
         let (shard, replica) = (self.spec().group.0, self.spec().replica.0);
         Some(v1::HeldVote { shard, replica, leader: vote.node_id, term: vote.term })
     }
 
     /// Returns the read index, which the machine has reached, and the claim that a majority must still confirm. There
     /// is no claim if a majority has confirmed already.
-    ///
-    /// The vote is read before the index. Otherwise, an index of an earlier term could be combined with a later vote,
-    /// and would lack writes that were acknowledged between the two.
     async fn read_point(&self, until: Instant) -> Result<(LogIndex, Option<Claim>), FailedRead> {
+        if let Some((index, claim)) = self.settled_read_point() {
+            return Ok((index, Some(claim)));
+        }
         if self.is_damaged() {
             return Err((self.spec(), ReadError::Moved(None)));
-        }
-        if let Some(claim) = self.claim()
-            && let Some(index) = self.applied_as_leader(claim.vote())
-        {
-            return Ok((index, Some(claim)));
         }
         // This replica does not lead, or was elected just now. openraft reports the leader, or asks the other replicas
         // itself.
@@ -136,6 +133,15 @@ impl<M: Machine> Group<M> {
         let ready = linearizer.await_ready(&self.raft()).await;
         let state = ready.map_err(|error| (self.spec(), ReadError::Unconfirmed(error.to_string())))?;
         Ok((LogIndex(state.applied().map_or(0, |id| id.index)), None))
+    }
+
+    /// Returns the read index and the claim of a leader that has applied an entry of its own term.
+    ///
+    /// The vote is read before the index. Otherwise, an index of an earlier term could be combined with a later vote,
+    /// and would lack writes that were acknowledged between the two.
+    fn settled_read_point(&self) -> Option<(LogIndex, Claim)> {
+        let claim = self.claim().filter(|_| !self.is_damaged())?;
+        Some((self.applied_as_leader(claim.vote())?, claim))
     }
 
     /// Returns the last applied index if this replica leads under `vote`. It must have become leader after this process
@@ -156,9 +162,9 @@ impl<M: Machine> Group<M> {
     /// Returns this replica's claim to lead, if the last vote in its log is its own.
     fn claim(&self) -> Option<Claim> {
         let spec = self.spec();
-        let vote = entry::decode_vote(&self.log().state().vote?).ok()?;
+        let vote = entry::decode_vote(&self.log().vote()?).ok()?;
         let (replica, group, incarnation) = (spec.replica.0, spec.group.0, spec.incarnation.0);
         let own = v1::GroupRef { group, incarnation, from: replica, to: replica };
-        (vote.leader_id.node_id == replica).then(|| Claim::new(vote, own, self.effective().membership()))
+        (vote.leader_id.node_id == replica).then(|| Claim::new(vote, own, self.effective()))
     }
 }

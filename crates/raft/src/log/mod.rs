@@ -217,6 +217,11 @@ impl GroupLog {
         self.shared.state(self.key)
     }
 
+    /// Returns the last vote, as [`GroupLog::state`] does.
+    pub(crate) fn vote(&self) -> Option<Bytes> {
+        self.shared.vote(self.key)
+    }
+
     /// Queues entries. They must follow the last entry without a gap (asserted), and can be read immediately. `done` is
     /// called after their sync. Over all groups, callbacks run in the order of the calls.
     pub(crate) fn append(&self, entries: Vec<LogEntry>, done: LogCallback) {

@@ -153,6 +153,10 @@ impl SharedLog {
         GroupState { vote, committed, purged, last: next.checked_sub(1) }
     }
 
+    pub(super) fn vote(&self, key: Key) -> Option<Bytes> {
+        self.state.lock().groups.get(&key)?.metadata.vote.clone()
+    }
+
     /// Returns the bytes of a group's entries that are not purged.
     pub(super) fn bytes_of(&self, key: Key) -> u64 {
         self.state.lock().groups.get(&key).map_or(0, GroupIndex::bytes)
