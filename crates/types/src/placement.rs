@@ -52,7 +52,10 @@ impl SlotTable {
         if owners.len() != SLOTS || owners.iter().any(|s| s.0 == 0) {
             return Err(SlotTableError(owners.len()));
         }
-        let shards: BTreeSet<_> = owners.iter().copied().collect();
+        // Few shards own many slots each. Sorting all slots would be most of the cost of a router's first map.
+        let mut seen = [ShardId(0); 4_096];
+        let is_new = |shard: &ShardId| std::mem::replace(&mut seen[shard.0 as usize % 4_096], *shard) != *shard;
+        let shards: BTreeSet<_> = owners.iter().copied().filter(is_new).collect();
         Ok(Self { owners: owners.into(), shards: shards.into_iter().collect() })
     }
 
@@ -101,4 +104,15 @@ pub struct Epoch {
     pub range: TimeRange,
     /// Owner of each slot.
     pub table: SlotTable,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_lists_each_owner_once() {
+        let owners = [4_097, 1, u32::MAX, 4_096, 1, 8_192].map(ShardId).into_iter().cycle().take(SLOTS).collect();
+        assert_eq!(SlotTable::new(owners).expect("valid").shards(), [1, 4_096, 4_097, 8_192, u32::MAX].map(ShardId));
+    }
 }
