@@ -71,6 +71,11 @@ pub trait Answer: Send {
     /// True if the last part was complete before all rows were used. [`Answer::rows`] then goes on without new ones.
     fn has_rows_left(&self) -> bool;
 
+    /// False once the rest of the scan is of no use, because its statement has failed.
+    fn wants_rows(&self) -> bool {
+        true
+    }
+
     /// Takes some of the names that were asked for.
     fn names(&mut self, names: Vec<String>) -> Result<(), Failure>;
 

@@ -1,4 +1,4 @@
-//! Drives a [`Machine`](crate::Machine) for openraft. Entries are applied in batches, outside the async threads, and never before this
+//! Drives a machine for openraft. Entries are applied in batches, outside the async threads, and never before this
 //! replica's own log has synced them.
 //!
 //! A snapshot consists of the files that the machine's last flush left on disk. No snapshot is made for openraft alone,

@@ -245,7 +245,7 @@ impl RouterState {
             Err(failure) => return Ok((answer, Err(failure))),
         };
         let mut rows = 0;
-        while !merged.is_done() {
+        while !merged.is_done() && answer.wants_rows() {
             let mut some: Vec<Row> = match merged.next(&self.env).await {
                 Ok(some) => some,
                 Err(failure) => return Ok((answer, Err(failure))),

@@ -121,12 +121,10 @@ impl InfluxqlRun {
         budget.check()?;
         let change = |change| Ok(StatementRun::Changes([change].into()));
         match statement {
-            Statement::Select(select) => Ok(StatementRun::Select(Box::new(SelectRun::new(
-                &self.context,
-                *select,
-                Times::default(),
-                &mut budget,
-            )?))),
+            Statement::Select(select) => {
+                let select = SelectRun::new(&self.context, *select, Times::default(), &mut budget)?;
+                Ok(StatementRun::Select(Box::new(select)))
+            }
             Statement::Show(show) => Ok(StatementRun::Show(Box::new(ShowRun::new(&self.context, show)?))),
             Statement::CreateDatabase { name, retention } => {
                 change(Change::CreateDatabase { name: name.to_string(), retention: kept_for(retention)? })
@@ -269,7 +267,7 @@ impl Answer for InfluxqlRun {
     }
 
     fn rows(&mut self, rows: Vec<Row>) -> Result<Option<Vec<u8>>, Failure> {
-        if let StatementRun::Select(_) = self.current {
+        if self.wants_rows() {
             self.rows.extend(rows);
         }
         self.drain()?;
@@ -279,6 +277,10 @@ impl Answer for InfluxqlRun {
 
     fn has_rows_left(&self) -> bool {
         !self.rows.is_empty()
+    }
+
+    fn wants_rows(&self) -> bool {
+        matches!(self.current, StatementRun::Select(_))
     }
 
     fn names(&mut self, names: Vec<String>) -> Result<(), Failure> {
