@@ -4,7 +4,7 @@
 #[expect(dead_code, reason = "the tests use the rest")]
 mod world;
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use meridian_language::{Answer, Catalogue};
 use meridian_types::{Failure, Timestamp};
@@ -20,12 +20,11 @@ m,host=b f=0 -9214560000
 m,host=b f=2 9214646399
 n,host=a,le=0.5 f=4 1767225600"#;
 
-static WORLD: LazyLock<Arc<World>> = LazyLock::new(|| Arc::new(World::load(ROWS)));
-
 /// Begins a query on the day after these rows, and takes its whole answer. The database is called `answers`.
 pub fn take_all<A: Answer + 'static>(begin: impl FnOnce(Arc<dyn Catalogue>, Timestamp) -> Result<A, Failure>) {
+    let world = Arc::new(World::load(ROWS));
     let now = Timestamp::default().saturating_add(1_767_312_000_000_000_000);
-    if let Ok(answer) = begin(Arc::clone(&WORLD) as _, now) {
-        drop(WORLD.parts(Box::new(answer), 2, &mut drop));
+    if let Ok(answer) = begin(Arc::clone(&world) as _, now) {
+        drop(world.parts(Box::new(answer), 2, &mut drop));
     }
 }
