@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use meridian_env::{Elapsed, Instant, deadline};
 use meridian_proto::v1;
-use meridian_types::{LogIndex, Mutant, NodeId};
+use meridian_types::{GroupId, LogIndex, Mutant, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{ReadPolicy, ServerState};
@@ -121,8 +121,8 @@ impl<M: Machine> Group<M> {
         if self.is_damaged() {
             return Err((self.spec(), ReadError::Moved(None)));
         }
-        // This replica does not lead, or was elected just now. openraft reports the leader, or asks the other replicas
-        // itself.
+        // This replica does not lead, was elected just now, or may lag. openraft reports the leader, or asks the other
+        // replicas itself.
         let linearizer = match self.raft().get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => linearizer,
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
@@ -141,7 +141,11 @@ impl<M: Machine> Group<M> {
     /// and would lack writes that were acknowledged between the two.
     fn settled_read_point(&self) -> Option<(LogIndex, Claim)> {
         let claim = self.claim().filter(|_| !self.is_damaged())?;
-        Some((self.applied_as_leader(claim.vote())?, claim))
+        let index = self.applied_as_leader(claim.vote())?;
+        // Routers watch the catalogue on followers too, which apply an entry before a leader with a slow disk does. A
+        // write may rely on it by then. So while entries are not applied here, the read index is the commit index.
+        let may_lag = self.spec().group == GroupId::META && self.log().state().last > Some(index.0);
+        (!may_lag).then_some((index, claim))
     }
 
     /// Returns the last applied index if this replica leads under `vote`. It must have become leader after this process
