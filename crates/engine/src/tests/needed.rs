@@ -46,7 +46,11 @@ pub(super) fn check(engine: &Engine, database: DatabaseId) {
 
         let (view, needed, mut budget) = (engine.view(database, plan), NeededRange::of(plan), u64::MAX);
         assert_eq!(view.read_inline(&needed, &mut 0).is_some(), view.is_empty(), "each series has a cost");
-        let rows = view.read_inline(&needed, &mut budget).expect("simulated files are in memory");
+        let Some(rows) = view.read_inline(&needed, &mut budget) else {
+            // The simulated disk keeps few files open, and an inline read opens none.
+            assert!(engine.sources(database, plan.range).blocks() > 1, "the only file was read just now");
+            continue;
+        };
         let of_inline = execute(plan, rows.into_iter(), &needed).expect("small").map(sent);
         assert_eq!(of_all, of_inline.collect::<Vec<_>>(), "{plan:?}");
     }
