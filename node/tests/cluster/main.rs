@@ -161,13 +161,16 @@ fn inspect_one(env: &Env, dir: &Path, runs: bool) {
 async fn hand_over(env: &Env, cluster: &Cluster) {
     let map = cluster.map();
     let shard = map.databases["db"].shards_in(TimeRange::ALL)[0];
+    let takes_over = async |to: NodeId| {
+        let first = cluster.transfer_leader(&context(env), shard, to).await.expect("it takes over");
+        let again = cluster.transfer_leader(&context(env), shard, to).await.expect("it leads");
+        let status = cluster.node_status(&context(env), to).await.expect("it answers");
+        let leads = status.groups.iter().any(|group| group.group == shard.0 && group.role == "leader");
+        leads && !again.changed && again.term >= first.term
+    };
     for to in map.nodes.keys() {
-        let first = cluster.transfer_leader(&context(env), shard, *to).await.expect("it takes over");
-        let again = cluster.transfer_leader(&context(env), shard, *to).await.expect("it leads");
-        assert!(!again.changed && again.term >= first.term, "{first:?}, {again:?}");
-        let status = cluster.node_status(&context(env), *to).await.expect("it answers");
-        let role = status.groups.iter().find(|group| group.group == shard.0).map(|group| &*group.role);
-        assert_eq!(role, Some("leader"));
+        // After its start, the preferred node takes the shard back once, at any moment.
+        assert!(takes_over(*to).await || takes_over(*to).await, "{to} does not stay the leader");
     }
     let nowhere = cluster.transfer_leader(&context(env), shard, NodeId(9)).await;
     assert_eq!(nowhere.expect_err("it has no replica").code, Code::NoGroup);
