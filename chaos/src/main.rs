@@ -141,6 +141,9 @@ enum Command {
         /// Stories that run at a time
         #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
         jobs: u16,
+        /// A fault to plant in the product, for a single story
+        #[arg(long, value_name = "NAME", value_parser = mutants::named)]
+        mutant: Option<Mutant>,
     },
     /// Start a cluster of real processes, let the machine break it, and demand the same of it
     Real(real::Options),
@@ -210,8 +213,8 @@ fn main() -> ExitCode {
             sweep::run(seeds, length.seconds, jobs, ledger)
         }
         Command::Verify { seeds, length } => verify::run(seeds, length.seconds),
-        Command::Script { files, seed, trace, events, jobs } => {
-            script(files, seed, (trace.as_deref(), events.as_deref()), jobs)
+        Command::Script { files, seed, trace, events, jobs, mutant } => {
+            script(files, (seed, mutant), (trace.as_deref(), events.as_deref()), jobs)
         }
         Command::Real(options) => real::run(options),
         Command::Judge { history } => real::judge(&history),
@@ -255,18 +258,20 @@ fn run(
 
 fn script(
     files: Vec<PathBuf>,
-    seed: Option<u64>,
+    (seed, mutant): (Option<u64>, Option<Mutant>),
     (trace, filter): (Option<&str>, Option<&str>),
     jobs: u16,
 ) -> io::Result<u8> {
     match &files[..] {
         [file] => {
+            mutant.into_iter().for_each(Mutant::plant);
             let mut events = trace::start(trace, filter)?;
             let code = story::run(file, seed)?;
             events.flush()?;
             Ok(code)
         }
         _ if trace.is_some() => Err(io::Error::other("a trace is of one story: name one file")),
+        _ if mutant.is_some() => Err(io::Error::other("a fault is planted in one story: name one file")),
         _ => story::run_each(files, seed, jobs),
     }
 }

@@ -1,4 +1,5 @@
 //! Checks that the judge finds bugs: plants each known fault in the product, and runs seeds until one fails.
+//! Few random seeds meet some of the faults, so these are planted in a story that brings them about.
 
 use std::io;
 use std::process::{Command, Output};
@@ -26,24 +27,36 @@ pub(crate) fn run(mutants: &[Mutant], seeds: u64, seconds: u64) -> io::Result<u8
 /// Returns the first seed that fails with the fault planted, and its message.
 fn found(mutant: Mutant, seeds: u64, seconds: u64) -> io::Result<Option<(u64, String)>> {
     for seed in 1..=seeds {
-        let output = once(seed, seconds, Some(mutant))?;
+        let output = once(seed, seconds, mutant, true)?;
         // A seed that also fails without the fault has found nothing.
-        if output.status.success() || !once(seed, seconds, None)?.status.success() {
+        if output.status.success() || !once(seed, seconds, mutant, false)?.status.success() {
             continue;
         }
         let text = String::from_utf8_lossy(&output.stderr);
         // A panic of the product is a find, too.
         let line = text.lines().find(|line| line.starts_with("seed ") || line.contains("panicked"));
+        // A story names its failed statement, and then the reason.
+        let line = line.or_else(|| text.lines().nth(1));
         return Ok(Some((seed, line.unwrap_or("it ended without a word").to_owned())));
     }
     Ok(None)
 }
 
-/// Runs a seed once. Returns an error if the judge itself has failed.
-fn once(seed: u64, seconds: u64, mutant: Option<Mutant>) -> io::Result<Output> {
+/// Returns the file of the story that is written against a fault.
+fn story_of(mutant: Mutant) -> Option<&'static str> {
+    let leaves = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/a-full-node-leaves.txt");
+    (mutant == Mutant::ForgetTooEarly).then_some(leaves)
+}
+
+/// Runs a seed once, in the search for `mutant`. Returns an error if the judge itself has failed.
+fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result<Output> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["run", "--seed", &seed.to_string(), "--seconds", &seconds.to_string()]);
-    if let Some(mutant) = mutant {
+    match story_of(mutant) {
+        Some(story) => command.args(["script", story]),
+        None => command.args(["run", "--seconds", &seconds.to_string()]),
+    };
+    command.args(["--seed", &seed.to_string()]);
+    if is_planted {
         command.args(["--mutant", mutant.name()]);
     }
     let output = command.output()?;

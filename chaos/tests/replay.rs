@@ -28,7 +28,7 @@ fn fresh_seeds_hold() {
 /// Faults that are planted in the product must be found. Otherwise a run without findings would prove nothing.
 #[test]
 fn planted_faults_are_found() {
-    must_hold(&["mutants", "skip-sync", "lose-flush-tail", "--seconds", "15"]);
+    must_hold(&["mutants", "skip-sync", "lose-flush-tail", "forget-too-early", "--seconds", "15"]);
 }
 
 /// Runs all seeds that once failed.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meridian_env::Instant;
-use meridian_trial::{TrialError, checksums, wait_settled};
+use meridian_trial::{TrialError, Violation, checksums, wait_settled};
 use meridian_types::NodeId;
 
 use super::{LOOK_EVERY, StoryError, StoryRunner};
@@ -48,7 +48,13 @@ impl StoryRunner {
             Condition::IsForgotten { node } => {
                 let host = self.node(node).await?;
                 let id = self.sight.id(&host);
-                self.poll(until, async |teller: &mut Self| teller.people.is_forgotten(id).await).await
+                match self.poll(until, async |teller: &mut Self| teller.people.copies_of_forgotten(id).await).await? {
+                    0 => Ok(()),
+                    copies => {
+                        let why = format!("{host} is forgotten, and still holds {copies} copies");
+                        Err(TrialError::from(Violation::Other(why)).into())
+                    }
+                }
             }
             Condition::HasVoters { place, voters } => {
                 let group = self.people.group(place)?;
@@ -104,13 +110,16 @@ impl StoryRunner {
     }
 
     /// Repeats `look` until it succeeds. Once the time is over, fails with its last error.
-    pub(super) async fn poll(
+    pub(super) async fn poll<T>(
         &mut self,
         until: Instant,
-        mut look: impl AsyncFnMut(&mut Self) -> Result<(), String>,
-    ) -> Result<(), StoryError> {
+        mut look: impl AsyncFnMut(&mut Self) -> Result<T, String>,
+    ) -> Result<T, StoryError> {
         loop {
-            let Err(why) = look(self).await else { return Ok(()) };
+            let why = match look(self).await {
+                Ok(seen) => return Ok(seen),
+                Err(why) => why,
+            };
             if self.env.clock.now() >= until {
                 return Err(TrialError::Liveness(why).into());
             }

@@ -55,14 +55,14 @@ impl StoryClients {
         self.insist(apply, outcomes, within).await
     }
 
-    /// Succeeds if the cluster does not know the node any more.
-    pub(super) async fn is_forgotten(&self, node: u32) -> Result<(), String> {
+    /// Returns the copies that the catalogue has on a node, once the cluster does not know that node any more.
+    pub(super) async fn copies_of_forgotten(&self, node: u32) -> Result<usize, String> {
         let mut client = AdminClient::new(connect(&self.env, "r1:7171"));
         let status = call::call(&self.env, client.cluster_status(v1::ClusterStatusRequest {})).await;
-        let nodes = status.map_err(|failure| failure.to_string())?.nodes;
-        match nodes.iter().any(|state| state.node.as_ref().is_some_and(|known| known.id == node)) {
+        let v1::ClusterStatusReply { nodes, shards, .. } = status.map_err(|failure| failure.to_string())?;
+        match nodes.iter().flat_map(|state| &state.node).any(|known| known.id == node) {
             true => Err(format!("n{node} is still there")),
-            false => Ok(()),
+            false => Ok(shards.iter().flat_map(|shard| &shard.replicas).filter(|copy| copy.node == node).count()),
         }
     }
 
