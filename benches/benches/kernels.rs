@@ -226,10 +226,10 @@ fn queries(criterion: &mut Criterion) {
     let points = (series.len() * ROWS * FIELDS.len()) as u64;
     for (name, plan) in [("windows of six rows", &windows), ("raw rows", &raw)] {
         let run = || execute(plan, black_box(&series).iter().cloned(), &NeededRange::of(plan)).expect("it is small");
-        let sent: Vec<Vec<u8>> = run().map(|batch| batch.encode()).collect();
-        let merged = |sent: &[Vec<u8>]| {
+        let sent: Vec<Batch> = run().collect();
+        let merged = |sent: &[Batch]| {
             let mut merge = Merge::new(plan.clone(), 1);
-            sent.iter().for_each(|bytes| merge.push(0, Batch::decode(plan, bytes).expect("what was encoded")));
+            sent.iter().for_each(|batch| merge.push(0, batch.bytes.clone()));
             merge.finish_input(0);
             merge.take().expect("nothing overflows").len()
         };
@@ -237,7 +237,7 @@ fn queries(criterion: &mut Criterion) {
         let mut group = criterion.benchmark_group(format!("query/{name}"));
         group.throughput(Throughput::Elements(points));
         group.bench_function("run and encode", |bencher| {
-            bencher.iter(|| run().map(|batch| batch.encode().len()).sum::<usize>());
+            bencher.iter(|| run().map(|batch| batch.bytes.len()).sum::<usize>());
         });
         group.bench_function("decode and merge", |bencher| bencher.iter(|| merged(black_box(&sent))));
         group.finish();
@@ -298,7 +298,7 @@ fn blocks(criterion: &mut Criterion) {
         let run = || {
             let needed = NeededRange::of(&plan);
             let rows = engine.view(DATABASE, &plan).series(&needed).map(|rows| rows.expect("whole files"));
-            execute(&plan, rows, &needed).expect("it is small").map(|batch| batch.len()).sum::<usize>()
+            execute(&plan, rows, &needed).expect("it is small").map(|batch| batch.rows).sum::<usize>()
         };
         assert!(run() > 0);
         group.bench_function(name, |bencher| bencher.iter(run));

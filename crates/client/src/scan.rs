@@ -84,6 +84,11 @@ impl Scan {
         Ok(None)
     }
 
+    /// True if the last batch has been returned.
+    pub fn has_ended(&self) -> bool {
+        self.ended
+    }
+
     async fn part(&mut self) -> Result<v1::ScanReply, Failure> {
         let next = deadline(&*self.clock, self.deadline, self.replies.message()).await;
         let late = |_| Failure::new(Code::Unreachable, "the answer did not arrive before the deadline");

@@ -25,6 +25,11 @@ pub trait Catalogue: std::fmt::Debug + Send + Sync {
     /// Returns all databases, by name.
     fn databases(&self) -> Vec<DatabaseEntry>;
 
+    /// True if there is a database of this name.
+    fn has_database(&self, name: &str) -> bool {
+        self.databases().iter().any(|entry| entry.name == name)
+    }
+
     /// Returns the measurements of a database with their fields, by name. `None` if there is no such database.
     fn measurements(&self, database: &str) -> Option<Vec<(String, Fields)>>;
 

@@ -1,57 +1,81 @@
-//! The answer of one shard, or of several, as batches. A batch is only made when it is asked for.
+//! The answer of one shard, or of several, as batches. A batch is only made when it is asked for, by merging the series
+//! or the windows of all these shards.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
-use std::iter::{Peekable, Take};
+use std::sync::Arc;
 
-use crate::batch::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, Entry, RowKey};
-use crate::cell::ValueColumn;
-use crate::group_limit::GroupLimit;
+use crate::batch::{BATCH_ROWS_MAX, BatchWriter};
+use crate::cell::{Cell, ValueColumn};
+use crate::execute::{SeriesCursor, WindowCursor};
+use crate::limits::Limits;
+use crate::place::{Cursor, Cursors, Head, OwnedPlace};
 use crate::{Batch, Plan};
 
-/// Rows in the answer's order, made one by one.
-pub(crate) type Entries = Box<dyn Iterator<Item = Entry> + Send>;
-
-/// The batches of an answer, in its order.
+/// The batches of an answer, in its order. A plan has series or windows, never both.
+#[derive(Debug)]
 pub struct Batches {
-    raw: bool,
-    without: bool,
-    entries: Peekable<Take<Entries>>,
+    plan: Arc<Plan>,
+    /// Series that are not in the heap yet. Ordering many takes long, so it waits for the first batch.
+    unordered: Vec<Head<SeriesCursor>>,
+    series: Cursors<SeriesCursor>,
+    windows: Cursors<WindowCursor>,
+    /// A window that is merged from all shards, and has not found room in a batch yet.
+    window: Option<OwnedPlace>,
+    /// Its cells.
+    cells: Vec<Cell>,
+    limits: Limits,
+    /// Upper bound on the number of rows in the cursors.
+    rows: usize,
     rows_max: usize,
 }
 
 impl Batches {
-    /// Makes batches of these rows, up to the plan's limits.
-    pub(crate) fn new(plan: &Plan, entries: Entries) -> Self {
-        let entries: Entries = match GroupLimit::of(plan) {
-            Some(mut groups) => Box::new(entries.filter(move |entry| groups.takes(&entry.place.group))),
-            None => entries,
-        };
-        let limit = plan.limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
-        let entries = entries.take(limit).peekable();
-        Self { raw: plan.is_raw(), without: plan.without, entries, rows_max: BATCH_ROWS_MAX }
-    }
-
-    /// Merges the answers of several shards to one plan. Rows of the same window are merged into one.
-    pub fn merged(plan: &Plan, mut answers: Vec<Self>) -> Self {
-        // Most shards have no rows for a short query.
-        answers.retain(|answer| answer.rows_at_most() != Some(0));
-        if answers.len() == 1 {
-            return answers.remove(0);
+    /// Makes an answer without rows.
+    pub(crate) fn empty(plan: Arc<Plan>) -> Self {
+        Self {
+            unordered: Vec::new(),
+            series: Cursors::new(),
+            windows: Cursors::new(),
+            window: None,
+            cells: Vec::new(),
+            limits: Limits::of(&plan),
+            rows: 0,
+            rows_max: BATCH_ROWS_MAX,
+            plan,
         }
-        let parts = answers.into_iter().map(|answer| answer.entries).collect();
-        Self::new(plan, Box::new(MergedEntries::new(plan, parts)))
     }
 
-    /// Returns an upper bound on the number of rows left, if one is known.
-    pub fn rows_at_most(&self) -> Option<usize> {
-        self.entries.size_hint().1
+    /// Makes batches of the raw rows of these series, up to the plan's limits.
+    pub(crate) fn of_series(plan: Arc<Plan>, series: Vec<Head<SeriesCursor>>) -> Self {
+        Self { rows: series.iter().map(|head| head.0.rows()).sum(), unordered: series, ..Self::empty(plan) }
     }
 
-    /// True if all batches have been taken.
-    pub fn is_done(&mut self) -> bool {
-        self.entries.peek().is_none()
+    /// Makes batches of `rows` windows, up to the plan's limits.
+    pub(crate) fn of_windows(plan: Arc<Plan>, windows: WindowCursor, rows: usize) -> Self {
+        Self { windows: [Head(Box::new(windows))].into(), rows, ..Self::empty(plan) }
+    }
+
+    /// Merges the answers of several shards to one plan, of which no batch is taken yet. Rows of the same window are
+    /// merged into one.
+    pub fn merged(plan: &Arc<Plan>, answers: Vec<Self>) -> Self {
+        let unite = |mut all: Self, mut other: Self| {
+            all.unordered.append(&mut other.unordered);
+            all.windows.append(&mut other.windows);
+            all.rows += other.rows;
+            all
+        };
+        answers.into_iter().reduce(unite).unwrap_or_else(|| Self::empty(Arc::clone(plan)))
+    }
+
+    /// Returns an upper bound on the number of rows that are still looked at.
+    pub fn rows_at_most(&self) -> usize {
+        if self.is_done() { 0 } else { self.rows + usize::from(self.window.is_some()) }
+    }
+
+    /// True if all batches have been taken. With a limit for each group, there may be none left even if this is false.
+    pub fn is_done(&self) -> bool {
+        let has_series = !self.unordered.is_empty() || !self.series.is_empty();
+        self.limits.is_reached() || !(has_series || !self.windows.is_empty() || self.window.is_some())
     }
 
     /// Limits the rows of a batch, so that tests get many batches.
@@ -59,76 +83,73 @@ impl Batches {
     pub(crate) fn rows_max(self, rows_max: usize) -> Self {
         Self { rows_max, ..self }
     }
+
+    /// Writes the next raw row, unless a limit leaves it out. Returns false if there is none, or no room.
+    fn write_row(&mut self, batch: &mut BatchWriter) -> bool {
+        let Some(mut head) = self.series.peek_mut() else { return false };
+        let series = &mut head.0;
+        if self.limits.admits(series.place().group) {
+            if !batch.reserve(series.encoded_len()) {
+                return false;
+            }
+            series.write(batch);
+            self.limits.count();
+        }
+        self.rows -= 1;
+        if !series.advance() {
+            // Frees the memory of a series once all its rows are sent.
+            PeekMut::pop(head);
+        }
+        true
+    }
+
+    /// Writes the next window, unless a limit leaves it out. Returns false if there is none, or no room.
+    fn write_window(&mut self, batch: &mut BatchWriter, kinds: &[ValueColumn]) -> bool {
+        let Some(window) = self.window.take().or_else(|| self.merge_window(kinds)) else { return false };
+        if self.limits.admits(&window.group) {
+            let cells: usize = self.cells.iter().map(Cell::encoded_len).sum();
+            if !batch.reserve(window.as_place().encoded_len() + cells) {
+                self.window = Some(window);
+                return false;
+            }
+            batch.push_cells(window.as_place(), &self.cells);
+            self.limits.count();
+        }
+        true
+    }
+
+    /// Takes the first window from all shards that have it, and returns its position.
+    fn merge_window(&mut self, kinds: &[ValueColumn]) -> Option<OwnedPlace> {
+        let first = self.windows.peek()?.0.place().to_owned();
+        self.cells.clear();
+        while self.windows.peek().is_some_and(|head| head.0.place().cmp(&first.as_place()).is_eq()) {
+            let mut head = self.windows.peek_mut()?;
+            head.0.take_cells().enumerate().for_each(|(number, cell)| cell.merge_into(&mut self.cells, number, kinds));
+            self.rows -= 1;
+            if !head.0.advance() {
+                PeekMut::pop(head);
+            }
+        }
+        Some(first)
+    }
 }
 
 impl Iterator for Batches {
     type Item = Batch;
 
     fn next(&mut self) -> Option<Batch> {
-        let (mut entries, mut bytes) = (Vec::new(), 0);
-        while entries.len() < self.rows_max {
-            let fits = |entry: &Entry| entries.is_empty() || bytes + entry.encoded_len() <= BATCH_BYTES_MAX;
-            let Some(entry) = self.entries.next_if(fits) else { break };
-            bytes += entry.encoded_len();
-            entries.push(entry);
+        if self.is_done() {
+            return None;
         }
-        (!entries.is_empty()).then(|| Batch::new((self.raw, self.without), entries))
-    }
-}
-
-impl std::fmt::Debug for Batches {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Batches").field("raw", &self.raw).finish_non_exhaustive()
-    }
-}
-
-/// Merges several ordered answers into one ordered sequence of rows.
-struct MergedEntries {
-    raw: bool,
-    kinds: Vec<ValueColumn>,
-    parts: Vec<Peekable<Take<Entries>>>,
-    /// Position of the next row of each part.
-    heads: BinaryHeap<Reverse<(RowKey, usize)>>,
-}
-
-impl MergedEntries {
-    fn new(plan: &Plan, mut parts: Vec<Peekable<Take<Entries>>>) -> Self {
-        let head = |(part, entries): (usize, &mut Peekable<Take<Entries>>)| {
-            entries.peek().map(|entry| Reverse((entry.place.clone(), part)))
-        };
-        let heads = parts.iter_mut().enumerate().filter_map(head).collect();
-        Self { raw: plan.is_raw(), kinds: plan.value_columns(), parts, heads }
-    }
-
-    fn pop(&mut self) -> Option<Entry> {
-        let mut head = self.heads.peek_mut()?;
-        let Reverse((place, part)) = &mut *head;
-        let part = &mut self.parts[*part];
-        let entry = part.next();
-        match part.peek() {
-            Some(next) => *place = next.place.clone(),
-            None => drop(PeekMut::pop(head)),
+        if !self.unordered.is_empty() {
+            self.series = std::mem::take(&mut self.unordered).into();
         }
-        entry
-    }
-}
-
-impl Iterator for MergedEntries {
-    type Item = Entry;
-
-    fn next(&mut self) -> Option<Entry> {
-        let mut entry = self.pop()?;
-        while !self.raw && self.heads.peek().is_some_and(|Reverse((place, _))| *place == entry.place) {
-            let Some(other) = self.pop() else { break };
-            entry.merge(other, &self.kinds);
-        }
-        Some(entry)
-    }
-
-    fn size_hint(&self) -> (usize, Option<usize>) {
-        // Unknown if a part does not know its number of rows, or if the sum overflows.
-        let add =
-            |sum: usize, part: &Peekable<Take<Entries>>| part.size_hint().1.and_then(|rows| sum.checked_add(rows));
-        (0, self.parts.iter().try_fold(0, add))
+        let (kinds, is_raw) = (self.plan.value_columns(), self.plan.is_raw());
+        let mut batch = BatchWriter::with_capacity(self.rows.min(self.rows_max) * (12 + 9 * kinds.len()));
+        while batch.len() < self.rows_max
+            && !self.limits.is_reached()
+            && if is_raw { self.write_row(&mut batch) } else { self.write_window(&mut batch, &kinds) }
+        {}
+        batch.finish(&self.plan)
     }
 }

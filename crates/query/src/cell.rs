@@ -1,5 +1,5 @@
-//! One cell of an answer while it is computed: a raw value, or the state of an aggregate. A state takes rows and merges
-//! with the states of other shards. Merging is exact, so its order never affects the result.
+//! One cell of an answer while it is computed: the state of an aggregate. A state takes rows and merges with the
+//! states of other shards. Merging is exact, so its order never affects the result.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -22,11 +22,9 @@ pub(crate) struct ValueColumn {
     pub(crate) aggregate: Option<Aggregate>,
 }
 
-/// State of one cell. The [`Kind`] of its column decides the variant.
+/// State of one cell. The aggregate of its column decides the variant.
 #[derive(Clone, Debug)]
 pub(crate) enum Cell {
-    /// A raw value, without an aggregate.
-    Raw(Option<Value>),
     /// `count`.
     Count(u64),
     /// `sum` and `mean` of integers. 2^63 values of 2^64 fit.
@@ -98,10 +96,10 @@ impl WindowRows<'_> {
 pub(crate) struct Overflow;
 
 impl Cell {
-    /// Returns the state before any row.
+    /// Returns the state before any row. Panics for a column of raw values.
     pub(crate) fn empty(kind: ValueColumn) -> Self {
         match kind.aggregate {
-            None => Self::Raw(None),
+            None => unreachable!("raw values have no state"),
             Some(Aggregate::Count) => Self::Count(0),
             Some(Aggregate::Sum | Aggregate::Mean) if kind.field_type == FieldType::F64 => {
                 Self::FloatSum { sum: ExactSum::default(), count: 0 }
@@ -187,7 +185,6 @@ impl Cell {
     /// Adds everything that `other` has taken. Both must be of the same kind.
     pub(crate) fn merge(&mut self, kind: ValueColumn, other: Self) {
         match (self, other) {
-            (Self::Raw(mine), Self::Raw(other)) => *mine = other,
             // Saturating, because a peer can send anything. True counts and sums stay far below.
             (Self::Count(mine), Self::Count(other)) => *mine = mine.saturating_add(other),
             (Self::IntegerSum { sum, count }, Self::IntegerSum { sum: more, count: other }) => {
@@ -214,11 +211,19 @@ impl Cell {
         }
     }
 
+    /// Adds this as cell `number` to a window whose cells come in order, from one shard after the other.
+    pub(crate) fn merge_into(self, cells: &mut Vec<Self>, number: usize, kinds: &[ValueColumn]) {
+        match cells.get_mut(number) {
+            Some(cell) => cell.merge(kinds[number], self),
+            None => cells.push(self),
+        }
+    }
+
     /// Returns the value that users see.
     pub(crate) fn finish(self, kind: ValueColumn) -> Result<Option<Value>, Overflow> {
         let mean = kind.aggregate == Some(Aggregate::Mean);
         Ok(match self {
-            Self::Raw(value) | Self::Extreme(value) => value,
+            Self::Extreme(value) => value,
             Self::Edge(edge) if kind.gives_time() => edge.map(|edge| Value::I64(edge.time)),
             Self::Edge(edge) => edge.map(|edge| edge.value),
             Self::Count(count) => Some(Value::U64(count)),
@@ -236,7 +241,7 @@ impl Cell {
     pub(crate) fn encoded_len(&self) -> usize {
         let value_len = |value: &Value| if let Value::Str(text) = value { 4 + text.len() } else { 8 };
         match self {
-            Self::Raw(value) | Self::Extreme(value) => 1 + value.as_ref().map_or(0, value_len),
+            Self::Extreme(value) => 1 + value.as_ref().map_or(0, value_len),
             Self::Count(_) => 8,
             Self::IntegerSum { .. } => 24,
             Self::FloatSum { sum, .. } => 8 + sum.encoded_len(),
@@ -249,7 +254,7 @@ impl Cell {
     /// Appends the state for [`Cell::take`]. `number` returns the index of a key in the batch.
     pub(crate) fn put(&self, out: &mut Vec<u8>, mut number: impl FnMut(&Arc<SeriesKey>) -> u32) {
         match self {
-            Self::Raw(value) | Self::Extreme(value) => {
+            Self::Extreme(value) => {
                 out.push(value.is_some().into());
                 value.iter().for_each(|value| put_value(out, value));
             }
@@ -281,7 +286,6 @@ impl Cell {
     ) -> Result<Self, DecodeError> {
         const WHAT: &str = "an aggregate";
         Ok(match Self::empty(kind) {
-            Self::Raw(_) => Self::Raw(take_optional(kind.field_type, reader)?),
             Self::Extreme(_) => Self::Extreme(take_optional(kind.field_type, reader)?),
             Self::Count(_) => Self::Count(reader.u64(WHAT)?),
             Self::IntegerSum { .. } => Self::IntegerSum { sum: reader.i128(WHAT)?, count: reader.u64(WHAT)? },
@@ -366,6 +370,7 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: &Value) {
     }
 }
 
+#[inline]
 pub(crate) fn take_value(field_type: FieldType, reader: &mut Reader<'_>) -> Result<Value, DecodeError> {
     const WHAT: &str = "a value";
     Ok(match field_type {
@@ -377,7 +382,8 @@ pub(crate) fn take_value(field_type: FieldType, reader: &mut Reader<'_>) -> Resu
     })
 }
 
-fn take_optional(field_type: FieldType, reader: &mut Reader<'_>) -> Result<Option<Value>, DecodeError> {
+#[inline]
+pub(crate) fn take_optional(field_type: FieldType, reader: &mut Reader<'_>) -> Result<Option<Value>, DecodeError> {
     if reader.flag("a value")? { Ok(Some(take_value(field_type, reader)?)) } else { Ok(None) }
 }
 

@@ -13,9 +13,12 @@ use meridian_types::{Code, SeriesKey, limits};
 
 use crate::batch::ROW_BYTES_MAX;
 use crate::condition::Filter;
-use crate::{Batches, NeededRange, Plan, SeriesRows};
+use crate::{Batches, DecodeError, NeededRange, Plan, SeriesRows};
 use raw::{RawRows, TEXT_CELL_BYTES};
 use windows::Windows;
+
+pub(crate) use raw::SeriesCursor;
+pub(crate) use windows::WindowCursor;
 
 /// Reason why a plan could not be run to its end.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -69,6 +72,9 @@ pub enum ExecError {
         /// Number of the input in the merge.
         input: usize,
     },
+    /// A batch that cannot be read.
+    #[error(transparent)]
+    Batch(#[from] DecodeError),
 }
 
 impl ExecError {
@@ -81,6 +87,7 @@ impl ExecError {
             | Self::TooManyCells { .. }
             | Self::RowTooLarge { .. } => Code::OverLimit,
             Self::OutOfOrder { .. } => Code::Internal,
+            Self::Batch(error) => error.code(),
         }
     }
 }
@@ -133,12 +140,11 @@ impl Execution {
 
     /// Returns the answer as batches in the plan's order, with no more rows than the limit.
     pub fn finish(self) -> Result<Batches, ExecError> {
-        let entries = match self.kept {
-            AnswerRows::Nothing => Box::new(std::iter::empty()),
-            AnswerRows::Raw(rows) => rows.entries()?,
-            AnswerRows::Windows(windows) => windows.entries()?,
-        };
-        Ok(Batches::new(&self.plan, entries))
+        match self.kept {
+            AnswerRows::Nothing => Ok(Batches::empty(self.plan)),
+            AnswerRows::Raw(rows) => rows.finish(self.plan),
+            AnswerRows::Windows(windows) => windows.finish(self.plan),
+        }
     }
 }
 

@@ -1,18 +1,19 @@
-//! Merges the ordered batches of several nodes into the rows of the answer. Holds only rows that are pushed but not yet
-//! certain. Never returns a row that a later batch could change.
+//! Merges the ordered batches of several nodes into the rows of the answer. Holds only batches that are pushed and have
+//! rows that are not yet certain. Never returns a row that a later batch could change.
 
-use std::cmp::Reverse;
 use std::collections::binary_heap::PeekMut;
-use std::collections::{BTreeSet, BinaryHeap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use meridian_types::{SeriesKey, Timestamp, Value};
 
-use crate::batch::{Entry, RowKey, follows};
-use crate::cell::ValueColumn;
-use crate::group_limit::GroupLimit;
+use crate::batch::BatchReader;
+use crate::cell::{Cell, ValueColumn};
+use crate::limits::Limits;
+use crate::place::{Cursor, Cursors, Head, OwnedPlace, Place};
 use crate::plan::columns;
-use crate::{Batch, ExecError, Plan};
+use crate::{ExecError, Plan};
 
 /// One row of the answer.
 #[derive(Clone, PartialEq, Debug)]
@@ -26,7 +27,7 @@ pub struct Row {
 }
 
 /// Tags of a row. Rows of one series or group share their memory within a batch.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Tags {
     /// For raw rows: all tags of the series.
     Series(Arc<SeriesKey>),
@@ -60,63 +61,71 @@ impl Tags {
 ///
 /// ```text
 /// while !merge.done() {
-///     match merge.wants() { Some(input) => push its next batch, or finish_input(input), None => {} }
+///     for each input of merge.wanted(): push its next batch, or finish_input(input)
 ///     send(merge.take()?);
 /// }
 /// ```
 #[derive(Debug)]
 pub struct Merge {
-    plan: Plan,
+    plan: Arc<Plan>,
     kinds: Vec<ValueColumn>,
     inputs: Vec<Input>,
-    /// Position of the first entry of each input that has one. If only one input is left, this may be the position of
-    /// an earlier entry.
-    heads: BinaryHeap<Reverse<(RowKey, usize)>>,
-    /// Inputs that have no entries and are not finished. As long as there are any, no row is certain.
+    /// The first batch of each input that has one.
+    heads: Cursors<OpenBatch>,
+    /// Inputs that have no batch and are not finished. As long as there are any, no row is certain.
     waiting: BTreeSet<usize>,
-    groups: Option<GroupLimit>,
-    left: u64,
+    limits: Limits,
     failed: Option<ExecError>,
 }
 
 #[derive(Clone, Default, Debug)]
 struct Input {
-    entries: VecDeque<Entry>,
+    /// Batches behind the one that is open.
+    queued: VecDeque<Bytes>,
     finished: bool,
-    /// Position of the last entry pushed so far.
-    last: Option<RowKey>,
+    /// Position of the last row of the batch before.
+    last: Option<OwnedPlace>,
+}
+
+#[derive(Debug)]
+struct OpenBatch {
+    reader: BatchReader,
+    input: usize,
+}
+
+impl Cursor for OpenBatch {
+    #[inline]
+    fn place(&self) -> Place<'_> {
+        self.reader.place()
+    }
 }
 
 impl Merge {
     /// Starts a merge of `inputs` inputs, numbered from 0. Without inputs the answer is empty.
-    pub fn new(plan: Plan, inputs: usize) -> Self {
+    pub fn new(plan: impl Into<Arc<Plan>>, inputs: usize) -> Self {
+        let plan = plan.into();
         Self {
             kinds: plan.value_columns(),
             inputs: vec![Input::default(); inputs],
-            heads: BinaryHeap::new(),
+            heads: Cursors::new(),
             waiting: (0..inputs).collect(),
-            groups: GroupLimit::of(&plan),
-            left: plan.limit.unwrap_or(u64::MAX),
+            limits: Limits::of(&plan),
             failed: None,
             plan,
         }
     }
 
-    /// Adds the next batch of an input. Batches of different inputs may come in any order, and before they are wanted.
-    /// Batches out of order make [`Merge::take`] fail. Panics if the input is finished.
-    pub fn push(&mut self, input: usize, batch: Batch) {
-        let state = &mut self.inputs[input];
-        assert!(!state.finished, "input {input} has more batches after its end");
-        let Some(first) = batch.first_place() else { return };
-        if state.last.as_ref().is_some_and(|last| !follows(self.plan.is_raw(), last, first)) {
-            self.failed = Some(ExecError::OutOfOrder { input });
-            return;
+    /// Adds the bytes of the next batch of an input. Batches of different inputs may come in any order, and before they
+    /// are wanted. Batches that are malformed or out of order make [`Merge::take`] fail. Panics if the input is
+    /// finished.
+    pub fn push(&mut self, input: usize, batch: Bytes) {
+        assert!(!self.inputs[input].finished, "input {input} has more batches after its end");
+        self.inputs[input].queued.push_back(batch);
+        if self.waiting.remove(&input)
+            && let Err(error) = self.open_next(input)
+        {
+            self.failed = Some(error);
         }
-        if self.waiting.remove(&input) {
-            self.heads.push(Reverse((first.clone(), input)));
-        }
-        state.entries.extend(batch.into_entries());
-        state.last = state.entries.back().map(|entry| entry.place.clone());
     }
 
     /// Marks an input as finished: it has no more batches.
@@ -125,95 +134,128 @@ impl Merge {
         self.waiting.remove(&input);
     }
 
-    /// Returns an input that must deliver a batch or finish before more rows are certain. `None` if [`Merge::take`] has
-    /// rows or an error to return, or if all is done.
-    pub fn wants(&self) -> Option<usize> {
-        if self.failed.is_some() || self.done() { None } else { self.waiting.first().copied() }
+    /// Returns the inputs that must deliver a batch or finish before more rows are certain. There are none if
+    /// [`Merge::take`] has rows or an error to return, or if all is done.
+    pub fn wanted(&self) -> Vec<usize> {
+        if self.failed.is_some() || self.done() { Vec::new() } else { self.waiting.iter().copied().collect() }
+    }
+
+    /// Returns the number of bytes in the open batches that are not merged yet.
+    pub fn bytes_left(&self) -> usize {
+        self.heads.iter().map(|head| head.0.reader.bytes_left()).sum()
     }
 
     /// Returns all rows that are certain by now and were not taken before. After an error the whole answer has failed.
     pub fn take(&mut self) -> Result<Vec<Row>, ExecError> {
-        if let Some(error) = &self.failed {
-            return Err(error.clone());
-        }
         let mut rows = Vec::new();
-        while self.left > 0 && self.waiting.is_empty() {
-            let is_alone = self.is_alone();
-            let Some(mut entry) = self.pop(is_alone) else { break };
-            if !self.plan.is_raw() && !is_alone {
-                self.merge_equal(&mut entry);
-            }
-            if self.groups.as_mut().is_some_and(|groups| !groups.takes(&entry.place.group)) {
-                continue;
-            }
-            match self.finish(entry) {
-                Ok(row) => rows.push(row),
-                Err(error) => {
-                    self.failed = Some(error.clone());
-                    return Err(error);
-                }
-            }
-            self.left -= 1;
-        }
+        self.take_each(|time, tags, values| {
+            let values = std::mem::replace(values, Vec::with_capacity(values.len()));
+            rows.push(Row { time, tags: tags.clone(), values });
+        })?;
         Ok(rows)
+    }
+
+    /// Like [`Merge::take`], without making a [`Row`] of each: calls `take` with its time, its tags and its values,
+    /// which may be moved out.
+    pub fn take_each(
+        &mut self,
+        mut take: impl FnMut(Timestamp, &Tags, &mut Vec<Option<Value>>),
+    ) -> Result<(), ExecError> {
+        let (mut cells, mut values, is_raw) = (Vec::new(), Vec::new(), self.plan.is_raw());
+        while self.failed.is_none() && self.waiting.is_empty() && !self.done() {
+            values.clear();
+            let taken = match is_raw {
+                true => self.take_row(&mut values, &mut take),
+                false => self.take_window(&mut cells, &mut values, &mut take),
+            };
+            self.failed = taken.err();
+        }
+        self.failed.clone().map_or(Ok(()), Err)
     }
 
     /// True if all rows have been taken: the limit is reached, or all inputs are finished and empty. A failed merge is
     /// never done, so that the caller asks [`Merge::take`] and gets the error.
     pub fn done(&self) -> bool {
-        self.failed.is_none() && (self.left == 0 || self.waiting.is_empty() && self.heads.is_empty())
+        self.failed.is_none() && (self.limits.is_reached() || self.waiting.is_empty() && self.heads.is_empty())
     }
 
-    /// True if one input has entries and all others have ended: its entries need not be compared with any others.
-    fn is_alone(&self) -> bool {
-        self.heads.len() == 1 && self.waiting.is_empty()
+    /// Takes the first raw row.
+    fn take_row(
+        &mut self,
+        values: &mut Vec<Option<Value>>,
+        take: &mut impl FnMut(Timestamp, &Tags, &mut Vec<Option<Value>>),
+    ) -> Result<(), ExecError> {
+        let Some(mut head) = self.heads.peek_mut() else { return Ok(()) };
+        let reader = &mut head.0.reader;
+        reader.read_values(&self.kinds, values)?;
+        if self.limits.admits(reader.place().group) {
+            self.limits.count();
+            take(time_of(&self.plan, reader.place().order), reader.tags(), values);
+        }
+        let ended = advance(head)?;
+        ended.map_or(Ok(()), |batch| self.replace(&batch))
     }
 
-    /// Removes and returns the first entry. Unless its input `is_alone`, updates the position with which other inputs
-    /// are compared.
-    fn pop(&mut self, is_alone: bool) -> Option<Entry> {
-        let mut head = self.heads.peek_mut()?;
-        let Reverse((place, input)) = &mut *head;
-        let state = &mut self.inputs[*input];
-        let entry = state.entries.pop_front()?;
-        match state.entries.front() {
-            Some(_) if is_alone => {}
-            Some(next) => *place = next.place.clone(),
-            None => {
-                if !state.finished {
-                    self.waiting.insert(*input);
-                }
-                PeekMut::pop(head);
+    /// Takes the first window from all inputs that have it. An input has a window once, so inputs that wait for a batch
+    /// meanwhile have no more of it.
+    fn take_window(
+        &mut self,
+        cells: &mut Vec<Cell>,
+        values: &mut Vec<Option<Value>>,
+        take: &mut impl FnMut(Timestamp, &Tags, &mut Vec<Option<Value>>),
+    ) -> Result<(), ExecError> {
+        let Some(first) = self.heads.peek().map(|head| head.0.place().to_owned()) else { return Ok(()) };
+        cells.clear();
+        while self.heads.peek().is_some_and(|head| head.0.place().cmp(&first.as_place()).is_eq()) {
+            let Some(mut head) = self.heads.peek_mut() else { break };
+            head.0.reader.read_cells(&self.kinds, |number, cell| cell.merge_into(cells, number, &self.kinds))?;
+            if let Some(batch) = advance(head)? {
+                self.replace(&batch)?;
             }
         }
-        Some(entry)
+        if self.limits.admits(&first.group) {
+            self.limits.count();
+            for (index, (cell, kind)) in cells.drain(..).zip(&self.kinds).enumerate() {
+                let overflow = |_| ExecError::SumOverflow { column: columns(&self.plan).swap_remove(index) };
+                values.push(cell.finish(*kind).map_err(overflow)?);
+            }
+            take(time_of(&self.plan, first.order), &Tags::Group(first.group), values);
+        }
+        Ok(())
     }
 
-    /// Merges the same window of other inputs into the entry. An input has a window once, so inputs that now wait for a
-    /// batch have no more of it.
-    fn merge_equal(&mut self, entry: &mut Entry) {
-        while self.heads.peek().is_some_and(|Reverse((place, _))| *place == entry.place) {
-            // Even if the input is alone by now, its next entry must still be compared with this one.
-            let Some(other) = self.pop(false) else { return };
-            entry.merge(other, &self.kinds);
-        }
+    /// Replaces a batch that has ended by the next one of its input.
+    fn replace(&mut self, ended: &OpenBatch) -> Result<(), ExecError> {
+        self.inputs[ended.input].last = Some(ended.place().to_owned());
+        self.open_next(ended.input)
     }
 
-    fn finish(&self, entry: Entry) -> Result<Row, ExecError> {
-        let RowKey { group, order, key } = entry.place;
-        let tags = if self.plan.is_raw() { Tags::Series(key) } else { Tags::Group(group) };
-        let mut values = Vec::with_capacity(self.kinds.len());
-        for (index, (cell, kind)) in entry.cells.into_iter().zip(&self.kinds).enumerate() {
-            let overflow = |_| ExecError::SumOverflow { column: columns(&self.plan).swap_remove(index) };
-            values.push(cell.finish(*kind).map_err(overflow)?);
+    /// Opens the next batch of an input that has none open, or waits for one.
+    fn open_next(&mut self, input: usize) -> Result<(), ExecError> {
+        let state = &mut self.inputs[input];
+        while let Some(bytes) = state.queued.pop_front() {
+            let Some(reader) = BatchReader::open(&self.plan, bytes)? else { continue };
+            if state.last.as_ref().is_some_and(|last| !reader.place().follows(last.as_place())) {
+                return Err(ExecError::OutOfOrder { input });
+            }
+            self.heads.push(Head(Box::new(OpenBatch { reader, input })));
+            return Ok(());
         }
-        Ok(Row {
-            // The time comes from a peer, so it is clamped to the valid range instead of trusted.
-            time: Timestamp::default().saturating_add(self.plan.flip(order)),
-            tags,
-            values,
-        })
+        if !state.finished {
+            self.waiting.insert(input);
+        }
+        Ok(())
     }
+}
+
+/// Goes to the next row of the first batch. Removes the batch and returns it if there is none.
+fn advance(mut head: PeekMut<'_, Head<OpenBatch>>) -> Result<Option<Box<OpenBatch>>, ExecError> {
+    Ok(if head.0.reader.advance()? { None } else { Some(PeekMut::pop(head).0) })
+}
+
+/// Returns the time of a row. It comes from a peer, so it is clamped to the valid range instead of trusted.
+fn time_of(plan: &Plan, order: i64) -> Timestamp {
+    Timestamp::default().saturating_add(plan.flip(order))
 }
 
 #[cfg(test)]

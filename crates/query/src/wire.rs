@@ -60,10 +60,20 @@ impl<'a> Reader<'a> {
         if found == known { Ok(reader) } else { Err(DecodeError::Version { found, known }) }
     }
 
+    /// Goes on at a position that [`Reader::position`] has returned for these bytes.
+    pub(crate) fn at(bytes: &'a [u8], position: usize) -> Self {
+        Self { rest: &bytes[position..], len: bytes.len(), refuses_patterns: false }
+    }
+
+    /// Returns the number of bytes before the next one.
+    pub(crate) fn position(&self) -> usize {
+        self.len - self.rest.len()
+    }
+
     integer! { u8: u8; u32: u32; u64: u64; i64: i64; i128: i128; f64: f64; }
 
     pub(crate) fn malformed(&self, what: &'static str) -> DecodeError {
-        DecodeError::Malformed { what, at: self.len - self.rest.len() }
+        DecodeError::Malformed { what, at: self.position() }
     }
 
     /// Returns the value, or the error that `what` is malformed here.

@@ -11,8 +11,8 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use meridian_query::{
-    Aggregate, Batch, Column, CompareOp, Condition, ExecError, MatchOp, Matcher, Merge, NeededRange, Plan, PlanError,
-    Row, SeriesRows, Window, columns, execute,
+    Aggregate, Column, CompareOp, Condition, ExecError, MatchOp, Matcher, Merge, NeededRange, Plan, PlanError, Row,
+    SeriesRows, Window, columns, execute,
 };
 use meridian_types::{Duration, FieldType, SeriesKey, TimeRange, Timestamp, Value, parse_duration, parse_time};
 
@@ -56,11 +56,13 @@ fn run(name: &str, script: &str) {
     while let Some(line) = lines.next() {
         writeln!(actual, "{line}").expect("text");
         match line.split_once(' ') {
-            Some(("fields", rest)) => world.fields = rest.split(' ').map(field).collect(),
+            Some(("fields", rest)) => {
+                world = World { fields: rest.split(' ').map(field).collect(), ..World::default() }
+            }
             Some(("point", rest)) => world.load(rest),
             Some((asks @ ("query" | "sent"), rest)) => {
                 writeln!(actual, "---").expect("text");
-                actual.push_str(&if asks == "query" { world.answer(rest) } else { read_again(rest) });
+                actual.push_str(&if asks == "query" { world.answer(rest) } else { read_again(&world, rest) });
                 actual.push('\n');
                 // Skips the expected answer: the script is compared as a whole, at the end.
                 lines.by_ref().take_while(|line| !line.is_empty()).for_each(drop);
@@ -71,18 +73,19 @@ fn run(name: &str, script: &str) {
     assert!(actual.trim_end() == script.trim_end(), "testdata/{name}.txt should be:\n{actual}");
 }
 
-/// Decodes recorded bytes, which are a plan and the batches of one shard, and returns the answer.
-fn read_again(line: &str) -> String {
+/// Decodes recorded bytes, which are a plan and the batches of one shard, and returns the answer. These points
+/// must give the same bytes.
+fn read_again(world: &World, line: &str) -> String {
     let digits = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).expect("ASCII"), 16).expect("digits");
     let mut parts = line.split(' ').map(|hex| hex.as_bytes().chunks(2).map(digits).collect::<Vec<u8>>());
     let bytes = parts.next().expect("a plan");
     let plan = Plan::decode(&bytes).expect("a plan of an earlier release");
     assert_eq!(plan.encode(), bytes, "earlier releases are sent what they understand");
     let mut merge = Merge::new(plan.clone(), 1);
+    let mut made = execute(&plan, world.series(&plan, 0, 1).into_iter(), &NeededRange::of(&plan)).expect("small");
     for bytes in parts {
-        let batch = Batch::decode(&plan, &bytes).expect("a batch of an earlier release");
-        assert_eq!(batch.encode(), bytes, "earlier releases are sent what they understand");
-        merge.push(0, batch);
+        assert_eq!(made.next().expect("a batch").bytes, bytes, "earlier releases are sent what they understand");
+        merge.push(0, bytes.into());
     }
     merge.finish_input(0);
     let mut rows = Vec::new();
@@ -258,16 +261,15 @@ fn merged(plan: &Plan, shards: Vec<Vec<SeriesRows>>, at_once: bool) -> Result<Ve
     let mut merge = Merge::new(plan.clone(), shards.len());
     let run = |series: Vec<SeriesRows>| execute(plan, series.into_iter(), &NeededRange::of(plan));
     let mut inputs = shards.into_iter().map(run).collect::<Result<Vec<_>, _>>()?;
-    let sent = |batch: Batch| Batch::decode(plan, &batch.encode()).expect("what was encoded");
     for (input, batches) in inputs.iter_mut().enumerate().filter(|_| at_once) {
-        batches.for_each(|batch| merge.push(input, sent(batch)));
+        batches.for_each(|batch| merge.push(input, batch.bytes));
         merge.finish_input(input);
     }
     let mut rows = Vec::new();
     while !merge.done() {
-        if let Some(input) = merge.wants() {
+        for input in merge.wanted() {
             match inputs[input].next() {
-                Some(batch) => merge.push(input, sent(batch)),
+                Some(batch) => merge.push(input, batch.bytes),
                 None => merge.finish_input(input),
             }
         }

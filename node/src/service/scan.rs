@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all, try_join3};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
@@ -128,7 +129,7 @@ async fn answer(
     }
     let witnesses = witnesses.into_iter().map(Into::into).collect();
     let start = v1::ScanStart { witnesses, claims, votes, catalogue_version, tags };
-    Ok(stream(Arc::clone(&node.env.work), &plan, start, plan.merged(answers)))
+    Ok(stream(Arc::clone(&node.env.work), start, plan.merged(answers)))
 }
 
 /// The results of all shards of a scan.
@@ -191,19 +192,17 @@ async fn read_catalogue(node: &Node, until: Instant) -> Option<(u64, Unconfirmed
 }
 
 /// Streams the witnesses, and the batches as the caller takes them.
-fn stream(work: Arc<dyn Work>, plan: &ScanPlan, start: v1::ScanStart, answer: ScanAnswer) -> ReplyStream {
-    // With a limit for each group, rows beyond it are skipped, so the number of remaining rows is unknown.
-    let is_counted = plan.sources().iter().all(|source| source.group_limit.is_none());
+fn stream(work: Arc<dyn Work>, start: v1::ScanStart, answer: ScanAnswer) -> ReplyStream {
     let parts = futures::stream::unfold(Some((Some(start), answer)), move |left| {
         let work = Arc::clone(&work);
         async move {
             let (start, answer) = left?;
-            let is_small = is_counted && answer.rows_at_most().is_some_and(|rows| rows <= INLINE_ROWS_MAX);
+            let is_small = answer.rows_at_most().is_some_and(|rows| rows <= INLINE_ROWS_MAX);
             let (batch, left) = match is_small {
                 true => take_batch(answer),
                 false => run(&*work, Class::Scan, || take_batch(answer)).await,
             };
-            let part = v1::ScanReply { start, batch: batch.into(), end: left.is_none(), at_work: false };
+            let part = v1::ScanReply { start, batch, end: left.is_none(), at_work: false };
             Some((Ok(part), left.map(|left| (None, left))))
         }
     });
@@ -211,7 +210,7 @@ fn stream(work: Arc<dyn Work>, plan: &ScanPlan, start: v1::ScanStart, answer: Sc
 }
 
 /// Returns the next batch, which is empty if there is none, and the rest behind it.
-fn take_batch(mut answer: ScanAnswer) -> (Vec<u8>, Option<ScanAnswer>) {
+fn take_batch(mut answer: ScanAnswer) -> (Bytes, Option<ScanAnswer>) {
     let batch = answer.next_batch();
     let is_done = answer.is_done();
     (batch, (!is_done).then_some(answer))

@@ -26,7 +26,7 @@ pub(super) enum ScanRun {
 /// The answer of one shard, or of several.
 #[derive(Debug)]
 pub(super) enum ScanAnswer {
-    Rows(Batches),
+    Rows(Box<Batches>),
     Steps(StepAnswer),
 }
 
@@ -66,12 +66,12 @@ impl ScanPlan {
         let (mut rows, mut steps) = (Vec::new(), Vec::new());
         for answer in answers {
             match answer {
-                ScanAnswer::Rows(batches) => rows.push(batches),
+                ScanAnswer::Rows(batches) => rows.push(*batches),
                 ScanAnswer::Steps(answer) => steps.push(answer),
             }
         }
         match self {
-            Self::Rows(plan) => ScanAnswer::Rows(Batches::merged(plan, rows)),
+            Self::Rows(plan) => ScanAnswer::Rows(Box::new(Batches::merged(plan, rows))),
             Self::Steps(plan) => ScanAnswer::Steps(StepAnswer::merged(plan, steps)),
         }
     }
@@ -97,32 +97,32 @@ impl ScanRun {
     /// Returns the answer of the shard.
     pub(super) fn finish(self) -> Result<ScanAnswer, ExecError> {
         Ok(match self {
-            Self::Rows(run) => ScanAnswer::Rows(run.finish()?),
+            Self::Rows(run) => ScanAnswer::Rows(Box::new(run.finish()?)),
             Self::Steps(run) => ScanAnswer::Steps(run.finish()?),
         })
     }
 }
 
 impl ScanAnswer {
-    /// Returns an upper bound on the number of rows left, if one is known.
+    /// Returns an upper bound on the number of rows that are still looked at, if one is known.
     pub(super) fn rows_at_most(&self) -> Option<usize> {
         match self {
-            Self::Rows(batches) => batches.rows_at_most(),
+            Self::Rows(batches) => Some(batches.rows_at_most()),
             Self::Steps(answer) => answer.is_done().then_some(0),
         }
     }
 
     /// Removes the next batch, and encodes it. It is empty if there is none.
-    pub(super) fn next_batch(&mut self) -> Vec<u8> {
+    pub(super) fn next_batch(&mut self) -> Bytes {
         match self {
-            Self::Rows(batches) => batches.next().map(|batch| batch.encode()).unwrap_or_default(),
-            Self::Steps(answer) if answer.is_done() => Vec::new(),
-            Self::Steps(answer) => answer.next_batch(),
+            Self::Rows(batches) => batches.next().map(|batch| batch.bytes).unwrap_or_default(),
+            Self::Steps(answer) if answer.is_done() => Bytes::new(),
+            Self::Steps(answer) => answer.next_batch().into(),
         }
     }
 
     /// True if all batches have been taken.
-    pub(super) fn is_done(&mut self) -> bool {
+    pub(super) fn is_done(&self) -> bool {
         match self {
             Self::Rows(batches) => batches.is_done(),
             Self::Steps(answer) => answer.is_done(),

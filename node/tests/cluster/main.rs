@@ -99,8 +99,10 @@ async fn count(env: &Env, cluster: &Cluster) -> usize {
     let shards = map.databases["db"].shards_in(TimeRange::ALL);
     let scans = cluster.scan(&context(env), &shards, database, &plan.encode().into()).await;
     for mut scan in scans.expect("the shards answer") {
+        let mut merge = meridian_query::Merge::new(plan.clone(), 1);
         while let Some(batch) = scan.next().await.expect("a batch") {
-            rows += meridian_query::Batch::decode(&plan, &batch).expect("well-formed").len();
+            merge.push(0, batch);
+            rows += merge.take().expect("well-formed").len();
         }
     }
     rows

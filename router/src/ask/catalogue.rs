@@ -34,6 +34,10 @@ impl Catalogue for MapCatalogue {
         self.map().databases.values().map(entry).collect()
     }
 
+    fn has_database(&self, name: &str) -> bool {
+        self.0.read().databases.contains_key(name)
+    }
+
     fn measurements(&self, database: &str) -> Option<Vec<(String, Fields)>> {
         let map = self.map();
         let database = map.databases.get(database)?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use meridian_env::{Context, Env, deadline};
 use meridian_proto::{status_of, v1};
-use meridian_query::{Aggregate, Plan, Row, columns};
+use meridian_query::{Aggregate, Merge, Plan, columns};
 use meridian_types::{Code, Failure, FieldType};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::Sender;
@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::empty::EmptyWindows;
 use super::merged::MergedRows;
-use super::rows::messages;
+use super::rows::Messages;
 use super::step_rows::StepRows;
 
 type ReplySender = Sender<Result<v1::QueryReply, Status>>;
@@ -50,18 +50,24 @@ impl QueriedRows {
         }
     }
 
-    /// Waits for a batch if one is needed, and returns the rows that are certain then. There may be none yet.
-    async fn next(&mut self, env: &Env) -> Result<Vec<Row>, Failure> {
-        let (merged, empty) = match self {
-            Self::Windows(merged, None) => return merged.next(env).await,
-            Self::Steps(rows) => return rows.next(env).await,
-            Self::Windows(merged, Some(empty)) => (merged, empty),
-        };
-        let mut rows = empty.with(merged.next(env).await?);
-        if merged.is_done() {
-            rows.extend(empty.rest());
+    /// Waits for the batches that are needed, and adds the rows that are certain then. There may be none yet.
+    async fn next(&mut self, env: &Env, mut messages: Messages) -> Result<Messages, Failure> {
+        match self {
+            Self::Windows(merged, None) => {
+                let pack = |merge: &mut Merge| {
+                    merge.take_each(|time, tags, values| messages.push(time, tags, values)).map(|()| messages)
+                };
+                return merged.next_by(env, pack).await;
+            }
+            Self::Windows(merged, Some(empty)) => {
+                messages.extend(empty.with(merged.next(env).await?));
+                if merged.is_done() {
+                    messages.extend(empty.rest());
+                }
+            }
+            Self::Steps(rows) => messages.extend(rows.next(env).await?),
         }
-        Ok(rows)
+        Ok(messages)
     }
 
     /// Returns the positions up to which the shards see their logs.
@@ -116,17 +122,21 @@ impl GatherMerge {
     async fn send_parts(&mut self, env: &Env, replies: &ReplySender) -> Result<Result<u64, ClientGone>, Failure> {
         // The last message is held back until the end is known, so that a short answer is a single message.
         let mut reply = v1::QueryReply { header: Some(self.header.clone()), ..Default::default() };
-        let mut count = 0;
+        let (mut messages, mut count) = (Messages::new(Arc::clone(&self.plan)), 0);
         while !self.merged.is_done() {
             // A shard may take long. If the client goes away, neither the shard nor the permit of this query may be
             // kept busy until the shard has answered.
-            let Ok(next) = unless_gone(replies, self.merged.next(env)).await else { return Ok(Err(ClientGone)) };
-            let rows = next?;
-            count += rows.len() as u64;
-            let mut messages = messages(&self.plan, rows).peekable();
-            while let Some(rows) = messages.next() {
+            let next = unless_gone(replies, self.merged.next(env, messages)).await;
+            let Ok(next) = next else { return Ok(Err(ClientGone)) };
+            messages = next?;
+            if self.merged.is_done() {
+                messages.close();
+            }
+            let mut full = messages.take_full().into_iter().peekable();
+            while let Some(rows) = full.next() {
+                count += rows.times.len() as u64;
                 reply.rows = Some(rows);
-                let is_last = messages.peek().is_none() && self.merged.is_done();
+                let is_last = full.peek().is_none() && self.merged.is_done();
                 if !is_last && send(replies, std::mem::take(&mut reply)).await.is_err() {
                     return Ok(Err(ClientGone));
                 }

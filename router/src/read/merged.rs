@@ -2,32 +2,31 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use meridian_client::Scan;
 use meridian_env::{Class, Env, run};
-use meridian_query::{Batch, Merge, Plan, Row};
+use meridian_query::{ExecError, Merge, Plan, Row};
 use meridian_types::{Failure, Witness};
+use parking_lot::Mutex;
 
-/// Larger batches are decoded on the threads for scans.
+/// More bytes of batches are decoded on the threads for scans.
 pub(super) const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// The rows of several scans by one plan, in its order.
 #[derive(Debug)]
 pub(crate) struct MergedRows {
-    plan: Arc<Plan>,
     scans: Vec<Scan>,
-    merge: Merge,
+    /// Shared with one job at a time, which is awaited.
+    merge: Arc<Mutex<Merge>>,
 }
 
 impl MergedRows {
     pub(crate) fn new(plan: Arc<Plan>, scans: Vec<Scan>) -> Self {
-        let merge = Merge::new((*plan).clone(), scans.len());
-        Self { plan, scans, merge }
+        Self { merge: Arc::new(Mutex::new(Merge::new(plan, scans.len()))), scans }
     }
 
     /// True if all rows have been returned.
     pub(crate) fn is_done(&self) -> bool {
-        self.merge.done()
+        self.merge.lock().done()
     }
 
     /// Returns the positions up to which the shards see their logs.
@@ -35,22 +34,39 @@ impl MergedRows {
         self.scans.iter().flat_map(|scan| &scan.witnesses)
     }
 
-    /// Waits for a batch if one is needed, and returns the rows that are certain then. There may be none yet.
+    /// Waits for the batches that are needed, and returns the rows that are certain then. There may be none yet.
     pub(crate) async fn next(&mut self, env: &Env) -> Result<Vec<Row>, Failure> {
-        if let Some(input) = self.merge.wants() {
-            match self.scans[input].next().await? {
-                None => self.merge.finish_input(input),
-                Some(bytes) => self.merge.push(input, self.decode(env, bytes).await?),
-            }
-        }
-        self.merge.take().map_err(|error| Failure::new(error.code(), error.to_string()))
+        self.next_by(env, Merge::take).await
     }
 
-    async fn decode(&self, env: &Env, bytes: Bytes) -> Result<Batch, Failure> {
-        let plan = Arc::clone(&self.plan);
-        let inline = bytes.len() <= INLINE_BYTES_MAX;
-        let job = move || Batch::decode(&plan, &bytes);
-        let batch = if inline { job() } else { run(&*env.work, Class::Scan, job).await };
-        batch.map_err(|error| Failure::new(error.code(), error.to_string()))
+    /// Like [`MergedRows::next`], with a function that takes the rows from the merge.
+    pub(super) async fn next_by<T: Send + 'static>(
+        &mut self,
+        env: &Env,
+        take: impl FnOnce(&mut Merge) -> Result<T, ExecError> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let (wanted, mut bytes) = {
+            let merge = self.merge.lock();
+            (merge.wanted(), merge.bytes_left())
+        };
+        let mut batches = Vec::new();
+        for input in wanted {
+            let batch = self.scans[input].next().await?;
+            bytes += batch.as_ref().map_or(0, |batch| batch.len());
+            batches.push((input, batch, self.scans[input].has_ended()));
+        }
+        let merge = Arc::clone(&self.merge);
+        let job = move || {
+            let mut merge = merge.lock();
+            for (input, batch, has_ended) in batches {
+                batch.into_iter().for_each(|batch| merge.push(input, batch));
+                if has_ended {
+                    merge.finish_input(input);
+                }
+            }
+            take(&mut merge)
+        };
+        let taken = if bytes <= INLINE_BYTES_MAX { job() } else { run(&*env.work, Class::Scan, job).await };
+        taken.map_err(|error| Failure::new(error.code(), error.to_string()))
     }
 }

@@ -1,6 +1,6 @@
 //! Tests queries that leave out rows which their answer does not need. Each answer must be the same as with all rows.
 
-use meridian_query::{Aggregate, Batch, PlanBuilder, Window, execute};
+use meridian_query::{Aggregate, PlanBuilder, Window, execute};
 use meridian_types::Duration;
 
 use super::*;
@@ -36,12 +36,10 @@ pub(super) fn check(engine: &Engine, database: DatabaseId) {
         let all = Plan::builder(&*plan.measurement, plan.range).fields(plan.fields.clone()).build().expect("valid");
         let rows: Vec<SeriesRows> =
             engine.view(database, &all).series(&NeededRange::of(&all)).map(|rows| rows.expect("whole files")).collect();
-        let sent = |batch: Batch| batch.encode();
-        let of_all: Vec<_> =
-            execute(plan, rows.into_iter(), &NeededRange::of(plan)).expect("small").map(sent).collect();
+        let of_all: Vec<_> = execute(plan, rows.into_iter(), &NeededRange::of(plan)).expect("small").collect();
         let needed = NeededRange::of(plan);
         let rows = engine.view(database, plan).series(&needed).map(|rows| rows.expect("whole files"));
-        let of_needed = execute(plan, rows, &needed).expect("small").map(sent);
+        let of_needed = execute(plan, rows, &needed).expect("small");
         assert_eq!(of_all, of_needed.collect::<Vec<_>>(), "{plan:?}");
 
         let (view, needed, mut budget) = (engine.view(database, plan), NeededRange::of(plan), u64::MAX);
@@ -51,7 +49,7 @@ pub(super) fn check(engine: &Engine, database: DatabaseId) {
             assert!(engine.sources(database, plan.range).blocks() > 1, "the only file was read just now");
             continue;
         };
-        let of_inline = execute(plan, rows.into_iter(), &needed).expect("small").map(sent);
+        let of_inline = execute(plan, rows.into_iter(), &needed).expect("small");
         assert_eq!(of_all, of_inline.collect::<Vec<_>>(), "{plan:?}");
     }
 }

@@ -13,7 +13,7 @@ fn rows(engine: &Engine, plan: &Plan) -> Vec<(i64, Vec<Option<Value>>)> {
     let series = engine.view(D1, plan).series(&needed).map(|rows| rows.expect("whole files"));
     let mut merge = meridian_query::Merge::new(plan.clone(), 1);
     for batch in execute(plan, series, &needed).expect("small") {
-        merge.push(0, batch);
+        merge.push(0, batch.bytes);
     }
     merge.finish_input(0);
     merge.take().expect("in order").into_iter().map(|row| (row.time.nanos(), row.values)).collect()

@@ -152,18 +152,18 @@ fn asked() -> impl Strategy<Value = Plan> {
 }
 
 /// Runs a plan over all rows of its fields, read without its conditions and aggregates.
-fn of_all_rows(engine: &Engine, plan: &Plan) -> Vec<Vec<u8>> {
+fn of_all_rows(engine: &Engine, plan: &Plan) -> Vec<Batch> {
     let fields = plan.read_fields().map(|(name, kind)| (name.to_owned(), kind));
     let all = Plan::builder(&*plan.measurement, plan.range).fields(fields).build().expect("valid");
     let rows: Vec<SeriesRows> =
         engine.view(D1, &all).series(&NeededRange::of(&all)).map(|rows| rows.expect("whole files")).collect();
-    execute(plan, rows.into_iter(), &NeededRange::of(plan)).expect("small").map(|batch: Batch| batch.encode()).collect()
+    execute(plan, rows.into_iter(), &NeededRange::of(plan)).expect("small").collect()
 }
 
-pub(super) fn answer(engine: &Engine, plan: &Plan) -> Vec<Vec<u8>> {
+pub(super) fn answer(engine: &Engine, plan: &Plan) -> Vec<Batch> {
     let needed = NeededRange::of(plan);
     let rows = engine.view(D1, plan).series(&needed).map(|rows| rows.expect("whole files"));
-    execute(plan, rows, &needed).expect("small").map(|batch| batch.encode()).collect()
+    execute(plan, rows, &needed).expect("small").collect()
 }
 
 pub(super) fn open() -> Engine {

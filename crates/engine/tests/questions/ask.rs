@@ -2,7 +2,7 @@
 
 use meridian_model::{AnswerRow, Overflow, Question};
 use meridian_query::{
-    Aggregate, Batch, CompareOp, Condition, ExecError, MatchOp, Matcher, Merge, NeededRange, Plan, Row, Window, execute,
+    Aggregate, CompareOp, Condition, ExecError, MatchOp, Matcher, Merge, NeededRange, Plan, Row, Window, execute,
 };
 use meridian_types::{Duration, FieldType};
 
@@ -36,7 +36,7 @@ fn merged(shards: &Shards, plan: &Plan) -> Result<Vec<Row>, ExecError> {
         let needed = NeededRange::of(plan);
         let series = engine.view(DATABASE, plan).series(&needed).map(|rows| rows.expect("whole files"));
         for batch in execute(plan, series, &needed)? {
-            merge.push(shard, Batch::decode(plan, &batch.encode()).expect("what was encoded"));
+            merge.push(shard, batch.bytes);
         }
         merge.finish_input(shard);
     }

@@ -37,8 +37,7 @@ fn failed(error: meridian_query::PlanError) -> Fault {
 /// Returns the database of a name with a retention policy. A policy may have a database of its own.
 pub(super) fn database_of(context: &Context, database: Option<&Name>, policy: Option<&Name>) -> Result<Name> {
     let database = database.unwrap_or(&context.database);
-    let known = context.catalogue.databases();
-    let exists = |name: &str| known.iter().any(|entry| entry.name == name);
+    let exists = |name: &str| context.catalogue.has_database(name);
     let own = policy.and_then(|policy| policy_database(database, policy));
     match own.filter(|own| exists(own)) {
         Some(own) => Ok(own.into()),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use meridian_dialect::line_protocol::{Lines, NoHeadCache, Precision};
 use meridian_language::{Answer, Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, Step};
-use meridian_query::{Batch, Column, Merge, NeededRange, Plan, Row, SeriesRows, execute};
+use meridian_query::{Column, Merge, NeededRange, Plan, Row, SeriesRows, execute};
 use meridian_types::{Duration, Failure, FieldType, SeriesKey, Timestamp, Value};
 
 type Values = BTreeMap<String, Value>;
@@ -72,7 +72,7 @@ impl World {
         for shard in 0..shards {
             let series = self.shard(&plan, shard, shards).into_iter();
             for batch in execute(&plan, series, &NeededRange::of(&plan)).map_err(failed)? {
-                merge.push(shard, Batch::decode(&plan, &batch.encode()).expect("what was encoded"));
+                merge.push(shard, batch.bytes);
             }
             merge.finish_input(shard);
         }

@@ -1,17 +1,15 @@
 //! Raw rows that the answer may need, of the series seen so far.
 
-use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_types::{FieldType, SeriesKey, limits};
+use meridian_types::{SeriesKey, limits};
 
 use super::{ExecError, check_row, share, whole_limit};
-use crate::batch::{Entry, Group, RowKey, row_len};
-use crate::batches::Entries;
-use crate::cell::{Cell, ValueColumn};
-use crate::{Column, NeededRange, Plan, SeriesRows};
+use crate::batch::BatchWriter;
+use crate::place::{Cursor, Group, Head, OwnedPlace, Place};
+use crate::{Batches, Column, NeededRange, Plan, SeriesRows};
 
 /// Bytes of text that count as one more cell: the size of a cell without text.
 pub(super) const TEXT_CELL_BYTES: usize = 16;
@@ -24,18 +22,14 @@ pub(super) struct RawRows {
     cells: usize,
     cells_max: usize,
     first: Option<FirstPlaces>,
-    kinds: Vec<ValueColumn>,
-    has_text: bool,
     last_key: Option<Arc<SeriesKey>>,
 }
 
 impl RawRows {
     /// Starts without rows.
     pub(super) fn new(plan: &Plan, cells_max: usize) -> Self {
-        let kinds = plan.value_columns();
-        let has_text = kinds.iter().any(|kind| kind.field_type == FieldType::Str);
         let first = whole_limit(plan).and_then(FirstPlaces::new);
-        Self { sources: Vec::new(), cells: 0, cells_max, first, kinds, has_text, last_key: None }
+        Self { sources: Vec::new(), cells: 0, cells_max, first, last_key: None }
     }
 
     /// Adds the rows of a series.
@@ -53,7 +47,7 @@ impl RawRows {
         if source.left.is_empty() {
             return Ok(());
         }
-        source.check_rows(&self.kinds, self.has_text)?;
+        source.check_rows()?;
         self.cells += source.cells();
         self.sources.push(source);
         let room = if self.first.is_some() { self.cells_max.saturating_mul(2) } else { self.cells_max };
@@ -71,26 +65,63 @@ impl RawRows {
     }
 
     /// Returns all rows in the answer's order.
-    pub(super) fn entries(mut self) -> Result<Entries, ExecError> {
+    pub(super) fn finish(mut self, plan: Arc<Plan>) -> Result<Batches, ExecError> {
         if self.cells > self.cells_max {
             self.cut_again()?;
         }
-        let (mut sources, mut heads) = (self.sources, BinaryHeap::new());
-        let advance = |heads: &mut BinaryHeap<_>, source: &mut Source, index: usize| match source.next() {
-            Some((place, row)) => heads.push(Reverse((place, index, row))),
-            // Frees the memory of a series once all its rows are sent.
-            None => source.columns = Vec::new(),
-        };
-        sources.iter_mut().enumerate().for_each(|(index, source)| advance(&mut heads, source, index));
-        // The range tells callers the most rows that can come, by which they decide where to make the batches.
-        let rows = heads.len() + sources.iter().map(|source| source.left.len()).sum::<usize>();
-        Ok(Box::new((0..rows).map_while(move |_| {
-            let Reverse((place, index, row)) = heads.pop()?;
-            let source = &mut sources[index];
-            let cells = source.columns.iter().map(|c| Cell::Raw(c.as_ref().and_then(|c| c.value(row)))).collect();
-            advance(&mut heads, source, index);
-            Some(Entry { place, cells })
-        })))
+        let cursors = self.sources.into_iter().filter_map(SeriesCursor::new).map(|cursor| Head(Box::new(cursor)));
+        Ok(Batches::of_series(plan, cursors.collect()))
+    }
+}
+
+/// The rows of one series that are not sent yet.
+#[derive(Debug)]
+pub(crate) struct SeriesCursor {
+    source: Source,
+    /// Number of the next row.
+    row: usize,
+    /// Its order, which is kept here because the heap compares it often.
+    order: i64,
+    /// Upper bound on the encoded size of each row, without its texts.
+    fixed_len: usize,
+    has_text: bool,
+}
+
+impl SeriesCursor {
+    /// Returns `None` if no row has a value.
+    fn new(mut source: Source) -> Option<Self> {
+        let row = source.next()?;
+        let (order, fixed_len, has_text) = (source.place(row).order, source.fixed_len(), source.has_text());
+        Some(Self { source, row, order, fixed_len, has_text })
+    }
+
+    /// Returns an upper bound on the number of rows left.
+    pub(crate) fn rows(&self) -> usize {
+        1 + self.source.left.len()
+    }
+
+    /// Returns an upper bound on the bytes that the next row takes in a batch.
+    pub(crate) fn encoded_len(&self) -> usize {
+        self.fixed_len + if self.has_text { self.source.text_bytes(self.row) } else { 0 }
+    }
+
+    /// Appends the next row to a batch.
+    pub(crate) fn write(&self, batch: &mut BatchWriter) {
+        batch.push_values(self.place(), &self.source.columns, self.row);
+    }
+
+    /// Goes to the row behind it. Returns false if there is none.
+    pub(crate) fn advance(&mut self) -> bool {
+        let Some(row) = self.source.next() else { return false };
+        (self.row, self.order) = (row, self.source.place(row).order);
+        true
+    }
+}
+
+impl Cursor for SeriesCursor {
+    #[inline]
+    fn place(&self) -> Place<'_> {
+        Place { group: &self.source.group, order: self.order, key: Some(&self.source.key) }
     }
 }
 
@@ -118,14 +149,15 @@ impl Source {
         }
     }
 
-    fn next(&mut self) -> Option<(RowKey, usize)> {
-        loop {
-            let row = if self.descending { self.left.next_back() } else { self.left.next() }?;
-            if self.columns.iter().flatten().any(|c| c.has(row)) {
-                let order = if self.descending { !self.times[row] } else { self.times[row] };
-                return Some((RowKey { group: Arc::clone(&self.group), order, key: Arc::clone(&self.key) }, row));
-            }
-        }
+    /// Returns the number of the next row.
+    fn next(&mut self) -> Option<usize> {
+        let has_value = |row: &usize| self.columns.iter().flatten().any(|column| column.has(*row));
+        if self.descending { self.left.rfind(has_value) } else { self.left.find(has_value) }
+    }
+
+    fn place(&self, row: usize) -> Place<'_> {
+        let order = if self.descending { !self.times[row] } else { self.times[row] };
+        Place { group: &self.group, order, key: Some(&self.key) }
     }
 
     /// Returns the number of cells that the rows take. A row without any value takes one too, because its time is held.
@@ -139,11 +171,11 @@ impl Source {
     }
 
     /// Keeps only the rows before the first one, in the answer's order, that is not `needed`.
-    fn keep_while(&mut self, mut needed: impl FnMut(RowKey) -> bool) {
+    fn keep_while(&mut self, mut needed: impl FnMut(Place<'_>) -> bool) {
         let all = self.left.clone();
         let mut last = None;
-        while let Some((place, row)) = self.next() {
-            if !needed(place) {
+        while let Some(row) = self.next() {
+            if !needed(self.place(row)) {
                 break;
             }
             last = Some(row);
@@ -166,19 +198,29 @@ impl Source {
     }
 
     /// Refuses rows that do not fit into a message. Without text, all rows of a series have the same bound.
-    fn check_rows(&self, kinds: &[ValueColumn], has_text: bool) -> Result<(), ExecError> {
-        let place = RowKey { group: Arc::clone(&self.group), order: 0, key: Arc::clone(&self.key) };
-        let fixed = row_len(&place) + 9 * kinds.len();
-        let rows = if has_text { self.left.clone() } else { 0..0 };
-        let text = rows.map(|row| self.columns.iter().flatten().map(|c| c.text_bytes(row)).sum::<usize>());
-        check_row(fixed + text.max().unwrap_or(0))
+    fn check_rows(&self) -> Result<(), ExecError> {
+        let rows = if self.has_text() { self.left.clone() } else { 0..0 };
+        check_row(self.fixed_len() + rows.map(|row| self.text_bytes(row)).max().unwrap_or(0))
+    }
+
+    /// Returns an upper bound on the bytes that each row takes in a batch, without its texts. There must be a row.
+    fn fixed_len(&self) -> usize {
+        self.place(0).encoded_len() + 9 * self.columns.len()
+    }
+
+    fn has_text(&self) -> bool {
+        self.columns.iter().any(|column| matches!(column, Some(Column::Str(_))))
+    }
+
+    fn text_bytes(&self, row: usize) -> usize {
+        self.columns.iter().flatten().map(|column| column.text_bytes(row)).sum()
     }
 }
 
 /// First positions in the answer among the series seen so far, up to the limit. Rows behind them are not needed.
 #[derive(Debug)]
 pub(super) struct FirstPlaces {
-    places: BinaryHeap<RowKey>,
+    places: BinaryHeap<OwnedPlace>,
     limit: usize,
 }
 
@@ -193,25 +235,25 @@ impl FirstPlaces {
     fn cut(&mut self, source: &mut Source) {
         source.keep_while(|place| {
             if self.places.len() >= self.limit {
-                if self.places.peek().is_none_or(|worst| place >= *worst) {
+                if self.places.peek().is_none_or(|worst| place >= worst.as_place()) {
                     return false;
                 }
                 self.places.pop();
             }
-            self.places.push(place);
+            self.places.push(place.to_owned());
             true
         });
     }
 
     /// Returns the last position, once there are as many as the limit allows.
-    fn last(&self) -> Option<&RowKey> {
+    fn last(&self) -> Option<&OwnedPlace> {
         self.places.peek().filter(|_| self.places.len() >= self.limit)
     }
 
     /// Drops the rows of an earlier series that the answer no longer needs.
     fn cut_again(&self, source: &mut Source) {
         if self.places.len() >= self.limit {
-            source.keep_while(|place| self.places.peek().is_some_and(|worst| place <= *worst));
+            source.keep_while(|place| self.places.peek().is_some_and(|worst| place <= worst.as_place()));
         }
     }
 }

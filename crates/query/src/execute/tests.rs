@@ -35,7 +35,7 @@ fn batches_are_cut_by_rows_and_by_bytes() {
     let batches =
         execute(&integer, [integers(0, 0..5_000), integers(1, 0..5_000)].into_iter(), &NeededRange::of(&integer))
             .expect("runs");
-    assert_eq!(batches.map(|b| b.len()).collect::<Vec<_>>(), [4_096, 4_096, 1_808]);
+    assert_eq!(batches.map(|b| b.rows).collect::<Vec<_>>(), [4_096, 4_096, 1_808]);
 
     let text: Arc<str> = "x".repeat(300 << 10).into();
     let strings = SeriesRows {
@@ -46,8 +46,8 @@ fn batches_are_cut_by_rows_and_by_bytes() {
     };
     let plan = plan(&[FieldType::Str], None).build().expect("valid");
     let batches: Vec<Batch> = execute(&plan, [strings].into_iter(), &NeededRange::of(&plan)).expect("runs").collect();
-    assert_eq!(batches.iter().map(Batch::len).collect::<Vec<_>>(), [3, 3, 1]);
-    assert!(batches.iter().all(|b| b.encode().len() <= BATCH_BYTES_MAX));
+    assert_eq!(batches.iter().map(|batch| batch.rows).collect::<Vec<_>>(), [3, 3, 1]);
+    assert!(batches.iter().all(|b| b.bytes.len() <= BATCH_BYTES_MAX));
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn rows_without_their_values_count_as_with_them() {
         let plan = plan.build().expect("valid");
         let run = |some: SeriesRows| {
             let all = [some, integers(1, 5..33)].into_iter();
-            execute(&plan, all, &NeededRange::of(&plan)).expect("runs").map(|batch| batch.encode()).collect::<Vec<_>>()
+            execute(&plan, all, &NeededRange::of(&plan)).expect("runs").collect::<Vec<_>>()
         };
         for taken in [vec![10..20, 21..24], vec![0..5, 5..10, 20..30]] {
             let times: Vec<i64> = (0..40).filter(|time| !taken.iter().any(|rows| rows.contains(time))).collect();

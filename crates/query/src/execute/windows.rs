@@ -1,15 +1,14 @@
 //! Windows of all groups, with the states of their aggregates over the series seen so far.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::sync::Arc;
 
 use meridian_types::{SeriesKey, limits};
 
 use super::{ExecError, check_row, share, whole_limit};
-use crate::batch::{Entry, Group, RowKey, row_len};
-use crate::batches::Entries;
 use crate::cell::{Cell, ValueColumn, WindowRows};
-use crate::{NeededRange, Plan, SeriesRows};
+use crate::place::{Cursor, Group, Place};
+use crate::{Batches, NeededRange, Plan, SeriesRows};
 
 /// Limit on the states that one shard holds for a query: windows of all groups, times value columns.
 const STATES_MAX: usize = 4 * limits::QUERY_WINDOWS_MAX;
@@ -19,10 +18,18 @@ pub(super) fn groups_max(plan: &Plan) -> usize {
     (STATES_MAX / plan.value_columns().len()).min(limits::QUERY_WINDOWS_MAX)
 }
 
+/// The windows of one group by their order, each with the position of its first cell.
+type GroupWindows = BTreeMap<i64, usize>;
+
 /// Windows of all groups, in the answer's order: by group, then by time.
 #[derive(Debug)]
 pub(super) struct Windows {
-    groups: BTreeMap<Group, BTreeMap<i64, Vec<Cell>>>,
+    /// No group is without windows.
+    groups: BTreeMap<Group, GroupWindows>,
+    /// The cells of all windows, one window after the other.
+    cells: Vec<Cell>,
+    /// Position of the cells of a window that was dropped.
+    unused: Option<usize>,
     count: usize,
     /// Number of rows that make up the whole answer.
     keep: u64,
@@ -36,79 +43,121 @@ impl Windows {
     /// Starts without windows. There will never be more than `groups_max`.
     pub(super) fn new(plan: &Plan, groups_max: usize) -> Self {
         let keep = whole_limit(plan).unwrap_or(u64::MAX);
-        Self { groups: BTreeMap::new(), count: 0, keep, groups_max, kinds: plan.value_columns(), last_key: None }
+        let (groups, cells, kinds) = (BTreeMap::new(), Vec::new(), plan.value_columns());
+        Self { groups, cells, unused: None, count: 0, keep, groups_max, kinds, last_key: None }
     }
 
     /// Adds the rows of a series.
     pub(super) fn push(&mut self, plan: &Plan, series: &SeriesRows, needed: &NeededRange) -> Result<(), ExecError> {
         let (group, key) = (plan.group_of(&series.key), share(&mut self.last_key, &series.key));
-        for (label, run) in runs(plan, series) {
-            let order = plan.flip(label);
-            // A window that is skipped or dropped here is never needed: enough others come before it, and always will.
-            let full = self.count as u64 >= self.keep;
-            let out = full && self.last().is_some_and(|last| (&group, order) > last);
-            if out || !run.has_value() {
-                continue;
-            }
-            self.absorb(&group, order, &key, &run);
-            if self.count as u64 > self.keep {
-                self.pop_last();
-            }
+        // The group's windows are taken out meanwhile, so that it is looked up once and not for each window.
+        let (group, mut windows) = self.groups.remove_entry(&group).unwrap_or((group, GroupWindows::new()));
+        for (label, run) in runs(plan, series).filter(|(_, run)| run.has_value()) {
+            let Some(first) = self.window(&group, &mut windows, plan.flip(label)) else { continue };
             if self.count > self.groups_max {
                 return Err(ExecError::TooManyGroups { limit: self.groups_max, columns: self.kinds.len() });
             }
+            let cells = self.cells[first..].iter_mut().zip(&self.kinds);
+            cells.for_each(|(cell, kind)| cell.absorb(*kind, &key, &run));
+        }
+        if !windows.is_empty() {
+            self.groups.insert(group, windows);
         }
         if self.count as u64 >= self.keep
-            && let Some((_, last)) = self.last()
+            && let Some((last, _)) = self.groups.last_key_value().and_then(|(_, windows)| windows.last_key_value())
         {
-            needed.up_to(plan, plan.flip(last));
+            needed.up_to(plan, plan.flip(*last));
         }
         Ok(())
     }
 
-    /// Adds rows to the cells of their window, which is created if it does not exist.
-    fn absorb(&mut self, group: &Group, order: i64, key: &Arc<SeriesKey>, run: &WindowRows<'_>) {
-        // Not with `entry`, which would clone the group's `Arc` for each window.
-        if !self.groups.contains_key(group) {
-            self.groups.insert(Arc::clone(group), BTreeMap::new());
+    /// Returns the position of the cells of a window, which is created if it does not exist. `windows` are those of its
+    /// group. Returns `None` if the window is never needed: enough others come before it, and always will.
+    fn window(&mut self, group: &Group, windows: &mut GroupWindows, order: i64) -> Option<usize> {
+        if self.count as u64 >= self.keep && !windows.contains_key(&order) {
+            self.unused = Some(self.drop_last(group, windows, order)?);
+            self.count -= 1;
         }
-        let (windows, kinds) = (self.groups.get_mut(group).expect("it was put there"), &self.kinds);
-        let cells = windows.entry(order).or_insert_with(|| {
+        Some(*windows.entry(order).or_insert_with(|| {
             self.count += 1;
-            kinds.iter().map(|kind| Cell::empty(*kind)).collect()
-        });
-        cells.iter_mut().zip(kinds).for_each(|(cell, kind)| cell.absorb(*kind, key, run));
+            let empty = self.kinds.iter().map(|kind| Cell::empty(*kind));
+            let first = self.unused.take().unwrap_or(self.cells.len());
+            match first < self.cells.len() {
+                true => self.cells[first..].iter_mut().zip(empty).for_each(|(cell, empty)| *cell = empty),
+                false => self.cells.extend(empty),
+            }
+            first
+        }))
     }
 
-    fn last(&self) -> Option<(&Group, i64)> {
-        let (group, windows) = self.groups.last_key_value()?;
-        windows.last_key_value().map(|(order, _)| (group, *order))
-    }
-
-    fn pop_last(&mut self) {
-        let Some(mut last) = self.groups.last_entry() else { return };
-        self.count -= usize::from(last.get_mut().pop_last().is_some());
-        if last.get().is_empty() {
-            last.remove();
+    /// Drops the last of all windows if it comes after this one, and returns the position of its cells.
+    fn drop_last(&mut self, group: &Group, windows: &mut GroupWindows, order: i64) -> Option<usize> {
+        let Some(mut later) = self.groups.last_entry().filter(|last| last.key() > group) else {
+            return windows.last_entry().filter(|last| *last.key() > order).map(|last| last.remove());
+        };
+        let (_, first) = later.get_mut().pop_last()?;
+        if later.get().is_empty() {
+            later.remove();
         }
+        Some(first)
     }
 
     /// Returns all windows as rows, unless one is too large.
-    pub(super) fn entries(self) -> Result<Entries, ExecError> {
-        let key = Arc::new(SeriesKey::default());
+    pub(super) fn finish(self, plan: Arc<Plan>) -> Result<Batches, ExecError> {
+        let width = self.kinds.len();
         for (group, windows) in &self.groups {
-            let place = row_len(&RowKey { group: Arc::clone(group), order: 0, key: Arc::clone(&key) });
-            for cells in windows.values() {
-                check_row(place + cells.iter().map(Cell::encoded_len).sum::<usize>())?;
+            let place = Place { group, order: 0, key: None }.encoded_len();
+            for first in windows.values() {
+                check_row(place + self.cells[*first..][..width].iter().map(Cell::encoded_len).sum::<usize>())?;
             }
         }
-        let entries = self.groups.into_iter().flat_map(move |(group, windows)| {
-            let key = Arc::clone(&key);
-            let place = move |order| RowKey { group: Arc::clone(&group), order, key: Arc::clone(&key) };
-            windows.into_iter().map(move |(order, cells)| Entry { place: place(order), cells })
-        });
-        // The range tells callers the number of rows, by which they decide where to make the batches.
-        Ok(Box::new((0..self.count).zip(entries).map(|(_, entry)| entry)))
+        let mut groups = self.groups.into_iter();
+        let Some((group, windows)) = groups.next() else { return Ok(Batches::empty(plan)) };
+        let mut windows = windows.into_iter();
+        let window = windows.next().expect("no group is without windows");
+        let cursor = WindowCursor { group, window, windows, groups, cells: self.cells, width };
+        Ok(Batches::of_windows(plan, cursor, self.count))
+    }
+}
+
+/// The windows of one shard that are not sent yet.
+#[derive(Debug)]
+pub(crate) struct WindowCursor {
+    /// Group of the next window.
+    group: Group,
+    /// Its order, and the position of its cells.
+    window: (i64, usize),
+    /// The later windows of that group.
+    windows: btree_map::IntoIter<i64, usize>,
+    /// The later groups.
+    groups: btree_map::IntoIter<Group, GroupWindows>,
+    cells: Vec<Cell>,
+    /// Number of cells of a window.
+    width: usize,
+}
+
+impl WindowCursor {
+    /// Moves the cells out of the next window.
+    pub(crate) fn take_cells(&mut self) -> impl Iterator<Item = Cell> {
+        self.cells[self.window.1..][..self.width].iter_mut().map(|cell| std::mem::replace(cell, Cell::Count(0)))
+    }
+
+    /// Goes to the window behind it. Returns false if there is none.
+    pub(crate) fn advance(&mut self) -> bool {
+        loop {
+            if let Some(window) = self.windows.next() {
+                self.window = window;
+                return true;
+            }
+            let Some((group, windows)) = self.groups.next() else { return false };
+            (self.group, self.windows) = (group, windows.into_iter());
+        }
+    }
+}
+
+impl Cursor for WindowCursor {
+    fn place(&self) -> Place<'_> {
+        Place { group: &self.group, order: self.window.0, key: None }
     }
 }
 
@@ -139,7 +188,7 @@ mod tests {
         let run = |plan: &Plan, series: Vec<SeriesRows>| {
             let (mut windows, needed) = (Windows::new(plan, 10), NeededRange::of(plan));
             series.iter().try_for_each(|series| windows.push(plan, series, &needed))?;
-            windows.entries().map(Iterator::count)
+            windows.finish(Arc::new(plan.clone())).map(|batches| batches.map(|batch| batch.rows).sum::<usize>())
         };
         let all = second_windows(plan(&[FieldType::I64], None));
         assert_eq!(run(&all, vec![integers(0, 0..10), integers(1, 0..10)]), Ok(10));

@@ -169,12 +169,11 @@ fn answer(
         let batches = execute(plan, series.into_iter(), &NeededRange::of(plan)).expect("small");
         parts[number % nodes].push(batches);
     }
-    let sent = |batch: Batch| Batch::decode(plan, &batch.encode()).expect("what was encoded");
     let node = |parts: Vec<Batches>| {
-        let merged = Batches::merged(plan, parts).rows_max(rows_max);
-        let (mut left, is_known) = (merged.rows_at_most().unwrap_or(usize::MAX), merged.rows_at_most().is_some());
-        assert!(is_known || plan.is_raw(), "windows are counted");
-        merged.map(sent).inspect(move |batch| left = left.checked_sub(batch.len()).expect("no more than said"))
+        let merged = Batches::merged(&Arc::new(plan.clone()), parts).rows_max(rows_max);
+        let mut left = merged.rows_at_most();
+        let counted = merged.inspect(move |batch| left = left.checked_sub(batch.rows).expect("no more than said"));
+        counted.map(|batch| batch.bytes)
     };
     let mut inputs: Vec<_> = parts.into_iter().map(node).collect();
     for (input, batches) in inputs.iter_mut().enumerate() {
@@ -182,7 +181,7 @@ fn answer(
     }
     let mut rows = Vec::new();
     while !merge.done() {
-        if let Some(input) = merge.wants() {
+        for input in merge.wanted() {
             match inputs[input].next() {
                 Some(batch) => merge.push(input, batch),
                 None => merge.finish_input(input),
@@ -291,26 +290,33 @@ proptest! {
         plan in plans(), points in points(), at: prop::sample::Index, byte: u8, tail in 0..3_usize,
     ) {
         let batch = execute(&plan, series(&plan, &points).into_iter(), &NeededRange::of(&plan)).expect("small").next();
-        let mut bytes =
-            batch.map_or_else(|| Batch::new((plan.is_raw(), plan.without), Vec::new()).encode(), |b| b.encode());
+        let mut bytes = batch.map_or_else(|| without_rows(&plan), |batch| batch.bytes.to_vec());
         let at = at.index(bytes.len());
         bytes[at] = byte;
         bytes.truncate(bytes.len().saturating_sub(tail));
-        if let Ok(batch) = Batch::decode(&plan, &bytes) {
-            let mut merge = Merge::new(plan, 2);
-            merge.push(0, batch.clone());
-            merge.push(1, batch);
-            merge.finish_input(0);
-            merge.finish_input(1);
-            let _ = merge.take();
-        }
+        let _ = merged(&plan, &[&bytes, &bytes]);
     }
 
     #[test]
     fn any_bytes_are_a_batch_or_an_error(plan in plans(), bytes: Vec<u8>) {
         let raw = u8::from(plan.aggregates.is_empty());
-        let _ = Batch::decode(&plan, &[&[1, raw][..], &bytes].concat());
+        let _ = merged(&plan, &[&[&[1, raw][..], &bytes].concat()]);
     }
+}
+
+/// Merges inputs of one batch each.
+fn merged(plan: &Plan, batches: &[&[u8]]) -> Result<Vec<Row>, ExecError> {
+    let mut merge = Merge::new(plan.clone(), batches.len());
+    for (input, bytes) in batches.iter().enumerate() {
+        merge.push(input, Bytes::copy_from_slice(bytes));
+        merge.finish_input(input);
+    }
+    merge.take()
+}
+
+/// Returns a batch without keys, groups and rows.
+fn without_rows(plan: &Plan) -> Vec<u8> {
+    [&[1, plan.is_raw().into()][..], &[0; 12]].concat()
 }
 
 /// Returns the same plan with its conditions as a tree, its windows as borders, and its aggregates as columns.
@@ -356,8 +362,8 @@ fn sums() -> Plan {
         .expect("valid")
 }
 
-fn batch(plan: &Plan, times: &[i64]) -> Batch {
-    execute(plan, [integers(times)].into_iter(), &NeededRange::of(plan)).expect("runs").next().expect("rows")
+fn batch(plan: &Plan, times: &[i64]) -> Bytes {
+    execute(plan, [integers(times)].into_iter(), &NeededRange::of(plan)).expect("runs").next().expect("rows").bytes
 }
 
 fn times(rows: Result<Vec<Row>, ExecError>) -> Vec<i64> {
@@ -368,20 +374,20 @@ fn times(rows: Result<Vec<Row>, ExecError>) -> Vec<i64> {
 fn rows_come_as_soon_as_they_are_certain() {
     let plan = sums();
     let mut merge = Merge::new(plan.clone(), 2);
-    assert_eq!((merge.wants(), merge.done()), (Some(0), false));
+    assert_eq!((merge.wanted(), merge.done()), (vec![0, 1], false));
     merge.push(0, batch(&plan, &[1, 2, 5]));
-    assert_eq!(merge.wants(), Some(1));
+    assert_eq!(merge.wanted().pop(), Some(1));
     assert_eq!(times(merge.take()), [] as [i64; 0]);
     merge.push(1, batch(&plan, &[2, 3]));
     assert_eq!(times(merge.take()), [1, 2, 3], "5 waits for what input 1 has next");
-    assert_eq!(merge.wants(), Some(1));
+    assert_eq!(merge.wanted().pop(), Some(1));
     merge.finish_input(1);
     assert_eq!(
-        (merge.wants(), times(merge.take())),
+        (merge.wanted().pop(), times(merge.take())),
         (None, vec![5]),
         "input 0 had it last, so nothing can come before"
     );
-    assert_eq!((merge.wants(), merge.done()), (Some(0), false));
+    assert_eq!((merge.wanted().pop(), merge.done()), (Some(0), false));
     merge.finish_input(0);
     assert!(merge.done());
     assert!(Merge::new(plan, 0).done());
@@ -393,22 +399,32 @@ fn rows_out_of_order_fail_the_answer() {
     let mut merge = Merge::new(plan.clone(), 1);
     merge.push(0, batch(&plan, &[1, 2]));
     merge.push(0, batch(&plan, &[2]));
-    assert_eq!((merge.wants(), merge.done()), (None, false));
+    assert_eq!((merge.wanted().pop(), merge.done()), (None, false));
     assert_eq!(merge.take(), Err(ExecError::OutOfOrder { input: 0 }));
 
-    let mut entries = batch(&plan, &[1, 2]).into_entries();
-    entries.reverse();
-    let error = Batch::decode(&plan, &Batch::new((false, false), entries).encode()).expect_err("out of order");
-    assert!(matches!(error, DecodeError::Malformed { .. }), "{error}");
+    // A row has 36 bytes: its order, its number, a sum and a count.
+    let mut swapped = batch(&plan, &[1, 2]).to_vec();
+    let rows = swapped.len() - 72;
+    swapped[rows..].rotate_left(36);
+    let error = merged(&plan, &[&swapped]).expect_err("out of order");
+    assert!(error.to_string().contains("the order of a batch's rows"), "{error}");
+}
+
+#[test]
+fn a_batch_is_read_to_its_last_byte() {
+    let (plan, whole) = (sums(), batch(&sums(), &[1, 2]));
+    assert_eq!(times(merged(&plan, &[&whole, &without_rows(&plan)])), [1, 2]);
+    assert!((0..whole.len()).all(|len| merged(&plan, &[&whole[..len]]).is_err()));
+    assert!(merged(&plan, &[&[&whole[..], &[0]].concat()]).is_err());
 }
 
 #[test]
 fn a_batch_of_another_kind_is_refused() {
     let raw = Plan::builder("m", TimeRange::ALL).fields([("i".to_owned(), FieldType::I64)]).build().expect("valid");
-    assert!(Batch::decode(&sums(), &batch(&raw, &[1]).encode()).is_err());
-    let mut other = batch(&raw, &[1]).encode();
+    assert!(merged(&sums(), &[&batch(&raw, &[1])]).is_err());
+    let mut other = batch(&raw, &[1]).to_vec();
     other[0] = 2;
-    assert_eq!(Batch::decode(&raw, &other).map(|b| b.len()), Err(DecodeError::Version { found: 2, known: 1 }));
+    assert_eq!(merged(&raw, &[&other]), Err(DecodeError::Version { found: 2, known: 1 }.into()));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::many::Many;
 use super::moments::Moments;
 use super::state::extreme;
-use crate::batch::Group;
+use crate::place::Group;
 use crate::wire::{DecodeError, Reader};
 
 /// An aggregate over the series of a group.

@@ -22,7 +22,8 @@ use super::across::{GroupState, SeriesPlace};
 use super::plan::GroupKey;
 use super::state::SeriesState;
 use crate::ExecError;
-use crate::batch::{BATCH_BYTES_MAX, Group, ROW_BYTES_MAX};
+use crate::batch::{BATCH_BYTES_MAX, ROW_BYTES_MAX};
+use crate::place::Group;
 use crate::wire::{DecodeError, Reader, put_bytes, put_len};
 
 /// Limit on the values and states that one shard holds for a query.

@@ -9,8 +9,8 @@ use super::answer::StepAnswer;
 use super::samples::Samples;
 use super::state::{SeriesState, is_stale};
 use super::{SeriesFunction, StepPlan};
-use crate::batch::{Group, pairs_of};
 use crate::condition::Filter;
+use crate::place::{Group, pairs_of};
 use crate::{Column, ExecError, NeededRange, SeriesRows};
 
 /// A run that the caller may pause between two series, and go on with in another thread.

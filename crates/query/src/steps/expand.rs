@@ -7,7 +7,7 @@ use super::across::GroupState;
 use super::answer::Cells;
 use super::plan::GroupKey;
 use super::{Across, StepPlan};
-use crate::batch::Group;
+use crate::place::Group;
 
 /// Values of one group, or of one series.
 #[derive(Clone, PartialEq, Debug)]

@@ -7,7 +7,7 @@ use meridian_types::{FieldType, limits};
 
 use super::across::SeriesPlace;
 use super::{Across, Grid, SeriesFunction};
-use crate::batch::Group;
+use crate::place::Group;
 use crate::{Plan, PlanError};
 
 /// Limit on the epochs that one query touches.

@@ -1,16 +1,19 @@
 //! Tests of how many rows and cells are held for a raw answer.
 
-use meridian_types::Code;
+use meridian_types::{Code, FieldType};
 
 use super::*;
 use crate::execute::tests::{integers, key, plan};
-use crate::{Values, execute};
+use crate::{Merge, Values, execute};
 
-/// Runs a plan that may hold ten cells.
-fn run_raw(plan: &Plan, mut series: impl Iterator<Item = SeriesRows>) -> Result<Entries, ExecError> {
+/// Runs a plan that may hold ten cells. Returns the times of the rows.
+fn run_raw(plan: &Plan, mut series: impl Iterator<Item = SeriesRows>) -> Result<Vec<i64>, ExecError> {
     let (mut rows, needed) = (RawRows::new(plan, 10), NeededRange::of(plan));
     series.try_for_each(|series| rows.push(plan, series, &needed))?;
-    rows.entries()
+    let mut merge = Merge::new(plan.clone(), 1);
+    rows.finish(Arc::new(plan.clone()))?.for_each(|batch| merge.push(0, batch.bytes));
+    merge.finish_input(0);
+    Ok(merge.take()?.iter().map(|row| row.time.nanos()).collect())
 }
 
 #[test]
@@ -27,19 +30,19 @@ fn a_limit_cuts_series_before_they_are_kept() {
     assert_eq!(kept(&mut first, integers(1, 0..999)), [998], "one of the three, 998 of h0, comes before in key order");
     assert_eq!(kept(&mut first, integers(2, 0..997)), [] as [i64; 0]);
     let batches = execute(&plan, (0..9).map(|host| integers(host, 0..1_000)), &NeededRange::of(&plan)).expect("runs");
-    assert_eq!(batches.map(|b| b.len()).sum::<usize>(), 3);
+    assert_eq!(batches.map(|b| b.rows).sum::<usize>(), 3);
 }
 
 #[test]
 fn a_raw_query_holds_no_more_than_its_bound() {
-    let run = |plan: &Plan, series: Vec<SeriesRows>| run_raw(plan, series.into_iter()).map(Iterator::count);
+    let run = |plan: &Plan, series: Vec<SeriesRows>| run_raw(plan, series.into_iter()).map(|times| times.len());
     let all = plan(&[FieldType::I64], None).build().expect("valid");
     assert_eq!(run(&all, vec![integers(0, 0..6), integers(1, 0..4)]), Ok(10));
     let refused = Err(ExecError::TooManyCells { limit: 10 });
     assert_eq!(run(&all, vec![integers(0, 0..6), integers(1, 0..5)]), refused);
     let mut taken = 0;
     let endless = (0..).map(|host| integers(host, 0..3)).inspect(|_| taken += 1);
-    let error = run_raw(&all, endless).map(Iterator::count).expect_err("it has no end");
+    let error = run_raw(&all, endless).expect_err("it has no end");
     assert_eq!((taken, error.code()), (4, Code::OverLimit), "no series is read after the one too many");
     let text = error.to_string();
     for remedy in ["more than 10 cells", "shorter range", "fewer fields", "set a limit"] {
@@ -66,7 +69,7 @@ fn with_a_limit_rows_that_are_no_longer_needed_make_room() {
     let run = |limit, hosts: &[i64]| {
         let plan = plan(&[FieldType::I64], Some(limit)).build().expect("valid");
         let series = hosts.iter().zip(0..).map(|(start, host)| integers(host, *start..*start + 50));
-        run_raw(&plan, series).map(|entries| entries.map(|entry| entry.place.order).collect::<Vec<_>>())
+        run_raw(&plan, series)
     };
     // Each series begins before all earlier ones, so that some of its rows are among the first when it comes.
     let backwards: Vec<i64> = (0..100).rev().map(|n| n * 100).collect();
