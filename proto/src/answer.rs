@@ -70,6 +70,7 @@ impl FromIterator<ResultRow> for v1::ResultRows {
 
 impl v1::Values {
     /// Adds the value of row `row`, which must be the next one.
+    #[inline]
     fn push(&mut self, row: u32, value: Option<Value>) {
         match value {
             None => self.absent.push(row),

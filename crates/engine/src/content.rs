@@ -120,7 +120,7 @@ impl ContentHasher {
         let mut sum = 0_u64;
         for series in measurement.series {
             let mut one = Self(Xxh3::new());
-            one.bytes(series.key().as_bytes());
+            one.bytes(series.identity().key().as_bytes());
             if let Some(range) = range {
                 one.rows(&series, &mut reader, &measurement.columns, range)?;
             }

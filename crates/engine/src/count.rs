@@ -13,7 +13,7 @@ use crate::error::StoreError;
 use crate::parts::{occupied_range, split};
 use crate::pushdown::Pushdown;
 use crate::read::SeriesReader;
-use crate::series::{Series, keys};
+use crate::series::{Series, tag_values};
 
 /// Rows whose times are in memory at once, about.
 const PART_ROWS: u64 = if cfg!(test) { 3 } else { 1 << 20 };
@@ -44,7 +44,7 @@ impl Engine {
     pub fn has_series(&self, database: DatabaseId, measurement: &str, matcher: &Matcher) -> bool {
         let found = self.databases.get(&database).and_then(|db| db.measurements.get(measurement));
         let matching = |postings: &crate::postings::Postings| {
-            !postings.matching(std::slice::from_ref(matcher), &keys(&self.series)).is_empty()
+            !postings.matching(std::slice::from_ref(matcher), &tag_values(&self.series)).is_empty()
         };
         found.is_some_and(|measurement| matching(measurement.postings()))
     }
@@ -60,7 +60,7 @@ impl Engine {
         let db = self.databases.get(&database);
         let numbers = db
             .and_then(|db| db.measurements.get(measurement))
-            .map(|measurement| measurement.postings().matching(matchers, &keys(&self.series)));
+            .map(|measurement| measurement.postings().matching(matchers, &tag_values(&self.series)));
         let range = self.visible_range(database, range);
         let sources = self.sources(database, range.unwrap_or(TimeRange::ALL));
         let series = numbers.into_iter().flatten().filter_map(|number| self.series[number.0 as usize].clone());

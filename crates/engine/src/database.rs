@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use hashbrown::HashTable;
 use meridian_frame::Field;
-use meridian_types::{FieldType, MapHasher, SeriesKey, SeriesNumber, Timestamp};
+use meridian_types::{DatabaseId, FieldType, MapHasher, SeriesKey, SeriesNumber, Timestamp};
 
 use crate::Stats;
 use crate::field_column::FieldColumn;
+use crate::identity::{MeasurementIdentity, SeriesIdentity};
 use crate::manifest::DatabaseState;
 use crate::postings::{Postings, ShortHash};
-use crate::series::MeasurementIdentity;
+use crate::series::{Series, identity, tag_values};
 
 #[derive(Debug, Default)]
 pub(crate) struct Database {
@@ -104,29 +105,30 @@ impl Measurement {
         listed
     }
 
-    /// Returns the number of the series with this key. `key_of` gives the key of a series of this measurement.
-    pub(crate) fn number<'k>(
-        &self,
-        key: &SeriesKey,
-        key_of: &impl Fn(SeriesNumber) -> &'k SeriesKey,
-    ) -> Option<SeriesNumber> {
+    /// Returns the number of the series with this key, or else the hash with which it can be added. `series` are all of
+    /// the engine.
+    pub(crate) fn find(&self, key: &SeriesKey, series: &[Option<Arc<Series>>]) -> Result<SeriesNumber, ShortHash> {
         let hash = ShortHash::of(self.hasher, key);
-        let is_it = |(of, number): &(ShortHash, SeriesNumber)| *of == hash && key_of(*number) == key;
-        self.numbers.find(hash.whole(), is_it).map(|(_, number)| *number)
+        let is_it = |(of, number): &(ShortHash, SeriesNumber)| *of == hash && identity(series, *number).has_key(key);
+        self.numbers.find(hash.whole(), is_it).map(|(_, number)| *number).ok_or(hash)
     }
 
-    /// Adds a new series. Returns about how many bytes its tags take in the index.
-    pub(crate) fn insert<'k>(
+    /// Adds the series that comes behind all `series` of the engine, and counts it. Returns its identity. Database and
+    /// name are those of this measurement.
+    pub(crate) fn insert(
         &mut self,
-        key: &SeriesKey,
-        number: SeriesNumber,
-        identity: &Arc<MeasurementIdentity>,
-        key_of: &impl Fn(SeriesNumber) -> &'k SeriesKey,
-    ) -> usize {
-        let hash = ShortHash::of(self.hasher, key);
+        (database, name): (DatabaseId, &str),
+        (key, hash): (&SeriesKey, ShortHash),
+        series: &[Option<Arc<Series>>],
+        stats: &mut Stats,
+    ) -> SeriesIdentity {
+        let number = SeriesNumber(series.len() as u32); // callers have checked that there is room
         self.numbers.insert_unique(hash.whole(), (hash, number), |(of, _)| of.whole());
-        self.identity.get_or_insert_with(|| Arc::clone(identity));
-        self.postings.insert(number, key, key_of)
+        let new = || MeasurementIdentity { database, name: name.into(), number, dictionary: Default::default() };
+        let measurement = Arc::clone(self.identity.get_or_insert_with(|| Arc::new(new())));
+        let (packed_key, bytes) = self.postings.insert((number, key), &measurement.dictionary, &tag_values(series));
+        stats.add_series(packed_key.len() + bytes);
+        SeriesIdentity { number, packed_key, measurement }
     }
 
     /// Adds a column as a manifest lists it. Returns false if `number` is not the next column number.

@@ -11,7 +11,7 @@ use meridian_types::{DatabaseId, MapHasher, Mutant, SeriesNumber, Timestamp};
 use crate::Stats;
 use crate::database::Database;
 use crate::frozen::FrozenMemtable;
-use crate::series::{Series, SeriesLookup, keys};
+use crate::series::{Series, SeriesLookup, tag_values};
 use crate::store::Store;
 use crate::tombstone::Tombstone;
 
@@ -95,7 +95,7 @@ impl Engine {
     pub fn delete(&mut self, index: u64, database: DatabaseId, selection: Selection) {
         let Some(db) = self.databases.get_mut(&database) else { return };
         for (_, measurement) in db.measurements.iter().filter(|(name, _)| selection.is_of(name)) {
-            for number in measurement.postings().matching(&selection.matchers, &keys(&self.series)) {
+            for number in measurement.postings().matching(&selection.matchers, &tag_values(&self.series)) {
                 let Some(series) = self.series[number.0 as usize].as_mut() else { continue };
                 if series.overlaps(selection.range) {
                     let before = series.size();

@@ -11,8 +11,9 @@ use meridian_types::{DatabaseId, FieldType, Mutant, SeriesNumber, Timestamp};
 
 use crate::Engine;
 use crate::flush::FlushPoint;
+use crate::identity::SeriesIdentity;
 use crate::manifest::DatabaseState;
-use crate::series::{Series, SeriesIdentity};
+use crate::series::Series;
 use crate::size::Size;
 use crate::small_series::SmallSeries;
 use crate::tombstone::Tombstone;

@@ -45,10 +45,12 @@ mod flush;
 mod frozen;
 #[doc(hidden)]
 pub mod fuzz;
+mod identity;
 mod inspect;
 mod manifest;
 mod merge;
 mod names;
+mod packed_key;
 mod parts;
 mod postings;
 mod pushdown;

@@ -91,7 +91,7 @@ impl MergedRows {
         match &self.rows {
             RowOrder::Runs(runs) => {
                 let slices = runs.iter().map(|(part, rows)| &self.parts[*part].chunk.times()[rows.clone()]);
-                slices.flatten().copied().collect()
+                slices.collect::<Vec<_>>().concat()
             }
             RowOrder::Single(rows) => {
                 let mut times: Vec<i64> = rows.iter().map(|source| source.time).collect();

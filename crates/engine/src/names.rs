@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use meridian_query::Plan;
-use meridian_types::{DatabaseId, SeriesKey};
+use meridian_types::{DatabaseId, EncodedTag};
 
 use crate::Engine;
-use crate::series::keys;
+use crate::identity::SeriesIdentity;
+use crate::series::tag_values;
 
 /// Kind of names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -31,7 +32,7 @@ impl Engine {
             && !self.sources(database, range).is_empty()
         {
             // Files may have rows of every series, so the index alone answers.
-            let mut texts = measurement.postings().values(tag, keys(&self.series));
+            let mut texts = measurement.postings().values(tag, tag_values(&self.series));
             texts.sort_unstable();
             return texts.into_iter().map(str::to_owned).collect();
         }
@@ -39,10 +40,10 @@ impl Engine {
             return measurement.postings().tags().map(str::to_owned).collect();
         }
         let view = self.view(database, plan);
-        let series = view.keys();
+        let series = view.identities();
         match of {
-            NamesOf::Tags => sorted(series.flat_map(|key| key.tags().map(|(name, _)| name))),
-            NamesOf::Values(tag) => sorted(series.map(|key| key.tag(tag)).filter(|text| !text.is_empty())),
+            NamesOf::Tags => sorted(series.flat_map(|series| series.tags().map(EncodedTag::name))),
+            NamesOf::Values(tag) => sorted(series.map(|series| series.tag(tag)).filter(|text| !text.is_empty())),
             NamesOf::Series => {
                 let mut texts: Vec<_> = series.map(in_line_protocol).collect();
                 texts.sort_unstable();
@@ -56,10 +57,10 @@ fn sorted<'k>(names: impl Iterator<Item = &'k str>) -> Vec<String> {
     names.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
 }
 
-fn in_line_protocol(key: &SeriesKey) -> String {
+fn in_line_protocol(series: &SeriesIdentity) -> String {
     let mut text = String::new();
-    for (name, value) in key.tags() {
-        for (sign, part) in [(',', name), ('=', value)] {
+    for tag in series.tags() {
+        for (sign, part) in [(',', tag.name()), ('=', tag.value())] {
             text.push(sign);
             for character in part.chars() {
                 if matches!(character, ',' | '=' | ' ') {

@@ -17,7 +17,7 @@ use crate::database::{Database, Measurement};
 use crate::error::StoreError;
 use crate::flush::FlushPoint;
 use crate::manifest::{self, DatabaseState, Manifest};
-use crate::series::{MeasurementIdentity, Series, SeriesIdentity, keys};
+use crate::series::Series;
 use crate::series_table::SeriesRecord;
 use crate::store::{MANIFEST, ShardDir, block_name, series_table_name};
 use crate::task::{Outcome, Task, TaskOutput};
@@ -116,17 +116,11 @@ impl Engine {
         };
         let measurement = db.measurements.get_mut(&*record.measurement);
         let measurement = measurement.ok_or_else(|| damaged("is of a measurement that the manifest does not list"))?;
-        let new_identity =
-            || Arc::new(MeasurementIdentity { database: record.database, name: record.measurement, number });
-        let measurement_identity = measurement.identity().cloned().unwrap_or_else(new_identity);
-        let key_of = keys(&self.series);
-        if measurement.number(&record.key, &key_of).is_some() {
-            return Err(damaged("has the key of another one"));
-        }
-        let index_bytes = measurement.insert(&record.key, number, &measurement_identity, &key_of);
-        db.stats.add_series(&record.key, index_bytes);
-        let identity = SeriesIdentity::new(number, record.key, measurement_identity);
-        self.series_lookup.push(&identity);
+        let hash = measurement.find(&record.key, &self.series).err();
+        let hash = hash.ok_or_else(|| damaged("has the key of another one"))?;
+        let name = (record.database, &*record.measurement);
+        let identity = measurement.insert(name, (&record.key, hash), &self.series, &mut db.stats);
+        self.series_lookup.push(&identity, &record.key);
         self.series.push(Some(Arc::new(Series::new(Arc::new(identity)))));
         Ok(())
     }

@@ -16,6 +16,8 @@ use meridian_query::Matcher;
 use meridian_types::{MapHasher, SeriesKey, SeriesNumber};
 use roaring::RoaringBitmap;
 
+use crate::packed_key::{PackedKey, TagCode, TagDictionary};
+
 /// Series in a posting list, at most. Longer lists become bitmaps. A bitmap takes less memory only if the series
 /// numbers are close to each other.
 const LIST_SERIES_MAX: usize = if cfg!(test) { 3 } else { 64 };
@@ -74,6 +76,8 @@ struct BitmapPostings {
     /// The text of the value. Most new series have values that many others have, and these are found without reading a
     /// key.
     text: Box<str>,
+    /// Code of the tag in the keys of later series.
+    code: Option<TagCode>,
     numbers: RoaringBitmap,
 }
 
@@ -89,25 +93,27 @@ impl Postings {
         Self { hasher, all: RoaringBitmap::new(), tags: BTreeMap::new() }
     }
 
-    /// Adds a series. `key_of` gives the keys of the series added before. Returns about how many bytes the series
-    /// takes.
+    /// Adds a series. `value_of` gives the tags of the series added before. Returns its key, packed with the tags that
+    /// have a bitmap, and about how many bytes the series takes here.
     pub(crate) fn insert<'k>(
         &mut self,
-        number: SeriesNumber,
-        key: &SeriesKey,
-        key_of: &impl Fn(SeriesNumber) -> &'k SeriesKey,
-    ) -> usize {
+        (number, key): (SeriesNumber, &SeriesKey),
+        dictionary: &TagDictionary,
+        value_of: &impl Fn(SeriesNumber, &str) -> &'k str,
+    ) -> (PackedKey, usize) {
         self.all.insert(number.0);
-        let mut bytes = 0;
-        for (tag, text) in key.tags() {
-            let hash = ShortHash::of(self.hasher, text);
-            let text_of = |first| key_of(SeriesNumber(first)).tag(tag);
-            bytes += match self.tags.get_mut(tag) {
-                Some(values) => values.insert((hash, text), number.0, text_of),
-                None => self.tags.entry(tag.into()).or_default().insert((hash, text), number.0, text_of),
+        let (mut codes, mut bytes) = (Vec::with_capacity(16), 0);
+        for ((tag, text), encoded) in key.tags().zip(key.encoded_tags()) {
+            let values = match self.tags.get_mut(tag) {
+                Some(values) => values,
+                None => self.tags.entry(tag.into()).or_default(),
             };
+            let text_of = |first| value_of(SeriesNumber(first), tag);
+            let (list, more) = values.insert((ShortHash::of(self.hasher, text), text), number.0, text_of);
+            codes.push((encoded, list.and_then(|list| list.code(|| dictionary.add(encoded)))));
+            bytes += more;
         }
-        bytes
+        (PackedKey::of(&codes), bytes)
     }
 
     /// True if there is a series.
@@ -129,11 +135,11 @@ impl Postings {
     pub(crate) fn values<'p, 'k: 'p>(
         &'p self,
         tag: &str,
-        key_of: impl Fn(SeriesNumber) -> &'k SeriesKey,
+        value_of: impl Fn(SeriesNumber, &str) -> &'k str,
     ) -> Vec<&'p str> {
         let Some(values) = self.tags.get_key_value(tag) else { return Vec::new() };
         let (tag, values) = values;
-        let text_of = |first| key_of(SeriesNumber(first)).tag(tag);
+        let text_of = |first| value_of(SeriesNumber(first), tag);
         values.table.iter().map(|value| value.text(&values.lists, text_of)).collect()
     }
 
@@ -146,13 +152,13 @@ impl Postings {
     pub(crate) fn matching<'k>(
         &self,
         matchers: &[Matcher],
-        key_of: &impl Fn(SeriesNumber) -> &'k SeriesKey,
+        value_of: &impl Fn(SeriesNumber, &str) -> &'k str,
     ) -> Vec<SeriesNumber> {
-        let mut filters = self.filters(matchers, key_of);
+        let mut filters = self.filters(matchers, value_of);
         filters.sort_by_key(TagFilter::order);
         let mut found = Cow::Borrowed(&self.all);
         for filter in filters {
-            found = Cow::Owned(filter.narrow(&found, key_of));
+            found = Cow::Owned(filter.narrow(&found, value_of));
         }
         found.iter().map(SeriesNumber).collect()
     }
@@ -162,13 +168,13 @@ impl Postings {
         &self,
         looks: usize,
         matchers: &[Matcher],
-        key_of: &impl Fn(SeriesNumber) -> &'k SeriesKey,
+        value_of: &impl Fn(SeriesNumber, &str) -> &'k str,
     ) -> bool {
         let texts: usize = matchers.iter().filter_map(Matcher::texts).map(<[String]>::len).sum();
         if texts > looks {
             return false;
         }
-        let filters = self.filters(matchers, key_of);
+        let filters = self.filters(matchers, value_of);
         let taken = filters.iter().filter(|filter| !filter.excludes && matches!(filter.lookup, Lookup::Found(_)));
         let found = taken.map(TagFilter::size).min().unwrap_or(self.all.len());
         let tested = filters
@@ -181,14 +187,14 @@ impl Postings {
     fn filters<'a, 'k>(
         &'a self,
         matchers: &'a [Matcher],
-        key_of: &impl Fn(SeriesNumber) -> &'k SeriesKey,
+        value_of: &impl Fn(SeriesNumber, &str) -> &'k str,
     ) -> Vec<TagFilter<'a>> {
         let lookup = |matcher: &'a Matcher| {
             let Some(values) = self.tags.get(matcher.tag()) else { return Lookup::Found(Vec::new()) };
             match matcher.texts().filter(|texts| !texts.iter().any(String::is_empty)) {
                 Some(texts) => {
                     let find = |text: &String| {
-                        let text_of = |first| key_of(SeriesNumber(first)).tag(matcher.tag());
+                        let text_of = |first| value_of(SeriesNumber(first), matcher.tag());
                         values.find(ShortHash::of(self.hasher, text.as_str()), text, text_of)
                     };
                     Lookup::Found(texts.iter().filter_map(find).collect())
@@ -235,16 +241,17 @@ impl TagFilter<'_> {
     }
 
     /// Returns those of the series that fulfil the matcher.
-    fn narrow<'k>(&self, series: &RoaringBitmap, key_of: &impl Fn(SeriesNumber) -> &'k SeriesKey) -> RoaringBitmap {
+    fn narrow<'k>(&self, series: &RoaringBitmap, value_of: &impl Fn(SeriesNumber, &str) -> &'k str) -> RoaringBitmap {
         let sought = match &self.lookup {
             Lookup::Found(values) => common(series, values.iter().copied()),
             // There are no more series left than values, so the series are tested instead, in the order in which they
             // are in memory.
             Lookup::Scan(values) if series.len() <= values.table.len() as u64 => {
-                return series.iter().filter(|n| self.matcher.matches(key_of(SeriesNumber(*n)))).collect();
+                let value = |number: &u32| value_of(SeriesNumber(*number), self.matcher.tag());
+                return series.iter().filter(|number| self.matcher.matches_value(value(number))).collect();
             }
             Lookup::Scan(values) => {
-                let text_of = |first| key_of(SeriesNumber(first)).tag(self.matcher.tag());
+                let text_of = |first| value_of(SeriesNumber(first), self.matcher.tag());
                 let is_sought =
                     |value: &&TagValue| self.matcher.matches_value(value.text(&values.lists, text_of)) != self.excludes;
                 common(series, values.table.iter().filter(is_sought).map(|value| value.numbers(&values.lists)))
@@ -271,30 +278,31 @@ fn common<'p>(series: &RoaringBitmap, sets: impl Iterator<Item = PostingsRef<'p>
 }
 
 impl TagValues {
-    /// Adds a series with this value. `text_of` gives the value of a series added before. Returns about how many bytes
-    /// the series takes.
+    /// Adds a series with this value. `text_of` gives the value of a series added before. Returns the posting list
+    /// of the value if it has one, and about how many bytes the series takes.
     fn insert<'k>(
         &mut self,
         (hash, text): (ShortHash, &str),
         number: u32,
         text_of: impl Fn(u32) -> &'k str + Copy,
-    ) -> usize {
+    ) -> (Option<&mut PostingList>, usize) {
         let Self { table, lists } = self;
         let is_it = |value: &TagValue| value.hash == hash && value.text(lists, text_of) == text;
         let Some(value) = table.find_mut(hash.whole(), is_it) else {
             let value = TagValue { hash, first: number, list: None };
             table.insert_unique(hash.whole(), value, |value| value.hash.whole());
-            return 2 * size_of::<TagValue>(); // tables are half full, or a little more
+            return (None, 2 * size_of::<TagValue>()); // tables are half full, or a little more
         };
         match value.list {
             Some(index) => {
-                lists[index.get() as usize - 1].push(number, text);
-                size_of::<u32>()
+                let list = &mut lists[index.get() as usize - 1];
+                list.push(number, text);
+                (Some(list), size_of::<u32>())
             }
             None => {
                 lists.push(PostingList::Numbers(vec![value.first, number]));
                 value.list = NonZeroU32::new(lists.len() as u32); // no more than series
-                2 * size_of::<PostingList>() // the list, and its allocation
+                (lists.last_mut(), 2 * size_of::<PostingList>()) // the list, and its allocation
             }
         }
     }
@@ -337,12 +345,19 @@ impl PostingList {
             Self::Numbers(numbers) if numbers.len() < LIST_SERIES_MAX => numbers.push(number),
             Self::Numbers(numbers) => {
                 let numbers = numbers.iter().copied().chain([number]).collect();
-                *self = Self::Bitmap(Box::new(BitmapPostings { text: text.into(), numbers }));
+                *self = Self::Bitmap(Box::new(BitmapPostings { text: text.into(), code: None, numbers }));
             }
             Self::Bitmap(bitmap) => {
                 bitmap.numbers.insert(number);
             }
         }
+    }
+
+    /// Returns the code of a tag that is common enough for a bitmap. `add` gives it one.
+    fn code(&mut self, add: impl FnOnce() -> Option<TagCode>) -> Option<TagCode> {
+        let Self::Bitmap(bitmap) = self else { return None };
+        bitmap.code = bitmap.code.or_else(add);
+        bitmap.code
     }
 }
 
@@ -356,128 +371,4 @@ impl PostingsRef<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use meridian_query::MatchOp;
-    use proptest::prelude::*;
-
-    use super::*;
-
-    /// Series keys by number, and their index.
-    struct Indexed {
-        keys: BTreeMap<u32, SeriesKey>,
-        postings: Postings,
-    }
-
-    impl Indexed {
-        fn new(seed: u64, keys: BTreeMap<u32, SeriesKey>) -> Self {
-            let mut postings = Postings::new(MapHasher::seeded(seed));
-            for (number, key) in &keys {
-                postings.insert(SeriesNumber(*number), key, &|n| &keys[&n.0]);
-            }
-            Self { keys, postings }
-        }
-
-        fn matching(&self, matchers: &[Matcher]) -> Vec<SeriesNumber> {
-            self.postings.matching(matchers, &|n| &self.keys[&n.0])
-        }
-
-        fn takes_at_most(&self, looks: usize, matchers: &[Matcher]) -> bool {
-            self.postings.takes_at_most(looks, matchers, &|n| &self.keys[&n.0])
-        }
-
-        /// Tests each key by itself.
-        fn one_by_one(&self, matchers: &[Matcher]) -> Vec<SeriesNumber> {
-            let matching = self.keys.iter().filter(|(_, key)| matchers.iter().all(|matcher| matcher.matches(key)));
-            matching.map(|(number, _)| SeriesNumber(*number)).collect()
-        }
-    }
-
-    fn matcher(tag: &str, op: MatchOp, value: &str) -> Matcher {
-        Matcher::new(tag, op, value).expect("valid")
-    }
-
-    const TAGS: [&str; 4] = ["host", "region", "é", "z"];
-
-    /// Draws from few tags and values, so that series have some in common.
-    fn keys() -> impl Strategy<Value = BTreeMap<u32, SeriesKey>> {
-        let text = prop_oneof![6 => "[ab]{1,2}", 2 => "[aéß世]{1,2}", 1 => "[a-c]{3}"];
-        let tags = proptest::collection::btree_map(proptest::sample::select(&TAGS[..3]), text, 0..4);
-        let key = tags.prop_map(|tags| {
-            let mut tags: Vec<(&str, &str)> = tags.iter().map(|(tag, text)| (*tag, text.as_str())).collect();
-            SeriesKey::from_tags(&mut tags).expect("valid")
-        });
-        // Some numbers are far apart, as those of series of several measurements are.
-        let number = prop_oneof![0_u32..40, 65_520_u32..65_560, u32::MAX - 20..u32::MAX];
-        proptest::collection::btree_map(number, key, 0..50)
-    }
-
-    fn matchers() -> impl Strategy<Value = Vec<Matcher>> {
-        let text = prop_oneof![Just(String::new()), "[ab]{1,2}", "[aéß世]{1,2}"];
-        let list = proptest::collection::vec(text.clone(), 1..4).prop_map(|texts| texts.join("|"));
-        let pattern = proptest::sample::select(vec![".*", ".+", "a.", "[^a]*", "(?i)A|ß", "..", ".?世?", "x.*"]);
-        let one =
-            (proptest::sample::select(&TAGS[..]), proptest::sample::select(&MatchOp::ALL[..]), text, list, pattern)
-                .prop_flat_map(|(tag, op, text, list, pattern)| {
-                    let value = match op {
-                        MatchOp::Eq | MatchOp::NotEq => Just(text).boxed(),
-                        MatchOp::Re | MatchOp::NotRe => prop_oneof![Just(list), Just(pattern.to_owned())].boxed(),
-                    };
-                    value.prop_map(move |value| matcher(tag, op, &value))
-                });
-        proptest::collection::vec(one, 0..4)
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(1_024))]
-
-        #[test]
-        fn the_answer_is_that_of_each_key_by_itself(keys in keys(), asked in matchers(), seed: u64) {
-            let indexed = Indexed::new(seed, keys);
-            let matching = indexed.matching(&asked);
-            prop_assert_eq!(&matching, &indexed.one_by_one(&asked));
-            prop_assert!(matching.is_empty() || !indexed.takes_at_most(matching.len() - 1, &asked));
-        }
-    }
-
-    #[test]
-    fn one_host_of_many_is_found_without_a_look_at_the_others() {
-        let key = |number: u32| {
-            let host = format!("host_{number}");
-            SeriesKey::from_tags(&mut [("host", &host), ("os", ["a", "b"][number as usize % 2])]).expect("valid")
-        };
-        let indexed = Indexed::new(1, (0..1_000).map(|number| (number, key(number))).collect());
-        let looked_at = std::cell::RefCell::new(Vec::new());
-        let key_of = |number: SeriesNumber| {
-            looked_at.borrow_mut().push(number);
-            &indexed.keys[&number.0]
-        };
-        let is_77 = || matcher("host", MatchOp::Eq, "host_77");
-        for others in [vec![], vec![matcher("os", MatchOp::Re, "[bc]"), matcher("host", MatchOp::NotRe, "host_8.*")]] {
-            let all: Vec<Matcher> = others.into_iter().chain([is_77()]).collect();
-            assert_eq!(indexed.postings.matching(&all, &key_of), [SeriesNumber(77)]);
-            assert!(looked_at.take().iter().all(|number| *number == SeriesNumber(77)));
-        }
-    }
-
-    #[test]
-    fn what_a_look_costs_is_known_before() {
-        let key = |number: u32| {
-            let host = format!("host_{number}");
-            SeriesKey::from_tags(&mut [("host", &host), ("os", ["a", "b"][number as usize % 2])]).expect("valid")
-        };
-        let indexed = Indexed::new(1, (0..100).map(|number| (number, key(number))).collect());
-        for (matchers, looks) in [
-            (vec![], 100),
-            (vec![matcher("host", MatchOp::Eq, "host_7")], 2),
-            (vec![matcher("host", MatchOp::Eq, "nowhere")], 1),
-            (vec![matcher("host", MatchOp::Re, "host_7|host_8|nowhere")], 5),
-            (vec![matcher("host", MatchOp::Eq, "host_7"), matcher("host", MatchOp::Re, ".*7")], 3),
-            (vec![matcher("os", MatchOp::Re, "[a]")], 102),
-            (vec![matcher("os", MatchOp::Eq, "a"), matcher("host", MatchOp::NotRe, ".*7")], 101),
-            (vec![matcher("os", MatchOp::NotEq, "a")], 101),
-        ] {
-            assert!(indexed.takes_at_most(looks, &matchers), "{matchers:?}");
-            assert!(!indexed.takes_at_most(looks - 1, &matchers), "{matchers:?}");
-        }
-    }
-}
+mod tests;

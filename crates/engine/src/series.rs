@@ -5,43 +5,16 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_types::{DatabaseId, FieldType, SeriesKey, SeriesNumber, TimeRange, ValueRef};
+use meridian_types::{FieldType, SeriesKey, SeriesNumber, TimeRange, ValueRef};
 
 use crate::block::{BlockWriter, EncodedChunk, Projection};
 use crate::chunk::Chunk;
+use crate::identity::SeriesIdentity;
 use crate::parts::Extent;
 use crate::rows::TableRows;
 use crate::sealed_chunk::SealedChunk;
 use crate::size::Size;
 use crate::tail::Tail;
-
-/// The identity of a measurement: given once, never changed.
-#[derive(PartialEq, Eq, Debug)]
-pub(crate) struct MeasurementIdentity {
-    pub(crate) database: DatabaseId,
-    pub(crate) name: Box<str>,
-    /// The number of the measurement's first series. No other measurement of this engine ever has it.
-    pub(crate) number: SeriesNumber,
-}
-
-/// The identity of a series: given once, never changed.
-#[derive(Debug)]
-pub(crate) struct SeriesIdentity {
-    pub(crate) number: SeriesNumber,
-    pub(crate) key: SeriesKey,
-    pub(crate) measurement: Arc<MeasurementIdentity>,
-}
-
-impl SeriesIdentity {
-    pub(crate) fn new(number: SeriesNumber, key: SeriesKey, measurement: Arc<MeasurementIdentity>) -> Self {
-        Self { number, key, measurement }
-    }
-
-    /// Returns the numbers of the measurement and of the series.
-    pub(crate) fn numbers(&self) -> (SeriesNumber, SeriesNumber) {
-        (self.measurement.number, self.number)
-    }
-}
 
 /// Properties of all series in arrays, by series number, dropped series among them. Frames and flushes need them for
 /// many series at a time, and reading them from each series would take longer than the rest of the work.
@@ -58,10 +31,10 @@ impl SeriesLookup {
     /// are below it.
     const GONE: SeriesNumber = SeriesNumber(u32::MAX);
 
-    /// Adds the next series.
-    pub(crate) fn push(&mut self, identity: &SeriesIdentity) {
+    /// Adds the next series, which has this key.
+    pub(crate) fn push(&mut self, identity: &SeriesIdentity, key: &SeriesKey) {
         self.measurements.push(identity.measurement.number);
-        self.checks.push(meridian_frame::series_check(&identity.key));
+        self.checks.push(meridian_frame::series_check(key));
     }
 
     /// Marks all series from the next one to `number`, exclusive, as gone.
@@ -75,15 +48,22 @@ impl SeriesLookup {
 #[derive(Clone, Debug)]
 pub(crate) struct Series {
     identity: Arc<SeriesIdentity>,
-    sealed: Vec<SealedChunk>,
-    sealed_size: Size,
+    /// `None` if there are none, as in most series of a shard that has many.
+    sealed: Option<Box<SealedChunks>>,
     tail: Tail,
+}
+
+/// Sealed chunks in log order.
+#[derive(Clone, Default, Debug)]
+struct SealedChunks {
+    chunks: Vec<SealedChunk>,
+    size: Size,
 }
 
 impl Series {
     /// Makes a series without rows.
     pub(crate) fn new(identity: Arc<SeriesIdentity>) -> Self {
-        Self { identity, sealed: Vec::new(), sealed_size: Size::default(), tail: Tail::default() }
+        Self { identity, sealed: None, tail: Tail::default() }
     }
 
     /// Makes a series with the rows of a tail.
@@ -95,8 +75,8 @@ impl Series {
         &self.identity
     }
 
-    pub(crate) fn key(&self) -> &SeriesKey {
-        &self.identity.key
+    fn chunks(&self) -> &[SealedChunk] {
+        self.sealed.as_ref().map_or(&[], |sealed| &sealed.chunks)
     }
 
     pub(crate) fn number(&self) -> SeriesNumber {
@@ -111,18 +91,18 @@ impl Series {
 
     /// True if no row of the series is in the memtable.
     pub(crate) fn is_empty(&self) -> bool {
-        self.sealed.is_empty() && self.tail.is_empty()
+        self.sealed.is_none() && self.tail.is_empty()
     }
 
     /// Returns the first and the last time of the rows in the memtable.
     pub(crate) fn span(&self) -> Option<(i64, i64)> {
-        let sealed = self.sealed.iter().filter_map(|chunk| chunk.span());
+        let sealed = self.chunks().iter().filter_map(|chunk| chunk.span());
         sealed.chain(self.tail.span()).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
     }
 
     /// Returns the number of rows in the memtable.
     pub(crate) fn rows(&self) -> u64 {
-        (self.sealed.iter().map(SealedChunk::rows).sum::<usize>() + self.tail.len()) as u64
+        (self.chunks().iter().map(SealedChunk::rows).sum::<usize>() + self.tail.len()) as u64
     }
 
     /// Returns the times and the number of the rows in the memtable.
@@ -136,12 +116,12 @@ impl Series {
             return;
         }
         self.seal();
-        let kept = std::mem::take(&mut self.sealed).into_iter().filter_map(|sealed| match sealed.overlaps(range) {
+        let all = self.sealed.take().into_iter().flat_map(|sealed| sealed.chunks);
+        let kept = all.filter_map(|sealed| match sealed.overlaps(range) {
             true => columns(&sealed).without(range).map(|chunk| SealedChunk::Columns(Arc::new(chunk))),
             false => Some(sealed),
         });
-        self.sealed = kept.collect();
-        self.sealed_size = self.sealed.iter().fold(Size::default(), |sum, chunk| sum + chunk.size());
+        kept.for_each(|sealed| self.push_sealed(sealed));
     }
 
     /// Makes room for rows whose column masks take `mask_words` words. A tail with shorter masks is sealed, which
@@ -170,7 +150,7 @@ impl Series {
     /// number for each series. Otherwise series that are written alike, such as those of one agent, would all be
     /// encoded at once, and the write that fills them would wait for all.
     fn tail_rows(&self, rows_max: usize) -> usize {
-        match self.sealed.is_empty() {
+        match self.sealed.is_none() {
             true => rows_max - self.identity.number.0 as usize % (rows_max - rows_max / 8).max(1),
             false => rows_max,
         }
@@ -203,8 +183,9 @@ impl Series {
     }
 
     fn push_sealed(&mut self, sealed: SealedChunk) {
-        self.sealed_size = self.sealed_size + sealed.size();
-        self.sealed.push(sealed);
+        let all = self.sealed.get_or_insert_default();
+        all.size = all.size + sealed.size();
+        all.chunks.push(sealed);
     }
 
     fn seal(&mut self) {
@@ -217,38 +198,43 @@ impl Series {
 
     /// True if rows may be inside `range`.
     pub(crate) fn overlaps(&self, range: TimeRange) -> bool {
-        self.tail.overlaps(range) || self.sealed.iter().any(|chunk| chunk.overlaps(range))
+        self.tail.overlaps(range) || self.chunks().iter().any(|chunk| chunk.overlaps(range))
     }
 
     /// Returns all chunks that may have rows inside `range`, in log order. Encoded chunks stay encoded, and the rows of
     /// the tail are copied.
     pub(crate) fn sealed(&self, range: TimeRange) -> Vec<SealedChunk> {
         let tail = self.tail.overlaps(range).then(|| SealedChunk::Columns(Arc::new(Chunk::seal(&self.tail))));
-        self.sealed.iter().filter(|sealed| sealed.overlaps(range)).cloned().chain(tail).collect()
+        self.chunks().iter().filter(|sealed| sealed.overlaps(range)).cloned().chain(tail).collect()
     }
 
     /// Returns the tail if this is a small series: it has only a few rows, all in the tail and in order of time, with
     /// the same columns and without text.
     pub(crate) fn small_tail(&self) -> Option<&Tail> {
-        let (.., is_sorted) = self.tail.uniform_rows().filter(|_| self.sealed.is_empty())?;
+        let (.., is_sorted) = self.tail.uniform_rows().filter(|_| self.sealed.is_none())?;
         let is_plain = is_sorted && self.tail.text().is_empty() && BlockWriter::is_small(self.tail.len(), 0);
         is_plain.then_some(&self.tail)
     }
 
     /// Removes all rows and frees their memory.
     pub(crate) fn clear(&mut self) {
-        (self.sealed, self.sealed_size, self.tail) = (Vec::new(), Size::default(), Tail::default());
+        (self.sealed, self.tail) = (None, Tail::default());
     }
 
     /// Returns the size of the rows. The series itself is counted when it is made.
     pub(crate) fn size(&self) -> Size {
-        self.sealed_size + self.tail.size()
+        self.sealed.as_ref().map(|sealed| sealed.size).unwrap_or_default() + self.tail.size()
     }
 }
 
-/// Returns a function that gives the key of a series by its number. The series must exist.
-pub(crate) fn keys<'s>(series: &'s [Option<Arc<Series>>]) -> impl Fn(SeriesNumber) -> &'s SeriesKey + Copy {
-    |number| series[number.0 as usize].as_ref().expect("a measurement goes with its series").key()
+/// Returns the identity of a series, which must exist.
+pub(crate) fn identity(series: &[Option<Arc<Series>>], number: SeriesNumber) -> &SeriesIdentity {
+    &series[number.0 as usize].as_ref().expect("a measurement goes with its series").identity
+}
+
+/// Returns a function that gives the value of a tag of a series, which must exist.
+pub(crate) fn tag_values<'s>(series: &'s [Option<Arc<Series>>]) -> impl Fn(SeriesNumber, &str) -> &'s str + Copy {
+    |number, tag| identity(series, number).tag(tag)
 }
 
 /// Decodes a chunk that this process has sealed.

@@ -10,8 +10,8 @@ use meridian_types::{DatabaseId, SeriesKey, SeriesNumber};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::error::StoreError;
+use crate::identity::SeriesIdentity;
 use crate::manifest::SeriesTableRecord;
-use crate::series::SeriesIdentity;
 
 const MAGIC: [u8; 4] = *b"MNAM";
 const VERSION: u32 = 1;
@@ -46,7 +46,7 @@ impl SeriesTable {
 
     pub(crate) fn push_identity(&mut self, series: &SeriesIdentity) {
         let measurement = &series.measurement;
-        self.push_parts(series.number, measurement.database, &measurement.name, &series.key);
+        self.push_parts(series.number, measurement.database, &measurement.name, &series.key());
     }
 
     pub(crate) fn push(&mut self, record: &SeriesRecord) {

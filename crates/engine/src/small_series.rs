@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use meridian_types::SeriesNumber;
 
-use crate::series::{Series, SeriesIdentity};
+use crate::identity::SeriesIdentity;
+use crate::series::Series;
 use crate::small_series_rows::{SmallSeriesEntry, SmallSeriesRows};
 
 /// The small series of one database.

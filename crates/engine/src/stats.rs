@@ -3,9 +3,8 @@
 //! Writes never depend on them: all replicas must answer alike. A node that is short of memory refuses a write before
 //! it enters the log, or not at all.
 
-use meridian_types::SeriesKey;
-
-use crate::series::{Series, SeriesIdentity};
+use crate::identity::SeriesIdentity;
+use crate::series::Series;
 use crate::size::Size;
 
 /// Memory of a series without its key, its tags and its rows: the `Series`, its identity, the counters of both, and its
@@ -38,10 +37,10 @@ impl Stats {
         self.row_bytes = (self.row_bytes + after.bytes).saturating_sub(before.bytes);
     }
 
-    /// Counts a new series without rows. Its tags take `index_bytes` in the index.
-    pub(crate) fn add_series(&mut self, key: &SeriesKey, index_bytes: usize) {
+    /// Counts a new series without rows. Its tags take `tag_bytes` in its key and in the index.
+    pub(crate) fn add_series(&mut self, tag_bytes: usize) {
         self.series += 1;
-        self.bytes += (key.as_bytes().len() + SERIES_BYTES + index_bytes) as u64;
+        self.bytes += (SERIES_BYTES + tag_bytes) as u64;
     }
 }
 

@@ -25,7 +25,9 @@ const TAIL_WORDS_KEPT: usize = 4 << 10;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tail {
     words: Vec<u64>,
-    text: String,
+    /// `None` until a row has text.
+    #[expect(clippy::box_collection, reason = "a third of the size in each series without text")]
+    text: Option<Box<String>>,
     mask_words: u8,
     /// True if rows have different columns.
     is_mixed: bool,
@@ -35,8 +37,6 @@ pub(crate) struct Tail {
     points: u32,
     time_min: i64,
     time_max: i64,
-    /// The time of the newest row.
-    time_last: i64,
 }
 
 /// One row of a tail.
@@ -63,10 +63,12 @@ impl Tail {
 
     /// Removes all rows. Keeps memory for the next ones, because a series that was filled once is filled again.
     pub(crate) fn clear(&mut self) {
-        let (mut words, mut text) = (std::mem::take(&mut self.words), std::mem::take(&mut self.text));
+        let (mut words, mut text) = (std::mem::take(&mut self.words), self.text.take());
         words.clear();
-        text.clear();
-        text.shrink_to(TAIL_WORDS_KEPT);
+        if let Some(text) = &mut text {
+            text.clear();
+            text.shrink_to(TAIL_WORDS_KEPT);
+        }
         words.shrink_to(TAIL_WORDS_KEPT);
         *self = Self { words, text, ..Self::new(self.mask_words) };
     }
@@ -82,7 +84,7 @@ impl Tail {
 
     /// True if the next row should go to a new tail.
     pub(crate) fn is_full(&self, rows_max: usize) -> bool {
-        self.rows as usize >= rows_max || self.words.len() >= TAIL_WORDS_MAX || self.text.len() >= TAIL_TEXT_BYTES_MAX
+        self.rows as usize >= rows_max || self.words.len() >= TAIL_WORDS_MAX || self.text().len() >= TAIL_TEXT_BYTES_MAX
     }
 
     /// Appends a row and returns its number of values. A row without values is not stored. `cells` must be sorted by
@@ -117,10 +119,9 @@ impl Tail {
 
     fn note_time(&mut self, time: i64) {
         let first = self.is_empty();
+        self.is_unsorted |= !first && time <= self.time_max;
         self.time_min = if first { time } else { self.time_min.min(time) };
         self.time_max = if first { time } else { self.time_max.max(time) };
-        self.is_unsorted |= !first && time <= self.time_last;
-        self.time_last = time;
     }
 
     /// Appends rows that all have the same columns. `words` are the rows in the layout of a tail, `stride` words each.
@@ -170,8 +171,9 @@ impl Tail {
             ValueRef::U64(v) => v,
             ValueRef::Bool(v) => u64::from(v),
             ValueRef::Str(v) => {
-                let start = self.text.len() as u64;
-                self.text.push_str(v);
+                let text = self.text.get_or_insert_default();
+                let start = text.len() as u64;
+                text.push_str(v);
                 start << 32 | v.len() as u64
             }
         }
@@ -207,11 +209,12 @@ impl Tail {
 
     /// Returns the text that string cells point into.
     pub(crate) fn text(&self) -> &str {
-        &self.text
+        self.text.as_ref().map_or("", |text| text)
     }
 
     pub(crate) fn size(&self) -> Size {
-        Size { points: u64::from(self.points), bytes: (8 * self.words.capacity() + self.text.capacity()) as u64 }
+        let text = self.text.as_ref().map_or(0, |text| text.capacity());
+        Size { points: u64::from(self.points), bytes: (8 * self.words.capacity() + text) as u64 }
     }
 }
 

@@ -424,7 +424,7 @@ fn a_series_of_one_row_is_small() {
     }
     let stats = engine.stats();
     assert_eq!((stats.series, stats.points), (1_000, 10_000));
-    assert!(stats.bytes < 500 * stats.series, "{stats:?}");
+    assert!(stats.bytes < 400 * stats.series, "{stats:?}");
 }
 
 #[test]

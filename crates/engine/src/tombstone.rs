@@ -9,8 +9,8 @@ use meridian_query::Selection;
 use meridian_types::{DatabaseId, TimeRange};
 
 use crate::error::StoreError;
+use crate::identity::SeriesIdentity;
 use crate::manifest::BlockRecord;
-use crate::series::SeriesIdentity;
 
 /// One delete, with its position in the log.
 #[derive(Clone, Debug)]
@@ -30,7 +30,8 @@ impl Tombstone {
     }
 
     fn covers(&self, series: &SeriesIdentity) -> bool {
-        self.database == series.measurement.database && self.selection.matches(&series.measurement.name, &series.key)
+        self.database == series.measurement.database
+            && self.selection.matches(&series.measurement.name, |tag| series.tag(tag))
     }
 }
 

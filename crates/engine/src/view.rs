@@ -7,18 +7,19 @@
 use std::sync::Arc;
 
 use meridian_query::{Column, NeededRange, Plan, SeriesRows, SeriesTail};
-use meridian_types::{DatabaseId, FieldType, SeriesKey, TimeRange};
+use meridian_types::{DatabaseId, FieldType, TimeRange};
 
 use crate::Engine;
 use crate::block::Projection;
 use crate::conditions::Conditions;
 use crate::error::StoreError;
 use crate::field_column::FieldColumn;
+use crate::identity::SeriesIdentity;
 use crate::merge::MergedRows;
 use crate::parts::{occupied_range, split, split_newest_first};
 use crate::pushdown::Pushdown;
 use crate::read::{SeriesChunks, SeriesReader, Sources};
-use crate::series::{Series, keys};
+use crate::series::{Series, tag_values};
 
 /// Values that are read of one series at a time, about. Their rows are in memory together.
 const PART_CELLS: u64 = if cfg!(test) { 64 } else { 1 << 19 };
@@ -55,7 +56,7 @@ impl Engine {
     /// them.
     pub fn is_view_at_most(&self, looks: usize, database: DatabaseId, plan: &Plan) -> bool {
         let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&*plan.measurement));
-        measurement.is_none_or(|m| m.postings().takes_at_most(looks, &plan.matchers, &keys(&self.series)))
+        measurement.is_none_or(|m| m.postings().takes_at_most(looks, &plan.matchers, &tag_values(&self.series)))
     }
 
     /// Returns a field of the plan that has changed from integers to floats since the plan was made. The plan would
@@ -75,7 +76,7 @@ impl Engine {
     pub fn view(&self, database: DatabaseId, plan: &Plan) -> View {
         let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&*plan.measurement));
         let matching =
-            measurement.map(|measurement| measurement.postings().matching(&plan.matchers, &keys(&self.series)));
+            measurement.map(|measurement| measurement.postings().matching(&plan.matchers, &tag_values(&self.series)));
         // Most shards have none of the series that a short query asks for.
         let Some(matching) = matching.filter(|numbers| !numbers.is_empty()) else { return View::default() };
         let stored =
@@ -97,7 +98,9 @@ impl Engine {
             .into_iter()
             .filter(|_| has_values)
             .filter_map(|number| self.series[number.0 as usize].as_ref())
-            .filter(|series| may_have_rows(series) && plan.may_hold(series.key()))
+            .filter(|series| {
+                may_have_rows(series) && (plan.predicate.is_none() || plan.may_hold(&series.identity().key()))
+            })
             .cloned()
             .collect();
         View { range, fields, pushdown, newest: plan.newest(), descending: plan.descending, series, sources }
@@ -110,9 +113,9 @@ impl View {
         self.series.is_empty()
     }
 
-    /// Returns the keys of all series.
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &SeriesKey> {
-        self.series.iter().map(|series| series.key())
+    /// Returns the identities of all series.
+    pub(crate) fn identities(&self) -> impl Iterator<Item = &SeriesIdentity> {
+        self.series.iter().map(|series| &**series.identity())
     }
 
     /// Returns the rows of each series, as [`Reading::step`] gives them.
@@ -340,7 +343,7 @@ impl FieldReader {
             return Ok(Step::Nothing);
         }
         let columns = self.fields.iter().map(|field| field.and_then(|column| merged.values(column))).collect();
-        Ok(Step::Rows(SeriesRows { key: series.key().clone(), columns, times, known: statistics }))
+        Ok(Step::Rows(SeriesRows { key: series.identity().key(), columns, times, known: statistics }))
     }
 }
 

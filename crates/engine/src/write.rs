@@ -12,7 +12,7 @@ use meridian_types::{Code, DatabaseId, FieldType, Mutant, SeriesKey, SeriesNumbe
 use crate::Engine;
 use crate::database::Measurement;
 use crate::rows::TableRows;
-use crate::series::{MeasurementIdentity, Series, SeriesIdentity, SeriesLookup, keys};
+use crate::series::{Series, SeriesLookup};
 use crate::stats::Stats;
 
 /// The result of a write.
@@ -261,20 +261,17 @@ fn check_fields(table: &Table, measurement: Option<&Measurement>, mixes_numbers:
 /// Returns the number of the series with this key. A new series gets its number here.
 fn number_of(
     key: &SeriesKey,
-    (database, name): (DatabaseId, &str),
+    name: (DatabaseId, &str),
     measurement: &mut Measurement,
     (series, series_lookup): (&mut Vec<Option<Arc<Series>>>, &mut SeriesLookup),
     stats: &mut Stats,
 ) -> SeriesNumber {
-    if let Some(number) = measurement.number(key, &keys(series)) {
-        return number;
-    }
-    let number = SeriesNumber(series.len() as u32); // `check` has left room
-    let new_identity = || Arc::new(MeasurementIdentity { database, name: name.into(), number });
-    let measurement_identity = measurement.identity().cloned().unwrap_or_else(new_identity);
-    stats.add_series(key, measurement.insert(key, number, &measurement_identity, &keys(series)));
-    let identity = SeriesIdentity::new(number, key.clone(), measurement_identity);
-    series_lookup.push(&identity);
+    let identity = match measurement.find(key, series) {
+        Ok(number) => return number,
+        Err(hash) => measurement.insert(name, (key, hash), series, stats),
+    };
+    let number = identity.number;
+    series_lookup.push(&identity, key);
     series.push(Some(Arc::new(Series::new(Arc::new(identity)))));
     number
 }

@@ -370,7 +370,7 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: &Value) {
     }
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn take_value(field_type: FieldType, reader: &mut Reader<'_>) -> Result<Value, DecodeError> {
     const WHAT: &str = "a value";
     Ok(match field_type {
@@ -382,7 +382,7 @@ pub(crate) fn take_value(field_type: FieldType, reader: &mut Reader<'_>) -> Resu
     })
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn take_optional(field_type: FieldType, reader: &mut Reader<'_>) -> Result<Option<Value>, DecodeError> {
     if reader.flag("a value")? { Ok(Some(take_value(field_type, reader)?)) } else { Ok(None) }
 }

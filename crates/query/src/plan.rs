@@ -25,8 +25,13 @@ pub struct Window {
 impl Window {
     /// Returns the half-open window around `time`, in nanoseconds, clamped to the range that can be stored.
     pub(crate) fn around(self, time: i64) -> (i64, i64) {
-        let (every, offset) = (i128::from(self.every.nanos()), i128::from(self.offset.nanos()));
-        let start = (i128::from(time) - offset).div_euclid(every) * every + offset;
+        let (every, offset) = (self.every.nanos(), self.offset.nanos());
+        // A division of 128 bits takes several times as long, and only times near the ends of the range need it.
+        let into = match time.checked_sub(offset) {
+            Some(shifted) => shifted.rem_euclid(every).into(),
+            None => (i128::from(time) - i128::from(offset)).rem_euclid(every.into()),
+        };
+        let (start, every) = (i128::from(time) - into, i128::from(every));
         let cut = |t: i128| t.clamp(Timestamp::MIN.nanos().into(), Timestamp::END.nanos().into()) as i64;
         (cut(start), cut(start + every))
     }

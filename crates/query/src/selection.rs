@@ -10,7 +10,7 @@
 //! ```
 //! Little-endian; `str` is `len:u32` and UTF-8, `[…]` is `count:u32` and the items; flags are 0 or 1.
 
-use meridian_types::{Code, SeriesKey, TimeRange, limits, name_is_valid};
+use meridian_types::{Code, TimeRange, limits, name_is_valid};
 
 use crate::plan_bytes::{put_matchers, put_range, read_matcher, read_range};
 use crate::wire::{DecodeError, Reader, put_bytes};
@@ -56,9 +56,10 @@ impl Selection {
         self.measurement.as_ref().is_none_or(|name| name == measurement)
     }
 
-    /// True if rows of this series are covered, provided that their time is in the range.
-    pub fn matches(&self, measurement: &str, key: &SeriesKey) -> bool {
-        self.is_of(measurement) && self.matchers.iter().all(|m| m.matches(key))
+    /// True if rows of this series are covered, provided that their time is in the range. `value_of` gives the value
+    /// of each of its tags.
+    pub fn matches<'v>(&self, measurement: &str, value_of: impl Fn(&str) -> &'v str) -> bool {
+        self.is_of(measurement) && self.matchers.iter().all(|matcher| matcher.matches_value(value_of(matcher.tag())))
     }
 
     /// Encodes the selection for [`Selection::decode`]. Equal selections have equal bytes.

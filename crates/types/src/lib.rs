@@ -23,7 +23,9 @@ pub use map::{Map, MapHasher, Set};
 pub use mutant::Mutant;
 pub use placement::{Epoch, SLOTS, SlotTable, SlotTableError, slot_of};
 pub use request::{RequestId, SessionId, Stamp, Witness};
-pub use series::{DATABASE_NAMES, KeyError, SeriesKey, database_name_is_valid, name_is_valid, policy_database};
+pub use series::{
+    DATABASE_NAMES, EncodedTag, KeyError, SeriesKey, database_name_is_valid, name_is_valid, policy_database,
+};
 pub use time::{Duration, TimeError, TimeRange, Timestamp, parse_duration, parse_time};
 pub use value::{FieldType, Value, ValueRef};
 pub use version::ClusterVersion;

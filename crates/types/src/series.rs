@@ -74,18 +74,25 @@ impl SeriesKey {
         Ok(Self(bytes.into()))
     }
 
+    /// Puts a key together again from all its [`SeriesKey::encoded_tags`], in their order.
+    pub fn from_encoded_tags<'a>(tags: impl Iterator<Item = EncodedTag<'a>> + Clone) -> Self {
+        let mut bytes = Vec::with_capacity(tags.clone().map(|tag| tag.0.len()).sum());
+        tags.for_each(|tag| bytes.extend_from_slice(tag.0));
+        debug_assert_eq!(Self::check_bytes(&bytes), Ok(()));
+        Self(bytes.into())
+    }
+
     /// Checks that `bytes` are a canonical key. Allocates only to report an error.
     pub fn check_bytes(bytes: &[u8]) -> Result<(), KeyError> {
         if bytes.len() > limits::SERIES_KEY_BYTES_MAX {
             return Err(KeyError::KeyTooLong(bytes.len()));
         }
-        let mut rest = bytes;
+        let mut texts = Texts::of(bytes);
         let mut previous: Option<&str> = None;
         let mut count = 0;
-        while !rest.is_empty() {
-            let at = bytes.len() - rest.len();
-            let name = take_part(&mut rest).ok_or(KeyError::Malformed(at))?;
-            let value = take_part(&mut rest).ok_or(KeyError::Malformed(at))?;
+        while texts.at < bytes.len() {
+            let at = texts.at;
+            let (name, value) = texts.next().zip(texts.next()).ok_or(KeyError::Malformed(at))?;
             check_tag(name, value)?;
             if previous.is_some_and(|p| p >= name) {
                 return Err(KeyError::Malformed(at));
@@ -103,20 +110,82 @@ impl SeriesKey {
 
     /// The tags in name order.
     pub fn tags(&self) -> impl Iterator<Item = (&str, &str)> {
+        let mut texts = Texts::of(&self.0);
+        std::iter::from_fn(move || texts.next().zip(texts.next()))
+    }
+
+    /// The tags in name order, as they are encoded.
+    pub fn encoded_tags(&self) -> impl Iterator<Item = EncodedTag<'_>> {
         let mut rest = &*self.0;
-        std::iter::from_fn(move || Some((take_part(&mut rest)?, take_part(&mut rest)?)))
+        std::iter::from_fn(move || EncodedTag::take(&mut rest))
     }
 
     /// Returns the value of a tag. A missing tag counts as the empty string, as in matchers.
     pub fn tag(&self, name: &str) -> &str {
-        let (mut rest, name) = (&*self.0, name.as_bytes());
-        // Only the value that matches is checked as UTF-8, because the index calls this for every value it looks up.
-        while let (Some(tag), Some(value)) = (take_bytes(&mut rest), take_bytes(&mut rest)) {
-            if tag == name {
-                return std::str::from_utf8(value).unwrap_or_default();
-            }
-        }
-        ""
+        self.encoded_tags().find(|tag| tag.is_named(name)).map_or("", EncodedTag::value)
+    }
+}
+
+/// One tag of a key, in the bytes that the key has for it. Texts are checked as UTF-8 only when they are asked for.
+#[derive(Clone, Copy, Debug)]
+pub struct EncodedTag<'a>(&'a [u8]);
+
+impl<'a> EncodedTag<'a> {
+    /// Takes a tag from the front of some bytes.
+    #[inline]
+    pub fn take(bytes: &mut &'a [u8]) -> Option<Self> {
+        let all = *bytes;
+        take_bytes(bytes).and_then(|_| take_bytes(bytes))?;
+        Some(Self(&all[..all.len() - bytes.len()]))
+    }
+
+    /// Returns its bytes.
+    #[inline]
+    pub fn as_bytes(self) -> &'a [u8] {
+        self.0
+    }
+
+    /// True if the tag has this name.
+    #[inline]
+    pub fn is_named(mut self, name: &str) -> bool {
+        take_bytes(&mut self.0) == Some(name.as_bytes())
+    }
+
+    /// Returns its name.
+    pub fn name(mut self) -> &'a str {
+        take_part(&mut self.0).unwrap_or_default()
+    }
+
+    /// Returns its value.
+    pub fn value(mut self) -> &'a str {
+        take_bytes(&mut self.0).and_then(|_| take_part(&mut self.0)).unwrap_or_default()
+    }
+}
+
+/// Names and values in the bytes of a key, in turn. Ends at the first one that is malformed.
+struct Texts<'a> {
+    bytes: &'a [u8],
+    /// The same bytes, if they are UTF-8 as a whole, lengths included. Most keys are, and one check of all is much
+    /// faster than one of each text.
+    whole: Option<&'a str>,
+    at: usize,
+}
+
+impl<'a> Texts<'a> {
+    fn of(bytes: &'a [u8]) -> Self {
+        Self { bytes, whole: std::str::from_utf8(bytes).ok(), at: 0 }
+    }
+}
+
+impl<'a> Iterator for Texts<'a> {
+    type Item = &'a str;
+
+    #[inline]
+    fn next(&mut self) -> Option<&'a str> {
+        let part = take_bytes(&mut &self.bytes[self.at..])?;
+        let range = self.at + 2..self.at + 2 + part.len();
+        self.at = range.end;
+        self.whole.and_then(|whole| whole.get(range)).or_else(|| std::str::from_utf8(part).ok())
     }
 }
 
@@ -133,7 +202,9 @@ fn check_tag(name: &str, value: &str) -> Result<(), KeyError> {
     if value.is_empty() {
         return Err(KeyError::EmptyValue(name.to_owned()));
     }
-    if name.contains('\0') || value.contains('\0') {
+    // Texts are short, and a search by a function of the library would take longer to begin than this.
+    let has_nul = |text: &str| text.bytes().fold(false, |found, byte| found | (byte == 0));
+    if has_nul(name) || has_nul(value) {
         return Err(KeyError::Nul(name.to_owned()));
     }
     if value.len() > limits::TAG_VALUE_BYTES_MAX {
@@ -153,6 +224,7 @@ fn take_part<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
     take_bytes(rest).and_then(|part| std::str::from_utf8(part).ok())
 }
 
+#[inline]
 fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (len, tail) = rest.split_first_chunk::<2>()?;
     let (part, tail) = tail.split_at_checked(usize::from(u16::from_le_bytes(*len)))?;
@@ -220,6 +292,27 @@ mod tests {
         assert_eq!(key.tag("host"), "a");
         assert_eq!(key.tag("absent"), "");
         assert_eq!(SeriesKey::from_bytes(key.as_bytes()), Ok(key));
+    }
+
+    #[test]
+    fn texts_of_any_length_and_script_are_read_back() {
+        // From 128 bytes on, a length is no UTF-8.
+        for value in ["a".to_owned(), "서울".repeat(3), "é".repeat(64), "x".repeat(300)] {
+            let mut tags = [("a", "1"), ("도시", &*value)];
+            let key = SeriesKey::from_tags(&mut tags).expect("valid");
+            assert_eq!(key.tags().collect::<Vec<_>>(), tags);
+            assert_eq!(key.encoded_tags().map(|tag| (tag.name(), tag.value())).collect::<Vec<_>>(), tags);
+            assert_eq!(SeriesKey::from_encoded_tags(key.encoded_tags().collect::<Vec<_>>().into_iter()), key);
+            assert_eq!(SeriesKey::from_bytes(key.as_bytes()), Ok(key));
+        }
+    }
+
+    #[test]
+    fn a_character_does_not_reach_into_a_length() {
+        // The name ends with the first byte of é, and the length behind it is the second.
+        let bytes = [&b"\x02\0a\xc3\xa9\0"[..], &[b'x'; 0xa9]].concat();
+        assert!(std::str::from_utf8(&bytes).is_ok());
+        assert_eq!(SeriesKey::from_bytes(&bytes), Err(KeyError::Malformed(0)));
     }
 
     #[test]

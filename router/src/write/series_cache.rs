@@ -7,21 +7,23 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::hash::BuildHasher;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
+use hashbrown::HashTable;
 use meridian_client::{Database, Map as Cluster};
 use meridian_dialect::line_protocol::{self, HeadCache};
 use meridian_env::Rng;
 use meridian_frame::series_check;
-use meridian_types::{DatabaseId, Map, MapHasher, SeriesKey, SeriesNumber, ShardId, Slot, Timestamp, slot_of};
+use meridian_types::{DatabaseId, MapHasher, SeriesKey, SeriesNumber, ShardId, Slot, Timestamp, slot_of};
 use parking_lot::{RwLock, RwLockReadGuard};
 
 /// Memory of the whole cache.
 const BYTES_MAX: usize = 512 << 20;
-/// Memory of one series besides its text: the entry, its reference counts, and its places in a vector and in a map that
-/// is half full.
-const OVERHEAD_BYTES: usize = 180;
+/// Memory of one series besides its text: the entry, its reference counts, and its places in a vector and in a table
+/// that is half full.
+const OVERHEAD_BYTES: usize = 130;
 /// Wrong guesses of the next series after which the lines of a body count as unordered, and no more guesses are made.
 const WRONG_GUESSES_MAX: u32 = 16;
 
@@ -35,7 +37,9 @@ pub(crate) struct CachedSeries {
     /// [`series_check`] of the series key.
     pub(crate) check: u32,
     /// Measurement and tags as written in line protocol.
-    head: Arc<str>,
+    head: Box<str>,
+    /// [`head_hash`] of it, so that a growing table need not read all heads.
+    hash: u32,
     /// Shard in the upper half, number of the series in that shard in the lower half. 0 until a shard has answered;
     /// shards are counted from 1.
     number: AtomicU64,
@@ -84,35 +88,47 @@ impl CachedSeries {
     }
 }
 
+/// Returns the hash by which a head is found.
+fn head_hash(hasher: MapHasher, head: &str) -> u32 {
+    hasher.hash_one(head) as u32 // the lower half
+}
+
 /// Series of one database by their heads.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 struct CacheIndex {
-    positions: Map<Arc<str>, u32>,
+    /// The hash of each head, and its position in `in_order`.
+    positions: HashTable<(u32, u32)>,
     /// Series in the order in which they first came. Clients mostly repeat that order, so the next one is found without
     /// a lookup.
     in_order: Vec<Arc<CachedSeries>>,
 }
 
 impl CacheIndex {
-    fn new(hasher: MapHasher) -> Self {
-        Self { positions: Map::with_hasher(hasher), in_order: Vec::new() }
+    fn position(&self, head: &str, hash: u32) -> Option<u32> {
+        let is_it = |(of, position): &(u32, u32)| *of == hash && *self.in_order[*position as usize].head == *head;
+        self.positions.find(widened(hash), is_it).map(|(_, position)| *position)
     }
 
-    fn get(&self, head: &str) -> Option<&Arc<CachedSeries>> {
-        self.in_order.get(*self.positions.get(head)? as usize)
+    fn get(&self, head: &str, hash: u32) -> Option<&Arc<CachedSeries>> {
+        self.in_order.get(self.position(head, hash)? as usize)
     }
 
     /// Adds a series unless its head is there already. Returns true if it was added.
     fn insert(&mut self, series: Arc<CachedSeries>) -> bool {
         let position = self.in_order.len() as u32; // far fewer fit in BYTES_MAX
-        if self.positions.contains_key(&series.head) {
+        if self.position(&series.head, series.hash).is_some() {
             return false;
         }
-        self.positions.insert(Arc::clone(&series.head), position);
+        self.positions.insert_unique(widened(series.hash), (series.hash, position), |(hash, _)| widened(*hash));
         series.next.store(position + 1, Ordering::Relaxed);
         self.in_order.push(series);
         true
     }
+}
+
+/// Returns a hash in both halves of 64 bits, because tables look at both ends.
+fn widened(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
 }
 
 /// Guesses the series of the next line of a body from the series of the last one.
@@ -125,7 +141,7 @@ struct NextSeriesGuess {
 impl NextSeriesGuess {
     /// Returns the series of `head`: the one that followed the last series before, if that guess is right, or else by
     /// lookup.
-    fn find<'k>(&mut self, index: &'k CacheIndex, head: &str) -> Option<&'k Arc<CachedSeries>> {
+    fn find<'k>(&mut self, index: &'k CacheIndex, head: &str, hasher: MapHasher) -> Option<&'k Arc<CachedSeries>> {
         let guesses = self.wrong < WRONG_GUESSES_MAX;
         let last = self.last.filter(|_| guesses).and_then(|last| index.in_order.get(last as usize));
         let guess = last.map(|last| last.next.load(Ordering::Relaxed));
@@ -136,7 +152,7 @@ impl NextSeriesGuess {
             self.last = Some(position);
             return Some(series);
         }
-        let position = *index.positions.get(head)?;
+        let position = index.position(head, head_hash(hasher, head))?;
         if let Some(last) = last {
             last.next.store(position, Ordering::Relaxed);
             self.wrong += 1;
@@ -190,7 +206,7 @@ impl SeriesCache {
         }
         let mut generations = self.generations.write();
         let Generations { young, young_bytes, old } = &mut *generations;
-        let index = young.entry(database).or_insert_with(|| CacheIndex::new(self.hasher));
+        let index = young.entry(database).or_default();
         for series in new {
             let bytes = series.bytes();
             if index.insert(series) {
@@ -221,7 +237,7 @@ impl CacheGuard<'_> {
             young: young.get(&database.id),
             old: old.get(&database.id),
             guess: NextSeriesGuess::default(),
-            new: CacheIndex::new(self.cache.hasher),
+            new: CacheIndex::default(),
             measurement: None,
         }
     }
@@ -253,13 +269,14 @@ impl<'a> HeadCache for CacheReader<'a> {
     type Series = Cow<'a, Arc<CachedSeries>>;
 
     fn known(&mut self, head: &str) -> Option<Self::Series> {
-        if let Some(series) = self.young.and_then(|young| self.guess.find(young, head)) {
+        if let Some(series) = self.young.and_then(|young| self.guess.find(young, head, self.cache.hasher)) {
             return Some(Cow::Borrowed(series));
         }
-        if let Some(series) = self.new.get(head) {
+        let hash = head_hash(self.cache.hasher, head);
+        if let Some(series) = self.new.get(head, hash) {
             return Some(Cow::Owned(Arc::clone(series)));
         }
-        let series = self.old?.get(head)?;
+        let series = self.old?.get(head, hash)?;
         self.new.insert(Arc::clone(series));
         Some(Cow::Borrowed(series))
     }
@@ -278,6 +295,7 @@ impl<'a> HeadCache for CacheReader<'a> {
             next: AtomicU32::new(0),
             measurement,
             head: head.into(),
+            hash: head_hash(self.cache.hasher, head),
         });
         self.new.insert(Arc::clone(&series));
         Cow::Owned(series)

@@ -44,3 +44,22 @@ fn a_view_of_few_series_is_known_to_be_small_before_it_is_taken() {
     let nothing = ask("mem", TimeRange::ALL, &[("load", FieldType::F64)], Vec::new());
     assert!(engine.is_view_at_most(0, D1, &nothing) && engine.is_view_at_most(0, D2, &nothing));
 }
+
+#[test]
+fn tags_that_many_series_share_take_their_memory_once() {
+    let (mut engine, rack) = (Engine::new(7), "서울-".repeat(200));
+    let key = |host| SeriesKey::from_tags(&mut [("host", &format!("h{host:03}")), ("rack", &rack)]).expect("valid");
+    let mut builder = FrameBuilder::new();
+    (0..500).for_each(|host| builder.push("cpu", &key(host), at(1), &[("load", ValueRef::F64(1.0))]).expect("valid"));
+    let frame = Frame::check(builder.finish()).expect("valid");
+    let written = engine.write(D1, &frame).expect("valid");
+    assert_eq!(engine.write(D1, &frame), Ok(written), "each key finds its series again");
+    assert!(engine.stats().bytes < 500 * 400, "{:?}", engine.stats());
+
+    let in_rack = vec![Matcher::new("rack", MatchOp::Eq, &rack).expect("valid")];
+    let plan = ask("cpu", TimeRange::ALL, &[("load", FieldType::F64)], in_rack);
+    let keys: Vec<SeriesKey> = points(&plan, engine.view(D1, &plan)).into_keys().map(|(_, key, ..)| key).collect();
+    assert_eq!(keys, (0..500).map(key).collect::<Vec<_>>());
+    assert_eq!(engine.names(D1, &plan, crate::NamesOf::Values("rack")), [&*rack]);
+    assert_eq!(engine.names(D1, &plan, crate::NamesOf::Series)[499], format!(",host=h499,rack={rack}"));
+}

@@ -1,6 +1,6 @@
 //! Tests of selections: the rows that they cover, and their encoding.
 
-use meridian_types::Timestamp;
+use meridian_types::{SeriesKey, Timestamp};
 use proptest::prelude::*;
 
 use super::*;
@@ -43,12 +43,12 @@ fn golden_bytes() {
 fn what_is_covered() {
     let (a, b, none) = (key(&[("az", "1"), ("host", "a")]), key(&[("az", "1"), ("host", "b")]), key(&[("host", "a")]));
     let selection = example();
-    assert!(selection.matches("cpu", &a));
-    assert!(!selection.matches("mem", &a), "another measurement");
-    assert!(!selection.matches("cpu", &b), "another host");
-    assert!(!selection.matches("cpu", &none), "a tag that is missing is empty");
+    assert!(selection.matches("cpu", |tag| a.tag(tag)));
+    assert!(!selection.matches("mem", |tag| a.tag(tag)), "another measurement");
+    assert!(!selection.matches("cpu", |tag| b.tag(tag)), "another host");
+    assert!(!selection.matches("cpu", |tag| none.tag(tag)), "a tag that is missing is empty");
     let all = Selection::builder(TimeRange::ALL).build().expect("valid");
-    assert!(all.matches("cpu", &a) && all.matches("mem", &SeriesKey::default()));
+    assert!(all.matches("cpu", |tag| a.tag(tag)) && all.matches("mem", |_| ""));
 }
 
 #[test]
@@ -115,7 +115,8 @@ proptest! {
             let value = tags.get(one.tag()).map_or("", |v| v);
             expected &= (value == one.value()) == (one.op() == MatchOp::Eq);
         }
-        prop_assert_eq!(selection.matches(&name, &key(&list)), expected);
+        let key = key(&list);
+        prop_assert_eq!(selection.matches(&name, |tag| key.tag(tag)), expected);
     }
 
     #[test]
