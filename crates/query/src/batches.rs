@@ -21,7 +21,7 @@ pub struct Batches {
     windows: Cursors<WindowCursor>,
     /// A window that is merged from all shards, and has not found room in a batch yet.
     window: Option<OwnedPlace>,
-    /// Its cells.
+    /// Cells of the window that was merged last.
     cells: Vec<Cell>,
     limits: Limits,
     /// Upper bound on the number of rows in the cursors.

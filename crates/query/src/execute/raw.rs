@@ -80,7 +80,7 @@ pub(crate) struct SeriesCursor {
     source: Source,
     /// Number of the next row.
     row: usize,
-    /// Its order, which is kept here because the heap compares it often.
+    /// Sort time of the next row, cached because the heap compares it often.
     order: i64,
     /// Upper bound on the encoded size of each row, without its texts.
     fixed_len: usize,

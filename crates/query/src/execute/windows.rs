@@ -125,7 +125,7 @@ impl Windows {
 pub(crate) struct WindowCursor {
     /// Group of the next window.
     group: Group,
-    /// Its order, and the position of its cells.
+    /// Sort time of the next window, and the position of its first cell.
     window: (i64, usize),
     /// The later windows of that group.
     windows: btree_map::IntoIter<i64, usize>,
