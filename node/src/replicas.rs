@@ -91,7 +91,6 @@ async fn ensure_replica(
                 // Its votes and entries are whole, so it rebuilds its files from them under its own id. It must, since
                 // it may be the only replica that knows of the group.
                 if remove_files(node, shard.id).await? {
-                    node.damages.lock().remove(&shard.id);
                     start(node, groups, settings, shard, replica).await?;
                 }
                 return Ok(());
@@ -242,6 +241,8 @@ async fn start(
         group.initialize(&[(replica, node.id)].into()).await?;
     }
     node.shards.write().insert(id, group);
+    // A replica that rebuilds its files counts as damaged until it runs, so that the node's status always names it.
+    node.damages.lock().remove(&id);
     tracing::info!(node = %node.id, shard = %id, %replica, "replica started");
     Ok(())
 }

@@ -2,9 +2,10 @@
 //!
 //! Source: openraft's simulation tests, `monotonic` (MonotonicAppliedIndex).
 //!
-//! Sound: openraft only raises this index, by applying entries and by snapshots beyond it. A process starts a replica
-//! once, and a new one in its place has another id. A restart begins at the index that files and log know to be
-//! committed, which may be lower. `applied_in_log` checks the entries that must then still be there.
+//! Sound: openraft only raises this index, by applying entries and by snapshots beyond it. A replica that rebuilds its
+//! files runs again once it has applied all that it knew to be committed, and a new one in its place has another id. A
+//! restart begins at the index that files and log know to be committed, which may be lower. `applied_in_log` checks the
+//! entries that must then still be there.
 
 use std::collections::BTreeMap;
 

@@ -2,9 +2,9 @@
 //!
 //! Source: `node/src/retired.rs`: the directory remembers which replicas have left.
 //!
-//! Sound: a running process names all replicas that are on its node, and stops naming one only after it has noted that
-//! it has left. A process that has just started may not name all of them yet, so only what one process first names and
-//! then does not is taken to have left.
+//! Sound: a running process names all replicas that are on its node, also one that rebuilds its files, and stops naming
+//! one only after it has noted that it has left. A process that has just started may not name all of them yet, so only
+//! what one process first names and then does not is taken to have left.
 
 use std::collections::BTreeSet;
 

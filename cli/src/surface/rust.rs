@@ -1,7 +1,8 @@
 //! Lists the public API of the Rust client, read from its source: names with their types and signatures. Of the crate
 //! `types` it includes what the client and its example mention, and of `env` what the example uses.
 //!
-//! Macros are not expanded, so the ids and codes of `types` are missing.
+//! Macros are not expanded, so the ids and codes of `types` are missing. Methods that are hidden from the documentation
+//! serve the other crates of the workspace, and are left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,6 +135,10 @@ fn is_public(visibility: &Visibility) -> bool {
     matches!(visibility, Visibility::Public(_))
 }
 
+fn is_hidden(attributes: &[Attribute]) -> bool {
+    attributes.iter().any(|attribute| text(attribute) == "#[doc(hidden)]")
+}
+
 fn is_conditional(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| attribute.path().is_ident("cfg"))
 }
@@ -206,7 +211,7 @@ fn implemented(path: &str, block: &ItemImpl, lines: &mut Lines) {
     }
     for item in &block.items {
         match item {
-            ImplItem::Fn(one) if is_public(&one.vis) => {
+            ImplItem::Fn(one) if is_public(&one.vis) && !is_hidden(&one.attrs) => {
                 lines.insert(signature(&format!("{path}::{}", one.sig.ident), &one.sig));
             }
             ImplItem::Const(one) if is_public(&one.vis) => {

@@ -85,6 +85,7 @@ impl Scan {
     }
 
     /// True if the last batch has been returned.
+    #[doc(hidden)]
     pub fn has_ended(&self) -> bool {
         self.ended
     }

@@ -75,6 +75,7 @@ impl SeriesKey {
     }
 
     /// Puts a key together again from all its [`SeriesKey::encoded_tags`], in their order.
+    #[doc(hidden)]
     pub fn from_encoded_tags<'a>(tags: impl Iterator<Item = EncodedTag<'a>> + Clone) -> Self {
         let mut bytes = Vec::with_capacity(tags.clone().map(|tag| tag.0.len()).sum());
         tags.for_each(|tag| bytes.extend_from_slice(tag.0));
@@ -115,6 +116,7 @@ impl SeriesKey {
     }
 
     /// The tags in name order, as they are encoded.
+    #[doc(hidden)]
     pub fn encoded_tags(&self) -> impl Iterator<Item = EncodedTag<'_>> {
         let mut rest = &*self.0;
         std::iter::from_fn(move || EncodedTag::take(&mut rest))
@@ -127,6 +129,7 @@ impl SeriesKey {
 }
 
 /// One tag of a key, in the bytes that the key has for it. Texts are checked as UTF-8 only when they are asked for.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct EncodedTag<'a>(&'a [u8]);
 

@@ -11,9 +11,12 @@ use crate::shard::Shard;
 impl Node {
     /// Returns the state of all replicas on this node.
     pub(crate) fn groups(&self) -> Vec<v1::GroupState> {
-        let shards = self.shards.read().clone();
-        let damaged =
-            self.damages.lock().iter().map(|(shard, damage)| damaged_state(*shard, damage)).collect::<Vec<_>>();
+        // A replica moves between these two maps, so both are read at the same moment.
+        let (damaged, shards) = {
+            let damages = self.damages.lock();
+            let damaged: Vec<_> = damages.iter().map(|(shard, damage)| damaged_state(*shard, damage)).collect();
+            (damaged, self.shards.read().clone())
+        };
         let running = shards.iter().filter(|(shard, _)| damaged.iter().all(|state| state.group != shard.0));
         let (meta, now) = (group_state(&self.meta.status()), Stamp(self.hybrid_time().nanos()));
         std::iter::once(meta).chain(running.map(|(_, group)| shard_state(group, now))).chain(damaged.clone()).collect()
