@@ -120,21 +120,22 @@ pub(crate) async fn measure_disk(node: &Node) {
     }
 }
 
-/// Returns the shard to flush next, if one needs it.
-fn choose(loads: &[ShardLoad], memory_max: u64, log_used: u64, log_max: u64, keep: u64) -> Option<ShardId> {
+/// Returns the shard to flush next, if one needs it, and the threads to do it on. A flush that makes room must keep up
+/// with the writes, and any other gives way to them.
+fn choose(loads: &[ShardLoad], memory_max: u64, log_used: u64, log_max: u64, keep: u64) -> Option<(ShardId, Class)> {
     let rows: u64 = loads.iter().map(|load| load.row_bytes).sum();
     let dirty = || loads.iter().filter(|load| load.is_dirty);
     if rows > memory_max / 2 {
-        return dirty().max_by_key(|load| load.row_bytes).map(|load| load.shard);
+        return dirty().max_by_key(|load| load.row_bytes).map(|load| (load.shard, Class::Flush));
     }
     if log_used > log_max / 4 * 3 {
         // A flush leaves a tail in the log for slow followers. The tail alone is no reason for another flush.
         let pins = dirty().filter(|load| load.log_bytes > 2 * keep).max_by_key(|load| load.log_bytes);
         if let Some(load) = pins {
-            return Some(load.shard);
+            return Some((load.shard, Class::Flush));
         }
     }
-    dirty().find(|load| load.is_due).map(|load| load.shard)
+    dirty().find(|load| load.is_due).map(|load| (load.shard, Class::EarlyFlush))
 }
 
 impl Flusher {
@@ -155,14 +156,14 @@ impl Flusher {
             if let Err(halt) = self.release_pinned_log().await {
                 return halt;
             }
-            let Some(shard) = chosen else {
+            let Some((shard, class)) = chosen else {
                 if let Err(halt) = self.purge_meta().await {
                     return halt;
                 }
                 clock.sleep(POLL_EVERY).await;
                 continue;
             };
-            match self.flush(shard).await {
+            match self.flush(shard, class).await {
                 Ok(()) => {
                     self.since.remove(&shard);
                     self.looks.again(shard.into());
@@ -221,10 +222,10 @@ impl Flusher {
         });
     }
 
-    async fn flush(&self, shard: ShardId) -> Result<(), JobError> {
+    async fn flush(&self, shard: ShardId, class: Class) -> Result<(), JobError> {
         let Some(group) = self.node.shards.read().get(&shard).cloned() else { return Ok(()) };
         let start = self.node.env.clock.now();
-        if group.flush().await? {
+        if group.flush_on(class).await? {
             self.node.metrics.storage.flushed(self.node.env.clock.now() - start);
             tracing::debug!(%shard, took = ?(self.node.env.clock.now() - start), "flushed");
         }
@@ -392,10 +393,19 @@ mod tests {
     #[test]
     fn memory_comes_first_then_the_log_then_age() {
         let loads = [load(1, 10, 500, false), load(2, 30, 90, false), load(3, 5, 5, true)];
-        assert_eq!(choose(&loads, 80, 0, 1_000, 10), Some(ShardId(2)), "the largest, over half of the memory");
-        assert_eq!(choose(&loads, 1_000, 800, 1_000, 10), Some(ShardId(1)), "the one that pins most of the log");
-        assert_eq!(choose(&loads, 1_000, 800, 1_000, 400), Some(ShardId(3)), "a kept tail pins nothing");
-        assert_eq!(choose(&loads, 1_000, 0, 1_000, 10), Some(ShardId(3)), "the one that has waited");
+        let waited = Some((ShardId(3), Class::EarlyFlush));
+        assert_eq!(
+            choose(&loads, 80, 0, 1_000, 10),
+            Some((ShardId(2), Class::Flush)),
+            "the largest, over half of the memory"
+        );
+        assert_eq!(
+            choose(&loads, 1_000, 800, 1_000, 10),
+            Some((ShardId(1), Class::Flush)),
+            "the one that pins most of the log"
+        );
+        assert_eq!(choose(&loads, 1_000, 800, 1_000, 400), waited, "a kept tail pins nothing");
+        assert_eq!(choose(&loads, 1_000, 0, 1_000, 10), waited, "the one that has waited");
         assert_eq!(choose(&loads[..2], 1_000, 0, 1_000, 10), None);
     }
 

@@ -16,6 +16,8 @@ pub enum Class {
     Apply,
     /// Writing files in the background.
     Flush,
+    /// Flushing memtables while neither memory nor the log needs the room.
+    EarlyFlush,
     /// Merging files in the background.
     Compact,
     /// Reading for queries, parsing large requests in routers, and reading old log entries.
@@ -26,8 +28,16 @@ pub enum Class {
 
 impl Class {
     /// All classes.
-    pub const ALL: [Self; 7] =
-        [Self::Log, Self::Answer, Self::Apply, Self::Flush, Self::Compact, Self::Scan, Self::LongScan];
+    pub const ALL: [Self; 8] = [
+        Self::Log,
+        Self::Answer,
+        Self::Apply,
+        Self::Flush,
+        Self::EarlyFlush,
+        Self::Compact,
+        Self::Scan,
+        Self::LongScan,
+    ];
 
     /// Returns the name of the class, in lower case, for thread names and metrics.
     pub const fn name(self) -> &'static str {
@@ -36,6 +46,7 @@ impl Class {
             Self::Answer => "answer",
             Self::Apply => "apply",
             Self::Flush => "flush",
+            Self::EarlyFlush => "flush-early",
             Self::Compact => "compact",
             Self::Scan => "scan",
             Self::LongScan => "scan-long",
@@ -47,8 +58,13 @@ impl Class {
     pub const fn width(self) -> usize {
         match self {
             Self::Log | Self::Answer | Self::Apply | Self::Scan | Self::LongScan => 2,
-            Self::Flush | Self::Compact => 1,
+            Self::Flush | Self::EarlyFlush | Self::Compact => 1,
         }
+    }
+
+    /// True if the threads of this class have a lower CPU priority, because no writer waits for their jobs.
+    pub const fn gives_way(self) -> bool {
+        matches!(self, Self::Apply | Self::EarlyFlush | Self::Compact | Self::LongScan)
     }
 }
 

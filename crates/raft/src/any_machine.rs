@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use meridian_env::Halt;
+use meridian_env::{Class, Halt};
 
 use crate::background::Jobs;
 use crate::machine::{Answer, AppliedMark, Entry, JobError, Machine, MachineSnapshot, ReceivedSnapshot};
@@ -40,7 +40,7 @@ impl<M: Machine> AnyMachine for Jobs<M> {
     }
 
     fn flush(self: Arc<Self>) -> BoxFuture<'static, Result<bool, JobError>> {
-        async move { Self::flush(&self).await }.boxed()
+        async move { Self::flush(&self, Class::Flush).await }.boxed()
     }
 
     fn adopt(self: Arc<Self>, received: ReceivedSnapshot) -> BoxFuture<'static, Result<(), JobError>> {

@@ -64,15 +64,15 @@ impl<M: Machine> Jobs<M> {
     }
 
     /// Returns the machine's files. Runs outside the async threads, because apply may hold the lock for as long as a
-    /// disk takes.
+    /// disk takes. openraft applies no entry while it waits for this.
     pub(crate) async fn snapshot(self: &Arc<Self>) -> Option<MachineSnapshot> {
         let jobs = Arc::clone(self);
-        run(&*self.env.work, Class::Apply, move || jobs.machine.read().snapshot()).await
+        run(&*self.env.work, Class::Answer, move || jobs.machine.read().snapshot()).await
     }
 
     /// Flushes the machine, so that its files hold all applied entries. Returns true if there was anything to write.
-    pub(crate) async fn flush(self: &Arc<Self>) -> Result<bool, JobError> {
-        self.to_the_end(|jobs| async move { jobs.next(Class::Flush, M::freeze).await }).await
+    pub(crate) async fn flush(self: &Arc<Self>, class: Class) -> Result<bool, JobError> {
+        self.to_the_end(|jobs| async move { jobs.next(class, M::freeze).await }).await
     }
 
     /// Runs the machine's next upkeep job. Returns true if there was one.

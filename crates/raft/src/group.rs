@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_env::{Elapsed, Env, Halt, Instant, deadline};
+use meridian_env::{Class, Elapsed, Env, Halt, Instant, deadline};
 use meridian_types::{GroupId, LogIndex, NodeId, ReplicaId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, InitializeError, RaftError};
@@ -304,7 +304,12 @@ impl<M: Machine> Group<M> {
     /// Flushes the machine, so that its files hold all applied entries, and reports the files to openraft. Returns true
     /// if there was anything to write.
     pub async fn flush(&self) -> Result<bool, JobError> {
-        let flushed = self.jobs().flush().await;
+        self.flush_on(Class::Flush).await
+    }
+
+    /// Like [`Group::flush`], on the threads of `class`.
+    pub async fn flush_on(&self, class: Class) -> Result<bool, JobError> {
+        let flushed = self.jobs().flush(class).await;
         self.check_damage(&flushed).await;
         if flushed? {
             self.make_snapshot_known().await?;

@@ -10,3 +10,24 @@ pub(super) fn lower() {
     // always allowed.
     let _new = unsafe { libc::nice(LOWER) };
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::{Class, real, run};
+
+    fn niceness() -> i32 {
+        // SAFETY: as above, and this call changes nothing.
+        unsafe { libc::nice(0) }
+    }
+
+    #[test]
+    fn only_threads_that_give_way_have_a_lower_priority() {
+        let env = real::env().expect("threads start");
+        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        for class in Class::ALL {
+            let seen = runtime.block_on(run(&*env.work, class, niceness));
+            let lower = if class.gives_way() { super::LOWER } else { 0 };
+            assert_eq!(seen, (niceness() + lower).min(19), "{class:?}");
+        }
+    }
+}

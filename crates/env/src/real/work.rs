@@ -81,7 +81,7 @@ impl Work for ThreadPools {
 
 impl Queue {
     fn serve(&self, class: Class) {
-        if matches!(class, Class::LongScan | Class::Compact) {
+        if class.gives_way() {
             priority::lower();
         }
         while let Some((job, done)) = self.next() {

@@ -76,7 +76,7 @@ impl Work for SimWork {
         if state.running < class.width() {
             state.running += 1;
             let delays = match class {
-                Class::Log | Class::Flush | Class::Compact => Some(Arc::clone(&self.delays.disk)),
+                Class::Log | Class::Flush | Class::EarlyFlush | Class::Compact => Some(Arc::clone(&self.delays.disk)),
                 Class::LongScan => Some(Arc::clone(&self.delays.scans)),
                 _ => None,
             };
@@ -123,7 +123,7 @@ fn latency_micros(class: Class) -> Range<u64> {
         Class::Answer | Class::Apply => 5..50,
         Class::Scan => 20..200,
         Class::LongScan => 1_000..5_000,
-        Class::Flush | Class::Compact => 1_000..5_000,
+        Class::Flush | Class::EarlyFlush | Class::Compact => 1_000..5_000,
     }
 }
 
