@@ -11,7 +11,7 @@ use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use meridian_dialect::line_protocol::{HeadCache, Lines, Precision};
 use meridian_engine::{Engine, FlushPoint};
 use meridian_env::{Rng, real};
-use meridian_frame::{Frame, FrameBuilder, codec};
+use meridian_frame::{Frame, FrameBuilder, codec, series_check};
 use meridian_query::{
     Aggregate, Batch, Column, CompareOp, Condition, MatchOp, Matcher, Merge, NeededRange, Plan, SeriesRows, Values,
     Window, execute,
@@ -33,7 +33,7 @@ const STEP_NANOS: i64 = 10_000_000_000;
 const DAY_NANOS: i64 = 86_400_000_000_000;
 const DATABASE: DatabaseId = DatabaseId(1);
 
-criterion_group!(kernels, codecs, frames, lines, tags, queries, blocks);
+criterion_group!(kernels, codecs, frames, tables, lines, tags, queries, blocks);
 criterion_main!(kernels);
 
 /// Makes a random walk between 0 and 100 in steps of -2 to 2, as TSBS does.
@@ -54,6 +54,8 @@ fn codecs(criterion: &mut Criterion) {
     for (name, values) in [("walk", &integers), ("times", &times), ("40 bits", &wide)] {
         column(criterion, name, values, codec::encode_i64, codec::decode_i64);
     }
+    let quick = |values: &[i64], out: &mut Vec<u8>| codec::Effort::Quick.encode_i64(values, out);
+    column(criterion, "walk, quickly", &integers, quick, codec::decode_i64);
     let decimals: Vec<f64> = integers.iter().map(|value| 20.0 + *value as f64 / 100.0).collect();
     let doubles: Vec<f64> = (0..VALUES).map(|_| rng.u64() as f64 / u64::MAX as f64).collect();
     for (name, values) in [("two decimals", &decimals), ("doubles", &doubles)] {
@@ -118,6 +120,36 @@ fn frames(criterion: &mut Criterion) {
     group.throughput(Throughput::Elements(values.len() as u64));
     group.bench_function("build", |bencher| bencher.iter(|| frame(black_box(&values))));
     group.bench_function("check", |bencher| bencher.iter(|| Frame::check(black_box(&bytes).clone())));
+    group.finish();
+}
+
+/// Measures one row for each series from the builder into an engine: in one table, and in a table for each row.
+fn tables(criterion: &mut Criterion) {
+    let values = walk(&Rng::from_seed(2), ROWS * FIELDS.len());
+    let key = |row| SeriesKey::from_tags(&mut [("host", &format!("host_{row}"))]).expect("a key");
+    let keys: Vec<SeriesKey> = (0..ROWS).map(key).collect();
+    let mut group = criterion.benchmark_group("tables built, checked and stored");
+    group.throughput(Throughput::Elements(values.len() as u64));
+    for tables in [1, ROWS] {
+        let names: Vec<String> = (0..ROWS).map(|row| format!("cpu{:04}", row % tables)).collect();
+        let (mut engine, mut step) = (Engine::new(1), 0);
+        let mut write = |numbers: &[SeriesNumber]| {
+            let mut builder = FrameBuilder::new();
+            for (row, values) in values.chunks_exact(FIELDS.len()).enumerate() {
+                let place = match numbers.get(row) {
+                    Some(number) => builder.by_number(&names[row], *number, series_check(&keys[row])),
+                    None => builder.by_key(&names[row], keys[row].clone()),
+                };
+                let fields: [_; FIELDS.len()] = std::array::from_fn(|at| (FIELDS[at], ValueRef::I64(values[at])));
+                builder.push_shaped(place.expect("a good name"), time(step), &fields, 1).expect("it fits");
+            }
+            step += 1;
+            engine.write(DATABASE, &Frame::check(builder.finish()).expect("a frame")).expect("it is stored")
+        };
+        let numbers = write(&[]).series;
+        assert_eq!(write(&numbers).points, values.len() as u64);
+        group.bench_function(format!("{tables} tables"), |bencher| bencher.iter(|| write(&numbers)));
+    }
     group.finish();
 }
 

@@ -56,7 +56,7 @@ impl Engine {
             id: *id,
             range: self.visible_range(*id, TimeRange::ALL),
             sources: self.sources(*id, TimeRange::ALL),
-            measurements: db.measurements.iter().map(|(name, one)| measurement((name, one))).collect(),
+            measurements: db.measurements.iter().map(measurement).collect(),
         };
         Content {
             dropped: self.dropped.iter().copied().collect(),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use hashbrown::HashTable;
 use meridian_frame::Field;
 use meridian_types::{DatabaseId, FieldType, MapHasher, SeriesKey, SeriesNumber, Timestamp};
+use smol_str::SmolStr;
 
 use crate::Stats;
 use crate::field_column::FieldColumn;
@@ -18,7 +19,7 @@ use crate::series::{Series, identity, tag_values};
 
 #[derive(Debug, Default)]
 pub(crate) struct Database {
-    pub(crate) measurements: BTreeMap<Box<str>, Measurement>,
+    pub(crate) measurements: Measurements,
     /// Counts only what is in the memtable.
     pub(crate) stats: Stats,
     /// Rows before this time are expired.
@@ -34,16 +35,65 @@ impl Database {
             };
             let mut columns: Vec<(u16, (String, FieldType))> = measurement.columns().flat_map(of_field).collect();
             columns.sort_unstable_by_key(|(number, _)| *number);
-            (name.to_string(), columns.into_iter().map(|(_, column)| column).collect())
+            (name.to_owned(), columns.into_iter().map(|(_, column)| column).collect())
         });
         DatabaseState { cutoff: self.cutoff.map(Timestamp::nanos), measurements: measurements.collect() }
+    }
+}
+
+/// The measurements of a database. Each keeps its index, so that a write looks its name up only once.
+#[derive(Debug, Default)]
+pub(crate) struct Measurements {
+    all: Vec<Measurement>,
+    by_name: BTreeMap<SmolStr, usize>,
+}
+
+impl Measurements {
+    pub(crate) fn index_of(&self, name: &str) -> Option<usize> {
+        self.by_name.get(name).copied()
+    }
+
+    pub(crate) fn at(&self, index: usize) -> &Measurement {
+        &self.all[index]
+    }
+
+    pub(crate) fn at_mut(&mut self, index: usize) -> &mut Measurement {
+        &mut self.all[index]
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&Measurement> {
+        Some(self.at(self.index_of(name)?))
+    }
+
+    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Measurement> {
+        let index = self.index_of(name)?;
+        Some(self.at_mut(index))
+    }
+
+    /// Returns a measurement, which is made if there is none of this name.
+    pub(crate) fn get_or_add(&mut self, name: &str, hasher: MapHasher) -> &mut Measurement {
+        let index = *self.by_name.entry(name.into()).or_insert(self.all.len());
+        if index == self.all.len() {
+            self.all.push(Measurement::new(hasher));
+        }
+        self.at_mut(index)
+    }
+
+    /// Returns all measurements with their names, in order of these.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &Measurement)> {
+        self.by_name.iter().map(|(name, index)| (name.as_str(), self.at(*index)))
+    }
+
+    /// Returns all measurements, in order of their names.
+    pub(crate) fn values(&self) -> impl Iterator<Item = &Measurement> {
+        self.iter().map(|(_, measurement)| measurement)
     }
 }
 
 #[derive(Debug)]
 pub(crate) struct Measurement {
     /// By field name.
-    columns: BTreeMap<Box<str>, FieldColumn>,
+    columns: BTreeMap<SmolStr, FieldColumn>,
     /// Types of the columns, by column number.
     types: Vec<FieldType>,
     hasher: MapHasher,
@@ -55,7 +105,7 @@ pub(crate) struct Measurement {
 }
 
 impl Measurement {
-    pub(crate) fn new(hasher: MapHasher) -> Self {
+    fn new(hasher: MapHasher) -> Self {
         Self {
             columns: BTreeMap::new(),
             types: Vec::new(),
@@ -97,12 +147,14 @@ impl Measurement {
         integers.is_none_or(|(_, integers)| integers.is_whole() && field_type == FieldType::F64)
     }
 
-    /// Returns the fields in order of their column numbers. Fields without a column are left out.
-    pub(crate) fn columns_of<'f>(&self, fields: &'f [Field]) -> Vec<(u16, &'f Field)> {
-        let listed = fields.iter().filter_map(|field| Some((self.column(&field.name)?.number, field)));
-        let mut listed: Vec<_> = listed.collect();
-        listed.sort_unstable_by_key(|(number, _)| *number);
-        listed
+    /// Returns the column of each of `fields`, which are sorted by name. Mostly they are all fields of the measurement,
+    /// so the next column is tried before any lookup.
+    pub(crate) fn columns_of(&self, fields: &[Field]) -> impl Iterator<Item = Option<FieldColumn>> {
+        let mut in_order = self.columns.iter();
+        fields.iter().map(move |field| match in_order.next() {
+            Some((name, column)) if *name == field.name => Some(*column),
+            _ => self.column(&field.name),
+        })
     }
 
     /// Returns the number of the series with this key, or else the hash with which it can be added. `series` are all of

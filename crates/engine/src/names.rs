@@ -24,7 +24,7 @@ impl Engine {
     /// Returns the names that the series of a plan have, in order. A series counts if it may have rows in the plan's
     /// range.
     pub fn names(&self, database: DatabaseId, plan: &Plan, of: NamesOf<'_>) -> Vec<String> {
-        let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&*plan.measurement));
+        let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&plan.measurement));
         let Some(measurement) = measurement else { return Vec::new() };
         let is_all = plan.matchers.is_empty() && plan.predicate.is_none();
         let range = self.visible_range(database, plan.range);

@@ -13,7 +13,7 @@ use meridian_types::{Mutant, Timestamp};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::Engine;
-use crate::database::{Database, Measurement};
+use crate::database::Database;
 use crate::error::StoreError;
 use crate::flush::FlushPoint;
 use crate::manifest::{self, DatabaseState, Manifest};
@@ -114,7 +114,7 @@ impl Engine {
             self.skip_series_to(number.0 + 1);
             return Ok(());
         };
-        let measurement = db.measurements.get_mut(&*record.measurement);
+        let measurement = db.measurements.get_mut(&record.measurement);
         let measurement = measurement.ok_or_else(|| damaged("is of a measurement that the manifest does not list"))?;
         let hash = measurement.find(&record.key, &self.series).err();
         let hash = hash.ok_or_else(|| damaged("has the key of another one"))?;
@@ -197,11 +197,10 @@ fn restore(engine: &Engine, state: &DatabaseState) -> Option<Database> {
         database.cutoff = Some(Timestamp::new(cutoff).ok()?);
     }
     for (name, columns) in &state.measurements {
-        let mut measurement = Measurement::new(engine.hasher);
+        let measurement = database.measurements.get_or_add(name, engine.hasher);
         for (number, (field, field_type)) in (0..).zip(columns) {
             measurement.restore_column(number, field, *field_type).then_some(())?;
         }
-        database.measurements.insert(name.as_str().into(), measurement);
     }
     Some(database)
 }

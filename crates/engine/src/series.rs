@@ -5,6 +5,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use meridian_frame::cpu::prefetch;
 use meridian_types::{FieldType, SeriesKey, SeriesNumber, TimeRange, ValueRef};
 
 use crate::block::{BlockWriter, EncodedChunk, Projection};
@@ -168,6 +169,14 @@ impl Series {
             self.encode_if_full(types, rows_max);
             start = end;
         }
+    }
+
+    /// Starts to load the memory that a write of the next row touches.
+    pub(crate) fn prefetch_for_write(&self) {
+        if let Some(sealed) = &self.sealed {
+            prefetch(&raw const sealed.size);
+        }
+        self.tail.prefetch_end();
     }
 
     fn encode_if_full(&mut self, types: &[FieldType], rows_max: usize) {

@@ -23,9 +23,9 @@ impl Engine {
 
     /// Returns the tags of each measurement that has series, with the measurement's name.
     pub fn tags_by_measurement(&self, database: DatabaseId) -> impl Iterator<Item = (&str, Tags<'_>)> {
-        let measurements = self.databases.get(&database).into_iter().flat_map(|db| &db.measurements);
+        let measurements = self.databases.get(&database).into_iter().flat_map(|db| db.measurements.iter());
         let with_series = measurements.filter(|(_, one)| one.postings().has_series());
-        with_series.map(|(name, one)| (&**name, Tags(vec![one.postings()])))
+        with_series.map(|(name, one)| (name, Tags(vec![one.postings()])))
     }
 }
 

@@ -6,6 +6,7 @@
 //!
 //! Rows are never sorted, merged or dropped here. That happens when the tail is sealed (`chunk`).
 
+use meridian_frame::cpu::{CACHE_LINE_BYTES, prefetch};
 use meridian_types::{TimeRange, Timestamp, ValueRef};
 
 use crate::size::Size;
@@ -33,6 +34,8 @@ pub(crate) struct Tail {
     is_mixed: bool,
     /// True if some row is not later than the one before it.
     is_unsorted: bool,
+    /// [`short_mask`] of the first row. Reading that row for each new one would miss the cache.
+    first_mask: u32,
     rows: u32,
     points: u32,
     time_min: i64,
@@ -110,11 +113,22 @@ impl Tail {
             return 0;
         }
         let mask = &self.words[mask_at..cells_at];
-        self.is_mixed |= start > 0 && mask != &self.words[1..1 + mask.len()];
+        match start {
+            0 => self.first_mask = short_mask(mask),
+            _ => self.is_mixed |= !self.is_like_first(mask),
+        }
         self.note_time(time);
         self.rows += 1;
         self.points += points;
         points
+    }
+
+    /// True if a column mask is that of the first row, which must exist.
+    fn is_like_first(&self, mask: &[u64]) -> bool {
+        match self.first_mask {
+            0 => mask == &self.words[1..=mask.len()],
+            first => short_mask(mask) == first,
+        }
     }
 
     fn note_time(&mut self, time: i64) {
@@ -127,10 +141,11 @@ impl Tail {
     /// Appends rows that all have the same columns. `words` are the rows in the layout of a tail, `stride` words each.
     /// The tail must have at most `rows_max` rows afterwards.
     pub(crate) fn extend(&mut self, words: &[u64], stride: usize, rows_max: usize) {
-        let mask = 1..1 + usize::from(self.mask_words);
-        let Some(of_new) = words.get(mask.clone()) else { return };
-        let differ = |first: &[u64]| first.iter().zip(of_new).any(|(a, b)| a != b);
-        self.is_mixed |= self.words.get(mask).is_some_and(differ);
+        let Some(mask) = words.get(1..=usize::from(self.mask_words)) else { return };
+        match self.rows {
+            0 => self.first_mask = short_mask(mask),
+            _ => self.is_mixed |= !self.is_like_first(mask),
+        }
         let wanted = self.words.len() + words.len();
         if wanted > self.words.capacity() {
             // Reserves exactly what the first rows take, because most series of a shard with many series have few.
@@ -145,6 +160,13 @@ impl Tail {
             self.rows += 1;
         }
         self.points += (words.len() / stride * (stride - 1 - usize::from(self.mask_words))) as u32;
+    }
+
+    /// Starts to load the memory that the next row takes.
+    pub(crate) fn prefetch_end(&self) {
+        let end = self.words.as_ptr_range().end;
+        prefetch(end);
+        prefetch(end.wrapping_byte_add(CACHE_LINE_BYTES));
     }
 
     /// Returns the number of rows.
@@ -225,6 +247,11 @@ impl Row<'_> {
     }
 }
 
+/// Returns a column mask if it fits in 32 bits, and otherwise 0, which is the mask of no row.
+fn short_mask(mask: &[u64]) -> u32 {
+    if let [word] = mask { u32::try_from(*word).unwrap_or(0) } else { 0 }
+}
+
 /// Returns the columns whose bits are set.
 pub(crate) fn columns_of(mask: &[u64]) -> impl Iterator<Item = u16> {
     mask.iter().zip((0_u16..).step_by(64)).flat_map(|(word, base)| {
@@ -241,4 +268,30 @@ pub(crate) fn columns_of(mask: &[u64]) -> impl Iterator<Item = u16> {
 pub(crate) fn overlaps(time_min: i64, time_max: i64, range: TimeRange) -> bool {
     let (start, end): (Timestamp, Timestamp) = (range.start(), range.end());
     time_min < end.nanos() && start.nanos() <= time_max
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_are_uniform_only_with_the_same_columns() {
+        let sets: [&[u16]; 6] = [&[0], &[1], &[0, 31], &[0, 32], &[0, 33], &[32]];
+        for (mask_words, first, second) in [1, 2]
+            .into_iter()
+            .flat_map(|words| sets.into_iter().flat_map(move |first| sets.map(|second| (words, first, second))))
+        {
+            let push = |tail: &mut Tail, time, columns: &[u16]| {
+                tail.push(time, columns.iter().map(|column| (*column, ValueRef::I64(1))));
+            };
+            let (mut pushed, mut row) = (Tail::new(mask_words), Tail::new(mask_words));
+            push(&mut pushed, 1, first);
+            let mut extended = Tail::of_words(pushed.words(), pushed.words().len(), mask_words);
+            push(&mut pushed, 2, second);
+            push(&mut row, 2, second);
+            extended.extend(row.words(), row.words().len(), 9);
+            let are_uniform = [pushed, extended].map(|tail| tail.uniform_rows().is_some());
+            assert_eq!(are_uniform, [first == second; 2], "{first:?} and {second:?}");
+        }
+    }
 }

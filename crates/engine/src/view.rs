@@ -55,14 +55,14 @@ impl Engine {
     /// True if [`Engine::view`] looks at no more than this many series and tag values. Finds out without looking at
     /// them.
     pub fn is_view_at_most(&self, looks: usize, database: DatabaseId, plan: &Plan) -> bool {
-        let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&*plan.measurement));
+        let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&plan.measurement));
         measurement.is_none_or(|m| m.postings().takes_at_most(looks, &plan.matchers, &tag_values(&self.series)))
     }
 
     /// Returns a field of the plan that has changed from integers to floats since the plan was made. The plan would
     /// miss its newer values.
     pub fn outdated<'p>(&self, database: DatabaseId, plan: &'p Plan) -> Option<&'p str> {
-        let measurement = self.databases.get(&database)?.measurements.get(&*plan.measurement)?;
+        let measurement = self.databases.get(&database)?.measurements.get(&plan.measurement)?;
         let is_float = |name: &str| measurement.column(name).is_some_and(|column| column.field_type == FieldType::F64);
         plan.read_fields().find(|(name, asked)| asked.is_whole() && is_float(name)).map(|(name, _)| name)
     }
@@ -74,7 +74,7 @@ impl Engine {
     /// the engine is held for a short time only. A field of integers may be asked for as one of floats. A field that
     /// has another type here than in the plan has no values.
     pub fn view(&self, database: DatabaseId, plan: &Plan) -> View {
-        let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&*plan.measurement));
+        let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&plan.measurement));
         let matching =
             measurement.map(|measurement| measurement.postings().matching(&plan.matchers, &tag_values(&self.series)));
         // Most shards have none of the series that a short query asks for.

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use meridian_frame::cpu::prefetch;
 use meridian_frame::{Field, Frame, Run, SeriesRef, Table, series_check_after};
 use meridian_types::{Code, DatabaseId, FieldType, Mutant, SeriesKey, SeriesNumber, limits};
 
@@ -14,6 +15,12 @@ use crate::database::Measurement;
 use crate::rows::TableRows;
 use crate::series::{Series, SeriesLookup};
 use crate::stats::Stats;
+
+/// Tables with fewer rows are stored row by row, because laying them out by columns would cost more.
+const TRANSPOSED_ROWS_MIN: usize = 4;
+/// Number of runs by which prefetching is ahead. Frames with one row for each series would otherwise wait for memory
+/// twice a row.
+const PREFETCH_RUNS: usize = 8;
 
 /// The result of a write.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -99,7 +106,17 @@ impl WriteRefused {
 pub struct Accepted {
     database: DatabaseId,
     frame: Frame,
+    targets: Targets,
     written: Written,
+}
+
+/// The places to which the tables of a frame go.
+#[derive(Debug, Default)]
+struct Targets {
+    /// Index of the measurement of each table.
+    measurements: Vec<usize>,
+    /// Column number of each field of each table.
+    columns: Vec<u16>,
 }
 
 impl Accepted {
@@ -119,34 +136,21 @@ impl Engine {
     /// frame by row order. Times may come in any order and more than once. A frame is stored in full or refused without
     /// a trace.
     pub fn write(&mut self, database: DatabaseId, frame: &Frame) -> Result<Written, WriteRefused> {
-        let written = self.take(database, frame)?;
-        self.put(database, frame, &written);
-        Ok(written)
+        let accepted = self.accept(database, frame.clone())?;
+        self.insert(&accepted);
+        Ok(accepted.written)
     }
 
     /// Does the first part of [`Engine::write`]: all that can be refused, in a fraction of the time. Accepted frames
     /// must be stored in this order, before anything else is done with the engine than accepting further frames.
     pub fn accept(&mut self, database: DatabaseId, frame: Frame) -> Result<Accepted, WriteRefused> {
-        let written = self.take(database, &frame)?;
-        Ok(Accepted { database, frame, written })
-    }
-
-    /// Does the second part of [`Engine::write`]: stores the rows.
-    pub fn insert(&mut self, accepted: &Accepted) {
-        self.put(accepted.database, &accepted.frame, &accepted.written);
-    }
-
-    /// Checks a frame, and gives numbers to its new columns and series.
-    fn take(&mut self, database: DatabaseId, frame: &Frame) -> Result<Written, WriteRefused> {
-        self.check(database, frame)?;
-        let Self { hasher, databases, series, series_lookup, .. } = self;
-        let db = databases.entry(database).or_default();
-        let mut written = Written::default();
-        for table in frame.tables() {
-            let measurement =
-                db.measurements.entry(table.measurement().into()).or_insert_with(|| Measurement::new(*hasher));
-            measurement.register(table.fields());
-            written.points += table.fields().iter().map(|field| field.values.points() as u64).sum::<u64>();
+        let targets = self.check(database, &frame)?.unwrap_or_else(|| self.register(database, &frame));
+        let Self { databases, series, series_lookup, .. } = self;
+        let db = databases.get_mut(&database).expect("it has the measurements");
+        let runs = frame.tables().iter().map(|table| table.runs().len()).sum();
+        let mut written = Written { points: frame.points() as u64, series: Vec::with_capacity(runs) };
+        for (table, index) in frame.tables().iter().zip(&targets.measurements) {
+            let measurement = db.measurements.at_mut(*index);
             written.series.extend(table.runs().iter().map(|run| match &run.series {
                 SeriesRef::Key(key) => {
                     let all = (&mut *series, &mut *series_lookup);
@@ -155,26 +159,33 @@ impl Engine {
                 SeriesRef::Number(number) => *number,
             }));
         }
-        Ok(written)
+        Ok(Accepted { database, frame, targets, written })
     }
 
-    /// Stores the rows of a frame that `take` has accepted.
-    fn put(&mut self, database: DatabaseId, frame: &Frame, written: &Written) {
+    /// Does the second part of [`Engine::write`]: stores the rows.
+    pub fn insert(&mut self, accepted: &Accepted) {
+        let Accepted { database, frame, targets, written } = accepted;
         let Self { tail_rows_max, databases, series, memtable_series, .. } = self;
-        let db = databases.get_mut(&database).expect("`take` has made it");
-        let mut numbers = written.series.iter();
-        for table in frame.tables() {
-            let measurement = db.measurements.get(table.measurement()).expect("`take` has made it");
-            let columns = measurement.columns_of(table.fields());
-            let types = measurement.types();
+        let db = databases.get_mut(database).expect("`accept` has made it");
+        let (mut numbers, mut column_numbers) = (written.series.iter(), targets.columns.iter().copied());
+        let mut columns: Vec<(u16, &Field)> = Vec::new();
+        for (table, index) in frame.tables().iter().zip(&targets.measurements) {
+            columns.clear();
+            columns.extend(table.fields().iter().zip(&mut column_numbers).map(|(field, number)| (number, field)));
+            columns.sort_unstable_by_key(|(number, _)| *number);
+            let types = db.measurements.at(*index).types();
             // Fits, because there are at most two columns for each of FIELDS_MAX fields.
             let mask_words = (types.len().saturating_sub(1) / 64 + 1) as u8;
             let has_stored_type = |(number, field): &(u16, &Field)| types[usize::from(*number)] == field.field_type();
-            let have_stored_types = columns.iter().all(has_stored_type) && !Mutant::IgnoreLatePoint.is_planted();
-            let mut rows = if have_stored_types { TableRows::of(table, &columns, mask_words) } else { None };
-            for (run, number) in table.runs().iter().zip(&mut numbers) {
+            let is_transposed = table.rows() >= TRANSPOSED_ROWS_MIN
+                && columns.iter().all(has_stored_type)
+                && !Mutant::IgnoreLatePoint.is_planted();
+            let mut rows = if is_transposed { TableRows::of(table, &columns, mask_words) } else { None };
+            for run in table.runs() {
+                prefetch_series(series, numbers.as_slice());
+                let number = numbers.next().expect("each run has a number");
                 let slot = series[number.0 as usize].as_mut();
-                let slot = slot.expect("`take` found the numbers that the frame names, and gives live ones");
+                let slot = slot.expect("`accept` found the numbers that the frame names, and gives live ones");
                 let (before, was_empty) = (slot.size(), slot.is_empty());
                 let target = Arc::make_mut(slot);
                 target.widen(mask_words);
@@ -190,8 +201,18 @@ impl Engine {
         }
     }
 
-    /// Checks whether `write` accepts the frame. Changes nothing.
-    fn check(&self, database: DatabaseId, frame: &Frame) -> Result<(), WriteRefused> {
+    /// Makes the measurements and columns that a checked frame needs, and returns the places of its tables.
+    fn register(&mut self, database: DatabaseId, frame: &Frame) -> Targets {
+        let db = self.databases.entry(database).or_default();
+        for table in frame.tables() {
+            db.measurements.get_or_add(table.measurement(), self.hasher).register(table.fields());
+        }
+        self.check(database, frame).ok().flatten().expect("it was checked, and has all its columns")
+    }
+
+    /// Checks whether `write` accepts the frame. Changes nothing. Returns the places of its tables, unless some
+    /// measurement or column must be made first.
+    fn check(&self, database: DatabaseId, frame: &Frame) -> Result<Option<Targets>, WriteRefused> {
         if self.dropped.contains(&database) {
             return Err(WriteRefused::DatabaseDropped { database });
         }
@@ -199,13 +220,19 @@ impl Engine {
         if self.series.len() + runs > u32::MAX as usize {
             return Err(WriteRefused::TooManySeries { given: self.series.len() });
         }
-        let db = self.databases.get(&database);
+        let measurements = self.databases.get(&database).map(|db| &db.measurements);
+        let (mut targets, mut fields) = (Targets::default(), 0);
         for table in frame.tables() {
-            let measurement = db.and_then(|db| db.measurements.get(table.measurement()));
-            check_fields(table, measurement, self.mixes_numbers)?;
+            let index = measurements.and_then(|all| all.index_of(table.measurement()));
+            let measurement = measurements.zip(index).map(|(all, index)| all.at(index));
+            if let Some(measurement) = measurement {
+                check_fields(table, measurement, self.mixes_numbers, &mut targets.columns)?;
+            }
             self.check_numbers(table, measurement.and_then(Measurement::identity).map(|identity| identity.number))?;
+            targets.measurements.extend(index);
+            fields += table.fields().len();
         }
-        Ok(())
+        Ok(Some(targets).filter(|targets| targets.columns.len() == fields))
     }
 
     /// Checks that each series number in the table is one of `measurement`, and that the sender means the same series
@@ -232,20 +259,29 @@ fn send_keys(table: &Table, number: SeriesNumber) -> WriteRefused {
     WriteRefused::SendKeys { measurement: table.measurement().to_owned(), number }
 }
 
-fn check_fields(table: &Table, measurement: Option<&Measurement>, mixes_numbers: bool) -> Result<(), WriteRefused> {
-    let mut fields = measurement.map_or(0, |measurement| measurement.columns().len());
-    for field in table.fields() {
+/// Checks the fields of a table against their measurement. Appends to `columns` the numbers of those that need no new
+/// column.
+fn check_fields(
+    table: &Table,
+    measurement: &Measurement,
+    mixes_numbers: bool,
+    columns: &mut Vec<u16>,
+) -> Result<(), WriteRefused> {
+    let mut fields = measurement.columns().len();
+    for (field, column) in table.fields().iter().zip(measurement.columns_of(table.fields())) {
         let given = field.field_type();
-        match measurement.and_then(|measurement| measurement.column(&field.name)) {
+        match column {
             None => fields += 1,
-            Some(column) if column.field_type == given => {}
+            Some(column) if column.field_type == given => columns.push(column.number),
             // A field of integers may become one of floats. Integers that were sent before that may arrive afterwards.
             Some(column) if mixes_numbers && column.field_type.is_whole() && given == FieldType::F64 => {}
-            Some(column) if mixes_numbers && column.field_type == FieldType::F64 && given.is_whole() => {}
+            Some(column) if mixes_numbers && column.field_type == FieldType::F64 && given.is_whole() => {
+                columns.push(column.number);
+            }
             Some(column) => {
                 return Err(WriteRefused::TypeConflict {
                     measurement: table.measurement().to_owned(),
-                    field: field.name.clone(),
+                    field: field.name.to_string(),
                     stored: column.field_type,
                     given,
                 });
@@ -274,6 +310,23 @@ fn number_of(
     series_lookup.push(&identity, key);
     series.push(Some(Arc::new(Series::new(Arc::new(identity)))));
     number
+}
+
+/// Starts to load memory for later runs in three stages, of which each needs the one before: the pointer to a series,
+/// the series, and the end of its tail. `numbers` are those of the runs that are left.
+fn prefetch_series(series: &[Option<Arc<Series>>], numbers: &[SeriesNumber]) {
+    if let Some(number) = numbers.get(3 * PREFETCH_RUNS) {
+        prefetch(&raw const series[number.0 as usize]);
+    }
+    let ahead = |runs: usize| series[numbers.get(runs)?.0 as usize].as_deref();
+    if let Some(far) = ahead(2 * PREFETCH_RUNS).map(std::ptr::from_ref) {
+        // The reference counts lie in front of the series.
+        prefetch(far.wrapping_byte_sub(2 * size_of::<usize>()));
+        prefetch(far.wrapping_add(1).wrapping_byte_sub(1));
+    }
+    if let Some(near) = ahead(PREFETCH_RUNS) {
+        near.prefetch_for_write();
+    }
 }
 
 /// Appends the rows of a run one by one.

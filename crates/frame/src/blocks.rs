@@ -5,6 +5,7 @@
 //! number.
 
 use crate::codec::{self, CodecError, Encoding};
+use crate::column::List;
 
 /// Encoding and length before the bytes of a block.
 const HEAD_BYTES: usize = 3;
@@ -21,10 +22,12 @@ pub(crate) fn heads_bytes(values: usize) -> usize {
 pub(crate) trait CodecValue: Copy + 'static {
     fn encode(values: &[Self], out: &mut Vec<u8>) -> Encoding;
     fn decode(encoding: u8, bytes: &[u8], count: usize, out: &mut Vec<Self>) -> Result<(), CodecError>;
+    /// Returns the value of an [`Encoding::Constant`] block of eight bytes, for the types that have such blocks.
+    fn constant(bytes: [u8; 8]) -> Option<Self>;
 }
 
 macro_rules! coded {
-    ($values:ty, $encode:path, $decode:path) => {
+    ($values:ty, $encode:path, $decode:path, $constant:expr) => {
         impl CodecValue for $values {
             fn encode(values: &[Self], out: &mut Vec<u8>) -> Encoding {
                 $encode(values, out)
@@ -33,14 +36,18 @@ macro_rules! coded {
             fn decode(encoding: u8, bytes: &[u8], count: usize, out: &mut Vec<Self>) -> Result<(), CodecError> {
                 $decode(encoding, bytes, count, out)
             }
+
+            fn constant(bytes: [u8; 8]) -> Option<Self> {
+                $constant(bytes)
+            }
         }
     };
 }
 
-coded!(f64, codec::encode_f64, codec::decode_f64);
-coded!(i64, codec::encode_i64, codec::decode_i64);
-coded!(u64, codec::encode_u64, codec::decode_u64);
-coded!(bool, codec::encode_bool, codec::decode_bool);
+coded!(f64, codec::encode_f64, codec::decode_f64, |bytes| Some(f64::from_le_bytes(bytes)));
+coded!(i64, codec::encode_i64, codec::decode_i64, |bytes| Some(i64::from_le_bytes(bytes)));
+coded!(u64, codec::encode_u64, codec::decode_u64, |bytes| Some(u64::from_le_bytes(bytes)));
+coded!(bool, codec::encode_bool, codec::decode_bool, |_| None);
 
 /// Appends `values` as blocks.
 pub(crate) fn put<T: CodecValue>(values: &[T], out: &mut Vec<u8>) {
@@ -55,7 +62,19 @@ pub(crate) fn put<T: CodecValue>(values: &[T], out: &mut Vec<u8>) {
 }
 
 /// Decodes `count` values from the front of `bytes`. Returns them and the bytes behind them.
-pub(crate) fn take<T: CodecValue>(mut bytes: &[u8], count: usize) -> Result<(Vec<T>, &[u8]), CodecError> {
+#[inline]
+pub(crate) fn take<T: CodecValue>(bytes: &[u8], count: usize) -> Result<(List<T>, &[u8]), CodecError> {
+    if count == 1
+        && let Some(rest) = bytes.strip_prefix(&[Encoding::Constant as u8, 8, 0])
+        && let Some((value, rest)) = rest.split_first_chunk()
+        && let Some(value) = T::constant(*value)
+    {
+        return Ok(([value].into(), rest));
+    }
+    take_blocks(bytes, count).map(|(values, rest)| (values.into(), rest))
+}
+
+fn take_blocks<T: CodecValue>(mut bytes: &[u8], count: usize) -> Result<(Vec<T>, &[u8]), CodecError> {
     const SHORT: CodecError = CodecError::Malformed("a column is cut short");
     let mut values = Vec::with_capacity(count);
     while values.len() < count {

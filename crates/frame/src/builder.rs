@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use meridian_types::{Code, FieldType, SeriesKey, SeriesNumber, TimeError, Timestamp, ValueRef, limits, name_is_valid};
+use smol_str::SmolStr;
 
-use crate::column::Column;
-use crate::replaced;
-use crate::size::{HEADER_BYTES, TableSize};
-use crate::write::{self, Selection};
-use crate::{Field, SeriesRef, series_check_after};
+use crate::SeriesRef;
+use crate::size::{HEADER_BYTES, value_bytes};
+use crate::table_builder::TableBuilder;
+use crate::write;
 
 /// Reason why a row cannot be added to a frame.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -99,12 +99,14 @@ impl PushError {
 #[derive(Debug)]
 pub struct FrameBuilder {
     tables: Vec<TableBuilder>,
-    by_measurement: BTreeMap<String, usize>,
+    by_measurement: BTreeMap<SmolStr, usize>,
     /// Index of the column of each value in the row that is being added.
     slots: Vec<usize>,
     /// Table and shape of the last row. While set, `slots` also fits the next row of this table that has the same
     /// shape.
     shaped: Option<(usize, u64)>,
+    /// Bytes of the values in each row of that shape, if it has no text.
+    shape_bytes: Option<usize>,
     rows: usize,
     points: usize,
     bytes: usize,
@@ -138,6 +140,7 @@ impl FrameBuilder {
             by_measurement: BTreeMap::new(),
             slots: Vec::new(),
             shaped: None,
+            shape_bytes: None,
             rows: 0,
             points: 0,
             bytes: HEADER_BYTES,
@@ -202,16 +205,26 @@ impl FrameBuilder {
     ) -> Result<(), PushError> {
         Timestamp::new(time.nanos())?;
         let table = &self.tables[place.table];
-        check_texts(fields)?;
-        if shape == 0 || self.shaped != Some((place.table, shape)) {
-            self.shaped = None;
-            self.slots.clear();
-            table.find_slots(fields, &mut self.slots)?;
+        let is_like_last = shape != 0 && self.shaped == Some((place.table, shape));
+        let mut size = table.size_with_row(place.series);
+        if let Some(bytes) = self.shape_bytes.filter(|_| is_like_last) {
+            size.add_values(bytes);
+        } else {
+            check_texts(fields)?;
+            if !is_like_last {
+                self.shaped = None;
+                self.slots.clear();
+                table.find_slots(fields, &mut self.slots)?;
+                let bytes = |(_, value): &(_, ValueRef<'_>)| {
+                    (value.field_type() != FieldType::Str).then(|| value_bytes(*value))
+                };
+                self.shape_bytes = fields.iter().map(bytes).sum();
+            }
+            table.add_to_size(&mut size, fields, &self.slots);
         }
-        let size = table.size_with(place.series, fields, &self.slots);
-        let before = if table.times.is_empty() { 0 } else { table.size.total() };
+        let before = if table.is_empty() { 0 } else { table.size.total() };
         if HEADER_BYTES + size.total() > limits::PROPOSAL_BYTES_MAX {
-            check_alone(table, place.series, fields)?;
+            table.check_alone(place.series, fields)?;
         }
         let (bytes, points) = (self.bytes - before + size.total(), self.points + fields.len());
         let bytes_max = if self.is_empty() { self.bytes_max.max(limits::PROPOSAL_BYTES_MAX) } else { self.bytes_max };
@@ -229,15 +242,13 @@ impl FrameBuilder {
         if let Some(table) = self.by_measurement.get(measurement) {
             return *table;
         }
-        self.by_measurement.insert(measurement.to_owned(), self.tables.len());
+        self.by_measurement.insert(measurement.into(), self.tables.len());
         self.tables.push(TableBuilder::new(measurement));
         self.tables.len() - 1
     }
 
     fn add_series(&mut self, table: usize, series: SeriesRef, check: u32) -> Place {
-        let all = &mut self.tables[table].series;
-        all.push(Member { series, check, rows: 0, last: i64::MIN, rises: true });
-        Place { table, series: all.len() - 1 }
+        Place { table, series: self.tables[table].add_series(series, check) }
     }
 
     /// Returns the number of rows so far.
@@ -278,7 +289,7 @@ impl FrameBuilder {
     pub fn finish(self) -> Bytes {
         let mut out = write::start();
         for table in self.by_measurement.values().map(|table| &self.tables[*table]) {
-            if !table.times.is_empty() {
+            if !table.is_empty() {
                 table.write(&mut out);
             }
         }
@@ -286,171 +297,7 @@ impl FrameBuilder {
     }
 }
 
-/// Rows of one measurement, in the order in which they were added.
-#[derive(Debug)]
-struct TableBuilder {
-    measurement: String,
-    size: TableSize,
-    series: Vec<Member>,
-    by_key: BTreeMap<SeriesKey, usize>,
-    fields: Vec<Field>,
-    by_name: BTreeMap<String, usize>,
-    series_of_rows: Vec<usize>,
-    times: Vec<i64>,
-}
-
-/// One series of a table. Has no rows until the first one is accepted.
-#[derive(Debug)]
-struct Member {
-    series: SeriesRef,
-    check: u32,
-    rows: usize,
-    /// Time of the last row.
-    last: i64,
-    /// True if each row is later than the one before.
-    rises: bool,
-}
-
-impl TableBuilder {
-    fn new(measurement: &str) -> Self {
-        Self {
-            measurement: measurement.to_owned(),
-            size: TableSize::new(measurement),
-            series: Vec::new(),
-            by_key: BTreeMap::new(),
-            fields: Vec::new(),
-            by_name: BTreeMap::new(),
-            series_of_rows: Vec::new(),
-            times: Vec::new(),
-        }
-    }
-
-    /// Finds the index of each field of a row in `self.fields`. New fields get the next free indexes.
-    fn find_slots(&self, row: &[(&str, ValueRef<'_>)], slots: &mut Vec<usize>) -> Result<(), PushError> {
-        if row.is_empty() {
-            return Err(PushError::NoField);
-        }
-        let mut new = BTreeMap::new();
-        for (i, (name, value)) in row.iter().enumerate() {
-            if let Some(slot) = self.slot(i, name) {
-                let (earlier, seen) = (self.fields[slot].field_type(), value.field_type());
-                if earlier != seen {
-                    let (measurement, field) = (self.measurement.clone(), (*name).to_owned());
-                    return Err(PushError::Type { measurement, field, earlier, seen });
-                }
-                slots.push(slot);
-                continue;
-            }
-            check_name("field", name)?;
-            let slot = self.fields.len() + new.len();
-            if new.insert(*name, slot).is_some() {
-                return Err(PushError::FieldTwice((*name).to_owned()));
-            }
-            slots.push(slot);
-        }
-        let fields = self.fields.len() + new.len();
-        if fields > limits::FIELDS_MAX {
-            return Err(PushError::TooManyFields { measurement: self.measurement.clone(), fields });
-        }
-        match slot_given_twice(slots) {
-            Some(slot) => Err(PushError::FieldTwice(self.fields[slot].name.clone())),
-            None => Ok(()),
-        }
-    }
-
-    /// Finds the index of a field. Tries `i` first for the `i`th field of a row, because rows of one measurement mostly
-    /// name the same fields in the same order.
-    fn slot(&self, i: usize, name: &str) -> Option<usize> {
-        if self.fields.get(i).is_some_and(|field| field.name == name) {
-            return Some(i);
-        }
-        self.by_name.get(name).copied()
-    }
-
-    fn size_with(&self, series: usize, row: &[(&str, ValueRef<'_>)], slots: &[usize]) -> TableSize {
-        let mut size = self.size;
-        size.add_row();
-        let member = &self.series[series];
-        if member.rows == 0 {
-            size.add_series(&member.series);
-        }
-        for ((name, value), slot) in row.iter().zip(slots) {
-            if *slot >= self.fields.len() {
-                size.add_field(name);
-            }
-            size.add_value(*value);
-        }
-        size
-    }
-
-    fn push(&mut self, series: usize, time: Timestamp, fields: &[(&str, ValueRef<'_>)], slots: &[usize]) {
-        let row = self.times.len();
-        for ((name, value), slot) in fields.iter().zip(slots) {
-            if *slot == self.fields.len() {
-                self.by_name.insert((*name).to_owned(), *slot);
-                self.fields.push(Field { name: (*name).to_owned(), values: Column::new(value.field_type()) });
-            }
-            self.fields[*slot].values.push(row, *value).expect("types were compared before anything was changed");
-        }
-        let member = &mut self.series[series];
-        member.rows += 1;
-        member.rises &= time.nanos() > member.last;
-        member.last = time.nanos();
-        self.series_of_rows.push(series);
-        self.times.push(time.nanos());
-    }
-
-    fn replaced(&self) -> usize {
-        if self.series.iter().all(|member| member.rises) {
-            return 0;
-        }
-        let rows = self.series_of_rows.iter().zip(&self.times).enumerate();
-        let rows = rows.filter(|(_, (series, _))| !self.series[**series].rises);
-        replaced::count(rows.map(|(row, (series, time))| (*series, *time, row)).collect(), &self.fields)
-    }
-
-    /// Returns the series in the order in which they are written: those by key, then those by number.
-    fn order(&self) -> Vec<usize> {
-        let with_rows = || (0..self.series.len()).filter(|series| self.series[*series].rows > 0);
-        let is_keyed = |series: &usize| self.series[*series].series.number().is_none();
-        with_rows().filter(is_keyed).chain(with_rows().filter(|series| !is_keyed(series))).collect()
-    }
-
-    /// Sorts the rows by series, with a counting sort. Returns `None` if they are in this order already.
-    fn rows_by(&self, order: &[usize]) -> Option<Vec<u32>> {
-        let mut next_place = vec![0; self.series.len()];
-        let mut sum = 0;
-        for series in order {
-            next_place[*series] = sum;
-            sum += self.series[*series].rows;
-        }
-        let mut rows = vec![0; self.times.len()];
-        let mut is_sorted = true;
-        for (row, series) in self.series_of_rows.iter().enumerate() {
-            is_sorted &= next_place[*series] == row;
-            rows[next_place[*series]] = row as u32; // a frame has at most REQUEST_POINTS_MAX rows
-            next_place[*series] += 1;
-        }
-        (!is_sorted).then_some(rows)
-    }
-
-    fn write(&self, out: &mut Vec<u8>) {
-        let order = self.order();
-        let members = || order.iter().map(|series| &self.series[*series]);
-        let numbered = members().filter(|member| member.series.number().is_some());
-        let selection = Selection {
-            measurement: &self.measurement,
-            runs: members().map(|member| (&member.series, member.rows)).collect(),
-            check: numbered.fold(0, |check, member| series_check_after(check, member.check)),
-            rows: self.rows_by(&order),
-            times: &self.times,
-            fields: self.by_name.values().map(|slot| &self.fields[*slot]).collect(),
-        };
-        write::write_table(out, &selection);
-    }
-}
-
-fn check_name(what: &'static str, name: &str) -> Result<(), PushError> {
+pub(crate) fn check_name(what: &'static str, name: &str) -> Result<(), PushError> {
     if name_is_valid(name) { Ok(()) } else { Err(PushError::Name { what, bytes: name.len() }) }
 }
 
@@ -460,26 +307,4 @@ fn check_texts(fields: &[(&str, ValueRef<'_>)]) -> Result<(), PushError> {
         Some((name, value)) => Err(PushError::StringTooLong { field: (*name).to_owned(), bytes: bytes(value) }),
         None => Ok(()),
     }
-}
-
-/// Checks that a frame with this row alone fits into a proposal.
-fn check_alone(table: &TableBuilder, series: usize, fields: &[(&str, ValueRef<'_>)]) -> Result<(), PushError> {
-    let mut alone = TableSize::new(&table.measurement);
-    alone.add_series(&table.series[series].series);
-    alone.add_row();
-    for (name, value) in fields {
-        alone.add_field(name);
-        alone.add_value(*value);
-    }
-    let bytes = HEADER_BYTES + alone.total();
-    if bytes > limits::PROPOSAL_BYTES_MAX { Err(PushError::RowTooLarge(bytes)) } else { Ok(()) }
-}
-
-fn slot_given_twice(slots: &[usize]) -> Option<usize> {
-    if slots.is_sorted_by(|a, b| a < b) {
-        return None;
-    }
-    let mut sorted = slots.to_vec();
-    sorted.sort_unstable();
-    sorted.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0])
 }

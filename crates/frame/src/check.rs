@@ -6,10 +6,11 @@
 
 use bytes::Bytes;
 use meridian_types::{Code, FieldType, KeyError, SeriesKey, SeriesNumber, TimeError, Timestamp, limits, name_is_valid};
+use smol_str::SmolStr;
 
 use crate::blocks::{self, CodecValue};
 use crate::codec::CodecError;
-use crate::column::Presence;
+use crate::column::{List, Presence};
 use crate::reader::{Reader, are_bits};
 use crate::size::HEADER_BYTES;
 use crate::write::{MAGIC, PRESENCE_ALL, PRESENCE_BITMAP};
@@ -111,7 +112,7 @@ impl Frame {
         let mut tables: Vec<Table> = Vec::new();
         let mut held = DecodedSizes::default();
         while !reader.is_empty() {
-            let table = read_table(&mut reader, &mut held)?;
+            let table = read_table(&mut reader, tables.last(), &mut held)?;
             if tables.last().is_some_and(|previous| previous.measurement >= table.measurement) {
                 return Err(reader.malformed("its tables are not sorted by measurement"));
             }
@@ -167,7 +168,8 @@ fn check_header(bytes: &[u8]) -> Result<&[u8], FrameError> {
     }
 }
 
-fn read_table(reader: &mut Reader<'_>, held: &mut DecodedSizes) -> Result<Table, FrameError> {
+/// Reads the table that comes after `previous`, whose field names it often shares.
+fn read_table(reader: &mut Reader<'_>, previous: Option<&Table>, held: &mut DecodedSizes) -> Result<Table, FrameError> {
     let measurement = read_name(reader)?;
     let (rows, fields) = (reader.size()?, reader.u16()?);
     within("rows", rows, limits::REQUEST_POINTS_MAX)?;
@@ -178,9 +180,19 @@ fn read_table(reader: &mut Reader<'_>, held: &mut DecodedSizes) -> Result<Table,
     let times = read_times(reader, rows)?;
     let fields_max = fields.min(reader.left() / FIELD_BYTES_MIN);
     let mut table = Table { measurement, runs, check, times, fields: Vec::with_capacity(fields_max) };
+    // Names that begin like those of the previous table are known to be valid and sorted.
+    let mut known = previous.map_or(&[][..], Table::fields).iter();
     for _ in 0..fields {
-        let field = read_field(reader, rows, held)?;
-        if table.fields.last().is_some_and(|previous| previous.name >= field.name) {
+        let expected = known.next().map(|field| &field.name).filter(|name| reader.skip_name(name));
+        let name = match expected {
+            Some(name) => name.clone(),
+            None => {
+                known = [].iter();
+                read_name(reader)?
+            }
+        };
+        let field = Field { name, values: read_field_values(reader, rows, held)? };
+        if expected.is_none() && table.fields.last().is_some_and(|previous| previous.name >= field.name) {
             return Err(reader.malformed("the fields of a table are not sorted by name"));
         }
         table.fields.push(field);
@@ -189,12 +201,12 @@ fn read_table(reader: &mut Reader<'_>, held: &mut DecodedSizes) -> Result<Table,
 }
 
 /// Reads the series of a table, those by key before those by number, and the check of the latter.
-fn read_series(reader: &mut Reader<'_>, rows: usize) -> Result<(Vec<SeriesRef>, u32), FrameError> {
+fn read_series(reader: &mut Reader<'_>, rows: usize) -> Result<(List<SeriesRef>, u32), FrameError> {
     let (keys, numbers) = (reader.size()?, reader.size()?);
     if keys.saturating_add(numbers) > rows {
         return Err(reader.malformed("a table has more series than rows"));
     }
-    let mut series = Vec::new();
+    let mut series = List::new();
     for _ in 0..keys {
         let length = reader.size()?;
         let key = SeriesKey::from_bytes(reader.take(length)?);
@@ -204,19 +216,21 @@ fn read_series(reader: &mut Reader<'_>, rows: usize) -> Result<(Vec<SeriesRef>, 
         return Ok((series, 0));
     }
     let column = reader.column()?;
-    for number in read_all::<u64>(reader, column, numbers)? {
-        let number = u32::try_from(number).map_err(|_| reader.malformed("a series number has over 32 bits"))?;
+    let numbers = read_all::<u64>(reader, column, numbers)?;
+    series.reserve_exact(numbers.len());
+    for number in &numbers {
+        let number = u32::try_from(*number).map_err(|_| reader.malformed("a series number has over 32 bits"))?;
         series.push(SeriesRef::Number(SeriesNumber(number)));
     }
     Ok((series, reader.u32()?))
 }
 
 /// Reads the runs. Each series has exactly one, so that no key is held twice, however large it is.
-fn read_runs(reader: &mut Reader<'_>, series: Vec<SeriesRef>, rows: usize) -> Result<Vec<Run>, FrameError> {
+fn read_runs(reader: &mut Reader<'_>, series: List<SeriesRef>, rows: usize) -> Result<List<Run>, FrameError> {
     let column = reader.column()?;
     let lengths = read_all::<u64>(reader, column, series.len())?;
-    let (mut runs, mut start) = (Vec::with_capacity(series.len()), 0);
-    for (series, length) in series.into_iter().zip(lengths) {
+    let (mut runs, mut start) = (List::with_capacity(series.len()), 0);
+    for (series, length) in series.into_iter().zip(lengths.iter().copied()) {
         if length == 0 || length > (rows - start) as u64 {
             return Err(reader.malformed("the runs of a table do not add up to its rows"));
         }
@@ -231,7 +245,7 @@ fn read_runs(reader: &mut Reader<'_>, series: Vec<SeriesRef>, rows: usize) -> Re
     }
 }
 
-fn read_times(reader: &mut Reader<'_>, rows: usize) -> Result<Vec<i64>, FrameError> {
+fn read_times(reader: &mut Reader<'_>, rows: usize) -> Result<List<i64>, FrameError> {
     let column = reader.column()?;
     let times = read_all::<i64>(reader, column, rows)?;
     let bounds = times.iter().fold((i64::MAX, i64::MIN), |(min, max), time| (min.min(*time), max.max(*time)));
@@ -240,8 +254,8 @@ fn read_times(reader: &mut Reader<'_>, rows: usize) -> Result<Vec<i64>, FrameErr
     Ok(times)
 }
 
-fn read_field(reader: &mut Reader<'_>, rows: usize, held: &mut DecodedSizes) -> Result<Field, FrameError> {
-    let name = read_name(reader)?;
+/// Reads the part of a field that follows its name.
+fn read_field_values(reader: &mut Reader<'_>, rows: usize, held: &mut DecodedSizes) -> Result<Column, FrameError> {
     let field_type =
         FieldType::from_stored(reader.u8()?).ok_or_else(|| reader.malformed("a field has no known type"))?;
     let presence = match reader.u8()? {
@@ -259,8 +273,7 @@ fn read_field(reader: &mut Reader<'_>, rows: usize, held: &mut DecodedSizes) -> 
         return Err(reader.malformed("a field has no value"));
     }
     held.add_points(presence.count)?;
-    let values = read_values(reader, field_type, presence)?;
-    Ok(Field { name, values })
+    read_values(reader, field_type, presence)
 }
 
 fn read_values(reader: &mut Reader<'_>, field_type: FieldType, presence: Presence) -> Result<Column, FrameError> {
@@ -292,22 +305,22 @@ fn read<'a, T: CodecValue>(
     reader: &Reader<'_>,
     column: &'a [u8],
     count: usize,
-) -> Result<(Vec<T>, &'a [u8]), FrameError> {
+) -> Result<(List<T>, &'a [u8]), FrameError> {
     blocks::take(column, count).map_err(|error| FrameError::Column { at: reader.at(), error })
 }
 
 /// Decodes a column of exactly `count` values.
-fn read_all<T: CodecValue>(reader: &Reader<'_>, column: &[u8], count: usize) -> Result<Vec<T>, FrameError> {
+fn read_all<T: CodecValue>(reader: &Reader<'_>, column: &[u8], count: usize) -> Result<List<T>, FrameError> {
     match read(reader, column, count)? {
         (values, []) => Ok(values),
         _ => Err(reader.malformed("a column has more bytes than values")),
     }
 }
 
-fn read_name(reader: &mut Reader<'_>) -> Result<String, FrameError> {
+fn read_name(reader: &mut Reader<'_>) -> Result<SmolStr, FrameError> {
     let length = reader.u16()?;
     let name = std::str::from_utf8(reader.take(length)?).map_err(|_| reader.malformed("a name is not UTF-8"))?;
-    if name_is_valid(name) { Ok(name.to_owned()) } else { Err(reader.malformed("a name is empty or has a NUL byte")) }
+    if name_is_valid(name) { Ok(name.into()) } else { Err(reader.malformed("a name is empty or has a NUL byte")) }
 }
 
 /// True if each row has a value in some field. Counts the rows that have one: this works because bitmaps have no bit

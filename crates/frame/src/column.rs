@@ -4,6 +4,10 @@
 //! as it is on the wire.
 
 use meridian_types::{FieldType, ValueRef};
+use smallvec::SmallVec;
+
+/// A list that needs no allocation for one item. A frame may have thousands of tables with one row each.
+pub(crate) type List<T> = SmallVec<[T; 1]>;
 
 /// Values of one field, stored in the type of the field.
 #[derive(Clone, Debug)]
@@ -89,12 +93,12 @@ impl Column {
 #[derive(Clone, Debug)]
 pub struct Values<T> {
     presence: Presence,
-    present: Vec<T>,
+    present: List<T>,
 }
 
 impl<T: Copy> Values<T> {
     /// Makes a column of the values `present`, one for each row in `presence`.
-    pub(crate) fn new(presence: Presence, present: Vec<T>) -> Self {
+    pub(crate) fn new(presence: Presence, present: List<T>) -> Self {
         assert_eq!(presence.count, present.len(), "each present row has one value");
         Self { presence, present }
     }
@@ -109,6 +113,7 @@ impl<T: Copy> Values<T> {
         &self.present
     }
 
+    #[inline]
     fn push(&mut self, row: usize, value: T) {
         self.presence.push(row);
         if self.present.len() == self.present.capacity() {
@@ -127,7 +132,7 @@ impl<T: Copy> Values<T> {
 
 impl<T> Default for Values<T> {
     fn default() -> Self {
-        Self { presence: Presence::default(), present: Vec::new() }
+        Self { presence: Presence::default(), present: List::new() }
     }
 }
 
@@ -150,7 +155,7 @@ impl Strings {
             spans.push(Span { start, end });
             start = end;
         }
-        (start as usize == text.len()).then(|| Self { spans: Values::new(presence, spans), text })
+        (start as usize == text.len()).then(|| Self { spans: Values::new(presence, spans.into()), text })
     }
 
     /// Returns the text of a row, or `None` if the row has none.
@@ -177,9 +182,14 @@ struct Span {
 /// Rows that have a value, and the index of the value of each. No bitmap is needed if these are the first rows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Presence {
-    /// Number of rows that have a value. Without `words` they are the first ones.
+    /// Number of rows that have a value. Without a bitmap they are the first ones.
     pub(crate) count: usize,
-    /// Bitmap: bit `row % 64` of word `row / 64` is set if the row has a value. Rows beyond it have none.
+    bitmap: Option<Box<Bitmap>>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Bitmap {
+    /// Bit `row % 64` of word `row / 64` is set if the row has a value. Rows beyond the last word have none.
     words: Vec<u64>,
     /// Number of values before each word.
     before: Vec<u32>,
@@ -188,7 +198,7 @@ pub(crate) struct Presence {
 impl Presence {
     /// Makes the presence of the first `rows` rows.
     pub(crate) fn first(rows: usize) -> Self {
-        Self { count: rows, ..Self::default() }
+        Self { count: rows, bitmap: None }
     }
 
     /// Makes the presence of the rows whose bits are set, least significant bit first.
@@ -203,45 +213,46 @@ impl Presence {
     }
 
     /// Returns the index of a row's value among those that exist.
+    #[inline]
     pub(crate) fn index(&self, row: usize) -> Option<usize> {
-        if self.words.is_empty() {
-            return (row < self.count).then_some(row);
-        }
-        let (word, bit) = (*self.words.get(row / 64)?, 1_u64 << (row % 64));
-        (word & bit != 0).then(|| self.before[row / 64] as usize + (word & (bit - 1)).count_ones() as usize)
+        let Some(bitmap) = &self.bitmap else { return (row < self.count).then_some(row) };
+        let (word, bit) = (*bitmap.words.get(row / 64)?, 1_u64 << (row % 64));
+        (word & bit != 0).then(|| bitmap.before[row / 64] as usize + (word & (bit - 1)).count_ones() as usize)
     }
 
     /// True if the first `rows` rows have a value and no other does, and no bitmap is needed to say so.
     pub(crate) fn is_first(&self, rows: usize) -> bool {
-        self.words.is_empty() && self.count == rows
+        self.bitmap.is_none() && self.count == rows
     }
 
     /// Returns the bitmap, or `None` if the first rows have a value and no other does.
     pub(crate) fn words(&self) -> Option<&[u64]> {
-        (!self.words.is_empty()).then_some(&self.words)
+        Some(&self.bitmap.as_ref()?.words)
     }
 
+    #[inline]
     fn push(&mut self, row: usize) {
-        if self.words.is_empty() {
-            if row == self.count {
-                self.count += 1;
-                return;
-            }
+        if self.is_first(row) { self.count += 1 } else { self.push_bit(row) }
+    }
+
+    fn push_bit(&mut self, row: usize) {
+        if self.bitmap.is_none() {
             let first = std::mem::take(&mut self.count);
             for start in (0..first).step_by(64) {
                 self.push_word(u64::MAX >> (64 - (first - start).min(64)));
             }
         }
-        while self.words.len() <= row / 64 {
+        while self.words().map_or(0, <[u64]>::len) <= row / 64 {
             self.push_word(0);
         }
-        self.words[row / 64] |= 1 << (row % 64);
+        self.bitmap.get_or_insert_default().words[row / 64] |= 1 << (row % 64);
         self.count += 1;
     }
 
     fn push_word(&mut self, word: u64) {
-        self.before.push(u32::try_from(self.count).expect("a frame has far fewer than 2^32 points"));
-        self.words.push(word);
+        let bitmap = self.bitmap.get_or_insert_default();
+        bitmap.before.push(u32::try_from(self.count).expect("a frame has far fewer than 2^32 points"));
+        bitmap.words.push(word);
         self.count += word.count_ones() as usize;
     }
 }

@@ -6,7 +6,7 @@
 //! more memory than it documents. Layout: `docs/formats/frame.md`.
 
 // In reading order: the content of a frame, building, checking and splitting it, and counting the values that are
-// replaced within it; then the codecs that make columns small.
+// replaced within it; then the codecs that make columns small, and the instructions that make them fast.
 mod table;
 
 mod column;
@@ -14,6 +14,8 @@ mod column;
 mod blocks;
 
 mod builder;
+
+mod table_builder;
 
 mod size;
 
@@ -28,6 +30,8 @@ mod split;
 mod replaced;
 
 pub mod codec;
+
+pub mod cpu;
 
 pub use builder::{FrameBuilder, Place, PushError};
 pub use check::FrameError;

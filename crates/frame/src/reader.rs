@@ -64,6 +64,13 @@ impl<'a> Reader<'a> {
         Ok(self.u32()? as usize)
     }
 
+    /// Passes over the next name if it is `name`, and returns true then.
+    pub(crate) fn skip_name(&mut self, name: &str) -> bool {
+        let Some((length, rest)) = self.rest.split_first_chunk() else { return false };
+        let is_next = usize::from(u16::from_le_bytes(*length)) == name.len() && rest.starts_with(name.as_bytes());
+        is_next && self.take(length.len() + name.len()).is_ok()
+    }
+
     /// The bytes of the next column.
     pub(crate) fn column(&mut self) -> Result<&'a [u8], FrameError> {
         let length = self.size()?;

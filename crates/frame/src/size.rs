@@ -15,6 +15,15 @@ pub(crate) const HEADER_BYTES: usize = 12;
 /// Length before the blocks of a column.
 const COLUMN_HEADER_BYTES: usize = 4;
 
+/// Returns the bytes of a value in plain form.
+pub(crate) fn value_bytes(value: ValueRef<'_>) -> usize {
+    match value {
+        ValueRef::F64(_) | ValueRef::I64(_) | ValueRef::U64(_) => 8,
+        ValueRef::Bool(_) => 1,
+        ValueRef::Str(text) => 8 + text.len(),
+    }
+}
+
 /// Upper bound on the bytes of one table. Series, fields, rows and values may be added in any order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct TableSize {
@@ -56,11 +65,12 @@ impl TableSize {
 
     /// Adds a value of a row.
     pub(crate) fn add_value(&mut self, value: ValueRef<'_>) {
-        self.bytes += match value {
-            ValueRef::F64(_) | ValueRef::I64(_) | ValueRef::U64(_) => 8,
-            ValueRef::Bool(_) => 1,
-            ValueRef::Str(text) => 8 + text.len(),
-        };
+        self.add_values(value_bytes(value));
+    }
+
+    /// Adds values whose [`value_bytes`] are known.
+    pub(crate) fn add_values(&mut self, bytes: usize) {
+        self.bytes += bytes;
     }
 
     /// Returns the number of fields added.

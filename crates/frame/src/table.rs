@@ -6,8 +6,9 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use meridian_types::{FieldType, SeriesKey, SeriesNumber, ValueRef};
+use smol_str::SmolStr;
 
-use crate::column::Column;
+use crate::column::{Column, List};
 
 /// A checked frame. Every length, name, key, type, time and encoding and the checksum have been verified, so that
 /// reading it cannot fail. Cloning is cheap.
@@ -44,10 +45,10 @@ impl Frame {
 /// The rows of one measurement: runs of series over shared columns.
 #[derive(Clone, Debug)]
 pub struct Table {
-    pub(crate) measurement: String,
-    pub(crate) runs: Vec<Run>,
+    pub(crate) measurement: SmolStr,
+    pub(crate) runs: List<Run>,
     pub(crate) check: u32,
-    pub(crate) times: Vec<i64>,
+    pub(crate) times: List<i64>,
     pub(crate) fields: Vec<Field>,
 }
 
@@ -128,7 +129,7 @@ pub fn series_check_after(before: u32, check: u32) -> u32 {
 #[derive(Clone, Debug)]
 pub struct Field {
     /// The field's name.
-    pub name: String,
+    pub name: SmolStr,
     /// Values of the field, at least one.
     pub values: Column,
 }

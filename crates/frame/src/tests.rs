@@ -38,7 +38,7 @@ fn rows_of(frame: &Frame) -> Vec<Row> {
         for run in table.runs() {
             let SeriesRef::Key(key) = &run.series else { panic!("series by key") };
             for row in run.rows.clone() {
-                let fields = table.fields().iter().filter_map(|f| Some((f.name.clone(), f.get(row)?.to_value())));
+                let fields = table.fields().iter().filter_map(|f| Some((f.name.to_string(), f.get(row)?.to_value())));
                 let host = key.tag("host").to_owned();
                 rows.push((table.measurement().to_owned(), host, table.times()[row], fields.collect()));
             }
@@ -340,6 +340,22 @@ fn crafted_tables_are_refused() {
     Crafted { fields: Vec::new(), ..Crafted::default() }.malformed("a row has no value");
     let large = [of(&[1 << 32]), words(&[0])].concat();
     Crafted { keys: 0, numbers: 1, series: large, ..Crafted::default() }.malformed("over 32 bits");
+}
+
+#[test]
+fn fields_of_the_table_before_excuse_no_wrong_order() {
+    let table = |measurement: &[u8], names: &[&str]| {
+        let fields = names.iter().map(|name| field(name.as_bytes(), 1, &[0], &plain(&[0; 8]))).collect();
+        Crafted { fields, ..Crafted::default() }.table(measurement)
+    };
+    let second = |names: &[&str]| sealed(&[table(b"m", &["b", "d"]), table(b"n", names)].concat());
+    for names in [&["b", "d"][..], &["b"], &["b", "c", "d"], &["b", "d", "e"], &["a", "d"], &["bb", "d"]] {
+        let frame = second(names).expect("they are sorted");
+        assert!(frame.tables()[1].fields().iter().map(|field| &field.name).eq(names), "{names:?}");
+    }
+    for names in [&["b", "b"][..], &["e", "d"], &["b", "d", "c"], &["d", "d"]] {
+        assert!(second(names).expect_err("refused").to_string().contains("sorted by name"), "{names:?}");
+    }
 }
 
 #[test]

@@ -5,9 +5,10 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use crate::blocks::{self, CodecValue};
-use crate::column::Column;
+use crate::column::{Column, List};
 use crate::size::HEADER_BYTES;
 use crate::{Field, SeriesRef, VERSION, Values};
 
@@ -17,6 +18,8 @@ pub(crate) const MAGIC: &[u8; 3] = b"MFR";
 pub(crate) const PRESENCE_ALL: u8 = 0;
 /// Presence flag: a bitmap of the rows that have a value follows. Stored: never renumber.
 pub(crate) const PRESENCE_BITMAP: u8 = 1;
+/// Lists of up to so many fields need no allocation.
+pub(crate) const FIELDS_INLINE: usize = 16;
 
 /// Some rows of a table, in the order in which they are to be written.
 #[derive(Debug)]
@@ -24,7 +27,7 @@ pub(crate) struct Selection<'a> {
     /// The table's measurement.
     pub(crate) measurement: &'a str,
     /// Each series and the number of its rows in `rows`, in order: series by key before those by number.
-    pub(crate) runs: Vec<(&'a SeriesRef, usize)>,
+    pub(crate) runs: List<(&'a SeriesRef, usize)>,
     /// Check of the series by number.
     pub(crate) check: u32,
     /// Rows to write, as indexes into `times` and `fields`. `None` for all, in their order.
@@ -32,7 +35,7 @@ pub(crate) struct Selection<'a> {
     /// The times of the table, in nanoseconds.
     pub(crate) times: &'a [i64],
     /// The fields of the table, sorted by name; those without a value in `rows` are left out.
-    pub(crate) fields: Vec<&'a Field>,
+    pub(crate) fields: SmallVec<[&'a Field; FIELDS_INLINE]>,
 }
 
 impl Selection<'_> {
@@ -63,7 +66,8 @@ pub(crate) fn finish(mut out: Vec<u8>) -> Bytes {
 
 /// Appends a table.
 pub(crate) fn write_table(out: &mut Vec<u8>, table: &Selection<'_>) {
-    let fields: Vec<&Field> = table.fields.iter().copied().filter(|field| table.has_value(field)).collect();
+    let fields = table.fields.iter().copied().filter(|field| table.has_value(field));
+    let fields: SmallVec<[&Field; FIELDS_INLINE]> = fields.collect();
     write_name(out, table.measurement);
     write_length(out, table.row_count());
     out.extend_from_slice(&u16::try_from(fields.len()).expect("at most FIELDS_MAX").to_le_bytes());
@@ -80,7 +84,7 @@ fn write_series(out: &mut Vec<u8>, table: &Selection<'_>) {
         SeriesRef::Key(key) => Some(key),
         SeriesRef::Number(_) => None,
     });
-    let numbers: Vec<u64> = table.runs.iter().filter_map(|(series, _)| series.number()).map(|n| n.0.into()).collect();
+    let numbers: List<u64> = table.runs.iter().filter_map(|(series, _)| series.number()).map(|n| n.0.into()).collect();
     write_length(out, table.runs.len() - numbers.len());
     write_length(out, numbers.len());
     for key in keys {
@@ -91,7 +95,7 @@ fn write_series(out: &mut Vec<u8>, table: &Selection<'_>) {
         write_column(out, |out| blocks::put(&numbers, out));
         out.extend_from_slice(&table.check.to_le_bytes());
     }
-    let lengths: Vec<u64> = table.runs.iter().map(|(_, rows)| *rows as u64).collect();
+    let lengths: List<u64> = table.runs.iter().map(|(_, rows)| *rows as u64).collect();
     write_column(out, |out| blocks::put(&lengths, out));
 }
 

@@ -7,7 +7,7 @@
 use std::io;
 
 use bytes::{Buf, BufMut};
-use meridian_frame::codec::{self, CodecError, Encoding, Texts};
+use meridian_frame::codec::{self, CodecError, Effort, Encoding, Texts};
 use meridian_types::FieldType;
 
 use super::CHUNK_ROWS_MAX;
@@ -91,12 +91,12 @@ impl DecodedBody {
 /// Appends the body of `chunk`. Fails if the chunk is too large for a block.
 pub(super) fn encode(
     chunk: &Chunk,
-    kind: ChunkKind,
+    (kind, effort): (ChunkKind, Effort),
     types: &dyn Fn(u16) -> FieldType,
     out: &mut Vec<u8>,
 ) -> io::Result<()> {
-    put_with_length(out, |out| codec::encode_i64(chunk.times(), out))?;
-    chunk.columns().iter().try_for_each(|column| put_column(chunk, kind, column, types(column.number()), out))
+    put_with_length(out, |out| effort.encode_i64(chunk.times(), out))?;
+    chunk.columns().iter().try_for_each(|column| put_column(chunk, (kind, effort), column, types(column.number()), out))
 }
 
 /// Appends what `put` encodes, with encoding and length in front.
@@ -112,7 +112,7 @@ pub(super) fn put_with_length(out: &mut Vec<u8>, put: impl FnOnce(&mut Vec<u8>) 
 
 fn put_column(
     chunk: &Chunk,
-    kind: ChunkKind,
+    (kind, effort): (ChunkKind, Effort),
     column: &Column,
     field_type: FieldType,
     out: &mut Vec<u8>,
@@ -131,20 +131,20 @@ fn put_column(
         statistics.put(out);
     }
     let start = out.len();
-    let encoding = put_cells(chunk, column.cells(), field_type, out);
+    let encoding = put_cells(chunk, column.cells(), field_type, effort, out);
     let length = length(out.len() - start)?;
     out[header + 3] = encoding as u8;
     out[header + 5..][..4].copy_from_slice(&length.to_le_bytes());
     Ok(())
 }
 
-fn put_cells(chunk: &Chunk, cells: &[u64], field_type: FieldType, out: &mut Vec<u8>) -> Encoding {
+fn put_cells(chunk: &Chunk, cells: &[u64], field_type: FieldType, effort: Effort, out: &mut Vec<u8>) -> Encoding {
     match field_type {
         FieldType::F64 => {
             let values: Vec<f64> = cells.iter().map(|cell| f64::from_bits(*cell)).collect();
-            codec::encode_f64(&values, out)
+            effort.encode_f64(&values, out)
         }
-        FieldType::I64 | FieldType::U64 => codec::encode_u64(cells, out), // the two differ in name alone
+        FieldType::I64 | FieldType::U64 => effort.encode_u64(cells, out), // the two differ in name alone
         FieldType::Bool => {
             let values: Vec<bool> = cells.iter().map(|cell| *cell != 0).collect();
             codec::encode_bool(&values, out)

@@ -5,6 +5,7 @@
 
 use std::io;
 
+use meridian_frame::codec::Effort;
 use meridian_types::{FieldType, TimeRange};
 
 use super::body::{self, ChunkKind, Corruption, Projection};
@@ -28,18 +29,18 @@ pub(crate) struct EncodedChunk {
 
 impl EncodedChunk {
     /// Encodes a chunk, which has at least one row and at most [`super::CHUNK_ROWS_MAX`]. `types` gives the type of
-    /// each column.
+    /// each column. The effort is small, because a flush joins such chunks and encodes them again.
     pub(crate) fn of(chunk: &Chunk, types: &dyn Fn(u16) -> FieldType) -> io::Result<Self> {
         let (time_min, time_max) = chunk.span().ok_or(io::ErrorKind::InvalidInput)?;
-        let mut body = Vec::new();
-        body::encode(chunk, ChunkKind::OneSeries, types, &mut body)?;
+        let mut body = Vec::with_capacity(2 * chunk.size().points as usize);
+        body::encode(chunk, (ChunkKind::OneSeries, Effort::Quick), types, &mut body)?;
         Ok(Self {
             time_min,
             time_max,
             rows: chunk.times().len() as u16,      // at most CHUNK_ROWS_MAX
             columns: chunk.columns().len() as u16, // their numbers differ and have 16 bits
             points: chunk.size().points as u32,    // at most 2^16 columns of CHUNK_ROWS_MAX rows
-            body: body.into(),
+            body: body.as_slice().into(),
         })
     }
 

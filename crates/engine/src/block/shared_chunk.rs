@@ -275,7 +275,8 @@ impl NewSharedChunk {
     pub(super) fn encode(&self) -> io::Result<EncodedSharedChunk> {
         let mut body = Vec::new();
         body::put_with_length(&mut body, |out| codec::encode_u64(&self.numbers, out))?;
-        body::encode(&self.chunk, ChunkKind::Shared, &|column| self.types[usize::from(column)], &mut body)?;
+        let types = |column| self.types[usize::from(column)];
+        body::encode(&self.chunk, (ChunkKind::Shared, codec::Effort::Thorough), &types, &mut body)?;
         let times = self.chunk.times();
         let span = times.iter().fold((i64::MAX, i64::MIN), |(a, b), time| (a.min(*time), b.max(*time)));
         Ok(EncodedSharedChunk {

@@ -4,6 +4,7 @@
 //! Statistics are exact. What cannot be merged exactly, such as a rounded sum of floats, is not stored.
 
 use bytes::{Buf, BufMut};
+use meridian_frame::cpu::vectorized;
 use meridian_types::FieldType;
 
 /// Columns with fewer values have no statistics, because these would take more than they save.
@@ -32,44 +33,27 @@ fn are_kept(field_type: FieldType, values: usize) -> bool {
     field_type != FieldType::Str && values >= VALUES_MIN
 }
 
-fn high(cell: u64) -> u32 {
-    (cell >> 32) as u32
-}
+const SIGN: u64 = 1 << 63;
 
-/// Number of accumulators that take turns. With one alone, each step would have to wait for the one before.
-const LANES: usize = 4;
-
-/// Statistics of every fourth value.
+/// Least value, greatest value and sum of integers, in a form that the compiler can vectorize.
 #[derive(Clone, Copy)]
-struct Lane {
-    min: u64,
-    max: u64,
+struct Totals {
+    min: i64,
+    max: i64,
     /// Sums of the lower and of the upper halves of the values. Sums of halves over one chunk always fit in 64 bits.
     lows: u64,
-    highs: i64,
+    highs: u64,
 }
 
-impl Default for Lane {
-    fn default() -> Self {
-        Self { min: u64::MAX, max: 0, lows: 0, highs: 0 }
-    }
-}
+impl Totals {
+    const EMPTY: Self = Self { min: i64::MAX, max: i64::MIN, lows: 0, highs: 0 };
 
-impl Lane {
-    fn take(&mut self, cell: u64, turn: u64, high: &impl Fn(u64) -> i64) {
-        self.min = self.min.min(cell ^ turn);
-        self.max = self.max.max(cell ^ turn);
-        self.lows += cell & u64::from(u32::MAX);
-        self.highs += high(cell);
-    }
-
-    fn join(self, other: Self) -> Self {
-        Self {
-            min: self.min.min(other.min),
-            max: self.max.max(other.max),
-            lows: self.lows + other.lows,
-            highs: self.highs + other.highs,
-        }
+    /// Adds an unsigned value. Its least and greatest are kept with the sign bit flipped, which keeps their order.
+    #[inline(always)]
+    fn with(self, value: u64) -> Self {
+        let signed = (value ^ SIGN).cast_signed();
+        let (lows, highs) = (self.lows + (value & u64::from(u32::MAX)), self.highs + (value >> 32));
+        Self { min: self.min.min(signed), max: self.max.max(signed), lows, highs }
     }
 }
 
@@ -91,9 +75,8 @@ impl Statistics {
                     bits ^ ((bits >> 63).cast_unsigned() >> 1).cast_signed()
                 })
             }
-            // With the sign bit flipped, signed integers are in the order of unsigned ones.
-            FieldType::I64 => Self::of_whole(cells, 1 << 63, |cell| i64::from(high(cell).cast_signed())),
-            FieldType::U64 => Self::of_whole(cells, 0, |cell| i64::from(high(cell))),
+            FieldType::I64 => Self::of_whole(cells, SIGN),
+            FieldType::U64 => Self::of_whole(cells, 0),
             FieldType::Bool | FieldType::Str => Self::of_cells(cells.iter().copied(), |cell| cell),
         })
     }
@@ -109,20 +92,17 @@ impl Statistics {
         }
     }
 
-    /// Computes the statistics of integers. They are in order once the bits of `turn` are flipped. `high` gives the
-    /// upper half of a cell with its sign.
-    fn of_whole(cells: &[u64], turn: u64, high: impl Fn(u64) -> i64) -> Self {
-        let mut lanes = [Lane::default(); LANES];
-        let (whole, rest) = cells.as_chunks::<LANES>();
-        for some in whole {
-            lanes.iter_mut().zip(some).for_each(|(lane, cell)| lane.take(*cell, turn, &high));
-        }
-        rest.iter().for_each(|cell| lanes[0].take(*cell, turn, &high));
-        let all = lanes.into_iter().fold(Lane::default(), Lane::join);
+    /// Computes the statistics of integers. Adding `bias`, wrapping, makes them unsigned.
+    fn of_whole(cells: &[u64], bias: u64) -> Self {
+        let all = vectorized(
+            #[inline(always)]
+            || cells.iter().fold(Totals::EMPTY, |all, cell| all.with(cell ^ bias)),
+        );
+        let [min, max] = [all.min, all.max].map(|value| value.cast_unsigned() ^ SIGN ^ bias);
         let [first, last] = [cells.first(), cells.last()].map(|cell| cell.copied().unwrap_or_default());
-        let sum = Some((i128::from(all.highs) << 32) + i128::from(all.lows));
         let numbers = cells.len() as u16; // at most the rows of a chunk
-        Self { numbers, min: all.min ^ turn, max: all.max ^ turn, first, last, sum }
+        let sum = (i128::from(all.highs) << 32) + i128::from(all.lows) - i128::from(bias) * i128::from(numbers);
+        Self { numbers, min, max, first, last, sum: Some(sum) }
     }
 
     pub(super) fn put(&self, out: &mut Vec<u8>) {

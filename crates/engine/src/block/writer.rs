@@ -8,6 +8,7 @@ use std::path::Path;
 
 use bytes::BufMut;
 use meridian_env::{Disk, File, Open};
+use meridian_frame::codec::Effort;
 use meridian_types::{DatabaseId, FieldType, SeriesNumber};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -233,7 +234,8 @@ impl BlockWriter {
         assert!(times.is_sorted_by(|a, b| a < b), "the times of a chunk increase");
         assert!(chunk.columns().is_sorted_by_key(|column| column.number()), "columns are sorted by number");
         let (offset, start) = (self.out.offset(), self.out.pending.len());
-        body::encode(chunk, ChunkKind::OneSeries, &|column| types[usize::from(column)], &mut self.out.pending)?;
+        let type_of = |column| types[usize::from(column)];
+        body::encode(chunk, (ChunkKind::OneSeries, Effort::Thorough), &type_of, &mut self.out.pending)?;
         layout::put_checksum(self.number, offset, &mut self.out.pending, start);
         self.points += chunk.columns().iter().map(|column| column.cells().len() as u64).sum::<u64>();
         Ok(Slot {

@@ -118,3 +118,16 @@ fn a_plan_for_integers_is_outdated_once_there_is_a_float() {
     let refused = engine.write(D1, &rows(0, 4..5, |_| ValueRef::Bool(true))).expect_err("no number");
     assert_eq!(refused.code(), Code::TypeConflict);
 }
+
+/// Replicas store the rows of several entries together, and cut the log into such runs differently.
+#[test]
+fn a_field_may_change_between_accepting_and_storing() {
+    let float = |time| ValueRef::F64(time as f64 + 0.5);
+    let frames = [rows(0, 0..9, ValueRef::I64), rows(0, 5..12, float), rows(0, 10..15, ValueRef::I64)];
+    let (mut together, mut apart) = (open(), open());
+    let accepted = frames.clone().map(|frame| together.accept(D1, frame).expect("valid"));
+    accepted.iter().for_each(|accepted| together.insert(accepted));
+    frames.iter().for_each(|frame| drop(apart.write(D1, frame).expect("valid")));
+    assert_eq!(hash_of(&together), hash_of(&apart));
+    plans().iter().for_each(|plan| assert_eq!(answer(&together, plan), answer(&apart, plan), "{plan:?}"));
+}

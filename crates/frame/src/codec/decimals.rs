@@ -8,7 +8,7 @@
 //! integers must stay below 2^51, because all calculations with them rely on it.
 
 use super::input::Input;
-use super::integers::{decode_blocks, encode_words, put_framed, take_framed};
+use super::integers::{WordEncoder, decode_blocks, put_framed, take_framed};
 use super::pack::take_places;
 use super::{CodecError, Encoding, VALUES_MAX};
 
@@ -31,10 +31,8 @@ const OTHERS_ONE_IN: usize = 4;
 const ASKED: usize = 9;
 
 /// Encodes `values` as decimals, with exceptions if needed, and returns the encoding. Returns `None`, and appends
-/// nothing, if too many of them are no decimals.
-pub(super) fn encode(values: &[f64], out: &mut Vec<u8>) -> Option<Encoding> {
-    let mut whole = [0; VALUES_MAX];
-    let whole = &mut whole[..values.len()];
+/// nothing, if too many of them are no decimals. `whole` is room for one integer for each value.
+pub(super) fn encode(values: &[f64], whole: &mut [u64], out: &mut Vec<u8>, integers: WordEncoder) -> Option<Encoding> {
     let (exponent, unfit) = scale(values, whole)?;
     if unfit > 0 {
         put_exceptions(values, POWERS[exponent], whole, out);
@@ -42,7 +40,7 @@ pub(super) fn encode(values: &[f64], out: &mut Vec<u8>) -> Option<Encoding> {
     out.push(exponent as u8); // below 15
     let encoding_at = out.len();
     out.push(0);
-    out[encoding_at] = encode_words(whole, out) as u8;
+    out[encoding_at] = integers(whole, out) as u8;
     Some(if unfit > 0 { Encoding::Exceptions } else { Encoding::Decimal })
 }
 

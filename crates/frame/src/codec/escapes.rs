@@ -13,7 +13,7 @@ use std::hint::select_unpredictable;
 use super::bits::{self, BLOCK, Block, mask};
 use super::input::Input;
 use super::pack::{bit_length, put_bits, take_bits};
-use super::{CodecError, VALUES_MAX};
+use super::{CodecError, with_scratch};
 
 /// Bits of the widest words that this codec is tried for. Each such word has a counter of its own.
 pub(super) const WIDEST_MAX: u32 = 6;
@@ -98,21 +98,27 @@ impl Window {
         out.extend_from_slice(&[self.width as u8, self.high_width as u8, self.lo as u8]); // all below 64
         out.extend_from_slice(&(self.escapes as u16).to_le_bytes()); // at most VALUES_MAX
         let escape = mask(self.width);
-        let (mut others, mut found) = ([0; VALUES_MAX], 0);
-        for words in words.chunks(BLOCK) {
-            let mut codes = [0; BLOCK];
-            for (word, code) in words.iter().zip(&mut codes) {
-                let word = word.wrapping_sub(base);
-                // Words below the window wrap to large numbers, and so become escapes too.
-                *code = word.wrapping_sub(self.lo).min(escape);
-                // Written in any case, and kept only if it is an escape: there is no branch to mispredict.
-                others[found] = if word < self.lo { word } else { word.wrapping_sub(escape) };
-                found += usize::from(*code == escape);
+        let code = |word: u64| word.wrapping_sub(self.lo).min(escape);
+        // One place more than is kept, for the words behind the last escape.
+        with_scratch((self.escapes + 1).min(words.len()), |others| {
+            let mut found = 0;
+            for words in words.chunks(BLOCK) {
+                let mut codes = [0; BLOCK];
+                for (word, slot) in words.iter().zip(&mut codes) {
+                    let word = word.wrapping_sub(base);
+                    // Words below the window wrap to large numbers, and so become escapes too.
+                    *slot = code(word);
+                    // Written in any case, and kept only if it is an escape: there is no branch to mispredict.
+                    others[found] = word;
+                    found += usize::from(*slot == escape);
+                }
+                // A block takes whole bytes, so that the next one continues where it ends.
+                put_bits(0, self.width, &codes[..words.len()], out);
             }
-            // A block takes whole bytes, so that the next one continues where it ends.
-            put_bits(0, self.width, &codes[..words.len()], out);
-        }
-        put_bits(0, self.high_width, &others[..found], out);
+            let others = &mut others[..found];
+            others.iter_mut().for_each(|word| *word -= if *word < self.lo { 0 } else { escape });
+            put_bits(0, self.high_width, others, out);
+        });
     }
 }
 

@@ -1,8 +1,9 @@
 //! Codec for floats, bit for bit: as decimals where that pays, otherwise as the bits in which neighbours differ.
 
 use super::input::Input;
+use super::integers::{WordEncoder, encode_words};
 use super::pack::{Packed, Plan};
-use super::{CodecError, Encoding, VALUES_MAX, all_or_nothing, assert_count, decimals, runs};
+use super::{CodecError, Encoding, VALUES_MAX, all_or_nothing, assert_count, decimals, runs, with_scratch};
 use crate::reader::words;
 
 /// Decimals that take at most one in so many of the plain bytes are accepted at once. Otherwise the XOR encoding is
@@ -11,24 +12,30 @@ const DECIMAL_SHARE: usize = 4;
 
 /// Encodes `values`, at most [`VALUES_MAX`], appends them to `out` and returns the encoding.
 pub fn encode_f64(values: &[f64], out: &mut Vec<u8>) -> Encoding {
+    encode_by(values, out, encode_words)
+}
+
+/// Like [`encode_f64`], with `integers` for the digits of decimals.
+pub(super) fn encode_by(values: &[f64], out: &mut Vec<u8>, integers: WordEncoder) -> Encoding {
     assert_count(values.len());
+    let directly = |values: &[f64], out: &mut Vec<u8>| encode_directly(values, out, integers);
     let Some((first, later)) = values.split_first() else { return Encoding::Plain };
     let changes: usize = values.iter().zip(later).map(|(a, b)| usize::from(a.to_bits() != b.to_bits())).sum();
     if changes == 0 {
         out.extend_from_slice(&first.to_le_bytes());
         Encoding::Constant
     } else if runs::may_pay(changes + 1, values.len()) {
-        runs::encode_shorter(values, out, encode_directly, encode_directly)
+        runs::encode_shorter(values, out, directly, directly)
     } else {
-        encode_directly(values, out)
+        directly(values, out)
     }
 }
 
 /// Encodes `values`, but not as runs. They must not all be the same.
-fn encode_directly(values: &[f64], out: &mut Vec<u8>) -> Encoding {
+fn encode_directly(values: &[f64], out: &mut Vec<u8>, integers: WordEncoder) -> Encoding {
     let start = out.len();
     let plain = 8 * values.len();
-    let decimals = decimals::encode(values, out);
+    let decimals = with_scratch(values.len(), |whole| decimals::encode(values, whole, out, integers));
     let bytes = out.len() - start;
     if let Some(encoding) = decimals
         && bytes * DECIMAL_SHARE <= plain

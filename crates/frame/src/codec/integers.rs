@@ -7,7 +7,8 @@ use super::bits::{BLOCK, Block, bytes_of};
 use super::factor::Factor;
 use super::input::Input;
 use super::pack::{Packed, Plan, bit_length, factor_bytes, put_factor};
-use super::{CodecError, Encoding, VALUES_MAX, all_or_nothing, assert_count, runs};
+use super::{CodecError, Encoding, VALUES_MAX, all_or_nothing, assert_count, runs, with_scratch};
+use crate::cpu::vectorized;
 
 /// Differences or values with fewer bits are not searched for outliers.
 const OUTLIER_BITS_MIN: u32 = 8;
@@ -19,32 +20,48 @@ const OUTLIERS_ONE_IN: usize = 64;
 /// take more.
 const REGULAR_MIN: usize = 64;
 
+/// A function that appends words in a form that [`decode_blocks`] reads.
+pub(super) type WordEncoder = fn(&[u64], &mut Vec<u8>) -> Encoding;
+
 /// Encodes `values`, at most [`VALUES_MAX`], appends them to `out` and returns the encoding.
 pub fn encode_i64(values: &[i64], out: &mut Vec<u8>) -> Encoding {
+    with_words(values, |words| encode_u64(words, out))
+}
+
+/// Calls `encode` with the bits of `values`, at most [`VALUES_MAX`].
+pub(super) fn with_words(values: &[i64], encode: impl FnOnce(&[u64]) -> Encoding) -> Encoding {
     assert_count(values.len());
-    let mut words = [0; VALUES_MAX];
-    let words = &mut words[..values.len()];
-    words.iter_mut().zip(values).for_each(|(word, value)| *word = value.cast_unsigned());
-    encode_u64(words, out)
+    if let [only] = values {
+        return encode(&[only.cast_unsigned()]);
+    }
+    with_scratch(values.len(), |words| {
+        words.iter_mut().zip(values).for_each(|(word, value)| *word = value.cast_unsigned());
+        encode(words)
+    })
 }
 
 /// Encodes `values`, at most [`VALUES_MAX`], appends them to `out` and returns the encoding.
 pub fn encode_u64(values: &[u64], out: &mut Vec<u8>) -> Encoding {
     assert_count(values.len());
-    let mut steps = [0; VALUES_MAX];
-    let steps = differences(values, &mut steps);
-    let changes: usize = steps.iter().map(|step| usize::from(*step != 0)).sum();
-    if !runs::may_pay(changes + 1, values.len()) {
-        return encode_directly(values, steps, out);
+    if let [only] = values {
+        out.extend_from_slice(&only.to_le_bytes());
+        return Encoding::Constant;
     }
-    runs::encode_shorter(values, out, |values, out| encode_directly(values, steps, out), encode_words)
+    with_scratch(values.len().saturating_sub(1), |steps| {
+        let changes = differences(values, steps);
+        if !runs::may_pay(changes + 1, values.len()) {
+            return encode_directly(values, steps, out);
+        }
+        runs::encode_shorter(values, out, |values, out| encode_directly(values, steps, out), encode_words)
+    })
 }
 
 /// Encodes `values`, but not as runs.
 pub(super) fn encode_words(values: &[u64], out: &mut Vec<u8>) -> Encoding {
-    let mut steps = [0; VALUES_MAX];
-    let steps = differences(values, &mut steps);
-    encode_directly(values, steps, out)
+    with_scratch(values.len().saturating_sub(1), |steps| {
+        differences(values, steps);
+        encode_directly(values, steps, out)
+    })
 }
 
 /// Encodes `values`, whose differences are `steps`, but not as runs.
@@ -84,22 +101,27 @@ fn put_delta(first: u64, (framed, steps): (FrameOfReference, &[u64]), out: &mut 
     Encoding::Delta
 }
 
-/// Returns the difference of each value and the next.
-fn differences<'a>(values: &[u64], steps: &'a mut [u64; VALUES_MAX]) -> &'a [u64] {
-    let Some((_, later)) = values.split_first() else { return &[] };
-    let steps = &mut steps[..later.len()];
-    steps.iter_mut().zip(values.iter().zip(later)).for_each(|(step, (a, b))| *step = b.wrapping_sub(*a));
-    steps
+/// Writes the difference of each value and the next to `steps`. Returns the number of those that are not 0.
+fn differences(values: &[u64], steps: &mut [u64]) -> usize {
+    let Some((_, later)) = values.split_first() else { return 0 };
+    let take = |changes, (step, (a, b)): (&mut u64, (&u64, &u64))| {
+        *step = b.wrapping_sub(*a);
+        changes + usize::from(*step != 0)
+    };
+    vectorized(
+        #[inline(always)]
+        || steps.iter_mut().zip(values.iter().zip(later)).fold(0, take),
+    )
 }
 
 /// Returns the least and the greatest word, compared as signed integers. Both are 0 if there is no word.
 fn range(words: &[u64]) -> (u64, u64) {
-    let Some(first) = words.first() else { return (0, 0) };
-    let start = (first.cast_signed(), first.cast_signed());
-    let (low, high) = words.iter().fold(start, |(low, high), word| {
-        let word = word.cast_signed();
-        (low.min(word), high.max(word))
-    });
+    let Some(first) = words.first().map(|first| first.cast_signed()) else { return (0, 0) };
+    let widen = |(low, high): (i64, i64), word: &u64| (low.min(word.cast_signed()), high.max(word.cast_signed()));
+    let (low, high) = vectorized(
+        #[inline(always)]
+        || words.iter().fold((first, first), widen),
+    );
     (low.cast_unsigned(), high.cast_unsigned())
 }
 

@@ -30,13 +30,18 @@ mod floats;
 
 mod texts;
 
+mod effort;
+
 pub use booleans::{decode_bool, encode_bool};
+pub use effort::Effort;
 pub use floats::{decode_f64, encode_f64};
 pub use integers::{decode_i64, decode_u64, encode_i64, encode_u64};
 pub use texts::{Span, Texts, decode_str, encode_str};
 
 /// Number of values of one column that are encoded together, at most.
 pub const VALUES_MAX: usize = 1_024;
+/// Number of values in a short column, such as that of a memtable or of a small request.
+const SHORT_VALUES_MAX: usize = 128;
 
 /// Layout of a column's values. The numbers are stored: never renumber.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -121,6 +126,19 @@ fn all_or_nothing<T>(
         out.truncate(start);
     }
     decoded
+}
+
+/// Calls `job` with `count` zeros on the stack, at most [`VALUES_MAX`]. Short columns do not pay for clearing that many.
+#[inline(always)]
+fn with_scratch<T>(count: usize, job: impl FnOnce(&mut [u64]) -> T) -> T {
+    let (mut short, mut long);
+    job(if count <= SHORT_VALUES_MAX {
+        short = [0; SHORT_VALUES_MAX];
+        &mut short[..count]
+    } else {
+        long = [0; VALUES_MAX];
+        &mut long[..count]
+    })
 }
 
 /// Panics if there are too many values to encode together.

@@ -196,6 +196,16 @@ proptest! {
     }
 
     #[test]
+    fn quickly_encoded_values_come_back(values in integers(), floats in floats()) {
+        let (encoding, bytes) = encoded(|out| Effort::Quick.encode_u64(&values, out));
+        prop_assert!(bytes.len() <= 8 * values.len(), "{encoding:?} takes {} bytes", bytes.len());
+        prop_assert_eq!(read(decode_u64, encoding as u8, &bytes, values.len()), Ok(values));
+        let (encoding, bytes) = encoded(|out| Effort::Quick.encode_f64(&floats, out));
+        let back = read(decode_f64, encoding as u8, &bytes, floats.len()).expect("what was encoded");
+        prop_assert_eq!(bits_of(&back), bits_of(&floats));
+    }
+
+    #[test]
     fn truth_values_come_back(values in prop_oneof![vec(any::<bool>(), 0..=VALUES_MAX), vec(Just(true), 0..99)]) {
         let (encoding, bytes) = encoded(|out| encode_bool(&values, out));
         prop_assert_eq!(read(decode_bool, encoding as u8, &bytes, values.len()), Ok(values));
@@ -351,6 +361,17 @@ fn coin_walk(count: usize, times: i64) -> Vec<i64> {
         at
     });
     walk.collect()
+}
+
+#[test]
+fn a_quick_encoding_is_small_too() {
+    let bytes = |effort: Effort, values: &[i64]| encoded(|out| effort.encode_i64(values, out)).1.len();
+    let times: Vec<i64> = (0..128).map(|row| 1_798_000_000_000_000_000 + row * 10_000_000_000).collect();
+    assert_eq!([&times[..], &[7; 128]].map(|values| bytes(Effort::Quick, values)), [17, 8]);
+    let mut walk = coin_walk(128, 1);
+    assert_eq!(bytes(Effort::Quick, &walk), 17 + 48, "three bits a step");
+    walk[50] = 1 << 40;
+    assert_eq!(bytes(Effort::Quick, &walk), bytes(Effort::Thorough, &walk), "an outlier is worth the search");
 }
 
 #[test]
