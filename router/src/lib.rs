@@ -6,6 +6,7 @@
 //! and in simulation.
 
 mod ask; // queries as text, in a query language
+mod buffers; // buffers of large request bodies
 mod delete; // deletes, in all shards
 mod grpc; // gRPC services
 mod http; // HTTP paths for InfluxDB clients and operators

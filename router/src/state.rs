@@ -13,6 +13,7 @@ use meridian_types::{Code, DATABASE_NAMES, Failure, RequestId, database_name_is_
 use tokio::sync::{Semaphore, watch};
 
 use crate::Config;
+use crate::buffers::BufferPool;
 use crate::metrics::Metrics;
 use crate::ready::ReadyCache;
 use crate::tags::KnownTags;
@@ -35,6 +36,7 @@ pub(crate) struct RouterState {
     pub(crate) sessions: Sessions,
     pub(crate) series_cache: Arc<SeriesCache>,
     pub(crate) budget: Budget,
+    pub(crate) buffers: BufferPool,
     pub(crate) combiner: Combiner,
     pub(crate) queries: Arc<Semaphore>,
     pub(crate) metrics: Metrics,
@@ -53,6 +55,7 @@ impl RouterState {
             sessions: Sessions::new(&env),
             series_cache: Arc::new(SeriesCache::new(&env.rng)),
             budget: Budget::default(),
+            buffers: BufferPool::default(),
             combiner: Combiner::default(),
             queries: Arc::new(Semaphore::new(QUERIES_MAX)),
             metrics: Metrics::default(),

@@ -6,13 +6,14 @@ use std::io::Read;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use flate2::bufread::GzDecoder;
 use http_body_util::BodyExt;
 use meridian_dialect::encoding::{Utf16, is_utf16};
 use meridian_env::{Class, Context, deadline, run};
 use meridian_types::{Code, Failure, limits};
 
+use crate::buffers::BufferPool;
 use crate::state::{RouterState, clip};
 use crate::write::Reservation;
 
@@ -20,9 +21,6 @@ use crate::write::Reservation;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// Bytes that are decompressed between two checks of the limits.
 const STEP_BYTES: usize = 64 << 10;
-/// Limit on the memory that is allocated in advance for the announced length of a body. Without that, the buffer would
-/// be copied whenever it grows, which would cost more than everything else in this file.
-const RESERVE_BYTES_MAX: usize = 4 << 20;
 /// Decompressed size up to which any ratio is allowed. So little data is no bomb, only some lines that look alike.
 const RATIO_FROM_BYTES: usize = 64 << 10;
 /// Limit on the gzip members of one body. Each needs a new decoder, however small it is.
@@ -102,7 +100,7 @@ pub(super) async fn read(
 ) -> Result<(Bytes, Reservation), BodyError> {
     let encoding = encoding(headers)?;
     let mut held = router.budget.hold();
-    let arriving = collect(content_length(headers), body, &mut held);
+    let arriving = collect(content_length(headers), body, &router.buffers, &mut held);
     let late = |_| BodyError::Cut("the time for the request was over before its end".into());
     let bytes = deadline(&*router.env.clock, context.deadline, arriving).await.map_err(late)??;
     router.metrics.body_bytes.inc_by(bytes.len() as u64);
@@ -137,13 +135,18 @@ fn content_length(headers: &HeaderMap) -> Option<usize> {
 }
 
 /// Reads a body into memory.
-async fn collect(announced: Option<usize>, mut body: Body, held: &mut Reservation) -> Result<Bytes, BodyError> {
+async fn collect(
+    announced: Option<usize>,
+    mut body: Body,
+    pool: &BufferPool,
+    held: &mut Reservation,
+) -> Result<Bytes, BodyError> {
     if announced.is_some_and(|bytes| bytes > limits::REQUEST_BYTES_MAX) {
         return Err(BodyError::TooLarge);
     }
     // The budget counts only bytes that have arrived. If it counted the announced length, a few silent clients could
     // exhaust it.
-    let mut bytes = BytesMut::new();
+    let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| BodyError::Cut(error.to_string()))?;
         let Ok(data) = frame.into_data() else { continue };
@@ -151,12 +154,12 @@ async fn collect(announced: Option<usize>, mut body: Body, held: &mut Reservatio
             return Err(BodyError::TooLarge);
         }
         held.grow_to(bytes.len() + data.len()).map_err(BodyError::Busy)?;
-        if bytes.is_empty() {
-            bytes.reserve(announced.unwrap_or(0).min(RESERVE_BYTES_MAX));
+        if bytes.capacity() == 0 {
+            bytes = pool.take(announced.unwrap_or(0));
         }
         bytes.extend_from_slice(&data);
     }
-    Ok(bytes.freeze())
+    Ok(pool.freeze(bytes))
 }
 
 /// Decompresses gzip. The budget counts both the compressed and the decompressed bytes, because both are in memory. A

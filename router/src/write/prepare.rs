@@ -157,26 +157,30 @@ struct LastRow {
 
 impl LastRow {
     fn is_like(&mut self, row: &Row<'_>) -> bool {
+        self.measurement == row.measurement && self.has_fields_of(row)
+    }
+
+    fn has_fields_of(&mut self, row: &Row<'_>) -> bool {
         if row.shape != 0 && row.shape == self.shape {
-            return self.measurement == row.measurement;
+            return true;
         }
         let same = |((name, value), known): (&(&str, ValueRef<'_>), &(String, FieldType))| {
             *name == known.0 && value.field_type() == known.1
         };
-        let is_like = self.fields.len() == row.fields.len()
-            && self.measurement == row.measurement
-            && row.fields.iter().zip(&self.fields).all(same);
-        if is_like {
+        let has_them = self.fields.len() == row.fields.len() && row.fields.iter().zip(&self.fields).all(same);
+        if has_them {
             self.shape = row.shape;
         }
-        is_like
+        has_them
     }
 
     fn set(&mut self, row: &Row<'_>, has_integers_for_floats: bool) {
+        if !self.has_fields_of(row) {
+            self.fields.clear();
+            self.fields.extend(row.fields.iter().map(|(name, value)| ((*name).to_owned(), value.field_type())));
+        }
         (self.shape, self.has_integers_for_floats) = (row.shape, has_integers_for_floats);
         row.measurement.clone_into(&mut self.measurement);
-        self.fields.clear();
-        self.fields.extend(row.fields.iter().map(|(name, value)| ((*name).to_owned(), value.field_type())));
     }
 }
 

@@ -15,6 +15,7 @@ use hashbrown::HashTable;
 use meridian_client::{Database, Map as Cluster};
 use meridian_dialect::line_protocol::{self, HeadCache};
 use meridian_env::Rng;
+use meridian_frame::cpu::{CACHE_LINE_BYTES, prefetch};
 use meridian_frame::series_check;
 use meridian_types::{DatabaseId, MapHasher, SeriesKey, SeriesNumber, ShardId, Slot, Timestamp, slot_of};
 use parking_lot::{RwLock, RwLockReadGuard};
@@ -113,6 +114,17 @@ impl CacheIndex {
         self.in_order.get(self.position(head, hash)? as usize)
     }
 
+    /// Starts to load the series that came after the one at `position`: first the entry, then the head that it points to.
+    fn prefetch_after(&self, position: usize) {
+        if let Some(series) = self.in_order.get(position + 4) {
+            prefetch(&raw const series.head);
+            prefetch(&raw const series.next);
+        }
+        if let Some(series) = self.in_order.get(position + 2) {
+            series.head.as_bytes().chunks(CACHE_LINE_BYTES).for_each(|line| prefetch(line.as_ptr()));
+        }
+    }
+
     /// Adds a series unless its head is there already. Returns true if it was added.
     fn insert(&mut self, series: Arc<CachedSeries>) -> bool {
         let position = self.in_order.len() as u32; // far fewer fit in BYTES_MAX
@@ -150,6 +162,7 @@ impl NextSeriesGuess {
             && *series.head == *head
         {
             self.last = Some(position);
+            index.prefetch_after(position as usize);
             return Some(series);
         }
         let position = index.position(head, head_hash(hasher, head))?;

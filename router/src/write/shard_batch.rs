@@ -133,11 +133,15 @@ impl ShardBatch {
         let builder = std::mem::replace(&mut self.next, FrameBuilder::bounded(limits::PROPOSAL_BYTES_MAX));
         self.by_id.clear();
         self.expected = 0;
-        let mut series = std::mem::take(&mut self.series);
-        series.sort_unstable_by_key(|(place, ..)| *place);
+        // Places are ordered by table and then by arrival, as the runs of a frame mostly are.
+        self.series.sort_unstable_by_key(|(place, ..)| *place);
+        let (places, mut left): (Vec<_>, Vec<_>) =
+            self.series.drain(..).map(|(place, series, number)| (place, Some((series, number)))).unzip();
+        let mut next = 0;
         let of_place = |place: Place| {
-            let at = series.binary_search_by_key(&place, |(place, ..)| *place).ok()?;
-            Some((Arc::clone(&series[at].1), series[at].2))
+            let at = if places.get(next) == Some(&place) { next } else { places.binary_search(&place).ok()? };
+            next = at + 1;
+            left[at].take()
         };
         let series = builder.places().into_iter().map_while(of_place).collect();
         let replaced = builder.replaced() as u64;

@@ -121,7 +121,7 @@ async fn a_body_that_breaks_off_is_worth_another_try() {
     let budget = crate::write::Budget::default();
     let parts = [Ok(Bytes::from_static(b"cpu v=")), Err(std::io::Error::other("connection reset"))];
     let body = Body::from_stream(futures::stream::iter(parts));
-    let error = collect(None, body, &mut budget.hold()).await.expect_err("cut");
+    let error = collect(None, body, &BufferPool::default(), &mut budget.hold()).await.expect_err("cut");
     let failure = Failure::from(error);
     assert_eq!(failure.kind(), meridian_types::Kind::Retry);
     assert!(failure.message.contains("nothing of it is stored"), "{failure}");
