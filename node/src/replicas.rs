@@ -175,6 +175,8 @@ pub(crate) fn files_of(node: &Node, shard: ShardId) -> std::path::PathBuf {
     node.dir.join(SHARDS).join(shard.to_string())
 }
 
+/// Opens a replica's files and runs it. One that rebuilds its files counts as damaged until then, so that the node's
+/// status always names it.
 async fn start(
     node: &Node,
     groups: &Groups,
@@ -241,7 +243,6 @@ async fn start(
         group.initialize(&[(replica, node.id)].into()).await?;
     }
     node.shards.write().insert(id, group);
-    // A replica that rebuilds its files counts as damaged until it runs, so that the node's status always names it.
     node.damages.lock().remove(&id);
     tracing::info!(node = %node.id, shard = %id, %replica, "replica started");
     Ok(())

@@ -114,7 +114,7 @@ impl CacheIndex {
         self.in_order.get(self.position(head, hash)? as usize)
     }
 
-    /// Starts to load the series that came after the one at `position`: first the entry, then the head that it points to.
+    /// Starts to load the series that came after the one at `position`: first their entries, then their heads.
     fn prefetch_after(&self, position: usize) {
         if let Some(series) = self.in_order.get(position + 4) {
             prefetch(&raw const series.head);

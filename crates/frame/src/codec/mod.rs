@@ -128,7 +128,7 @@ fn all_or_nothing<T>(
     decoded
 }
 
-/// Calls `job` with `count` zeros on the stack, at most [`VALUES_MAX`]. Short columns do not pay for clearing that many.
+/// Calls `job` with `count` zeros on the stack, at most [`VALUES_MAX`]. A short column clears fewer than that.
 #[inline(always)]
 fn with_scratch<T>(count: usize, job: impl FnOnce(&mut [u64]) -> T) -> T {
     let (mut short, mut long);
