@@ -256,12 +256,6 @@ impl<M: Machine> Group<M> {
         metrics.membership_config.membership().get_node(&leader).map(|m| m.node)
     }
 
-    /// Asks this replica, if it leads, to hand over to `to`. Later calls of `status` show the outcome.
-    pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), Halt> {
-        tokio::spawn(self.clone().watch_successor(to));
-        self.raft().trigger().transfer_leader(to.0).await.map_err(|e| Halt::new(e.to_string()))
-    }
-
     /// Returns the replica's status.
     pub fn status(&self) -> GroupStatus {
         let metrics = self.raft().metrics();

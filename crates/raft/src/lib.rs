@@ -89,4 +89,5 @@ pub use machine::{
 pub use membership::{Members, MembershipError, MembershipId, Others, Successor};
 pub use read::{FailedRead, ReadError, UnconfirmedReads};
 pub use snapshot::fuzz_offer;
+pub use succession::TransferError;
 pub use timing::Timing;

@@ -1,16 +1,38 @@
-//! Changes of leader, as callers see them: they wait a moment for the next leader, instead of asking again and again.
+//! Changes of leader, as callers see them. They can ask for one, and can wait a moment for the next leader instead of
+//! asking again and again.
 
 use std::time::Duration;
 
 use meridian_env::{Instant, deadline};
-use meridian_types::NodeId;
+use meridian_types::{NodeId, ReplicaId};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::group::Group;
 use crate::machine::Machine;
 
+/// Reason why a transfer of the leadership did not begin.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum TransferError {
+    /// Only a voter can be elected.
+    #[error("{0} has no vote, so it cannot lead")]
+    NoVoter(ReplicaId),
+    /// This replica no longer runs.
+    #[error("this replica has stopped: {0}")]
+    Stopped(String),
+}
+
 impl<M: Machine> Group<M> {
+    /// Asks this replica, if it leads, to hand over to `to`. Later calls of `status` show the outcome.
+    pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), TransferError> {
+        // openraft would give up the lead for a learner too, and the group would have none until the next election.
+        if !self.members().voters.contains_key(&to) {
+            return Err(TransferError::NoVoter(to));
+        }
+        tokio::spawn(self.clone().watch_successor(to));
+        self.raft().trigger().transfer_leader(to.0).await.map_err(|error| TransferError::Stopped(error.to_string()))
+    }
+
     /// Returns the leader's node. If the group is changing its leader, waits for the next one, but not longer than an
     /// election takes.
     pub async fn next_leader(&self, at: Instant) -> Option<NodeId> {

@@ -37,10 +37,10 @@ impl Node {
             return Ok(v1::TransferShardLeaderReply { changed: false, term: group.status().term });
         }
         self.wait_for_log(&group, replica, to).await?;
-        group
-            .transfer_leader(replica)
-            .await
-            .map_err(|halt| (Failure::new(Code::NotReady, format!("{shard} stops on {}: {halt}", self.id)), None))?;
+        group.transfer_leader(replica).await.map_err(|error| {
+            let text = format!("{to} cannot take {shard} over from {} now: {error}. Ask again later", self.id);
+            (Failure::new(Code::NotReady, text), None)
+        })?;
         self.wait_for_leader(&group, to, self.env.clock.now() + TRANSFER_MAX).await
     }
 

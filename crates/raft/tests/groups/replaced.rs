@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use meridian_raft::{MembershipError, Others};
+use meridian_raft::{MembershipError, Others, TransferError};
 use meridian_types::{GroupId, NodeId, ReplicaId};
 
 use crate::node::{GROUPS, NODES, replica};
@@ -81,6 +81,8 @@ fn a_new_replica_takes_the_place_of_another_while_writes_go_on() {
     });
     assert_eq!(world.running.lock()[&at].replicas[&GROUP].status().role, "learner");
     assert!(world.running.lock()[&at].replicas[&GROUP].machine().read().adopted > 0, "it came by a snapshot");
+    let handed = world.on(leader, async |node| node.replicas[&GROUP].transfer_leader(NEW).await);
+    assert_eq!(handed, Err(TransferError::NoVoter(NEW)));
     assert_eq!(world.set_voters(&all), Ok(()));
     assert_eq!(world.running.lock()[&leader].replicas[&GROUP].members().voters, all);
 
