@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use meridian_types::NodeId;
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 /// Number of restarts of each host. Clones share the count.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +27,24 @@ impl Killed {
     }
 }
 
+/// The signal that asks each running node to stop in order. Clones share the list.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Terminated(Arc<Mutex<BTreeMap<NodeId, oneshot::Sender<()>>>>);
+
+impl Terminated {
+    /// Returns the signal for a node that starts.
+    pub(crate) fn listen(&self, node: NodeId) -> impl Future<Output = ()> + use<> {
+        let (send, sent) = oneshot::channel();
+        self.0.lock().insert(node, send);
+        async move { drop(sent.await) }
+    }
+
+    pub(crate) fn send(&self, node: NodeId) {
+        // The receiver wakes when its sender is dropped.
+        self.0.lock().remove(&node);
+    }
+}
+
 /// Nodes that end by themselves, as a process that aborts.
 #[derive(Debug, Default)]
 pub(crate) struct EndedNodes {
@@ -35,6 +54,8 @@ pub(crate) struct EndedNodes {
     pub(crate) anyone: bool,
     /// Nodes that have ended, and are not marked as down yet.
     pub(crate) nodes: Vec<NodeId>,
+    /// Nodes that have stopped in order, and are not marked as down yet.
+    pub(crate) stopped: Vec<NodeId>,
     /// Nodes that have ended because they were removed from the cluster.
     pub(crate) removed: BTreeSet<NodeId>,
 }

@@ -318,7 +318,8 @@ impl StoryRunner {
             Action::SetClockAhead { of, .. } | Action::SetClockBehind { of, .. } | Action::SetClockRight { of } => {
                 self.processes(of).await?
             }
-            Action::FillDisk { of }
+            Action::Terminate { of }
+            | Action::FillDisk { of }
             | Action::FreeDisk { of }
             | Action::Lie { of }
             | Action::WipeDisk { of }

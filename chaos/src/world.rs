@@ -1,7 +1,9 @@
 //! The hosts of a simulation: nodes and routers run as they ship, on simulated parts.
 
+mod links;
+mod troubles;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,18 +15,15 @@ use parking_lot::Mutex;
 
 use crate::cities::City;
 use crate::hosts::{begin, config};
-use crate::processes::{EndedNodes, Killed, Starts};
+use crate::processes::{EndedNodes, Killed, Starts, Terminated};
 use crate::releases::Releases;
 use crate::shape::{Mixed, NEAR, Shape};
-use crate::trouble::Trouble;
 use crate::{time, upgrade};
 
 /// Host of the client that plays a story.
 pub(crate) const PEOPLE: &str = "people";
 /// Shortest time of a message.
 const WAY_MIN: Duration = Duration::from_millis(1);
-/// Share of messages that a lossy link loses.
-const LOSS: f64 = 0.02;
 
 /// A simulation and what survives the crashes of its hosts. Wide because each kind of fault leaves another trace.
 pub(crate) struct World {
@@ -40,6 +39,7 @@ pub(crate) struct World {
     off: BTreeSet<String>,
     /// Hosts in `down` of which only the process has ended: they refuse connections.
     killed: Killed,
+    terminated: Terminated,
     /// Hosts that crash once their disk has made more syncs than this.
     doomed: BTreeMap<String, u64>,
     /// Durable content of the disks that lie about syncs.
@@ -64,10 +64,25 @@ impl World {
             .tcp_capacity(65_536)
             .rng_seed(rng.child("network").u64())
             .build();
-        let (hosts, stands, down, halted, off, killed, doomed, lying, starts) = <_>::default();
+        let (hosts, stands, down, halted, off, killed, terminated, doomed, lying, starts) = <_>::default();
         let (ended, releases) = (Arc::default(), Releases::new(&shape, &rng));
-        let mut world =
-            Self { sim, shape, hosts, stands, down, halted, off, killed, doomed, lying, starts, ended, releases, rng };
+        let mut world = Self {
+            sim,
+            shape,
+            hosts,
+            stands,
+            down,
+            halted,
+            off,
+            killed,
+            terminated,
+            doomed,
+            lying,
+            starts,
+            ended,
+            releases,
+            rng,
+        };
         tracing::info!(shape = %world.shape, "the world");
         for node in world.shape.nodes() {
             world.start_node(node);
@@ -108,17 +123,22 @@ impl World {
     /// Starts a node. Its host is named like the id that the node gets if all join in order, which they need not.
     fn start_node(&mut self, node: NodeId) {
         let (host, shape, ended) = (self.host(&node.to_string()), self.shape.clone(), Arc::clone(&self.ended));
-        let (releases, killed) = (self.releases.clone(), self.killed.clone());
+        let (releases, killed, terminated) = (self.releases.clone(), self.killed.clone(), self.terminated.clone());
         self.sim.host(node.to_string(), move || {
             let lives = !killed.has(&node.to_string());
             let (releases, ended) = (releases.clone(), Arc::clone(&ended));
+            let stop = terminated.listen(node);
             let started = lives.then(|| {
                 let newest = releases.start(node);
                 (newest, host.env(), config(node, newest, &shape))
             });
             async move {
                 let Some((newest, env, config)) = started else { return std::future::pending().await };
-                let run = meridian_node::run(env, config, |_| {}, std::future::pending()).await;
+                let run = meridian_node::run(env, config, |_| {}, stop).await;
+                if run.is_ok() {
+                    ended.lock().stopped.push(node);
+                    return std::future::pending().await;
+                }
                 let is_removed = matches!(&run, Err(RunError::Start(failure)) if failure.code == Code::Removed);
                 if is_removed {
                     ended.lock().removed.insert(node);
@@ -177,6 +197,10 @@ impl World {
             // The process may have noticed the failure of its disk first.
             self.ended.lock().nodes.retain(|node| node.to_string() != host);
             self.crash(&host);
+        }
+        let stopped = std::mem::take(&mut self.ended.lock().stopped);
+        for node in stopped {
+            self.kill(&node.to_string());
         }
         Ok(is_over)
     }
@@ -267,6 +291,12 @@ impl World {
         }
     }
 
+    /// Asks a node to stop in order, as SIGTERM does. Once it has, it is down like a killed one.
+    pub(crate) fn terminate(&self, node: NodeId) {
+        self.terminated.send(node);
+        tracing::info!(%node, "asked to stop");
+    }
+
     /// Ends a host in this way, unless it is down. Returns true if it ran.
     fn end(&mut self, host: &str, way: fn(&SimHost)) -> bool {
         self.doomed.remove(host);
@@ -339,152 +369,7 @@ impl World {
         }
     }
 
-    /// Holds all messages to and from a host until it is released, without loss, as if the host stood still.
-    pub(crate) fn hold(&self, host: &str) {
-        self.others(host).for_each(|other| self.sim.hold(host, &*other));
-        tracing::info!(host, "held");
-    }
-
-    pub(crate) fn release(&self, host: &str) {
-        self.others(host).for_each(|other| self.sim.release(host, &*other));
-        tracing::info!(host, "released");
-    }
-
-    /// Repairs all links.
-    pub(crate) fn heal(&self) {
-        self.links().iter().for_each(|(a, b)| self.sim.release(a.as_str(), b.as_str()));
-        if self.hosts.contains_key(PEOPLE) {
-            self.shape.routers().for_each(|router| self.sim.release(router, PEOPLE));
-        }
-        tracing::info!("healed");
-    }
-
-    /// Returns the nodes and routers that a node or router talks to.
-    fn others(&self, host: &str) -> impl Iterator<Item = String> + use<> {
-        let host = host.to_owned();
-        self.shape.servers().filter(move |other| *other != host)
-    }
-
-    /// Returns all pairs of nodes and routers.
-    fn links(&self) -> Vec<(String, String)> {
-        let servers: Vec<_> = self.shape.servers().collect();
-        let pairs = servers.iter().enumerate().flat_map(|(at, a)| servers[at + 1..].iter().map(move |b| (a, b)));
-        pairs.map(|(a, b)| (a.clone(), b.clone())).collect()
-    }
-
-    /// Returns the region of a host. Routers are in the first regions.
-    fn region(&self, host: &str) -> u32 {
-        self.shape.region(host[1..].parse().expect("a letter and a number"))
-    }
-
-    /// Puts a host into a city.
-    pub(crate) fn stand(&mut self, host: &str, city: City) {
-        self.stands.insert(host.to_owned(), city);
-        for other in self.others(host) {
-            // A link between two cities has a shortest time, too, which must go if both are in one city.
-            self.sim.set_link_latency(host, &*other, WAY_MIN);
-            self.set_way(host, &other, Duration::ZERO);
-        }
-    }
-
-    /// Sets the time of messages between two hosts: a fixed time between cities, and a longest time elsewhere. On a
-    /// slow link, `more` is added between cities, and is the longest time elsewhere.
-    fn set_way(&self, a: &str, b: &str, more: Duration) {
-        let way = self.stands.get(a).zip(self.stands.get(b)).and_then(|(a, b)| a.way_to(*b));
-        match way {
-            Some(way) => self.sim.set_link_latency(a, b, way + more),
-            None => {
-                let most = if more.is_zero() { self.shape.apart(self.region(a), self.region(b)) } else { more };
-                self.sim.set_link_max_message_latency(a, b, most);
-            }
-        }
-    }
-
     fn fault(&self, node: NodeId, change: impl FnOnce(&mut Faults)) {
         self.hosts[&node.to_string()].disk().change_faults(change);
     }
-
-    /// Begins a fault.
-    pub(crate) fn strike(&mut self, trouble: &Trouble) {
-        tracing::info!(?trouble, "begins");
-        match trouble {
-            Trouble::Cut { .. } | Trouble::Flap { .. } => self.cut(trouble),
-            Trouble::CutLeader { .. } => unreachable!("it is resolved before it strikes"),
-            Trouble::Flaky { from, to } => self.sim.set_link_fail_rate(from.as_str(), to.as_str(), LOSS),
-            Trouble::Slow { from, to, latency } => self.set_way(from, to, *latency),
-            Trouble::Full { node, bytes } => {
-                let capacity = self.hosts[&node.to_string()].disk().used_bytes() + bytes;
-                self.fault(*node, |faults| faults.capacity_bytes = Some(capacity));
-            }
-            Trouble::SlowDisk { node, wait } => self.hosts[&node.to_string()].slow_disk(wait.as_millis() as u64),
-            Trouble::FailSync { node } => {
-                self.ended.lock().expected.insert(*node);
-                self.fault(*node, |faults| faults.fail_next_sync = true);
-            }
-            Trouble::Clock { host, ahead } => self.hosts[host].clock().set_offset_nanos(*ahead),
-            Trouble::Drift { host, a_second } => self.hosts[host].clock().drift(*a_second),
-            Trouble::RouterDown { router } => self.crash(router),
-            Trouble::NodesDown { nodes, .. } => nodes.iter().for_each(|node| self.crash(&node.to_string())),
-            Trouble::Rot { node, block, bit } => {
-                self.rot(*node, (*block, *bit), |path| path.extension().is_some_and(|end| end == "block"));
-            }
-            Trouble::RotManifest { node, shard, bit } => {
-                self.rot(*node, (*shard, *bit), |path| path.file_name().is_some_and(|name| name == "MANIFEST"));
-            }
-            Trouble::Misdirect { node } => self.fault(*node, |faults| faults.misdirect_next_in = Some("blocks")),
-        }
-    }
-
-    /// Cuts the links of a fault that does that. This ends whatever else was done to these links, and the other way
-    /// round.
-    pub(crate) fn cut(&self, trouble: &Trouble) {
-        match trouble {
-            Trouble::Cut { from, to, one_way } => pairs(from, to).for_each(|(a, b)| match one_way {
-                true => self.sim.partition_oneway(a, b),
-                false => self.sim.partition(a, b),
-            }),
-            Trouble::Flap { from, to } => self.sim.partition(from.as_str(), to.as_str()),
-            _ => {}
-        }
-    }
-
-    /// Flips a bit in one of a node's files of a kind.
-    fn rot(&self, node: NodeId, (which, bit): (u64, u64), is_kind: fn(&Path) -> bool) {
-        let disk = self.hosts[&node.to_string()].disk();
-        let files: Vec<_> = disk.files().into_iter().filter(|(path, bytes)| is_kind(path) && *bytes > 0).collect();
-        let Some((path, bytes)) = files.get((which % files.len().max(1) as u64) as usize) else { return };
-        let bit = bit % (8 * bytes);
-        disk.flip_bit(path, bit).expect("the file has so many bits");
-        tracing::info!(%node, path = %path.display(), bit, "rots");
-    }
-
-    /// Ends a fault.
-    pub(crate) fn lift(&mut self, trouble: &Trouble) {
-        tracing::info!(?trouble, "ends");
-        match trouble {
-            Trouble::Cut { from, to, .. } => pairs(from, to).for_each(|(a, b)| self.sim.repair(a, b)),
-            Trouble::Flap { from, to } => self.sim.repair(from.as_str(), to.as_str()),
-            Trouble::CutLeader { .. } => {}
-            Trouble::Flaky { from, to } => self.sim.set_link_fail_rate(from.as_str(), to.as_str(), 0.0),
-            Trouble::Slow { from, to, .. } => self.set_way(from, to, Duration::ZERO),
-            Trouble::Full { node, .. } => self.fault(*node, |faults| faults.capacity_bytes = None),
-            // If the node had nothing to sync in the meantime, it runs on. Otherwise it ends, if it has not yet.
-            Trouble::FailSync { node } => self.fault(*node, |faults| {
-                if std::mem::take(&mut faults.fail_next_sync) {
-                    self.ended.lock().expected.remove(node);
-                }
-            }),
-            Trouble::Clock { host, .. } | Trouble::Drift { host, .. } => self.hosts[host].clock().set_offset_nanos(0),
-            Trouble::SlowDisk { node, .. } => self.hosts[&node.to_string()].slow_disk(0),
-            Trouble::RouterDown { router } => self.restart(router),
-            Trouble::NodesDown { nodes, .. } => nodes.iter().for_each(|node| self.restart(&node.to_string())),
-            Trouble::Misdirect { node } => self.fault(*node, |faults| faults.misdirect_next_in = None),
-            // Damaged files stay damaged, until the replica is replaced.
-            Trouble::Rot { .. } | Trouble::RotManifest { .. } => {}
-        }
-    }
-}
-
-fn pairs<'a>(from: &'a [String], to: &'a [String]) -> impl Iterator<Item = (&'a str, &'a str)> {
-    from.iter().flat_map(move |a| to.iter().map(move |b| (a.as_str(), b.as_str())))
 }

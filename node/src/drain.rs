@@ -6,6 +6,7 @@ use std::time::Duration;
 use meridian_env::{Env, Halt, deadline};
 use meridian_meta::Catalogue;
 use meridian_raft::{Group, Groups, Machine, Successor};
+use meridian_types::NodeId;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -35,7 +36,7 @@ pub(crate) async fn drain(
         hand_over(node).await;
         closing.send_replace(true);
         let clock = &*node.env.clock;
-        if deadline(clock, clock.now() + STREAMS_MAX, calls.join_next()).await.is_err() {
+        if deadline(clock, clock.now() + STREAMS_MAX, as_follower(node, calls.join_next())).await.is_err() {
             tracing::warn!(node = %node.id, "calls were still under way when the time to drain was over");
         }
     };
@@ -47,11 +48,27 @@ pub(crate) async fn drain(
     // From here on no more writes are acknowledged, and the log is still open. Entries that are flushed now need no
     // replay at the next start.
     let clock = &*node.env.clock;
-    if deadline(clock, clock.now() + FLUSH_MAX, storage::flush_all(node)).await.is_err() {
+    if deadline(clock, clock.now() + FLUSH_MAX, as_follower(node, storage::flush_all(node))).await.is_err() {
         tracing::warn!(node = %node.id, "not everything was flushed in time: the next start reads it from the log");
     }
     shut_down(node, groups).await;
     Ok(())
+}
+
+/// Runs `work`, and meanwhile hands over every group that comes to this node. It may win an election, or get a group
+/// from another node that stops, and no router could reach it any more.
+async fn as_follower<T>(node: &Node, work: impl Future<Output = T>) -> T {
+    let handing_over = async {
+        loop {
+            node.env.clock.sleep(POLL_EVERY).await;
+            hand_over(node).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        done = work => done,
+        never = handing_over => never,
+    }
 }
 
 /// Asks another voter to lead each group that this node leads, and waits until it does.
@@ -59,17 +76,23 @@ async fn hand_over(node: &Node) {
     let clock = &*node.env.clock;
     let end = clock.now() + HAND_OVER_MAX;
     while clock.now() < end {
-        let mut left = offer_leadership(&node.env, &node.catalogue(), &node.meta).await;
-        let shards: Vec<_> = node.shards.read().values().cloned().collect();
-        for shard in &shards {
-            left |= offer_leadership(&node.env, &node.catalogue(), shard).await;
+        let catalogue = node.catalogue();
+        let meta = offer_leadership(&node.env, &catalogue, &node.meta).await;
+        let shards: Vec<_> = node.shards.read().values().filter(|shard| shard.is_leader()).cloned().collect();
+        let mut offered = Vec::new();
+        for shard in shards {
+            if offer_leadership(&node.env, &catalogue, &shard).await {
+                offered.push(shard);
+            }
         }
-        if !left {
+        if !meta && offered.is_empty() {
             return;
         }
+        // This node ceases to lead when its successor asks for votes, but the election may need this node's vote.
+        let is_other = |leader: Option<NodeId>| leader.is_some_and(|leader| leader != node.id);
+        let is_done = || (!meta || is_other(node.meta.leader())) && offered.iter().map(Group::leader).all(is_other);
         let again = end.min(clock.now() + HAND_OVER_EVERY);
-        let leads = || node.meta.is_leader() || shards.iter().any(Group::is_leader);
-        while leads() && clock.now() < again {
+        while !is_done() && clock.now() < again {
             clock.sleep(POLL_EVERY).await;
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use meridian_env::{Context, Instant};
 use meridian_types::{NodeId, ShardId};
 
-use crate::service::Node;
+use crate::service::{Node, NodeService, Phase};
 
 /// Time between two checks.
 const POLL_EVERY: Duration = Duration::from_millis(250);
@@ -38,7 +38,7 @@ pub(crate) fn led_elsewhere(node: &Node) -> Option<(ShardId, NodeId)> {
 }
 
 /// Asks the present leaders to hand over, one after the other.
-pub(crate) async fn run(node: Node, since: Instant) {
+pub(crate) async fn run(node: Node, service: NodeService, since: Instant) {
     let clock = &*node.env.clock;
     let mut done = BTreeSet::new();
     while clock.now() < since + RECLAIM_MAX {
@@ -48,13 +48,17 @@ pub(crate) async fn run(node: Node, since: Instant) {
                 done.insert(shard);
                 continue;
             }
+            // A node that stops gives its shards away.
+            if matches!(service.phase(), Phase::Stopping(_)) {
+                break;
+            }
             let context = Context::own(clock.now() + STEP_MAX);
             match node.client.transfer_leader(&context, shard, node.id).await {
                 Ok(_) => {
                     tracing::info!(node = %node.id, %shard, from = %leader, "this node leads the shard again");
                     done.insert(shard);
                 }
-                // This node is behind, or there is no leader at the moment.
+                // This node is behind or has no vote yet, or there is no leader at the moment.
                 Err(failure) => tracing::debug!(%shard, %failure, "the shard is led elsewhere for now"),
             }
         }

@@ -151,7 +151,7 @@ fn spawn_background_tasks(
     services.spawn(leaders::run(node.clone(), groups.clone(), service.clone()));
     services.spawn(steer::run(node.clone(), groups.clone()));
     services.spawn(retention::run(node.clone()));
-    services.spawn(reclaim::run(node.clone(), node.env.clock.now()));
+    services.spawn(reclaim::run(node.clone(), service.clone(), node.env.clock.now()));
     services.spawn(compare::run(node.clone(), config.storage.compare_every));
 }
 

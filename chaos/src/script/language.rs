@@ -104,6 +104,8 @@ language! {
         Crash: "crash" of: Processes;
         /// Ends processes as `kill -9` does: what they wrote stays, and their machines refuse connections.
         Kill: "kill" of: Processes;
+        /// Asks nodes to stop in order, as SIGTERM does, and goes on at once.
+        Terminate: "terminate" of: Nodes;
         /// Starts processes that are down or halted, with what their disks have.
         Restart: "restart" of: Processes;
         /// Starts a node for the first time. The cluster begins without it, and without all nodes after it.

@@ -23,6 +23,7 @@ pub(super) fn strike(world: &mut World, action: &Action, host: &str) -> Result<(
             world.fall_back(host);
         }
         Action::Kill { .. } => world.kill(host),
+        Action::Terminate { .. } => world.terminate(node()?),
         Action::Restart { .. } => world.restart(host),
         Action::Start { city, .. } => {
             world.stand(host, city.0);

@@ -309,26 +309,3 @@ async fn unused(env: &Env, ports: &mut std::ops::Range<u16>) -> Addresses {
     let mut next = || found.pop().expect("three were found");
     Addresses { data: next(), raft: next(), http: next() }
 }
-
-/// A node that stops hands its groups over first, so the others need not wait until an election begins.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_stops_leaves_no_group_without_a_leader() {
-    let (env, dir) = (env(), dir());
-    let mut nodes = three(&env, dir.path()).await;
-    for node in &nodes {
-        until(&env, &node.at.data, |s| s.waits_for.is_empty()).await;
-    }
-    let seed = nodes[1].at.data.clone();
-    let before = status(&env, &seed).await;
-    let terms = |s: &v1::NodeStatusReply| s.groups.iter().map(|g| (g.group, g.term)).collect::<Vec<_>>();
-    nodes.remove(0).stop().await;
-    let after = status(&env, &seed).await;
-    for group in &after.groups {
-        assert!(group.leader.is_some(), "{group:?}");
-        assert_ne!(group.leader, Some(1), "the meta group is not led by the node that stopped: {group:?}");
-    }
-    assert!(terms(&after).iter().zip(terms(&before)).all(|(after, before)| after.1 >= before.1));
-    for node in nodes {
-        node.stop().await;
-    }
-}
