@@ -49,6 +49,8 @@ pub(crate) struct Cluster {
     pub(crate) replicas: usize,
     /// HTTP addresses of the nodes, which serve their metrics.
     pub(crate) http: Vec<String>,
+    /// gRPC addresses of the nodes, which routers call.
+    pub(crate) grpc: Vec<String>,
 }
 
 impl Router {
@@ -74,8 +76,9 @@ impl Router {
         let first =
             first.ok_or(CheckError::NoAnswer("ClusterStatus names no shard s1: is the cluster initialised?"))?;
         let (shards, replicas) = (status.shards.len(), first.replicas.len());
-        let http = status.nodes.into_iter().filter_map(|state| Some(state.node?.http_address)).collect::<Vec<_>>();
-        Ok(Cluster { nodes: http.len(), shards, replicas, http })
+        let nodes = status.nodes.into_iter().filter_map(|state| state.node);
+        let (http, grpc): (Vec<_>, _) = nodes.map(|node| (node.http_address, node.data_address)).unzip();
+        Ok(Cluster { nodes: http.len(), shards, replicas, http, grpc })
     }
 
     /// Counts the rows of a database's measurement within `range` that have a value of `field`.

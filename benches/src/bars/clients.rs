@@ -6,11 +6,12 @@ use meridian_env::Env;
 
 use super::table::Figure;
 use super::{BarsError, Effort, lines};
+use crate::cpu;
 use crate::drive::{Driven, Way, drive};
 use crate::feed::Feed;
 use crate::generate::Shape;
 use crate::load::Mode;
-use crate::servers::{Product, Server};
+use crate::servers::{Product, Server, ServerError};
 use crate::source::Source;
 
 const ROWS: u32 = 10;
@@ -27,21 +28,25 @@ pub(crate) async fn clients(
 ) -> Result<Vec<Figure>, BarsError> {
     let found = lines::peer()?;
     let (peer, peer_program) = &found.there[0];
-    let (mut figures, mut peak_bytes) = (Vec::new(), 0);
+    let (mut figures, mut peak_bytes) = (Vec::new(), [0; 3]);
     for (connections, key) in CLIENTS {
-        let offer = async |product, program| {
-            let server = Server::start(env, product, program, parent).await?;
-            write_each_second(env, &server, connections, effort.client_seconds).await
+        let offer = async |server: &Server| write_each_second(env, server, connections, effort.client_seconds).await;
+        // The connections cost memory in the router, so it runs in a process of its own.
+        let (ours, node_bytes) = {
+            let cluster = Server::start(env, Product::Meridian, program, parent).await?;
+            let driven = offer(&cluster.start_router().await?).await?;
+            (driven, cpu::peak_bytes_of(cluster.pid()).map_err(ServerError::Cpu)?)
         };
-        let both = [offer(Product::Meridian, program).await?, offer(*peer, peer_program).await?];
+        let both = [ours, offer(&Server::start(env, *peer, peer_program, parent).await?).await?];
         let [ours, theirs] = both.each_ref().map(|run| run.tally.requests as f64 / run.seconds);
         let [our_p99, their_p99] = both.each_ref().map(|run| run.tally.latency.value_at_quantile(0.99) / 1_000);
         let detail = format!("requests a second: {ours:.0} by {theirs:.0}; p99 {our_p99} ms and {their_p99} ms");
         figures.push(Figure::new(key, ours / theirs, detail));
-        peak_bytes = both[0].peak_bytes;
+        peak_bytes = [both[0].peak_bytes, node_bytes, both[1].peak_bytes];
     }
-    let detail = "of the router and three nodes together".to_owned();
-    figures.push(Figure::new("clients_memory_gib", peak_bytes as f64 / f64::from(1 << 30), detail));
+    let [router, nodes, theirs] = peak_bytes.map(|bytes| bytes as f64 / f64::from(1 << 30));
+    let detail = format!("of the router; its three nodes together {nodes:.2}, the peer {theirs:.2}");
+    figures.push(Figure::new("clients_memory_gib", router, detail));
     Ok(figures)
 }
 

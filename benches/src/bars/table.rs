@@ -162,7 +162,7 @@ pub(crate) const BARS: [Bar; 21] = [
     },
     Bar {
         key: "clients_memory_gib",
-        name: "10,000 connections: GiB of memory",
+        name: "10,000 connections: GiB in the router",
         rule: Rule::AtMost,
         bar: 1.0,
         aim: 1.0,

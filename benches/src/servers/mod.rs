@@ -108,11 +108,27 @@ pub(crate) struct Server {
 impl Server {
     /// Starts `program` in a fresh directory below `parent`, and waits until it takes writes.
     pub(crate) async fn start(env: &Env, product: Product, program: &Path, parent: &Path) -> Result<Self, ServerError> {
+        Self::start_with_nodes(env, product, program, parent, Vec::new()).await
+    }
+
+    /// Starts another router for this Meridian cluster, as a process of its own.
+    pub(crate) async fn start_router(&self) -> Result<Self, ServerError> {
+        let nodes = self.router().cluster().await?.grpc;
+        Self::start_with_nodes(&self.env, self.product, &self.program, self.dir(), nodes).await
+    }
+
+    async fn start_with_nodes(
+        env: &Env,
+        product: Product,
+        program: &Path,
+        parent: &Path,
+        nodes: Vec<String>,
+    ) -> Result<Self, ServerError> {
         let failed = |error| ServerError::Start(format!("a directory in {}", parent.display()), error);
         let prefix = format!("meridian-benches-{}-", product.program());
         let dir = tempfile::Builder::new().prefix(&prefix).tempdir_in(parent).map_err(failed)?;
         let [http, other] = free_addresses(env).await.map_err(|e| ServerError::Start("free ports".into(), e))?;
-        let place = Place { data: dir.path().join("data"), http, other };
+        let place = Place { data: dir.path().join("data"), http, other, nodes };
         let process = spawn(product, program, &place, dir.path())?;
         let mut server =
             Self { process, product, program: program.to_owned(), place, idle_cores: 0.0, dir, env: env.clone() };

@@ -30,6 +30,8 @@ pub(crate) struct Place {
     pub(crate) http: String,
     /// Address for its other protocol, if it has one that cannot be turned off.
     pub(crate) other: String,
+    /// Nodes that run already. If there are any, Meridian is only a router in front of them.
+    pub(crate) nodes: Vec<String>,
 }
 
 impl Product {
@@ -102,7 +104,10 @@ impl Product {
         let data = place.data.display();
         match self {
             Self::Meridian => {
-                command.arg("dev").arg(format!("--data={data}"));
+                match place.nodes.is_empty() {
+                    true => command.arg("dev").arg(format!("--data={data}")),
+                    false => command.arg("router").arg(format!("--nodes={}", place.nodes.join(","))),
+                };
                 command.arg(format!("--http={}", place.http)).arg(format!("--grpc={}", place.other));
             }
             Self::VictoriaMetrics => {
@@ -168,7 +173,8 @@ mod tests {
 
     #[test]
     fn every_address_of_a_server_is_the_one_that_was_handed_in() {
-        let place = Place { data: "/d".into(), http: "127.0.0.1:1".into(), other: "127.0.0.1:2".into() };
+        let (http, other) = ("127.0.0.1:1".into(), "127.0.0.1:2".into());
+        let place = Place { data: "/d".into(), http, other, nodes: Vec::new() };
         for product in [Product::Meridian, Product::VictoriaMetrics, Product::InfluxDb] {
             let command = format!("{:?}", product.serves(Path::new("/p"), &place));
             assert!(command.contains("127.0.0.1:1"), "{command}");
