@@ -146,7 +146,9 @@ proptest! {
                 shaped.push_shaped(place, time(*nanos), &row, 1_000 + n as u64).expect_err("a field twice");
             }
         }
-        prop_assert_eq!(shaped.finish(), build(&rows).finish());
+        let plain = build(&rows);
+        prop_assert_eq!(shaped.bytes(), plain.bytes());
+        prop_assert_eq!(shaped.finish(), plain.finish());
     }
 
     #[test]
