@@ -128,27 +128,33 @@ fn tables(criterion: &mut Criterion) {
     let values = walk(&Rng::from_seed(2), ROWS * FIELDS.len());
     let key = |row| SeriesKey::from_tags(&mut [("host", &format!("host_{row}"))]).expect("a key");
     let keys: Vec<SeriesKey> = (0..ROWS).map(key).collect();
+    let checks: Vec<u32> = keys.iter().map(series_check).collect();
     let mut group = criterion.benchmark_group("tables built, checked and stored");
     group.throughput(Throughput::Elements(values.len() as u64));
-    for tables in [1, ROWS] {
-        let names: Vec<String> = (0..ROWS).map(|row| format!("cpu{:04}", row % tables)).collect();
+    for (name, measurements, is_shared) in [
+        ("one measurement", 1, false),
+        ("a table for each row", ROWS, false),
+        ("a measurement for each row, in a shared table", ROWS, true),
+    ] {
+        let names: Vec<String> = (0..ROWS).map(|row| format!("cpu{:04}", row % measurements)).collect();
         let (mut engine, mut step) = (Engine::new(1), 0);
         let mut write = |numbers: &[SeriesNumber]| {
             let mut builder = FrameBuilder::new();
             for (row, values) in values.chunks_exact(FIELDS.len()).enumerate() {
                 let place = match numbers.get(row) {
-                    Some(number) => builder.by_number(&names[row], *number, series_check(&keys[row])),
+                    Some(number) if is_shared => Ok(builder.by_number_shared(1, &names[row], *number, checks[row])),
+                    Some(number) => builder.by_number(&names[row], *number, checks[row]),
                     None => builder.by_key(&names[row], keys[row].clone()),
                 };
                 let fields: [_; FIELDS.len()] = std::array::from_fn(|at| (FIELDS[at], ValueRef::I64(values[at])));
                 builder.push_shaped(place.expect("a good name"), time(step), &fields, 1).expect("it fits");
             }
             step += 1;
-            engine.write(DATABASE, &Frame::check(builder.finish()).expect("a frame")).expect("it is stored")
+            engine.write(DATABASE, &Frame::check_shared(builder.finish()).expect("a frame")).expect("it is stored")
         };
         let numbers = write(&[]).series;
         assert_eq!(write(&numbers).points, values.len() as u64);
-        group.bench_function(format!("{tables} tables"), |bencher| bencher.iter(|| write(&numbers)));
+        group.bench_function(name, |bencher| bencher.iter(|| write(&numbers)));
     }
     group.finish();
 }

@@ -3,4 +3,4 @@
 
 use bytes::Bytes;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| drop(meridian_frame::Frame::check(Bytes::copy_from_slice(bytes))));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| drop(meridian_frame::Frame::check_shared(Bytes::copy_from_slice(bytes))));

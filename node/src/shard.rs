@@ -231,7 +231,9 @@ impl Shard {
         }
         let reply = apply(self)?;
         // Refused numbers are not recorded: nothing is stored, and the sender may use the same id for the rows by key.
-        if !matches!(&reply, Reply::Refused(failure) if failure.code == Code::SendKeys) {
+        // But a shared table may only lack a column. A late repetition would find that, and store the rows again.
+        let needs_keys = matches!(&reply, Reply::Refused(failure) if failure.code == Code::SendKeys);
+        if !needs_keys || Frame::has_shared_tables(payload) {
             let outcome = Outcome { check, reply: reply.without_series() };
             self.requests.record(header.request, header.pending_from, self.stamp, outcome);
         }
@@ -241,7 +243,7 @@ impl Shard {
     /// Decides the outcome of a frame. Returns the reply, and the frame if it must be stored.
     fn accept(&mut self, database: DatabaseId, payload: &Bytes) -> Result<(Reply, Option<Accepted>), Halt> {
         // The leader has checked the frame. If it passed there and fails here, it fails on every replica alike.
-        let frame = match Frame::check(payload.clone()) {
+        let frame = match Frame::check_shared(payload.clone()) {
             Ok(frame) => frame,
             // A program of another version has acknowledged this frame. Skipping it would lose the write.
             Err(error) if error.code() == Code::WrongVersion => {
@@ -552,6 +554,25 @@ mod tests {
         // The same id again: a refusal that asks for keys is not recorded.
         let written = apply(&mut shard, entry(3, 8, 1, numbered(check)));
         assert!(matches!(&written, Reply::Written { series, points: 1, .. } if series.is_empty()), "{written:?}");
+    }
+
+    #[test]
+    fn a_shared_table_that_lacked_a_column_stays_refused() {
+        let mut shard = shard();
+        let Reply::Written { series, .. } = apply(&mut shard, entry(1, 7, 1, frame(1))) else { panic!("written") };
+        let key = SeriesKey::from_tags(&mut [("host", "a")]).expect("a key");
+        let new_field = |is_shared| {
+            let mut builder = FrameBuilder::new();
+            let place = match is_shared {
+                true => builder.by_number_shared(1, "m", series[0], meridian_frame::series_check(&key)),
+                false => builder.by_key("m", key.clone()).expect("a name"),
+            };
+            builder.push_at(place, Timestamp::default(), &[("new", ValueRef::I64(5))]).expect("a row");
+            builder.finish()
+        };
+        let mut outcome = |index, seq, is_shared| code(&apply(&mut shard, entry(index, seq, 1, new_field(is_shared))));
+        assert_eq!([outcome(2, 8, true), outcome(3, 9, false)], [Some(Code::SendKeys), None]);
+        assert_eq!([outcome(4, 8, true), outcome(5, 10, true)], [Some(Code::SendKeys), None]);
     }
 
     #[test]

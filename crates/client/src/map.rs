@@ -94,7 +94,8 @@ pub struct Map {
     /// Id of the cluster.
     pub cluster: String,
     /// The version that the cluster writes.
-    pub(crate) cluster_version: ClusterVersion,
+    #[doc(hidden)]
+    pub cluster_version: ClusterVersion,
     /// Nodes by id.
     pub nodes: Arc<BTreeMap<NodeId, Node>>,
     /// Times until which nodes are drained.

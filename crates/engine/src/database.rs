@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hashbrown::HashTable;
-use meridian_frame::Field;
-use meridian_types::{DatabaseId, FieldType, MapHasher, SeriesKey, SeriesNumber, Timestamp};
+use meridian_frame::{Field, measurement_check};
+use meridian_types::{DatabaseId, FieldType, Map, MapHasher, SeriesKey, SeriesNumber, Timestamp};
 use smol_str::SmolStr;
 
 use crate::Stats;
 use crate::field_column::FieldColumn;
 use crate::identity::{MeasurementIdentity, SeriesIdentity};
+use crate::layouts::{Layout, Layouts};
 use crate::manifest::DatabaseState;
 use crate::postings::{Postings, ShortHash};
 use crate::series::{Series, identity, tag_values};
@@ -46,6 +47,20 @@ impl Database {
 pub(crate) struct Measurements {
     all: Vec<Measurement>,
     by_name: BTreeMap<SmolStr, usize>,
+    /// Measurements that have a series, by the number in their identity.
+    by_number: Map<SeriesNumber, u32>,
+    /// One for each of `all`.
+    summaries: Vec<MeasurementSummary>,
+    layouts: Layouts,
+}
+
+/// The properties of a measurement that a shared table needs for each series. They are kept apart, because reading
+/// thousands of measurements would miss the cache for each.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MeasurementSummary {
+    pub(crate) layout: Layout,
+    /// [`measurement_check`] of its name.
+    pub(crate) check: u32,
 }
 
 impl Measurements {
@@ -53,30 +68,75 @@ impl Measurements {
         self.by_name.get(name).copied()
     }
 
-    pub(crate) fn at(&self, index: usize) -> &Measurement {
-        &self.all[index]
+    pub(crate) fn index_of_number(&self, number: SeriesNumber) -> Option<usize> {
+        self.by_number.get(&number).map(|index| *index as usize)
     }
 
-    pub(crate) fn at_mut(&mut self, index: usize) -> &mut Measurement {
-        &mut self.all[index]
+    pub(crate) fn summary(&self, index: usize) -> MeasurementSummary {
+        self.summaries[index]
+    }
+
+    pub(crate) fn at(&self, index: usize) -> &Measurement {
+        &self.all[index]
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&Measurement> {
         Some(self.at(self.index_of(name)?))
     }
 
-    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Measurement> {
-        let index = self.index_of(name)?;
-        Some(self.at_mut(index))
-    }
-
-    /// Returns a measurement, which is made if there is none of this name.
-    pub(crate) fn get_or_add(&mut self, name: &str, hasher: MapHasher) -> &mut Measurement {
+    /// Returns the index of a measurement, which is made if there is none of this name.
+    pub(crate) fn index_or_add(&mut self, name: &str, hasher: MapHasher) -> usize {
         let index = *self.by_name.entry(name.into()).or_insert(self.all.len());
         if index == self.all.len() {
             self.all.push(Measurement::new(hasher));
+            self.summaries.push(MeasurementSummary { layout: Layout::default(), check: measurement_check(name) });
         }
-        self.at_mut(index)
+        index
+    }
+
+    /// Gives a column of a measurement to each new field. Also gives a new column to a field of integers that has become
+    /// one of floats.
+    pub(crate) fn register(&mut self, index: usize, fields: &[Field]) {
+        for field in fields {
+            let (known, field_type) = (self.all[index].column(&field.name), field.field_type());
+            let becomes_float = |column: FieldColumn| column.field_type.is_whole() && field_type == FieldType::F64;
+            if known.is_none_or(becomes_float) {
+                let added = self.add_column(index, &field.name, field_type);
+                assert!(added, "`write` has checked the types");
+            }
+        }
+    }
+
+    /// Adds a column as a manifest lists it. Returns false if `number` is not the next column number.
+    pub(crate) fn restore_column(&mut self, index: usize, number: u16, name: &str, field_type: FieldType) -> bool {
+        usize::from(number) == self.all[index].types.len() && self.add_column(index, name, field_type)
+    }
+
+    fn add_column(&mut self, index: usize, name: &str, field_type: FieldType) -> bool {
+        let layout = &mut self.summaries[index].layout;
+        *layout = self.layouts.extended(*layout, name, field_type);
+        self.all[index].add_column(name, field_type)
+    }
+
+    /// Adds the series that comes behind all `series` of the engine, and counts it. Returns its identity. Database and
+    /// name are those of the measurement at `index`.
+    pub(crate) fn insert(
+        &mut self,
+        (index, database, name): (usize, DatabaseId, &str),
+        (key, hash): (&SeriesKey, ShortHash),
+        series: &[Option<Arc<Series>>],
+        stats: &mut Stats,
+    ) -> SeriesIdentity {
+        let Measurement { numbers, postings, identity, .. } = &mut self.all[index];
+        let number = SeriesNumber(series.len() as u32); // callers have checked that there is room
+        numbers.insert_unique(hash.whole(), (hash, number), |(of, _)| of.whole());
+        let measurement = Arc::clone(identity.get_or_insert_with(|| {
+            self.by_number.insert(number, index as u32); // measurements come with series, which have such numbers
+            Arc::new(MeasurementIdentity { database, name: name.into(), number, dictionary: Default::default() })
+        }));
+        let (packed_key, bytes) = postings.insert((number, key), &measurement.dictionary, &tag_values(series));
+        stats.add_series(packed_key.len() + bytes);
+        SeriesIdentity { number, packed_key, measurement }
     }
 
     /// Returns all measurements with their names, in order of these.
@@ -125,18 +185,6 @@ impl Measurement {
         self.columns.iter().map(|(name, column)| (&**name, *column))
     }
 
-    /// Gives a column to each new field. Also gives a new column to a field of integers that has become one of floats.
-    pub(crate) fn register(&mut self, fields: &[Field]) {
-        for field in fields {
-            let (known, field_type) = (self.column(&field.name), field.field_type());
-            let becomes_float = |column: FieldColumn| column.field_type.is_whole() && field_type == FieldType::F64;
-            if known.is_none_or(becomes_float) {
-                let added = self.add_column(&field.name, field_type);
-                assert!(added, "`write` has checked the types");
-            }
-        }
-    }
-
     /// Gives the next column to a field. Returns false if the field already has a column of a type that cannot change
     /// to this one.
     fn add_column(&mut self, name: &str, field_type: FieldType) -> bool {
@@ -163,29 +211,6 @@ impl Measurement {
         let hash = ShortHash::of(self.hasher, key);
         let is_it = |(of, number): &(ShortHash, SeriesNumber)| *of == hash && identity(series, *number).has_key(key);
         self.numbers.find(hash.whole(), is_it).map(|(_, number)| *number).ok_or(hash)
-    }
-
-    /// Adds the series that comes behind all `series` of the engine, and counts it. Returns its identity. Database and
-    /// name are those of this measurement.
-    pub(crate) fn insert(
-        &mut self,
-        (database, name): (DatabaseId, &str),
-        (key, hash): (&SeriesKey, ShortHash),
-        series: &[Option<Arc<Series>>],
-        stats: &mut Stats,
-    ) -> SeriesIdentity {
-        let number = SeriesNumber(series.len() as u32); // callers have checked that there is room
-        self.numbers.insert_unique(hash.whole(), (hash, number), |(of, _)| of.whole());
-        let new = || MeasurementIdentity { database, name: name.into(), number, dictionary: Default::default() };
-        let measurement = Arc::clone(self.identity.get_or_insert_with(|| Arc::new(new())));
-        let (packed_key, bytes) = self.postings.insert((number, key), &measurement.dictionary, &tag_values(series));
-        stats.add_series(packed_key.len() + bytes);
-        SeriesIdentity { number, packed_key, measurement }
-    }
-
-    /// Adds a column as a manifest lists it. Returns false if `number` is not the next column number.
-    pub(crate) fn restore_column(&mut self, number: u16, name: &str, field_type: FieldType) -> bool {
-        usize::from(number) == self.types.len() && self.add_column(name, field_type)
     }
 
     /// Returns the types of the columns, by column number.

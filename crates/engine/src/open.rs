@@ -114,12 +114,12 @@ impl Engine {
             self.skip_series_to(number.0 + 1);
             return Ok(());
         };
-        let measurement = db.measurements.get_mut(&record.measurement);
-        let measurement = measurement.ok_or_else(|| damaged("is of a measurement that the manifest does not list"))?;
-        let hash = measurement.find(&record.key, &self.series).err();
+        let index = db.measurements.index_of(&record.measurement);
+        let index = index.ok_or_else(|| damaged("is of a measurement that the manifest does not list"))?;
+        let hash = db.measurements.at(index).find(&record.key, &self.series).err();
         let hash = hash.ok_or_else(|| damaged("has the key of another one"))?;
-        let name = (record.database, &*record.measurement);
-        let identity = measurement.insert(name, (&record.key, hash), &self.series, &mut db.stats);
+        let measurement = (index, record.database, &*record.measurement);
+        let identity = db.measurements.insert(measurement, (&record.key, hash), &self.series, &mut db.stats);
         self.series_lookup.push(&identity, &record.key);
         self.series.push(Some(Arc::new(Series::new(Arc::new(identity)))));
         Ok(())
@@ -197,9 +197,9 @@ fn restore(engine: &Engine, state: &DatabaseState) -> Option<Database> {
         database.cutoff = Some(Timestamp::new(cutoff).ok()?);
     }
     for (name, columns) in &state.measurements {
-        let measurement = database.measurements.get_or_add(name, engine.hasher);
+        let index = database.measurements.index_or_add(name, engine.hasher);
         for (number, (field, field_type)) in (0..).zip(columns) {
-            measurement.restore_column(number, field, *field_type).then_some(())?;
+            database.measurements.restore_column(index, number, field, *field_type).then_some(())?;
         }
     }
     Some(database)

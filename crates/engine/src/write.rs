@@ -7,17 +7,15 @@
 use std::sync::Arc;
 
 use meridian_frame::cpu::prefetch;
-use meridian_frame::{Field, Frame, Run, SeriesRef, Table, series_check_after};
-use meridian_types::{Code, DatabaseId, FieldType, Mutant, SeriesKey, SeriesNumber, limits};
+use meridian_frame::{Frame, Run, SeriesRef, Table, series_check_after};
+use meridian_types::{Code, DatabaseId, FieldType, SeriesKey, SeriesNumber, limits};
 
 use crate::Engine;
-use crate::database::Measurement;
-use crate::rows::TableRows;
+use crate::database::{Database, Measurement, Measurements};
 use crate::series::{Series, SeriesLookup};
-use crate::stats::Stats;
+use crate::shared_table::SharedTargets;
+use crate::table_writer::TableWriter;
 
-/// Tables with fewer rows are stored row by row, because laying them out by columns would cost more.
-const TRANSPOSED_ROWS_MIN: usize = 4;
 /// Number of runs by which prefetching is ahead. Frames with one row for each series would otherwise wait for memory
 /// twice a row.
 const PREFETCH_RUNS: usize = 8;
@@ -40,13 +38,14 @@ pub enum WriteRefused {
         /// The dropped database.
         database: DatabaseId,
     },
-    /// The frame names a series by a number that belongs to another series here, or to none.
+    /// The frame names a series by a number that belongs to another series here, or to none. Or a shared table has a
+    /// value for which there is no column yet.
     #[error(
         "series number {number}, or one behind it, is not of the series of measurement {measurement:?} that the frame \
          means: send the frame again with series keys"
     )]
     SendKeys {
-        /// The measurement of the frame's table.
+        /// The measurement of the frame's table. Empty if the table is shared.
         measurement: String,
         /// The wrong number, or the first one of the table if it is not known which is wrong.
         number: SeriesNumber,
@@ -113,10 +112,24 @@ pub struct Accepted {
 /// The places to which the tables of a frame go.
 #[derive(Debug, Default)]
 struct Targets {
-    /// Index of the measurement of each table.
+    /// Places of the shared tables, which come first.
+    shared: Vec<SharedTargets>,
+    /// Index of the measurement of each other table.
     measurements: Vec<usize>,
-    /// Column number of each field of each table.
+    /// Column number of each field of these tables.
     columns: Vec<u16>,
+}
+
+impl Targets {
+    /// Returns the shared tables of the frame, and the others.
+    fn split<'f>(&self, frame: &'f Frame) -> (&'f [Table], &'f [Table]) {
+        frame.tables().split_at(self.shared.len())
+    }
+
+    /// True if no measurement or column must be made first.
+    fn is_complete(&self, frame: &Frame) -> bool {
+        self.columns.len() == self.split(frame).1.iter().map(|table| table.fields().len()).sum::<usize>()
+    }
 }
 
 impl Accepted {
@@ -144,17 +157,21 @@ impl Engine {
     /// Does the first part of [`Engine::write`]: all that can be refused, in a fraction of the time. Accepted frames
     /// must be stored in this order, before anything else is done with the engine than accepting further frames.
     pub fn accept(&mut self, database: DatabaseId, frame: Frame) -> Result<Accepted, WriteRefused> {
-        let targets = self.check(database, &frame)?.unwrap_or_else(|| self.register(database, &frame));
+        let mut targets = self.check(database, &frame)?;
+        if !targets.is_complete(&frame) {
+            self.register(database, targets.split(&frame).1);
+            targets = self.check(database, &frame).expect("it was checked, and has all its columns");
+        }
         let Self { databases, series, series_lookup, .. } = self;
         let db = databases.get_mut(&database).expect("it has the measurements");
         let runs = frame.tables().iter().map(|table| table.runs().len()).sum();
         let mut written = Written { points: frame.points() as u64, series: Vec::with_capacity(runs) };
-        for (table, index) in frame.tables().iter().zip(&targets.measurements) {
-            let measurement = db.measurements.at_mut(*index);
+        let (shared, named) = targets.split(&frame);
+        written.series.extend(shared.iter().flat_map(Table::runs).filter_map(|run| run.series.number()));
+        for (table, index) in named.iter().zip(&targets.measurements) {
             written.series.extend(table.runs().iter().map(|run| match &run.series {
                 SeriesRef::Key(key) => {
-                    let all = (&mut *series, &mut *series_lookup);
-                    number_of(key, (database, table.measurement()), measurement, all, &mut db.stats)
+                    number_of(key, (*index, database, table.measurement()), db, (&mut *series, &mut *series_lookup))
                 }
                 SeriesRef::Number(number) => *number,
             }));
@@ -166,53 +183,56 @@ impl Engine {
     pub fn insert(&mut self, accepted: &Accepted) {
         let Accepted { database, frame, targets, written } = accepted;
         let Self { tail_rows_max, databases, series, memtable_series, .. } = self;
-        let db = databases.get_mut(database).expect("`accept` has made it");
-        let (mut numbers, mut column_numbers) = (written.series.iter(), targets.columns.iter().copied());
-        let mut columns: Vec<(u16, &Field)> = Vec::new();
-        for (table, index) in frame.tables().iter().zip(&targets.measurements) {
-            columns.clear();
-            columns.extend(table.fields().iter().zip(&mut column_numbers).map(|(field, number)| (number, field)));
-            columns.sort_unstable_by_key(|(number, _)| *number);
-            let types = db.measurements.at(*index).types();
-            // Fits, because there are at most two columns for each of FIELDS_MAX fields.
-            let mask_words = (types.len().saturating_sub(1) / 64 + 1) as u8;
-            let has_stored_type = |(number, field): &(u16, &Field)| types[usize::from(*number)] == field.field_type();
-            let is_transposed = table.rows() >= TRANSPOSED_ROWS_MIN
-                && columns.iter().all(has_stored_type)
-                && !Mutant::IgnoreLatePoint.is_planted();
-            let mut rows = if is_transposed { TableRows::of(table, &columns, mask_words) } else { None };
-            for run in table.runs() {
+        let Database { measurements, stats, .. } = databases.get_mut(database).expect("`accept` has made it");
+        let mut numbers = written.series.iter();
+        let mut store = |writer: &mut TableWriter<'_>, runs: &[Run], types: &[FieldType]| {
+            for run in runs {
                 prefetch_series(series, numbers.as_slice());
                 let number = numbers.next().expect("each run has a number");
                 let slot = series[number.0 as usize].as_mut();
                 let slot = slot.expect("`accept` found the numbers that the frame names, and gives live ones");
                 let (before, was_empty) = (slot.size(), slot.is_empty());
-                let target = Arc::make_mut(slot);
-                target.widen(mask_words);
-                match &mut rows {
-                    Some(rows) => target.extend(rows, run.rows.clone(), types, *tail_rows_max),
-                    None => append(target, table, run, &columns, (types, *tail_rows_max)),
-                }
-                db.stats.replace(before, slot.size());
+                writer.write(Arc::make_mut(slot), run, types, *tail_rows_max);
+                stats.replace(before, slot.size());
                 if was_empty && !slot.is_empty() {
                     memtable_series.push(*number);
                 }
             }
+        };
+        let (shared, named) = targets.split(frame);
+        for (table, SharedTargets { runs, columns }) in shared.iter().zip(&targets.shared) {
+            let mut writers: Vec<_> =
+                columns.iter().map(|columns| TableWriter::new(table, columns.iter().copied())).collect();
+            // Mostly there is only one layout.
+            let (first, types) = (measurements.summary(runs[0].0).layout, measurements.at(runs[0].0).types());
+            writers[0].transpose(types);
+            for (run, (index, layout)) in table.runs().chunks(1).zip(runs) {
+                let is_like_first = measurements.summary(*index).layout == first;
+                store(&mut writers[*layout], run, if is_like_first { types } else { measurements.at(*index).types() });
+            }
+        }
+        let mut columns = &targets.columns[..];
+        for (table, index) in named.iter().zip(&targets.measurements) {
+            let own = columns.split_off(..table.fields().len()).expect("each field has a column");
+            let (mut writer, types) =
+                (TableWriter::new(table, own.iter().copied().map(Some)), measurements.at(*index).types());
+            writer.transpose(types);
+            store(&mut writer, table.runs(), types);
         }
     }
 
-    /// Makes the measurements and columns that a checked frame needs, and returns the places of its tables.
-    fn register(&mut self, database: DatabaseId, frame: &Frame) -> Targets {
-        let db = self.databases.entry(database).or_default();
-        for table in frame.tables() {
-            db.measurements.get_or_add(table.measurement(), self.hasher).register(table.fields());
+    /// Makes the measurements and columns that checked tables need.
+    fn register(&mut self, database: DatabaseId, tables: &[Table]) {
+        let measurements = &mut self.databases.entry(database).or_default().measurements;
+        for table in tables {
+            let index = measurements.index_or_add(table.measurement(), self.hasher);
+            measurements.register(index, table.fields());
         }
-        self.check(database, frame).ok().flatten().expect("it was checked, and has all its columns")
     }
 
-    /// Checks whether `write` accepts the frame. Changes nothing. Returns the places of its tables, unless some
-    /// measurement or column must be made first.
-    fn check(&self, database: DatabaseId, frame: &Frame) -> Result<Option<Targets>, WriteRefused> {
+    /// Checks whether `write` accepts the frame, and returns the places of its tables as far as they exist. Changes
+    /// nothing.
+    fn check(&self, database: DatabaseId, frame: &Frame) -> Result<Targets, WriteRefused> {
         if self.dropped.contains(&database) {
             return Err(WriteRefused::DatabaseDropped { database });
         }
@@ -220,19 +240,23 @@ impl Engine {
         if self.series.len() + runs > u32::MAX as usize {
             return Err(WriteRefused::TooManySeries { given: self.series.len() });
         }
-        let measurements = self.databases.get(&database).map(|db| &db.measurements);
-        let (mut targets, mut fields) = (Targets::default(), 0);
+        let none = Measurements::default();
+        let all = self.databases.get(&database).map_or(&none, |db| &db.measurements);
+        let mut targets = Targets::default();
         for table in frame.tables() {
-            let index = measurements.and_then(|all| all.index_of(table.measurement()));
-            let measurement = measurements.zip(index).map(|(all, index)| all.at(index));
+            if table.is_shared() {
+                targets.shared.push(self.check_shared(table, all)?);
+                continue;
+            }
+            let index = all.index_of(table.measurement());
+            let measurement = index.map(|index| all.at(index));
             if let Some(measurement) = measurement {
                 check_fields(table, measurement, self.mixes_numbers, &mut targets.columns)?;
             }
             self.check_numbers(table, measurement.and_then(Measurement::identity).map(|identity| identity.number))?;
             targets.measurements.extend(index);
-            fields += table.fields().len();
         }
-        Ok(Some(targets).filter(|targets| targets.columns.len() == fields))
+        Ok(targets)
     }
 
     /// Checks that each series number in the table is one of `measurement`, and that the sender means the same series
@@ -272,12 +296,9 @@ fn check_fields(
         let given = field.field_type();
         match column {
             None => fields += 1,
-            Some(column) if column.field_type == given => columns.push(column.number),
-            // A field of integers may become one of floats. Integers that were sent before that may arrive afterwards.
+            Some(column) if column.takes(given, mixes_numbers) => columns.push(column.number),
+            // A field of integers may become one of floats.
             Some(column) if mixes_numbers && column.field_type.is_whole() && given == FieldType::F64 => {}
-            Some(column) if mixes_numbers && column.field_type == FieldType::F64 && given.is_whole() => {
-                columns.push(column.number);
-            }
             Some(column) => {
                 return Err(WriteRefused::TypeConflict {
                     measurement: table.measurement().to_owned(),
@@ -294,17 +315,17 @@ fn check_fields(
     Ok(())
 }
 
-/// Returns the number of the series with this key. A new series gets its number here.
+/// Returns the number of the series with this key, in the measurement of this index, database and name. A new series gets
+/// its number here.
 fn number_of(
     key: &SeriesKey,
-    name: (DatabaseId, &str),
-    measurement: &mut Measurement,
+    measurement: (usize, DatabaseId, &str),
+    db: &mut Database,
     (series, series_lookup): (&mut Vec<Option<Arc<Series>>>, &mut SeriesLookup),
-    stats: &mut Stats,
 ) -> SeriesNumber {
-    let identity = match measurement.find(key, series) {
+    let identity = match db.measurements.at(measurement.0).find(key, series) {
         Ok(number) => return number,
-        Err(hash) => measurement.insert(name, (key, hash), series, stats),
+        Err(hash) => db.measurements.insert(measurement, (key, hash), series, &mut db.stats),
     };
     let number = identity.number;
     series_lookup.push(&identity, key);
@@ -326,25 +347,5 @@ fn prefetch_series(series: &[Option<Arc<Series>>], numbers: &[SeriesNumber]) {
     }
     if let Some(near) = ahead(PREFETCH_RUNS) {
         near.prefetch_for_write();
-    }
-}
-
-/// Appends the rows of a run one by one.
-fn append(
-    series: &mut Series,
-    table: &Table,
-    run: &Run,
-    columns: &[(u16, &Field)],
-    (types, rows_max): (&[FieldType], usize),
-) {
-    for row in run.rows.clone() {
-        if Mutant::IgnoreLatePoint.is_planted() && series.span().is_some_and(|(_, last)| table.times()[row] < last) {
-            continue;
-        }
-        let cells = columns.iter().filter_map(|(number, field)| {
-            let field_type = types[usize::from(*number)];
-            Some((*number, field.get(row)?.stored_as(field_type)))
-        });
-        series.push(table.times()[row], cells, types, rows_max);
     }
 }

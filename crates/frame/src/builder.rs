@@ -10,10 +10,9 @@ use bytes::Bytes;
 use meridian_types::{Code, FieldType, SeriesKey, SeriesNumber, TimeError, Timestamp, ValueRef, limits, name_is_valid};
 use smol_str::SmolStr;
 
-use crate::SeriesRef;
 use crate::size::{HEADER_BYTES, value_bytes};
 use crate::table_builder::TableBuilder;
-use crate::write;
+use crate::{SeriesRef, measurement_check, shared_series_check, write};
 
 /// Reason why a row cannot be added to a frame.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -100,6 +99,8 @@ impl PushError {
 pub struct FrameBuilder {
     tables: Vec<TableBuilder>,
     by_measurement: BTreeMap<SmolStr, usize>,
+    /// Shared tables, by the numbers that the caller has given them.
+    shared: BTreeMap<u32, usize>,
     /// Index of the column of each value in the row that is being added.
     slots: Vec<usize>,
     /// Table and shape of the last row. While set, `slots` also fits the next row of this table that has the same
@@ -138,6 +139,7 @@ impl FrameBuilder {
         Self {
             tables: Vec::new(),
             by_measurement: BTreeMap::new(),
+            shared: BTreeMap::new(),
             slots: Vec::new(),
             shaped: None,
             shape_bytes: None,
@@ -186,6 +188,17 @@ impl FrameBuilder {
         check_name("measurement", measurement)?;
         let table = self.table(measurement);
         Ok(self.add_series(table, SeriesRef::Number(number), check))
+    }
+
+    /// Like [`FrameBuilder::by_number`], but adds the series to a [shared table](crate::Table::is_shared). Its rows are
+    /// encoded in the same columns as those of all series with the same `schema`, whose measurements must have the same
+    /// fields.
+    pub fn by_number_shared(&mut self, schema: u32, measurement: &str, number: SeriesNumber, check: u32) -> Place {
+        let table = *self.shared.entry(schema).or_insert(self.tables.len());
+        if table == self.tables.len() {
+            self.tables.push(TableBuilder::new(""));
+        }
+        self.add_series(table, SeriesRef::Number(number), shared_series_check(measurement_check(measurement), check))
     }
 
     /// Adds a row to the series at `place`, which this builder returned. Refuses the same rows as
@@ -278,17 +291,19 @@ impl FrameBuilder {
 
     /// Returns the places that have rows, in the order of the frame's tables and their runs.
     pub fn places(&self) -> Vec<Place> {
-        let of_table = |table: &usize| {
-            let table = *table;
-            self.tables[table].order().into_iter().map(move |series| Place { table, series })
-        };
-        self.by_measurement.values().flat_map(of_table).collect()
+        let of_table = |table: usize| self.tables[table].order().into_iter().map(move |series| Place { table, series });
+        self.order().flat_map(of_table).collect()
+    }
+
+    /// Returns the tables in the order in which they are written.
+    fn order(&self) -> impl Iterator<Item = usize> {
+        self.shared.values().chain(self.by_measurement.values()).copied()
     }
 
     /// Encodes the frame. Do not send a frame without rows: [`crate::Frame::check`] refuses it.
     pub fn finish(self) -> Bytes {
         let mut out = write::start();
-        for table in self.by_measurement.values().map(|table| &self.tables[*table]) {
+        for table in self.order().map(|table| &self.tables[table]) {
             if !table.is_empty() {
                 table.write(&mut out);
             }

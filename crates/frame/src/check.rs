@@ -14,7 +14,7 @@ use crate::column::{List, Presence};
 use crate::reader::{Reader, are_bits};
 use crate::size::HEADER_BYTES;
 use crate::write::{MAGIC, PRESENCE_ALL, PRESENCE_BITMAP};
-use crate::{Column, Field, Frame, Run, SeriesRef, Strings, Table, VERSION, Values};
+use crate::{Column, Field, Frame, Run, SeriesRef, Strings, Table, VERSION, VERSION_SHARED, Values};
 
 /// Size of the shortest field: its name of one byte, its type, and a column without values.
 const FIELD_BYTES_MIN: usize = 2 + 1 + 1 + 1 + 4;
@@ -108,11 +108,37 @@ impl Frame {
     /// a row, since each row may have its own series, and eight bytes a point. There are at most
     /// [`limits::REQUEST_POINTS_MAX`] rows and as many points.
     pub fn check(bytes: Bytes) -> Result<Self, FrameError> {
-        let mut reader = Reader::new(check_header(&bytes)?, HEADER_BYTES);
+        Self::read(bytes, VERSION)
+    }
+
+    /// Like [`Frame::check`], for frames from routers, which may have [shared tables](Table::is_shared).
+    pub fn check_shared(bytes: Bytes) -> Result<Self, FrameError> {
+        Self::read(bytes, VERSION_SHARED)
+    }
+
+    /// True if these bytes begin as a frame with shared tables does.
+    pub fn has_shared_tables(bytes: &[u8]) -> bool {
+        bytes.strip_prefix(MAGIC).is_some_and(|rest| rest.first() == Some(&VERSION_SHARED))
+    }
+
+    fn read(bytes: Bytes, newest: u8) -> Result<Self, FrameError> {
+        let (version, body) = check_header(&bytes, newest)?;
+        let mut reader = Reader::new(body, HEADER_BYTES);
         let mut tables: Vec<Table> = Vec::new();
         let mut held = DecodedSizes::default();
+        while version == VERSION_SHARED && reader.skip_name("") {
+            let table = read_table(&mut reader, SmolStr::default(), tables.last(), &mut held)?;
+            if table.runs[0].series.number().is_none() {
+                return Err(reader.malformed("a shared table has a series by key"));
+            }
+            tables.push(table);
+        }
+        if version == VERSION_SHARED && tables.is_empty() {
+            return Err(reader.malformed("its version is that of shared tables, and it has none"));
+        }
         while !reader.is_empty() {
-            let table = read_table(&mut reader, tables.last(), &mut held)?;
+            let measurement = read_name(&mut reader)?;
+            let table = read_table(&mut reader, measurement, tables.last(), &mut held)?;
             if tables.last().is_some_and(|previous| previous.measurement >= table.measurement) {
                 return Err(reader.malformed("its tables are not sorted by measurement"));
             }
@@ -145,8 +171,8 @@ impl DecodedSizes {
     }
 }
 
-/// Checks the header and returns the bytes after it.
-fn check_header(bytes: &[u8]) -> Result<&[u8], FrameError> {
+/// Checks the header. Returns its version, which is at most `newest`, and the bytes after it.
+fn check_header(bytes: &[u8], newest: u8) -> Result<(u8, &[u8]), FrameError> {
     within("bytes", bytes.len(), limits::FRAME_BYTES_MAX)?;
     let no_frame = |_| FrameError::NoFrame(bytes.len());
     let mut header = Reader::new(bytes, 0);
@@ -154,7 +180,7 @@ fn check_header(bytes: &[u8]) -> Result<&[u8], FrameError> {
         return Err(FrameError::NoFrame(bytes.len()));
     }
     let version = header.u8().map_err(no_frame)?;
-    if version != VERSION {
+    if !(VERSION..=newest).contains(&version) {
         return Err(FrameError::Version(version));
     }
     let (length, checksum) = (header.size().map_err(no_frame)?, header.u32().map_err(no_frame)?);
@@ -163,14 +189,18 @@ fn check_header(bytes: &[u8]) -> Result<&[u8], FrameError> {
         return Err(FrameError::Length { announced: length, bytes: body.len() });
     }
     match crc32c::crc32c(body) {
-        seen if seen == checksum => Ok(body),
+        seen if seen == checksum => Ok((version, body)),
         seen => Err(FrameError::Checksum { announced: checksum, seen }),
     }
 }
 
-/// Reads the table that comes after `previous`, whose field names it often shares.
-fn read_table(reader: &mut Reader<'_>, previous: Option<&Table>, held: &mut DecodedSizes) -> Result<Table, FrameError> {
-    let measurement = read_name(reader)?;
+/// Reads the part of a table that follows its name. Its field names are often those of the `previous` table.
+fn read_table(
+    reader: &mut Reader<'_>,
+    measurement: SmolStr,
+    previous: Option<&Table>,
+    held: &mut DecodedSizes,
+) -> Result<Table, FrameError> {
     let (rows, fields) = (reader.size()?, reader.u16()?);
     within("rows", rows, limits::REQUEST_POINTS_MAX)?;
     within("fields of one measurement", fields, limits::FIELDS_MAX)?;

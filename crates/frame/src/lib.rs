@@ -37,10 +37,14 @@ pub use builder::{FrameBuilder, Place, PushError};
 pub use check::FrameError;
 pub use column::{Column, Strings, Values};
 pub use split::SplitError;
-pub use table::{Field, Frame, Run, SeriesRef, Table, series_check, series_check_after};
+pub use table::{
+    Field, Frame, Run, SeriesRef, Table, measurement_check, series_check, series_check_after, shared_series_check,
+};
 
-/// The frame version that this crate writes, and the only one that it reads.
+/// The version of frames that clients send.
 pub const VERSION: u8 = 2;
+/// The version of frames that have [shared tables](Table::is_shared). Only routers send them.
+const VERSION_SHARED: u8 = 3;
 
 #[cfg(test)]
 mod tests;

@@ -43,11 +43,14 @@ impl SplitError {
 
 impl Frame {
     /// Encodes the same rows with every series by key. `key_of` returns the key for the number in the `n`th run,
-    /// counted over all tables. Returns `None` if it has no key for one of them.
+    /// counted over all tables. Returns `None` if it has no key for one of them, or if a table is shared.
     pub fn by_keys(&self, mut key_of: impl FnMut(usize) -> Option<SeriesKey>) -> Option<Bytes> {
         let mut out = write::start();
         let mut runs_before = 0;
         for table in self.tables() {
+            if table.is_shared() {
+                return None;
+            }
             let keyed = |(at, run): (usize, &Run)| match &run.series {
                 SeriesRef::Key(_) => Some(run.series.clone()),
                 SeriesRef::Number(_) => key_of(runs_before + at).map(SeriesRef::Key),

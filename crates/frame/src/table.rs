@@ -36,13 +36,14 @@ impl Frame {
         self.points
     }
 
-    /// The tables, at least one, sorted by measurement; no measurement comes twice.
+    /// The tables, at least one. Shared ones come first, and the others are sorted by measurement, each of which comes
+    /// once.
     pub fn tables(&self) -> &[Table] {
         &self.tables
     }
 }
 
-/// The rows of one measurement: runs of series over shared columns.
+/// The rows of one measurement, or of several that have the same fields: runs of series over common columns.
 #[derive(Clone, Debug)]
 pub struct Table {
     pub(crate) measurement: SmolStr,
@@ -53,9 +54,15 @@ pub struct Table {
 }
 
 impl Table {
-    /// The measurement's name.
+    /// The measurement's name. Empty if the table is shared.
     pub fn measurement(&self) -> &str {
         &self.measurement
+    }
+
+    /// True if the series may be of several measurements, each of which has all fields of the table. They are all given
+    /// by number, from which their shard knows the measurement. Only [`Frame::check_shared`] accepts such a table.
+    pub fn is_shared(&self) -> bool {
+        self.measurement.is_empty()
     }
 
     /// Returns the runs in order. Their rows follow each other and make up all rows of the table.
@@ -64,7 +71,7 @@ impl Table {
     }
 
     /// Returns the check of the series that are given by number, as the sender computed it: [`series_check_after`] over
-    /// all their keys. 0 if there are none.
+    /// the [`series_check`] of each, or in a shared table its [`shared_series_check`]. 0 if there are none.
     pub fn numbers_check(&self) -> u32 {
         self.check
     }
@@ -116,6 +123,17 @@ impl SeriesRef {
 /// Returns the CRC-32C of a key's canonical bytes. The check of a table's numbered series is computed from these.
 pub fn series_check(key: &SeriesKey) -> u32 {
     crc32c::crc32c(key.as_bytes())
+}
+
+/// Returns the CRC-32C of a measurement's name.
+pub fn measurement_check(name: &str) -> u32 {
+    crc32c::crc32c(name.as_bytes())
+}
+
+/// Returns the check of a series in a shared table, from its [`measurement_check`] and its [`series_check`]. Series of
+/// different measurements often have the same key.
+pub fn shared_series_check(measurement: u32, series: u32) -> u32 {
+    crc32c::crc32c(&(u64::from(measurement) | u64::from(series) << 32).to_le_bytes())
 }
 
 /// Extends the check of a table's numbered series by one series. `before` is the check of the series before it, 0 at

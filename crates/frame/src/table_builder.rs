@@ -1,4 +1,4 @@
-//! Collects the rows of one measurement for a frame, and writes them series by series.
+//! Collects the rows of one table of a frame, and writes them series by series.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::size::{HEADER_BYTES, TableSize};
 use crate::write::{self, FIELDS_INLINE, Selection};
 use crate::{Field, SeriesRef, replaced, series_check_after};
 
-/// Rows of one measurement, in the order in which they were added.
+/// Rows of one table, in the order in which they were added.
 #[derive(Debug)]
 pub(crate) struct TableBuilder {
     measurement: SmolStr,

@@ -6,6 +6,8 @@ use bytes::Bytes;
 use meridian_types::{Code, FieldType, KeyError, SeriesKey, SeriesNumber, ShardId, Timestamp, Value, ValueRef, limits};
 use proptest::prelude::*;
 
+mod shared;
+
 use crate::codec::Encoding;
 use crate::size::HEADER_BYTES;
 use crate::{Frame, FrameBuilder, FrameError, PushError, SeriesRef, SplitError, Table, write};
@@ -209,13 +211,18 @@ fn example() -> Bytes {
 
 #[test]
 fn the_example_has_its_golden_bytes() {
-    let text = include_str!("../testdata/frame_v2.hex");
+    let golden = golden(include_str!("../testdata/frame_v2.hex"), &example());
+    assert_eq!(rows_of(&Frame::check(golden).expect("a frame")).len(), 4);
+}
+
+/// Returns the bytes of a commented hex dump, which must be `expected`.
+fn golden(text: &str, expected: &[u8]) -> Bytes {
     let digits: String = text.lines().flat_map(|line| line.split('#').next()).flat_map(str::split_whitespace).collect();
     let pairs = digits.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).expect("ASCII"));
     let golden: Vec<u8> = pairs.map(|pair| u8::from_str_radix(pair, 16).expect("hex")).collect();
-    let hex: String = example().iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex: String = expected.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, digits);
-    assert_eq!(rows_of(&Frame::check(golden.into()).expect("a frame")).len(), 4);
+    golden.into()
 }
 
 #[test]

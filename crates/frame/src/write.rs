@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use crate::blocks::{self, CodecValue};
 use crate::column::{Column, List};
 use crate::size::HEADER_BYTES;
-use crate::{Field, SeriesRef, VERSION, Values};
+use crate::{Field, SeriesRef, VERSION, VERSION_SHARED, Values};
 
 /// First bytes of every frame.
 pub(crate) const MAGIC: &[u8; 3] = b"MFR";
@@ -24,7 +24,7 @@ pub(crate) const FIELDS_INLINE: usize = 16;
 /// Some rows of a table, in the order in which they are to be written.
 #[derive(Debug)]
 pub(crate) struct Selection<'a> {
-    /// The table's measurement.
+    /// The table's measurement. Empty for a shared table.
     pub(crate) measurement: &'a str,
     /// Each series and the number of its rows in `rows`, in order: series by key before those by number.
     pub(crate) runs: List<(&'a SeriesRef, usize)>,
@@ -58,7 +58,8 @@ pub(crate) fn start() -> Vec<u8> {
 pub(crate) fn finish(mut out: Vec<u8>) -> Bytes {
     let (header, body) = out.split_at_mut(HEADER_BYTES);
     header[..3].copy_from_slice(MAGIC);
-    header[3] = VERSION;
+    // Shared tables come first, and begin with the length of an empty name.
+    header[3] = if body.starts_with(&[0, 0]) { VERSION_SHARED } else { VERSION };
     header[4..8].copy_from_slice(&length(body.len()).to_le_bytes());
     header[8..12].copy_from_slice(&crc32c::crc32c(body).to_le_bytes());
     out.into()

@@ -8,7 +8,7 @@ use meridian_env::Class;
 use meridian_frame::Frame;
 use meridian_proto::v1;
 use meridian_proto::v1::shard_reply::Outcome;
-use meridian_types::Failure;
+use meridian_types::{ClusterVersion, Failure};
 use tonic::{Status, Streaming};
 
 use super::Node;
@@ -60,7 +60,8 @@ async fn propose(node: &Node, frame: v1::ShardFrame) -> Result<v1::Written, Fail
     };
     node.pressure.check_write().map_err(|failure| (failure, None))?;
     let proposal = prepare_proposal(node, KIND_WRITE, entry).await?;
-    check(node, frame.frame.clone()).await.map_err(|failure| (failure, None))?;
+    let version = ClusterVersion::from_number(frame.cluster_version);
+    check(node, frame.frame.clone(), version).await.map_err(|failure| (failure, None))?;
     match proposal.propose(frame.frame).await? {
         Reply::Written { witness, points, series } => {
             let series = series.into_iter().map(|number| number.0).collect();
@@ -70,10 +71,11 @@ async fn propose(node: &Node, frame: v1::ShardFrame) -> Result<v1::Written, Fail
     }
 }
 
-/// Checks that `apply` can read the frame.
-async fn check(node: &Node, bytes: Bytes) -> Result<(), Failure> {
+/// Checks that every replica can read the frame. It is proposed only once the shard has the router's cluster version.
+async fn check(node: &Node, bytes: Bytes, version: ClusterVersion) -> Result<(), Failure> {
     let small = bytes.len() <= INLINE_BYTES_MAX;
-    let job = || match Frame::check(bytes) {
+    let read = if version >= ClusterVersion::V0_2 { Frame::check_shared } else { Frame::check };
+    let job = move || match read(bytes) {
         Ok(_) => Ok(()),
         Err(error) => Err(Failure::new(error.code(), error.to_string())),
     };

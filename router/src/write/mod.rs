@@ -11,6 +11,7 @@ mod new_fields; // fields that must be registered first, pure
 mod prepare; // rows to frames, pure
 mod propose; // sends frames to their shards
 mod refused; // refused rows with their reasons
+mod schemas; // numbers for equal lists of fields
 mod series_cache; // parsed series
 mod shard_batch; // rows of one shard, pure
 mod source; // rows of a request

@@ -8,12 +8,13 @@ use meridian_client::{Database, Map};
 use meridian_dialect::line_protocol::{Line, Lines, Precision};
 use meridian_frame::PushError;
 use meridian_proto::v1;
-use meridian_types::{Failure, FieldType, ShardId, Timestamp, ValueRef, limits, name_is_valid};
+use meridian_types::{ClusterVersion, Failure, FieldType, ShardId, Timestamp, ValueRef, limits, name_is_valid};
 
 use super::new_fields::NewFields;
 use super::refused::{RefusedRows, RowError};
+use super::schemas::Schema;
 use super::series_cache::SeriesCache;
-use super::shard_batch::{EncodedFrame, ShardBatch};
+use super::shard_batch::{EncodedFrame, Naming, ShardBatch};
 use super::source::{Row, Series, Source, parts};
 use super::{no_owner, over_limit};
 
@@ -37,6 +38,16 @@ pub(crate) struct Rules {
     pub(crate) by_number: bool,
     /// Set once the new fields of the request were registered: a field that the map still lacks is refused.
     pub(crate) registered: bool,
+}
+
+impl Rules {
+    fn naming(&self) -> Naming {
+        match self.by_number {
+            false => Naming::Keys,
+            true if self.map.cluster_version < ClusterVersion::V0_2 => Naming::Numbers,
+            true => Naming::SharedTables,
+        }
+    }
 }
 
 /// Frames that each fit one proposal. Those of a shard have the order of the rows.
@@ -110,9 +121,9 @@ fn read(
     source: &Source,
     batches: &mut BTreeMap<ShardId, ShardBatch>,
 ) -> Result<Prepared, Failure> {
-    let mut rows = Rows::new(rules, source.unit(), batches);
+    let mut rows = Rows::new(rules, cache, source.unit(), batches);
     let all_read = match source {
-        Source::Lines { body, precision } => rows.read_lines(cache, body, *precision),
+        Source::Lines { body, precision } => rows.read_lines(body, *precision),
         Source::Rows { rows: list, .. } => rows.read_list(list),
     };
     let Rows { refused, count, new_fields, may_be_outdated, .. } = rows;
@@ -133,6 +144,7 @@ fn replaced(frames: &Frames) -> u64 {
 #[derive(Debug)]
 struct Rows<'a> {
     rules: &'a Rules,
+    cache: &'a SeriesCache,
     shards: &'a mut BTreeMap<ShardId, ShardBatch>,
     new_fields: NewFields,
     refused: RefusedRows,
@@ -145,10 +157,12 @@ struct Rows<'a> {
     may_be_outdated: bool,
 }
 
-/// Measurement and fields of the last valid row. The next row mostly has the same ones, which need no lookup then.
+/// Measurement and fields of the last row that was looked up and valid. The next row mostly has the same fields, and
+/// the same measurement or one of the same schema. It needs no lookup then.
 #[derive(Default, Debug)]
 struct LastRow {
     measurement: String,
+    schema: Option<Schema>,
     fields: Vec<(String, FieldType)>,
     shape: u64,
     /// True if some fields have integers where the map says float.
@@ -156,10 +170,6 @@ struct LastRow {
 }
 
 impl LastRow {
-    fn is_like(&mut self, row: &Row<'_>) -> bool {
-        self.measurement == row.measurement && self.has_fields_of(row)
-    }
-
     fn has_fields_of(&mut self, row: &Row<'_>) -> bool {
         if row.shape != 0 && row.shape == self.shape {
             return true;
@@ -174,12 +184,12 @@ impl LastRow {
         has_them
     }
 
-    fn set(&mut self, row: &Row<'_>, has_integers_for_floats: bool) {
+    fn set(&mut self, row: &Row<'_>, schema: Option<Schema>, has_integers_for_floats: bool) {
         if !self.has_fields_of(row) {
             self.fields.clear();
             self.fields.extend(row.fields.iter().map(|(name, value)| ((*name).to_owned(), value.field_type())));
         }
-        (self.shape, self.has_integers_for_floats) = (row.shape, has_integers_for_floats);
+        (self.shape, self.schema, self.has_integers_for_floats) = (row.shape, schema, has_integers_for_floats);
         row.measurement.clone_into(&mut self.measurement);
     }
 }
@@ -188,9 +198,15 @@ impl LastRow {
 type NewFieldsOf<'a> = Vec<(&'a str, FieldType)>;
 
 impl<'a> Rows<'a> {
-    fn new(rules: &'a Rules, unit: Option<Precision>, shards: &'a mut BTreeMap<ShardId, ShardBatch>) -> Self {
+    fn new(
+        rules: &'a Rules,
+        cache: &'a SeriesCache,
+        unit: Option<Precision>,
+        shards: &'a mut BTreeMap<ShardId, ShardBatch>,
+    ) -> Self {
         Self {
             rules,
+            cache,
             shards,
             new_fields: NewFields::default(),
             refused: RefusedRows::default(),
@@ -204,7 +220,8 @@ impl<'a> Rows<'a> {
         }
     }
 
-    fn read_lines(&mut self, cache: &SeriesCache, body: &[u8], precision: Precision) -> Result<(), Failure> {
+    fn read_lines(&mut self, body: &[u8], precision: Precision) -> Result<(), Failure> {
+        let cache = self.cache;
         let cached = cache.read();
         let mut series = cached.reader(&self.rules.database);
         let mut lines = Lines::new(body, precision);
@@ -264,12 +281,12 @@ impl<'a> Rows<'a> {
             return Ok(());
         }
         let shard = self.shard_of(row, time)?;
-        let batch = self.shards.entry(shard).or_insert_with(|| ShardBatch::new(shard, self.rules.by_number));
+        let batch = self.shards.entry(shard).or_insert_with(|| ShardBatch::new(shard, self.rules.naming()));
         let pushed = if self.last.has_integers_for_floats {
             let fields = with_stored_types(self.rules, row);
-            batch.push(&Row { fields: &fields, shape: 0, ..row.clone() }, time)
+            batch.push(&Row { fields: &fields, shape: 0, ..row.clone() }, time, self.last.schema)
         } else {
-            batch.push(row, time)
+            batch.push(row, time, self.last.schema)
         };
         if let Err(error) = pushed {
             self.refused.add(number, &error.into());
@@ -290,7 +307,9 @@ impl<'a> Rows<'a> {
     fn check<'r>(&mut self, row: &Row<'r>) -> Result<(Timestamp, NewFieldsOf<'r>), RowError> {
         let time = row.time.or(self.default_time).ok_or(RowError::NoTime)?;
         self.check_time(time)?;
-        if self.last.is_like(row) {
+        let is_same = self.last.measurement == row.measurement;
+        let schema = if is_same { self.last.schema } else { self.schema_of(row) };
+        if (is_same || schema.is_some() && schema == self.last.schema) && self.last.has_fields_of(row) {
             return Ok((time, Vec::new()));
         }
         let known = self.rules.map.fields(self.rules.database.id, row.measurement);
@@ -315,9 +334,15 @@ impl<'a> Rows<'a> {
                 return Err(RowError::NoRoom { measurement, field });
             }
         } else {
-            self.last.set(row, has_integers_for_floats);
+            self.last.set(row, schema, has_integers_for_floats);
         }
         Ok((time, new_fields))
+    }
+
+    /// Returns the schema of the measurement of a line, if the map has one.
+    fn schema_of(&self, row: &Row<'_>) -> Option<Schema> {
+        let Series::Cached(series) = row.series else { return None };
+        series.schema(&self.rules.map, self.rules.database.id, &self.cache.schemas)
     }
 
     fn check_time(&self, time: Timestamp) -> Result<(), RowError> {

@@ -20,6 +20,8 @@ use meridian_frame::series_check;
 use meridian_types::{DatabaseId, MapHasher, SeriesKey, SeriesNumber, ShardId, Slot, Timestamp, slot_of};
 use parking_lot::{RwLock, RwLockReadGuard};
 
+use super::schemas::{Schema, Schemas};
+
 /// Memory of the whole cache.
 const BYTES_MAX: usize = 512 << 20;
 /// Memory of one series besides its text: the entry, its reference counts, and its places in a vector and in a table
@@ -31,7 +33,7 @@ const WRONG_GUESSES_MAX: u32 = 16;
 /// One series of one database, by one of the texts that name it.
 #[derive(Debug)]
 pub(crate) struct CachedSeries {
-    /// Unique in this router.
+    /// Hash of measurement and key. It is the same for all texts that name the series, such as with tags in any order.
     pub(crate) id: u64,
     pub(crate) measurement: Arc<str>,
     slot: Slot,
@@ -46,6 +48,8 @@ pub(crate) struct CachedSeries {
     number: AtomicU64,
     /// Version of the map in the upper half, owning shard by the database's only epoch in the lower half. 0 if unknown.
     owner: AtomicU64,
+    /// Version of the map in the upper half, schema of the measurement by that map in the lower half. 0 if unknown.
+    schema: AtomicU64,
     /// Position in its index of the series whose line last followed a line of this one.
     next: AtomicU32,
 }
@@ -54,6 +58,22 @@ impl CachedSeries {
     /// Parses the series key from the text again.
     pub(crate) fn key(&self) -> SeriesKey {
         line_protocol::series(&self.head).expect("only valid heads are cached").key
+    }
+
+    /// True if both are the same series of a database, by whatever text.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.head == other.head || self.measurement == other.measurement && self.key() == other.key()
+    }
+
+    /// Returns the schema of the series' measurement, if the map has one.
+    pub(crate) fn schema(&self, map: &Cluster, database: DatabaseId, schemas: &Schemas) -> Option<Schema> {
+        let (version, known) = (map.version as u32, self.schema.load(Ordering::Relaxed));
+        if known >> 32 == u64::from(version) && known != 0 {
+            return Schema::new(known as u32);
+        }
+        let schema = schemas.number(map.fields(database, &self.measurement)?)?;
+        self.schema.store(u64::from(version) << 32 | u64::from(schema.get()), Ordering::Relaxed);
+        Some(schema)
     }
 
     /// Returns the shard that owns this series at `time`, if the cluster is formed.
@@ -181,8 +201,8 @@ impl NextSeriesGuess {
 pub(crate) struct SeriesCache {
     hasher: MapHasher,
     bytes_max: usize,
-    next_id: AtomicU64,
     generations: RwLock<Generations>,
+    pub(crate) schemas: Schemas,
 }
 
 #[derive(Debug, Default)]
@@ -202,8 +222,8 @@ impl SeriesCache {
         Self {
             hasher: MapHasher::seeded(rng.child("series").u64()),
             bytes_max,
-            next_id: AtomicU64::new(0),
             generations: RwLock::default(),
+            schemas: Schemas::default(),
         }
     }
 
@@ -300,11 +320,12 @@ impl<'a> HeadCache for CacheReader<'a> {
             _ => Arc::clone(self.measurement.insert(measurement.into())),
         };
         let series = Arc::new(CachedSeries {
-            id: self.cache.next_id.fetch_add(1, Ordering::Relaxed),
+            id: self.cache.hasher.hash_one((&*measurement, &key)),
             slot: slot_of(self.database.id, &measurement, &key, self.database.shard_by.as_deref()),
             check: series_check(&key),
             number: AtomicU64::new(0),
             owner: AtomicU64::new(0),
+            schema: AtomicU64::new(0),
             next: AtomicU32::new(0),
             measurement,
             head: head.into(),

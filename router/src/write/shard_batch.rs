@@ -7,6 +7,7 @@ use bytes::Bytes;
 use meridian_frame::{Frame, FrameBuilder, Place, PushError};
 use meridian_types::{Map, SeriesNumber, ShardId, Timestamp, limits};
 
+use super::schemas::Schema;
 use super::series_cache::CachedSeries;
 use super::source::{Row, Series};
 
@@ -40,18 +41,36 @@ impl EncodedFrame {
             return None;
         }
         self.series.iter().for_each(|(series, _)| series.forget());
-        let frame = Frame::check(self.bytes.clone()).ok()?;
-        let keyed = frame.by_keys(|run| Some(self.series.get(run)?.0.key()))?;
-        let parts = Frame::check(keyed).ok()?.split(limits::PROPOSAL_BYTES_MAX, |_, _| shard).ok()?;
-        Some(parts.into_iter().map(|(_, part)| Self::of(part)).collect())
+        let frame = Frame::check_shared(self.bytes.clone()).ok()?;
+        let (mut batch, mut cached) = (ShardBatch::new(shard, Naming::Keys), self.series.iter());
+        for (table, run) in frame.tables().iter().flat_map(|table| table.runs().iter().map(move |run| (table, run))) {
+            let (series, _) = cached.next()?;
+            for row in run.rows.clone() {
+                let fields = table.fields().iter().filter_map(|field| Some((&*field.name, field.get(row)?)));
+                let (fields, time) = (&fields.collect::<Vec<_>>(), Timestamp::new(table.times()[row]).ok()?);
+                let (measurement, series) = (&*series.measurement, Series::Cached(series));
+                batch.push(&Row { measurement, series, time: Some(time), fields, shape: 0 }, time, None).ok()?;
+            }
+        }
+        Some(batch.finish())
     }
+}
+
+/// The way in which frames name series whose numbers are known.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Naming {
+    Keys,
+    /// By number, in the table of their measurement.
+    Numbers,
+    /// By number, and measurements of one schema share a table.
+    SharedTables,
 }
 
 /// Rows for one shard, encoded as they come.
 #[derive(Debug)]
 pub(super) struct ShardBatch {
     shard: ShardId,
-    by_number: bool,
+    naming: Naming,
     full: Vec<EncodedFrame>,
     next: FrameBuilder,
     /// Series of `next` in the order in which they came, each with its place in the frame.
@@ -61,30 +80,35 @@ pub(super) struct ShardBatch {
     /// Position in `series` of the next row's series, if the rows repeat the order of the first ones, as they mostly
     /// do.
     expected: usize,
+    /// The first measurement of each schema. It keeps a table of its own, so that frames of one measurement have no
+    /// shared table.
+    first_of_schema: Map<Schema, Arc<str>>,
     /// Field values of the present request.
     points: u64,
 }
 
 impl ShardBatch {
-    pub(super) fn new(shard: ShardId, by_number: bool) -> Self {
+    pub(super) fn new(shard: ShardId, naming: Naming) -> Self {
         let next = FrameBuilder::bounded(limits::PROPOSAL_BYTES_MAX);
         Self {
             shard,
-            by_number,
+            naming,
             full: Vec::new(),
             next,
             series: Vec::new(),
             by_id: Map::default(),
             expected: 0,
+            first_of_schema: Map::default(),
             points: 0,
         }
     }
 
-    pub(super) fn push(&mut self, row: &Row<'_>, time: Timestamp) -> Result<(), PushError> {
-        match self.try_push(row, time) {
+    /// Adds a row. `schema` is that of its measurement, if it is known.
+    pub(super) fn push(&mut self, row: &Row<'_>, time: Timestamp, schema: Option<Schema>) -> Result<(), PushError> {
+        match self.try_push(row, time, schema) {
             Err(PushError::FrameFull { .. }) if !self.next.is_empty() => {
                 self.close();
-                self.try_push(row, time)?;
+                self.try_push(row, time, schema)?;
             }
             other => other?,
         }
@@ -97,11 +121,11 @@ impl ShardBatch {
         std::mem::take(&mut self.points)
     }
 
-    fn try_push(&mut self, row: &Row<'_>, time: Timestamp) -> Result<(), PushError> {
+    fn try_push(&mut self, row: &Row<'_>, time: Timestamp, schema: Option<Schema>) -> Result<(), PushError> {
         match row.series {
             Series::Key(key) => self.next.push(row.measurement, key, time, row.fields),
             Series::Cached(series) => {
-                let place = self.place(series)?;
+                let place = self.place(series, schema)?;
                 // Each request numbers its shapes anew, so its first row is like none before.
                 let shape = if self.points == 0 { 0 } else { row.shape };
                 self.next.push_shaped(place, time, row.fields, shape)
@@ -109,17 +133,27 @@ impl ShardBatch {
         }
     }
 
-    fn place(&mut self, series: &Arc<CachedSeries>) -> Result<Place, PushError> {
+    /// Returns the place of a series. It has only one, whatever texts name it, so that its rows keep their order.
+    fn place(&mut self, series: &Arc<CachedSeries>, schema: Option<Schema>) -> Result<Place, PushError> {
         let is_it = |at: &usize| self.series.get(*at).is_some_and(|(_, one, _)| Arc::ptr_eq(one, series));
-        let found = Some(self.expected).filter(is_it).or_else(|| self.by_id.get(&series.id).copied());
+        let is_same = |at: &usize| is_it(at) || self.series[*at].1.is_same(series);
+        let found = Some(self.expected).filter(is_it).or_else(|| self.by_id.get(&series.id).copied().filter(is_same));
         if let Some(at) = found {
             self.expected = if at + 1 == self.series.len() { 0 } else { at + 1 };
             return Ok(self.series[at].0);
         }
-        let number = series.number_in(self.shard).filter(|_| self.by_number);
-        let place = match number {
-            Some(number) => self.next.by_number(&series.measurement, number, series.check)?,
-            None => self.next.by_key(&series.measurement, series.key())?,
+        let number = series.number_in(self.shard).filter(|_| self.naming != Naming::Keys);
+        let is_shared = |schema: &Schema| {
+            let first = self.first_of_schema.entry(*schema).or_insert_with(|| Arc::clone(&series.measurement));
+            *first != series.measurement
+        };
+        let shared = schema.filter(|_| self.naming == Naming::SharedTables).filter(is_shared);
+        let place = match (number, shared) {
+            (Some(number), Some(schema)) => {
+                self.next.by_number_shared(schema.get(), &series.measurement, number, series.check)
+            }
+            (Some(number), None) => self.next.by_number(&series.measurement, number, series.check)?,
+            (None, _) => self.next.by_key(&series.measurement, series.key())?,
         };
         self.by_id.insert(series.id, self.series.len());
         self.series.push((place, Arc::clone(series), number));

@@ -11,6 +11,8 @@ use meridian_types::{Code, SeriesNumber};
 
 use super::*;
 
+mod shared_tables;
+
 /// Prepares the rows with an empty cache.
 fn prepare(rules: &Rules, source: &Source) -> Result<Prepared, Failure> {
     super::prepare(rules, &empty_cache(), source)
@@ -22,9 +24,14 @@ fn empty_cache() -> SeriesCache {
 
 /// A map with one database, two shards of every other slot each, and the given fields of `cpu`.
 fn rules(fields: &[(&str, FieldType)]) -> Rules {
-    let entry = |(field, field_type): &(&str, FieldType)| v1::FieldEntry {
+    rules_of(7, &fields.iter().map(|(field, field_type)| ("cpu", *field, *field_type)).collect::<Vec<_>>())
+}
+
+/// The same with fields of any measurements, as this version of the map.
+fn rules_of(version: u64, fields: &[(&str, &str, FieldType)]) -> Rules {
+    let entry = |(measurement, field, field_type): &(&str, &str, FieldType)| v1::FieldEntry {
         database: 1,
-        measurement: "cpu".into(),
+        measurement: (*measurement).into(),
         field: (*field).into(),
         r#type: v1::FieldType::from(*field_type).into(),
     };
@@ -32,7 +39,8 @@ fn rules(fields: &[(&str, FieldType)]) -> Rules {
     let slots = (0..SLOTS as u32).map(|slot| 1 + slot % 2).collect();
     let epoch = v1::Epoch { id: 1, range: Some(TimeRange::ALL.into()), slots, placement: String::new() };
     let update = v1::CatalogueUpdate {
-        version: 7,
+        version,
+        cluster_version: ClusterVersion::NEWEST.number(),
         databases: Some(v1::DatabaseList { databases: vec![database.clone()] }),
         epochs: Some(v1::EpochList { epochs: vec![epoch] }),
         fields: Some(v1::FieldList { replace: true, fields: fields.iter().map(entry).collect() }),
@@ -116,6 +124,17 @@ fn values_that_later_lines_replace_are_counted() {
     assert_eq!(replaced("cpu v=1\ncpu v=2\ncpu v=3"), 2, "lines without a time share one");
     assert_eq!(replaced("cpu v=1 1\ncpu v=2 2\ncpu,host=a v=3 2\ncpu w=4 2"), 0);
     assert_eq!(replaced("cpu v=1,w=1 5\ncpu v=2 4\ncpu v=3,w=2 5"), 2);
+}
+
+#[test]
+fn the_last_line_counts_however_its_tags_are_ordered() {
+    let text = "cpu,a=1,b=2 v=1 5\ncpu,b=2,a=1 v=2 5\ncpu,a=1,b=2 v=3 5";
+    let prepared = prepare(&rules(&[("v", FieldType::F64)]), &lines(text)).expect("no failure of the whole");
+    let frames: Vec<_> = prepared.frames.values().flatten().collect();
+    let frame = Frame::check(frames[0].bytes.clone()).expect("a valid frame");
+    let values: Vec<_> =
+        (0..3).filter_map(|row| frame.tables()[0].fields()[0].get(row)).map(ValueRef::to_value).collect();
+    assert_eq!((values, prepared.replaced), ([1.0, 2.0, 3.0].map(meridian_types::Value::F64).to_vec(), 2));
 }
 
 #[test]
