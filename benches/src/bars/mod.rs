@@ -10,6 +10,7 @@ mod idle; // a cluster without work
 mod lines; // line protocol against VictoriaMetrics
 mod million; // a million series, asked and started
 mod table; // the bars, and their report
+mod tables; // many measurements against one
 mod writes; // measurements of Meridian alone
 
 use std::path::{Path, PathBuf};
@@ -148,6 +149,7 @@ async fn measure(env: &Env, args: &Args, program: &Path) -> Vec<Figure> {
         let made = match measure {
             Measure::Compare => lines::large(env, program, &parent, &effort).await,
             Measure::Small => lines::small(env, program, &parent, &effort).await,
+            Measure::Tables => tables::tables(env, program, &parent, &effort).await,
             Measure::Clients => clients::clients(env, program, &parent, &effort).await,
             Measure::Million => million::million(env, program, &parent).await,
             Measure::Frames => writes::frames(env, program, &parent, &effort).await,

@@ -24,6 +24,8 @@ pub(crate) enum Measure {
     Frames,
     /// Frames of a million series and of ten thousand.
     Series,
+    /// Lines of thousands of measurements, against lines of one.
+    Tables,
     /// Thousands of connections that write once a second, against VictoriaMetrics.
     Clients,
     /// Memory, queries and the start with a million series, against VictoriaMetrics.
@@ -51,7 +53,7 @@ pub(crate) struct Bar {
 }
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 21] = [
+pub(crate) const BARS: [Bar; 22] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
@@ -141,6 +143,15 @@ pub(crate) const BARS: [Bar; 21] = [
         aim: 0.8,
         measure: Measure::Series,
         command: "bars --only series",
+    },
+    Bar {
+        key: "tables_cpu_ratio",
+        name: "5,000 measurements: CPU by that of one",
+        rule: Rule::AtMost,
+        bar: 1.25,
+        aim: 1.05,
+        measure: Measure::Tables,
+        command: "bars --only tables",
     },
     Bar {
         key: "clients_2000_rate_ratio",

@@ -125,9 +125,11 @@ pub(crate) fn influx_count(answer: &str) -> Result<u64, AskError> {
         return Err(wrong());
     }
     let Some(series) = result.get("series") else { return Ok(0) };
-    let [row] = series[0]["values"].as_array().map(Vec::as_slice).unwrap_or_default() else { return Err(wrong()) };
-    let counts = row.as_array().map(|row| row.iter().skip(1)).into_iter().flatten();
-    counts.map(Value::as_u64).sum::<Option<u64>>().ok_or_else(wrong)
+    let of_series = |series: &Value| {
+        let [row] = series["values"].as_array()?.as_slice() else { return None };
+        row.as_array()?.iter().skip(1).map(Value::as_u64).sum::<Option<u64>>()
+    };
+    series.as_array().and_then(|all| all.iter().map(of_series).sum()).ok_or_else(wrong)
 }
 
 fn whole(number: Option<f64>) -> Option<u64> {

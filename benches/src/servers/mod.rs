@@ -207,6 +207,12 @@ impl Server {
         }
     }
 
+    /// Counts the values of a field in all measurements, by InfluxQL.
+    pub(crate) async fn count_in_all_measurements(&self, field: &str) -> Result<u64, ServerError> {
+        let path = path("/query", &[("db", DATABASE), ("q", &format!("SELECT count({field}) FROM /.*/"))]);
+        Ok(ask::influx_count(&demand(&self.env, &self.place.http, Method::GET, &path).await?)?)
+    }
+
     /// Flushes everything that it holds, and merges the files as far as the product does that. Returns only the CPU
     /// time that every point costs sooner or later: that of the flush, but not that of merges that were only forced
     /// here.
