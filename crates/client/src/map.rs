@@ -94,8 +94,7 @@ pub struct Map {
     /// Id of the cluster.
     pub cluster: String,
     /// The version that the cluster writes.
-    #[doc(hidden)]
-    pub cluster_version: ClusterVersion,
+    pub(crate) cluster_version: ClusterVersion,
     /// Nodes by id.
     pub nodes: Arc<BTreeMap<NodeId, Node>>,
     /// Times until which nodes are drained.
@@ -119,6 +118,12 @@ impl Map {
         let database = Database::try_from(database)?;
         let epochs = self.by_placement.get(&database.placement).cloned().unwrap_or_default();
         Ok(Database { epochs, ..database })
+    }
+
+    /// Returns the version that the cluster writes.
+    #[doc(hidden)]
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.cluster_version
     }
 
     /// True once the cluster has shards.

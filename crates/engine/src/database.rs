@@ -94,8 +94,8 @@ impl Measurements {
         index
     }
 
-    /// Gives a column of a measurement to each new field. Also gives a new column to a field of integers that has become
-    /// one of floats.
+    /// Gives a column of a measurement to each new field. Also gives a new column to a field of integers that has
+    /// become one of floats.
     pub(crate) fn register(&mut self, index: usize, fields: &[Field]) {
         for field in fields {
             let (known, field_type) = (self.all[index].column(&field.name), field.field_type());

@@ -26,8 +26,8 @@ impl FieldColumn {
         [(self.number, self.field_type)].into_iter().chain(self.integers).filter(|(number, _)| *number != NO_COLUMN)
     }
 
-    /// True if values of this type are stored here. With `mixes_numbers`, a column of floats takes integers too, because
-    /// those that were sent before their field became one of floats may arrive afterwards.
+    /// True if values of this type are stored here. With `mixes_numbers`, a column of floats takes integers too,
+    /// because those that were sent before their field became one of floats may arrive afterwards.
     pub(crate) fn takes(self, given: FieldType, mixes_numbers: bool) -> bool {
         self.field_type == given || mixes_numbers && self.field_type == FieldType::F64 && given.is_whole()
     }

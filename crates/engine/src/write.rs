@@ -315,8 +315,8 @@ fn check_fields(
     Ok(())
 }
 
-/// Returns the number of the series with this key, in the measurement of this index, database and name. A new series gets
-/// its number here.
+/// Returns the number of the series with this key, in the measurement of this index, database and name. A new series
+/// gets its number here.
 fn number_of(
     key: &SeriesKey,
     measurement: (usize, DatabaseId, &str),

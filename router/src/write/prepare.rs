@@ -44,7 +44,7 @@ impl Rules {
     fn naming(&self) -> Naming {
         match self.by_number {
             false => Naming::Keys,
-            true if self.map.cluster_version < ClusterVersion::V0_2 => Naming::Numbers,
+            true if self.map.cluster_version() < ClusterVersion::V0_2 => Naming::Numbers,
             true => Naming::SharedTables,
         }
     }

@@ -1,5 +1,5 @@
-//! Numbers for the schemas of measurements. Measurements with the same number have the same fields of the same types, so
-//! rows that fit one of them fit all, and can share a table in a frame.
+//! Numbers for the schemas of measurements. Measurements with the same number have the same fields of the same types,
+//! so rows that fit one of them fit all, and can share a table in a frame.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;

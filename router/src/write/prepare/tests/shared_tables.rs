@@ -46,8 +46,8 @@ fn nothing_is_shared_with_an_id_of_the_client_or_while_nodes_of_the_first_releas
     let text: String = (0..20).map(|n| format!("m{n} v=1 1\n")).collect();
     written(&rules, &cache, &text);
     assert_eq!(tables(&written(&Rules { by_number: false, ..rules.clone() }, &cache, &text)), (0, 20));
-    let mut map = Map::clone(&rules.map);
-    map.cluster_version = ClusterVersion::V0_1;
+    let old = v1::CatalogueUpdate { version: 7, cluster_version: ClusterVersion::V0_1.number(), ..<_>::default() };
+    let map = rules.map.updated(old).expect("a valid update");
     assert_eq!(tables(&written(&Rules { map: Arc::new(map), ..rules }, &cache, &text)), (0, 20));
 }
 
