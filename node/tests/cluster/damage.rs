@@ -1,6 +1,7 @@
 //! A replica with damaged files is detected at the start, and leaves service while its node stays. It is rebuilt from
 //! its own log, or replaced from its peers.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use meridian_node::{Config, StorageSettings};
 use meridian_proto::v1;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::nodes::{PATIENCE, anywhere, config, init, start, three, until};
+use crate::nodes::{PATIENCE, Running, anywhere, config, init, start, status, three, until};
 use crate::{count, write};
 
 /// Changes the last byte of a file, or changes it back.
@@ -56,6 +57,23 @@ async fn until_purged(env: &Env, http: &str) {
         }
         assert!(env.clock.now() < end, "nothing is purged: {page}");
         env.clock.sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Waits until both shards have committed a membership of three voters. A new replica votes before that, while the
+/// old voters still need a majority of their own.
+async fn until_three_vote(env: &Env, nodes: &[Running]) {
+    let end = env.clock.now() + PATIENCE;
+    let is_settled = |group: &&v1::GroupState| {
+        group.group != 0 && group.members.len() == 3 && group.members.iter().all(|member| member.votes)
+    };
+    let mut settled = BTreeSet::new();
+    while settled.len() < 2 {
+        for node in nodes {
+            settled.extend(status(env, &node.at.data).await.groups.iter().filter(is_settled).map(|group| group.group));
+        }
+        assert!(env.clock.now() < end, "only the shards {settled:?} have three voters");
+        env.clock.sleep(Duration::from_millis(20)).await;
     }
 }
 
@@ -110,6 +128,7 @@ async fn a_damaged_replica_is_replaced_from_its_peers() {
         s.groups.len() == 3 && s.groups.iter().all(replaced)
     });
     back.await;
+    until_three_vote(&env, &nodes).await;
     // Only two nodes are left. They have a majority only if the new replicas vote.
     nodes.remove(0).stop().await;
     assert_eq!(count(&env, &cluster).await, 20, "every point is there, from the new replica and one old one");
