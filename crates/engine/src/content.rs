@@ -5,8 +5,6 @@
 //! Also leaves out series numbers, which follow from the log and not from the content. So equal content has an equal
 //! hash.
 
-use std::sync::Arc;
-
 use meridian_types::{DatabaseId, TimeRange, Value};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -18,7 +16,7 @@ use crate::field_column::FieldColumn;
 use crate::merge::MergedRows;
 use crate::pushdown::Pushdown;
 use crate::read::{SeriesReader, Sources};
-use crate::series::Series;
+use crate::series_list::ViewedSeries;
 
 /// The logical content of an engine at one moment, ready to be hashed on another thread. While it lives, the files
 /// stay, and writes copy the open rows of series that are not hashed yet.
@@ -41,7 +39,7 @@ struct DatabaseContent {
 struct MeasurementContent {
     name: Box<str>,
     columns: Vec<(Box<str>, FieldColumn)>,
-    series: Vec<Arc<Series>>,
+    series: Vec<ViewedSeries>,
 }
 
 impl Engine {
@@ -50,7 +48,7 @@ impl Engine {
         let measurement = |(name, measurement): (&str, &Measurement)| MeasurementContent {
             name: name.into(),
             columns: measurement.columns().map(|(name, column)| (name.into(), column)).collect(),
-            series: measurement.postings().series().filter_map(|n| self.series[n.0 as usize].clone()).collect(),
+            series: measurement.postings().series().map(|number| self.series.view(number)).collect(),
         };
         let database = |(id, db): (&DatabaseId, &Database)| DatabaseContent {
             id: *id,
@@ -132,7 +130,7 @@ impl ContentHasher {
 
     fn rows(
         &mut self,
-        series: &Series,
+        series: &ViewedSeries,
         reader: &mut SeriesReader,
         columns: &[(Box<str>, FieldColumn)],
         range: TimeRange,

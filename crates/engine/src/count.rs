@@ -2,8 +2,6 @@
 //!
 //! Holds the times of one part of a series at most, because the rows to count may be all that there are.
 
-use std::sync::Arc;
-
 use meridian_query::Matcher;
 use meridian_types::{DatabaseId, TimeRange};
 
@@ -13,7 +11,7 @@ use crate::error::StoreError;
 use crate::parts::{occupied_range, split};
 use crate::pushdown::Pushdown;
 use crate::read::SeriesReader;
-use crate::series::{Series, tag_values};
+use crate::series_list::ViewedSeries;
 
 /// Rows whose times are in memory at once, about.
 const PART_ROWS: u64 = if cfg!(test) { 3 } else { 1 << 20 };
@@ -32,9 +30,9 @@ pub struct CountResult {
 /// A count that is not finished: the series to count, as of one moment. The caller may pause it.
 pub struct PendingCount {
     range: Option<TimeRange>,
-    series: std::vec::IntoIter<Arc<Series>>,
+    series: std::vec::IntoIter<ViewedSeries>,
     /// The current series, its parts that are not counted yet, and the number of rows counted before it.
-    open: Option<(Arc<Series>, std::vec::IntoIter<TimeRange>, u64)>,
+    open: Option<(ViewedSeries, std::vec::IntoIter<TimeRange>, u64)>,
     reader: SeriesReader,
     counted: CountResult,
 }
@@ -44,7 +42,7 @@ impl Engine {
     pub fn has_series(&self, database: DatabaseId, measurement: &str, matcher: &Matcher) -> bool {
         let found = self.databases.get(&database).and_then(|db| db.measurements.get(measurement));
         let matching = |postings: &crate::postings::Postings| {
-            !postings.matching(std::slice::from_ref(matcher), &tag_values(&self.series)).is_empty()
+            !postings.matching(std::slice::from_ref(matcher), &self.series.tag_values()).is_empty()
         };
         found.is_some_and(|measurement| matching(measurement.postings()))
     }
@@ -60,10 +58,10 @@ impl Engine {
         let db = self.databases.get(&database);
         let numbers = db
             .and_then(|db| db.measurements.get(measurement))
-            .map(|measurement| measurement.postings().matching(matchers, &tag_values(&self.series)));
+            .map(|measurement| measurement.postings().matching(matchers, &self.series.tag_values()));
         let range = self.visible_range(database, range);
         let sources = self.sources(database, range.unwrap_or(TimeRange::ALL));
-        let series = numbers.into_iter().flatten().filter_map(|number| self.series[number.0 as usize].clone());
+        let series = numbers.into_iter().flatten().map(|number| self.series.view(number));
         let series = series.collect::<Vec<_>>().into_iter();
         PendingCount { range, series, open: None, reader: sources.reader(), counted: CountResult::default() }
     }
@@ -105,7 +103,7 @@ impl CountResult {
 }
 
 /// Returns the times of a series' rows inside `range`, in order.
-fn times(reader: &mut SeriesReader, series: &Series, range: TimeRange) -> Result<Vec<i64>, StoreError> {
+fn times(reader: &mut SeriesReader, series: &ViewedSeries, range: TimeRange) -> Result<Vec<i64>, StoreError> {
     let parts = reader.read(series, range, Projection::Only(&[]), &Pushdown::default())?.rows;
     let mut times: Vec<i64> = parts.iter().flat_map(|part| part.rows(range).map(|(time, _)| time)).collect();
     times.sort(); // linear on parts that follow each other

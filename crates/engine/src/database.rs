@@ -1,6 +1,6 @@
-//! The schema of a database: its measurements, their columns, and the numbers of their series.
+//! A database in one shard: its measurements, their columns, and the numbers of their series.
 //!
-//! Holds no rows. Never shows the order of its hash table: series are always listed by number or by key.
+//! Never shows the order of its hash table: series are always listed by number or by key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,16 +12,21 @@ use smol_str::SmolStr;
 
 use crate::Stats;
 use crate::field_column::FieldColumn;
-use crate::identity::{MeasurementIdentity, SeriesIdentity};
+use crate::identity::MeasurementIdentity;
 use crate::layouts::{Layout, Layouts};
 use crate::manifest::DatabaseState;
 use crate::postings::{Postings, ShortHash};
-use crate::series::{Series, identity, tag_values};
+use crate::row_buffer::RowBuffer;
+use crate::series_list::SeriesList;
 
 #[derive(Debug, Default)]
 pub(crate) struct Database {
     pub(crate) measurements: Measurements,
-    /// Counts only what is in the memtable.
+    /// Series that were written to since the last flush began.
+    pub(crate) memtable_series: Vec<SeriesNumber>,
+    /// The rows of those that have only a few.
+    pub(crate) buffer: RowBuffer,
+    /// Counts only what is in the memtable, without the bytes of `buffer`.
     pub(crate) stats: Stats,
     /// Rows before this time are expired.
     pub(crate) cutoff: Option<Timestamp>,
@@ -118,25 +123,26 @@ impl Measurements {
         self.all[index].add_column(name, field_type)
     }
 
-    /// Adds the series that comes behind all `series` of the engine, and counts it. Returns its identity. Database and
-    /// name are those of the measurement at `index`.
+    /// Adds a series behind all `series` of the engine, and counts it. Returns its number. Database and name are those
+    /// of the measurement at `index`.
     pub(crate) fn insert(
         &mut self,
         (index, database, name): (usize, DatabaseId, &str),
         (key, hash): (&SeriesKey, ShortHash),
-        series: &[Option<Arc<Series>>],
+        series: &mut SeriesList,
         stats: &mut Stats,
-    ) -> SeriesIdentity {
+    ) -> SeriesNumber {
         let Measurement { numbers, postings, identity, .. } = &mut self.all[index];
-        let number = SeriesNumber(series.len() as u32); // callers have checked that there is room
+        let number = series.next_number();
         numbers.insert_unique(hash.whole(), (hash, number), |(of, _)| of.whole());
-        let measurement = Arc::clone(identity.get_or_insert_with(|| {
+        let measurement = identity.get_or_insert_with(|| {
             self.by_number.insert(number, index as u32); // measurements come with series, which have such numbers
             Arc::new(MeasurementIdentity { database, name: name.into(), number, dictionary: Default::default() })
-        }));
-        let (packed_key, bytes) = postings.insert((number, key), &measurement.dictionary, &tag_values(series));
+        });
+        let (packed_key, bytes) = postings.insert((number, key), &measurement.dictionary, &series.tag_values());
         stats.add_series(packed_key.len() + bytes);
-        SeriesIdentity { number, packed_key, measurement }
+        series.push(measurement, key, &packed_key);
+        number
     }
 
     /// Returns all measurements with their names, in order of these.
@@ -157,7 +163,7 @@ pub(crate) struct Measurement {
     /// Types of the columns, by column number.
     types: Vec<FieldType>,
     hasher: MapHasher,
-    /// Series numbers by the hash of the series key. The keys themselves are in the series.
+    /// Series numbers by the hash of the series key. The keys themselves are in the list of series.
     numbers: HashTable<(ShortHash, SeriesNumber)>,
     postings: Postings,
     /// `None` until the measurement has a series.
@@ -207,9 +213,9 @@ impl Measurement {
 
     /// Returns the number of the series with this key, or else the hash with which it can be added. `series` are all of
     /// the engine.
-    pub(crate) fn find(&self, key: &SeriesKey, series: &[Option<Arc<Series>>]) -> Result<SeriesNumber, ShortHash> {
+    pub(crate) fn find(&self, key: &SeriesKey, series: &SeriesList) -> Result<SeriesNumber, ShortHash> {
         let hash = ShortHash::of(self.hasher, key);
-        let is_it = |(of, number): &(ShortHash, SeriesNumber)| *of == hash && identity(series, *number).has_key(key);
+        let is_it = |(of, number): &(ShortHash, SeriesNumber)| *of == hash && series.identity(*number).has_key(key);
         self.numbers.find(hash.whole(), is_it).map(|(_, number)| *number).ok_or(hash)
     }
 

@@ -1,17 +1,19 @@
 //! The state of an engine: the databases of a shard, all series by number, and the files in use.
 //!
-//! Never looks into rows, which is up to `Series`.
+//! Never looks into rows, which is up to `MemtableRows`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_query::Selection;
-use meridian_types::{DatabaseId, MapHasher, Mutant, SeriesNumber, Timestamp};
+use meridian_types::{DatabaseId, MapHasher, Mutant, Timestamp};
 
 use crate::Stats;
 use crate::database::Database;
 use crate::frozen::FrozenMemtable;
-use crate::series::{Series, SeriesLookup, tag_values};
+use crate::memtable::MemtableRows;
+use crate::series_list::SeriesList;
+use crate::size::Size;
 use crate::store::Store;
 use crate::tombstone::Tombstone;
 
@@ -28,12 +30,8 @@ pub struct Engine {
     pub(crate) tail_rows_max: usize,
     pub(crate) databases: BTreeMap<DatabaseId, Database>,
     pub(crate) dropped: BTreeSet<DatabaseId>,
-    /// All series of all databases, by number. A dropped series leaves `None`, because numbers are never reused. Views
-    /// share the series that they read. A write copies the open rows of a series only while a view holds it.
-    pub(crate) series: Vec<Option<Arc<Series>>>,
-    pub(crate) series_lookup: SeriesLookup,
-    /// Series that have rows in the memtable. Some may be dropped.
-    pub(crate) memtable_series: Vec<SeriesNumber>,
+    /// The series of all databases.
+    pub(crate) series: SeriesList,
     /// Deletes that still hide rows of blocks, or of the frozen memtable.
     pub(crate) tombstones: Vec<Tombstone>,
     /// The memtable that is being flushed.
@@ -56,9 +54,7 @@ impl Engine {
             tail_rows_max: TAIL_ROWS_MAX,
             databases: BTreeMap::new(),
             dropped: BTreeSet::new(),
-            series: Vec::new(),
-            series_lookup: SeriesLookup::default(),
-            memtable_series: Vec::new(),
+            series: SeriesList::default(),
             tombstones: Vec::new(),
             frozen: None,
             series_in_files: 0,
@@ -79,9 +75,10 @@ impl Engine {
         self.dropped.insert(database);
         self.tombstones.retain(|tombstone| tombstone.database != database);
         let gone = self.databases.remove(&database).unwrap_or_default();
-        for number in gone.measurements.values().flat_map(|m| m.postings().series()) {
-            self.series[number.0 as usize] = None;
+        for number in gone.memtable_series {
+            self.series.rows[number.0 as usize] = MemtableRows::NONE;
         }
+        self.series.keys.remove(database);
     }
 
     /// True if the database was dropped. It has no points, and never will have any.
@@ -95,18 +92,16 @@ impl Engine {
     pub fn delete(&mut self, index: u64, database: DatabaseId, selection: Selection) {
         let Some(db) = self.databases.get_mut(&database) else { return };
         for (_, measurement) in db.measurements.iter().filter(|(name, _)| selection.is_of(name)) {
-            for number in measurement.postings().matching(&selection.matchers, &tag_values(&self.series)) {
-                let Some(series) = self.series[number.0 as usize].as_mut() else { continue };
-                if series.overlaps(selection.range) {
-                    let before = series.size();
-                    Arc::make_mut(series).remove(selection.range);
-                    db.stats.replace(before, series.size());
+            let matching = measurement.postings().matching(&selection.matchers, &self.series.tag_values());
+            for number in matching {
+                let rows = &mut self.series.rows[number.0 as usize];
+                if rows.overlaps(&db.buffer, selection.range) {
+                    let before = rows.size();
+                    rows.make_own(number, &db.buffer).remove(selection.range);
+                    db.stats.replace(before, rows.size());
                 }
             }
         }
-        // An emptied series is added again when it gets rows again.
-        self.memtable_series
-            .retain(|number| self.series[number.0 as usize].as_ref().is_some_and(|series| !series.is_empty()));
         let tombstone = Tombstone { database, index, selection: Arc::new(selection) };
         let waits = self.frozen.is_some()
             || self.store.iter().flat_map(|store| &store.manifest.blocks).any(|block| tombstone.concerns(block));
@@ -127,11 +122,9 @@ impl Engine {
     /// Returns how much the engine holds, over all databases.
     pub fn stats(&self) -> Stats {
         let mut stats: Stats = self.databases.values().map(|d| d.stats).sum();
-        if let Some(frozen) = &self.frozen {
-            stats.points += frozen.size.points;
-            stats.bytes += frozen.size.bytes;
-            stats.row_bytes += frozen.size.bytes;
-        }
+        let buffers = Size { points: 0, bytes: self.databases.values().map(|db| db.buffer.bytes()).sum() };
+        let frozen = self.frozen.as_ref().map(|frozen| frozen.size).unwrap_or_default();
+        stats.replace(Size::default(), buffers + frozen);
         if let Some(store) = &self.store {
             let blocks = &store.manifest.blocks;
             stats.points += blocks.iter().map(|block| block.meta.points).sum::<u64>();

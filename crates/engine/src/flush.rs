@@ -4,7 +4,7 @@
 //! If the job fails, the frozen memtable stays and the next flush writes it again: its rows are nowhere else but in
 //! memory and in the log.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::collections::{BTreeMap, btree_map};
 use std::sync::Arc;
 
 use meridian_env::File;
@@ -14,13 +14,12 @@ use crate::Engine;
 use crate::block::{BlockWriter, ChunkInput};
 use crate::chunk::contains;
 use crate::error::StoreError;
-use crate::frozen::FrozenMemtable;
+use crate::frozen::{FrozenMemtable, FrozenRows};
 use crate::manifest::{BlockRecord, Manifest, SeriesTableRecord, TombstoneState};
 use crate::read::after_cutoff;
 use crate::rechunk::{ChunkLimits, SealedPart, rechunk};
 use crate::sealed_chunk::SealedChunk;
-use crate::series::Series;
-use crate::series_table::{SeriesRecord, SeriesTable};
+use crate::series_table::SeriesTable;
 use crate::small_series::SmallSeries;
 use crate::store::{ShardDir, Store, StoredBlock, block_name, series_table_name};
 use crate::task::{Outcome, Task, TaskOutput};
@@ -66,7 +65,7 @@ impl Engine {
         store.series_tables.extend(new_series_table);
         store.replace(manifest, new_blocks);
         let frozen = self.frozen.take().expect("a flush ends once, and the frozen memtable stays until then");
-        self.series_in_files = frozen.next_series;
+        self.series_in_files = frozen.new_series.end;
         let manifest = &store.manifest;
         let is_needed = |tombstone: &Tombstone| {
             tombstone.index > frozen.last_entry || manifest.tombstones.iter().any(|kept| kept.index == tombstone.index)
@@ -106,16 +105,8 @@ fn write(dir: &ShardDir, base: &Manifest, frozen: &FrozenMemtable) -> Result<Out
 fn flush(files: &mut NewFiles<'_>, base: &Manifest, frozen: &FrozenMemtable) -> Result<FlushOutput, StoreError> {
     let dir = files.dir;
     let mut new_blocks = Vec::new();
-    let mut by_database: BTreeMap<DatabaseId, Vec<&Series>> = BTreeMap::new();
-    for series in &frozen.series {
-        by_database.entry(series.identity().measurement.database).or_default().push(series);
-    }
-    let none = SmallSeries::default();
-    let databases: BTreeSet<DatabaseId> = by_database.keys().chain(frozen.small_series.keys()).copied().collect();
-    for database in databases {
-        let series = by_database.remove(&database).unwrap_or_default();
-        let small_series = frozen.small_series.get(&database).unwrap_or(&none);
-        new_blocks.extend(files.write_blocks(database, &series, small_series, base.applied + 1, frozen)?);
+    for (database, rows) in &frozen.rows {
+        new_blocks.extend(files.write_blocks(*database, rows, base.applied + 1, frozen)?);
     }
     let (new_series_table, kept_series_tables) = files.write_series_table(base, frozen)?;
     let mut blocks = kept_blocks(base, frozen);
@@ -129,7 +120,7 @@ fn flush(files: &mut NewFiles<'_>, base: &Manifest, frozen: &FrozenMemtable) -> 
         state: frozen.flush_point.state.clone(),
         databases: frozen.databases.clone(),
         dropped: frozen.dropped.clone(),
-        next_series: frozen.next_series,
+        next_series: frozen.new_series.end,
         tombstones: needed_tombstones(&frozen.tombstones, &blocks),
         series_tables,
         blocks,
@@ -218,24 +209,28 @@ impl<'a> NewFiles<'a> {
     fn write_blocks(
         &mut self,
         database: DatabaseId,
-        all: &[&Series],
-        small_series: &SmallSeries,
+        rows: &FrozenRows,
         first_entry: u64,
         frozen: &FrozenMemtable,
     ) -> Result<Vec<Arc<StoredBlock>>, StoreError> {
         let Some(range) = after_cutoff(frozen.cutoff(database), TimeRange::ALL) else { return Ok(Vec::new()) };
-        let spans = all.iter().filter_map(|series| series.span()).chain(small_series.span());
-        let Some((min, max)) = spans.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) else { return Ok(Vec::new()) };
+        let Some((min, max)) = rows.span() else { return Ok(Vec::new()) };
         let partition = partition_length(frozen.partitions[&database], min.max(range.start().nanos()), max);
         let limits = ChunkLimits { rows_max: frozen.rows_max, partition };
         let (recent, writers) = (limits.partition_of(min), BTreeMap::new());
         let mut writer = PartitionedWriter { files: self, database, range, limits, recent, frozen, writers };
-        let mut next_small = 0;
-        for series in all {
-            next_small = writer.add_small_series(small_series, next_small, Some(series.number()))?;
-            writer.add_series(series.identity().numbers(), series.sealed(range))?;
+        let mut small_series = SmallSeries::default();
+        for series in &rows.series {
+            let is_small = small_series.add(series, &rows.buffer);
+            if !is_small || small_series.is_full() {
+                writer.add_small_series(&small_series)?;
+                small_series.clear();
+            }
+            if !is_small {
+                writer.add_series((series.measurement, series.number), series.rows.sealed(&rows.buffer, range))?;
+            }
         }
-        writer.add_small_series(small_series, next_small, None)?;
+        writer.add_small_series(&small_series)?;
         let writers = writer.writers;
         let record = |meta| BlockRecord { meta, first: first_entry, last: frozen.last_entry, clean: 0, partition };
         writers.into_values().map(|writer| self.finish_block(writer, record)).collect()
@@ -249,8 +244,7 @@ impl<'a> NewFiles<'a> {
         base: &Manifest,
         frozen: &FrozenMemtable,
     ) -> Result<(NewSeriesTable, usize), StoreError> {
-        let mut table = SeriesTable::default();
-        frozen.new_series.iter().for_each(|series| table.push_identity(series));
+        let mut table = SeriesTable::of(frozen.keys.range(frozen.new_series.clone()));
         if table.is_empty() {
             return Ok((None, base.series_tables.len()));
         }
@@ -260,14 +254,8 @@ impl<'a> NewFiles<'a> {
             bytes += record.bytes;
             kept -= 1;
         }
-        if kept < base.series_tables.len() {
-            let mut merged = SeriesTable::default();
-            for record in &base.series_tables[kept..] {
-                let stays = |series: &&SeriesRecord| !frozen.dropped.contains(&series.database);
-                self.dir.read_series_table(record)?.iter().filter(stays).for_each(|series| merged.push(series));
-            }
-            frozen.new_series.iter().for_each(|series| merged.push_identity(series));
-            table = merged;
+        if let Some(oldest) = base.series_tables.get(kept) {
+            table = SeriesTable::of(frozen.keys.range(oldest.first.0..frozen.new_series.end));
         }
         let number = self.next_number();
         let record = table.write(&*self.dir.disk, &self.dir.temporary_file(number), number)?;
@@ -309,22 +297,13 @@ impl PartitionedWriter<'_, '_> {
         Ok(())
     }
 
-    /// Writes the small series from `index` on whose numbers are below `before`. Returns the index of the first one
-    /// that is not written.
-    fn add_small_series(
-        &mut self,
-        small_series: &SmallSeries,
-        mut index: usize,
-        before: Option<SeriesNumber>,
-    ) -> Result<usize, StoreError> {
-        let (frozen, range) = (self.frozen, self.range);
+    /// Writes small series, as many at once as possible.
+    fn add_small_series(&mut self, small_series: &SmallSeries) -> Result<(), StoreError> {
+        let (frozen, range, mut index) = (self.frozen, self.range, 0);
         while index < small_series.len() {
             let series = small_series.get(index);
             let ((number, _), (first, last)) = (series.series_range(), series.span());
             let measurement = series.measurement();
-            if before.is_some_and(|before| before <= number) {
-                break;
-            }
             let partition = self.partition_of(first);
             if !contains(range, first) || !contains(range, last) || partition != self.partition_of(last) {
                 self.add_series((measurement, number), vec![SealedChunk::Columns(Arc::new(series.chunk()))])?;
@@ -333,9 +312,8 @@ impl PartitionedWriter<'_, '_> {
             }
             let io = |error| StoreError::io("writing a block", &error);
             let room = self.writer(partition)?.room_for_small_series(measurement).map_err(io)?;
-            let group = small_series.group(index, room, |number, (first, last)| {
-                before.is_none_or(|before| number < before)
-                    && contains(range, first)
+            let group = small_series.group(index, room, |(first, last)| {
+                contains(range, first)
                     && contains(range, last)
                     && partition == self.partition_of(first)
                     && partition == self.partition_of(last)
@@ -343,7 +321,7 @@ impl PartitionedWriter<'_, '_> {
             self.writer(partition)?.add_small_series(&group, &frozen.types[&measurement]);
             index += group.series_count();
         }
-        Ok(index)
+        Ok(())
     }
 
     fn partition_of(&mut self, time: i64) -> i64 {

@@ -3,19 +3,19 @@
 //!
 //! Never changes once it is made, because queries read it until its blocks are in use.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use meridian_types::{DatabaseId, FieldType, Mutant, SeriesNumber, Timestamp};
 
 use crate::Engine;
 use crate::flush::FlushPoint;
-use crate::identity::SeriesIdentity;
+use crate::key_pages::KeyPages;
 use crate::manifest::DatabaseState;
-use crate::series::Series;
+use crate::memtable::MemtableRows;
+use crate::row_buffer::RowBuffer;
 use crate::size::Size;
-use crate::small_series::SmallSeries;
 use crate::tombstone::Tombstone;
 
 /// The memtable and the replicated state after the entry `last_entry`. Wide because it is the whole state at one
@@ -23,18 +23,16 @@ use crate::tombstone::Tombstone;
 #[derive(Debug)]
 pub(crate) struct FrozenMemtable {
     pub(crate) last_entry: u64,
-    /// Series with rows, by number, without the small ones.
-    pub(crate) series: Vec<Series>,
-    pub(crate) small_series: BTreeMap<DatabaseId, SmallSeries>,
+    /// Has only databases that were written to.
+    pub(crate) rows: BTreeMap<DatabaseId, FrozenRows>,
     pub(crate) size: Size,
     pub(crate) flush_point: FlushPoint,
     pub(crate) databases: BTreeMap<DatabaseId, DatabaseState>,
     pub(crate) dropped: BTreeSet<DatabaseId>,
     pub(crate) tombstones: Vec<Tombstone>,
-    /// Series that are in no series table on disk yet.
-    pub(crate) new_series: Vec<Arc<SeriesIdentity>>,
-    /// The number that the next series gets.
-    pub(crate) next_series: u32,
+    pub(crate) keys: KeyPages,
+    /// Numbers of the series that are in no series table on disk yet. The next series gets the one at the end.
+    pub(crate) new_series: Range<u32>,
     /// Column types of each measurement, by the measurement's number.
     pub(crate) types: BTreeMap<SeriesNumber, Arc<[FieldType]>>,
     /// Length of the time partitions of each database, in nanoseconds.
@@ -43,67 +41,59 @@ pub(crate) struct FrozenMemtable {
     pub(crate) rows_max: usize,
 }
 
-/// The small series of one database while the memtable is frozen, and the size of all rows taken from the database.
-type FrozenDatabase = (DatabaseId, SmallSeries, Size);
+/// The frozen rows of one database.
+#[derive(Debug)]
+pub(crate) struct FrozenRows {
+    /// By number.
+    pub(crate) series: Vec<FrozenSeries>,
+    pub(crate) buffer: RowBuffer,
+}
+
+/// The frozen rows of one series.
+#[derive(Debug)]
+pub(crate) struct FrozenSeries {
+    /// The number of the measurement.
+    pub(crate) measurement: SeriesNumber,
+    pub(crate) number: SeriesNumber,
+    pub(crate) rows: MemtableRows,
+}
 
 impl Engine {
-    /// Takes all rows out of the memtable, which is empty afterwards.
+    /// Takes all rows out of the memtable, which is empty afterwards. Copies no rows.
     pub(crate) fn freeze_memtable(
         &mut self,
         flush_point: FlushPoint,
         partition: impl Fn(DatabaseId) -> i64,
     ) -> FrozenMemtable {
-        let mut numbers = std::mem::take(&mut self.memtable_series);
-        numbers.sort(); // stable, because series that were filled in order are sorted in no time
-        let mut expected = numbers.len();
-        let (mut series, mut databases) = (Vec::new(), Vec::new());
-        // Remembers where the database of the last measurement is. Series of one measurement mostly follow each other,
-        // and looking up the identity of each series would take as long as everything else here.
-        let mut recent = (SeriesNumber(u32::MAX), 0);
-        for number in numbers {
-            let Some(slot) = self.series[number.0 as usize].as_mut() else { continue };
-            let measurement = self.series_lookup.measurements[number.0 as usize];
-            if recent.0 != measurement {
-                let database = slot.identity().measurement.database;
-                recent = (measurement, find_or_add(&mut databases, database, std::mem::take(&mut expected)));
+        let (mut rows, mut size) = (BTreeMap::new(), Size::default());
+        for (id, db) in self.databases.iter_mut().filter(|(_, db)| !db.memtable_series.is_empty()) {
+            let mut numbers = std::mem::take(&mut db.memtable_series);
+            numbers.sort(); // stable, because series that were filled in order are sorted in no time
+            let take = |number: SeriesNumber| FrozenSeries {
+                measurement: self.series.measurements[number.0 as usize],
+                number,
+                rows: self.series.rows[number.0 as usize].take(),
+            };
+            let mut series: Vec<FrozenSeries> = numbers.into_iter().map(take).collect();
+            if Mutant::LoseFlushTail.is_planted() {
+                series.pop();
             }
-            let (_, small_series, size) = &mut databases[recent.1];
-            *size = *size + slot.size();
-            match Arc::get_mut(slot) {
-                Some(unshared) => {
-                    if !small_series.take((measurement, number), unshared) {
-                        series.push(unshared.take_rows());
-                    }
-                }
-                // A view still reads this series, and keeps its rows.
-                None => {
-                    let emptied = Arc::new(Series::new(Arc::clone(slot.identity())));
-                    series.push(std::mem::replace(slot, emptied).as_ref().clone());
-                }
-            }
+            let taken = Size { points: db.stats.points, bytes: db.stats.row_bytes };
+            db.stats.replace(taken, Size::default());
+            size = size + taken + Size { points: 0, bytes: db.buffer.bytes() };
+            rows.insert(*id, FrozenRows { series, buffer: std::mem::take(&mut db.buffer) });
         }
-        for (database, _, size) in &databases {
-            if let Some(db) = self.databases.get_mut(database) {
-                db.stats.replace(*size, Size::default());
-            }
-        }
-        let size = databases.iter().fold(Size::default(), |sum, (.., size)| sum + *size);
-        if Mutant::LoseFlushTail.is_planted() && series.pop().is_none() {
-            databases.iter_mut().for_each(|(_, small_series, _)| small_series.pop());
-        }
-        let new_series = self.series[self.series_in_files as usize..].iter().flatten();
         let measurements = self.databases.values().flat_map(|db| db.measurements.values());
         FrozenMemtable {
             last_entry: flush_point.index,
-            series,
-            small_series: databases.into_iter().map(|(database, small_series, _)| (database, small_series)).collect(),
+            rows,
             size,
             flush_point,
             databases: self.databases.iter().map(|(id, db)| (*id, db.state())).collect(),
             dropped: self.dropped.clone(),
             tombstones: self.tombstones.clone(),
-            new_series: new_series.map(|series| Arc::clone(series.identity())).collect(),
-            next_series: self.series.len() as u32,
+            keys: self.series.keys.clone(),
+            new_series: self.series_in_files..self.series.next_number().0,
             types: measurements.filter_map(|m| Some((m.identity()?.number, m.types().into()))).collect(),
             partitions: self.databases.keys().map(|id| (*id, partition(*id).max(1))).collect(),
             rows_max: self.chunk_rows_max,
@@ -111,25 +101,28 @@ impl Engine {
     }
 }
 
-/// Returns the index of a database in `databases`. Adds the database if absent, with room for `expected` small series.
-fn find_or_add(databases: &mut Vec<FrozenDatabase>, database: DatabaseId, expected: usize) -> usize {
-    databases.iter().position(|(id, ..)| *id == database).unwrap_or_else(|| {
-        databases.push((database, SmallSeries::with_capacity(expected), Size::default()));
-        databases.len() - 1
-    })
-}
-
 impl FrozenMemtable {
-    /// Returns the frozen rows of a series.
-    pub(crate) fn series(&self, identity: &Arc<SeriesIdentity>) -> Option<Cow<'_, Series>> {
-        let index = self.series.binary_search_by_key(&identity.number, Series::number);
-        let small = || self.small_series.get(&identity.measurement.database)?.series(identity).map(Cow::Owned);
-        index.ok().and_then(|index| self.series.get(index)).map(Cow::Borrowed).or_else(small)
+    /// Returns the frozen rows of a series, with the buffer of its database.
+    pub(crate) fn series(&self, database: DatabaseId, number: SeriesNumber) -> Option<(&MemtableRows, &RowBuffer)> {
+        let FrozenRows { series, buffer } = self.rows.get(&database)?;
+        let index = series.binary_search_by_key(&number, |series| series.number).ok()?;
+        Some((&series[index].rows, buffer))
     }
 
     /// Returns the retention cutoff of a database: earlier rows are expired.
     pub(crate) fn cutoff(&self, database: DatabaseId) -> Option<Timestamp> {
         let nanos = self.databases.get(&database)?.cutoff?;
         Timestamp::new(nanos).ok()
+    }
+}
+
+impl FrozenRows {
+    /// Returns times between which all rows are, if there may be any.
+    pub(crate) fn span(&self) -> Option<(i64, i64)> {
+        let own = self.series.iter().filter_map(|series| match &series.rows {
+            MemtableRows::Own(series) => series.span(),
+            _ => None,
+        });
+        own.chain(self.buffer.span()).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
     }
 }

@@ -1,10 +1,8 @@
-//! Identities of measurements and series: given once, never changed, and shared with views and background jobs.
-
-use std::sync::Arc;
+//! Identities of measurements and series: given once, and never changed.
 
 use meridian_types::{DatabaseId, EncodedTag, SeriesKey, SeriesNumber};
 
-use crate::packed_key::{PackedKey, TagDictionary};
+use crate::packed_key::{self, TagDictionary};
 
 /// The identity of a measurement.
 #[derive(Debug)]
@@ -17,38 +15,33 @@ pub(crate) struct MeasurementIdentity {
     pub(crate) dictionary: TagDictionary,
 }
 
-/// The identity of a series.
-#[derive(Debug)]
-pub(crate) struct SeriesIdentity {
+/// The identity of a series, borrowed from the page that has its key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SeriesIdentity<'k> {
     pub(crate) number: SeriesNumber,
+    pub(crate) measurement: &'k MeasurementIdentity,
     /// Packed with the dictionary of the measurement.
-    pub(crate) packed_key: PackedKey,
-    pub(crate) measurement: Arc<MeasurementIdentity>,
+    pub(crate) packed_key: &'k [u8],
 }
 
-impl SeriesIdentity {
-    /// Returns the numbers of the measurement and of the series.
-    pub(crate) fn numbers(&self) -> (SeriesNumber, SeriesNumber) {
-        (self.measurement.number, self.number)
-    }
-
+impl<'k> SeriesIdentity<'k> {
     /// Returns the tags in the order of their names.
-    pub(crate) fn tags(&self) -> impl Iterator<Item = EncodedTag<'_>> + Clone {
-        self.packed_key.tags(&self.measurement.dictionary)
+    pub(crate) fn tags(self) -> impl Iterator<Item = EncodedTag<'k>> + Clone {
+        packed_key::tags(self.packed_key, &self.measurement.dictionary)
     }
 
     /// Returns the value of a tag. A missing tag counts as the empty string.
-    pub(crate) fn tag(&self, name: &str) -> &str {
+    pub(crate) fn tag(self, name: &str) -> &'k str {
         self.tags().find(|tag| tag.is_named(name)).map_or("", EncodedTag::value)
     }
 
     /// Unpacks the key.
-    pub(crate) fn key(&self) -> SeriesKey {
+    pub(crate) fn key(self) -> SeriesKey {
         SeriesKey::from_encoded_tags(self.tags())
     }
 
     /// True if this is the key of the series.
-    pub(crate) fn has_key(&self, key: &SeriesKey) -> bool {
+    pub(crate) fn has_key(self, key: &SeriesKey) -> bool {
         let rest = self.tags().try_fold(key.as_bytes(), |rest, tag| rest.strip_prefix(tag.as_bytes()));
         rest.is_some_and(<[u8]>::is_empty)
     }

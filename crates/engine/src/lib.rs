@@ -9,10 +9,11 @@
 //! Writes go through the modules in this order:
 //!
 //! - `write` checks a frame and applies it.
-//! - `database` knows the measurements, their columns and their series, and `postings` finds series by their tags.
-//! - `rows` lays out the rows of a frame, and the `tail` of a `series` appends them.
+//! - `database` knows the measurements and their columns, and `postings` finds series by their tags.
+//! - `series_list` has all series by number, and `key_pages` their keys.
+//! - `rows` lays out the rows of a frame. In the `memtable` they go to a `row_buffer`, or to the `tail` of a `series`.
 //! - `chunk` sorts the rows of a full tail into columns, and a `sealed_chunk` never changes again.
-//! - `frozen` is the memtable at the moment of a flush. `small_series` has its rows of series with only a few.
+//! - `frozen` is the memtable at the moment of a flush. `small_series` packs its series with only a few rows.
 //! - `flush` writes the frozen memtable to `block` files, and `compact` merges these. Both form new chunks with
 //!   `rechunk`.
 //!
@@ -47,8 +48,10 @@ mod frozen;
 pub mod fuzz;
 mod identity;
 mod inspect;
+mod key_pages;
 mod layouts;
 mod manifest;
+mod memtable;
 mod merge;
 mod names;
 mod packed_key;
@@ -57,9 +60,11 @@ mod postings;
 mod pushdown;
 mod read;
 mod rechunk;
+mod row_buffer;
 mod rows;
 mod sealed_chunk;
 mod series;
+mod series_list;
 mod series_table;
 mod shared_table;
 mod size;

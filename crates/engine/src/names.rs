@@ -7,7 +7,6 @@ use meridian_types::{DatabaseId, EncodedTag};
 
 use crate::Engine;
 use crate::identity::SeriesIdentity;
-use crate::series::tag_values;
 
 /// Kind of names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,7 +31,7 @@ impl Engine {
             && !self.sources(database, range).is_empty()
         {
             // Files may have rows of every series, so the index alone answers.
-            let mut texts = measurement.postings().values(tag, tag_values(&self.series));
+            let mut texts = measurement.postings().values(tag, self.series.tag_values());
             texts.sort_unstable();
             return texts.into_iter().map(str::to_owned).collect();
         }
@@ -57,7 +56,7 @@ fn sorted<'k>(names: impl Iterator<Item = &'k str>) -> Vec<String> {
     names.collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
 }
 
-fn in_line_protocol(series: &SeriesIdentity) -> String {
+fn in_line_protocol(series: SeriesIdentity<'_>) -> String {
     let mut text = String::new();
     for tag in series.tags() {
         for (sign, part) in [(',', tag.name()), ('=', tag.value())] {

@@ -17,7 +17,6 @@ use crate::database::Database;
 use crate::error::StoreError;
 use crate::flush::FlushPoint;
 use crate::manifest::{self, DatabaseState, Manifest};
-use crate::series::Series;
 use crate::series_table::SeriesRecord;
 use crate::store::{MANIFEST, ShardDir, block_name, series_table_name};
 use crate::task::{Outcome, Task, TaskOutput};
@@ -93,7 +92,7 @@ impl Engine {
                 engine.restore_series(series, manifest.next_series)?;
             }
         }
-        engine.skip_series_to(manifest.next_series);
+        engine.series.skip_to(manifest.next_series);
         engine.series_in_files = manifest.next_series;
         let tombstones = manifest.tombstones.iter();
         engine.tombstones =
@@ -105,13 +104,13 @@ impl Engine {
     fn restore_series(&mut self, record: SeriesRecord, next: u32) -> Result<(), StoreError> {
         let number = record.number;
         let damaged = |what: &str| StoreError::Damaged(format!("the series table: series {number} {what}"));
-        if number.0 >= next || (number.0 as usize) < self.series.len() {
+        if number.0 >= next || number < self.series.next_number() {
             return Err(damaged("is out of order"));
         }
-        self.skip_series_to(number.0);
+        self.series.skip_to(number.0);
         let Some(db) = self.databases.get_mut(&record.database) else {
             // The database was dropped after the file was written.
-            self.skip_series_to(number.0 + 1);
+            self.series.skip_to(number.0 + 1);
             return Ok(());
         };
         let index = db.measurements.index_of(&record.measurement);
@@ -119,16 +118,8 @@ impl Engine {
         let hash = db.measurements.at(index).find(&record.key, &self.series).err();
         let hash = hash.ok_or_else(|| damaged("has the key of another one"))?;
         let measurement = (index, record.database, &*record.measurement);
-        let identity = db.measurements.insert(measurement, (&record.key, hash), &self.series, &mut db.stats);
-        self.series_lookup.push(&identity, &record.key);
-        self.series.push(Some(Arc::new(Series::new(Arc::new(identity)))));
+        db.measurements.insert(measurement, (&record.key, hash), &mut self.series, &mut db.stats);
         Ok(())
-    }
-
-    /// Marks the series from the next one to `number`, exclusive, as gone.
-    fn skip_series_to(&mut self, number: u32) {
-        self.series.resize(number as usize, None);
-        self.series_lookup.skip_to(number);
     }
 
     /// Returns the entry up to which everything is in files, and what the owner stored with it. Returns `None` before

@@ -53,41 +53,32 @@ fn position(index: usize) -> (usize, usize) {
     (page, index + FIRST_PAGE_ENTRIES - (FIRST_PAGE_ENTRIES << page))
 }
 
-/// The tags of one series, some of them as codes of a dictionary.
-#[derive(Debug)]
-pub(crate) struct PackedKey(Box<[u8]>);
-
-impl PackedKey {
-    /// Packs tags in the order of their key, each with its code if it has one.
-    pub(crate) fn of(tags: &[(EncodedTag<'_>, Option<TagCode>)]) -> Self {
-        let whole = tags.iter().filter(|(_, code)| code.is_none()).map(|(tag, _)| tag.as_bytes().len());
-        let mut bytes = Vec::with_capacity(2 * tags.len() + whole.sum::<usize>());
-        for (tag, code) in tags {
-            bytes.extend_from_slice(&code.map_or(0, TagCode::get).to_le_bytes());
-            if code.is_none() {
-                bytes.extend_from_slice(tag.as_bytes());
-            }
+/// Packs tags in the order of their key, each with its code if it has one.
+pub(crate) fn pack(tags: &[(EncodedTag<'_>, Option<TagCode>)]) -> Vec<u8> {
+    let whole = tags.iter().filter(|(_, code)| code.is_none()).map(|(tag, _)| tag.as_bytes().len());
+    let mut bytes = Vec::with_capacity(2 * tags.len() + whole.sum::<usize>());
+    for (tag, code) in tags {
+        bytes.extend_from_slice(&code.map_or(0, TagCode::get).to_le_bytes());
+        if code.is_none() {
+            bytes.extend_from_slice(tag.as_bytes());
         }
-        Self(bytes.into())
     }
+    bytes
+}
 
-    /// Returns the number of its bytes.
-    pub(crate) fn len(&self) -> usize {
-        self.0.len()
-    }
-
-    /// Returns the tags in order. `dictionary` is the one that gave the codes.
-    pub(crate) fn tags<'a>(&'a self, dictionary: &'a TagDictionary) -> impl Iterator<Item = EncodedTag<'a>> + Clone {
-        let mut rest = &*self.0;
-        std::iter::from_fn(move || {
-            let code;
-            (code, rest) = rest.split_first_chunk()?;
-            match TagCode::new(u16::from_le_bytes(*code)) {
-                Some(code) => Some(dictionary.get(code).expect("a tag has its entry before a key has its code")),
-                None => EncodedTag::take(&mut rest),
-            }
-        })
-    }
+/// Returns the tags of a packed key in order. `dictionary` is the one that gave the codes.
+pub(crate) fn tags<'a>(
+    mut key: &'a [u8],
+    dictionary: &'a TagDictionary,
+) -> impl Iterator<Item = EncodedTag<'a>> + Clone {
+    std::iter::from_fn(move || {
+        let code;
+        (code, key) = key.split_first_chunk()?;
+        match TagCode::new(u16::from_le_bytes(*code)) {
+            Some(code) => Some(dictionary.get(code).expect("a tag has its entry before a key has its code")),
+            None => EncodedTag::take(&mut key),
+        }
+    })
 }
 
 #[cfg(test)]
@@ -102,18 +93,18 @@ mod tests {
         let key = |number: usize| {
             SeriesKey::from_tags(&mut [("도시", &number.to_string()), ("note", &"é".repeat(100))]).expect("valid")
         };
-        let pack = |number| {
+        let packed = |number| {
             let key = key(number);
             let tags = key.encoded_tags().enumerate();
             let tags: Vec<_> = tags.map(|(at, tag)| (tag, (at == 1).then(|| dictionary.add(tag)).flatten())).collect();
             assert_eq!(tags[1].1.is_some(), number < ENTRIES_MAX);
-            PackedKey::of(&tags)
+            pack(&tags)
         };
-        let packed: Vec<PackedKey> = (0..ENTRIES_MAX + 3).map(pack).collect();
+        let packed: Vec<Vec<u8>> = (0..ENTRIES_MAX + 3).map(packed).collect();
         for (number, packed) in packed.iter().enumerate() {
-            assert_eq!(SeriesKey::from_encoded_tags(packed.tags(&dictionary)), key(number));
+            assert_eq!(SeriesKey::from_encoded_tags(tags(packed, &dictionary)), key(number));
         }
         assert_eq!(packed[0].len(), 2 + (4 + 4 + 200) + 2);
-        assert_eq!(PackedKey::of(&[]).tags(&dictionary).count(), 0);
+        assert_eq!(tags(&pack(&[]), &dictionary).count(), 0);
     }
 }

@@ -16,7 +16,7 @@ use meridian_query::Matcher;
 use meridian_types::{MapHasher, SeriesKey, SeriesNumber};
 use roaring::RoaringBitmap;
 
-use crate::packed_key::{PackedKey, TagCode, TagDictionary};
+use crate::packed_key::{self, TagCode, TagDictionary};
 
 /// Series in a posting list, at most. Longer lists become bitmaps. A bitmap takes less memory only if the series
 /// numbers are close to each other.
@@ -100,7 +100,7 @@ impl Postings {
         (number, key): (SeriesNumber, &SeriesKey),
         dictionary: &TagDictionary,
         value_of: &impl Fn(SeriesNumber, &str) -> &'k str,
-    ) -> (PackedKey, usize) {
+    ) -> (Vec<u8>, usize) {
         self.all.insert(number.0);
         let (mut codes, mut bytes) = (Vec::with_capacity(16), 0);
         for ((tag, text), encoded) in key.tags().zip(key.encoded_tags()) {
@@ -113,7 +113,7 @@ impl Postings {
             codes.push((encoded, list.and_then(|list| list.code(|| dictionary.add(encoded)))));
             bytes += more;
         }
-        (PackedKey::of(&codes), bytes)
+        (packed_key::pack(&codes), bytes)
     }
 
     /// True if there is a series.

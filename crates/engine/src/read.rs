@@ -16,8 +16,9 @@ use crate::frozen::FrozenMemtable;
 use crate::merge::VisibleChunk;
 use crate::parts::Extent;
 use crate::pushdown::{ChunkAnswer, Pushdown};
+use crate::row_buffer::RowBuffer;
 use crate::sealed_chunk::{self, SealedChunk};
-use crate::series::Series;
+use crate::series_list::ViewedSeries;
 use crate::store::StoredBlock;
 use crate::tail::overlaps;
 use crate::tombstone::{self, Tombstone};
@@ -25,17 +26,19 @@ use crate::tombstone::{self, Tombstone};
 /// Series whose rows are counted for an estimate. The others are assumed to be like them.
 const SAMPLE_SERIES: usize = 32;
 
-/// The blocks, the frozen memtable and the tombstones of one database at one moment. The files stay while this lives.
+/// The blocks, the frozen memtable, the row buffer and the tombstones of one database at one moment. The files stay
+/// while this lives.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Sources {
     /// Blocks that overlap in time are in log order.
     blocks: Vec<Arc<StoredBlock>>,
     frozen: Option<Arc<FrozenMemtable>>,
+    buffer: RowBuffer,
     tombstones: Vec<Tombstone>,
 }
 
 impl Engine {
-    /// Returns all of a database that may have rows inside `range`, without the memtable.
+    /// Returns all of a database that may have rows inside `range`, without its series.
     pub(crate) fn sources(&self, database: DatabaseId, range: TimeRange) -> Sources {
         let blocks = self.store.iter().flat_map(|store| &store.blocks);
         let blocks = blocks.filter(|stored| stored.record.meta.database == database && stored.overlaps(range));
@@ -43,6 +46,7 @@ impl Engine {
         Sources {
             blocks: blocks.cloned().collect(),
             frozen: self.frozen.clone(),
+            buffer: self.databases.get(&database).map(|db| db.buffer.clone()).unwrap_or_default(),
             tombstones: tombstones.cloned().collect(),
         }
     }
@@ -66,7 +70,12 @@ impl Sources {
         self.blocks.is_empty() && self.frozen.is_none()
     }
 
-    /// Returns an upper bound for the number of rows of all series here.
+    /// True if a series may have rows inside `range`, which is the range of these sources or a longer one.
+    pub(crate) fn may_have_rows(&self, series: &ViewedSeries, range: TimeRange) -> bool {
+        !self.is_empty() || series.rows.overlaps(&self.buffer, range)
+    }
+
+    /// Returns an upper bound for the number of rows of all series in blocks and in the frozen memtable.
     pub(crate) fn rows(&self) -> u64 {
         let frozen = self.frozen.as_ref().map_or(0, |frozen| frozen.size.points);
         self.blocks.iter().map(|stored| stored.record.meta.rows).sum::<u64>() + frozen
@@ -127,7 +136,7 @@ impl SeriesReader {
     /// answer.
     pub(crate) fn read(
         &mut self,
-        series: &Series,
+        series: &ViewedSeries,
         range: TimeRange,
         projection: Projection<'_>,
         pushdown: &Pushdown,
@@ -162,14 +171,14 @@ impl SeriesReader {
     /// Finds the chunks of a series that may have rows inside `range`, in log order.
     fn chunks(
         &mut self,
-        series: &Series,
+        series: &ViewedSeries,
         range: TimeRange,
         projection: Projection<'_>,
     ) -> Result<Vec<ReadChunk>, StoreError> {
         let mut chunks = Vec::new();
-        let Sources { blocks, frozen, tombstones } = &self.sources;
+        let Sources { blocks, frozen, buffer, tombstones } = &self.sources;
         for (index, (stored, cursor)) in blocks.iter().zip(&mut self.cursors).enumerate() {
-            let found = cursor.find(series.number(), range, projection)?;
+            let found = cursor.find(series.number, range, projection)?;
             if !found.is_empty() {
                 let hidden: Arc<[TimeRange]> =
                     tombstone::hidden(tombstones, series.identity(), stored.record.deletes_after()).into();
@@ -184,24 +193,24 @@ impl SeriesReader {
             }
         }
         if let Some(frozen) = frozen
-            && let Some(rows) = frozen.series(series.identity())
+            && let Some((rows, buffer)) = frozen.series(series.identity().measurement.database, series.number)
         {
             let hidden: Arc<[TimeRange]> = tombstone::hidden(tombstones, series.identity(), frozen.last_entry).into();
-            chunks.extend(rows.sealed(range).into_iter().filter_map(|sealed| ReadChunk::of(sealed, &hidden)));
+            chunks.extend(rows.sealed(buffer, range).into_iter().filter_map(|sealed| ReadChunk::of(sealed, &hidden)));
         }
-        chunks.extend(series.sealed(range).into_iter().filter_map(|sealed| ReadChunk::of(sealed, &Arc::default())));
+        let newest = series.rows.sealed(buffer, range);
+        chunks.extend(newest.into_iter().filter_map(|sealed| ReadChunk::of(sealed, &Arc::default())));
         Ok(chunks)
     }
 
     /// Estimates how many rows these series have inside `range`. Only looks at the memtable and at the index of each
     /// file.
-    pub(crate) fn estimate_rows(&mut self, series: &[Arc<Series>], range: TimeRange) -> Result<u64, StoreError> {
+    pub(crate) fn estimate_rows(&mut self, series: &[ViewedSeries], range: TimeRange) -> Result<u64, StoreError> {
         let (mut rows, sample) = (0, &series[..series.len().min(SAMPLE_SERIES)]);
         for series in sample {
-            let frozen = self.frozen_extent(series);
-            rows += series.extent().iter().chain(&frozen).map(|extent| extent.rows_inside(range)).sum::<u64>();
+            rows += self.extents_in_memory(series).map(|extent| extent.rows_inside(range)).sum::<u64>();
             for cursor in &mut self.cursors {
-                rows += cursor.estimate_rows(series.number(), range)?;
+                rows += cursor.estimate_rows(series.number, range)?;
             }
         }
         Ok(rows * series.len() as u64 / (sample.len() as u64).max(1))
@@ -209,16 +218,19 @@ impl SeriesReader {
 
     /// Returns the times and the number of all rows of a series, deleted ones among them. For a chunk that several
     /// series share, these are the times and rows of all of them, unless `exact` is set.
-    pub(crate) fn extents(&mut self, series: &Series, exact: bool) -> Result<Vec<Extent>, StoreError> {
-        let mut extents: Vec<Extent> = series.extent().into_iter().chain(self.frozen_extent(series)).collect();
+    pub(crate) fn extents(&mut self, series: &ViewedSeries, exact: bool) -> Result<Vec<Extent>, StoreError> {
+        let mut extents: Vec<Extent> = self.extents_in_memory(series).collect();
         for cursor in &mut self.cursors {
-            extents.extend(cursor.extent(series.number(), exact)?);
+            extents.extend(cursor.extent(series.number, exact)?);
         }
         Ok(extents)
     }
 
-    fn frozen_extent(&self, series: &Series) -> Option<Extent> {
-        self.sources.frozen.as_ref()?.series(series.identity())?.extent()
+    /// Returns the times and the number of the rows in the memtable, and of those in the frozen one.
+    fn extents_in_memory(&self, series: &ViewedSeries) -> impl Iterator<Item = Extent> + use<> {
+        let Sources { frozen, buffer, .. } = &self.sources;
+        let frozen = frozen.as_ref().and_then(|all| all.series(series.identity().measurement.database, series.number));
+        series.rows.extent(buffer).into_iter().chain(frozen.and_then(|(rows, buffer)| rows.extent(buffer)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! One series in the memtable: sealed chunks in log order, and the tail that takes its next rows.
+//! A series with many rows in the memtable: sealed chunks in log order, and the tail that takes its next rows.
 //!
 //! Answers never depend on where chunks begin and end.
 
@@ -6,49 +6,23 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use meridian_frame::cpu::prefetch;
-use meridian_types::{FieldType, SeriesKey, SeriesNumber, TimeRange, ValueRef};
+use meridian_types::{FieldType, SeriesNumber, TimeRange, ValueRef};
 
 use crate::block::{BlockWriter, EncodedChunk, Projection};
 use crate::chunk::Chunk;
-use crate::identity::SeriesIdentity;
 use crate::parts::Extent;
 use crate::rows::TableRows;
 use crate::sealed_chunk::SealedChunk;
 use crate::size::Size;
 use crate::tail::Tail;
 
-/// Properties of all series in arrays, by series number, dropped series among them. Frames and flushes need them for
-/// many series at a time, and reading them from each series would take longer than the rest of the work.
-#[derive(Debug, Default)]
-pub(crate) struct SeriesLookup {
-    /// The number of the measurement.
-    pub(crate) measurements: Vec<SeriesNumber>,
-    /// The check value that a frame must carry when it names the series by number.
-    pub(crate) checks: Vec<u32>,
-}
+/// Memory of a `Series` itself, with the counters of its `Arc`.
+const SERIES_BYTES: u64 = (size_of::<Series>() + 2 * size_of::<usize>()) as u64;
 
-impl SeriesLookup {
-    /// Stands for the measurement of a series that is gone. No measurement has this number, because all series numbers
-    /// are below it.
-    const GONE: SeriesNumber = SeriesNumber(u32::MAX);
-
-    /// Adds the next series, which has this key.
-    pub(crate) fn push(&mut self, identity: &SeriesIdentity, key: &SeriesKey) {
-        self.measurements.push(identity.measurement.number);
-        self.checks.push(meridian_frame::series_check(key));
-    }
-
-    /// Marks all series from the next one to `number`, exclusive, as gone.
-    pub(crate) fn skip_to(&mut self, number: u32) {
-        self.measurements.resize(number as usize, Self::GONE);
-        self.checks.resize(number as usize, 0);
-    }
-}
-
-/// One series, with its rows in the memtable.
+/// The rows of one series in the memtable.
 #[derive(Clone, Debug)]
 pub(crate) struct Series {
-    identity: Arc<SeriesIdentity>,
+    number: SeriesNumber,
     /// `None` if there are none, as in most series of a shard that has many.
     sealed: Option<Box<SealedChunks>>,
     tail: Tail,
@@ -63,36 +37,22 @@ struct SealedChunks {
 
 impl Series {
     /// Makes a series without rows.
-    pub(crate) fn new(identity: Arc<SeriesIdentity>) -> Self {
-        Self { identity, sealed: None, tail: Tail::default() }
+    pub(crate) fn new(number: SeriesNumber) -> Self {
+        Self::of_tail(number, Tail::default())
     }
 
     /// Makes a series with the rows of a tail.
-    pub(crate) fn of_tail(identity: Arc<SeriesIdentity>, tail: Tail) -> Self {
-        Self { tail, ..Self::new(identity) }
-    }
-
-    pub(crate) fn identity(&self) -> &Arc<SeriesIdentity> {
-        &self.identity
+    pub(crate) fn of_tail(number: SeriesNumber, tail: Tail) -> Self {
+        Self { number, sealed: None, tail }
     }
 
     fn chunks(&self) -> &[SealedChunk] {
         self.sealed.as_ref().map_or(&[], |sealed| &sealed.chunks)
     }
 
-    pub(crate) fn number(&self) -> SeriesNumber {
-        self.identity.number
-    }
-
-    /// Moves all rows to a new `Series` of the same identity.
-    pub(crate) fn take_rows(&mut self) -> Self {
-        let emptied = Self::new(Arc::clone(&self.identity));
-        std::mem::replace(self, emptied)
-    }
-
-    /// True if no row of the series is in the memtable.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.sealed.is_none() && self.tail.is_empty()
+    /// True if the tail has more than this many words, or has been sealed before.
+    pub(crate) fn has_more_words_than(&self, words: usize) -> bool {
+        self.sealed.is_some() || self.tail.words().len() > words
     }
 
     /// Returns the first and the last time of the rows in the memtable.
@@ -113,9 +73,6 @@ impl Series {
 
     /// Removes the rows inside `range`. Views taken before still see them.
     pub(crate) fn remove(&mut self, range: TimeRange) {
-        if !self.overlaps(range) {
-            return;
-        }
         self.seal();
         let all = self.sealed.take().into_iter().flat_map(|sealed| sealed.chunks);
         let kept = all.filter_map(|sealed| match sealed.overlaps(range) {
@@ -152,7 +109,7 @@ impl Series {
     /// encoded at once, and the write that fills them would wait for all.
     fn tail_rows(&self, rows_max: usize) -> usize {
         match self.sealed.is_none() {
-            true => rows_max - self.identity.number.0 as usize % (rows_max - rows_max / 8).max(1),
+            true => rows_max - self.number.0 as usize % (rows_max - rows_max / 8).max(1),
             false => rows_max,
         }
     }
@@ -225,25 +182,11 @@ impl Series {
         is_plain.then_some(&self.tail)
     }
 
-    /// Removes all rows and frees their memory.
-    pub(crate) fn clear(&mut self) {
-        (self.sealed, self.tail) = (None, Tail::default());
-    }
-
-    /// Returns the size of the rows. The series itself is counted when it is made.
+    /// Returns the size of the series with its rows.
     pub(crate) fn size(&self) -> Size {
-        self.sealed.as_ref().map(|sealed| sealed.size).unwrap_or_default() + self.tail.size()
+        let sealed = self.sealed.as_ref().map(|sealed| sealed.size).unwrap_or_default();
+        Size { points: 0, bytes: SERIES_BYTES } + sealed + self.tail.size()
     }
-}
-
-/// Returns the identity of a series, which must exist.
-pub(crate) fn identity(series: &[Option<Arc<Series>>], number: SeriesNumber) -> &SeriesIdentity {
-    &series[number.0 as usize].as_ref().expect("a measurement goes with its series").identity
-}
-
-/// Returns a function that gives the value of a tag of a series, which must exist.
-pub(crate) fn tag_values<'s>(series: &'s [Option<Arc<Series>>]) -> impl Fn(SeriesNumber, &str) -> &'s str + Copy {
-    |number, tag| identity(series, number).tag(tag)
 }
 
 /// Decodes a chunk that this process has sealed.

@@ -28,58 +28,57 @@ pub(crate) struct SeriesRecord {
 }
 
 /// A file in memory, before it is written. Series come in order of their numbers.
-#[derive(Default)]
 pub(crate) struct SeriesTable {
-    body: Vec<u8>,
+    /// Room for the header, and the body.
+    bytes: Vec<u8>,
     count: u32,
     first: Option<SeriesNumber>,
 }
 
 impl SeriesTable {
+    pub(crate) fn of<'k>(series: impl Iterator<Item = SeriesIdentity<'k>>) -> Self {
+        let mut table = Self { bytes: vec![0; HEADER_BYTES], count: 0, first: None };
+        series.for_each(|series| table.push(series));
+        table
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.count == 0
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        (HEADER_BYTES + self.body.len()) as u64
-    }
-
-    pub(crate) fn push_identity(&mut self, series: &SeriesIdentity) {
-        let measurement = &series.measurement;
-        self.push_parts(series.number, measurement.database, &measurement.name, &series.key());
-    }
-
-    pub(crate) fn push(&mut self, record: &SeriesRecord) {
-        self.push_parts(record.number, record.database, &record.measurement, &record.key);
+        self.bytes.len() as u64
     }
 
     /// Appends `number:u32 database:u32 measurement_len:u16 measurement key_len:u32 key`.
-    fn push_parts(&mut self, number: SeriesNumber, database: DatabaseId, measurement: &str, key: &SeriesKey) {
-        self.first.get_or_insert(number);
+    fn push(&mut self, series: SeriesIdentity<'_>) {
+        self.first.get_or_insert(series.number);
         self.count += 1;
-        let measurement_len = u16::try_from(measurement.len()).expect("a name is at most NAME_BYTES_MAX long");
-        let key = key.as_bytes();
-        let key_len = u32::try_from(key.len()).expect("a key is at most SERIES_KEY_BYTES_MAX long");
-        self.body.extend_from_slice(&number.0.to_le_bytes());
-        self.body.extend_from_slice(&database.0.to_le_bytes());
-        self.body.extend_from_slice(&measurement_len.to_le_bytes());
-        self.body.extend_from_slice(measurement.as_bytes());
-        self.body.extend_from_slice(&key_len.to_le_bytes());
-        self.body.extend_from_slice(key);
+        let (measurement, key) = (series.measurement, series.key());
+        let measurement_len = u16::try_from(measurement.name.len()).expect("a name is at most NAME_BYTES_MAX long");
+        let key_len = u32::try_from(key.as_bytes().len()).expect("a key is at most SERIES_KEY_BYTES_MAX long");
+        self.bytes.extend_from_slice(&series.number.0.to_le_bytes());
+        self.bytes.extend_from_slice(&measurement.database.0.to_le_bytes());
+        self.bytes.extend_from_slice(&measurement_len.to_le_bytes());
+        self.bytes.extend_from_slice(measurement.name.as_bytes());
+        self.bytes.extend_from_slice(&key_len.to_le_bytes());
+        self.bytes.extend_from_slice(key.as_bytes());
     }
 
     /// Writes file number `file` to `path` and syncs it. Does not sync its name.
     pub(crate) fn write(self, disk: &dyn Disk, path: &Path, file: u64) -> Result<SeriesTableRecord, StoreError> {
-        let first = self.first.expect("only tables with series are written");
-        let mut bytes = Vec::with_capacity(HEADER_BYTES + self.body.len());
-        bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&VERSION.to_le_bytes());
-        bytes.extend_from_slice(&file.to_le_bytes());
-        bytes.extend_from_slice(&self.count.to_le_bytes());
-        bytes.extend_from_slice(&(self.body.len() as u64).to_le_bytes());
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes), &self.body);
-        bytes.extend_from_slice(&crc.to_le_bytes());
-        bytes.extend_from_slice(&self.body);
+        let Self { mut bytes, count, first } = self;
+        let first = first.expect("only tables with series are written");
+        let body = &bytes[HEADER_BYTES..];
+        let mut header = Vec::with_capacity(HEADER_BYTES);
+        header.extend_from_slice(&MAGIC);
+        header.extend_from_slice(&VERSION.to_le_bytes());
+        header.extend_from_slice(&file.to_le_bytes());
+        header.extend_from_slice(&count.to_le_bytes());
+        header.extend_from_slice(&(body.len() as u64).to_le_bytes());
+        let crc = crc32c::crc32c_append(crc32c::crc32c(&header), body);
+        header.extend_from_slice(&crc.to_le_bytes());
+        bytes[..HEADER_BYTES].copy_from_slice(&header);
         let write = || {
             let file = disk.open(path, Open::Create)?;
             file.write_at(&bytes, 0)?;
@@ -150,6 +149,8 @@ fn take_record(body: &mut &[u8]) -> Option<SeriesRecord> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::identity::MeasurementIdentity;
+    use crate::packed_key::pack;
 
     fn example() -> Vec<SeriesRecord> {
         let record = |number, tags: &mut [(&str, &str)]| SeriesRecord {
@@ -165,8 +166,14 @@ mod tests {
     fn what_is_written_is_read_and_every_flipped_bit_is_noticed() {
         let dir = tempfile::tempdir().expect("a directory");
         let (env, path) = (meridian_env::real::env().expect("an env"), dir.path().join("names"));
-        let mut table = SeriesTable::default();
-        example().iter().for_each(|record| table.push(record));
+        let (database, number) = (DatabaseId(3), SeriesNumber(0));
+        let measurement = &MeasurementIdentity { database, name: "cpu".into(), number, dictionary: Default::default() };
+        let packed =
+            |record: &SeriesRecord| pack(&record.key.encoded_tags().map(|tag| (tag, None)).collect::<Vec<_>>());
+        let keys: Vec<_> = example().iter().map(|record| (record.number, packed(record))).collect();
+        let series =
+            keys.iter().map(|(number, packed_key)| SeriesIdentity { number: *number, measurement, packed_key });
+        let table = SeriesTable::of(series);
         let record = table.write(&*env.disk, &path, 9).expect("written");
         assert_eq!(read(&*env.disk, &path, &record).expect("read"), example());
         let bytes = env.disk.read(&path, 1_000).expect("bytes");

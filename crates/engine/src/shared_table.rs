@@ -11,7 +11,7 @@ use meridian_types::SeriesNumber;
 use crate::Engine;
 use crate::database::{Measurement, Measurements};
 use crate::field_column::FieldColumn;
-use crate::series::SeriesLookup;
+use crate::series_list::SeriesList;
 use crate::write::WriteRefused;
 
 /// The places to which the rows of a shared table go.
@@ -57,7 +57,7 @@ impl Engine {
 
     /// Returns the index of the measurement of each run, if all numbers are right.
     fn measurements_of(&self, table: &Table, all: &Measurements) -> Result<Vec<usize>, WriteRefused> {
-        let SeriesLookup { measurements, checks } = &self.series_lookup;
+        let SeriesList { measurements, checks, .. } = &self.series;
         let numbers = || table.runs().iter().filter_map(|run| run.series.number());
         let (mut indexes, mut seen) = (Vec::with_capacity(table.runs().len()), 0);
         for number in numbers() {

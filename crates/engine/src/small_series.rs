@@ -1,60 +1,66 @@
-//! Frozen rows of series that have only a few, packed into one buffer of words. Moving a one-row `Series` costs many
-//! times the row itself.
+//! Rows of series that have only a few, packed into one buffer of words while a flush writes them. Sealing a chunk for
+//! one row costs many times the row itself.
 //!
-//! Never changes once the memtable is frozen, and holds no text.
+//! Holds no text.
 
 use std::ops::Range;
-use std::sync::Arc;
 
-use meridian_types::SeriesNumber;
-
-use crate::identity::SeriesIdentity;
-use crate::series::Series;
+use crate::block::BlockWriter;
+use crate::frozen::FrozenSeries;
+use crate::memtable::MemtableRows;
+use crate::row_buffer::RowBuffer;
 use crate::small_series_rows::{SmallSeriesEntry, SmallSeriesRows};
 
-/// The small series of one database.
+/// Words that are packed before they are written, about. They stay in the cache until then.
+const WORDS_MAX: usize = if cfg!(test) { 1 << 10 } else { 16 << 10 };
+
+/// Some small series of one database.
 #[derive(Debug, Default)]
 pub(crate) struct SmallSeries {
     /// By series number.
     entries: Vec<SmallSeriesEntry>,
-    /// The rows of all series, one series after the other, as their tails had them.
+    /// The rows of all series, one series after the other, in the layout of a tail.
     words: Vec<u64>,
 }
 
 impl SmallSeries {
-    /// Makes an empty buffer with room for `series` series of one row with one value each.
-    pub(crate) fn with_capacity(series: usize) -> Self {
-        Self { entries: Vec::with_capacity(series), words: Vec::with_capacity(3 * series) }
-    }
-
-    /// Moves the rows of a series into this buffer, if the series is small and there is room. Returns true if so.
-    /// Numbers are those of the measurement and of the series, which comes after all series taken before.
-    pub(crate) fn take(&mut self, (measurement, number): (SeriesNumber, SeriesNumber), series: &mut Series) -> bool {
-        let Ok(start) = u32::try_from(self.words.len()) else { return false };
-        let Some(tail) = series.small_tail() else { return false };
-        let mask_words = tail.mask_words();
-        self.words.extend_from_slice(tail.words());
+    /// Copies the rows of a series, if it is small: it has only a few, in order of time, with the same columns and
+    /// without text. Returns true if so. The series comes after all before, and `buffer` is that of its database.
+    pub(crate) fn add(&mut self, series: &FrozenSeries, buffer: &RowBuffer) -> bool {
+        let start = self.words.len();
+        let mask_words = match &series.rows {
+            MemtableRows::Buffered(list) if list.rows() > 0 && BlockWriter::is_small(list.rows(), 0) => {
+                buffer.copy_rows(*list, &mut self.words).then_some(1)
+            }
+            MemtableRows::Own(series) => series.small_tail().map(|tail| {
+                self.words.extend_from_slice(tail.words());
+                tail.mask_words()
+            }),
+            _ => None,
+        };
+        let Some(mask_words) = mask_words else {
+            self.words.truncate(start);
+            return false;
+        };
+        let (measurement, number, start) = (series.measurement, series.number, start as u32); // below WORDS_MAX
         self.entries.push(SmallSeriesEntry { measurement, number, start, mask_words });
-        series.clear();
         true
     }
 
-    /// Removes the last series, if there is one.
-    pub(crate) fn pop(&mut self) {
-        if let Some(last) = self.entries.pop() {
-            self.words.truncate(last.start as usize);
-        }
+    /// True if the series should be written before more are added.
+    pub(crate) fn is_full(&self) -> bool {
+        self.words.len() >= WORDS_MAX
+    }
+
+    /// Removes all series.
+    pub(crate) fn clear(&mut self) {
+        self.entries.clear();
+        self.words.clear();
     }
 
     /// Returns the number of series.
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
-    }
-
-    /// Returns the first and the last time of all rows, if there are any.
-    pub(crate) fn span(&self) -> Option<(i64, i64)> {
-        let spans = (0..self.len()).map(|index| self.get(index).span());
-        spans.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
     }
 
     /// Returns the series at `index`, in order of series numbers.
@@ -65,13 +71,13 @@ impl SmallSeries {
     }
 
     /// Returns the series at `index` and those behind it that can be written together with it. They are of the same
-    /// measurement, have the same columns and together at most `rows` rows, and `fits` accepts the number and the first
-    /// and last time of each. The series at `index` is always returned.
+    /// measurement, have the same columns and together at most `rows` rows, and `fits` accepts the first and the last
+    /// time of each. The series at `index` is always returned.
     pub(crate) fn group(
         &self,
         index: usize,
         rows: usize,
-        mut fits: impl FnMut(SeriesNumber, (i64, i64)) -> bool,
+        mut fits: impl FnMut((i64, i64)) -> bool,
     ) -> SmallSeriesRows<'_> {
         let first = self.get(index);
         let (stride, mask) = (first.stride, first.mask());
@@ -82,19 +88,13 @@ impl SmallSeries {
                 && next.mask_words == first.entries[0].mask_words
                 && words.get(1..1 + mask.len()) == Some(mask);
             let span = || (words[0].cast_signed(), words[words.len() - stride].cast_signed());
-            if !is_alike || words.len() > room || !fits(next.number, span()) {
+            if !is_alike || words.len() > room || !fits(span()) {
                 break;
             }
             room -= words.len();
             end += 1;
         }
         SmallSeriesRows { entries: &self.entries[index..end], words: self.words_of(index..end), stride }
-    }
-
-    /// Returns the rows of one series as the `Series` that they were taken from, if the series is here.
-    pub(crate) fn series(&self, identity: &Arc<SeriesIdentity>) -> Option<Series> {
-        let index = self.entries.binary_search_by_key(&identity.number, |entry| entry.number).ok()?;
-        Some(Series::of_tail(Arc::clone(identity), self.get(index).tail()))
     }
 
     fn words_of(&self, series: Range<usize>) -> &[u64] {

@@ -74,12 +74,7 @@ impl SmallSeriesRows<'_> {
 
     /// Seals the rows into a chunk. They must be of one series.
     pub(crate) fn chunk(&self) -> Chunk {
-        Chunk::seal(&self.tail())
-    }
-
-    /// Returns the rows as the tail that they were taken from. They must be of one series.
-    pub(crate) fn tail(&self) -> Tail {
-        Tail::of_words(self.words, self.stride, self.entries[0].mask_words)
+        Chunk::seal(&Tail::of_words(self.words.to_vec(), self.entries[0].mask_words))
     }
 
     /// Returns the column mask, which is the same in each row.

@@ -3,13 +3,12 @@
 //! Writes never depend on them: all replicas must answer alike. A node that is short of memory refuses a write before
 //! it enters the log, or not at all.
 
-use crate::identity::SeriesIdentity;
-use crate::series::Series;
+use crate::memtable::MemtableRows;
 use crate::size::Size;
 
-/// Memory of a series without its key, its tags and its rows: the `Series`, its identity, the counters of both, and its
-/// places in the tables.
-const SERIES_BYTES: usize = size_of::<Series>() + size_of::<SeriesIdentity>() + 72;
+/// Memory of a series without its key, its tags and its rows: its places in the arrays by number, and in a hash table
+/// that is half full.
+const SERIES_BYTES: usize = size_of::<MemtableRows>() + 13 + 18;
 
 /// The size of all that an engine holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

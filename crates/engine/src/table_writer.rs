@@ -1,10 +1,12 @@
 //! Appends the rows of a frame's table to their series.
 
 use meridian_frame::{Field, Run, Table};
-use meridian_types::{FieldType, Mutant};
+use meridian_types::{FieldType, Mutant, ValueRef};
 
+use crate::row_buffer::{COLUMNS_MAX, RowBuffer, RowList};
 use crate::rows::TableRows;
 use crate::series::Series;
+use crate::tail::number_cell;
 
 /// Tables with fewer rows are stored row by row, because laying them out by columns would cost more.
 const TRANSPOSED_ROWS_MIN: usize = 4;
@@ -14,6 +16,8 @@ pub(crate) struct TableWriter<'t> {
     table: &'t Table,
     /// The fields by column number.
     columns: Vec<(u16, &'t Field)>,
+    /// True if a row buffer can hold rows with these fields.
+    fits_buffer: bool,
     /// All rows in the layout of a tail, with the words of their column masks.
     rows: Option<(TableRows<'t>, u8)>,
 }
@@ -25,7 +29,9 @@ impl<'t> TableWriter<'t> {
         let mut columns = Vec::with_capacity(table.fields().len());
         columns.extend(numbers.zip(table.fields()).filter_map(|(number, field)| Some((number?, field))));
         columns.sort_unstable_by_key(|(number, _)| *number);
-        Self { table, columns, rows: None }
+        let fits = |(number, field): &(u16, &Field)| *number < COLUMNS_MAX && field.field_type() != FieldType::Str;
+        let fits_buffer = columns.iter().all(fits) && !Mutant::IgnoreLatePoint.is_planted();
+        Self { table, columns, fits_buffer, rows: None }
     }
 
     /// Lets the writer transpose the whole table, if it can. That pays if it writes most of its runs. `types` are the
@@ -39,6 +45,37 @@ impl<'t> TableWriter<'t> {
             let mask_words = mask_words(types);
             self.rows = TableRows::of(self.table, &self.columns, mask_words).map(|rows| (rows, mask_words));
         }
+    }
+
+    /// Appends the rows of a run to a list in a row buffer, and returns the longer list. Returns `None` and writes
+    /// nothing if they do not fit there. `types` are the column types of the measurement.
+    pub(crate) fn write_to_buffer(
+        &mut self,
+        buffer: &mut RowBuffer,
+        mut list: RowList,
+        run: &Run,
+        types: &[FieldType],
+    ) -> Option<RowList> {
+        // Rows leave the buffer with masks of one word.
+        if !self.fits_buffer || mask_words(types) > 1 || !buffer.has_room(list, run.rows.len(), self.columns.len()) {
+            return None;
+        }
+        for row in run.rows.clone() {
+            if let Some((rows, 1)) = &mut self.rows {
+                let words = rows.words(row..row + 1);
+                buffer.push(&mut list, words[0].cast_signed(), words[1] as u32, &words[2..]); // see `fits_buffer`
+                continue;
+            }
+            let (mut mask, mut cells, mut len) = (0, [0; COLUMNS_MAX as usize], 0);
+            for (number, value) in self.values(row, types) {
+                (mask, cells[len]) = (mask | 1 << number, number_cell(value));
+                len += 1;
+            }
+            if len > 0 {
+                buffer.push(&mut list, self.table.times()[row], mask, &cells[..len]);
+            }
+        }
+        Some(list)
     }
 
     /// Appends the rows of a run. `types` are the column types of the measurement of `series`.
@@ -59,12 +96,15 @@ impl<'t> TableWriter<'t> {
             if Mutant::IgnoreLatePoint.is_planted() && series.span().is_some_and(|(_, last)| times[row] < last) {
                 continue;
             }
-            let cells = self.columns.iter().filter_map(|(number, field)| {
-                let field_type = types[usize::from(*number)];
-                Some((*number, field.get(row)?.stored_as(field_type)))
-            });
-            series.push(times[row], cells, types, rows_max);
+            series.push(times[row], self.values(row, types), types, rows_max);
         }
+    }
+
+    /// Returns the values of a row by column number, each in the type of its column.
+    fn values(&self, row: usize, types: &[FieldType]) -> impl Iterator<Item = (u16, ValueRef<'t>)> {
+        self.columns
+            .iter()
+            .filter_map(move |(number, field)| Some((*number, field.get(row)?.stored_as(types[usize::from(*number)]))))
     }
 }
 

@@ -56,12 +56,17 @@ impl Tail {
         Self { mask_words, ..Self::default() }
     }
 
-    /// Makes a tail from the words of another one. The rows must all have the same columns and no text, and be in order
-    /// of time.
-    pub(crate) fn of_words(words: &[u64], stride: usize, mask_words: u8) -> Self {
+    /// Makes a tail from rows in its layout. They must have no text.
+    pub(crate) fn of_words(words: Vec<u64>, mask_words: u8) -> Self {
         let mut tail = Self::new(mask_words);
-        tail.extend(words, stride, words.len() / stride);
-        tail
+        let first_mask = words.get(1..=usize::from(mask_words)).unwrap_or_default();
+        for row in rows_of(&words, mask_words) {
+            tail.is_mixed |= row.mask != first_mask;
+            tail.note_time(row.time);
+            tail.rows += 1;
+            tail.points += row.cells.len() as u32;
+        }
+        Self { first_mask: short_mask(first_mask), words, ..tail }
     }
 
     /// Removes all rows. Keeps memory for the next ones, because a series that was filled once is filled again.
@@ -187,18 +192,11 @@ impl Tail {
     }
 
     fn cell(&mut self, value: ValueRef<'_>) -> u64 {
-        match value {
-            ValueRef::F64(v) => v.to_bits(),
-            ValueRef::I64(v) => v.cast_unsigned(),
-            ValueRef::U64(v) => v,
-            ValueRef::Bool(v) => u64::from(v),
-            ValueRef::Str(v) => {
-                let text = self.text.get_or_insert_default();
-                let start = text.len() as u64;
-                text.push_str(v);
-                start << 32 | v.len() as u64
-            }
-        }
+        let ValueRef::Str(value) = value else { return number_cell(value) };
+        let text = self.text.get_or_insert_default();
+        let start = text.len() as u64;
+        text.push_str(value);
+        start << 32 | value.len() as u64
     }
 
     /// Returns the first and the last time.
@@ -213,15 +211,7 @@ impl Tail {
 
     /// Returns the rows in log order.
     pub(crate) fn rows(&self) -> impl Iterator<Item = Row<'_>> {
-        let mut rest = self.words.as_slice();
-        std::iter::from_fn(move || {
-            let (time, tail) = rest.split_first()?;
-            let (mask, tail) = tail.split_at(usize::from(self.mask_words));
-            let present: u32 = mask.iter().map(|m| m.count_ones()).sum();
-            let (cells, tail) = tail.split_at(present as usize);
-            rest = tail;
-            Some(Row { time: time.cast_signed(), mask, cells })
-        })
+        rows_of(&self.words, self.mask_words)
     }
 
     /// Returns the words of all rows.
@@ -244,6 +234,29 @@ impl Row<'_> {
     /// Returns column numbers and cells, in order of the columns.
     pub(crate) fn cells(&self) -> impl Iterator<Item = (u16, u64)> {
         columns_of(self.mask).zip(self.cells.iter().copied())
+    }
+}
+
+/// Returns the rows of words in the layout of a tail.
+fn rows_of(mut words: &[u64], mask_words: u8) -> impl Iterator<Item = Row<'_>> {
+    std::iter::from_fn(move || {
+        let (time, rest) = words.split_first()?;
+        let (mask, rest) = rest.split_at(usize::from(mask_words));
+        let present: u32 = mask.iter().map(|m| m.count_ones()).sum();
+        let (cells, rest) = rest.split_at(present as usize);
+        words = rest;
+        Some(Row { time: time.cast_signed(), mask, cells })
+    })
+}
+
+/// Returns the cell of a value, which must not be text.
+pub(crate) fn number_cell(value: ValueRef<'_>) -> u64 {
+    match value {
+        ValueRef::F64(v) => v.to_bits(),
+        ValueRef::I64(v) => v.cast_unsigned(),
+        ValueRef::U64(v) => v,
+        ValueRef::Bool(v) => u64::from(v),
+        ValueRef::Str(_) => unreachable!("the cell of a text is its position in a tail"),
     }
 }
 
@@ -286,12 +299,13 @@ mod tests {
             };
             let (mut pushed, mut row) = (Tail::new(mask_words), Tail::new(mask_words));
             push(&mut pushed, 1, first);
-            let mut extended = Tail::of_words(pushed.words(), pushed.words().len(), mask_words);
+            let mut extended = Tail::of_words(pushed.words().to_vec(), mask_words);
             push(&mut pushed, 2, second);
             push(&mut row, 2, second);
             extended.extend(row.words(), row.words().len(), 9);
-            let are_uniform = [pushed, extended].map(|tail| tail.uniform_rows().is_some());
-            assert_eq!(are_uniform, [first == second; 2], "{first:?} and {second:?}");
+            let copied = Tail::of_words(pushed.words().to_vec(), mask_words);
+            let are_uniform = [pushed, extended, copied].map(|tail| tail.uniform_rows().is_some());
+            assert_eq!(are_uniform, [first == second; 3], "{first:?} and {second:?}");
         }
     }
 }

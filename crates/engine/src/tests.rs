@@ -259,7 +259,7 @@ proptest! {
             engine.write(*database, &encode(rows)).expect("valid");
             model.write(*database, rows);
         }
-        let held: (u64, u64) = engine.series.iter().flatten().map(|s| (s.size().points, s.size().bytes))
+        let held: (u64, u64) = engine.series.rows.iter().map(|s| (s.size().points, s.size().bytes))
             .fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
         prop_assert_eq!(engine.stats().points, held.0);
         prop_assert!(engine.stats().bytes > held.1 && held.0 >= model.0.len() as u64);
@@ -400,7 +400,7 @@ fn long_texts_fill_a_chunk_before_its_rows_do() {
     for (row, time) in rows.times.iter().enumerate() {
         assert_eq!(column.value(row), Some(Value::Str(texts[usize::try_from(-time).unwrap()].clone())));
     }
-    assert!(engine.series[0].as_ref().unwrap().sealed(TimeRange::ALL).len() >= 3, "cut by bytes");
+    assert!(engine.series.rows[0].sealed(&Default::default(), TimeRange::ALL).len() >= 3, "cut by bytes");
 }
 
 #[test]
@@ -425,7 +425,7 @@ fn a_series_of_one_row_is_small() {
     }
     let stats = engine.stats();
     assert_eq!((stats.series, stats.points), (1_000, 10_000));
-    assert!(stats.bytes < 400 * stats.series, "{stats:?}");
+    assert!(stats.bytes < 220 * stats.series, "{stats:?}");
 }
 
 #[test]

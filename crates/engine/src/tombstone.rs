@@ -29,14 +29,14 @@ impl Tombstone {
         Ok(Self { database, index, selection: Arc::new(selection) })
     }
 
-    fn covers(&self, series: &SeriesIdentity) -> bool {
+    fn covers(&self, series: SeriesIdentity<'_>) -> bool {
         self.database == series.measurement.database
             && self.selection.matches(&series.measurement.name, |tag| series.tag(tag))
     }
 }
 
 /// Returns the time ranges that deletes after entry `after` hide in a series.
-pub(crate) fn hidden(tombstones: &[Tombstone], series: &SeriesIdentity, after: u64) -> Vec<TimeRange> {
+pub(crate) fn hidden(tombstones: &[Tombstone], series: SeriesIdentity<'_>, after: u64) -> Vec<TimeRange> {
     let later = tombstones.iter().filter(|tombstone| tombstone.index > after && tombstone.covers(series));
     later.map(|tombstone| tombstone.selection.range).collect()
 }

@@ -4,8 +4,6 @@
 //! the open rows of that series, and the files that it may read stay. So each series is released as soon as it has been
 //! read.
 
-use std::sync::Arc;
-
 use meridian_query::{Column, NeededRange, Plan, SeriesRows, SeriesTail};
 use meridian_types::{DatabaseId, FieldType, TimeRange};
 
@@ -19,7 +17,7 @@ use crate::merge::MergedRows;
 use crate::parts::{occupied_range, split, split_newest_first};
 use crate::pushdown::Pushdown;
 use crate::read::{SeriesChunks, SeriesReader, Sources};
-use crate::series::{Series, tag_values};
+use crate::series_list::ViewedSeries;
 
 /// Values that are read of one series at a time, about. Their rows are in memory together.
 const PART_CELLS: u64 = if cfg!(test) { 64 } else { 1 << 19 };
@@ -47,7 +45,7 @@ pub struct View {
     /// True if the answer begins with the newest rows.
     descending: bool,
     /// In order of their numbers.
-    series: Vec<Arc<Series>>,
+    series: Vec<ViewedSeries>,
     sources: Sources,
 }
 
@@ -56,7 +54,7 @@ impl Engine {
     /// them.
     pub fn is_view_at_most(&self, looks: usize, database: DatabaseId, plan: &Plan) -> bool {
         let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&plan.measurement));
-        measurement.is_none_or(|m| m.postings().takes_at_most(looks, &plan.matchers, &tag_values(&self.series)))
+        measurement.is_none_or(|m| m.postings().takes_at_most(looks, &plan.matchers, &self.series.tag_values()))
     }
 
     /// Returns a field of the plan that has changed from integers to floats since the plan was made. The plan would
@@ -76,7 +74,7 @@ impl Engine {
     pub fn view(&self, database: DatabaseId, plan: &Plan) -> View {
         let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&plan.measurement));
         let matching =
-            measurement.map(|measurement| measurement.postings().matching(&plan.matchers, &tag_values(&self.series)));
+            measurement.map(|measurement| measurement.postings().matching(&plan.matchers, &self.series.tag_values()));
         // Most shards have none of the series that a short query asks for.
         let Some(matching) = matching.filter(|numbers| !numbers.is_empty()) else { return View::default() };
         let stored =
@@ -92,16 +90,15 @@ impl Engine {
         let pushdown = Pushdown { conditions: Conditions::new(conditions.collect()), rule };
         let range = self.visible_range(database, plan.range);
         let sources = self.sources(database, range.unwrap_or(plan.range));
-        let may_have_rows = |series: &Series| !sources.is_empty() || series.overlaps(plan.range);
+        let may_have_rows = |series: &ViewedSeries| sources.may_have_rows(series, plan.range);
         let has_values = range.is_some() && fields.iter().any(Option::is_some);
         let series = matching
             .into_iter()
             .filter(|_| has_values)
-            .filter_map(|number| self.series[number.0 as usize].as_ref())
+            .map(|number| self.series.view(number))
             .filter(|series| {
                 may_have_rows(series) && (plan.predicate.is_none() || plan.may_hold(&series.identity().key()))
             })
-            .cloned()
             .collect();
         View { range, fields, pushdown, newest: plan.newest(), descending: plan.descending, series, sources }
     }
@@ -114,8 +111,8 @@ impl View {
     }
 
     /// Returns the identities of all series.
-    pub(crate) fn identities(&self) -> impl Iterator<Item = &SeriesIdentity> {
-        self.series.iter().map(|series| &**series.identity())
+    pub(crate) fn identities(&self) -> impl Iterator<Item = SeriesIdentity<'_>> {
+        self.series.iter().map(ViewedSeries::identity)
     }
 
     /// Returns the rows of each series, as [`Reading::step`] gives them.
@@ -187,13 +184,13 @@ pub struct Reading {
     /// True if no series has more rows in files than `rows_max`.
     are_short: bool,
     /// Series that are not begun yet.
-    series: std::vec::IntoIter<Arc<Series>>,
+    series: std::vec::IntoIter<ViewedSeries>,
     open: Option<OpenSeries>,
 }
 
 /// A series of which some parts are not read yet.
 struct OpenSeries {
-    series: Arc<Series>,
+    series: ViewedSeries,
     parts: std::vec::IntoIter<TimeRange>,
     missing: Option<MissingNewest>,
 }
@@ -276,7 +273,7 @@ impl Reading {
     }
 
     /// Splits the time of a series into parts. Returns `None` if nothing of the series is needed.
-    fn begin(&mut self, series: Arc<Series>, needed: &NeededRange) -> Result<Option<OpenSeries>, StoreError> {
+    fn begin(&mut self, series: ViewedSeries, needed: &NeededRange) -> Result<Option<OpenSeries>, StoreError> {
         let Some(range) = self.range.and_then(|range| needed.within(range)) else { return Ok(None) };
         let newest = match self.newest {
             Some(SeriesTail::Rows(rows)) => Some((rows as u64, MissingNewest::Rows(rows))),
@@ -291,7 +288,7 @@ impl Reading {
                 let Some(range) = occupied_range(range, &extents) else { return Ok(None) };
                 (split_newest_first(range, extents, self.rows_max, rows), Some(missing))
             }
-            None if self.are_short && series.rows() <= self.rows_max => (vec![range], None),
+            None if self.are_short && series.rows.len() <= self.rows_max => (vec![range], None),
             None => {
                 let mut parts = split(range, self.reader.reader.extents(&series, false)?, self.rows_max);
                 if self.descending {
@@ -334,7 +331,7 @@ struct FieldReader {
 }
 
 impl FieldReader {
-    fn read(&mut self, series: &Series, range: TimeRange) -> Result<Step, StoreError> {
+    fn read(&mut self, series: &ViewedSeries, range: TimeRange) -> Result<Step, StoreError> {
         let SeriesChunks { rows, statistics } =
             self.reader.read(series, range, Projection::Only(&self.numbers), &self.pushdown)?;
         let merged = MergedRows::new(rows, range, &self.numbers);

@@ -4,15 +4,14 @@
 //! A frame is never refused for a reason that is not in the log, such as memory, because all replicas must answer
 //! alike.
 
-use std::sync::Arc;
-
 use meridian_frame::cpu::prefetch;
 use meridian_frame::{Frame, Run, SeriesRef, Table, series_check_after};
 use meridian_types::{Code, DatabaseId, FieldType, SeriesKey, SeriesNumber, limits};
 
 use crate::Engine;
 use crate::database::{Database, Measurement, Measurements};
-use crate::series::{Series, SeriesLookup};
+use crate::memtable::MemtableRows;
+use crate::series_list::SeriesList;
 use crate::shared_table::SharedTargets;
 use crate::table_writer::TableWriter;
 
@@ -162,7 +161,7 @@ impl Engine {
             self.register(database, targets.split(&frame).1);
             targets = self.check(database, &frame).expect("it was checked, and has all its columns");
         }
-        let Self { databases, series, series_lookup, .. } = self;
+        let Self { databases, series, .. } = self;
         let db = databases.get_mut(&database).expect("it has the measurements");
         let runs = frame.tables().iter().map(|table| table.runs().len()).sum();
         let mut written = Written { points: frame.points() as u64, series: Vec::with_capacity(runs) };
@@ -170,9 +169,7 @@ impl Engine {
         written.series.extend(shared.iter().flat_map(Table::runs).filter_map(|run| run.series.number()));
         for (table, index) in named.iter().zip(&targets.measurements) {
             written.series.extend(table.runs().iter().map(|run| match &run.series {
-                SeriesRef::Key(key) => {
-                    number_of(key, (*index, database, table.measurement()), db, (&mut *series, &mut *series_lookup))
-                }
+                SeriesRef::Key(key) => number_of(key, (*index, database, table.measurement()), db, series),
                 SeriesRef::Number(number) => *number,
             }));
         }
@@ -182,21 +179,24 @@ impl Engine {
     /// Does the second part of [`Engine::write`]: stores the rows.
     pub fn insert(&mut self, accepted: &Accepted) {
         let Accepted { database, frame, targets, written } = accepted;
-        let Self { tail_rows_max, databases, series, memtable_series, .. } = self;
-        let Database { measurements, stats, .. } = databases.get_mut(database).expect("`accept` has made it");
+        let Self { tail_rows_max, databases, series, .. } = self;
+        let Database { measurements, memtable_series, buffer, stats, .. } =
+            databases.get_mut(database).expect("`accept` has made it");
         let mut numbers = written.series.iter();
         let mut store = |writer: &mut TableWriter<'_>, runs: &[Run], types: &[FieldType]| {
             for run in runs {
-                prefetch_series(series, numbers.as_slice());
-                let number = numbers.next().expect("each run has a number");
-                let slot = series[number.0 as usize].as_mut();
-                let slot = slot.expect("`accept` found the numbers that the frame names, and gives live ones");
-                let (before, was_empty) = (slot.size(), slot.is_empty());
-                writer.write(Arc::make_mut(slot), run, types, *tail_rows_max);
-                stats.replace(before, slot.size());
-                if was_empty && !slot.is_empty() {
-                    memtable_series.push(*number);
+                prefetch_series(&series.rows, numbers.as_slice());
+                let number = *numbers.next().expect("each run has a number");
+                let rows = &mut series.rows[number.0 as usize];
+                if rows.is_absent() {
+                    memtable_series.push(number);
                 }
+                let before = rows.size();
+                match rows.list().and_then(|list| writer.write_to_buffer(buffer, list, run, types)) {
+                    Some(list) => *rows = MemtableRows::Buffered(list),
+                    None => writer.write(rows.make_own(number, buffer), run, types, *tail_rows_max),
+                }
+                stats.replace(before, rows.size());
             }
         };
         let (shared, named) = targets.split(frame);
@@ -237,8 +237,9 @@ impl Engine {
             return Err(WriteRefused::DatabaseDropped { database });
         }
         let runs: usize = frame.tables().iter().map(|table| table.runs().len()).sum();
-        if self.series.len() + runs > u32::MAX as usize {
-            return Err(WriteRefused::TooManySeries { given: self.series.len() });
+        let given = self.series.next_number().0 as usize;
+        if given + runs > u32::MAX as usize {
+            return Err(WriteRefused::TooManySeries { given });
         }
         let none = Measurements::default();
         let all = self.databases.get(&database).map_or(&none, |db| &db.measurements);
@@ -262,7 +263,7 @@ impl Engine {
     /// Checks that each series number in the table is one of `measurement`, and that the sender means the same series
     /// by it.
     fn check_numbers(&self, table: &Table, measurement: Option<SeriesNumber>) -> Result<(), WriteRefused> {
-        let SeriesLookup { measurements, checks } = &self.series_lookup;
+        let SeriesList { measurements, checks, .. } = &self.series;
         let mut seen = 0;
         for number in table.runs().iter().filter_map(|run| run.series.number()) {
             // Series of a dropped database are of a measurement that does not exist any more.
@@ -321,25 +322,22 @@ fn number_of(
     key: &SeriesKey,
     measurement: (usize, DatabaseId, &str),
     db: &mut Database,
-    (series, series_lookup): (&mut Vec<Option<Arc<Series>>>, &mut SeriesLookup),
+    series: &mut SeriesList,
 ) -> SeriesNumber {
-    let identity = match db.measurements.at(measurement.0).find(key, series) {
-        Ok(number) => return number,
-        Err(hash) => db.measurements.insert(measurement, (key, hash), series, &mut db.stats),
-    };
-    let number = identity.number;
-    series_lookup.push(&identity, key);
-    series.push(Some(Arc::new(Series::new(Arc::new(identity)))));
-    number
+    let found = db.measurements.at(measurement.0).find(key, series);
+    found.unwrap_or_else(|hash| db.measurements.insert(measurement, (key, hash), series, &mut db.stats))
 }
 
 /// Starts to load memory for later runs in three stages, of which each needs the one before: the pointer to a series,
 /// the series, and the end of its tail. `numbers` are those of the runs that are left.
-fn prefetch_series(series: &[Option<Arc<Series>>], numbers: &[SeriesNumber]) {
+fn prefetch_series(series: &[MemtableRows], numbers: &[SeriesNumber]) {
     if let Some(number) = numbers.get(3 * PREFETCH_RUNS) {
         prefetch(&raw const series[number.0 as usize]);
     }
-    let ahead = |runs: usize| series[numbers.get(runs)?.0 as usize].as_deref();
+    let ahead = |runs: usize| match &series[numbers.get(runs)?.0 as usize] {
+        MemtableRows::Own(series) => Some(&**series),
+        _ => None,
+    };
     if let Some(far) = ahead(2 * PREFETCH_RUNS).map(std::ptr::from_ref) {
         // The reference counts lie in front of the series.
         prefetch(far.wrapping_byte_sub(2 * size_of::<usize>()));

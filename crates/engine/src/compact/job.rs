@@ -14,11 +14,10 @@ use crate::Engine;
 use crate::block::{BlockScan, BlockWriter};
 use crate::error::StoreError;
 use crate::flush::{NewFiles, needed_tombstones, write_series};
-use crate::identity::SeriesIdentity;
+use crate::key_pages::KeyPages;
 use crate::manifest::{BlockRecord, Manifest};
 use crate::read::after_cutoff;
 use crate::rechunk::{ChunkLimits, SealedPart, rechunk};
-use crate::series::Series;
 use crate::store::{ShardDir, StoredBlock};
 use crate::task::{Outcome, Task, TaskOutput};
 use crate::tombstone::{self, Tombstone};
@@ -42,8 +41,7 @@ struct CompactionJob {
     tombstones: Vec<Tombstone>,
     /// The measurement number of each series, by series number.
     measurement_of: Vec<SeriesNumber>,
-    /// The identities of all series, by series number. Empty if there are no tombstones.
-    identities: Vec<Option<Arc<SeriesIdentity>>>,
+    keys: KeyPages,
     /// Column types of each measurement, by the measurement's number.
     types: BTreeMap<SeriesNumber, Arc<[FieldType]>>,
     rows_max: usize,
@@ -64,19 +62,14 @@ impl Engine {
             // The database was dropped, and the next flush removes the file.
             return None;
         }
-        let identity = |series: &Option<Arc<Series>>| series.as_ref().map(|series| Arc::clone(series.identity()));
-        let identities = match tombstones.is_empty() {
-            true => Vec::new(),
-            false => self.series.iter().map(identity).collect(),
-        };
         let measurements = self.databases.values().flat_map(|db| db.measurements.values());
         let job = CompactionJob {
             dir: store.dir.clone(),
             inputs,
             partition,
             tombstones,
-            measurement_of: self.series_lookup.measurements.clone(),
-            identities,
+            measurement_of: self.series.measurements.clone(),
+            keys: self.series.keys.clone(),
             types: measurements.filter_map(|m| Some((m.identity()?.number, m.types().into()))).collect(),
             rows_max: self.chunk_rows_max,
             base,
@@ -170,12 +163,10 @@ impl CompactionJob {
         range: TimeRange,
     ) -> Result<bool, StoreError> {
         let is_here = |scan: &BlockScan| scan.series() == Some(number);
-        let identity = self.identities.get(number.0 as usize).and_then(Option::as_ref);
+        let identity = self.keys.get(number);
         let mut parts = Vec::new();
         for (input, scan) in self.inputs.iter().zip(scans).filter(|(_, scan)| is_here(scan)) {
-            let hidden = |identity: &Arc<SeriesIdentity>| {
-                tombstone::hidden(&self.tombstones, identity, input.record.deletes_after()).into()
-            };
+            let hidden = |identity| tombstone::hidden(&self.tombstones, identity, input.record.deletes_after()).into();
             let hidden: Arc<[TimeRange]> = identity.map(hidden).unwrap_or_default();
             let chunks = scan.chunks(range)?.into_iter();
             parts.extend(chunks.map(|rows| SealedPart { rows, hidden: Arc::clone(&hidden) }));

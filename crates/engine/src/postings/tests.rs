@@ -16,7 +16,7 @@ impl Indexed {
         let (mut postings, dictionary) = (Postings::new(MapHasher::seeded(seed)), TagDictionary::default());
         for (number, key) in &keys {
             let (packed, _) = postings.insert((SeriesNumber(*number), key), &dictionary, &|n, tag| keys[&n.0].tag(tag));
-            assert_eq!(SeriesKey::from_encoded_tags(packed.tags(&dictionary)), *key);
+            assert_eq!(SeriesKey::from_encoded_tags(packed_key::tags(&packed, &dictionary)), *key);
         }
         Self { keys, postings }
     }

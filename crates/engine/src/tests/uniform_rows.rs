@@ -33,7 +33,7 @@ proptest! {
                 prop_assert_eq!(points(plan, engine.view(D1, plan)), model.answer(D1, plan));
             }
         }
-        let held: u64 = engine.series.iter().flatten().map(|series| series.size().points).sum();
+        let held: u64 = engine.series.rows.iter().map(|series| series.size().points).sum();
         prop_assert_eq!(engine.stats().points, held);
     }
 }

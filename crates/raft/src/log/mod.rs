@@ -67,7 +67,7 @@ const COPY_SHARE: u64 = 8;
 
 impl Default for LogSettings {
     fn default() -> Self {
-        Self { segment_bytes: 32 << 20, cache_bytes: 64 << 20, batch_bytes_max: 4 << 20, bytes_max: 1 << 30 }
+        Self { segment_bytes: 32 << 20, cache_bytes: 16 << 20, batch_bytes_max: 4 << 20, bytes_max: 1 << 30 }
     }
 }
 
