@@ -307,7 +307,7 @@ fn series_of<H: HeadCache>(head: &str, heads: &mut H) -> Result<H::Series, LineE
 /// Returns the lines at the front of `body` that are UTF-8, which is nearly always all. Never called twice for the same
 /// line, so the total time is linear.
 fn whole_lines(body: &[u8]) -> &str {
-    std::str::from_utf8(body).unwrap_or_else(|error| {
+    simdutf8::compat::from_utf8(body).unwrap_or_else(|error| {
         let valid = &body[..error.valid_up_to()];
         let end = memrchr(b'\n', valid).map_or(0, |newline| newline + 1);
         std::str::from_utf8(&valid[..end]).unwrap_or_default()

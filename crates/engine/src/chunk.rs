@@ -53,8 +53,8 @@ impl Chunk {
         }
         let mut order: Vec<(i64, usize)> =
             rows.zip((0..).step_by(stride)).map(|(row, start)| (row[0].cast_signed(), start)).collect();
-        // Rows of one time stay in log order, which is that of their starts. This sort is fast if few rows are late.
-        order.sort();
+        // Rows of one time stay in log order. This sort is fast if few rows are late.
+        order.sort_by_key(|(time, _)| *time);
         order.reverse();
         order.dedup_by_key(|(time, _)| *time); // the first one stays, which is the last in the log
         order.reverse();

@@ -1,8 +1,8 @@
 //! Identities of measurements and series: given once, and never changed.
 
-use meridian_types::{DatabaseId, EncodedTag, SeriesKey, SeriesNumber};
+use meridian_types::{DatabaseId, Dictionary, EncodedTag, SeriesKey, SeriesNumber};
 
-use crate::packed_key::{self, TagDictionary};
+use crate::packed_key;
 
 /// The identity of a measurement.
 #[derive(Debug)]
@@ -11,8 +11,8 @@ pub(crate) struct MeasurementIdentity {
     pub(crate) name: Box<str>,
     /// The number of the measurement's first series. No other measurement of this engine ever has it.
     pub(crate) number: SeriesNumber,
-    /// Tags that many of its series have.
-    pub(crate) dictionary: TagDictionary,
+    /// Tags and names of tags that many of its series have.
+    pub(crate) dictionary: Dictionary,
 }
 
 /// The identity of a series, borrowed from the page that has its key.
@@ -42,7 +42,7 @@ impl<'k> SeriesIdentity<'k> {
 
     /// True if this is the key of the series.
     pub(crate) fn has_key(self, key: &SeriesKey) -> bool {
-        let rest = self.tags().try_fold(key.as_bytes(), |rest, tag| rest.strip_prefix(tag.as_bytes()));
+        let rest = self.tags().flat_map(EncodedTag::parts).try_fold(key.as_bytes(), <[u8]>::strip_prefix);
         rest.is_some_and(<[u8]>::is_empty)
     }
 }

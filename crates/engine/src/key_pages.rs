@@ -101,6 +101,7 @@ impl KeyPages {
 
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
     use proptest::prelude::*;
 
     use super::*;
@@ -113,7 +114,7 @@ mod tests {
     proptest! {
         #[test]
         fn keys_come_back_until_their_database_is_removed(
-            series in prop::collection::vec(prop::option::of((0..3_u32, prop::collection::vec(any::<u8>(), 0..5))), 0..30),
+            series in vec(prop::option::of((0..3_u32, vec(any::<u8>(), 0..5))), 0..30),
         ) {
             let measurements = [0, 1, 2].map(|id| {
                 let (database, number) = (DatabaseId(id), SeriesNumber(id));

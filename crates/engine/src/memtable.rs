@@ -3,9 +3,8 @@
 //!
 //! Answers never depend on the place.
 
-use std::sync::Arc;
-
 use meridian_types::{SeriesNumber, TimeRange};
+use triomphe::Arc;
 
 use crate::chunk::{Chunk, contains};
 use crate::parts::Extent;
@@ -110,7 +109,7 @@ impl MemtableRows {
     pub(crate) fn sealed(&self, buffer: &RowBuffer, range: TimeRange) -> Vec<SealedChunk> {
         match self {
             Self::Buffered(list) if self.overlaps(buffer, range) => {
-                vec![SealedChunk::Columns(Arc::new(Chunk::seal(&buffer.tail(*list))))]
+                vec![SealedChunk::Columns(Chunk::seal(&buffer.tail(*list)).into())]
             }
             Self::Absent { .. } | Self::Buffered(_) => Vec::new(),
             Self::Own(series) => series.sealed(range),

@@ -9,14 +9,13 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hash};
-use std::num::NonZeroU32;
 
 use hashbrown::HashTable;
 use meridian_query::Matcher;
-use meridian_types::{MapHasher, SeriesKey, SeriesNumber};
+use meridian_types::{Dictionary, MapHasher, SeriesKey, SeriesNumber};
 use roaring::RoaringBitmap;
 
-use crate::packed_key::{self, TagCode, TagDictionary};
+use crate::packed_key::{self, Coded};
 
 /// Series in a posting list, at most. Longer lists become bitmaps. A bitmap takes less memory only if the series
 /// numbers are close to each other.
@@ -51,17 +50,17 @@ pub(crate) struct Postings {
 struct TagValues {
     table: HashTable<TagValue>,
     lists: Vec<PostingList>,
+    /// Code of the tag's name in the keys of later series, once it has many values.
+    name: Option<Coded>,
 }
 
-/// One value of one tag.
+/// One value of one tag, in eight bytes, because a tag may have a value for each series.
 #[derive(Debug)]
 struct TagValue {
-    hash: ShortHash,
-    /// The first series that has the value.
-    first: u32,
-    /// The index of the posting list in `lists`, counted from 1. `None` while only one series has the value, as with a
-    /// tag that names each series.
-    list: Option<NonZeroU32>,
+    /// [`ShortHash`] of the text, without its lowest bit. That bit is set if the value has a posting list.
+    hash: u32,
+    /// The index of the posting list in `lists`. While only one series has the value, the number of that series.
+    list_or_series: u32,
 }
 
 /// The series that have a value, by number.
@@ -77,7 +76,7 @@ struct BitmapPostings {
     /// key.
     text: Box<str>,
     /// Code of the tag in the keys of later series.
-    code: Option<TagCode>,
+    code: Option<Coded>,
     numbers: RoaringBitmap,
 }
 
@@ -93,16 +92,16 @@ impl Postings {
         Self { hasher, all: RoaringBitmap::new(), tags: BTreeMap::new() }
     }
 
-    /// Adds a series. `value_of` gives the tags of the series added before. Returns its key, packed with the tags that
-    /// have a bitmap, and about how many bytes the series takes here.
+    /// Adds a series. `value_of` gives the tags of the series added before. Returns its packed key, and about how many
+    /// bytes the series takes here.
     pub(crate) fn insert<'k>(
         &mut self,
         (number, key): (SeriesNumber, &SeriesKey),
-        dictionary: &TagDictionary,
+        dictionary: &Dictionary,
         value_of: &impl Fn(SeriesNumber, &str) -> &'k str,
     ) -> (Vec<u8>, usize) {
         self.all.insert(number.0);
-        let (mut codes, mut bytes) = (Vec::with_capacity(16), 0);
+        let (mut packed, mut bytes) = (Vec::with_capacity(64), 0);
         for ((tag, text), encoded) in key.tags().zip(key.encoded_tags()) {
             let values = match self.tags.get_mut(tag) {
                 Some(values) => values,
@@ -110,10 +109,12 @@ impl Postings {
             };
             let text_of = |first| value_of(SeriesNumber(first), tag);
             let (list, more) = values.insert((ShortHash::of(self.hasher, text), text), number.0, text_of);
-            codes.push((encoded, list.and_then(|list| list.code(|| dictionary.add(encoded)))));
+            let whole = list.and_then(|list| list.code(|| Coded::whole(encoded, dictionary)));
+            let coded = whole.or_else(|| values.name_code(|| Coded::name(encoded, dictionary)));
+            packed_key::put(encoded, coded.unwrap_or(Coded::Nothing), &mut packed);
             bytes += more;
         }
-        (packed_key::pack(&codes), bytes)
+        (packed, bytes)
     }
 
     /// True if there is a series.
@@ -286,25 +287,34 @@ impl TagValues {
         number: u32,
         text_of: impl Fn(u32) -> &'k str + Copy,
     ) -> (Option<&mut PostingList>, usize) {
-        let Self { table, lists } = self;
-        let is_it = |value: &TagValue| value.hash == hash && value.text(lists, text_of) == text;
-        let Some(value) = table.find_mut(hash.whole(), is_it) else {
-            let value = TagValue { hash, first: number, list: None };
-            table.insert_unique(hash.whole(), value, |value| value.hash.whole());
+        let Self { table, lists, .. } = self;
+        let hash = TagValue::hash_of(hash.0);
+        let is_it = |value: &TagValue| value.is(hash, text, lists, text_of);
+        let Some(value) = table.find_mut(hash, is_it) else {
+            let value = TagValue { hash: (hash >> 32) as u32, list_or_series: number };
+            table.insert_unique(hash, value, |value| TagValue::hash_of(value.hash));
             return (None, 2 * size_of::<TagValue>()); // tables are half full, or a little more
         };
-        match value.list {
+        match value.list_index() {
             Some(index) => {
-                let list = &mut lists[index.get() as usize - 1];
-                list.push(number, text);
-                (Some(list), size_of::<u32>())
+                lists[index].push(number, text);
+                (Some(&mut lists[index]), size_of::<u32>())
             }
             None => {
-                lists.push(PostingList::Numbers(vec![value.first, number]));
-                value.list = NonZeroU32::new(lists.len() as u32); // no more than series
+                lists.push(PostingList::Numbers(vec![value.list_or_series, number]));
+                // There are no more lists than series.
+                *value = TagValue { hash: value.hash | 1, list_or_series: (lists.len() - 1) as u32 };
                 (lists.last_mut(), 2 * size_of::<PostingList>()) // the list, and its allocation
             }
         }
+    }
+
+    /// Returns the code of the name of a tag that has many values. `add` gives it one.
+    fn name_code(&mut self, add: impl FnOnce() -> Option<Coded>) -> Option<Coded> {
+        if self.table.len() > LIST_SERIES_MAX {
+            self.name = self.name.or_else(add);
+        }
+        self.name
     }
 
     fn find<'k>(
@@ -313,29 +323,40 @@ impl TagValues {
         text: &str,
         text_of: impl Fn(u32) -> &'k str + Copy,
     ) -> Option<PostingsRef<'_>> {
-        let is_it = |value: &TagValue| value.hash == hash && value.text(&self.lists, text_of) == text;
-        Some(self.table.find(hash.whole(), is_it)?.numbers(&self.lists))
+        let hash = TagValue::hash_of(hash.0);
+        Some(self.table.find(hash, |value| value.is(hash, text, &self.lists, text_of))?.numbers(&self.lists))
     }
 }
 
 impl TagValue {
+    /// Returns the hash for a table, which looks at both of its ends. The lowest of these bits makes no difference.
+    fn hash_of(bits: u32) -> u64 {
+        u64::from(bits & !1) << 32 | u64::from(bits >> 1)
+    }
+
+    /// True if this is the value with this hash and text.
+    fn is<'k>(&self, hash: u64, text: &str, lists: &[PostingList], text_of: impl Fn(u32) -> &'k str) -> bool {
+        Self::hash_of(self.hash) == hash && self.text(lists, text_of) == text
+    }
+
+    fn list_index(&self) -> Option<usize> {
+        (self.hash & 1 == 1).then_some(self.list_or_series as usize)
+    }
+
     fn text<'t, 'k: 't>(&self, lists: &'t [PostingList], text_of: impl Fn(u32) -> &'k str) -> &'t str {
-        match self.list(lists) {
+        match self.list_index().map(|index| &lists[index]) {
+            None => text_of(self.list_or_series),
+            Some(PostingList::Numbers(numbers)) => text_of(numbers[0]),
             Some(PostingList::Bitmap(bitmap)) => &bitmap.text,
-            _ => text_of(self.first),
         }
     }
 
     fn numbers<'p>(&'p self, lists: &'p [PostingList]) -> PostingsRef<'p> {
-        match self.list(lists) {
-            None => PostingsRef::Numbers(std::slice::from_ref(&self.first)),
+        match self.list_index().map(|index| &lists[index]) {
+            None => PostingsRef::Numbers(std::slice::from_ref(&self.list_or_series)),
             Some(PostingList::Numbers(numbers)) => PostingsRef::Numbers(numbers),
             Some(PostingList::Bitmap(bitmap)) => PostingsRef::Bitmap(&bitmap.numbers),
         }
-    }
-
-    fn list<'p>(&self, lists: &'p [PostingList]) -> Option<&'p PostingList> {
-        self.list.map(|index| &lists[index.get() as usize - 1])
     }
 }
 
@@ -354,7 +375,7 @@ impl PostingList {
     }
 
     /// Returns the code of a tag that is common enough for a bitmap. `add` gives it one.
-    fn code(&mut self, add: impl FnOnce() -> Option<TagCode>) -> Option<TagCode> {
+    fn code(&mut self, add: impl FnOnce() -> Option<Coded>) -> Option<Coded> {
         let Self::Bitmap(bitmap) = self else { return None };
         bitmap.code = bitmap.code.or_else(add);
         bitmap.code

@@ -1,25 +1,28 @@
 //! One buffer for the rows of all series of a database that have only a few in the memtable. A tail of its own would
 //! cost such a series more memory and time than its rows.
 //!
-//! Layout of a row: `link | time | one cell for each column, by column number`. The upper half of `link` is the
-//! position of the series' row before, and the lower half has a bit for each column. Rows are only appended, and have
-//! no text.
+//! Layout of a row: `link | one cell for each column, by column number`. From its highest bit, `link` has the position
+//! of the series' row before (32 bits), the position of the row's time in its page (12), and a bit for each column
+//! (20). Rows that follow each other with the same time, as those of one scrape do, share a word in front of the first
+//! one. Rows are only appended, and have no text.
 
-use std::sync::Arc;
+use triomphe::Arc;
 
 use crate::parts::Extent;
 use crate::tail::Tail;
 
 /// A row may have the columns below this number.
-pub(crate) const COLUMNS_MAX: u16 = 32;
-/// Words that the rows of one series take here, at most. Reading them follows one link for each row.
+pub(crate) const COLUMNS_MAX: u16 = 20;
+/// Words that the rows of one series here would take in a tail, at most. Reading them follows one link for each row.
 pub(crate) const LIST_WORDS_MAX: usize = if cfg!(test) { 16 } else { 128 };
 /// Words of a page. A write copies the last page if a view holds it.
 const PAGE_WORDS: usize = if cfg!(test) { 64 } else { 4_096 };
 /// Pages whose words have a position of 32 bits.
 const PAGES_MAX: usize = u32::MAX as usize / PAGE_WORDS;
-/// Words of a row besides its cells.
+/// Words of a row besides its cells: in a tail, and here if it has a time of its own.
 const HEAD_WORDS: usize = 2;
+
+const _: () = assert!(PAGE_WORDS <= 1 << (32 - COLUMNS_MAX), "a link has room for the position of a time");
 
 /// The rows of one series in a buffer, linked from the newest to the oldest.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,6 +51,8 @@ impl RowList {
 pub(crate) struct RowBuffer {
     full: Arc<Vec<Arc<Vec<u64>>>>,
     open: Arc<Vec<u64>>,
+    /// Position in `open` of the time of its last row.
+    time_at: usize,
     span: Option<(i64, i64)>,
 }
 
@@ -64,14 +69,18 @@ impl RowBuffer {
             let page = std::mem::replace(&mut self.open, Arc::new(Vec::with_capacity(PAGE_WORDS)));
             Arc::make_mut(&mut self.full).push(page);
         }
-        let position = (self.full.len() * PAGE_WORDS + self.open.len()) as u32; // see `has_room`
         let page = Arc::make_mut(&mut self.open);
         let wanted = page.len() + HEAD_WORDS + cells.len();
         if wanted > page.capacity() {
             // The first page begins small, because a shard may have many databases with few rows.
             page.reserve_exact(wanted.next_power_of_two() - page.len());
         }
-        page.extend_from_slice(&[u64::from(list.last) << 32 | u64::from(mask), time.cast_unsigned()]);
+        if page.get(self.time_at) != Some(&time.cast_unsigned()) {
+            self.time_at = page.len();
+            page.push(time.cast_unsigned());
+        }
+        let position = (self.full.len() * PAGE_WORDS + page.len()) as u32; // see `has_room`
+        page.push(u64::from(list.last) << 32 | (self.time_at as u64) << COLUMNS_MAX | u64::from(mask));
         page.extend_from_slice(cells);
         *list = RowList { last: position, rows: list.rows + 1, points: list.points + cells.len() as u16 };
         self.span = Some(self.span.map_or((time, time), |(first, last)| (first.min(time), last.max(time))));
@@ -81,10 +90,11 @@ impl RowBuffer {
     fn rows(&self, list: RowList) -> impl Iterator<Item = (u32, i64, &[u64])> {
         let mut position = list.last as usize;
         (0..list.rows).map(move |_| {
-            let row = &self.full.get(position / PAGE_WORDS).unwrap_or(&self.open)[position % PAGE_WORDS..];
-            let mask = row[0] as u32; // the lower half
-            position = (row[0] >> 32) as usize;
-            (mask, row[1].cast_signed(), &row[HEAD_WORDS..][..mask.count_ones() as usize])
+            let (page, at) = (self.full.get(position / PAGE_WORDS).unwrap_or(&self.open), position % PAGE_WORDS);
+            let (before, rest) = ((page[at] >> 32) as usize, page[at] as u32);
+            let (time_at, mask) = (rest >> COLUMNS_MAX, rest % (1 << COLUMNS_MAX));
+            position = before;
+            (mask, page[time_at as usize].cast_signed(), &page[at + 1..][..mask.count_ones() as usize])
         })
     }
 
@@ -135,10 +145,14 @@ mod tests {
 
     use super::*;
 
+    fn mask() -> impl Strategy<Value = u32> {
+        prop_oneof![Just(1), 1..8_u32, Just(1 << (COLUMNS_MAX - 1))]
+    }
+
     proptest! {
         #[test]
         fn each_list_gives_its_rows_and_a_clone_keeps_what_it_saw(
-            rows in prop::collection::vec((0..40_usize, -3..9_i64, prop_oneof![Just(1), 1..8_u32, Just(1 << 31)]), 0..300),
+            rows in prop::collection::vec((0..40_usize, -3..9_i64, mask()), 0..300),
         ) {
             let (mut buffer, mut lists) = (RowBuffer::default(), [RowList::default(); 40]);
             let (mut model, mut seen) = (vec![Vec::new(); 40], Vec::new());

@@ -16,8 +16,8 @@ use crate::sealed_chunk::SealedChunk;
 use crate::size::Size;
 use crate::tail::Tail;
 
-/// Memory of a `Series` itself, with the counters of its `Arc`.
-const SERIES_BYTES: u64 = (size_of::<Series>() + 2 * size_of::<usize>()) as u64;
+/// Memory of a `Series` itself, with its reference count.
+const SERIES_BYTES: u64 = (size_of::<Series>() + size_of::<usize>()) as u64;
 
 /// The rows of one series in the memtable.
 #[derive(Clone, Debug)]

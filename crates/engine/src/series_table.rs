@@ -150,7 +150,7 @@ fn take_record(body: &mut &[u8]) -> Option<SeriesRecord> {
 mod tests {
     use super::*;
     use crate::identity::MeasurementIdentity;
-    use crate::packed_key::pack;
+    use crate::packed_key::{Coded, put};
 
     fn example() -> Vec<SeriesRecord> {
         let record = |number, tags: &mut [(&str, &str)]| SeriesRecord {
@@ -168,8 +168,11 @@ mod tests {
         let (env, path) = (meridian_env::real::env().expect("an env"), dir.path().join("names"));
         let (database, number) = (DatabaseId(3), SeriesNumber(0));
         let measurement = &MeasurementIdentity { database, name: "cpu".into(), number, dictionary: Default::default() };
-        let packed =
-            |record: &SeriesRecord| pack(&record.key.encoded_tags().map(|tag| (tag, None)).collect::<Vec<_>>());
+        let packed = |record: &SeriesRecord| {
+            let mut key = Vec::new();
+            record.key.encoded_tags().for_each(|tag| put(tag, Coded::Nothing, &mut key));
+            key
+        };
         let keys: Vec<_> = example().iter().map(|record| (record.number, packed(record))).collect();
         let series =
             keys.iter().map(|(number, packed_key)| SeriesIdentity { number: *number, measurement, packed_key });

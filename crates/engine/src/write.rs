@@ -339,8 +339,8 @@ fn prefetch_series(series: &[MemtableRows], numbers: &[SeriesNumber]) {
         _ => None,
     };
     if let Some(far) = ahead(2 * PREFETCH_RUNS).map(std::ptr::from_ref) {
-        // The reference counts lie in front of the series.
-        prefetch(far.wrapping_byte_sub(2 * size_of::<usize>()));
+        // The reference count lies in front of the series.
+        prefetch(far.wrapping_byte_sub(size_of::<usize>()));
         prefetch(far.wrapping_add(1).wrapping_byte_sub(1));
     }
     if let Some(near) = ahead(PREFETCH_RUNS) {

@@ -3,6 +3,7 @@
 //! All other crates use these types. This crate does no IO, knows no async, reads no clock, and depends on no other
 //! crate of the workspace.
 
+mod dictionary;
 mod failure;
 mod ids;
 pub mod limits;
@@ -15,6 +16,7 @@ mod time;
 mod value;
 mod version;
 
+pub use dictionary::{Dictionary, DictionaryCode};
 pub use failure::{Code, Failure, Kind};
 pub use ids::{
     DatabaseId, EpochId, GroupId, Incarnation, LogIndex, MoveId, NodeId, ReplicaId, SeriesNumber, ShardId, Slot,

@@ -77,8 +77,8 @@ impl SeriesKey {
     /// Puts a key together again from all its [`SeriesKey::encoded_tags`], in their order.
     #[doc(hidden)]
     pub fn from_encoded_tags<'a>(tags: impl Iterator<Item = EncodedTag<'a>> + Clone) -> Self {
-        let mut bytes = Vec::with_capacity(tags.clone().map(|tag| tag.0.len()).sum());
-        tags.for_each(|tag| bytes.extend_from_slice(tag.0));
+        let mut bytes = Vec::with_capacity(tags.clone().map(|tag| tag.name.len() + tag.value.len()).sum());
+        tags.flat_map(EncodedTag::parts).for_each(|part| bytes.extend_from_slice(part));
         debug_assert_eq!(Self::check_bytes(&bytes), Ok(()));
         Self(bytes.into())
     }
@@ -119,7 +119,7 @@ impl SeriesKey {
     #[doc(hidden)]
     pub fn encoded_tags(&self) -> impl Iterator<Item = EncodedTag<'_>> {
         let mut rest = &*self.0;
-        std::iter::from_fn(move || EncodedTag::take(&mut rest))
+        std::iter::from_fn(move || EncodedTag::take_after(&[], &mut rest))
     }
 
     /// Returns the value of a tag. A missing tag counts as the empty string, as in matchers.
@@ -131,37 +131,44 @@ impl SeriesKey {
 /// One tag of a key, in the bytes that the key has for it. Texts are checked as UTF-8 only when they are asked for.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
-pub struct EncodedTag<'a>(&'a [u8]);
+pub struct EncodedTag<'a> {
+    /// With its length in front, as is `value`.
+    name: &'a [u8],
+    value: &'a [u8],
+}
 
 impl<'a> EncodedTag<'a> {
-    /// Takes a tag from the front of some bytes.
+    /// Completes a tag from the front of `rest`. `start` is empty, or the first of its [`EncodedTag::parts`], or both.
     #[inline]
-    pub fn take(bytes: &mut &'a [u8]) -> Option<Self> {
-        let all = *bytes;
-        take_bytes(bytes).and_then(|_| take_bytes(bytes))?;
-        Some(Self(&all[..all.len() - bytes.len()]))
+    pub fn take_after(mut start: &'a [u8], rest: &mut &'a [u8]) -> Option<Self> {
+        let mut part = || {
+            let bytes = if start.is_empty() { &mut *rest } else { &mut start };
+            let all = *bytes;
+            take_bytes(bytes).map(|text| &all[..2 + text.len()])
+        };
+        Some(Self { name: part()?, value: part()? })
     }
 
-    /// Returns its bytes.
+    /// Returns the bytes of its name and those of its value.
     #[inline]
-    pub fn as_bytes(self) -> &'a [u8] {
-        self.0
+    pub fn parts(self) -> [&'a [u8]; 2] {
+        [self.name, self.value]
     }
 
     /// True if the tag has this name.
     #[inline]
-    pub fn is_named(mut self, name: &str) -> bool {
-        take_bytes(&mut self.0) == Some(name.as_bytes())
+    pub fn is_named(self, name: &str) -> bool {
+        self.name[2..] == *name.as_bytes()
     }
 
     /// Returns its name.
-    pub fn name(mut self) -> &'a str {
-        take_part(&mut self.0).unwrap_or_default()
+    pub fn name(self) -> &'a str {
+        std::str::from_utf8(&self.name[2..]).unwrap_or_default()
     }
 
     /// Returns its value.
-    pub fn value(mut self) -> &'a str {
-        take_bytes(&mut self.0).and_then(|_| take_part(&mut self.0)).unwrap_or_default()
+    pub fn value(self) -> &'a str {
+        std::str::from_utf8(&self.value[2..]).unwrap_or_default()
     }
 }
 
@@ -221,10 +228,6 @@ fn push_part(bytes: &mut Vec<u8>, part: &str) -> Result<(), KeyError> {
     bytes.extend_from_slice(&len.to_le_bytes());
     bytes.extend_from_slice(part.as_bytes());
     Ok(())
-}
-
-fn take_part<'a>(rest: &mut &'a [u8]) -> Option<&'a str> {
-    take_bytes(rest).and_then(|part| std::str::from_utf8(part).ok())
 }
 
 #[inline]

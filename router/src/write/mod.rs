@@ -7,6 +7,7 @@
 mod budget; // bytes of requests in progress
 mod combine; // small writes that share frames
 mod frames; // frames that clients have encoded
+mod head; // texts that name series
 mod new_fields; // fields that must be registered first, pure
 mod prepare; // rows to frames, pure
 mod propose; // sends frames to their shards

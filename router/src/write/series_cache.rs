@@ -19,11 +19,15 @@ use meridian_frame::cpu::{CACHE_LINE_BYTES, prefetch};
 use meridian_frame::series_check;
 use meridian_types::{DatabaseId, MapHasher, SeriesKey, SeriesNumber, ShardId, Slot, Timestamp, slot_of};
 use parking_lot::{RwLock, RwLockReadGuard};
+use smol_str::SmolStr;
 
+use super::head::{Head, HeadPacker};
 use super::schemas::{Schema, Schemas};
 
 /// Memory of the whole cache.
 const BYTES_MAX: usize = 512 << 20;
+/// Heads stay plain in one part in so many of that memory. Further ones are packed.
+const PLAIN_SHARE: usize = 32;
 /// Memory of one series besides its text: the entry, its reference counts, and its places in a vector and in a table
 /// that is half full.
 const OVERHEAD_BYTES: usize = 130;
@@ -35,13 +39,12 @@ const WRONG_GUESSES_MAX: u32 = 16;
 pub(crate) struct CachedSeries {
     /// Hash of measurement and key. It is the same for all texts that name the series, such as with tags in any order.
     pub(crate) id: u64,
-    pub(crate) measurement: Arc<str>,
+    pub(crate) measurement: Arc<SmolStr>,
     slot: Slot,
     /// [`series_check`] of the series key.
     pub(crate) check: u32,
-    /// Measurement and tags as written in line protocol.
-    head: Box<str>,
-    /// [`head_hash`] of it, so that a growing table need not read all heads.
+    head: Head,
+    /// [`head_hash`] of the head, so that a growing table need not read all heads.
     hash: u32,
     /// Shard in the upper half, number of the series in that shard in the lower half. 0 until a shard has answered;
     /// shards are counted from 1.
@@ -57,12 +60,12 @@ pub(crate) struct CachedSeries {
 impl CachedSeries {
     /// Parses the series key from the text again.
     pub(crate) fn key(&self) -> SeriesKey {
-        line_protocol::series(&self.head).expect("only valid heads are cached").key
+        line_protocol::series(&self.head.text()).expect("only valid heads are cached").key
     }
 
     /// True if both are the same series of a database, by whatever text.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        self.head == other.head || self.measurement == other.measurement && self.key() == other.key()
+        self.head.is(&other.head.text()) || self.measurement == other.measurement && self.key() == other.key()
     }
 
     /// Returns the schema of the series' measurement, if the map has one.
@@ -105,7 +108,7 @@ impl CachedSeries {
     }
 
     fn bytes(&self) -> usize {
-        self.head.len() + OVERHEAD_BYTES
+        self.head.bytes().len() + OVERHEAD_BYTES
     }
 }
 
@@ -125,13 +128,14 @@ struct CacheIndex {
 }
 
 impl CacheIndex {
-    fn position(&self, head: &str, hash: u32) -> Option<u32> {
-        let is_it = |(of, position): &(u32, u32)| *of == hash && *self.in_order[*position as usize].head == *head;
+    /// Returns the position of the series whose head has this hash and fulfils `is_it`.
+    fn position(&self, hash: u32, is_it: impl Fn(&Head) -> bool) -> Option<u32> {
+        let is_it = |(of, position): &(u32, u32)| *of == hash && is_it(&self.in_order[*position as usize].head);
         self.positions.find(widened(hash), is_it).map(|(_, position)| *position)
     }
 
     fn get(&self, head: &str, hash: u32) -> Option<&Arc<CachedSeries>> {
-        self.in_order.get(self.position(head, hash)? as usize)
+        self.in_order.get(self.position(hash, |one| one.is(head))? as usize)
     }
 
     /// Starts to load the series that came after the one at `position`: first their entries, then their heads.
@@ -141,14 +145,14 @@ impl CacheIndex {
             prefetch(&raw const series.next);
         }
         if let Some(series) = self.in_order.get(position + 2) {
-            series.head.as_bytes().chunks(CACHE_LINE_BYTES).for_each(|line| prefetch(line.as_ptr()));
+            series.head.bytes().chunks(CACHE_LINE_BYTES).for_each(|line| prefetch(line.as_ptr()));
         }
     }
 
     /// Adds a series unless its head is there already. Returns true if it was added.
     fn insert(&mut self, series: Arc<CachedSeries>) -> bool {
         let position = self.in_order.len() as u32; // far fewer fit in BYTES_MAX
-        if self.position(&series.head, series.hash).is_some() {
+        if self.position(series.hash, |one| one.is(&series.head.text())).is_some() {
             return false;
         }
         self.positions.insert_unique(widened(series.hash), (series.hash, position), |(hash, _)| widened(*hash));
@@ -179,13 +183,13 @@ impl NextSeriesGuess {
         let guess = last.map(|last| last.next.load(Ordering::Relaxed));
         if let Some(position) = guess
             && let Some(series) = index.in_order.get(position as usize)
-            && *series.head == *head
+            && series.head.is(head)
         {
             self.last = Some(position);
             index.prefetch_after(position as usize);
             return Some(series);
         }
-        let position = index.position(head, head_hash(hasher, head))?;
+        let position = index.position(head_hash(hasher, head), |one| one.is(head))?;
         if let Some(last) = last {
             last.next.store(position, Ordering::Relaxed);
             self.wrong += 1;
@@ -202,6 +206,7 @@ pub(crate) struct SeriesCache {
     hasher: MapHasher,
     bytes_max: usize,
     generations: RwLock<Generations>,
+    packer: HeadPacker,
     pub(crate) schemas: Schemas,
 }
 
@@ -219,12 +224,9 @@ impl SeriesCache {
     }
 
     fn bounded(rng: &Rng, bytes_max: usize) -> Self {
-        Self {
-            hasher: MapHasher::seeded(rng.child("series").u64()),
-            bytes_max,
-            generations: RwLock::default(),
-            schemas: Schemas::default(),
-        }
+        let hasher = MapHasher::seeded(rng.child("series").u64());
+        let (generations, schemas) = Default::default();
+        Self { hasher, bytes_max, generations, packer: HeadPacker::new(hasher), schemas }
     }
 
     /// Locks the cache for reading.
@@ -263,12 +265,13 @@ pub(crate) struct CacheGuard<'a> {
 impl CacheGuard<'_> {
     /// Returns a reader for the lines of one body.
     pub(crate) fn reader<'a>(&'a self, database: &'a Database) -> CacheReader<'a> {
-        let Generations { young, old, .. } = &*self.generations;
+        let Generations { young, young_bytes, old } = &*self.generations;
         CacheReader {
             cache: self.cache,
             database,
             young: young.get(&database.id),
             old: old.get(&database.id),
+            packs: *young_bytes > self.cache.bytes_max / PLAIN_SHARE || !old.is_empty(),
             guess: NextSeriesGuess::default(),
             new: CacheIndex::default(),
             measurement: None,
@@ -283,10 +286,12 @@ pub(crate) struct CacheReader<'a> {
     database: &'a Database,
     young: Option<&'a CacheIndex>,
     old: Option<&'a CacheIndex>,
+    /// True if the heads of new series are packed.
+    packs: bool,
     guess: NextSeriesGuess,
     new: CacheIndex,
     /// Measurement of the last new series. The next one mostly has the same, and shares its text.
-    measurement: Option<Arc<str>>,
+    measurement: Option<Arc<SmolStr>>,
 }
 
 impl CacheReader<'_> {
@@ -316,11 +321,11 @@ impl<'a> HeadCache for CacheReader<'a> {
 
     fn learn(&mut self, head: &str, measurement: &str, key: SeriesKey) -> Self::Series {
         let measurement = match &self.measurement {
-            Some(same) if &**same == measurement => Arc::clone(same),
-            _ => Arc::clone(self.measurement.insert(measurement.into())),
+            Some(same) if same.as_str() == measurement => Arc::clone(same),
+            _ => Arc::clone(self.measurement.insert(Arc::new(measurement.into()))),
         };
         let series = Arc::new(CachedSeries {
-            id: self.cache.hasher.hash_one((&*measurement, &key)),
+            id: self.cache.hasher.hash_one((measurement.as_str(), &key)),
             slot: slot_of(self.database.id, &measurement, &key, self.database.shard_by.as_deref()),
             check: series_check(&key),
             number: AtomicU64::new(0),
@@ -328,7 +333,7 @@ impl<'a> HeadCache for CacheReader<'a> {
             schema: AtomicU64::new(0),
             next: AtomicU32::new(0),
             measurement,
-            head: head.into(),
+            head: if self.packs { self.cache.packer.pack(head) } else { Head::plain(head) },
             hash: head_hash(self.cache.hasher, head),
         });
         self.new.insert(Arc::clone(&series));
@@ -371,13 +376,15 @@ mod tests {
         assert!(Arc::ptr_eq(&first[0], &first[2]) && first[0].id != first[1].id);
         let again = find(&cache, &one, &["cpu,host=b", "mem,host=b"]);
         assert!(Arc::ptr_eq(&again[0], &first[1]));
-        assert_eq!((&*again[1].measurement, again[1].key().tag("host")), ("mem", "b"));
+        assert_eq!((again[1].measurement.as_str(), again[1].key().tag("host")), ("mem", "b"));
         assert!(!Arc::ptr_eq(&find(&cache, &two, &["cpu,host=a"])[0], &first[0]));
     }
 
     #[test]
     fn in_any_order_each_head_finds_its_own_series() {
-        let (cache, database, rng) = (SeriesCache::new(&Rng::from_seed(7)), database(1), Rng::from_seed(11));
+        // The heads of the first body stay plain, and the others are packed.
+        let cache = SeriesCache::bounded(&Rng::from_seed(7), 10 * OVERHEAD_BYTES * PLAIN_SHARE);
+        let (database, rng) = (database(1), Rng::from_seed(11));
         let heads: Vec<String> = (0..50).map(|n| format!("cpu,host=h{n}")).collect();
         let mut ids: BTreeMap<&str, u64> = BTreeMap::new();
         for body in 0..100 {
@@ -386,7 +393,7 @@ mod tests {
             let order: Vec<usize> = if body % 2 == 0 { (0..40).map(any).collect() } else { (0..heads.len()).collect() };
             let order: Vec<&str> = order.into_iter().map(|n| heads[n].as_str()).collect();
             for (head, one) in order.iter().zip(find(&cache, &database, &order)) {
-                assert_eq!(&*one.head, *head);
+                assert_eq!(one.head.text(), *head);
                 assert_eq!(*ids.entry(head).or_insert(one.id), one.id, "{head}");
             }
         }

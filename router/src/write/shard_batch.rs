@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_frame::{Frame, FrameBuilder, Place, PushError};
 use meridian_types::{Map, SeriesNumber, ShardId, Timestamp, limits};
+use smol_str::SmolStr;
 
 use super::schemas::Schema;
 use super::series_cache::CachedSeries;
@@ -48,7 +49,7 @@ impl EncodedFrame {
             for row in run.rows.clone() {
                 let fields = table.fields().iter().filter_map(|field| Some((&*field.name, field.get(row)?)));
                 let (fields, time) = (&fields.collect::<Vec<_>>(), Timestamp::new(table.times()[row]).ok()?);
-                let (measurement, series) = (&*series.measurement, Series::Cached(series));
+                let (measurement, series) = (series.measurement.as_str(), Series::Cached(series));
                 batch.push(&Row { measurement, series, time: Some(time), fields, shape: 0 }, time, None).ok()?;
             }
         }
@@ -82,7 +83,7 @@ pub(super) struct ShardBatch {
     expected: usize,
     /// The first measurement of each schema. It keeps a table of its own, so that frames of one measurement have no
     /// shared table.
-    first_of_schema: Map<Schema, Arc<str>>,
+    first_of_schema: Map<Schema, Arc<SmolStr>>,
     /// Field values of the present request.
     points: u64,
 }

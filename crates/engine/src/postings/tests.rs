@@ -13,7 +13,7 @@ struct Indexed {
 
 impl Indexed {
     fn new(seed: u64, keys: BTreeMap<u32, SeriesKey>) -> Self {
-        let (mut postings, dictionary) = (Postings::new(MapHasher::seeded(seed)), TagDictionary::default());
+        let (mut postings, dictionary) = (Postings::new(MapHasher::seeded(seed)), Dictionary::default());
         for (number, key) in &keys {
             let (packed, _) = postings.insert((SeriesNumber(*number), key), &dictionary, &|n, tag| keys[&n.0].tag(tag));
             assert_eq!(SeriesKey::from_encoded_tags(packed_key::tags(&packed, &dictionary)), *key);

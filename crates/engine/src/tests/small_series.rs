@@ -6,6 +6,7 @@ use meridian_env::Rng;
 use meridian_env::sim::SimHost;
 
 use super::*;
+use crate::memtable::MemtableRows;
 
 /// One frame: a row of each of some series, all at one time.
 #[derive(Clone, Debug)]
@@ -124,4 +125,24 @@ fn a_series_of_a_row_a_flush_takes_little() {
     let found: usize =
         engine.view(D1, &plan).series(&NeededRange::of(&plan)).map(|one| one.expect("whole").times.len()).sum();
     assert_eq!(found, usize::from(series) * 8);
+}
+
+#[test]
+fn few_rows_share_a_buffer_and_a_flush_frees_all_their_memory() {
+    let host = SimHost::new("n1", &Rng::from_seed(1));
+    let mut engine = Engine::open(host.env_inline().disk, Path::new("/shard"), "s1/1/r1", 3).expect("an empty disk");
+    let write = |engine: &mut Engine, series, time| {
+        let sweep = Sweep { first: 0, series, step: 1, time, measurement: 0, fields: 1, flush: false };
+        engine.write(D1, &frame_of(&sweep, time)).expect("valid");
+    };
+    let are_buffered = |engine: &Engine| [0, 1].map(|at| matches!(engine.series.rows[at], MemtableRows::Buffered(_)));
+    write(&mut engine, 3_000, 0);
+    assert!(engine.stats().row_bytes < 20 * 3_000, "a link and a value each: {:?}", engine.stats());
+    (1..20).for_each(|time| write(&mut engine, 1, time));
+    assert_eq!(are_buffered(&engine), [false, true]);
+    let outcome = engine.freeze(point(20), |_| 1_000).expect("rows").run().expect("the disk is fine");
+    engine.install(outcome);
+    assert_eq!((engine.stats().row_bytes, engine.stats().points), (0, 3_019));
+    write(&mut engine, 2, 20);
+    assert_eq!(are_buffered(&engine), [false, true], "the first series had many rows before the flush");
 }

@@ -1,0 +1,181 @@
+//! The text that names a series in line protocol, as the cache of series keeps it. A large cache packs these heads:
+//! pieces that many of them have, such as `,region=eu` or `,host=`, are stored once, in a dictionary.
+//!
+//! Layout of a packed head, for each piece: its code. The code of no bytes is followed by `len:u16` and the piece.
+//! Pieces mean nothing by themselves, so an escaped comma begins one as any other comma does.
+
+use std::borrow::Cow;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+use meridian_types::{Dictionary, DictionaryCode, Map, MapHasher};
+use parking_lot::Mutex;
+
+/// A piece enters the dictionary when this many new heads have had it.
+const COMMON_AFTER: u8 = 64;
+/// Pieces that are counted. All counts begin anew when there are more.
+const COUNTED_MAX: usize = 1 << 16;
+/// Bytes of all pieces in the dictionary. It never forgets one, so later pieces stay in their heads.
+const DICTIONARY_BYTES_MAX: usize = 4 << 20;
+
+/// Measurement and tags as they are written in a line.
+#[derive(Debug)]
+pub(super) struct Head {
+    bytes: Box<[u8]>,
+    /// `None` if the bytes are the text itself.
+    dictionary: Option<Arc<Dictionary>>,
+}
+
+impl Head {
+    /// Keeps a text as it is, which is the fastest to compare.
+    pub(super) fn plain(text: &str) -> Self {
+        Self { bytes: text.as_bytes().into(), dictionary: None }
+    }
+
+    /// Returns the bytes that it has in memory.
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    /// True if this is its text.
+    #[inline]
+    pub(super) fn is(&self, text: &str) -> bool {
+        let Some(dictionary) = &self.dictionary else { return *self.bytes == *text.as_bytes() };
+        let rest = pieces(&self.bytes, dictionary).try_fold(text.as_bytes(), <[u8]>::strip_prefix);
+        rest.is_some_and(<[u8]>::is_empty)
+    }
+
+    /// Returns its text.
+    pub(super) fn text(&self) -> Cow<'_, str> {
+        let text = match &self.dictionary {
+            None => std::str::from_utf8(&self.bytes).ok().map(Cow::Borrowed),
+            Some(dictionary) => {
+                String::from_utf8(pieces(&self.bytes, dictionary).collect::<Vec<_>>().concat()).ok().map(Cow::Owned)
+            }
+        };
+        text.expect("it was made of a text")
+    }
+}
+
+/// Returns the pieces of a packed head.
+fn pieces<'a>(mut packed: &'a [u8], dictionary: &'a Dictionary) -> impl Iterator<Item = &'a [u8]> {
+    std::iter::from_fn(move || match dictionary.take(&mut packed)? {
+        [] => {
+            let (len, rest) = packed.split_first_chunk()?;
+            let piece;
+            (piece, packed) = rest.split_at(u16::from_le_bytes(*len).into());
+            Some(piece)
+        }
+        entry => Some(entry),
+    })
+}
+
+/// Packs heads, and learns from them which pieces are common.
+#[derive(Debug)]
+pub(super) struct HeadPacker {
+    dictionary: Arc<Dictionary>,
+    seen: Mutex<SeenPieces>,
+}
+
+#[derive(Debug)]
+struct SeenPieces {
+    codes: Map<Box<[u8]>, DictionaryCode>,
+    /// Bytes of the pieces in `codes`.
+    bytes: usize,
+    /// Number of heads with a piece that has no code, by the hash of the piece.
+    counts: Map<u64, u8>,
+}
+
+impl HeadPacker {
+    /// `hasher` must be seeded, because clients choose the pieces.
+    pub(super) fn new(hasher: MapHasher) -> Self {
+        let seen = SeenPieces { codes: Map::with_hasher(hasher), bytes: 0, counts: Map::with_hasher(hasher) };
+        Self { dictionary: Arc::default(), seen: Mutex::new(seen) }
+    }
+
+    pub(super) fn pack(&self, text: &str) -> Head {
+        let (mut bytes, mut seen) = (Vec::with_capacity(text.len()), self.seen.lock());
+        // Returns true if the piece has a code.
+        let mut put_code = |piece: &[u8], bytes: &mut Vec<u8>| {
+            let code = seen.code(piece, &self.dictionary);
+            code.inspect(|code| code.put(bytes)).is_some()
+        };
+        for mut tag in text.as_bytes().chunk_by(|_, next| *next != b',') {
+            if put_code(tag, &mut bytes) {
+                continue;
+            }
+            if let Some(sign) = tag.iter().position(|byte| *byte == b'=')
+                && put_code(&tag[..=sign], &mut bytes)
+            {
+                tag = &tag[sign + 1..];
+            }
+            for piece in tag.chunks(u16::MAX.into()) {
+                DictionaryCode::NONE.put(&mut bytes);
+                bytes.extend_from_slice(&(piece.len() as u16).to_le_bytes());
+                bytes.extend_from_slice(piece);
+            }
+        }
+        Head { bytes: bytes[..].into(), dictionary: Some(Arc::clone(&self.dictionary)) }
+    }
+}
+
+impl SeenPieces {
+    /// Counts a piece, and returns its code if it is common.
+    fn code(&mut self, piece: &[u8], dictionary: &Dictionary) -> Option<DictionaryCode> {
+        if let Some(code) = self.codes.get(piece) {
+            return Some(*code);
+        }
+        if self.counts.len() >= COUNTED_MAX {
+            self.counts.clear();
+        }
+        let count = self.counts.entry(self.codes.hasher().hash_one(piece)).or_default();
+        *count = count.saturating_add(1);
+        if *count < COMMON_AFTER || self.bytes + piece.len() > DICTIONARY_BYTES_MAX {
+            return None;
+        }
+        let code = Some(dictionary.add(|| piece.into())).filter(|code| *code != DictionaryCode::NONE)?;
+        self.codes.insert(piece.into(), code);
+        self.bytes += piece.len();
+        Some(code)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_packed_head_is_its_text_and_no_other(texts in prop::collection::vec("[aé,=\\\\]{0,5}", 1..400)) {
+            let packer = HeadPacker::new(MapHasher::seeded(7));
+            let heads: Vec<Head> = texts.iter().map(|text| packer.pack(text)).collect();
+            for (index, (head, text)) in heads.iter().zip(&texts).enumerate() {
+                prop_assert_eq!(&head.text(), text);
+                for other in &texts[index.saturating_sub(20)..=index] {
+                    prop_assert_eq!(head.is(other), other == text);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn only_what_few_heads_have_stays_in_them() {
+        let packer = HeadPacker::new(MapHasher::seeded(7));
+        let text = |host: u32| format!("cpu,host=h{host},region=지역{},os=Debian GNU/Linux", host % 3);
+        let last = (0..1_000).map(|host| packer.pack(&text(host))).fold(None, |_, head| Some(head)).expect("heads");
+        assert_eq!((last.bytes().len(), last.text()), (1 + (1 + 3 + 4) + 1 + 1, text(999).into()));
+    }
+
+    #[test]
+    fn the_dictionary_is_bounded_and_long_pieces_come_back() {
+        let packer = HeadPacker::new(MapHasher::seeded(7));
+        for number in 0..70 {
+            let text = format!("{number}{}", "é".repeat(40_000));
+            (0..=COMMON_AFTER).for_each(|_| assert!(packer.pack(&text).is(&text)));
+        }
+        let bytes = packer.seen.lock().bytes;
+        assert!((DICTIONARY_BYTES_MAX - 81_000..=DICTIONARY_BYTES_MAX).contains(&bytes), "{bytes}");
+    }
+}
