@@ -6,7 +6,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use futures::{FutureExt, Stream, StreamExt};
 use meridian_env::{Class, Env, Halt};
@@ -21,7 +21,7 @@ use crate::groups::GroupSpec;
 use crate::machine::{AppliedMark, Entry, MachineSnapshot, decode_mark, encode_mark};
 use crate::quorum::majorities_meet;
 use crate::snapshot::{Snapshot, SnapshotData, SnapshotMeta};
-use crate::storage::SyncProgress;
+use crate::storage::{LogLink, SyncProgress};
 use crate::types::{LogId, Payload, Reply, StoredMembership, TypeConfig};
 
 /// Most entries in one batch, and the bytes after which a batch takes no more.
@@ -37,8 +37,7 @@ pub(crate) struct Adapter {
     spec: GroupSpec,
     machine: Arc<dyn AnyMachine>,
     env: Env,
-    synced: watch::Receiver<SyncProgress>,
-    committed: Arc<AtomicU64>,
+    log: LogLink,
     applied: Option<LogId>,
     membership: StoredMembership,
     /// True while a batch is being applied. It stays true after a failure in the middle of a batch.
@@ -48,12 +47,7 @@ pub(crate) struct Adapter {
 }
 
 impl Adapter {
-    pub(crate) fn open(
-        spec: GroupSpec,
-        machine: Arc<dyn AnyMachine>,
-        env: Env,
-        (synced, committed): (watch::Receiver<SyncProgress>, Arc<AtomicU64>),
-    ) -> Result<Self, Halt> {
+    pub(crate) fn open(spec: GroupSpec, machine: Arc<dyn AnyMachine>, env: Env, log: LogLink) -> Result<Self, Halt> {
         let mark = |mark: Option<AppliedMark>| match mark {
             None => Ok((None, StoredMembership::default())),
             Some(mark) => decode_mark(&mark).map_err(|e| Halt::new(format!("the machine's applied mark: {e}"))),
@@ -65,7 +59,7 @@ impl Adapter {
         };
         machine.position().note_reached(applied);
         let (alive, is_applying) = (watch::Sender::new(()), false);
-        Ok(Self { spec, machine, env, synced, committed, applied, membership, is_applying, alive })
+        Ok(Self { spec, machine, env, log, applied, membership, is_applying, alive })
     }
 
     /// Returns a receiver whose sender is dropped with this adapter.
@@ -77,12 +71,13 @@ impl Adapter {
     async fn wait_synced(&mut self) -> io::Result<()> {
         let last = self.applied.as_ref().map_or(0, |id| id.index);
         let is_decided = |synced: &SyncProgress| synced.as_ref().map_or(true, |next| *next > last);
-        let synced = self.synced.wait_for(is_decided).await.map_err(io::Error::other)?;
+        let synced = self.log.synced.wait_for(is_decided).await.map_err(io::Error::other)?;
         synced.as_ref().map(|_| ()).map_err(|halt| io::Error::other(halt.clone()))
     }
 
     async fn apply_batch(&mut self, batch: Vec<EntryResponder<TypeConfig>>) -> io::Result<()> {
         self.is_applying = true;
+        let count = batch.len() as u64;
         let mut entries = Vec::with_capacity(batch.len());
         let (mut waiting, mut others) = (Vec::with_capacity(batch.len()), Vec::new());
         for (entry, responder) in batch {
@@ -109,10 +104,14 @@ impl Adapter {
         }
         self.wait_synced().await?;
         let last = self.applied.as_ref().map_or(0, |id| id.index);
-        let is_behind = self.committed.load(Ordering::Relaxed) > last + BEHIND_MAX;
+        let is_behind = self.log.committed.load(Ordering::Relaxed) > last + BEHIND_MAX;
+        let is_awaited = waiting.iter().any(|(_, responder)| responder.is_some());
+        if !is_awaited {
+            // A follower has no more use for these entries. A leader may still have to send them.
+            (self.log.uncache)((last + 1).saturating_sub(count)..last + 1);
+        }
         // Batches with a waiting client run first. Those of a follower run after them, unless the follower is behind.
-        let is_urgent = is_behind || waiting.iter().any(|(_, responder)| responder.is_some());
-        let class = if is_urgent { Class::Answer } else { Class::Apply };
+        let class = if is_awaited || is_behind { Class::Answer } else { Class::Apply };
         let mark = encode_mark(self.applied.as_ref(), &self.membership);
         let machine = Arc::clone(&self.machine);
         let span = tracing::debug_span!("apply", group = %self.spec.group, replica = %self.spec.replica);

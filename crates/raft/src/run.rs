@@ -41,7 +41,7 @@ impl Run {
     ) -> BoxFuture<'static, Result<Self, Halt>> {
         Box::pin(async move {
             let storage = Storage::new(network.log.clone());
-            let adapter = Adapter::open(spec, machine, env, (storage.synced(), storage.committed()))?;
+            let adapter = Adapter::open(spec, machine, env, storage.link())?;
             let (applies, config) = (adapter.alive(), Arc::new(config(network.peers.cluster(), timing)?));
             let raft = Raft::new(spec.replica.0, config, network, storage, adapter).await;
             let raft = raft.map_err(|error| Halt::new(format!("starting {}: {error}", spec.group)))?;

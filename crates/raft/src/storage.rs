@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -20,6 +20,18 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 /// First index that is not known to be synced, or the reason why no more entries will be. A truncation lowers it,
 /// because its index then gets another entry.
 pub(crate) type SyncProgress = Result<u64, Halt>;
+
+/// The parts of a replica's log that applying its entries needs.
+pub(crate) struct LogLink {
+    /// Progress of this replica's own syncs. openraft applies an entry once a majority has synced it, even if this
+    /// replica has not. A machine that keeps its state on disk must wait for this replica, too, or it would be ahead of
+    /// its own log after a crash.
+    pub(crate) synced: watch::Receiver<SyncProgress>,
+    /// Index of the last entry that openraft knows to be committed. openraft reports it before it applies the entry.
+    pub(crate) committed: Arc<AtomicU64>,
+    /// Calls [`GroupLog::uncache`].
+    pub(crate) uncache: Box<dyn Fn(Range<u64>) + Send + Sync>,
+}
 
 /// A [`GroupLog`] with the interface of openraft. Clones share it.
 #[derive(Clone, Debug)]
@@ -41,17 +53,9 @@ impl Storage {
         storage
     }
 
-    /// Returns the progress of this replica's own syncs. openraft applies an entry once a majority has synced it, even
-    /// if this replica has not. A machine that keeps its state on disk must wait for this replica, too, or it would be
-    /// ahead of its own log after a crash.
-    pub(crate) fn synced(&self) -> watch::Receiver<SyncProgress> {
-        self.synced.subscribe()
-    }
-
-    /// Returns the index of the last entry that openraft knows to be committed. openraft reports it before it applies
-    /// the entry.
-    pub(crate) fn committed(&self) -> Arc<AtomicU64> {
-        Arc::clone(&self.committed)
+    pub(crate) fn link(&self) -> LogLink {
+        let (log, committed) = (self.log.clone(), Arc::clone(&self.committed));
+        LogLink { synced: self.synced.subscribe(), committed, uncache: Box::new(move |range| log.uncache(range)) }
     }
 
     /// Returns the callback for the sync of all entries before `next`. It records the new progress, or the failure.

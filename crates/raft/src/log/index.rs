@@ -5,7 +5,7 @@
 //! index never reads a segment, and never decides what is durable.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 
@@ -267,6 +267,16 @@ impl GroupIndex {
     pub(super) fn slot_mut(&mut self, index: u64, serial: u64) -> Option<&mut Slot> {
         let at = self.position(index)?;
         self.slots.get_mut(at).filter(|slot| slot.serial == serial)
+    }
+
+    /// Drops the cached form of the entries in `range` that are on disk.
+    pub(super) fn uncache(&mut self, range: Range<u64>) {
+        for index in range {
+            let slot = self.position(index).and_then(|at| self.slots.get_mut(at));
+            if let Some(slot) = slot.filter(|slot| slot.location.is_some()) {
+                slot.cached = None;
+            }
+        }
     }
 
     /// Returns the entries in `[from, to)` that are here, with their indexes.

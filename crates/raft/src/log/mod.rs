@@ -266,6 +266,11 @@ impl GroupLog {
         self.shared.save_committed(self.key, committed);
     }
 
+    /// Frees the memory of synced entries that will probably not be read again. They stay in their segments.
+    pub(crate) fn uncache(&self, range: std::ops::Range<u64>) {
+        self.shared.uncache(self.key, range);
+    }
+
     /// Reads the entries in `[from, to_exclusive)` that the log holds, in order, from memory or from the segments.
     /// Returns at most `bytes_max` bytes of heads and payloads, but at least one entry if there is any in the range.
     pub(crate) async fn read(&self, from: u64, to_exclusive: u64, bytes_max: usize) -> Result<Vec<LogEntry>, Halt> {

@@ -221,6 +221,12 @@ impl SharedLog {
         self.wake.notify_one();
     }
 
+    pub(super) fn uncache(&self, key: Key, range: Range<u64>) {
+        if let Some(group) = self.state.lock().groups.get_mut(&key) {
+            group.uncache(range);
+        }
+    }
+
     pub(super) fn save_committed(&self, key: Key, committed: Bytes) {
         let mut state = self.state.lock();
         if self.end(&state).is_none() {

@@ -73,7 +73,7 @@ pub(super) struct State {
     cache: Cache,
 }
 
-/// Synced entries that are in memory, oldest first. Truncated and purged entries count until they are dropped in turn.
+/// Synced entries that are in memory, oldest first. Entries that have left it early count until their turn comes.
 struct Cache {
     order: VecDeque<(Key, u64, u64, usize)>,
     bytes: usize,

@@ -441,3 +441,17 @@ async fn a_group_that_is_made_anew_in_the_same_breath_starts_empty() {
     assert_eq!(content(&log).await, before);
     assert_eq!(log.group(G1.0, G1.1).state().vote, None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn entries_that_leave_the_cache_early_are_freed_and_still_read() {
+    let host = host(13);
+    let log = open(&host.env()).await;
+    let (group, first) = (log.group(G1.0, G1.1), LogEntry { payload: b"synced".to_vec().into(), ..entry(0, "") });
+    let payload = first.payload.clone();
+    append(&group, vec![first]).await.expect("appended");
+    group.append(vec![entry(1, "not yet synced")], Box::new(|_| ()));
+    assert!(!payload.is_unique());
+    group.uncache(0..9);
+    assert_eq!(texts(&group, 0, 9).await, ["0=synced", "1=not yet synced"]);
+    assert!(payload.is_unique());
+}

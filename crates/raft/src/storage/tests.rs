@@ -77,9 +77,10 @@ impl Snapshotting {
     fn open(env: Env, mark: Option<AppliedMark>) -> Self {
         let jobs = Jobs::new(Mark(mark), env.clone(), watch::Sender::new(None));
         // The suite applies entries that it never appended.
-        let progress = (watch::channel(Ok(u64::MAX)).1, Arc::default());
+        let link =
+            LogLink { synced: watch::channel(Ok(u64::MAX)).1, committed: Arc::default(), uncache: Box::new(drop) };
         let spec = GroupSpec { group: GroupId(1), incarnation: Incarnation(1), replica: ReplicaId(1) };
-        let adapter = Adapter::open(spec, Arc::clone(&jobs) as _, env.clone(), progress).expect("it wrote the mark");
+        let adapter = Adapter::open(spec, Arc::clone(&jobs) as _, env.clone(), link).expect("it wrote the mark");
         Self { env, jobs, adapter, snapshot: Arc::default() }
     }
 }
