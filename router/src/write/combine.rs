@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};
-use meridian_env::{Class, Context, deadline, run};
+use meridian_env::{Class, Context, Instant, deadline, run};
 use meridian_types::{DatabaseId, Kind, ShardId};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 
+use super::company::Company;
 use super::prepare::{Prepared, Rules, prepare_together};
 use super::verdict::{ShardOutcome, verdict};
 use super::{FailedWrite, INLINE_BYTES_MAX, RequestIds, Source, WriteSummary};
@@ -27,10 +28,17 @@ const SMALL_BYTES_MAX: usize = 64 << 10;
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Longest wait for the writes before. A disk syncs in this time, but a far majority does not answer.
 const WAIT_MAX: Duration = Duration::from_millis(5);
+/// Longest part of that wait in which clients that were just answered may join. Timers have no finer steps.
+const COMPANY_WAIT_MAX: Duration = Duration::from_millis(1);
 
-/// Writes that wait for those before them. `None` while none is on its way.
+/// The small writes of a router that have not left yet.
 #[derive(Debug, Default)]
-pub(crate) struct Combiner(Mutex<Option<WriteBatches>>);
+pub(crate) struct Combiner {
+    /// Writes that wait for those before them. `None` while none is on its way.
+    waiting: Mutex<Option<WriteBatches>>,
+    arrived: Notify,
+    company: Mutex<Company>,
+}
 
 /// Writes by their database and the version of their map, so that all of a batch agree on the types of fields.
 type WriteBatches = BTreeMap<(DatabaseId, u64), WriteBatch>;
@@ -83,7 +91,7 @@ impl RouterState {
 
     fn enqueue(self: &Arc<Self>, context: &Context, request: (Rules, Source)) -> oneshot::Receiver<CombinedWrite> {
         let (reply, combined) = oneshot::channel();
-        let mut waiting = self.combiner.0.lock();
+        let mut waiting = self.combiner.waiting.lock();
         if waiting.is_none() {
             tokio::spawn(Arc::clone(self).send_in_turn());
         }
@@ -95,6 +103,7 @@ impl RouterState {
         if batch.bytes >= BATCH_BYTES_MAX {
             tokio::spawn(Arc::clone(self).send(std::mem::take(batch), None));
         }
+        self.combiner.arrived.notify_one();
         combined
     }
 
@@ -104,14 +113,32 @@ impl RouterState {
             // Requests that are in their sockets already are read first.
             tokio::task::yield_now().await;
             let Some(batches) = self.combiner.take() else { return };
-            let (under_way, mut ended) = mpsc::channel(1);
+            let (sent, (under_way, mut ended)) = (writes(&batches), mpsc::channel(1));
             for batch in batches.into_values() {
                 tokio::spawn(Arc::clone(&self).send(batch, Some(under_way.clone())));
             }
             drop(under_way);
             // Proposals that take longer go on.
-            let _ = deadline(&*self.env.clock, self.env.clock.now() + WAIT_MAX, ended.recv()).await;
+            let until = self.env.clock.now() + WAIT_MAX;
+            if deadline(&*self.env.clock, until, ended.recv()).await.is_ok() {
+                self.wait_for_company(sent, until).await;
+            }
         }
+    }
+
+    /// Waits briefly for the next writes of the clients that were just answered, and not beyond `until`.
+    async fn wait_for_company(&self, answered: usize, until: Instant) {
+        let Combiner { waiting, arrived, company } = &self.combiner;
+        let count = || waiting.lock().as_ref().map_or(0, writes);
+        let Some(expected) = company.lock().expected(answered, count()) else { return };
+        let all = async {
+            while count() < expected {
+                arrived.notified().await;
+            }
+        };
+        let have_come =
+            deadline(&*self.env.clock, until.min(self.env.clock.now() + COMPANY_WAIT_MAX), all).await.is_ok();
+        company.lock().record(have_come);
     }
 
     /// Encodes a batch, and hands each of its writes the proposals of its shards.
@@ -154,11 +181,16 @@ impl RouterState {
 impl Combiner {
     /// Takes the waiting writes. If there are none, the next one that comes leaves at once.
     fn take(&self) -> Option<WriteBatches> {
-        let mut waiting = self.0.lock();
+        let mut waiting = self.waiting.lock();
         let batches = waiting.take().filter(|batches| !batches.is_empty())?;
         *waiting = Some(BTreeMap::new());
         Some(batches)
     }
+}
+
+/// Returns the number of writes in some batches.
+fn writes(batches: &WriteBatches) -> usize {
+    batches.values().map(|batch| batch.requests.len()).sum()
 }
 
 /// True if a shard has refused a frame for its content.

@@ -6,6 +6,7 @@
 
 mod budget; // bytes of requests in progress
 mod combine; // small writes that share frames
+mod company; // whether small writes wait for others, pure
 mod frames; // frames that clients have encoded
 mod head; // texts that name series
 mod new_fields; // fields that must be registered first, pure
