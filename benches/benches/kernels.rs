@@ -264,6 +264,7 @@ fn queries(criterion: &mut Criterion) {
     let points = (series.len() * ROWS * FIELDS.len()) as u64;
     for (name, plan) in [("windows of six rows", &windows), ("raw rows", &raw)] {
         let run = || execute(plan, black_box(&series).iter().cloned(), &NeededRange::of(plan)).expect("it is small");
+        let run = || run().by_columns(true);
         let sent: Vec<Batch> = run().collect();
         let merged = |sent: &[Batch]| {
             let mut merge = Merge::new(plan.clone(), 1);

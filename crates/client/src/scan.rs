@@ -306,6 +306,7 @@ impl Cluster {
             sign_every_ms: SIGN_EVERY_MS,
             catalogue: question.catalogue,
             tags_only: question.tags_only,
+            by_columns: true,
         };
         // A read changes nothing, so it may be repeated after any failure.
         let mut replies = self.send_scan(address, request).await.map_err(|s| FailedAttempt::status(&s, false))?;

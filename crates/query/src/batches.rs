@@ -27,6 +27,7 @@ pub struct Batches {
     /// Upper bound on the number of rows in the cursors.
     rows: usize,
     rows_max: usize,
+    by_columns: bool,
 }
 
 impl Batches {
@@ -41,6 +42,7 @@ impl Batches {
             limits: Limits::of(&plan),
             rows: 0,
             rows_max: BATCH_ROWS_MAX,
+            by_columns: false,
             plan,
         }
     }
@@ -76,6 +78,12 @@ impl Batches {
     pub fn is_done(&self) -> bool {
         let has_series = !self.unordered.is_empty() || !self.series.is_empty();
         self.limits.is_reached() || !(has_series || !self.windows.is_empty() || self.window.is_some())
+    }
+
+    /// Chooses whether raw rows are sent column by column. Routers of 0.1 cannot read that.
+    #[must_use]
+    pub fn by_columns(self, by_columns: bool) -> Self {
+        Self { by_columns, ..self }
     }
 
     /// Limits the rows of a batch, so that tests get many batches.
@@ -145,11 +153,12 @@ impl Iterator for Batches {
             self.series = std::mem::take(&mut self.unordered).into();
         }
         let (kinds, is_raw) = (self.plan.value_columns(), self.plan.is_raw());
-        let mut batch = BatchWriter::with_capacity(self.rows.min(self.rows_max) * (12 + 9 * kinds.len()));
+        let windows = if is_raw { 0 } else { self.rows.min(self.rows_max) };
+        let mut batch = BatchWriter::with_capacity(windows * (12 + 9 * kinds.len()));
         while batch.len() < self.rows_max
             && !self.limits.is_reached()
             && if is_raw { self.write_row(&mut batch) } else { self.write_window(&mut batch, &kinds) }
         {}
-        batch.finish(&self.plan)
+        batch.finish(&self.plan, self.by_columns)
     }
 }

@@ -14,7 +14,7 @@ use meridian_types::{Code, SeriesKey, limits};
 use crate::batch::ROW_BYTES_MAX;
 use crate::condition::Filter;
 use crate::{Batches, DecodeError, NeededRange, Plan, SeriesRows};
-use raw::{RawRows, TEXT_CELL_BYTES};
+use raw::{KeptRows, TEXT_CELL_BYTES};
 use windows::Windows;
 
 pub(crate) use raw::SeriesCursor;
@@ -106,7 +106,7 @@ pub struct Execution {
 enum AnswerRows {
     /// No rows, because the limit is zero.
     Nothing,
-    Raw(RawRows),
+    Raw(KeptRows),
     Windows(Windows),
 }
 
@@ -115,7 +115,7 @@ impl Execution {
     pub fn new(plan: Arc<Plan>) -> Self {
         let kept = match plan.limit.into_iter().chain(plan.group_limit).min() {
             Some(0) => AnswerRows::Nothing,
-            _ if plan.is_raw() => AnswerRows::Raw(RawRows::new(&plan, limits::QUERY_RAW_CELLS_MAX)),
+            _ if plan.is_raw() => AnswerRows::Raw(KeptRows::new(&plan, limits::QUERY_RAW_CELLS_MAX)),
             _ => AnswerRows::Windows(Windows::new(&plan, windows::groups_max(&plan))),
         };
         Self { filter: Filter::new(&plan), needed: NeededRange::of(&plan), plan, kept }

@@ -1,6 +1,8 @@
 //! Merges the ordered batches of several nodes into the rows of the answer. Holds only batches that are pushed and have
 //! rows that are not yet certain. Never returns a row that a later batch could change.
 
+mod raw_rows; // raw rows that are merged
+
 use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -10,10 +12,13 @@ use meridian_types::{SeriesKey, Timestamp, Value};
 
 use crate::batch::BatchReader;
 use crate::cell::{Cell, ValueColumn};
+use crate::gather::Pick;
 use crate::limits::Limits;
 use crate::place::{Cursor, Cursors, Head, OwnedPlace, Place};
 use crate::plan::columns;
 use crate::{ExecError, Plan};
+
+pub use raw_rows::RawRows;
 
 /// One row of the answer.
 #[derive(Clone, PartialEq, Debug)]
@@ -140,7 +145,7 @@ impl Merge {
         if self.failed.is_some() || self.done() { Vec::new() } else { self.waiting.iter().copied().collect() }
     }
 
-    /// Returns the number of bytes in the open batches that are not merged yet.
+    /// Returns about how many bytes of the open batches are not merged yet.
     pub fn bytes_left(&self) -> usize {
         self.heads.iter().map(|head| head.0.reader.bytes_left()).sum()
     }
@@ -161,16 +166,35 @@ impl Merge {
         &mut self,
         mut take: impl FnMut(Timestamp, &Tags, &mut Vec<Option<Value>>),
     ) -> Result<(), ExecError> {
-        let (mut cells, mut values, is_raw) = (Vec::new(), Vec::new(), self.plan.is_raw());
-        while self.failed.is_none() && self.waiting.is_empty() && !self.done() {
+        let (mut cells, mut values) = (Vec::new(), Vec::new());
+        if self.plan.is_raw() {
+            let rows = self.take_raw()?;
+            for row in 0..rows.len() {
+                values.clear();
+                values.extend(rows.values(row));
+                let (time, tags) = rows.head(row);
+                take(time, tags, &mut values);
+            }
+        }
+        while self.has_certain_row() {
             values.clear();
-            let taken = match is_raw {
-                true => self.take_row(&mut values, &mut take),
-                false => self.take_window(&mut cells, &mut values, &mut take),
-            };
-            self.failed = taken.err();
+            self.failed = self.take_window(&mut cells, &mut values, &mut take).err();
         }
         self.failed.clone().map_or(Ok(()), Err)
+    }
+
+    /// Like [`Merge::take`], and leaves the values in their columns. Returns no rows if the plan has aggregates.
+    pub fn take_raw(&mut self) -> Result<RawRows, ExecError> {
+        let mut rows = RawRows { plan: Arc::clone(&self.plan), batches: Vec::new(), picks: Vec::new() };
+        let (mut sources, is_raw) = (vec![None; self.inputs.len()], self.plan.is_raw());
+        while is_raw && self.has_certain_row() {
+            self.failed = self.take_row(&mut rows, &mut sources).err();
+        }
+        self.failed.clone().map_or(Ok(rows), Err)
+    }
+
+    fn has_certain_row(&self) -> bool {
+        self.failed.is_none() && self.waiting.is_empty() && !self.done()
     }
 
     /// True if all rows have been taken: the limit is reached, or all inputs are finished and empty. A failed merge is
@@ -179,21 +203,23 @@ impl Merge {
         self.failed.is_none() && (self.limits.is_reached() || self.waiting.is_empty() && self.heads.is_empty())
     }
 
-    /// Takes the first raw row.
-    fn take_row(
-        &mut self,
-        values: &mut Vec<Option<Value>>,
-        take: &mut impl FnMut(Timestamp, &Tags, &mut Vec<Option<Value>>),
-    ) -> Result<(), ExecError> {
-        let Some(mut head) = self.heads.peek_mut() else { return Ok(()) };
-        let reader = &mut head.0.reader;
-        reader.read_values(&self.kinds, values)?;
-        if self.limits.admits(reader.place().group) {
+    /// Takes the first raw row. `sources` has the index in `rows` of each input's open batch, once it is there.
+    fn take_row(&mut self, rows: &mut RawRows, sources: &mut [Option<u32>]) -> Result<(), ExecError> {
+        let Some(head) = self.heads.peek_mut() else { return Ok(()) };
+        let OpenBatch { reader, input } = &*head.0;
+        if let Some((batch, row)) = reader.raw_row()
+            && self.limits.admits(reader.place().group)
+        {
             self.limits.count();
-            take(time_of(&self.plan, reader.place().order), reader.tags(), values);
+            let source = *sources[*input].get_or_insert_with(|| {
+                rows.batches.push(Arc::clone(batch));
+                rows.batches.len() as u32 - 1
+            });
+            rows.picks.push(Pick { source, row: row as u32 }); // below BATCH_ROWS_MAX
         }
-        let ended = advance(head)?;
-        ended.map_or(Ok(()), |batch| self.replace(&batch))
+        let Some(ended) = advance(head)? else { return Ok(()) };
+        sources[ended.input] = None;
+        self.replace(&ended)
     }
 
     /// Takes the first window from all inputs that have it. An input has a window once, so inputs that wait for a batch

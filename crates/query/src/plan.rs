@@ -169,7 +169,8 @@ impl Plan {
         self.window.is_some() || !self.borders.is_empty()
     }
 
-    pub(crate) fn is_raw(&self) -> bool {
+    /// True if the plan asks for stored rows, and for no aggregate of them.
+    pub fn is_raw(&self) -> bool {
         self.aggregates.is_empty() && self.picks.is_empty()
     }
 

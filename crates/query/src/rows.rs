@@ -181,6 +181,11 @@ impl<T> Values<T> {
         self.has(row).then(|| &self.values[row])
     }
 
+    /// Returns the values, if each row has one.
+    pub fn as_dense(&self) -> Option<&[T]> {
+        self.present.is_none().then_some(&self.values)
+    }
+
     /// Returns the values that exist, in row order.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         (0..self.len()).filter_map(|row| self.get(row))

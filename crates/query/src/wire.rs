@@ -91,6 +91,11 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn bytes(&mut self, what: &'static str) -> Result<&'a [u8], DecodeError> {
         let len = self.u32(what)? as usize;
+        self.take(len, what)
+    }
+
+    /// Reads `len` bytes that have no length in front.
+    pub(crate) fn take(&mut self, len: usize, what: &'static str) -> Result<&'a [u8], DecodeError> {
         let (bytes, rest) = self.check(self.rest.split_at_checked(len), what)?;
         self.rest = rest;
         Ok(bytes)

@@ -129,7 +129,7 @@ async fn answer(
     }
     let witnesses = witnesses.into_iter().map(Into::into).collect();
     let start = v1::ScanStart { witnesses, claims, votes, catalogue_version, tags };
-    Ok(stream(Arc::clone(&node.env.work), start, plan.merged(answers)))
+    Ok(stream(Arc::clone(&node.env.work), start, plan.merged(answers, request.by_columns)))
 }
 
 /// The results of all shards of a scan.

@@ -61,8 +61,8 @@ impl ScanPlan {
         }
     }
 
-    /// Merges the answers of several shards to this plan.
-    pub(super) fn merged(&self, answers: Vec<ScanAnswer>) -> ScanAnswer {
+    /// Merges the answers of several shards to this plan. `by_columns` chooses the layout of raw rows.
+    pub(super) fn merged(&self, answers: Vec<ScanAnswer>, by_columns: bool) -> ScanAnswer {
         let (mut rows, mut steps) = (Vec::new(), Vec::new());
         for answer in answers {
             match answer {
@@ -71,7 +71,7 @@ impl ScanPlan {
             }
         }
         match self {
-            Self::Rows(plan) => ScanAnswer::Rows(Box::new(Batches::merged(plan, rows))),
+            Self::Rows(plan) => ScanAnswer::Rows(Box::new(Batches::merged(plan, rows).by_columns(by_columns))),
             Self::Steps(plan) => ScanAnswer::Steps(StepAnswer::merged(plan, steps)),
         }
     }

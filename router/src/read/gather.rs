@@ -53,6 +53,10 @@ impl QueriedRows {
     /// Waits for the batches that are needed, and adds the rows that are certain then. There may be none yet.
     async fn next(&mut self, env: &Env, mut messages: Messages) -> Result<Messages, Failure> {
         match self {
+            Self::Windows(merged, None) if messages.are_raw() => {
+                let pack = |merge: &mut Merge| merge.take_raw().map(|rows| messages.append(&rows)).map(|()| messages);
+                return merged.next_by(env, pack).await;
+            }
             Self::Windows(merged, None) => {
                 let pack = |merge: &mut Merge| {
                     merge.take_each(|time, tags, values| messages.push(time, tags, values)).map(|()| messages)

@@ -2,11 +2,12 @@
 //! clients accept all of them.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use meridian_proto::v1;
-use meridian_query::{Plan, Row, Tags};
-use meridian_types::{Map, Timestamp, Value};
+use meridian_query::{Column, Plan, RawRows, Row, Tags, Values};
+use meridian_types::{FieldType, Map, Timestamp, Value};
 use prost::Message;
 
 /// Limits of one message in rows and bytes. A single row may be larger, and is then sent alone.
@@ -42,15 +43,40 @@ impl Messages {
         Self { plan, full: Vec::new(), open: OpenMessage::default() }
     }
 
+    /// True if the plan asks for stored rows.
+    pub(super) fn are_raw(&self) -> bool {
+        self.plan.is_raw()
+    }
+
     /// Adds a row, and takes its values.
     pub(super) fn push(&mut self, time: Timestamp, tags: &Tags, values: &mut Vec<Option<Value>>) {
-        let (bytes, rows) = (row_bytes(values), self.open.rows.times.len());
-        if rows == MESSAGE_ROWS_MAX || rows > 0 && self.open.bytes + bytes > REPLY_BYTES_MAX {
+        let text = |value: &Option<Value>| if let Some(Value::Str(text)) = value { text.len() } else { 0 };
+        let bytes = row_bytes(values.len(), values.iter().map(text).sum());
+        if !self.open.has_room(bytes) {
             self.close();
         }
         let set = self.open.set_of(&self.plan, tags);
         self.open.bytes += bytes;
         self.open.rows.push(time.nanos(), set, values.drain(..));
+    }
+
+    /// Adds raw rows: times and tags row by row, and the values of each message column by column.
+    pub(super) fn append(&mut self, rows: &RawRows) {
+        let has_text = self.plan.fields.iter().any(|(_, field_type)| *field_type == FieldType::Str);
+        let mut first = 0;
+        for row in 0..rows.len() {
+            let bytes = row_bytes(self.plan.fields.len(), if has_text { rows.text_bytes(row) } else { 0 });
+            if !self.open.has_room(bytes) {
+                self.open.append_values(rows, std::mem::replace(&mut first, row)..row);
+                self.close();
+            }
+            let (time, tags) = rows.head(row);
+            let set = self.open.set_of(&self.plan, tags);
+            self.open.bytes += bytes;
+            self.open.rows.times.push(time.nanos());
+            self.open.rows.tags.push(set);
+        }
+        self.open.append_values(rows, first..rows.len());
     }
 
     /// Adds some rows.
@@ -72,6 +98,30 @@ impl Messages {
 }
 
 impl OpenMessage {
+    /// True if it takes a row of this size.
+    fn has_room(&self, bytes: usize) -> bool {
+        let rows = self.rows.times.len();
+        rows == 0 || rows < MESSAGE_ROWS_MAX && self.bytes + bytes <= REPLY_BYTES_MAX
+    }
+
+    /// Adds the values of the rows `range`, whose times were added last.
+    fn append_values(&mut self, rows: &RawRows, range: Range<usize>) {
+        let first = (self.rows.times.len() - range.len()) as u32;
+        for (at, column) in rows.columns(range).enumerate() {
+            if at == self.rows.columns.len() {
+                self.rows.columns.push(v1::Values::default());
+            }
+            let v1::Values { f64, i64, u64, boolean, text, absent } = &mut self.rows.columns[at];
+            match &column {
+                Column::F64(values) => append(values, first, absent, f64, |value| *value),
+                Column::I64(values) => append(values, first, absent, i64, |value| *value),
+                Column::U64(values) => append(values, first, absent, u64, |value| *value),
+                Column::Bool(values) => append(values, first, absent, boolean, |value| *value),
+                Column::Str(values) => append(values, first, absent, text, |text| (**text).to_owned()),
+            }
+        }
+    }
+
     /// Returns the number of a set of tags, which is added if it is new.
     fn set_of(&mut self, plan: &Plan, tags: &Tags) -> u32 {
         let by_value = || {
@@ -88,15 +138,30 @@ impl OpenMessage {
     }
 }
 
-/// Returns an upper bound of the bytes that a row adds to a message, without its tags.
-fn row_bytes(values: &[Option<Value>]) -> usize {
-    let value = |value: &Option<Value>| NUMBER_BYTES + if let Some(Value::Str(text)) = value { text.len() } else { 0 };
-    2 * NUMBER_BYTES + values.iter().map(value).sum::<usize>()
+/// Appends values to the list of their type, and the numbers of rows without one to `absent`. The first row has the
+/// number `first`.
+fn append<T, U>(values: &Values<T>, first: u32, absent: &mut Vec<u32>, list: &mut Vec<U>, convert: impl Fn(&T) -> U) {
+    if let Some(all) = values.as_dense() {
+        return list.extend(all.iter().map(convert));
+    }
+    for (row, number) in (0..values.len()).zip(first..) {
+        match values.get(row) {
+            Some(value) => list.push(convert(value)),
+            None => absent.push(number),
+        }
+    }
+}
+
+/// Returns an upper bound of the bytes that a row with these values and bytes of text adds to a message, without its
+/// tags.
+fn row_bytes(values: usize, text_bytes: usize) -> usize {
+    (2 + values) * NUMBER_BYTES + text_bytes
 }
 
 #[cfg(test)]
 mod tests {
-    use meridian_types::{FieldType, SeriesKey, TimeRange};
+    use meridian_query::{Merge, NeededRange, SeriesRows, execute};
+    use meridian_types::{SeriesKey, TimeRange};
 
     use super::*;
 
@@ -132,6 +197,49 @@ mod tests {
         assert_eq!(sizes(vec![2_000_000, 1]), [1, 1], "a row that is larger goes alone");
         let (plan, rows) = (plan(), vec![row(100, &tags); 50_000]);
         assert!(messages(&plan, rows).map(|message| message.encoded_len()).all(|bytes| bytes <= REPLY_BYTES_MAX));
+    }
+
+    /// Returns a series with gaps in all columns but the first.
+    fn stored(host: usize, text_bytes: usize) -> SeriesRows {
+        let rows = || 0..3_000 + 1_000 * host;
+        let some = |every: usize| rows().map(move |row| (!row.is_multiple_of(every + host)).then_some(row));
+        let columns = vec![
+            Some(Column::I64(Values::dense(rows().map(|row| -(row as i64)).collect()))),
+            Some(Column::F64(some(3).map(|row| Some(row? as f64 / 4.0)).collect())),
+            (host > 0).then(|| Column::U64(some(5).map(|row| Some(u64::MAX - row? as u64)).collect())),
+            Some(Column::Bool(some(2).map(|row| Some(row? % 3 == 0)).collect())),
+            Some(Column::Str(some(7).map(|row| Some("é".repeat(row? % text_bytes).into())).collect())),
+        ];
+        let key = SeriesKey::from_tags(&mut [("host", &host.to_string())]).expect("valid");
+        SeriesRows { key, times: rows().map(|row| row as i64).collect(), columns, known: Vec::new() }
+    }
+
+    #[test]
+    fn columns_give_the_same_messages_as_rows() {
+        let types = [FieldType::I64, FieldType::F64, FieldType::U64, FieldType::Bool, FieldType::Str];
+        let fields = types.map(|field_type| (field_type.to_string(), field_type));
+        let plan = Arc::new(Plan::builder("m", TimeRange::ALL).fields(fields).build().expect("valid"));
+        for text_bytes in [2, 900] {
+            let packed = |pack: fn(&mut Merge, &mut Messages)| {
+                let run = |host| execute(&plan, [stored(host, text_bytes)].into_iter(), &NeededRange::of(&plan));
+                let mut nodes = [0, 1, 2].map(|host| run(host).expect("small").by_columns(true));
+                let (mut merge, mut messages) = (Merge::new(Arc::clone(&plan), 3), Messages::new(Arc::clone(&plan)));
+                while !merge.done() {
+                    for input in merge.wanted() {
+                        match nodes[input].next() {
+                            Some(batch) => merge.push(input, batch.bytes),
+                            None => merge.finish_input(input),
+                        }
+                    }
+                    pack(&mut merge, &mut messages);
+                }
+                messages.close();
+                messages.take_full()
+            };
+            let by_rows = packed(|merge, messages| messages.extend(merge.take().expect("whole batches")));
+            assert_eq!(by_rows.iter().map(|message| message.times.len()).sum::<usize>(), 12_000);
+            assert!(by_rows == packed(|merge, messages| messages.append(&merge.take_raw().expect("whole batches"))));
+        }
     }
 
     #[test]

@@ -17,7 +17,7 @@ pub(super) const TEXT_CELL_BYTES: usize = 16;
 /// Rows that a raw answer may need. Without a limit they never have more than `cells_max` cells. With one they may have
 /// twice as many for a while, because rows that better ones have replaced are dropped only now and then.
 #[derive(Debug)]
-pub(super) struct RawRows {
+pub(super) struct KeptRows {
     sources: Vec<Source>,
     cells: usize,
     cells_max: usize,
@@ -25,7 +25,7 @@ pub(super) struct RawRows {
     last_key: Option<Arc<SeriesKey>>,
 }
 
-impl RawRows {
+impl KeptRows {
     /// Starts without rows.
     pub(super) fn new(plan: &Plan, cells_max: usize) -> Self {
         let first = whole_limit(plan).and_then(FirstPlaces::new);
@@ -107,7 +107,7 @@ impl SeriesCursor {
 
     /// Appends the next row to a batch.
     pub(crate) fn write(&self, batch: &mut BatchWriter) {
-        batch.push_values(self.place(), &self.source.columns, self.row);
+        batch.push_values(self.order, &self.source.key, &self.source.columns, self.row);
     }
 
     /// Goes to the row behind it. Returns false if there is none.
@@ -131,7 +131,8 @@ pub(super) struct Source {
     group: Group,
     key: Arc<SeriesKey>,
     times: Vec<i64>,
-    columns: Vec<Option<Column>>,
+    /// Shared with the batch that is being written.
+    columns: Arc<[Option<Column>]>,
     left: Range<usize>,
     descending: bool,
 }
@@ -144,7 +145,7 @@ impl Source {
             key,
             left: 0..series.times.len(),
             times: series.times,
-            columns: series.columns,
+            columns: series.columns.into(),
             descending: plan.descending,
         }
     }
@@ -194,7 +195,7 @@ impl Source {
             return;
         }
         self.times = self.times[rows.clone()].to_vec();
-        self.columns.iter_mut().flatten().for_each(|c| c.retain(rows.clone()));
+        Arc::make_mut(&mut self.columns).iter_mut().flatten().for_each(|c| c.retain(rows.clone()));
     }
 
     /// Refuses rows that do not fit into a message. Without text, all rows of a series have the same bound.

@@ -169,13 +169,15 @@ fn answer(
         let batches = execute(plan, series.into_iter(), &NeededRange::of(plan)).expect("small");
         parts[number % nodes].push(batches);
     }
-    let node = |parts: Vec<Batches>| {
+    // Some nodes send raw rows as those of 0.1 do.
+    let node = |(number, parts): (usize, Vec<Batches>)| {
         let merged = Batches::merged(&Arc::new(plan.clone()), parts).rows_max(rows_max);
+        let merged = merged.by_columns((number + rows_max).is_multiple_of(2));
         let mut left = merged.rows_at_most();
         let counted = merged.inspect(move |batch| left = left.checked_sub(batch.rows).expect("no more than said"));
         counted.map(|batch| batch.bytes)
     };
-    let mut inputs: Vec<_> = parts.into_iter().map(node).collect();
+    let mut inputs: Vec<_> = parts.into_iter().enumerate().map(node).collect();
     for (input, batches) in inputs.iter_mut().enumerate() {
         batches.take(ahead).for_each(|batch| merge.push(input, batch));
     }
@@ -287,9 +289,10 @@ proptest! {
 
     #[test]
     fn a_damaged_batch_never_panics(
-        plan in plans(), points in points(), at: prop::sample::Index, byte: u8, tail in 0..3_usize,
+        plan in plans(), points in points(), at: prop::sample::Index, byte: u8, tail in 0..3_usize, by_columns: bool,
     ) {
-        let batch = execute(&plan, series(&plan, &points).into_iter(), &NeededRange::of(&plan)).expect("small").next();
+        let batches = execute(&plan, series(&plan, &points).into_iter(), &NeededRange::of(&plan)).expect("small");
+        let batch = batches.by_columns(by_columns).next();
         let mut bytes = batch.map_or_else(|| without_rows(&plan), |batch| batch.bytes.to_vec());
         let at = at.index(bytes.len());
         bytes[at] = byte;
@@ -298,9 +301,8 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_a_batch_or_an_error(plan in plans(), bytes: Vec<u8>) {
-        let raw = u8::from(plan.aggregates.is_empty());
-        let _ = merged(&plan, &[&[&[1, raw][..], &bytes].concat()]);
+    fn any_bytes_are_a_batch_or_an_error(plan in plans(), kind in 0..3_u8, bytes: Vec<u8>) {
+        let _ = merged(&plan, &[&[&[1, kind][..], &bytes].concat()]);
     }
 }
 
@@ -416,6 +418,23 @@ fn a_batch_is_read_to_its_last_byte() {
     assert_eq!(times(merged(&plan, &[&whole, &without_rows(&plan)])), [1, 2]);
     assert!((0..whole.len()).all(|len| merged(&plan, &[&whole[..len]]).is_err()));
     assert!(merged(&plan, &[&[&whole[..], &[0]].concat()]).is_err());
+}
+
+#[test]
+fn raw_rows_are_checked_in_both_layouts() {
+    let plan = Plan::builder("m", TimeRange::ALL).fields([("i".to_owned(), FieldType::I64)]).build().expect("valid");
+    for by_columns in [false, true] {
+        let batch = |times: &[i64]| {
+            let batches = execute(&plan, [integers(times)].into_iter(), &NeededRange::of(&plan)).expect("runs");
+            batches.by_columns(by_columns).next().expect("rows").bytes
+        };
+        let whole = batch(&[1, 2]);
+        assert_eq!(times(merged(&plan, &[&whole, &without_rows(&plan)])), [1, 2]);
+        assert!((0..whole.len()).all(|len| merged(&plan, &[&whole[..len]]).is_err()));
+        assert!(merged(&plan, &[&[&whole[..], &[0]].concat()]).is_err());
+        let error = merged(&plan, &[&batch(&[2, 1])]).expect_err("out of order");
+        assert!(error.to_string().contains("the order of a batch's rows"), "{error}");
+    }
 }
 
 #[test]

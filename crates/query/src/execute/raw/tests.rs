@@ -8,7 +8,7 @@ use crate::{Merge, Values, execute};
 
 /// Runs a plan that may hold ten cells. Returns the times of the rows.
 fn run_raw(plan: &Plan, mut series: impl Iterator<Item = SeriesRows>) -> Result<Vec<i64>, ExecError> {
-    let (mut rows, needed) = (RawRows::new(plan, 10), NeededRange::of(plan));
+    let (mut rows, needed) = (KeptRows::new(plan, 10), NeededRange::of(plan));
     series.try_for_each(|series| rows.push(plan, series, &needed))?;
     let mut merge = Merge::new(plan.clone(), 1);
     rows.finish(Arc::new(plan.clone()))?.for_each(|batch| merge.push(0, batch.bytes));
