@@ -1,5 +1,6 @@
 //! Combines small writes without a request id into one frame for each shard, because a frame costs far more than a few
-//! rows. Writes that arrive while others are on their way wait for them. Without other writes nobody waits.
+//! rows. Writes that arrive while others are on their way wait for them, and briefly for the next writes of
+//! those clients. A client that writes alone never waits.
 //!
 //! Each write keeps its own outcome. It waits only for the shards of its own rows, and is never refused for the rows of
 //! another.

@@ -1,5 +1,5 @@
-//! Reads one batch, row by row. Any bytes that a [`super::BatchWriter`] did not write for this plan are an error, and
-//! so are rows out of order. Raw rows are decoded at once. Other errors come when the reader gets there.
+//! Reads one batch, row by row. Bytes that do not follow the layout for this plan are an error, and so are rows out of
+//! order. Raw rows are decoded at once. Other errors come when the reader gets there.
 
 use std::sync::Arc;
 
