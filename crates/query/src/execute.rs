@@ -4,6 +4,7 @@
 //! Memory is bounded by a constant. A query that needs more states or raw cells is refused while its series are
 //! collected.
 
+mod group_windows; // the windows of one group
 mod raw; // raw rows
 mod windows; // aggregates
 

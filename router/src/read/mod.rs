@@ -14,6 +14,7 @@ mod steps; // check and plan of functions of series
 
 use std::sync::Arc;
 
+use futures::FutureExt;
 use meridian_client::{Database, Map};
 use meridian_env::{Class, Context, run};
 use meridian_proto::v1;
@@ -76,7 +77,11 @@ impl RouterState {
             }
             self.metrics.query_took(self.env.clock.now() - started);
         };
-        tokio::spawn(gathering.instrument(span));
+        // A short answer is complete at once. It then leaves in one write with the headers of the response.
+        let mut gathering = Box::pin(gathering.instrument(span));
+        if gathering.as_mut().now_or_never().is_none() {
+            tokio::spawn(gathering);
+        }
         Ok(ReceiverStream::new(answer))
     }
 

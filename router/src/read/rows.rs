@@ -35,6 +35,8 @@ struct OpenMessage {
     /// The same by address, since many rows share the tags of one series or group. The tags are kept, so that no
     /// address is used twice.
     by_address: Map<usize, (Tags, u32)>,
+    /// Address and number of the last row's tags, which all windows of a group have.
+    last: Option<(usize, u32)>,
 }
 
 impl Messages {
@@ -124,6 +126,9 @@ impl OpenMessage {
 
     /// Returns the number of a set of tags, which is added if it is new.
     fn set_of(&mut self, plan: &Plan, tags: &Tags) -> u32 {
+        if let Some((_, set)) = self.last.filter(|(address, _)| *address == tags.address()) {
+            return set;
+        }
         let by_value = || {
             let set = self.sets.entry(tags.clone()).or_insert_with(|| {
                 let pairs = tags.pairs(plan).map(|(key, value)| v1::Tag { key: key.into(), value: value.into() });
@@ -134,7 +139,9 @@ impl OpenMessage {
             });
             (tags.clone(), *set)
         };
-        self.by_address.entry(tags.address()).or_insert_with(by_value).1
+        let set = self.by_address.entry(tags.address()).or_insert_with(by_value).1;
+        self.last = Some((tags.address(), set));
+        set
     }
 }
 

@@ -1,10 +1,12 @@
 //! Windows of all groups, with the states of their aggregates over the series seen so far.
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::vec;
 
 use meridian_types::{SeriesKey, limits};
 
+use super::group_windows::{GroupWindows, WindowCells};
 use super::{ExecError, check_row, share, whole_limit};
 use crate::cell::{Cell, ValueColumn, WindowRows};
 use crate::place::{Cursor, Group, Place};
@@ -18,9 +20,6 @@ pub(super) fn groups_max(plan: &Plan) -> usize {
     (STATES_MAX / plan.value_columns().len()).min(limits::QUERY_WINDOWS_MAX)
 }
 
-/// The windows of one group by their order, each with the position of its first cell.
-type GroupWindows = BTreeMap<i64, usize>;
-
 /// Windows of all groups, in the answer's order: by group, then by time.
 #[derive(Debug)]
 pub(super) struct Windows {
@@ -28,8 +27,6 @@ pub(super) struct Windows {
     groups: BTreeMap<Group, GroupWindows>,
     /// The cells of all windows, one window after the other.
     cells: Vec<Cell>,
-    /// Position of the cells of a window that was dropped.
-    unused: Option<usize>,
     count: usize,
     /// Number of rows that make up the whole answer.
     keep: u64,
@@ -44,14 +41,14 @@ impl Windows {
     pub(super) fn new(plan: &Plan, groups_max: usize) -> Self {
         let keep = whole_limit(plan).unwrap_or(u64::MAX);
         let (groups, cells, kinds) = (BTreeMap::new(), Vec::new(), plan.value_columns());
-        Self { groups, cells, unused: None, count: 0, keep, groups_max, kinds, last_key: None }
+        Self { groups, cells, count: 0, keep, groups_max, kinds, last_key: None }
     }
 
     /// Adds the rows of a series.
     pub(super) fn push(&mut self, plan: &Plan, series: &SeriesRows, needed: &NeededRange) -> Result<(), ExecError> {
         let (group, key) = (plan.group_of(&series.key), share(&mut self.last_key, &series.key));
         // The group's windows are taken out meanwhile, so that it is looked up once and not for each window.
-        let (group, mut windows) = self.groups.remove_entry(&group).unwrap_or((group, GroupWindows::new()));
+        let (group, mut windows) = self.groups.remove_entry(&group).unwrap_or((group, GroupWindows::default()));
         for (label, run) in runs(plan, series).filter(|(_, run)| run.has_value()) {
             let Some(first) = self.window(&group, &mut windows, plan.flip(label)) else { continue };
             if self.count > self.groups_max {
@@ -60,13 +57,13 @@ impl Windows {
             let cells = self.cells[first..].iter_mut().zip(&self.kinds);
             cells.for_each(|(cell, kind)| cell.absorb(*kind, &key, &run));
         }
-        if !windows.is_empty() {
+        if windows.last().is_some() {
             self.groups.insert(group, windows);
         }
         if self.count as u64 >= self.keep
-            && let Some((last, _)) = self.groups.last_key_value().and_then(|(_, windows)| windows.last_key_value())
+            && let Some(last) = self.groups.last_key_value().and_then(|(_, windows)| windows.last())
         {
-            needed.up_to(plan, plan.flip(*last));
+            needed.up_to(plan, plan.flip(last));
         }
         Ok(())
     }
@@ -74,29 +71,29 @@ impl Windows {
     /// Returns the position of the cells of a window, which is created if it does not exist. `windows` are those of its
     /// group. Returns `None` if the window is never needed: enough others come before it, and always will.
     fn window(&mut self, group: &Group, windows: &mut GroupWindows, order: i64) -> Option<usize> {
-        if self.count as u64 >= self.keep && !windows.contains_key(&order) {
-            self.unused = Some(self.drop_last(group, windows, order)?);
-            self.count -= 1;
+        if let Some(first) = windows.find(order) {
+            return Some(first);
         }
-        Some(*windows.entry(order).or_insert_with(|| {
+        let empty = |kind: &ValueColumn| Cell::empty(*kind);
+        let mut first = self.cells.len();
+        if (self.count as u64) < self.keep {
             self.count += 1;
-            let empty = self.kinds.iter().map(|kind| Cell::empty(*kind));
-            let first = self.unused.take().unwrap_or(self.cells.len());
-            match first < self.cells.len() {
-                true => self.cells[first..].iter_mut().zip(empty).for_each(|(cell, empty)| *cell = empty),
-                false => self.cells.extend(empty),
-            }
-            first
-        }))
+            self.cells.extend(self.kinds.iter().map(empty));
+        } else {
+            first = self.drop_last(group, windows, order)?;
+            self.cells[first..].iter_mut().zip(&self.kinds).for_each(|(cell, kind)| *cell = empty(kind));
+        }
+        windows.add(order, first);
+        Some(first)
     }
 
     /// Drops the last of all windows if it comes after this one, and returns the position of its cells.
     fn drop_last(&mut self, group: &Group, windows: &mut GroupWindows, order: i64) -> Option<usize> {
         let Some(mut later) = self.groups.last_entry().filter(|last| last.key() > group) else {
-            return windows.last_entry().filter(|last| *last.key() > order).map(|last| last.remove());
+            return if windows.last() > Some(order) { windows.pop_last() } else { None };
         };
-        let (_, first) = later.get_mut().pop_last()?;
-        if later.get().is_empty() {
+        let first = later.get_mut().pop_last()?;
+        if later.get().last().is_none() {
             later.remove();
         }
         Some(first)
@@ -105,13 +102,14 @@ impl Windows {
     /// Returns all windows as rows, unless one is too large.
     pub(super) fn finish(self, plan: Arc<Plan>) -> Result<Batches, ExecError> {
         let width = self.kinds.len();
-        for (group, windows) in &self.groups {
+        let groups: Vec<_> = self.groups.into_iter().map(|(group, windows)| (group, windows.into_sorted())).collect();
+        for (group, windows) in &groups {
             let place = Place { group, order: 0, key: None }.encoded_len();
-            for first in windows.values() {
+            for (_, first) in windows {
                 check_row(place + self.cells[*first..][..width].iter().map(Cell::encoded_len).sum::<usize>())?;
             }
         }
-        let mut groups = self.groups.into_iter();
+        let mut groups = groups.into_iter();
         let Some((group, windows)) = groups.next() else { return Ok(Batches::empty(plan)) };
         let mut windows = windows.into_iter();
         let window = windows.next().expect("no group is without windows");
@@ -125,12 +123,12 @@ impl Windows {
 pub(crate) struct WindowCursor {
     /// Group of the next window.
     group: Group,
-    /// Sort time of the next window, and the position of its first cell.
-    window: (i64, usize),
+    /// The next window.
+    window: WindowCells,
     /// The later windows of that group.
-    windows: btree_map::IntoIter<i64, usize>,
+    windows: vec::IntoIter<WindowCells>,
     /// The later groups.
-    groups: btree_map::IntoIter<Group, GroupWindows>,
+    groups: vec::IntoIter<(Group, Vec<WindowCells>)>,
     cells: Vec<Cell>,
     /// Number of cells of a window.
     width: usize,
