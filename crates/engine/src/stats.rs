@@ -6,9 +6,12 @@
 use crate::memtable::MemtableRows;
 use crate::size::Size;
 
-/// Memory of a series without its key, its tags and its rows: its places in the arrays by number, and in a hash table
-/// that is half full.
-const SERIES_BYTES: usize = size_of::<MemtableRows>() + 13 + 18;
+/// Memory of a series in the arrays by number, without its rows: measurement, check value, end of the key, and run.
+const LIST_BYTES: usize = 3 * size_of::<u32>() + size_of::<u8>();
+/// Memory of a series in a hash table that is half full: hash, number and control byte of two slots.
+const TABLE_BYTES: usize = 2 * (2 * size_of::<u32>() + size_of::<u8>());
+/// Memory of a series without its key, its tags and its rows.
+const SERIES_BYTES: usize = size_of::<MemtableRows>() + LIST_BYTES + TABLE_BYTES;
 
 /// The size of all that an engine holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -3,6 +3,7 @@
 
 use meridian_types::FieldType;
 
+use crate::rows::column_of_type;
 use crate::{Column, Values};
 
 /// One row of one source.
@@ -18,19 +19,13 @@ pub(crate) fn gather<'c>(
     sources: impl Iterator<Item = Option<&'c Column>>,
     picks: &[Pick],
 ) -> Column {
-    macro_rules! of {
+    macro_rules! values {
         ($variant:ident) => {{
             let typed = sources.map(|column| if let Column::$variant(values) = column? { Some(values) } else { None });
-            Column::$variant(picked(&typed.collect::<Vec<_>>(), picks))
+            picked(&typed.collect::<Vec<_>>(), picks)
         }};
     }
-    match field_type {
-        FieldType::F64 => of!(F64),
-        FieldType::I64 => of!(I64),
-        FieldType::U64 => of!(U64),
-        FieldType::Bool => of!(Bool),
-        FieldType::Str => of!(Str),
-    }
+    column_of_type!(field_type, values)
 }
 
 fn picked<T: Clone + Default>(sources: &[Option<&Values<T>>], picks: &[Pick]) -> Values<T> {

@@ -20,6 +20,20 @@ macro_rules! each {
     };
 }
 
+/// Makes a column of a field type. `$values` is a macro that gives the values, for the name of the variant.
+macro_rules! column_of_type {
+    ($field_type:expr, $values:ident) => {
+        match $field_type {
+            FieldType::F64 => Column::F64($values!(F64)),
+            FieldType::I64 => Column::I64($values!(I64)),
+            FieldType::U64 => Column::U64($values!(U64)),
+            FieldType::Bool => Column::Bool($values!(Bool)),
+            FieldType::Str => Column::Str($values!(Str)),
+        }
+    };
+}
+pub(crate) use column_of_type;
+
 /// Rows of one series inside a plan's range: sorted by time, one row a timestamp.
 #[derive(Clone, PartialEq, Debug)]
 pub struct SeriesRows {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use meridian_types::{FieldType, Value};
 
 use crate::cell::put_value;
+use crate::rows::column_of_type;
 use crate::wire::{DecodeError, Reader, put_bytes};
 use crate::{Column, Values};
 
@@ -132,19 +133,13 @@ pub(super) fn put_cell(out: &mut Vec<u8>, column: &Column, row: usize) {
 
 /// Makes a column of cells that were read one by one.
 pub(super) fn column_of(field_type: FieldType, cells: Vec<Option<Value>>) -> Column {
-    macro_rules! of {
+    macro_rules! values {
         ($variant:ident) => {{
             let typed = |cell| if let Some(Value::$variant(value)) = cell { Some(From::from(value)) } else { None };
-            Column::$variant(cells.into_iter().map(typed).collect())
+            cells.into_iter().map(typed).collect()
         }};
     }
-    match field_type {
-        FieldType::F64 => of!(F64),
-        FieldType::I64 => of!(I64),
-        FieldType::U64 => of!(U64),
-        FieldType::Bool => of!(Bool),
-        FieldType::Str => of!(Str),
-    }
+    column_of_type!(field_type, values)
 }
 
 #[cfg(test)]
