@@ -34,6 +34,9 @@ LOADS = [
     ("--mode frames --source sensors --fields 4 --series 1000", 5_000_000),
 ]
 
+# The compiler weighs code by how often it ran. Short queries run theirs once, so they are asked far more often.
+SHORT = "single-groupby-1-1-1,single-groupby-1-1-12,single-groupby-1-8-1,single-groupby-5-1-1,cpu-max-all-1"
+
 # Panels of a dashboard over the rows of `lines`.
 RECENT = "FROM http WHERE time > now() - 1h"
 INFLUXQL = [
@@ -115,20 +118,24 @@ def main() -> None:
             command = [benches, *options.split(), "--grpc", cluster.grpc]
             subprocess.run(command, check=True, stdout=subprocess.DEVNULL, env=environment)
 
+        def tsbs() -> None:
+            queries = "queries --db tsbs " + ("--quick" if share < 1 else "--hosts 30 --days 1")
+            bench(f"{queries} --executions {max(1, int(20 * share))}")
+            bench(f"{queries} --executions {max(1, int(500 * share))} --only {SHORT}")
+
         with cluster.running(signal.SIGKILL):
             bench(f"load --http {cluster.http} --db crashed --mode frames --series 50000 --points {int(2e6 * share)}")
-        queries = f"queries --db tsbs --executions {max(1, int(50 * share))}" + (" --quick" if share < 1 else "")
         with cluster.running(signal.SIGTERM):
             for number, (options, points) in enumerate(LOADS):
                 bench(f"load --http {cluster.http} --db load{number} {options} --points {int(points * share)}")
             for number, text in enumerate(lines()):
                 cluster.write("web", text, packed=number % 2 == 0)
-            bench(queries)
+            tsbs()
             dashboard(cluster, int(300 * share))
             examples(cluster, max(1, int(10 * share)))
         # After an orderly end, all rows are in files.
         with cluster.running(signal.SIGTERM):
-            bench(queries)
+            tsbs()
             dashboard(cluster, int(1000 * share))
 
 
