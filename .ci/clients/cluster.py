@@ -18,7 +18,7 @@ READY_SECONDS = 90
 class Cluster:
     """Running processes. `stop` ends them all, and so does the end of the interpreter."""
 
-    def __init__(self, folder, nodes=3, shards=4):
+    def __init__(self, folder, nodes=3, shards=4, router=()):
         self.folder, self.shards = folder, shards
         self.binary = os.environ["MERIDIAN_BIN"]
         self.ports = [[free_port() for _ in range(3)] for _ in range(nodes)]
@@ -29,7 +29,7 @@ class Cluster:
             self.start_node(node)
         self.begin()
         self.start("router", "router", "--nodes", self.addresses(), "--http", self.http, "--grpc", self.grpc,
-                   "--request-timeout", "3s", "--auto-create-databases")
+                   "--request-timeout", "3s", "--auto-create-databases", *router)
         self.wait_ready()
 
     def start_node(self, node):

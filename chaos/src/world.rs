@@ -169,6 +169,7 @@ impl World {
                 // Shorter than many faults, so that some outcomes are unknown, but enough for five ways around the
                 // world.
                 request_timeout,
+                ..meridian_router::Config::default()
             };
             async move {
                 let Some(env) = env else { return std::future::pending().await };

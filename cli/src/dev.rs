@@ -143,7 +143,7 @@ async fn up(
         grpc: args.grpc.clone(),
         nodes,
         auto_create_databases: true,
-        request_timeout: Duration::from_secs(10),
+        ..meridian_router::Config::default()
     })?;
     watched(parts, serve::wait_ready(env, &args.http, READY_MAX)).await?;
     record.formed = true;

@@ -50,6 +50,12 @@ impl Program for Router {
             help: "How long a write may take",
         },
         Setting {
+            key: "query_memory_bytes",
+            shape: Shape::One("SIZE"),
+            default: Some("512MiB"),
+            help: "Memory that all queries in Flux and InfluxQL may hold; beyond it large ones are refused",
+        },
+        Setting {
             key: "insecure_listen",
             shape: Shape::Switch,
             default: Some("false"),
@@ -97,5 +103,6 @@ fn config(values: &mut Values) -> Config {
         nodes: values.take("nodes", settings::addresses),
         auto_create_databases: values.take("auto_create_databases", settings::switch),
         request_timeout: values.take("request_timeout", settings::span),
+        query_memory_bytes: values.take("query_memory_bytes", settings::bytes),
     }
 }

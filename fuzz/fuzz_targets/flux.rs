@@ -3,9 +3,9 @@
 
 mod answer;
 
-use meridian_language::{FluxQuery, FluxRun, Stop};
+use meridian_language::{FluxQuery, FluxRun, QueryHandle};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     let query = FluxQuery { text: text.into(), ..Default::default() };
-    answer::take_all(|catalogue, now| FluxRun::new(query, catalogue, now, Stop::default()));
+    answer::take_all(|catalogue, now| FluxRun::new(query, catalogue, now, QueryHandle::default()));
 });

@@ -41,6 +41,8 @@ pub struct Config {
     pub auto_create_databases: bool,
     /// Longest time from the arrival of a write to its answer. Also limits the time to drain requests at shutdown.
     pub request_timeout: Duration,
+    /// Memory that all queries in Flux and InfluxQL may hold together.
+    pub query_memory_bytes: u64,
 }
 
 impl Default for Config {
@@ -51,6 +53,7 @@ impl Default for Config {
             nodes: Vec::new(),
             auto_create_databases: false,
             request_timeout: Duration::from_secs(10),
+            query_memory_bytes: 512 << 20,
         }
     }
 }

@@ -27,6 +27,7 @@ pub(crate) struct Metrics {
     query_seconds: Histogram,
     in_flight: Gauge,
     map_version: Gauge,
+    query_memory: Gauge,
 }
 
 /// A request in progress. If this is dropped without [`InFlight::done`], the request counts as cut off by its client.
@@ -52,6 +53,7 @@ impl Default for Metrics {
             query_seconds: seconds(),
             in_flight: Gauge::default(),
             map_version: Gauge::default(),
+            query_memory: Gauge::default(),
         };
         metrics.register();
         metrics
@@ -77,6 +79,8 @@ impl Metrics {
         registry.register_with_unit("query", "From arrival to the last row of a query", Unit::Seconds, query);
         registry.register("in_flight", "Requests under way", self.in_flight.clone());
         registry.register("map_version", "Version of the catalogue that this router knows", self.map_version.clone());
+        let reserved = "Memory that queries in Flux and InfluxQL have reserved";
+        registry.register_with_unit("query_memory", reserved, Unit::Bytes, self.query_memory.clone());
     }
 
     /// Counts a request as in progress.
@@ -96,8 +100,15 @@ impl Metrics {
     }
 
     /// Returns the page of all metrics, in a format that the scraper accepts.
-    pub(crate) fn page(&self, map_version: u64, usage: Option<Usage>, accept: Option<&str>) -> Page {
+    pub(crate) fn page(
+        &self,
+        map_version: u64,
+        query_memory: usize,
+        usage: Option<Usage>,
+        accept: Option<&str>,
+    ) -> Page {
         self.map_version.set(i64::try_from(map_version).unwrap_or(i64::MAX));
+        self.query_memory.set(i64::try_from(query_memory).unwrap_or(i64::MAX));
         meridian_metrics::page(Some(&self.registry), usage, accept)
     }
 }
@@ -140,7 +151,7 @@ mod tests {
         metrics.begin("write").done("ok");
         drop(metrics.begin("query"));
         metrics.points_written.inc_by(7);
-        let text = metrics.page(3, None, None).text;
+        let text = metrics.page(3, 1_024, None, None).text;
         for line in [
             "meridian_router_requests_total{endpoint=\"write\",outcome=\"ok\"} 1",
             "meridian_router_requests_total{endpoint=\"query\",outcome=\"cut_off\"} 1",
@@ -148,6 +159,7 @@ mod tests {
             "meridian_router_points_replaced_total 0",
             "meridian_router_in_flight 0",
             "meridian_router_map_version 3",
+            "meridian_router_query_memory_bytes 1024",
             "meridian_router_write_seconds_count 0",
         ] {
             assert!(text.lines().any(|l| l == line), "{line} in\n{text}");

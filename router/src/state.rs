@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use meridian_client::{Cluster, Database, Map, Sessions};
 use meridian_env::{Context, Env, Rng, Trace};
+use meridian_language::MemoryPool;
 use meridian_proto::v1;
 use meridian_types::{Code, DATABASE_NAMES, Failure, RequestId, database_name_is_valid, policy_database};
 use tokio::sync::{Semaphore, watch};
@@ -39,6 +40,8 @@ pub(crate) struct RouterState {
     pub(crate) buffers: BufferPool,
     pub(crate) combiner: Combiner,
     pub(crate) queries: Arc<Semaphore>,
+    /// Memory of the queries in Flux and InfluxQL.
+    pub(crate) query_memory: Arc<MemoryPool>,
     pub(crate) metrics: Metrics,
     pub(crate) ready: ReadyCache,
     /// Tags that are known to exist, so that no shard is asked about them.
@@ -58,6 +61,7 @@ impl RouterState {
             buffers: BufferPool::default(),
             combiner: Combiner::default(),
             queries: Arc::new(Semaphore::new(QUERIES_MAX)),
+            query_memory: Arc::new(MemoryPool::new(usize::try_from(config.query_memory_bytes).unwrap_or(usize::MAX))),
             metrics: Metrics::default(),
             ready: ReadyCache::default(),
             tags: KnownTags::default(),

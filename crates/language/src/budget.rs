@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use meridian_types::Code;
 
 use crate::fault::{Fault, Result};
+use crate::memory_pool::{MemoryPool, Reservation};
 use crate::scalar::Scalar;
 
 /// Limit on the memory that one step of a query may hold.
@@ -14,38 +15,50 @@ const HELD_BYTES_MAX: usize = 256 << 20;
 /// Limit on the columns of an answer, and on those that one query reads.
 pub(crate) const COLUMNS_MAX: usize = 10_000;
 
-/// Tells a query to stop, because nobody waits for its answer any more.
+/// State that all steps of a query share: whether it should stop, and its part of a [`MemoryPool`], if it has one.
 #[derive(Clone, Default, Debug)]
-pub struct Stop(Arc<AtomicBool>);
+pub struct QueryHandle(Arc<Shared>);
 
-impl Stop {
-    /// Makes the query fail soon.
-    pub fn stop(&self) {
-        self.0.store(true, Ordering::Relaxed);
+#[derive(Default, Debug)]
+struct Shared {
+    is_stopped: AtomicBool,
+    reservation: Option<Reservation>,
+}
+
+impl QueryHandle {
+    /// Makes the handle of a query that reserves its memory in a pool, until the last clone is dropped.
+    pub fn new(pool: Arc<MemoryPool>) -> Self {
+        Self(Arc::new(Shared { is_stopped: AtomicBool::new(false), reservation: Some(Reservation::new(pool)) }))
     }
 
-    /// Fails if the query should stop.
-    pub(crate) fn check(&self) -> Result<()> {
-        match self.0.load(Ordering::Relaxed) {
-            false => Ok(()),
-            true => Err(Fault { code: Code::Unreachable, ..Fault::new("the query was stopped") }),
+    /// Makes the query fail soon, because nobody waits for its answer any more.
+    pub fn stop(&self) {
+        self.0.is_stopped.store(true, Ordering::Relaxed);
+    }
+
+    /// Fails if the query should stop, or may not hold so many bytes in one step.
+    fn allow(&self, bytes: usize) -> Result<()> {
+        if self.0.is_stopped.load(Ordering::Relaxed) {
+            return Err(Fault { code: Code::Unreachable, ..Fault::new("the query was stopped") });
         }
+        check_held(bytes)?;
+        self.0.reservation.as_ref().map_or(Ok(()), |reservation| reservation.grow_to(bytes))
     }
 }
 
 /// A count of held bytes. A clone counts on by itself, which suits memory that is soon freed again.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Budget {
-    stop: Stop,
+    handle: QueryHandle,
     bytes: usize,
 }
 
 impl Budget {
-    pub(crate) fn new(stop: &Stop) -> Self {
-        Self { stop: stop.clone(), bytes: 0 }
+    pub(crate) fn new(handle: &QueryHandle) -> Self {
+        Self { handle: handle.clone(), bytes: 0 }
     }
 
-    /// Counts some bytes. Fails if they exceed the limit, or if the query should stop.
+    /// Counts some bytes. Fails if they exceed the limit or the pool, or if the query should stop.
     pub(crate) fn hold(&mut self, bytes: usize) -> Result<()> {
         self.bytes = self.bytes.saturating_add(bytes);
         self.check()
@@ -58,12 +71,16 @@ impl Budget {
 
     /// Fails if too much is held, or if the query should stop.
     pub(crate) fn check(&self) -> Result<()> {
-        self.stop.check()?;
-        check_held(self.bytes)
+        self.check_with(0)
+    }
+
+    /// Same, with further bytes that the caller counts itself.
+    pub(crate) fn check_with(&self, bytes: usize) -> Result<()> {
+        self.handle.allow(self.bytes.saturating_add(bytes))
     }
 }
 
-/// Refuses a query that would hold so many bytes.
+/// Refuses a query that would hold so many bytes. Reserves nothing, so it suits only what is freed or counted at once.
 pub(crate) fn check_held(bytes: usize) -> Result<()> {
     match bytes <= HELD_BYTES_MAX {
         true => Ok(()),

@@ -37,7 +37,9 @@ impl Fault {
 
     /// Returns the failure for the client, with line and column.
     pub(crate) fn in_text(self, text: &str) -> Failure {
-        let Some(at) = self.at else { return Failure::new(self.code, self.message) };
+        // No place in the text is to blame for overload.
+        let at = self.at.filter(|_| self.code != Code::Overloaded);
+        let Some(at) = at else { return Failure::new(self.code, self.message) };
         let before = &text[..text.floor_char_boundary(at)];
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;

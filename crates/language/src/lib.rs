@@ -9,6 +9,7 @@ mod catalogue;
 mod fault;
 mod flux;
 mod influxql;
+mod memory_pool;
 mod moving;
 mod pattern;
 mod scalar;
@@ -17,8 +18,9 @@ mod table;
 mod utc_writer; // times as text
 
 pub use answer::{Answer, Change, Step};
-pub use budget::Stop;
+pub use budget::QueryHandle;
 pub use catalogue::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf};
 pub use flux::{Dialect, FluxQuery, FluxRun};
 pub use influxql::{Format, InfluxqlQuery, InfluxqlRun};
+pub use memory_pool::MemoryPool;
 pub use span::calendar_windows;

@@ -50,6 +50,7 @@ routers:
     # Part of `cpu` that is in use on average, in percent.
     target: 70
   cpu: 1
+  # Request and limit. Large queries are refused when all of them have reserved an eighth of it.
   memory: 2Gi
   service:
     type: ClusterIP

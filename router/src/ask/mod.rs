@@ -17,7 +17,7 @@ use futures::future::FusedFuture;
 use meridian_client::{Database, Map};
 use meridian_env::{Class, Context, deadline, run};
 use meridian_language::{
-    Answer, Catalogue, FluxQuery, FluxRun, InfluxqlQuery, InfluxqlRun, Leaf, NamesLeaf, NamesOf, Step, Stop,
+    Answer, Catalogue, FluxQuery, FluxRun, InfluxqlQuery, InfluxqlRun, Leaf, NamesLeaf, NamesOf, QueryHandle, Step,
 };
 use meridian_proto::v1;
 use meridian_query::Row;
@@ -42,7 +42,8 @@ const INLINE_ROWS_MAX: usize = 1_024;
 const RETRY_AFTER_MS: u32 = 500;
 
 /// Plans a query with a catalogue, at a time.
-type PlanQuery = Arc<dyn Fn(Arc<dyn Catalogue>, Timestamp, Stop) -> Result<Box<dyn Answer>, Failure> + Send + Sync>;
+type PlanQuery =
+    Arc<dyn Fn(Arc<dyn Catalogue>, Timestamp, QueryHandle) -> Result<Box<dyn Answer>, Failure> + Send + Sync>;
 
 /// A query that is ready to be planned.
 #[derive(Clone)]
@@ -58,8 +59,8 @@ pub(crate) struct Question {
 
 impl Question {
     pub(crate) fn flux(query: FluxQuery, explains: bool) -> Self {
-        let begin = move |catalogue, now, stop| {
-            let run: Box<dyn Answer> = Box::new(FluxRun::new(query.clone(), catalogue, now, stop)?);
+        let begin = move |catalogue, now, handle| {
+            let run: Box<dyn Answer> = Box::new(FluxRun::new(query.clone(), catalogue, now, handle)?);
             Ok(run)
         };
         Self { language: "flux", explains, is_short: false, begin: Arc::new(begin) }
@@ -67,8 +68,8 @@ impl Question {
 
     pub(crate) fn influxql(query: InfluxqlQuery, explains: bool) -> Self {
         let is_short = query.is_short();
-        let begin = move |catalogue, now, stop| {
-            let run: Box<dyn Answer> = Box::new(InfluxqlRun::new(query.clone(), catalogue, now, stop)?);
+        let begin = move |catalogue, now, handle| {
+            let run: Box<dyn Answer> = Box::new(InfluxqlRun::new(query.clone(), catalogue, now, handle)?);
             Ok(run)
         };
         Self { language: "influxql", explains, is_short, begin: Arc::new(begin) }
@@ -84,7 +85,7 @@ pub(crate) enum Reply {
 }
 
 /// Stops the work on a query once nobody waits for it any more.
-struct StopGuard(Stop);
+struct StopGuard(QueryHandle);
 
 impl Drop for StopGuard {
     fn drop(&mut self) {
@@ -178,11 +179,11 @@ impl RouterState {
         output: &mut Output<'_>,
     ) -> Result<(), Failure> {
         let catalogue = Arc::new(MapCatalogue::new(output.map.map()));
-        let (stop, now) = (Stop::default(), self.env.clock.wall());
-        let _guard = StopGuard(stop.clone());
+        let (handle, now) = (QueryHandle::new(Arc::clone(&self.query_memory)), self.env.clock.wall());
+        let _guard = StopGuard(handle.clone());
         let known = Arc::clone(&catalogue);
         let (begin, mut explained) = (Arc::clone(&question.begin), question.explains.then(Explanation::default));
-        let begin = move || begin(known, now, stop);
+        let begin = move || begin(known, now, handle);
         let mut answer = if question.is_short { begin() } else { run(&*self.env.work, Class::Scan, begin).await }?;
         let mut rows = 0;
         loop {

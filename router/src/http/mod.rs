@@ -113,7 +113,8 @@ async fn ready(State(router): State<Arc<RouterState>>) -> Response {
 
 async fn metrics(State(router): State<Arc<RouterState>>, headers: HeaderMap) -> Response {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let page = router.metrics.page(router.cluster.map().version, (router.env.usage)(), accept);
+    let (map_version, query_memory) = (router.cluster.map().version, router.query_memory.reserved());
+    let page = router.metrics.page(map_version, query_memory, (router.env.usage)(), accept);
     ([(header::CONTENT_TYPE, page.content_type)], page.text).into_response()
 }
 

@@ -9,7 +9,7 @@ use super::library::{self, Builtin};
 use super::operators;
 use super::syntax::{Arguments, Expression, Form, Operator, Statement, Step};
 use super::value::{Closure, Record, Scope, Value, check_string};
-use crate::budget::{Budget, Stop};
+use crate::budget::{Budget, QueryHandle};
 use crate::fault::{Fault, Result};
 use crate::scalar::Scalar;
 use crate::table::Name;
@@ -30,7 +30,7 @@ pub(crate) struct Machine<'g> {
     pub(crate) now: i64,
     /// Time zone of dates and windows.
     pub(crate) zone: TimeZone,
-    stop: Stop,
+    handle: QueryHandle,
     /// Counts all values that have been made, whether or not they are still there.
     pub(crate) budget: Budget,
     steps: usize,
@@ -49,17 +49,17 @@ pub(crate) struct CallArguments {
 impl<'g> Machine<'g> {
     /// Evaluates a program.
     pub(crate) fn new(graph: &'g mut Graph) -> Self {
-        let (now, stop) = (graph.now, graph.stop.clone());
-        Self { graph: Some(graph), ..Self::without_tables(now, TimeZone::UTC, stop) }
+        let (now, handle) = (graph.now, graph.handle.clone());
+        Self { graph: Some(graph), ..Self::without_tables(now, TimeZone::UTC, handle) }
     }
 
-    fn without_tables(now: i64, zone: TimeZone, stop: Stop) -> Self {
-        Self { graph: None, now, zone, budget: Budget::new(&stop), stop, steps: 0, calls: 0, depth: 0 }
+    fn without_tables(now: i64, zone: TimeZone, handle: QueryHandle) -> Self {
+        Self { graph: None, now, zone, budget: Budget::new(&handle), handle, steps: 0, calls: 0, depth: 0 }
     }
 
     /// Returns a function in the form in which it is called for each row of a table.
     pub(crate) fn for_rows(&self, function: Value) -> RowFunction {
-        RowFunction { function, now: self.now, zone: self.zone.clone(), stop: self.stop.clone() }
+        RowFunction { function, now: self.now, zone: self.zone.clone(), handle: self.handle.clone() }
     }
 
     /// Returns the graph to which tables are added.
@@ -360,13 +360,13 @@ pub(crate) struct RowFunction {
     function: Value,
     now: i64,
     zone: TimeZone,
-    stop: Stop,
+    handle: QueryHandle,
 }
 
 impl RowFunction {
     /// Calls the function with these arguments.
     pub(crate) fn call(&self, arguments: Vec<(Name, Value)>) -> Result<Value> {
-        let mut machine = Machine::without_tables(self.now, self.zone.clone(), self.stop.clone());
+        let mut machine = Machine::without_tables(self.now, self.zone.clone(), self.handle.clone());
         machine.call(&self.function, CallArguments { values: arguments, piped: None })
     }
 

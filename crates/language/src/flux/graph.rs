@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::names::Names;
 use super::source::Source;
 use super::value::{Origin, Tables};
-use crate::budget::{Budget, Stop};
+use crate::budget::{Budget, QueryHandle};
 use crate::catalogue::Catalogue;
 use crate::fault::{Fault, Result};
 use crate::table::{Name, Table};
@@ -42,7 +42,7 @@ pub(crate) enum Node {
 pub(crate) struct Graph {
     /// Time at which the query began, in nanoseconds since 1970.
     pub(crate) now: i64,
-    pub(crate) stop: Stop,
+    pub(crate) handle: QueryHandle,
     /// Counts what the nodes hold.
     budget: Budget,
     /// True if shards only return rows.
@@ -64,13 +64,13 @@ pub(crate) struct Graph {
 impl Graph {
     pub(crate) fn new(
         catalogue: Arc<dyn Catalogue>,
-        (now, stop): (i64, Stop),
+        (now, handle): (i64, QueryHandle),
         looked_into: Vec<Arc<Vec<Table>>>,
     ) -> Self {
         Self {
             now,
-            budget: Budget::new(&stop),
-            stop,
+            budget: Budget::new(&handle),
+            handle,
             is_plain: false,
             options: BTreeSet::new(),
             catalogue,

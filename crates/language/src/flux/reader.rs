@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_query::{Aggregate, BORDERS_MAX, Row, Tags};
 
 use super::source::{Shape, Source, SourceLeaf, WindowShape, is_selector};
-use crate::budget::{Budget, check_held};
+use crate::budget::Budget;
 use crate::fault::Result;
 use crate::scalar::{Kind, Scalar};
 use crate::table::{Column, Name, Table, kind_of};
@@ -44,7 +44,7 @@ impl Reader {
             self.bytes += size_of::<i64>() + value.bytes();
             cells.push(value);
         }
-        check_held(self.bytes)?;
+        budget.check_with(self.bytes)?;
         Ok(ended)
     }
 

@@ -20,7 +20,7 @@ use super::syntax::{Program, Statement};
 use super::value::Scope;
 use super::{check, options};
 use crate::answer::{ANSWER_BYTES_MAX, Answer, Step};
-use crate::budget::{Budget, Stop, check_held};
+use crate::budget::{Budget, QueryHandle};
 use crate::catalogue::{Catalogue, NamesLeaf};
 use crate::fault::{Fault, Result};
 use crate::table::{Name, Table, check_width};
@@ -51,7 +51,7 @@ pub struct FluxRun {
     program: Program,
     catalogue: Arc<dyn Catalogue>,
     now: i64,
-    stop: Stop,
+    handle: QueryHandle,
     is_plain: bool,
     /// Tables that the program has looked into.
     looked_into: Vec<Arc<Vec<Table>>>,
@@ -99,7 +99,12 @@ enum Input {
 
 impl FluxRun {
     /// Parses and plans a query that begins at `now`.
-    pub fn new(query: FluxQuery, catalogue: Arc<dyn Catalogue>, now: Timestamp, stop: Stop) -> Result<Self, Failure> {
+    pub fn new(
+        query: FluxQuery,
+        catalogue: Arc<dyn Catalogue>,
+        now: Timestamp,
+        handle: QueryHandle,
+    ) -> Result<Self, Failure> {
         let FluxQuery { text, options, params, dialect, is_plain } = query;
         let prepare = || {
             let program = parse(&text)?;
@@ -112,9 +117,9 @@ impl FluxRun {
         };
         let (program, options) = prepare().map_err(|fault: Fault| fault.in_text(&text))?;
         let (looked_into, work, writer) = (Vec::new(), Work::default(), Writer::new(dialect));
-        let (now, budget) = (now.nanos(), Budget::new(&stop));
+        let (now, budget) = (now.nanos(), Budget::new(&handle));
         let mut run =
-            Self { options, program, catalogue, now, stop, is_plain, looked_into, budget, work, writer, text };
+            Self { options, program, catalogue, now, handle, is_plain, looked_into, budget, work, writer, text };
         run.begin().map_err(|fault| fault.in_text(&run.text))?;
         Ok(run)
     }
@@ -122,7 +127,7 @@ impl FluxRun {
     /// Evaluates the program, and plans the stages of its results, or of the tables that it looks into.
     fn begin(&mut self) -> Result<()> {
         let mut graph =
-            Graph::new(Arc::clone(&self.catalogue), (self.now, self.stop.clone()), self.looked_into.clone());
+            Graph::new(Arc::clone(&self.catalogue), (self.now, self.handle.clone()), self.looked_into.clone());
         graph.is_plain = self.is_plain;
         let mut scope = Scope::default();
         let mut machine = Machine::new(&mut graph);
@@ -250,13 +255,12 @@ impl FluxRun {
         let Some(stage) = &self.work.stage else { return Ok(()) };
         let mut made = vec![table];
         for function in &stage.each {
-            self.stop.check()?;
             let mut next = Vec::new();
             for table in made {
                 next.extend(function(table)?);
             }
             next.iter().try_for_each(check_columns)?;
-            check_held(next.iter().map(Table::bytes).sum())?;
+            self.budget.check_with(next.iter().map(Table::bytes).sum())?;
             made = next;
         }
         let results: Vec<_> = stage.results.iter().filter(|name| !name.is_empty()).collect();
@@ -268,7 +272,7 @@ impl FluxRun {
         for name in results {
             made.iter().for_each(|table| self.writer.push(name, table));
         }
-        self.budget.clone().hold(self.work.stored.bytes())
+        self.budget.check_with(self.work.stored.bytes())
     }
 }
 

@@ -17,7 +17,7 @@ use super::syntax::{Expression, MeasurementSource, Source, Statement};
 use super::times::{self, Times};
 use super::write::{Format, Writer};
 use crate::answer::{ANSWER_BYTES_MAX, Answer, Change, Step};
-use crate::budget::{Budget, Stop};
+use crate::budget::{Budget, QueryHandle};
 use crate::catalogue::{Catalogue, Fields};
 use crate::fault::{Fault, Result};
 use crate::span::Span;
@@ -86,11 +86,11 @@ impl InfluxqlRun {
         query: InfluxqlQuery,
         catalogue: Arc<dyn Catalogue>,
         now: Timestamp,
-        stop: Stop,
+        handle: QueryHandle,
     ) -> Result<Self, Failure> {
         let statements = parse(&query.text, &query.parameters).map_err(|fault| fault.in_text(&query.text))?;
         let (database, is_plain) = (query.database.as_str().into(), query.is_plain);
-        let context = Context { catalogue, now: now.nanos(), budget: Budget::new(&stop), database, is_plain };
+        let context = Context { catalogue, now: now.nanos(), budget: Budget::new(&handle), database, is_plain };
         let policy = Name::from(query.policy.as_str());
         let database = match database_of(&context, None, Some(&policy)) {
             Ok(database) => database,

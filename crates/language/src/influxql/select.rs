@@ -14,7 +14,7 @@ use super::source::{GroupData, Measurement, Reader};
 use super::subquery::{GroupsLeft, SubqueryRows};
 use super::syntax::{Dimension, Expression, Field, Names, Select, Source};
 use super::times::{self, Times};
-use crate::budget::{Budget, check_held};
+use crate::budget::Budget;
 use crate::catalogue::{Catalogue, Leaf, NamesLeaf};
 use crate::fault::{Fault, Result};
 use crate::scalar::{Kind, Scalar};
@@ -214,7 +214,7 @@ impl SelectRun {
             }
         }
         self.schema.tags.extend(names.iter().map(|name| Name::from(name.as_str())));
-        check_held(self.schema.tags.len() * size_of::<Name>())
+        self.context.budget.check_with(self.schema.tags.len() * size_of::<Name>())
     }
 
     pub(super) fn next(&mut self) -> Result<SelectStep> {
@@ -350,13 +350,12 @@ impl SelectRun {
             && self.ready.is_empty()
             && let Some(row) = rows.pop_front()
         {
-            self.context.budget.check()?;
             if !reader.is_of_group(&row) {
                 self.finish_group(reader)?;
                 reader.begin(&row);
             }
             reader.push(row);
-            check_held(reader.bytes)?;
+            self.context.budget.check_with(reader.bytes)?;
             room -= 1;
         }
         if is_raw { self.stream(reader) } else { Ok(()) }
@@ -406,7 +405,7 @@ impl SelectRun {
         let mut budget = self.context.budget.clone();
         let held = |row: Vec<Scalar>| {
             // The rows share their texts, but the answer has each row in one piece.
-            check_held(row.iter().map(Scalar::text_bytes).sum())?;
+            self.context.budget.check_with(row.iter().map(Scalar::text_bytes).sum())?;
             budget.hold_values(row.len()).map(|()| row)
         };
         rows.filter(is_taken).map(held).collect()

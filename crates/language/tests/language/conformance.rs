@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use meridian_language::{Answer, FluxQuery, FluxRun, Stop};
+use meridian_language::{Answer, FluxQuery, FluxRun, QueryHandle};
 use serde_json::Value as Json;
 
 use super::script::{Question, Script, Way, flux, influxql, now};
@@ -201,7 +201,8 @@ fn public_dashboards_are_answered() {
         let attempts = ["N.5", "Ni", "\"N\""].map(|value| {
             let query = FluxQuery { text: text.clone(), options: variables(&text), ..Default::default() };
             let world = rows_for(&text, value);
-            let run: Box<dyn Answer> = Box::new(FluxRun::new(query, Arc::new(world.clone()), now(), Stop::default())?);
+            let run: Box<dyn Answer> =
+                Box::new(FluxRun::new(query, Arc::new(world.clone()), now(), QueryHandle::default())?);
             world.answer(run, 2)
         });
         match attempts.iter().find_map(|attempt| attempt.as_ref().ok()) {

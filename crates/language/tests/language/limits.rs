@@ -4,7 +4,8 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use meridian_language::{FluxQuery, FluxRun, InfluxqlQuery, InfluxqlRun, Stop};
+use meridian_language::{Answer, FluxQuery, FluxRun, InfluxqlQuery, InfluxqlRun, MemoryPool, QueryHandle};
+use meridian_types::{Code, Failure};
 
 use super::script::{WAYS, answer_of, begin_flux, begin_influxql, flux, influxql, now};
 use super::world::World;
@@ -105,7 +106,7 @@ fn patterns_and_parameters_are_counted() {
     let text = format!("SELECT f FROM m WHERE {}", repeated("h = $p", 100_000, " OR "));
     let parameters = [("p".to_owned(), "x".repeat(1 << 20).into())].into();
     let query = InfluxqlQuery { text, parameters, ..InfluxqlQuery::default() };
-    let refused = InfluxqlRun::new(query, Arc::new(hosts(1)), now(), Stop::default()).expect_err("too large");
+    let refused = InfluxqlRun::new(query, Arc::new(hosts(1)), now(), QueryHandle::default()).expect_err("too large");
     assert_has(&refused.message, MEMORY);
 }
 
@@ -149,11 +150,51 @@ fn a_large_answer_comes_in_small_parts() {
     }
 }
 
+/// Begins a query in Flux or InfluxQL that shares a pool with others.
+fn begin_in(pool: &Arc<MemoryPool>, world: &World, text: &str) -> Result<Box<dyn Answer>, Failure> {
+    let (handle, catalogue) = (QueryHandle::new(Arc::clone(pool)), Arc::new(world.clone()));
+    if text.starts_with("SELECT") {
+        let query = InfluxqlQuery { text: text.into(), database: "answers".into(), ..InfluxqlQuery::default() };
+        return Ok(Box::new(InfluxqlRun::new(query, catalogue, now(), handle)?));
+    }
+    Ok(Box::new(FluxRun::new(FluxQuery { text: text.into(), ..FluxQuery::default() }, catalogue, now(), handle)?))
+}
+
+#[test]
+fn large_queries_share_a_pool_and_small_ones_pass_them() {
+    let lines: Vec<_> = (0..50_000).map(|second| format!("m f={second} {}", 1_796_083_200 + second)).collect();
+    let (world, pool) = (World::load(&lines.join("\n")), Arc::new(MemoryPool::new(0)));
+    let ask = |text: &str| begin_in(&pool, &world, text).and_then(|answer| world.answer(answer, 1));
+    let large = [
+        FROM.to_owned(),
+        format!("{FROM} |> median()"),
+        format!("{FROM} |> first() |> aggregateWindow(every: 1s, fn: count)"),
+        format!("SELECT median(f) FROM m WHERE {DAY}"),
+        format!("SELECT count(f) FROM (SELECT f FROM m WHERE {DAY})"),
+        format!("SELECT mean(f) FROM m WHERE {DAY} GROUP BY time(1s)"),
+    ];
+    // The others are asked while the first query, which has overdrawn the pool, sends its answer.
+    let mut others = Vec::new();
+    let mut ask_others = |_| {
+        if others.is_empty() {
+            others = large.iter().map(|text| ask(text).map(drop).map_err(|failure| failure.code)).collect();
+            assert_has(&ask(&format!("{FROM} |> count()")).expect("small"), "50000");
+            assert_has(&ask(&format!("SELECT count(f) FROM m WHERE {DAY}")).expect("small"), "50000");
+        }
+    };
+    world.parts(begin_in(&pool, &world, FROM).expect("valid"), 1, &mut ask_others).expect("alone at first");
+    assert_eq!(others, [Err(Code::Overloaded); 6]);
+    for text in &large {
+        ask(text).expect("alone");
+        assert_eq!(pool.reserved(), 0, "after {text}");
+    }
+}
+
 #[test]
 fn a_stopped_program_is_not_evaluated() {
-    let stop = Stop::default();
-    stop.stop();
+    let handle = QueryHandle::default();
+    handle.stop();
     let query = FluxQuery { text: FROM.into(), ..FluxQuery::default() };
-    let stopped = FluxRun::new(query, Arc::new(hosts(1)), now(), stop).expect_err("stopped");
+    let stopped = FluxRun::new(query, Arc::new(hosts(1)), now(), handle).expect_err("stopped");
     assert_has(&stopped.message, "was stopped");
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_language::{Answer, Dialect, FluxQuery, FluxRun, InfluxqlQuery, InfluxqlRun, Stop};
+use meridian_language::{Answer, Dialect, FluxQuery, FluxRun, InfluxqlQuery, InfluxqlRun, QueryHandle};
 use meridian_types::{Failure, Timestamp, parse_time};
 
 use super::world::World;
@@ -84,7 +84,7 @@ pub(crate) fn begin_flux(world: &World, text: &str, way: Way) -> Result<Box<dyn 
         is_plain: way.is_plain,
         ..FluxQuery::default()
     };
-    Ok(Box::new(FluxRun::new(query, Arc::new(world.clone()), now(), Stop::default())?))
+    Ok(Box::new(FluxRun::new(query, Arc::new(world.clone()), now(), QueryHandle::default())?))
 }
 
 pub(crate) fn begin_influxql(world: &World, text: &str, way: Way) -> Result<Box<dyn Answer>, Failure> {
@@ -95,5 +95,5 @@ pub(crate) fn begin_influxql(world: &World, text: &str, way: Way) -> Result<Box<
         is_plain: way.is_plain,
         ..InfluxqlQuery::default()
     };
-    Ok(Box::new(InfluxqlRun::new(query, Arc::new(world.clone()), now(), Stop::default())?))
+    Ok(Box::new(InfluxqlRun::new(query, Arc::new(world.clone()), now(), QueryHandle::default())?))
 }

@@ -69,10 +69,12 @@ spec:
             - --grpc=0.0.0.0:7171
             - --insecure-listen
             {{- include "meridian.log" . | nindent 12 }}
-          {{- with .Values.routers.settings }}
           env:
+            - name: MERIDIAN_QUERY_MEMORY_BYTES
+              value: {{ div (include "meridian.bytes" .Values.routers.memory) 8 | quote }}
+            {{- with .Values.routers.settings }}
             {{- include "meridian.settings" . | trim | nindent 12 }}
-          {{- end }}
+            {{- end }}
           ports:
             - name: http
               containerPort: 8086

@@ -1,0 +1,130 @@
+//! The memory that all queries of a router share. A query reserves the most that one of its steps has held, and gives
+//! it back when it ends.
+//!
+//! One query at a time may overdraw the pool. Otherwise, large queries that grow side by side could all be refused.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use meridian_types::Code;
+
+use crate::fault::{Fault, Result};
+
+/// Reservations are rounded down to this, so a query that holds less is never refused.
+const UNIT_BYTES: usize = 1 << 20;
+
+/// Memory from which queries reserve.
+#[derive(Debug)]
+pub struct MemoryPool {
+    bytes_max: usize,
+    reserved: AtomicUsize,
+    /// True while some query has the overdraft.
+    is_overdrawn: AtomicBool,
+}
+
+/// The part of a pool that one query has. Dropping it returns the bytes.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    pool: Arc<MemoryPool>,
+    bytes: AtomicUsize,
+    has_overdraft: AtomicBool,
+}
+
+impl MemoryPool {
+    /// Makes a pool of so many bytes.
+    pub fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, reserved: AtomicUsize::new(0), is_overdrawn: AtomicBool::new(false) }
+    }
+
+    /// Returns the bytes that queries have reserved.
+    pub fn reserved(&self) -> usize {
+        self.reserved.load(Ordering::Relaxed)
+    }
+}
+
+impl Reservation {
+    pub(crate) fn new(pool: Arc<MemoryPool>) -> Self {
+        Self { pool, bytes: AtomicUsize::new(0), has_overdraft: AtomicBool::new(false) }
+    }
+
+    /// Grows to `bytes`, unless it is that large already. Fails if other queries leave no room for that.
+    pub(crate) fn grow_to(&self, bytes: usize) -> Result<()> {
+        let (own, bytes_max) = (self.bytes.load(Ordering::Relaxed), self.pool.bytes_max);
+        let more = (bytes - bytes % UNIT_BYTES).saturating_sub(own);
+        if more == 0 {
+            return Ok(());
+        }
+        let grown = |all: usize| Some(all + more).filter(|grown| *grown <= bytes_max || self.take_overdraft());
+        if let Err(all) = self.pool.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown) {
+            let [wanted, others, limit] = [own + more, all - own, bytes_max].map(|bytes| bytes >> 20);
+            let text = format!(
+                "the query needs {wanted} MiB or more, others hold {others} MiB, and this router allows {limit} MiB \
+                 (query_memory_bytes): ask again later, or through another"
+            );
+            return Err(Fault { code: Code::Overloaded, ..Fault::new(text) });
+        }
+        self.bytes.fetch_add(more, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Takes the overdraft unless a query has it. True if this one has it then.
+    fn take_overdraft(&self) -> bool {
+        let is_taken = !self.pool.is_overdrawn.swap(true, Ordering::Relaxed);
+        self.has_overdraft.fetch_or(is_taken, Ordering::Relaxed) || is_taken
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.pool.reserved.fetch_sub(*self.bytes.get_mut(), Ordering::Relaxed);
+        if *self.has_overdraft.get_mut() {
+            self.pool.is_overdrawn.store(false, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn queries<const N: usize>(bytes_max: usize) -> (Arc<MemoryPool>, [Reservation; N]) {
+        let pool = Arc::new(MemoryPool::new(bytes_max));
+        (Arc::clone(&pool), [(); N].map(|()| Reservation::new(Arc::clone(&pool))))
+    }
+
+    #[test]
+    fn what_does_not_fit_is_refused_until_others_end() {
+        let (pool, [a, b]) = queries(100 * MIB);
+        assert_eq!(a.grow_to(40 * MIB), Ok(()));
+        assert_eq!(a.grow_to(10 * MIB), Ok(()));
+        assert_eq!(b.grow_to(60 * MIB), Ok(()));
+        assert_eq!(b.grow_to(70 * MIB), Ok(()), "it takes the overdraft");
+        let refused = a.grow_to(41 * MIB).expect_err("the pool is overdrawn");
+        assert_eq!(refused.code, Code::Overloaded);
+        assert!(refused.message.contains("needs 41 MiB or more, others hold 70 MiB, and this router allows 100 MiB"));
+        assert_eq!(pool.reserved(), 110 * MIB);
+        drop(b);
+        assert_eq!(a.grow_to(200 * MIB), Ok(()), "the overdraft is free again");
+        drop(a);
+        assert_eq!(pool.reserved(), 0);
+    }
+
+    #[test]
+    fn one_of_many_queries_that_grow_side_by_side_gets_through() {
+        let (pool, queries) = queries::<100>(200 * MIB);
+        let mut left: Vec<_> = queries.iter().collect();
+        (1..=250).for_each(|size| left.retain(|query| query.grow_to(size * MIB).is_ok()));
+        assert_eq!(left.len(), 1);
+        assert!(pool.reserved() <= 450 * MIB);
+    }
+
+    #[test]
+    fn a_small_query_is_never_refused() {
+        let (_, [large, small]) = queries(MIB);
+        assert_eq!(large.grow_to(100 * MIB), Ok(()));
+        assert_eq!(small.grow_to(MIB - 1), Ok(()));
+        assert!(small.grow_to(MIB).is_err());
+    }
+}
