@@ -221,4 +221,4 @@ pub(crate) fn decode_membership(mut bytes: Bytes) -> Result<Membership, EntryErr
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

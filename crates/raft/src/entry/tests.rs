@@ -34,7 +34,7 @@ fn joint() -> Membership {
     Membership::new(configs, nodes.collect::<BTreeMap<_, _>>()).expect("voters have nodes")
 }
 
-fn command() -> Command {
+pub(crate) fn command() -> Command {
     let session = SessionId { birth: Timestamp::new(-2).expect("in range"), nonce: 0x0102_0304_0506_0708 };
     let header = Header {
         kind: KIND_MACHINE_MIN,
