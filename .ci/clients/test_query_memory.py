@@ -46,7 +46,7 @@ class QueryMemory(unittest.TestCase):
             return response.status, response.read().decode()
 
     def reserved(self):
-        return int(re.search(r"^meridian_router_query_memory_bytes (\d+)", self.send("GET", "/metrics")[1], re.M)[1])
+        return int(re.search(r"\nmeridian_router_query_memory_bytes (\d+)", self.send("GET", "/metrics")[1])[1])
 
     def test_a_slow_reader_keeps_out_large_queries_until_it_leaves(self):
         large = [

@@ -167,7 +167,7 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
         builder.worker_threads(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)));
     }
-    // Woken tasks then run in order, so shards that get entries together also share their writes to sockets and the log.
+    // Woken tasks then run in order, so shards that get entries together share their writes to sockets and the log.
     #[cfg(tokio_unstable)]
     builder.disable_lifo_slot();
     builder.enable_all().build()

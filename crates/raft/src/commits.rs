@@ -2,7 +2,7 @@
 //!
 //! - openraft makes a request without entries whenever that index has grown, which would double the number of requests.
 //!   Such a request is left out if entries follow at once.
-//! - Small entries that follow each other repeat an older index for a while, so that a follower applies several at once.
+//! - Small entries that follow each other repeat an older index for a while, so a follower applies several at once.
 
 use std::sync::Arc;
 use std::time::Duration;
