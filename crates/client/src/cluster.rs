@@ -2,25 +2,26 @@
 //! are safe to repeat.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meridian_env::{Clock, Context, Distances, Elapsed, Env, Instant, deadline};
-use meridian_proto::{failure_of, leader_of, v1};
+use meridian_env::{Context, Distances, Elapsed, Env, Instant, deadline};
+use meridian_proto::{failure_of, leader_of};
 use meridian_types::{Code, Failure, GroupId, Kind, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tonic::Status;
 
 use crate::distance;
+use crate::follow::follow;
 use crate::map::Map;
 use crate::nodes::Channels;
 use crate::propose::Pipes;
 
 /// Pauses between attempts: doubled from the first to the last, and shortened at random, so that callers spread.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// Redirects that a call follows without a pause. Two nodes may name each other as the leader for a while.
 const MOVES_MAX: u32 = 3;
 /// Longest wait for a version of the catalogue before another node is watched, if that is within the region.
@@ -47,8 +48,6 @@ const LOST_AFTER: Duration = Duration::from_secs(8);
 const LOST_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Failed calls that are farther apart say nothing about the time between them.
 const LOST_GAP_MAX: Duration = Duration::from_secs(10);
-/// Silence after which another node is watched. Nodes repeat the version at least once a second.
-const WATCH_SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Handle to a cluster for its clients. Clones share everything.
 #[derive(Clone, Debug)]
@@ -63,7 +62,7 @@ pub(crate) struct Inner {
     pub(crate) pipes: Pipes,
     pub(crate) map: watch::Sender<Arc<Map>>,
     /// Notified when a caller waits for a version that the watched node has not reported.
-    behind: Notify,
+    pub(crate) behind: Notify,
     leaders: Mutex<BTreeMap<GroupId, NodeId>>,
     /// Groups that have answered once. For those that no longer do: the time since when, and the time when this was
     /// last seen.
@@ -173,8 +172,9 @@ impl Cluster {
             if let Ok(Ok(map)) = deadline(clock, end, updates.wait_for(|map| map.version >= version)).await {
                 return Ok(Arc::clone(&map));
             }
-            // The watched node may be cut off from the others, so another one is watched.
-            self.inner.behind.notify_one();
+            // The watched node may be cut off from the others, so another one is watched. A watch that begins later is
+            // not to blame.
+            self.inner.behind.notify_waiters();
         }
         Err(Failure::new(Code::NotReady, "the catalogue has not reached this process in time"))
     }
@@ -376,66 +376,6 @@ fn late(node: NodeId, patience: AttemptLimit, is_over: bool) -> Failure {
 pub(crate) fn pause(env: &Env, attempt: u32) -> Duration {
     let pause = PAUSE_MAX.min(PAUSE_MIN * 2_u32.saturating_pow(attempt.min(8)));
     pause.mul_f64(0.5 + env.rng.below(500) as f64 / 1_000.0)
-}
-
-/// Keeps the map of `inner` current until the last handle is dropped. Watches one node after the other.
-async fn follow(inner: Weak<Inner>, seeds: Vec<Arc<str>>) {
-    let mut turn = 0_usize;
-    loop {
-        let Some(held) = inner.upgrade() else { return };
-        let map = Arc::clone(&held.map.borrow());
-        let known = map.nodes.values().map(|n| Arc::clone(&n.data_address));
-        let addresses: Vec<_> = known.chain(seeds.iter().cloned()).collect();
-        let Some(address) = addresses.get(turn % addresses.len().max(1)).cloned() else { return };
-        let clock = Arc::clone(&held.env.clock);
-        drop(held);
-        if let Err(why) = watch_one(&inner, &address, &*clock).await {
-            tracing::debug!(%address, why, "the watch of the catalogue ended");
-        }
-        turn += 1;
-        clock.sleep(PAUSE_MAX).await;
-    }
-}
-
-async fn watch_one(inner: &Weak<Inner>, address: &Arc<str>, clock: &dyn Clock) -> Result<(), String> {
-    let held = inner.upgrade().ok_or("closed")?;
-    let mut client = held.channels.shards(address);
-    drop(held);
-    let ask = client.watch(v1::WatchRequest { watcher: "client".into(), knows_placements: true });
-    let reply = deadline(clock, clock.now() + WATCH_SILENCE_MAX, ask).await.map_err(|e| e.to_string())?;
-    let mut updates = reply.map_err(|e| e.to_string())?.into_inner();
-    // A node that is behind may know fewer fields. Its first update therefore begins a new map, which replaces the
-    // current one only if it is newer.
-    let mut base: Option<Arc<Map>> = None;
-    loop {
-        let behind = async {
-            match inner.upgrade() {
-                Some(held) => held.behind.notified().await,
-                None => std::future::pending().await,
-            }
-        };
-        let next = tokio::select! {
-            biased;
-            next = deadline(clock, clock.now() + WATCH_SILENCE_MAX, updates.message()) => next,
-            () = behind => return Err("the node is behind".into()),
-        };
-        let update = next.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?.ok_or("the node ended it")?;
-        let map = base.as_deref().cloned().unwrap_or_default().updated(update).map_err(|e| e.to_string())?;
-        let map = Arc::new(map);
-        base = Some(Arc::clone(&map));
-        let held = inner.upgrade().ok_or("closed")?;
-        let known = held.map.borrow().cluster.clone();
-        if !known.is_empty() && known != map.cluster {
-            return Err(format!("{address} belongs to cluster {}, not to {known}", map.cluster));
-        }
-        held.map.send_if_modified(|known| {
-            let newer = map.version > known.version;
-            if newer {
-                *known = map;
-            }
-            newer
-        });
-    }
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ mod conflicts;
 mod count;
 mod delete;
 mod distance;
+mod follow;
 mod map;
 mod names;
 mod nodes;
