@@ -54,11 +54,14 @@ pub async fn elections(env: &Env, nodes: &[String]) -> u64 {
     terms.values().sum()
 }
 
-/// Waits until every group has one leader, and all replicas have applied the whole log. A shard has `copies` replicas;
-/// the catalogue has one on each node.
+/// Waits until every group has one leader, and all replicas have applied the whole log. While a log grows, its length
+/// at the look before is enough. A shard has `copies` replicas; the catalogue has one on each node.
 pub async fn wait_settled(env: &Env, nodes: &[String], copies: usize, until: Instant) -> Result<(), TrialError> {
+    let mut before = Vec::new();
     loop {
-        let Some(why) = unsettled(&statuses(env, nodes).await, copies) else { return Ok(()) };
+        let now = statuses(env, nodes).await;
+        let Some(why) = unsettled(&now, &before, copies) else { return Ok(()) };
+        before = now;
         if env.clock.now() > until {
             return Err(TrialError::Liveness(format!("the cluster has not settled: {why}")));
         }
@@ -66,8 +69,12 @@ pub async fn wait_settled(env: &Env, nodes: &[String], copies: usize, until: Ins
     }
 }
 
-/// Returns a description of what is missing, if anything is.
-fn unsettled(statuses: &[Option<v1::NodeStatusReply>], copies: usize) -> Option<String> {
+/// Returns a description of what is missing, if anything is. `before` are the statuses of the look before.
+fn unsettled(
+    statuses: &[Option<v1::NodeStatusReply>],
+    before: &[Option<v1::NodeStatusReply>],
+    copies: usize,
+) -> Option<String> {
     let silent = statuses.iter().position(Option::is_none);
     if let Some(node) = silent {
         return Some(format!("node {} is silent", node + 1));
@@ -82,12 +89,15 @@ fn unsettled(statuses: &[Option<v1::NodeStatusReply>], copies: usize) -> Option<
     groups.into_iter().find_map(|(group, replicas)| {
         let leaders: Vec<_> = replicas.iter().filter(|replica| replica.role == LEADER).collect();
         let [leader] = leaders[..] else { return Some(format!("g{group} has {} leaders", leaders.len())) };
+        let mut earlier = before.iter().flatten().flat_map(|status| &status.groups);
+        let earlier = earlier.find(|state| (state.group, state.term) == (group, leader.term) && state.role == LEADER);
+        let due = earlier.unwrap_or(leader).last_index..=leader.last_index;
         let level = |replica: &&v1::GroupState| {
             // Nodes without a vote follow the catalogue. A copy of a shard without one has yet to take another's place.
             (group == META || replica.role != LEARNER)
                 && replica.term == leader.term
-                && replica.last_index == leader.last_index
-                && replica.applied_index == leader.last_index
+                && due.contains(&replica.last_index)
+                && due.contains(&replica.applied_index)
         };
         let behind = replicas.iter().filter(|replica| !level(replica)).count();
         let expected = if group == META { statuses.len() } else { copies };
@@ -190,7 +200,22 @@ mod tests {
     }
 
     #[test]
+    fn under_load_followers_need_what_the_leader_had_at_the_look_before() {
+        let at = |leader, applied| {
+            statuses([
+                replica(1, "leader", leader, leader),
+                replica(1, "follower", leader, applied),
+                replica(1, "follower", applied, applied),
+            ])
+        };
+        assert_eq!(unsettled(&at(20, 18), &at(18, 9), 3), None);
+        assert!(unsettled(&at(20, 17), &at(18, 9), 3).is_some());
+        assert!(unsettled(&at(20, 19), &at(20, 9), 3).is_some(), "the log has stopped growing");
+    }
+
+    #[test]
     fn a_cluster_is_settled_when_nothing_is_missing() {
+        let unsettled = |statuses: &[_], copies| unsettled(statuses, &[], copies);
         let follower = replica(1, "follower", 9, 9);
         let settled = statuses([follower.clone(), replica(1, "leader", 9, 9), follower.clone()]);
         assert_eq!(unsettled(&settled, 3), None);
