@@ -2,6 +2,8 @@
 //! only the task of the connection runs for it. The channel of tonic needs two writes and four tasks, which cost more
 //! than most of our calls.
 
+mod cork; // small writes that leave together
+
 use std::convert::Infallible;
 use std::io;
 use std::pin::{Pin, pin};
@@ -21,6 +23,7 @@ use tokio::sync::oneshot;
 use tokio_util::io::InspectReader;
 use tonic::{ConnectError, Status};
 
+use self::cork::Corked;
 use crate::{ChannelSettings, Clock, Env, Instant, Net, deadline};
 
 /// A gRPC channel to one server. It connects at its first use and reconnects after a failure. Clones share the
@@ -166,17 +169,21 @@ async fn connect(
     let conn = net.connect(to).await?;
     let last_read = Arc::new(Mutex::new(clock.now()));
     let (heard, now) = (Arc::clone(&last_read), Arc::clone(clock));
-    let io = InspectReader::new(conn, move |_: &[u8]| *heard.lock() = now.now());
+    let io = Corked::new(InspectReader::new(conn, move |_: &[u8]| *heard.lock() = now.now()));
     let mut builder = h2::client::Builder::new();
     builder
         .initial_window_size(settings.stream_window)
         .initial_connection_window_size(settings.connection_window)
         .max_frame_size(settings.frame_bytes_max)
         .enable_push(false);
-    let (sender, mut connection) = builder.handshake(io).await.map_err(io::Error::other)?;
+    let (sender, mut connection) = builder.handshake(io.clone()).await.map_err(io::Error::other)?;
     let pings = connection.ping_pong().expect("nobody has taken them");
     let (clock, to) = (Arc::clone(clock), to.to_owned());
     tokio::spawn(async move {
+        let connection = poll_fn(|cx| match (connection.poll_unpin(cx), io.poll_uncork(cx)) {
+            (Poll::Pending, Poll::Ready(Err(error))) => Poll::Ready(Err(error)),
+            (polled, _) => polled.map_err(io::Error::other),
+        });
         let silence = watch(&*clock, settings, pings, &last_read);
         tokio::select! {
             biased;

@@ -143,11 +143,25 @@ async fn a_small_request_is_one_write() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn messages_that_are_ready_together_are_one_write() {
+    let (mut channel, state) = channel();
+    assert_eq!(echo(&mut channel, vec![part(b"first")]).await.expect("answered"), "first");
+    let before = state.writes.load(Ordering::Relaxed);
+    let call = async |byte| {
+        assert!(echo(&mut channel.clone(), vec![part(&[byte; 2_000])]).await.expect("answered") == [byte; 2_000][..]);
+    };
+    futures::future::join_all((0..6).map(call)).await;
+    assert_eq!(state.writes.load(Ordering::Relaxed) - before, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn long_streams_arrive_whole() {
     let (mut channel, _) = channel();
     let bytes: Vec<u8> = (0..10_u32 << 20).map(|i| (i % 251) as u8).collect();
-    let parts = bytes.chunks(3 << 20).map(part).collect();
-    assert!(echo(&mut channel, parts).await.expect("answered") == bytes);
+    for size in [3 << 20, 20_000, 5_000] {
+        let parts = bytes.chunks(size).map(part).collect();
+        assert!(echo(&mut channel, parts).await.expect("answered") == bytes, "parts of {size} bytes");
+    }
 }
 
 #[tokio::test(start_paused = true)]
