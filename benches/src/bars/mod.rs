@@ -7,6 +7,7 @@
 mod clients; // thousands of connections
 mod disk; // the disk alone
 mod idle; // a cluster without work
+mod latency; // writes at half load against the disk
 mod lines; // line protocol against VictoriaMetrics
 mod million; // a million series, asked and started
 mod table; // the bars, and their report
@@ -92,10 +93,11 @@ struct Effort {
     series_points: u64,
     /// Points of one field, for up to ten million series.
     engine_points: u64,
+    /// Length of one turn at half load.
     half_load_seconds: u64,
     idle_seconds: u64,
     client_seconds: u64,
-    /// Appends with fdatasync before the run at half load, and as many after it.
+    /// Appends with fdatasync before a turn at half load, and as many after it.
     syncs: u32,
     /// Executions of each query type.
     executions: u32,
@@ -107,10 +109,10 @@ const FULL: Effort = Effort {
     frames_points: 20_000_000,
     series_points: 20_000_000,
     engine_points: 40_000_000,
-    half_load_seconds: 30,
+    half_load_seconds: 5,
     idle_seconds: 60,
     client_seconds: 20,
-    syncs: 2_000,
+    syncs: 1_000,
     executions: 20,
 };
 const QUICK: Effort = Effort {
@@ -119,7 +121,7 @@ const QUICK: Effort = Effort {
     frames_points: 4_000_000,
     series_points: 10_000_000,
     engine_points: 20_000_000,
-    half_load_seconds: 10,
+    half_load_seconds: 3,
     idle_seconds: 15,
     client_seconds: 5,
     syncs: 500,

@@ -124,7 +124,7 @@ pub(crate) const BARS: [Bar; 22] = [
         bar: 8.0,
         aim: 5.0,
         measure: Measure::Frames,
-        command: "load --mode frames --rate HALF",
+        command: "bars --only frames",
     },
     Bar {
         key: "busy_p99_ratio",
