@@ -28,7 +28,7 @@ ROOT = Path(__file__).resolve().parent.parent
 LOADS = [
     ("--mode lines --rows-per-batch 5000", 10_000_000),
     ("--mode lines --rows-per-batch 100 --source iot", 2_000_000),
-    ("--mode lines --rows-per-batch 10 --source sensors --fields 4", 100_000),
+    ("--mode lines --rows-per-batch 10 --source sensors --fields 4", 600_000),
     ("--mode lines --series 200000 --fields 1", 600_000),
     ("--mode frames --rows-per-batch 3000", 10_000_000),
     ("--mode frames --source sensors --fields 4 --series 1000", 5_000_000),

@@ -60,6 +60,8 @@ pub(crate) const REQUEST_TABLE_LIMITS: TableLimits =
 /// Highest number of points that are accepted but not stored yet. A frame may have few bytes in the log, but each
 /// of its points takes eight once it is decoded.
 const UNSTORED_POINTS_MAX: u64 = 1 << 20;
+/// Writes of so many bytes are stored in about the time that it takes to wake a thread.
+const QUICK_BYTES_MAX: usize = 4 << 10;
 
 /// State of one shard. Wide because it holds everything that an entry can change.
 #[derive(Debug)]
@@ -418,6 +420,11 @@ impl Machine for Shard {
         Ok(())
     }
 
+    fn is_quick(run: &[Entry]) -> bool {
+        run.iter().all(|entry| matches!(entry.header.kind, KIND_WRITE | KIND_BATCH))
+            && run.iter().map(|entry| entry.payload.len()).sum::<usize>() <= QUICK_BYTES_MAX
+    }
+
     fn freeze(&mut self) -> Option<Job<EngineOutcome>> {
         let files = self.files.as_ref()?;
         let catalogue = Arc::clone(&files.catalogue.borrow());
@@ -513,6 +520,17 @@ mod tests {
             Reply::Refused(failure) => Some(failure.code),
             _ => None,
         }
+    }
+
+    #[test]
+    fn only_small_writes_are_quick() {
+        let of = |kind, bytes| {
+            let write = entry(1, 1, 1, vec![0; bytes].into());
+            Entry { header: Header { kind, ..write.header }, ..write }
+        };
+        assert!(Shard::is_quick(&[of(KIND_WRITE, 1), of(KIND_BATCH, QUICK_BYTES_MAX - 1)]));
+        assert!(!Shard::is_quick(&[of(KIND_WRITE, 2), of(KIND_BATCH, QUICK_BYTES_MAX - 1)]));
+        assert!(!Shard::is_quick(&[of(KIND_WRITE, 1), of(KIND_DELETE, 1)]), "a delete may look at every series");
     }
 
     #[test]

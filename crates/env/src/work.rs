@@ -79,7 +79,7 @@ pub trait Work: Send + Sync + Debug + 'static {
         true
     }
 
-    /// True if a short read may run in its caller's task. A simulation says no at times, so that it tests both ways.
+    /// True if a short job may run in its caller's task. A simulation says no at times, so that it tests both ways.
     fn allows_inline(&self) -> bool {
         true
     }

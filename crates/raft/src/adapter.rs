@@ -1,5 +1,5 @@
-//! Drives a machine for openraft. Entries are applied in batches, outside the async threads, and never before this
-//! replica's own log has synced them.
+//! Drives a machine for openraft. Entries are applied in batches, and never before this replica's own log has synced
+//! them. All but the quickest batches are applied outside the async threads.
 //!
 //! A snapshot consists of the files that the machine's last flush left on disk. No snapshot is made for openraft alone,
 //! except when openraft cannot go on without one and there was no flush yet.
@@ -13,12 +13,13 @@ use meridian_env::{Class, Env, Halt};
 use meridian_types::LogIndex;
 use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
-use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use tokio::sync::watch;
 
 use crate::any_machine::AnyMachine;
 use crate::groups::GroupSpec;
 use crate::machine::{AppliedMark, Entry, MachineSnapshot, decode_mark, encode_mark};
+use crate::position::Position;
 use crate::quorum::majorities_meet;
 use crate::snapshot::{Snapshot, SnapshotData, SnapshotMeta};
 use crate::storage::{LogLink, SyncProgress};
@@ -79,7 +80,7 @@ impl Adapter {
         self.is_applying = true;
         let count = batch.len() as u64;
         let mut entries = Vec::with_capacity(batch.len());
-        let (mut waiting, mut others) = (Vec::with_capacity(batch.len()), Vec::new());
+        let (mut waiting, mut others) = (Waiting::default(), Vec::new());
         for (entry, responder) in batch {
             let (leader, index) = entry.log_id_parts();
             let id = LogId::new(*leader, index);
@@ -98,49 +99,89 @@ impl Adapter {
                 }
                 Payload::Normal(command) => {
                     entries.push(Entry { index: LogIndex(index), header: command.header, payload: command.payload });
-                    waiting.push((id, responder));
+                    waiting.push(id, responder);
                 }
             }
         }
         self.wait_synced().await?;
         let last = self.applied.as_ref().map_or(0, |id| id.index);
         let is_behind = self.log.committed.load(Ordering::Relaxed) > last + BEHIND_MAX;
-        let is_awaited = waiting.iter().any(|(_, responder)| responder.is_some());
-        if !is_awaited {
+        if !waiting.is_awaited() {
             // A follower has no more use for these entries. A leader may still have to send them.
             (self.log.uncache)((last + 1).saturating_sub(count)..last + 1);
         }
-        // Batches with a waiting client run first. Those of a follower run after them, unless the follower is behind.
-        let class = if is_awaited || is_behind { Class::Answer } else { Class::Apply };
         let mark = encode_mark(self.applied.as_ref(), &self.membership);
-        let machine = Arc::clone(&self.machine);
+        self.apply_entries(entries, waiting, mark, is_behind).await.map_err(io::Error::other)?;
+        self.applied.into_iter().for_each(|id| self.machine.position().note_applied(id));
+        others.into_iter().for_each(|responder| responder.send(Reply(None)));
+        self.is_applying = false;
+        Ok(())
+    }
+
+    /// Applies the machine's own entries of a batch: here if they are quick, and else on a thread for their urgency.
+    async fn apply_entries(
+        &self,
+        entries: Vec<Entry>,
+        mut waiting: Waiting,
+        mark: AppliedMark,
+        is_behind: bool,
+    ) -> Result<(), Halt> {
         let span = tracing::debug_span!("apply", group = %self.spec.group, replica = %self.spec.replica);
+        if self.env.work.allows_inline() {
+            let mut answer = |place, reply| waiting.answer(self.machine.position(), place, reply);
+            if let Some(applied) = span.in_scope(|| self.machine.try_apply(&entries, &mark, &mut answer)) {
+                return applied.inspect(|()| waiting.assert_answered());
+            }
+        }
+        // Batches with a waiting client run first. Those of a follower run after them, unless the follower is behind.
+        let class = if waiting.is_awaited() || is_behind { Class::Answer } else { Class::Apply };
+        let is_long = entries.iter().map(|entry| entry.payload.len()).sum::<usize>() > YIELD_BYTES_MIN;
+        let machine = Arc::clone(&self.machine);
         let job = move || {
-            let mut left = entries.len();
-            let is_long = entries.iter().map(|entry| entry.payload.len()).sum::<usize>() > YIELD_BYTES_MIN;
-            let mut answer = |place: usize, reply| {
-                let (id, responder) = &mut waiting[place];
-                machine.position().note_applied(*id);
-                left -= 1;
-                if let Some(responder) = responder.take() {
-                    responder.send(reply);
-                }
-                if left == 0 && is_long && !is_behind {
+            let mut answer = |place, reply| {
+                waiting.answer(machine.position(), place, reply);
+                if waiting.left == 0 && is_long && !is_behind {
                     // Gives way to threads that send answers and sync the log. The scheduler would otherwise let this
                     // thread go on for milliseconds. Yielding costs the thread its share of the CPU, so a replica that
                     // is behind must not yield: it would fall back for good.
                     std::thread::yield_now();
                 }
             };
-            let applied = span.in_scope(|| machine.apply(&entries, &mark, &mut answer));
-            assert!(applied.is_err() || left == 0, "a machine answers every entry of a run");
-            applied
+            span.in_scope(|| machine.apply(&entries, &mark, &mut answer)).inspect(|()| waiting.assert_answered())
         };
-        meridian_env::run(&*self.env.work, class, job).await.map_err(io::Error::other)?;
-        self.applied.into_iter().for_each(|id| self.machine.position().note_applied(id));
-        others.into_iter().for_each(|responder| responder.send(Reply(None)));
-        self.is_applying = false;
-        Ok(())
+        meridian_env::run(&*self.env.work, class, job).await
+    }
+}
+
+/// The ids of a machine's entries in one batch, each with the client that waits for it, if any.
+#[derive(Default)]
+struct Waiting {
+    entries: Vec<(LogId, Option<ApplyResponder<TypeConfig>>)>,
+    /// Number of entries that are not answered yet.
+    left: usize,
+}
+
+impl Waiting {
+    fn push(&mut self, id: LogId, responder: Option<ApplyResponder<TypeConfig>>) {
+        self.entries.push((id, responder));
+        self.left += 1;
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.entries.iter().any(|(_, responder)| responder.is_some())
+    }
+
+    fn answer(&mut self, position: &Position, place: usize, reply: Reply) {
+        let (id, responder) = &mut self.entries[place];
+        position.note_applied(*id);
+        self.left -= 1;
+        if let Some(responder) = responder.take() {
+            responder.send(reply);
+        }
+    }
+
+    fn assert_answered(&self) {
+        assert_eq!(self.left, 0, "a machine answers every entry of a run");
     }
 }
 

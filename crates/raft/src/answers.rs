@@ -83,7 +83,7 @@ impl<M: Machine> Replica for Group<M> {
     }
 
     fn holds(&self, vote: &Vote) -> bool {
-        let own = self.log().state().vote.and_then(|own| entry::decode_vote(&own).ok());
+        let own = self.log().vote().and_then(|own| entry::decode_vote(&own).ok());
         own.is_some_and(|own| own.leader_id == vote.leader_id)
     }
 

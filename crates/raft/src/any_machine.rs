@@ -17,6 +17,13 @@ pub(crate) trait AnyMachine: Send + Sync {
     fn position(&self) -> &Position;
     fn applied(&self) -> Option<AppliedMark>;
     fn apply(&self, run: &[Entry], applied: &AppliedMark, answer: &mut Answer<'_, Reply>) -> Result<(), Halt>;
+    /// Like `apply`, but does nothing unless the entries [are quick](Machine::is_quick) and the machine is not locked.
+    fn try_apply(
+        &self,
+        run: &[Entry],
+        applied: &AppliedMark,
+        answer: &mut Answer<'_, Reply>,
+    ) -> Option<Result<(), Halt>>;
     fn snapshot(self: Arc<Self>) -> BoxFuture<'static, Option<MachineSnapshot>>;
     fn flush(self: Arc<Self>) -> BoxFuture<'static, Result<bool, JobError>>;
     fn adopt(self: Arc<Self>, received: ReceivedSnapshot) -> BoxFuture<'static, Result<(), JobError>>;
@@ -32,7 +39,17 @@ impl<M: Machine> AnyMachine for Jobs<M> {
     }
 
     fn apply(&self, run: &[Entry], applied: &AppliedMark, answer: &mut Answer<'_, Reply>) -> Result<(), Halt> {
-        self.machine().write().apply(run, applied, &mut |place, reply| answer(place, Reply(Some(Box::new(reply)))))
+        apply(&mut *self.machine().write(), run, applied, answer)
+    }
+
+    fn try_apply(
+        &self,
+        run: &[Entry],
+        applied: &AppliedMark,
+        answer: &mut Answer<'_, Reply>,
+    ) -> Option<Result<(), Halt>> {
+        let mut machine = M::is_quick(run).then(|| self.machine().try_write())??;
+        Some(apply(&mut *machine, run, applied, answer))
     }
 
     fn snapshot(self: Arc<Self>) -> BoxFuture<'static, Option<MachineSnapshot>> {
@@ -46,4 +63,13 @@ impl<M: Machine> AnyMachine for Jobs<M> {
     fn adopt(self: Arc<Self>, received: ReceivedSnapshot) -> BoxFuture<'static, Result<(), JobError>> {
         async move { Self::adopt(&self, received).await }.boxed()
     }
+}
+
+fn apply(
+    machine: &mut impl Machine,
+    run: &[Entry],
+    applied: &AppliedMark,
+    answer: &mut Answer<'_, Reply>,
+) -> Result<(), Halt> {
+    machine.apply(run, applied, &mut |place, reply| answer(place, Reply(Some(Box::new(reply)))))
 }

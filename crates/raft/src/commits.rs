@@ -11,10 +11,12 @@ use futures::{Stream, StreamExt};
 use meridian_env::{Clock, Elapsed, Instant, deadline};
 use openraft::raft::AppendEntriesRequest;
 
+use crate::spare::PAUSE_MAX;
 use crate::types::{LogId, Payload, TypeConfig};
 
 /// Time that a request without entries waits for one with entries, and for which an index is repeated.
-const WAIT_MAX: Duration = Duration::from_millis(10);
+const WAIT_MAX: Duration = Duration::from_millis(25);
+const _: () = assert!(WAIT_MAX.as_millis() > PAUSE_MAX.as_millis(), "the next batch of a spare follower comes first");
 /// Larger requests always tell the newest index, because their rows cost more than waking a thread for them.
 const SMALL_BYTES_MAX: usize = 8 << 10;
 
@@ -114,7 +116,7 @@ mod tests {
         });
     }
 
-    /// Returns the commit indexes that a follower is told if an entry of `bytes` comes every 3 ms, and the commit index
+    /// Returns the commit indexes that a follower is told if an entry of `bytes` comes every 7 ms, and the commit index
     /// is `behind` that entry.
     async fn told(bytes: usize, behind: u64) -> Vec<u64> {
         let clock = meridian_env::real::env().expect("threads start").clock;
@@ -123,7 +125,7 @@ mod tests {
             let payload = Payload::Normal(Command { payload: vec![0; bytes].into(), ..command() });
             let entries = vec![Entry::new(log_id(1, 1, index), payload)];
             let both = [Request { entries, ..request(index - behind, false) }, request(index, false)];
-            ticks.sleep_until(began + Duration::from_millis(3 * index)).map(|()| futures::stream::iter(both))
+            ticks.sleep_until(began + Duration::from_millis(7 * index)).map(|()| futures::stream::iter(both))
         };
         let requests = futures::stream::iter(1..=7).then(with_entry).flatten();
         with_entries(requests, clock).map(|request| request.leader_commit.expect("each has one").index).collect().await

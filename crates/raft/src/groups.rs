@@ -19,6 +19,7 @@ use crate::peers::Peers;
 use crate::run::Run;
 use crate::service::{Replicas, Service};
 use crate::snapshot::{SnapshotStaging, Transfers};
+use crate::spare::SpareSlot;
 use crate::timeouts;
 use crate::timing::Timing;
 
@@ -121,6 +122,7 @@ impl Groups {
     pub async fn start<M: Machine>(&self, spec: GroupSpec, machine: M) -> Result<Group<M>, Halt> {
         let jobs = Jobs::new(machine, self.env.clone(), self.halted.clone());
         let network = Network {
+            spare: SpareSlot::default(),
             peers: Arc::clone(&self.peers),
             transfers: Arc::clone(&self.transfers),
             log: self.log.group(spec.group, spec.incarnation),

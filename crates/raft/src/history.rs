@@ -110,7 +110,7 @@ impl<M: Machine> Group<M> {
 
     /// True if this replica knows of no later leader than the one of this vote.
     fn is_led_by(&self, vote: &Vote) -> bool {
-        let own = self.log().state().vote.and_then(|own| entry::decode_vote(&own).ok());
+        let own = self.log().vote().and_then(|own| entry::decode_vote(&own).ok());
         own.is_none_or(|own| own.leader_id <= vote.leader_id)
     }
 

@@ -72,6 +72,7 @@ mod restart;
 mod run;
 mod service;
 mod snapshot;
+mod spare; // batches for followers that the majority does not need
 mod storage;
 mod succession;
 mod timeouts;

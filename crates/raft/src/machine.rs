@@ -83,6 +83,11 @@ pub trait Machine: Send + Sync + 'static {
     fn apply(&mut self, run: &[Entry], applied: &AppliedMark, answer: &mut Answer<'_, Self::Reply>)
     -> Result<(), Halt>;
 
+    /// True if applying these entries touches no disk, and takes less time than waking a thread for them.
+    fn is_quick(_run: &[Entry]) -> bool {
+        false
+    }
+
     /// Freezes the memtable at the last applied entry, and returns the job that writes it to files and commits them by
     /// one manifest edit. Meanwhile, apply goes on in a new memtable. Returns `None` if the files are up to date. If
     /// the job of a frozen memtable has failed, the next call returns it again.

@@ -31,6 +31,7 @@ use crate::history;
 use crate::log::GroupLog;
 use crate::peers::{Peers, Purpose};
 use crate::snapshot::{self, Snapshot, SnapshotData, Transfers};
+use crate::spare::{self, Acknowledged, SpareSlot};
 use crate::types::{Member, TypeConfig, Vote};
 use crate::wire;
 
@@ -57,6 +58,7 @@ pub(crate) struct Network {
     pub(crate) group: GroupId,
     pub(crate) incarnation: Incarnation,
     pub(crate) replica: ReplicaId,
+    pub(crate) spare: SpareSlot,
 }
 
 impl Network {
@@ -65,7 +67,7 @@ impl Network {
             v1::GroupRef { group: self.group.0, incarnation: self.incarnation.0, from: self.replica.0, to: target };
         let transfers = Arc::clone(&self.transfers);
         let (peers, log) = (Arc::clone(&self.peers), self.log.clone());
-        Link { peers, transfers, log, group, node: member.node, purpose }
+        Link { peers, transfers, log, group, node: member.node, purpose, spare: self.spare.clone() }
     }
 }
 
@@ -94,6 +96,7 @@ pub(crate) struct Link {
     pub(crate) group: v1::GroupRef,
     pub(crate) node: NodeId,
     purpose: Purpose,
+    spare: SpareSlot,
 }
 
 impl Link {
@@ -143,7 +146,7 @@ impl Link {
     {
         let (log, own) = (self.log.clone(), self.group.from);
         let leader = move || {
-            let vote = entry::decode_vote(&log.state().vote?).ok()?;
+            let vote = entry::decode_vote(&log.vote()?).ok()?;
             (vote.leader_id.node_id == own).then_some(vote.leader_id)
         };
         until_deposed(requests, leader)
@@ -227,7 +230,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 std::future::ready(!is_purged)
             };
             let all = futures::stream::iter([first]).chain(requests).take_while(lives);
-            let outbound = commits::with_entries(all, Arc::clone(&self.peers.env.clock)).map(move |request| {
+            let (acknowledged, clock) = (Acknowledged::default(), &self.peers.env.clock);
+            let all = spare::in_batches(all, self.spare.clone(), acknowledged.clone(), Arc::clone(clock)).boxed();
+            let outbound = commits::with_entries(all, Arc::clone(clock)).map(move |request| {
                 count.fetch_add(1, Ordering::Relaxed);
                 v1::AppendRequest { previous_crc: previous_crc.take(), ..wire::append_out(group, request) }
             });
@@ -236,7 +241,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 Err(_) if Mutant::SubQuorum.is_planted() => return Ok(futures::stream::iter([Ok(Ok(last))]).boxed()),
                 opened => opened?,
             };
-            let state = ReplyStream { link: self, replies, sent, received: 0, idle, is_purged };
+            let state = ReplyStream { link: self, replies, sent, received: 0, acknowledged, idle, is_purged };
             Ok(futures::stream::unfold(Some(state), ReplyStream::next).boxed())
         })
     }
@@ -318,6 +323,7 @@ struct ReplyStream<'s> {
     replies: tonic::Streaming<v1::AppendReply>,
     sent: Arc<AtomicU64>,
     received: u64,
+    acknowledged: Acknowledged,
     idle: Duration,
     /// True if the stream ended because the entries to send are purged from the log.
     is_purged: Arc<AtomicBool>,
@@ -330,6 +336,7 @@ impl<'s> ReplyStream<'s> {
         let mut state = state?;
         match state.receive().await? {
             Ok(result) => {
+                result.iter().for_each(|last| state.acknowledged.note(*last));
                 let go_on = result.is_ok();
                 Some((Ok(result), go_on.then_some(state)))
             }

@@ -106,7 +106,7 @@ impl RaftLogReader<TypeConfig> for Storage {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        let vote = self.log.state().vote;
+        let vote = self.log.vote();
         vote.map(|bytes| entry::decode_vote(&bytes).map_err(io::Error::other)).transpose()
     }
 }

@@ -21,6 +21,11 @@ use super::space::{Limits, Plan};
 use super::state::{Batch, LoadedCopy, PendingCopy, QueueItem, State};
 use super::{GroupState, LogCallback};
 
+/// Turns of the runtime before a small batch is written. Each takes a message from a socket to the next task.
+const GATHER_TURNS: usize = 3;
+/// Larger batches are written at once.
+const GATHER_BYTES_MAX: usize = 16 << 10;
+
 /// Next step of the cleaner.
 pub(super) enum Cleanup {
     /// Remove these segments, in this order.
@@ -247,6 +252,18 @@ impl SharedLog {
                 }
             }
             self.wake.notified().await;
+            self.gather().await;
+        }
+    }
+
+    /// Lets tasks that are ready, and messages that have arrived, add their records to a small batch. On an idle
+    /// runtime this takes microseconds.
+    async fn gather(&self) {
+        for _ in 0..GATHER_TURNS {
+            if self.state.lock().queue.iter().map(QueueItem::encoded_len).sum::<usize>() > GATHER_BYTES_MAX {
+                return;
+            }
+            tokio::task::yield_now().await;
         }
     }
 

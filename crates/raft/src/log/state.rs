@@ -294,7 +294,7 @@ impl QueueItem {
         self.done
     }
 
-    fn encoded_len(&self) -> usize {
+    pub(super) fn encoded_len(&self) -> usize {
         self.record.as_ref().map_or(0, |(_, record)| record.encoded_len())
     }
 }

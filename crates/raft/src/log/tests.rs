@@ -249,20 +249,25 @@ async fn a_real_disk_keeps_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_queues_up_during_a_sync_shares_the_next_one() {
+async fn appends_share_a_sync_if_they_come_together_or_during_the_one_before() {
     let meter = Meter::new(i64::MAX);
     let settings = LogSettings { batch_bytes_max: 1 << 20, ..LogSettings::default() };
     let log = Log::open(&meter.on(host(2).env()), &dir(), settings).await.expect("opens");
     let groups: Vec<GroupLog> = (1..=50).map(|g| log.group(GroupId(g), Incarnation(1))).collect();
-    let (before, _) = meter.counts();
-    let first = append(&groups[0], vec![entry(0, "alone")]);
-    let later = async {
-        tokio::task::yield_now().await;
-        futures::future::join_all(groups[1..].iter().map(|group| append(group, vec![entry(0, "together")]))).await
-    };
-    let (first, later) = futures::future::join(first, later).await;
-    assert!(first.is_ok() && later.iter().all(Result::is_ok));
-    assert_eq!(meter.counts().0 - before, 2, "50 appends, of which 49 came during the first one's sync");
+    // After 10 turns of the runtime, the sync of the first append has begun.
+    for (index, turns, syncs) in [(0, 10, 2), (1, 1, 1)] {
+        let (before, _) = meter.counts();
+        let first = append(&groups[0], vec![entry(index, "first")]);
+        let later = async {
+            for _ in 0..turns {
+                tokio::task::yield_now().await;
+            }
+            futures::future::join_all(groups[1..].iter().map(|group| append(group, vec![entry(index, "later")]))).await
+        };
+        let (first, later) = futures::future::join(first, later).await;
+        assert!(first.is_ok() && later.iter().all(Result::is_ok));
+        assert_eq!(meter.counts().0 - before, syncs, "50 appends, of which 49 came {turns} turns later");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,5 +9,6 @@ mod refused; // peers that do not belong to the cluster or the group
 mod replaced; // replacing replicas
 mod simulated; // crashes, partitions and handed-over leaders
 mod snapshots; // replicas that are behind the purged log
+mod spare; // followers that the majority does not need
 mod staged; // invalid and damaged snapshots
 mod tcp; // the same nodes over real TCP
