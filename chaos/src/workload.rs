@@ -109,7 +109,7 @@ pub(crate) fn start(world: &mut World, rng: &Rng) -> Clients {
         let router = routers[client % routers.len()].clone();
         let (grpc, http) = (format!("{router}:7171"), format!("{router}:8086"));
         world.client(&format!("c{client}"), move |env| async move {
-            ready(&env, &grpc).await?;
+            ready(&env, &grpc, &load).await?;
             // Every router has a reader, because a router that is cut off with an old leader must not answer with old
             // rows.
             match (client < writers).then_some(client % 6) {
@@ -125,7 +125,7 @@ pub(crate) fn start(world: &mut World, rng: &Rng) -> Clients {
     let (fronts, handle, asking) =
         (routers.iter().map(|router| format!("{router}:7171")).collect(), Arc::clone(&writing), load.clone());
     world.client("asker", move |env| async move {
-        ready(&env, &format!("{}:7171", routers[0])).await?;
+        ready(&env, &format!("{}:7171", routers[0]), &asking).await?;
         asking.ask(env, fronts).await;
         drop(handle);
         Ok(())
@@ -163,10 +163,14 @@ pub(crate) fn start(world: &mut World, rng: &Rng) -> Clients {
     clients
 }
 
-/// Creates the database, once the cluster is there.
-async fn ready(env: &Env, grpc: &str) -> turmoil::Result {
-    let made = create_database(env, grpc, env.clock.now() + HEAL_MAX).await;
-    made.map_err(|failure| format!("the database was not made: {failure}").into())
+/// Creates the database, once the cluster is there. Faults may keep it from forming for as long as the writes last.
+async fn ready(env: &Env, grpc: &str, load: &Load) -> turmoil::Result {
+    loop {
+        let made = create_database(env, grpc, env.clock.now() + HEAL_MAX).await;
+        if made.is_ok() || !load.is_running() {
+            return made.map_err(|failure| format!("the database was not made: {failure}").into());
+        }
+    }
 }
 
 /// Returns the status of each node; `None` for a node that is down.
