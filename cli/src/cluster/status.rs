@@ -84,7 +84,7 @@ pub(crate) struct Group {
 pub(crate) struct Replica {
     pub(crate) id: String,
     pub(crate) node: String,
-    /// Role that the node reports. Without a report: `unreachable` if the node does not answer, else `missing`.
+    /// Role in the group. Without a report: `unreachable` if the node does not answer, else `missing`.
     pub(crate) role: String,
     pub(crate) term: Option<u64>,
     pub(crate) last: Option<u64>,
@@ -167,6 +167,8 @@ fn group(id: u32, placement: &str, told: &ReplicaReports, nodes: &BTreeMap<u32, 
     // A leader that was cut off may not know yet that there is a newer one.
     let leader = states().filter(|(_, state)| state.role == "leader").max_by_key(|(_, state)| state.term);
     let last = leader.and_then(|(_, state)| state.last_index);
+    let members = leader.iter().flat_map(|(_, state)| &state.members);
+    let voters: BTreeSet<u64> = members.filter(|member| member.votes).map(|member| member.replica).collect();
     let mut replicas: Vec<_> = told.iter().collect();
     replicas.sort_by_key(|(id, (node, _))| (*node, **id));
     let replica = |(id, (node, state)): (&u64, &(u32, Option<v1::GroupState>))| {
@@ -178,7 +180,8 @@ fn group(id: u32, placement: &str, told: &ReplicaReports, nodes: &BTreeMap<u32, 
         };
         let Some(state) = state else { return place };
         Replica {
-            role: state.role.clone(),
+            // A voter calls itself a learner until it has the entry that gives it a vote, but it counts already.
+            role: if state.role == "learner" && voters.contains(id) { "follower" } else { &state.role }.to_owned(),
             term: Some(state.term),
             last: state.last_index,
             committed: state.committed_index,

@@ -113,6 +113,19 @@ fn the_verdict_says_what_to_do() {
 }
 
 #[test]
+fn a_voter_of_a_new_shard_counts_before_it_has_heard_of_its_vote() {
+    let members = (1..5).map(|replica| v1::GroupMember { replica, votes: replica < 4, matched_index: None }).collect();
+    let leader = v1::GroupState { members, ..state(1, 1, "leader", 1, 1) };
+    let states = [leader, state(1, 2, "follower", 1, 1), state(1, 3, "learner", 0, 0), state(1, 4, "learner", 1, 1)];
+    let nodes = states.map(|state| node_at(state.replica as u32, "a", "", vec![state])).into();
+    let status = Status::from(v1::ClusterStatusReply { nodes, ..Default::default() });
+    let roles: Vec<_> = status.groups[0].replicas.iter().map(|replica| &*replica.role).collect();
+    assert_eq!(roles, ["leader", "follower", "follower", "learner"]);
+    let fates = status.without(&[without::Gone::Node("n1".into())]).expect("there is such a node");
+    assert!(!fates[0].stops());
+}
+
+#[test]
 fn json_has_the_same() {
     assert_eq!(Status::from(cluster()).json(), include_str!("../../../testdata/status.json"));
 }
