@@ -14,7 +14,7 @@ use file::CatalogueFile;
 use meridian_env::{Disk, Env, Halt, KvStore, is_full};
 use meridian_meta::{Catalogue, Command, Reply};
 use meridian_raft::{
-    Answer, AppliedMark, Entry, Job, JobError, KIND_MACHINE_MIN, Machine, MachineSnapshot, ReceivedSnapshot,
+    Answer, AppliedMark, Entry, Garbage, Job, JobError, KIND_MACHINE_MIN, Machine, MachineSnapshot, ReceivedSnapshot,
 };
 use meridian_types::ClusterVersion;
 pub(crate) use registry::read;
@@ -224,7 +224,7 @@ impl Machine for Meta {
         }))
     }
 
-    fn install(&mut self, done: JobOutcome) {
+    fn install(&mut self, done: JobOutcome) -> Option<Garbage> {
         match done {
             JobOutcome::Filed(snapshot) => self.snapshot = Some(snapshot),
             JobOutcome::Registered(store) => self.registry.replace(store),
@@ -238,6 +238,7 @@ impl Machine for Meta {
                 self.publish();
             }
         }
+        None
     }
 
     fn snapshot(&self) -> Option<MachineSnapshot> {

@@ -4,6 +4,7 @@
 
 pub(crate) mod batch; // writes that share an entry
 mod files; // directory of the shard, and its time partitions
+mod quick; // entries that are not worth a thread
 mod reply; // the outcome of an entry
 mod rules; // the version whose rules apply
 mod write_rate; // points in a second
@@ -20,8 +21,8 @@ use meridian_env::{Disk, Halt};
 use meridian_frame::Frame;
 use meridian_query::Selection;
 use meridian_raft::{
-    Answer, AppliedMark, Entry, Header, Job, JobError, KIND_MACHINE_MIN, Machine, MachineFile, MachineSnapshot,
-    ReceivedSnapshot,
+    Answer, AppliedMark, Entry, Garbage, Header, Job, JobError, KIND_MACHINE_MIN, Machine, MachineFile,
+    MachineSnapshot, ReceivedSnapshot,
 };
 use meridian_types::{
     ClusterVersion, Code, DatabaseId, Failure, Incarnation, LogIndex, Mutant, ReplicaId, RequestId, ShardId, Stamp,
@@ -60,8 +61,6 @@ pub(crate) const REQUEST_TABLE_LIMITS: TableLimits =
 /// Highest number of points that are accepted but not stored yet. A frame may have few bytes in the log, but each
 /// of its points takes eight once it is decoded.
 const UNSTORED_POINTS_MAX: u64 = 1 << 20;
-/// Writes of so many bytes are stored in about the time that it takes to wake a thread.
-const QUICK_BYTES_MAX: usize = 4 << 10;
 
 /// State of one shard. Wide because it holds everything that an entry can change.
 #[derive(Debug)]
@@ -421,8 +420,7 @@ impl Machine for Shard {
     }
 
     fn is_quick(run: &[Entry]) -> bool {
-        run.iter().all(|entry| matches!(entry.header.kind, KIND_WRITE | KIND_BATCH))
-            && run.iter().map(|entry| entry.payload.len()).sum::<usize>() <= QUICK_BYTES_MAX
+        quick::is_quick(run)
     }
 
     fn freeze(&mut self) -> Option<Job<EngineOutcome>> {
@@ -444,11 +442,14 @@ impl Machine for Shard {
         self.engine.reopen(self.seed).map(job)
     }
 
-    fn install(&mut self, done: EngineOutcome) {
-        if self.engine.install(done) {
+    fn install(&mut self, done: EngineOutcome) -> Option<Garbage> {
+        let is_adopted = done.adopted().is_some();
+        let replaced = self.engine.install(done);
+        if is_adopted {
             self.to_hash = None;
             self.restore().expect("the job that adopts has read the state");
         }
+        Some(Box::new(replaced))
     }
 
     fn snapshot(&self) -> Option<MachineSnapshot> {
@@ -496,7 +497,7 @@ mod tests {
         frame.finish()
     }
 
-    fn entry(index: u64, seq: u64, database: u32, payload: Bytes) -> Entry {
+    pub(super) fn entry(index: u64, seq: u64, database: u32, payload: Bytes) -> Entry {
         let session = SessionId { birth: Timestamp::new(5).expect("in range"), nonce: 1 };
         let header = Header {
             kind: KIND_WRITE,
@@ -520,17 +521,6 @@ mod tests {
             Reply::Refused(failure) => Some(failure.code),
             _ => None,
         }
-    }
-
-    #[test]
-    fn only_small_writes_are_quick() {
-        let of = |kind, bytes| {
-            let write = entry(1, 1, 1, vec![0; bytes].into());
-            Entry { header: Header { kind, ..write.header }, ..write }
-        };
-        assert!(Shard::is_quick(&[of(KIND_WRITE, 1), of(KIND_BATCH, QUICK_BYTES_MAX - 1)]));
-        assert!(!Shard::is_quick(&[of(KIND_WRITE, 2), of(KIND_BATCH, QUICK_BYTES_MAX - 1)]));
-        assert!(!Shard::is_quick(&[of(KIND_WRITE, 1), of(KIND_DELETE, 1)]), "a delete may look at every series");
     }
 
     #[test]

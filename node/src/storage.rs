@@ -120,15 +120,17 @@ pub(crate) async fn measure_disk(node: &Node) {
     }
 }
 
-/// Returns the shard to flush next, if one needs it, and the threads to do it on. A flush that makes room must keep up
-/// with the writes, and any other gives way to them.
+/// Returns the shard to flush next, if one needs it, and the threads to do it on. A flush gives way to the writes,
+/// unless room is getting short.
 fn choose(loads: &[ShardLoad], memory_max: u64, log_used: u64, log_max: u64, keep: u64) -> Option<(ShardId, Class)> {
     let rows: u64 = loads.iter().map(|load| load.row_bytes).sum();
     let dirty = || loads.iter().filter(|load| load.is_dirty);
+    let is_log_short = log_used > log_max / 4 * 3;
     if rows > memory_max / 2 {
-        return dirty().max_by_key(|load| load.row_bytes).map(|load| (load.shard, Class::Flush));
+        let class = if rows > memory_max / 8 * 5 || is_log_short { Class::Flush } else { Class::EarlyFlush };
+        return dirty().max_by_key(|load| load.row_bytes).map(|load| (load.shard, class));
     }
-    if log_used > log_max / 4 * 3 {
+    if is_log_short {
         // A flush leaves a tail in the log for slow followers. The tail alone is no reason for another flush.
         let pins = dirty().filter(|load| load.log_bytes > 2 * keep).max_by_key(|load| load.log_bytes);
         if let Some(load) = pins {
@@ -396,9 +398,12 @@ mod tests {
         let waited = Some((ShardId(3), Class::EarlyFlush));
         assert_eq!(
             choose(&loads, 80, 0, 1_000, 10),
-            Some((ShardId(2), Class::Flush)),
+            Some((ShardId(2), Class::EarlyFlush)),
             "the largest, over half of the memory"
         );
+        for (memory_max, log_used) in [(64, 0), (80, 800)] {
+            assert_eq!(choose(&loads, memory_max, log_used, 1_000, 10), Some((ShardId(2), Class::Flush)), "in a hurry");
+        }
         assert_eq!(
             choose(&loads, 1_000, 800, 1_000, 10),
             Some((ShardId(1), Class::Flush)),

@@ -91,7 +91,7 @@ pub use open::{SnapshotContent, SnapshotFile};
 pub use stats::Stats;
 pub use store::MANIFEST;
 pub use tags::Tags;
-pub use task::{Outcome, Task};
+pub use task::{Outcome, Replaced, Task};
 pub use view::{Reading, Step, View};
 pub use write::{Accepted, WriteRefused, Written};
 

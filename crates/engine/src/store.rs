@@ -43,7 +43,7 @@ impl StoredBlock {
 }
 
 /// The files of a shard that are in use.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Store {
     pub(crate) dir: ShardDir,
     pub(crate) manifest: Arc<Manifest>,

@@ -1,10 +1,14 @@
 //! Background jobs as values. The engine makes a task, any thread runs it, and only [`Engine::install`] puts its
 //! outcome to use. One task runs at a time, because it is planned on the manifest that it replaces.
 
+use std::sync::Arc;
+
 use crate::Engine;
 use crate::compact::CompactionOutput;
 use crate::error::StoreError;
 use crate::flush::FlushOutput;
+use crate::frozen::FrozenMemtable;
+use crate::store::Store;
 
 /// A background job. It owns its inputs, and a crash may interrupt it at any byte.
 pub struct Task(Box<dyn FnOnce() -> Result<Outcome, StoreError> + Send>);
@@ -56,18 +60,30 @@ impl std::fmt::Debug for Outcome {
     }
 }
 
+/// The memory and the files that an engine used before an outcome was installed. Those that it no longer needs are
+/// released with this value, which takes long: a memtable is freed chunk by chunk, and closing a removed file frees its
+/// space on disk.
+#[derive(Debug)]
+#[expect(dead_code, reason = "the fields are only held until they are dropped")]
+pub struct Replaced {
+    frozen: Option<Arc<FrozenMemtable>>,
+    store: Option<Store>,
+    engine: Option<Box<Engine>>,
+}
+
 impl Engine {
-    /// Puts the outcome of a task of this engine to use. Works in memory only. Returns true if all content was
-    /// replaced. Then the owner must take its own state from [`Engine::durable`].
-    pub fn install(&mut self, outcome: Outcome) -> bool {
+    /// Puts the outcome of a task of this engine to use. Works in memory only. If the outcome
+    /// [replaces all content](Outcome::adopted), the owner must then take its own state from [`Engine::durable`].
+    pub fn install(&mut self, outcome: Outcome) -> Replaced {
+        let mut replaced = Replaced { frozen: self.frozen.clone(), store: self.store.clone(), engine: None };
         match outcome.0 {
             TaskOutput::Flushed(flushed) => self.install_flush(flushed),
             TaskOutput::Compacted(compacted) => self.install_compaction(compacted),
-            TaskOutput::Adopted(engine) => {
-                *self = *engine;
-                return true;
+            TaskOutput::Adopted(mut engine) => {
+                std::mem::swap(self, &mut engine);
+                replaced.engine = Some(engine);
             }
         }
-        false
+        replaced
     }
 }

@@ -14,6 +14,7 @@ mod files;
 mod integers_to_floats;
 mod needed;
 mod newest;
+mod replaced;
 mod shared_tables;
 mod small_series;
 mod statistics;

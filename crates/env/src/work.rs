@@ -16,7 +16,7 @@ pub enum Class {
     Apply,
     /// Writing files in the background.
     Flush,
-    /// Flushing memtables while neither memory nor the log needs the room.
+    /// Flushing memtables while neither memory nor the log is short of room.
     EarlyFlush,
     /// Merging files in the background.
     Compact,

@@ -348,8 +348,7 @@ fn read_all<T: CodecValue>(reader: &Reader<'_>, column: &[u8], count: usize) -> 
 }
 
 fn read_name(reader: &mut Reader<'_>) -> Result<SmolStr, FrameError> {
-    let length = reader.u16()?;
-    let name = std::str::from_utf8(reader.take(length)?).map_err(|_| reader.malformed("a name is not UTF-8"))?;
+    let name = std::str::from_utf8(reader.name()?).map_err(|_| reader.malformed("a name is not UTF-8"))?;
     if name_is_valid(name) { Ok(name.into()) } else { Err(reader.malformed("a name is empty or has a NUL byte")) }
 }
 

@@ -23,6 +23,8 @@ mod write;
 
 mod check;
 
+mod peek;
+
 mod reader;
 
 mod split;

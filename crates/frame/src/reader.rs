@@ -64,6 +64,12 @@ impl<'a> Reader<'a> {
         Ok(self.u32()? as usize)
     }
 
+    /// The bytes of the next name.
+    pub(crate) fn name(&mut self) -> Result<&'a [u8], FrameError> {
+        let length = self.u16()?;
+        self.take(length)
+    }
+
     /// Passes over the next name if it is `name`, and returns true then.
     pub(crate) fn skip_name(&mut self, name: &str) -> bool {
         let Some((length, rest)) = self.rest.split_first_chunk() else { return false };

@@ -101,6 +101,7 @@ proptest! {
         let bytes = builder.finish();
         prop_assert!(bytes.len() <= bound, "{} bytes, announced {bound}", bytes.len());
         let frame = Frame::check(bytes).expect("what the builder makes is a frame");
+        assert_points_at_most(&frame);
         prop_assert_eq!((frame.rows(), frame.points()), (rows.len(), points));
         prop_assert_eq!(rows_of(&frame), grouped(rows));
     }
@@ -180,7 +181,9 @@ proptest! {
     fn damage_behind_a_good_checksum_never_panics(rows in any_rows(), damage: Vec<(prop::sample::Index, u8)>) {
         let mut body = build(&rows).finish()[HEADER_BYTES..].to_vec();
         damage.iter().for_each(|(at, byte)| *at.get_mut(&mut body) = *byte);
+        let _ = Frame::points_at_most(&[&[0; HEADER_BYTES], &*body].concat());
         if let Ok(frame) = sealed(&body) {
+            assert_points_at_most(&frame);
             prop_assert_eq!(frame.tables().iter().map(|table| table.rows()).sum::<usize>(), frame.rows());
             let cells =
                 |t: &Table| (0..t.rows()).map(|r| t.fields().iter().filter_map(|f| f.get(r)).count()).sum::<usize>();
@@ -188,6 +191,11 @@ proptest! {
             let _ = frame.split(500, |_, _| ShardId(1));
         }
     }
+}
+
+fn assert_points_at_most(frame: &Frame) {
+    let cells = frame.tables().iter().map(|table| (table.rows() * table.fields().len()) as u64).sum();
+    assert_eq!(Frame::points_at_most(frame.bytes()), Some(cells));
 }
 
 /// Checks `body` behind a valid header.
@@ -462,6 +470,7 @@ fn series_by_number_stand_behind_those_by_key_and_are_not_split() {
     let (bound, bytes) = (builder.bytes(), builder.finish());
     assert!(bytes.len() <= bound);
     let frame = Frame::check(bytes).expect("a frame");
+    assert_points_at_most(&frame);
     let table = &frame.tables()[0];
     let series: Vec<_> = table.runs().iter().map(|run| (run.series.clone(), run.rows.clone())).collect();
     let number = |n| SeriesRef::Number(SeriesNumber(n));

@@ -85,7 +85,8 @@ pub use group::{Group, GroupStatus, ProposeError};
 pub use groups::{GroupSpec, Groups, GroupsConfig, SNAPSHOT_BYTES_PER_SECOND};
 pub use log::{Damage, EntrySpan, LogFigures, LogSettings, SegmentSummary, fuzz_segment, inspect_log};
 pub use machine::{
-    Answer, AppliedMark, Content, Entry, Job, JobError, Machine, MachineFile, MachineSnapshot, ReceivedSnapshot,
+    Answer, AppliedMark, Content, Entry, Garbage, Job, JobError, Machine, MachineFile, MachineSnapshot,
+    ReceivedSnapshot,
 };
 pub use membership::{Members, MembershipError, MembershipId, Others, Successor};
 pub use read::{FailedRead, ReadError, UnconfirmedReads};

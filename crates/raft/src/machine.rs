@@ -38,6 +38,10 @@ impl AppliedMark {
 /// [`Machine::install`].
 pub type Job<T> = Box<dyn FnOnce() -> Result<T, JobError> + Send>;
 
+/// Memory and files that a machine no longer uses. They are dropped without the machine's lock, so that no write waits
+/// for that.
+pub type Garbage = Box<dyn Send>;
+
 /// Callback for the reply to an entry. The number is the entry's position in the run.
 pub type Answer<'a, R> = dyn FnMut(usize, R) + 'a;
 
@@ -103,8 +107,9 @@ pub trait Machine: Send + Sync + 'static {
         None
     }
 
-    /// Takes over the result of a finished job. Only changes memory.
-    fn install(&mut self, done: Self::Done);
+    /// Takes over the result of a finished job. Only changes memory. Returns what it has replaced, if that takes long
+    /// to drop.
+    fn install(&mut self, done: Self::Done) -> Option<Garbage>;
 
     /// Returns the files on disk as a snapshot. They are pinned until the snapshot is dropped. Returns `None` before
     /// the first flush.

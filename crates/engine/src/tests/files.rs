@@ -191,7 +191,8 @@ impl Replica {
 
     fn take_over(&mut self, mut engine: Engine, received: Vec<(String, PathBuf)>) {
         let outcome = engine.adopt(received, 3).run().expect("a whole snapshot");
-        assert!(engine.install(outcome), "the content was replaced");
+        assert!(outcome.adopted().is_some(), "the content is replaced");
+        engine.install(outcome);
         engine.chunk_rows_max = 4;
         self.engine = engine;
         self.replay();

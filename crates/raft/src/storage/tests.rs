@@ -51,7 +51,9 @@ impl Machine for Mark {
         None
     }
 
-    fn install(&mut self, (): ()) {}
+    fn install(&mut self, (): ()) -> Option<crate::Garbage> {
+        None
+    }
 
     fn snapshot(&self) -> Option<MachineSnapshot> {
         None

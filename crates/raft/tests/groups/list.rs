@@ -7,7 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_env::{Class, Disk, Env, File, Halt, KvStore, Open, run};
 use meridian_raft::{
-    Answer, AppliedMark, Content, Entry, Job, JobError, Machine, MachineFile, MachineSnapshot, ReceivedSnapshot,
+    Answer, AppliedMark, Content, Entry, Garbage, Job, JobError, Machine, MachineFile, MachineSnapshot,
+    ReceivedSnapshot,
 };
 use meridian_types::LogIndex;
 use xxhash_rust::xxh3::xxh3_128;
@@ -233,13 +234,13 @@ impl Machine for List {
         }))
     }
 
-    fn install(&mut self, done: Done) {
+    fn install(&mut self, done: Done) -> Option<Garbage> {
         if let Some(values) = done.adopted {
             self.values = values;
             self.applied = done.files.applied.clone();
             self.adopted += 1;
         }
-        self.files = Some(done.files);
+        Some(Box::new(self.files.replace(done.files)))
     }
 
     fn snapshot(&self) -> Option<MachineSnapshot> {
