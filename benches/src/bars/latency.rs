@@ -1,7 +1,8 @@
 //! The latency of frames at half load, relative to that of the disk alone: on an idle machine, and beside other work.
 //!
 //! Half load is half of what the cluster takes under the same conditions. Half of an idle machine's rate would be a
-//! light load beside a burner on many cores, and all that is left on two.
+//! light load beside a burner on many cores, and all that is left on two. The cluster is filled first, because a new
+//! one flushes nothing, and takes a rate that it cannot keep up.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -65,8 +66,12 @@ struct Turn {
 
 async fn turns(env: &Env, program: &Path, parent: &Path, effort: &Effort) -> Result<Vec<Turn>, BarsError> {
     let server = Server::start(env, Product::Meridian, program, parent).await?;
-    let lengths = [effort.frames_points, TURN_POINTS_MAX].repeat(effort.runs as usize);
+    let mut lengths = vec![effort.peak_points; effort.filling_rounds];
+    lengths.extend([effort.peak_points, TURN_POINTS_MAX].repeat(effort.runs as usize));
     let mut feed = Feed::frames(env, router(env, &server), &SHAPE, &lengths).await?;
+    for _ in 0..effort.filling_rounds {
+        drive(env, &server, WAY, &SHAPE, &feed.round(effort.peak_points)?).await?;
+    }
     let mut turns = Vec::new();
     for _ in 0..effort.runs {
         turns.push(turn(env, &server, effort, &mut feed).await?);
@@ -76,7 +81,7 @@ async fn turns(env: &Env, program: &Path, parent: &Path, effort: &Effort) -> Res
 
 /// Writes as fast as the cluster answers, and then at half of that rate.
 async fn turn(env: &Env, server: &Server, effort: &Effort, feed: &mut Feed) -> Result<Turn, BarsError> {
-    let peak = drive(env, server, WAY, &SHAPE, &feed.round(effort.frames_points)?).await?;
+    let peak = drive(env, server, WAY, &SHAPE, &feed.round(effort.peak_points)?).await?;
     let rate = peak.tally.points as f64 / peak.seconds / 2.0;
     let round = feed.round((rate as u64 * effort.half_load_seconds).clamp(1, TURN_POINTS_MAX))?;
     let probe = || fdatasync_micros(env, server.dir().to_owned(), effort.syncs);

@@ -93,6 +93,10 @@ struct Effort {
     series_points: u64,
     /// Points of one field, for up to ten million series.
     engine_points: u64,
+    /// Points by which the highest rate is found before a turn at half load.
+    peak_points: u64,
+    /// Rounds of as many points before the first turn. Flushes begin after about 300 million.
+    filling_rounds: usize,
     /// Length of one turn at half load.
     half_load_seconds: u64,
     idle_seconds: u64,
@@ -109,6 +113,8 @@ const FULL: Effort = Effort {
     frames_points: 20_000_000,
     series_points: 20_000_000,
     engine_points: 40_000_000,
+    peak_points: 100_000_000,
+    filling_rounds: 4,
     half_load_seconds: 5,
     idle_seconds: 60,
     client_seconds: 20,
@@ -121,6 +127,8 @@ const QUICK: Effort = Effort {
     frames_points: 4_000_000,
     series_points: 10_000_000,
     engine_points: 20_000_000,
+    peak_points: 4_000_000,
+    filling_rounds: 0,
     half_load_seconds: 3,
     idle_seconds: 15,
     client_seconds: 5,
