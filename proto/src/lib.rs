@@ -4,6 +4,7 @@
 mod answer;
 mod convert;
 mod status;
+mod values; // the one message whose codec is not generated
 
 /// Generated from `meridian/v1/*.proto`, whose comments document them.
 #[allow(
@@ -17,6 +18,8 @@ mod status;
     reason = "generated code"
 )]
 pub mod v1 {
+    pub use crate::values::Values;
+
     tonic::include_proto!("meridian.v1");
 }
 
