@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::batch::{BATCH_ROWS_MAX, BatchWriter};
 use crate::cell::{Cell, ValueColumn};
-use crate::execute::{SeriesCursor, WindowCursor};
+use crate::execute::{SeriesMerge, WindowCursor};
 use crate::limits::Limits;
 use crate::place::{Cursor, Cursors, Head, OwnedPlace};
 use crate::{Batch, Plan};
@@ -15,9 +15,7 @@ use crate::{Batch, Plan};
 #[derive(Debug)]
 pub struct Batches {
     plan: Arc<Plan>,
-    /// Series that are not in the heap yet. Ordering many takes long, so it waits for the first batch.
-    unordered: Vec<Head<SeriesCursor>>,
-    series: Cursors<SeriesCursor>,
+    series: SeriesMerge,
     windows: Cursors<WindowCursor>,
     /// A window that is merged from all shards, and has not found room in a batch yet.
     window: Option<OwnedPlace>,
@@ -34,8 +32,7 @@ impl Batches {
     /// Makes an answer without rows.
     pub(crate) fn empty(plan: Arc<Plan>) -> Self {
         Self {
-            unordered: Vec::new(),
-            series: Cursors::new(),
+            series: SeriesMerge::default(),
             windows: Cursors::new(),
             window: None,
             cells: Vec::new(),
@@ -47,9 +44,9 @@ impl Batches {
         }
     }
 
-    /// Makes batches of the raw rows of these series, up to the plan's limits.
-    pub(crate) fn of_series(plan: Arc<Plan>, series: Vec<Head<SeriesCursor>>) -> Self {
-        Self { rows: series.iter().map(|head| head.0.rows()).sum(), unordered: series, ..Self::empty(plan) }
+    /// Makes batches of at most `rows` raw rows, up to the plan's limits.
+    pub(crate) fn of_series(plan: Arc<Plan>, series: SeriesMerge, rows: usize) -> Self {
+        Self { series, rows, ..Self::empty(plan) }
     }
 
     /// Makes batches of `rows` windows, up to the plan's limits.
@@ -61,7 +58,7 @@ impl Batches {
     /// merged into one.
     pub fn merged(plan: &Arc<Plan>, answers: Vec<Self>) -> Self {
         let unite = |mut all: Self, mut other: Self| {
-            all.unordered.append(&mut other.unordered);
+            all.series.append(other.series);
             all.windows.append(&mut other.windows);
             all.rows += other.rows;
             all
@@ -76,8 +73,7 @@ impl Batches {
 
     /// True if all batches have been taken. With a limit for each group, there may be none left even if this is false.
     pub fn is_done(&self) -> bool {
-        let has_series = !self.unordered.is_empty() || !self.series.is_empty();
-        self.limits.is_reached() || !(has_series || !self.windows.is_empty() || self.window.is_some())
+        self.limits.is_reached() || self.series.is_empty() && self.windows.is_empty() && self.window.is_none()
     }
 
     /// Chooses whether raw rows are sent column by column. Routers of 0.1 cannot read that.
@@ -94,8 +90,7 @@ impl Batches {
 
     /// Writes the next raw row, unless a limit leaves it out. Returns false if there is none, or no room.
     fn write_row(&mut self, batch: &mut BatchWriter) -> bool {
-        let Some(mut head) = self.series.peek_mut() else { return false };
-        let series = &mut head.0;
+        let Some(series) = self.series.first() else { return false };
         if self.limits.admits(series.place().group) {
             if !batch.reserve(series.encoded_len()) {
                 return false;
@@ -104,10 +99,7 @@ impl Batches {
             self.limits.count();
         }
         self.rows -= 1;
-        if !series.advance() {
-            // Frees the memory of a series once all its rows are sent.
-            PeekMut::pop(head);
-        }
+        self.series.advance();
         true
     }
 
@@ -148,9 +140,6 @@ impl Iterator for Batches {
     fn next(&mut self) -> Option<Batch> {
         if self.is_done() {
             return None;
-        }
-        if !self.unordered.is_empty() {
-            self.series = std::mem::take(&mut self.unordered).into();
         }
         let (kinds, is_raw) = (self.plan.value_columns(), self.plan.is_raw());
         let windows = if is_raw { 0 } else { self.rows.min(self.rows_max) };

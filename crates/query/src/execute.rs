@@ -6,6 +6,7 @@
 
 mod group_windows; // the windows of one group
 mod raw; // raw rows
+mod series_merge; // raw rows of many series in order
 mod windows; // aggregates
 
 use std::sync::Arc;
@@ -15,10 +16,10 @@ use meridian_types::{Code, SeriesKey, limits};
 use crate::batch::ROW_BYTES_MAX;
 use crate::condition::Filter;
 use crate::{Batches, DecodeError, NeededRange, Plan, SeriesRows};
-use raw::{KeptRows, TEXT_CELL_BYTES};
+use raw::{KeptRows, SeriesCursor, TEXT_CELL_BYTES};
 use windows::Windows;
 
-pub(crate) use raw::SeriesCursor;
+pub(crate) use series_merge::SeriesMerge;
 pub(crate) use windows::WindowCursor;
 
 /// Reason why a plan could not be run to its end.

@@ -23,14 +23,22 @@ pub(super) struct PickedRows {
 }
 
 impl PickedRows {
-    /// Adds a row of a series. `key` gives the number of its key.
-    pub(super) fn push(&mut self, order: i64, columns: &Arc<[Option<Column>]>, row: usize, key: impl FnOnce() -> u32) {
-        let source = self.sources.number(columns);
+    /// Adds a row of a series, and returns the number of its columns. `key` gives the number of its key.
+    pub(super) fn push(
+        &mut self,
+        order: i64,
+        (columns, guess): (&Arc<[Option<Column>]>, u32),
+        row: usize,
+        key: impl FnOnce() -> u32,
+    ) -> u32 {
+        let is_right = self.sources.list.get(guess as usize).is_some_and(|known| Arc::ptr_eq(known, columns));
+        let source = if is_right { guess } else { self.sources.number(columns) };
         if source as usize == self.keys.len() {
             self.keys.push(key());
         }
         self.orders.push(order);
         self.picks.push(Pick { source, row: row as u32 }); // a shard holds fewer cells for a query
+        source
     }
 
     /// Appends all rows, in the layout of this kind.

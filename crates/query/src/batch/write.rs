@@ -41,16 +41,17 @@ impl BatchWriter {
         self.count == 0 || self.bytes_max <= BATCH_BYTES_MAX
     }
 
-    /// Appends row number `row` of a series.
+    /// Appends row number `row` of a series. Returns the number of its columns in this batch. Passing that along with
+    /// the next row saves a lookup; any other number is harmless.
     pub(crate) fn push_values(
         &mut self,
         order: i64,
         key: &Arc<SeriesKey>,
-        columns: &Arc<[Option<Column>]>,
+        (columns, guess): (&Arc<[Option<Column>]>, u32),
         row: usize,
-    ) {
-        self.raw.push(order, columns, row, || self.keys.number(key));
+    ) -> u32 {
         self.count += 1;
+        self.raw.push(order, (columns, guess), row, || self.keys.number(key))
     }
 
     /// Appends a window.

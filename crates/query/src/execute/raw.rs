@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use meridian_types::{SeriesKey, limits};
 
-use super::{ExecError, check_row, share, whole_limit};
+use super::{ExecError, SeriesMerge, check_row, share, whole_limit};
 use crate::batch::BatchWriter;
-use crate::place::{Cursor, Group, Head, OwnedPlace, Place};
+use crate::place::{Cursor, Group, OwnedPlace, Place};
 use crate::{Batches, Column, NeededRange, Plan, SeriesRows};
 
 /// Bytes of text that count as one more cell: the size of a cell without text.
@@ -69,8 +69,9 @@ impl KeptRows {
         if self.cells > self.cells_max {
             self.cut_again()?;
         }
-        let cursors = self.sources.into_iter().filter_map(SeriesCursor::new).map(|cursor| Head(Box::new(cursor)));
-        Ok(Batches::of_series(plan, cursors.collect()))
+        let series: Vec<_> = self.sources.into_iter().filter_map(SeriesCursor::new).collect();
+        let rows = series.iter().map(SeriesCursor::rows).sum();
+        Ok(Batches::of_series(plan, SeriesMerge::new(series), rows))
     }
 }
 
@@ -80,8 +81,8 @@ pub(crate) struct SeriesCursor {
     source: Source,
     /// Number of the next row.
     row: usize,
-    /// Sort time of the next row, cached because the heap compares it often.
-    order: i64,
+    /// Number of the series in the batch of its last row.
+    number: u32,
     /// Upper bound on the encoded size of each row, without its texts.
     fixed_len: usize,
     has_text: bool,
@@ -91,12 +92,11 @@ impl SeriesCursor {
     /// Returns `None` if no row has a value.
     fn new(mut source: Source) -> Option<Self> {
         let row = source.next()?;
-        let (order, fixed_len, has_text) = (source.place(row).order, source.fixed_len(), source.has_text());
-        Some(Self { source, row, order, fixed_len, has_text })
+        Some(Self { row, number: 0, fixed_len: source.fixed_len(), has_text: source.has_text(), source })
     }
 
     /// Returns an upper bound on the number of rows left.
-    pub(crate) fn rows(&self) -> usize {
+    fn rows(&self) -> usize {
         1 + self.source.left.len()
     }
 
@@ -106,22 +106,21 @@ impl SeriesCursor {
     }
 
     /// Appends the next row to a batch.
-    pub(crate) fn write(&self, batch: &mut BatchWriter) {
-        batch.push_values(self.order, &self.source.key, &self.source.columns, self.row);
+    pub(crate) fn write(&mut self, batch: &mut BatchWriter) {
+        let Source { key, columns, .. } = &self.source;
+        self.number = batch.push_values(self.place().order, key, (columns, self.number), self.row);
     }
 
     /// Goes to the row behind it. Returns false if there is none.
-    pub(crate) fn advance(&mut self) -> bool {
-        let Some(row) = self.source.next() else { return false };
-        (self.row, self.order) = (row, self.source.place(row).order);
-        true
+    pub(super) fn advance(&mut self) -> bool {
+        self.source.next().map(|row| self.row = row).is_some()
     }
 }
 
 impl Cursor for SeriesCursor {
     #[inline]
     fn place(&self) -> Place<'_> {
-        Place { group: &self.source.group, order: self.order, key: Some(&self.source.key) }
+        self.source.place(self.row)
     }
 }
 
