@@ -8,12 +8,11 @@
 //!
 //! The number of escapes must never be trusted: unless as many codes are escapes, nothing is read.
 
-use std::hint::select_unpredictable;
-
 use super::bits::{self, BLOCK, Block, mask};
 use super::input::Input;
 use super::pack::{bit_length, put_bits, take_bits};
 use super::{CodecError, with_scratch};
+use crate::cpu::vectorized;
 
 /// Bits of the widest words that this codec is tried for. Each such word has a counter of its own.
 pub(super) const WIDEST_MAX: u32 = 6;
@@ -205,15 +204,25 @@ impl Reader<'_> {
             self.unpack();
         }
         let (lo, escape) = (self.stored.lo, mask(self.stored.width));
-        let mut next = self.next;
-        for word in block {
-            let escaped = *word == escape;
-            // Both values are computed. A branch that is mispredicted now and then would more than double the time of
-            // the whole codec.
-            *word = select_unpredictable(escaped, self.ahead[next % AHEAD], *word + lo);
-            next += usize::from(escaped);
+        // All codes are converted at once, and the few escapes are overwritten afterwards. A branch for each word would
+        // be mispredicted at each escape.
+        let codes = &mut *block;
+        let mut escapes = vectorized(
+            #[inline(always)]
+            move || {
+                let mut escapes = 0_u64;
+                for (at, word) in codes.iter_mut().enumerate() {
+                    escapes |= u64::from(*word == escape) << at;
+                    *word += lo;
+                }
+                escapes
+            },
+        );
+        while escapes != 0 {
+            block[escapes.trailing_zeros() as usize] = self.ahead[self.next % AHEAD];
+            self.next += 1;
+            escapes &= escapes - 1;
         }
-        self.next = next;
     }
 
     fn unpack(&mut self) {
