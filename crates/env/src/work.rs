@@ -10,6 +10,8 @@ use futures::future::BoxFuture;
 pub enum Class {
     /// Appending to the log and syncing it. Acknowledgements wait for these jobs.
     Log,
+    /// Preparing the next segment of the log. Its zeros and syncs must not keep a thread from a commit.
+    Preallocate,
     /// Checking and applying entries for which a client waits, or with which a replica catches up.
     Answer,
     /// Applying all other entries.
@@ -28,8 +30,9 @@ pub enum Class {
 
 impl Class {
     /// All classes.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Log,
+        Self::Preallocate,
         Self::Answer,
         Self::Apply,
         Self::Flush,
@@ -43,6 +46,7 @@ impl Class {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Log => "log",
+            Self::Preallocate => "log-next",
             Self::Answer => "answer",
             Self::Apply => "apply",
             Self::Flush => "flush",
@@ -57,7 +61,9 @@ impl Class {
     /// start in the order in which they were queued. If the number is more than one, a later job may finish first.
     pub const fn width(self) -> usize {
         match self {
-            Self::Log | Self::Answer | Self::Apply | Self::Scan | Self::LongScan => 2,
+            // A log has one job of each under way at a time, and `meridian dev` has three logs.
+            Self::Log | Self::Preallocate => 3,
+            Self::Answer | Self::Apply | Self::Scan | Self::LongScan => 2,
             Self::Flush | Self::EarlyFlush | Self::Compact => 1,
         }
     }

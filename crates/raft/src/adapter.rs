@@ -273,3 +273,40 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         to_openraft(files.ok_or_else(|| io::Error::other("nothing is applied that a snapshot could hold"))?)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use meridian_types::{GroupId, Incarnation, ReplicaId};
+
+    use super::*;
+    use crate::background::Jobs;
+    use crate::entry::log_id;
+    use crate::entry::tests::command;
+    use crate::machine::fake::FakeMachine;
+
+    #[tokio::test]
+    async fn only_quick_entries_of_an_unlocked_machine_are_applied_inline() {
+        let env = meridian_env::real::env().expect("threads start");
+        let jobs = Jobs::new(FakeMachine::default(), env.clone(), watch::Sender::new(None));
+        let log = LogLink { synced: watch::channel(Ok(2)).1, committed: Arc::default(), uncache: Box::new(drop) };
+        let spec = GroupSpec { group: GroupId(1), incarnation: Incarnation(1), replica: ReplicaId(1) };
+        let adapter = Adapter::open(spec, Arc::clone(&jobs) as _, env, log).expect("it has no mark");
+        let apply = |payload: &'static [u8]| {
+            let mut waiting = Waiting::default();
+            waiting.push(log_id(1, 1, 1), None);
+            let entry = Entry { index: LogIndex(1), header: command().header, payload: Bytes::from_static(payload) };
+            adapter.apply_entries(vec![entry], waiting, encode_mark(None, &adapter.membership), false).boxed()
+        };
+        for (payload, is_read, is_inline) in [(&b""[..], false, true), (b"slow", false, false), (b"", true, false)] {
+            let mut applying = apply(payload);
+            let reader = is_read.then(|| jobs.machine().read());
+            let polled = (&mut applying).now_or_never();
+            drop(reader);
+            let applied = if let Some(applied) = polled { applied } else { applying.await };
+            assert_eq!(applied, Ok(()));
+            let thread = jobs.machine().write().applied_on.take().expect("it is applied");
+            assert_eq!(thread == std::thread::current().id(), is_inline, "{payload:?}, {is_read}");
+        }
+    }
+}

@@ -141,9 +141,12 @@ impl<M: Machine> Jobs<M> {
     async fn finish(self: &Arc<Self>, class: Class, job: Job<M::Done>) -> Result<(), JobError> {
         match run(&*self.env.work, class, job).await {
             Ok(done) => {
-                if let Some(garbage) = self.on_machine(move |machine| machine.install(done)).await {
-                    run(&*self.env.work, class, move || drop(garbage)).await;
-                }
+                let jobs = Arc::clone(self);
+                let install = move || {
+                    let garbage = jobs.machine.write().install(done);
+                    drop(garbage);
+                };
+                run(&*self.env.work, Class::Apply, install).await;
                 Ok(())
             }
             Err(error) => {
@@ -175,46 +178,10 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
-    use crate::machine::{Answer, AppliedMark, Entry, Garbage};
-
-    /// A machine whose only job leaves this garbage.
-    struct Littering(Option<parking_lot::Mutex<Garbage>>);
-
-    impl Machine for Littering {
-        type Reply = ();
-        type Done = ();
-
-        fn applied(&self) -> Option<AppliedMark> {
-            None
-        }
-
-        fn apply(&mut self, _: &[Entry], _: &AppliedMark, _: &mut Answer<'_, ()>) -> Result<(), Halt> {
-            Ok(())
-        }
-
-        fn freeze(&mut self) -> Option<Job<()>> {
-            Some(Box::new(|| Ok(())))
-        }
-
-        fn upkeep(&mut self) -> Option<Job<()>> {
-            None
-        }
-
-        fn install(&mut self, (): ()) -> Option<Garbage> {
-            self.0.take().map(parking_lot::Mutex::into_inner)
-        }
-
-        fn snapshot(&self) -> Option<MachineSnapshot> {
-            None
-        }
-
-        fn adopt(&mut self, _: ReceivedSnapshot) -> Job<()> {
-            Box::new(|| Ok(()))
-        }
-    }
+    use crate::machine::fake::FakeMachine;
 
     /// Tells, when it is dropped, whether the machine is locked.
-    struct LockProbe(Arc<Jobs<Littering>>, mpsc::Sender<bool>);
+    struct LockProbe(Arc<Jobs<FakeMachine>>, mpsc::Sender<bool>);
 
     impl Drop for LockProbe {
         fn drop(&mut self) {
@@ -225,8 +192,9 @@ mod tests {
     #[tokio::test]
     async fn garbage_is_dropped_without_the_lock_before_the_job_ends() {
         let env = meridian_env::real::env().expect("threads start");
-        let (jobs, (probe, is_locked)) = (Jobs::new(Littering(None), env, watch::Sender::new(None)), mpsc::channel());
-        jobs.machine().write().0 = Some(parking_lot::Mutex::new(Box::new(LockProbe(Arc::clone(&jobs), probe))));
+        let jobs = Jobs::new(FakeMachine::default(), env, watch::Sender::new(None));
+        let (probe, is_locked) = mpsc::channel();
+        *jobs.machine().write().garbage.get_mut() = Some(Box::new(LockProbe(Arc::clone(&jobs), probe)));
         assert!(jobs.flush(Class::Flush).await.expect("the job succeeds"));
         assert_eq!(is_locked.try_recv(), Ok(false));
     }

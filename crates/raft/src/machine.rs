@@ -189,3 +189,6 @@ pub(crate) fn decode_mark(mark: &AppliedMark) -> Result<(Option<LogId>, StoredMe
     let membership = entry::decode_membership(mark.0.slice(50..))?;
     Ok((applied, StoredMembership::new(at, membership)))
 }
+
+#[cfg(test)]
+pub(crate) mod fake;

@@ -76,7 +76,9 @@ impl Work for SimWork {
         if state.running < class.width() {
             state.running += 1;
             let delays = match class {
-                Class::Log | Class::Flush | Class::EarlyFlush | Class::Compact => Some(Arc::clone(&self.delays.disk)),
+                Class::Log | Class::Preallocate | Class::Flush | Class::EarlyFlush | Class::Compact => {
+                    Some(Arc::clone(&self.delays.disk))
+                }
                 Class::LongScan => Some(Arc::clone(&self.delays.scans)),
                 _ => None,
             };
@@ -119,7 +121,7 @@ async fn serve(queue: Arc<Mutex<Queue>>, rng: Rng, micros: Range<u64>, delays: O
 /// Returns the range of each of a job's two waits, in microseconds.
 fn latency_micros(class: Class) -> Range<u64> {
     match class {
-        Class::Log => 100..700,
+        Class::Log | Class::Preallocate => 100..700,
         Class::Answer | Class::Apply => 5..50,
         Class::Scan => 20..200,
         Class::LongScan => 1_000..5_000,

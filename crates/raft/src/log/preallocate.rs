@@ -21,7 +21,7 @@ use super::shared::SharedLog;
 /// Pause between two tries to get disk space.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Zeros that are written at a time. The log's commits, for which clients wait, run between two steps.
+/// Zeros that are written at a time.
 const STEP_BYTES: u64 = 128 << 10;
 
 /// Reason why the writer stops.
@@ -147,9 +147,7 @@ impl Preallocator {
                     (to, Box::new(move || segment::prepare(&*disk, &dir, number, (to, of), file)))
                 }
             };
-            // The class is that of the log, not that of background writes: acknowledgements may wait for this job, and
-            // must not queue behind a flush.
-            match run(&*self.work, Class::Log, job).await {
+            match run(&*self.work, Class::Preallocate, job).await {
                 Ok(file) if to == self.bytes => {
                     self.shared.prepared(number, self.bytes);
                     return Ok(file);

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures::Stream;
 use meridian_env::sim::SimHost;
-use meridian_env::{Env, Halt, Rng, real};
+use meridian_env::{Env, Rng, real};
 use meridian_types::{GroupId, Incarnation, ReplicaId};
 use openraft::StorageError;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -20,49 +20,9 @@ use crate::adapter::Adapter;
 use crate::background::Jobs;
 use crate::groups::GroupSpec;
 use crate::log::{Log, LogSettings};
-use crate::machine::{
-    Answer, AppliedMark, Entry as MachineEntry, Job, JobError, Machine, MachineSnapshot, ReceivedSnapshot,
-};
+use crate::machine::fake::FakeMachine;
+use crate::machine::{AppliedMark, Machine};
 use crate::types::{Payload, StoredMembership};
-
-/// A machine that stores only its applied mark.
-#[derive(Default)]
-struct Mark(Option<AppliedMark>);
-
-impl Machine for Mark {
-    type Reply = ();
-    type Done = ();
-
-    fn applied(&self) -> Option<AppliedMark> {
-        self.0.clone()
-    }
-
-    fn apply(&mut self, run: &[MachineEntry], applied: &AppliedMark, answer: &mut Answer<'_, ()>) -> Result<(), Halt> {
-        self.0 = Some(applied.clone());
-        (0..run.len()).for_each(|place| answer(place, ()));
-        Ok(())
-    }
-
-    fn freeze(&mut self) -> Option<Job<()>> {
-        None
-    }
-
-    fn upkeep(&mut self) -> Option<Job<()>> {
-        None
-    }
-
-    fn install(&mut self, (): ()) -> Option<crate::Garbage> {
-        None
-    }
-
-    fn snapshot(&self) -> Option<MachineSnapshot> {
-        None
-    }
-
-    fn adopt(&mut self, _received: ReceivedSnapshot) -> Job<()> {
-        Box::new(|| Err(JobError::Damaged("it keeps no files".into())))
-    }
-}
 
 type Snapshot = SnapshotOf<TypeConfig, Option<AppliedMark>>;
 
@@ -70,14 +30,14 @@ type Snapshot = SnapshotOf<TypeConfig, Option<AppliedMark>>;
 /// also decodes the mark.
 struct Snapshotting {
     env: Env,
-    jobs: Arc<Jobs<Mark>>,
+    jobs: Arc<Jobs<FakeMachine>>,
     adapter: Adapter,
     snapshot: Arc<RwLock<Option<Snapshot>>>,
 }
 
 impl Snapshotting {
     fn open(env: Env, mark: Option<AppliedMark>) -> Self {
-        let jobs = Jobs::new(Mark(mark), env.clone(), watch::Sender::new(None));
+        let jobs = Jobs::new(FakeMachine { mark, ..FakeMachine::default() }, env.clone(), watch::Sender::new(None));
         // The suite applies entries that it never appended.
         let link =
             LogLink { synced: watch::channel(Ok(u64::MAX)).1, committed: Arc::default(), uncache: Box::new(drop) };
