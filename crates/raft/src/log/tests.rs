@@ -82,13 +82,16 @@ async fn content(log: &Log) -> BTreeMap<(GroupId, Incarnation), GroupContent> {
 struct Meter {
     writes: AtomicU64,
     syncs: AtomicU64,
+    /// Offset behind the last write.
+    end: AtomicU64,
     /// Number of changing calls that still succeed. All later ones fail.
     left: AtomicI64,
 }
 
 impl Meter {
     fn new(left: i64) -> Arc<Self> {
-        Arc::new(Self { writes: AtomicU64::new(0), syncs: AtomicU64::new(0), left: AtomicI64::new(left) })
+        let (writes, syncs, end) = Default::default();
+        Arc::new(Self { writes, syncs, end, left: AtomicI64::new(left) })
     }
 
     fn on(self: &Arc<Self>, env: Env) -> Env {
@@ -168,6 +171,7 @@ impl File for MeteredFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.meter.charge()?;
         self.meter.writes.fetch_add(1, Ordering::Relaxed);
+        self.meter.end.store(offset + bytes.len() as u64, Ordering::Relaxed);
         self.file.write_at(bytes, offset)
     }
 
@@ -185,6 +189,23 @@ impl File for MeteredFile {
         self.meter.charge()?;
         self.file.reserve_zeroed(to)
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn commits_are_written_up_to_the_end_of_a_block_or_of_their_segment() {
+    let (host, meter) = (host(1), Meter::new(i64::MAX));
+    let settings = LogSettings { segment_bytes: 2 * writer::BLOCK_BYTES + 2 * SECTOR, ..small() };
+    let log = Log::open(&meter.on(host.env()), &dir(), settings.clone()).await.expect("the log opens");
+    let (group, mut ends) = (log.group(G1.0, G1.1), Vec::new());
+    for index in 0..16 {
+        append(&group, vec![entry(index, "one sector")]).await.expect("appended");
+        ends.push(meter.end.load(Ordering::Relaxed));
+    }
+    assert_eq!(ends, [vec![4096; 6], vec![8192; 8], vec![9216; 2]].concat());
+    assert_eq!(log.figures().bytes, 16 * SECTOR, "the zeros take no space");
+    let written = content(&log).await;
+    log.close().await;
+    assert_eq!(content(&Log::open(&host.env(), &dir(), settings).await.expect("it opens again")).await, written);
 }
 
 #[tokio::test(start_paused = true)]

@@ -17,6 +17,9 @@ use super::recover::ResumePoint;
 use super::segment::{self, Header};
 use super::state::{Batch, QueueItem};
 
+/// Size of a file system block. The kernel reads a block that is not cached before it overwrites a part of it.
+pub(super) const BLOCK_BYTES: u64 = 4096;
+
 /// Writes group commits.
 pub(super) struct Writer {
     preallocator: Preallocator,
@@ -86,15 +89,19 @@ impl Writer {
     /// it was synced.
     async fn write(&mut self, current: &mut CurrentSegment, batch: Batch) -> Result<(), AbortedWrite> {
         let records = batch.records().map(|(_, record)| record.encoded_len()).sum();
-        if let Err(stop) = self.make_room(current, commit_span(records)).await {
+        let span = commit_span(records);
+        if let Err(stop) = self.make_room(current, span).await {
             return Err((stop, batch.queued));
         }
         let (number, offset) = (current.number, current.offset);
+        // Zeros fill the last block, so that no commit waits for a read.
+        let end = (offset + span).next_multiple_of(BLOCK_BYTES).min(current.len);
         let file = Arc::clone(&current.file);
         let mut buffer = std::mem::take(&mut self.buffer);
         let job = move || {
             buffer.clear();
             encode_commit(number, offset, offset, batch.records(), &mut buffer);
+            buffer.resize((end - offset) as usize, 0);
             let sync = || if Mutant::SkipSync.is_planted() { Ok(()) } else { file.sync_data() };
             let written = file.write_at(&buffer, offset).and_then(|()| sync());
             (written, batch, buffer)
@@ -107,8 +114,8 @@ impl Writer {
             let halt = Halt::io(format_args!("writing {} at byte {offset}", path.display()), &error);
             return Err((StopReason::Failed(halt), batch.queued));
         }
-        self.preallocator.shared.count_commit(buffer.len() as u64, self.preallocator.clock.now() - begun);
-        current.offset += buffer.len() as u64;
+        self.preallocator.shared.count_commit(span, self.preallocator.clock.now() - begun);
+        current.offset += span;
         self.next.iter().for_each(|next| next.keep_ahead_of(current.offset));
         self.buffer = buffer;
         for (key, record) in batch.records() {
