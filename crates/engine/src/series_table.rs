@@ -81,7 +81,7 @@ impl SeriesTable {
         bytes[..HEADER_BYTES].copy_from_slice(&header);
         let write = || {
             let file = disk.open(path, Open::Create)?;
-            file.write_at(&bytes, 0)?;
+            file.write_bulk_at(&bytes, 0)?;
             file.sync_data()
         };
         write().map_err(|error| StoreError::io(format_args!("writing {}", path.display()), &error))?;

@@ -101,6 +101,12 @@ pub trait File: Send + Sync + Debug {
     /// Writes all bytes. They are not durable before `sync_data`.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
 
+    /// Like `write_at`, for large files. The bytes go to the disk in pieces, because a sync that had to write all of
+    /// them would hold up the log's commits. Any error for which [`is_full`] is false counts as a failed sync.
+    fn write_bulk_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.write_at(bytes, offset)
+    }
+
     /// Makes all written bytes durable. After an error, it is unknown which bytes are on disk: halt, and never try
     /// again. Therefore the error is never one for which [`is_full`] is true.
     fn sync_data(&self) -> io::Result<()>;
@@ -108,7 +114,8 @@ pub trait File: Send + Sync + Debug {
     /// Returns the size in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Extends the file to `to` bytes by writing zeros, so that later writes only overwrite. Durable after `sync_data`.
+    /// Extends the file to `to` bytes by writing zeros in bulk, so that later writes only overwrite. Durable after
+    /// `sync_data`.
     fn reserve_zeroed(&self, to: u64) -> io::Result<()>;
 
     /// Fills `buffer`, or fails with `UnexpectedEof`.

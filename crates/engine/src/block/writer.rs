@@ -19,8 +19,8 @@ use super::{BlockMeta, CHUNK_ROWS_MAX, EncodedChunk, body};
 use crate::chunk::Chunk;
 use crate::small_series_rows::SmallSeriesRows;
 
-/// Bytes that are written or read at a time, about.
-pub(super) const IO_BYTES: usize = 1 << 20;
+/// Bytes that are written or read at a time, about. A commit of the log may have to wait for one such write.
+pub(super) const IO_BYTES: usize = 240 << 10;
 
 /// A chunk to write, decoded or encoded.
 #[derive(Clone, Copy, Debug)]
@@ -307,7 +307,7 @@ impl BufferedFile {
     }
 
     fn write(&mut self) -> io::Result<()> {
-        self.file.write_at(&self.pending, self.written)?;
+        self.file.write_bulk_at(&self.pending, self.written)?;
         self.hasher.update(&self.pending);
         self.written += self.pending.len() as u64;
         self.pending.clear();

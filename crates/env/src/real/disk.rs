@@ -10,7 +10,10 @@ use std::path::{Path, PathBuf};
 use crate::{Disk, File, Lock, Open, is_full};
 
 /// Zeros for filling files. Static, because a buffer of zeros would have to be cleared anew for each write.
-static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
+static ZEROS: [u8; PIECE_BYTES] = [0; PIECE_BYTES];
+
+/// Most bytes of a bulk write that are on their way to the disk at a time.
+const PIECE_BYTES: usize = 256 << 10;
 
 #[derive(Debug)]
 pub(super) struct SystemDisk;
@@ -142,6 +145,29 @@ struct OpenFile {
     path: PathBuf,
 }
 
+impl OpenFile {
+    /// Waits for the pages that are being written to the disk, and begins to write all other changed ones.
+    #[expect(unsafe_code, reason = "the standard library can only sync a file")]
+    fn start_writeback(&self) -> io::Result<()> {
+        let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE;
+        // SAFETY: the descriptor is open, and the call touches no memory of this process.
+        if unsafe { libc::sync_file_range(self.file.as_raw_fd(), 0, 0, flags) } == 0 {
+            return Ok(());
+        }
+        after_writeback_error(io::Error::last_os_error(), &self.path)
+    }
+}
+
+/// Decides what an error of `sync_file_range` means for the file at `path`.
+fn after_writeback_error(error: io::Error, path: &Path) -> io::Result<()> {
+    match error.raw_os_error() {
+        // Some sandboxes lack or forbid the call. The next sync then writes everything.
+        Some(libc::ENOSYS | libc::EPERM) => Ok(()),
+        // The kernel reports a lost page only once, so the next sync would succeed.
+        _ => Err(not_synced("write back", path)(error)),
+    }
+}
+
 impl File for OpenFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         loop {
@@ -165,6 +191,14 @@ impl File for OpenFile {
         self.file.write_all_at(bytes, offset).map_err(with_path("write", &self.path))
     }
 
+    fn write_bulk_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        for (piece, at) in bytes.chunks(PIECE_BYTES).zip((offset..).step_by(PIECE_BYTES)) {
+            self.write_at(piece, at)?;
+            self.start_writeback()?;
+        }
+        Ok(())
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data().map_err(not_synced("sync", &self.path))
     }
@@ -177,7 +211,7 @@ impl File for OpenFile {
         let mut end = self.len()?;
         while end < to {
             let piece = (to - end).min(ZEROS.len() as u64);
-            self.write_at(&ZEROS[..piece as usize], end)?;
+            self.write_bulk_at(&ZEROS[..piece as usize], end)?;
             end += piece;
         }
         Ok(())
@@ -195,5 +229,15 @@ mod tests {
         let lost = not_synced("sync", Path::new("f"))(full());
         assert!(!is_full(&lost));
         assert_eq!(lost.to_string(), "sync f: no storage space");
+    }
+
+    #[test]
+    fn a_failed_writeback_is_a_failed_sync_unless_the_call_is_missing() {
+        let after = |code| after_writeback_error(io::Error::from_raw_os_error(code), Path::new("f"));
+        assert!(after(libc::ENOSYS).is_ok() && after(libc::EPERM).is_ok());
+        for code in [libc::EIO, libc::ENOSPC, libc::EDQUOT] {
+            let lost = after(code).expect_err("pages are lost");
+            assert!(!is_full(&lost) && lost.to_string().starts_with("write back f: "), "{lost}");
+        }
     }
 }

@@ -10,6 +10,7 @@ use crate::World;
 crate::on_both!(
     names_are_taken_once,
     reads_see_writes_and_holes,
+    bulk_writes_are_read_back,
     the_end_of_a_file,
     cached_reads_are_whole_or_refused,
     renames_replace,
@@ -133,6 +134,17 @@ fn directories_come_with_their_parents(world: &World) {
     assert!(disk.create_dir(&world.dir.join("file/sub")).is_err(), "a file is in the way");
     disk.list(Path::new(".")).expect("the working directory is there");
     disk.sync_dir(Path::new("")).expect("and the empty path is it");
+}
+
+fn bulk_writes_are_read_back(world: &World) {
+    let (file, path) = (put(world, "a", b"head"), world.dir.join("a"));
+    let bytes: Vec<u8> = (0..1_000_003).map(|at| (at % 251) as u8).collect();
+    file.write_bulk_at(&bytes, 3).expect("written");
+    file.write_bulk_at(b"", 2_000_000).expect("nothing is nothing");
+    file.sync_data().expect("synced");
+    assert!(world.env.disk.read(&path, 2_000_000).expect("read") == [b"hea", &bytes[..]].concat());
+    let reader = world.env.disk.open(&path, Open::Read).expect("opened");
+    assert!(reader.write_bulk_at(b"y", 0).is_err(), "open to read");
 }
 
 fn zeros_are_reserved(world: &World) {

@@ -136,8 +136,8 @@ pub(super) enum PrepareError {
     Failed(Halt),
 }
 
-/// A segment that is being prepared is synced whenever it has grown by this many bytes. If the disk had more to write
-/// at once, commits would have to wait.
+/// A segment that is being prepared is synced whenever it has grown by this many bytes. If the disk's own cache had
+/// more to write at once, commits would have to wait.
 const SYNC_BYTES: u64 = 1 << 20;
 
 /// Prepares the first `to` of `of` bytes of segment `number`. Nothing in them can be read as a part of the segment.

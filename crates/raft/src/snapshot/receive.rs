@@ -164,7 +164,7 @@ impl SnapshotStaging {
                     return Ok(None);
                 }
                 hasher.update(&buffer);
-                into.write_at(&buffer, at).map(|()| Some(hasher))
+                into.write_bulk_at(&buffer, at).map(|()| Some(hasher))
             };
             let Some(read) = self.job(copy).await? else { return Ok(0) };
             (hasher, at) = (read, at + len);
@@ -195,7 +195,7 @@ impl SnapshotStaging {
             let is_sync = unsynced >= SYNC_BYTES || at + len == file.bytes;
             let into = Arc::clone(&staged);
             let write = move |_: &dyn Disk, _: &Path| {
-                into.write_at(&data, at)?;
+                into.write_bulk_at(&data, at)?;
                 if is_sync { into.sync_data() } else { Ok(()) }
             };
             self.job(write).await?;
