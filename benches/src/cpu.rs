@@ -1,4 +1,4 @@
-//! CPU time and memory of processes, from Linux's `/proc`.
+//! CPU time and memory of processes and of the machine, from Linux's `/proc`.
 
 use std::io;
 
@@ -24,6 +24,49 @@ pub(crate) fn seconds_of(pid: u32) -> Result<f64, CpuError> {
 /// Returns the CPU seconds of this process.
 pub(crate) fn seconds_of_this() -> Result<f64, CpuError> {
     seconds("self")
+}
+
+/// CPU time of all cores of the machine, in ticks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct MachineTime {
+    all: u64,
+    idle: u64,
+    /// Time for which a core had work, but the hypervisor ran another machine.
+    stolen: u64,
+}
+
+/// Shares of the machine's CPU time, from 0 to 1.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) struct MachineLoad {
+    pub(crate) busy: f64,
+    pub(crate) stolen: f64,
+}
+
+impl MachineTime {
+    /// Returns the times since the machine was started.
+    pub(crate) fn now() -> Result<Self, CpuError> {
+        #[expect(clippy::disallowed_methods, reason = "files of /proc have no size, so Env's disk cannot read them")]
+        let text = std::fs::read_to_string("/proc/stat");
+        let malformed = || io::Error::new(io::ErrorKind::InvalidData, "no times of all cores in it");
+        let time = text.and_then(|text| Self::parse(&text).ok_or_else(malformed));
+        time.map_err(|why| CpuError { process: "any".into(), path: "/proc/stat".into(), why })
+    }
+
+    fn parse(stat: &str) -> Option<Self> {
+        let words = stat.lines().next()?.strip_prefix("cpu ")?.split_ascii_whitespace();
+        let ticks: Vec<u64> = words.map_while(|word| word.parse().ok()).collect();
+        // The times of guests follow, and are counted in the first two already.
+        let times @ [_, _, _, idle, waiting, _, _, stolen] = *ticks.first_chunk()?;
+        Some(Self { all: times.iter().sum(), idle: idle + waiting, stolen })
+    }
+
+    /// Returns the load between two readings.
+    pub(crate) fn since(self, before: Self) -> MachineLoad {
+        let passed = |of: fn(Self) -> u64| of(self).saturating_sub(of(before)) as f64;
+        let all = passed(|time| time.all).max(1.0);
+        let busy = passed(|time| time.all - time.idle - time.stolen);
+        MachineLoad { busy: busy / all, stolen: passed(|time| time.stolen) / all }
+    }
 }
 
 /// One thread of a process.
@@ -167,6 +210,16 @@ mod tests {
         assert_eq!(ticks(""), None);
         let expected = Thread { number: 9, name: "a) b) 1 2 (c".into(), user: 1.2, kernel: 0.34 };
         assert_eq!(thread(9, stat), Some(expected));
+    }
+
+    #[test]
+    fn stolen_time_is_neither_busy_nor_idle() {
+        let before = MachineTime::parse("cpu  10 0 10 100 5 0 0 7 3 0\ncpu0 1 1 1 1 1 1 1 1 1 1\n").expect("valid");
+        let after = MachineTime::parse("cpu  40 5 20 125 20 1 4 17 9 0\n").expect("valid");
+        assert_eq!(after.since(before), MachineLoad { busy: 0.5, stolen: 0.1 });
+        assert_eq!(before.since(before), MachineLoad { busy: 0.0, stolen: 0.0 });
+        assert_eq!(MachineTime::parse("cpu  1 2 3 4\n"), None);
+        assert!(MachineTime::now().expect("Linux").all > 0);
     }
 
     #[test]

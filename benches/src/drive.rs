@@ -6,7 +6,7 @@
 use meridian_env::Env;
 use tonic::transport::Channel;
 
-use crate::cpu::{self, Thread};
+use crate::cpu::{self, MachineLoad, MachineTime, Thread};
 use crate::feed::Round;
 use crate::frames::Stream;
 use crate::generate::Shape;
@@ -44,6 +44,8 @@ pub(crate) struct Driven {
     pub(crate) tally: Tally,
     /// From the first send to the last answer.
     pub(crate) seconds: f64,
+    /// Load of the whole machine in that time.
+    pub(crate) machine: MachineLoad,
     /// CPU time of the server, from the first send to the end of its background work.
     pub(crate) cpu_seconds: f64,
     /// Threads of the server at the same two instants.
@@ -77,9 +79,11 @@ pub(crate) async fn drive(
     cpu::forget_peak_of(server.pid()).map_err(ServerError::Cpu)?;
     let used = server.cpu_seconds().map_err(ServerError::Cpu)?;
     let threads_before = cpu::threads_of(server.pid()).map_err(ServerError::Cpu)?;
+    let machine_before = MachineTime::now().map_err(ServerError::Cpu)?;
     let start = env.clock.now();
     let sent = link.send(env, &round.batches, Pace::new(start, None, way.rate)).await;
     let seconds = env.clock.now().saturating_duration_since(start).as_secs_f64();
+    let machine = MachineTime::now().map_err(ServerError::Cpu)?.since(machine_before);
     let tally = sent.map_err(|error| DriveError::Write(name, error))?;
     let settled = server.settle().await?;
     let peak_bytes = cpu::peak_bytes_of(server.pid()).map_err(ServerError::Cpu)?;
@@ -89,7 +93,7 @@ pub(crate) async fn drive(
     }
     let cpu_seconds = settled.cpu_seconds - used;
     let threads = [threads_before, settled.threads];
-    Ok(Driven { tally, seconds, cpu_seconds, threads, peak_bytes, is_quiet: settled.is_quiet })
+    Ok(Driven { tally, seconds, machine, cpu_seconds, threads, peak_bytes, is_quiet: settled.is_quiet })
 }
 
 async fn open(env: &Env, server: &Server, way: Way) -> Result<Link, DriveError> {

@@ -16,6 +16,7 @@ use super::table::Figure;
 use super::writes::{SHAPE, WAY};
 use super::{BarsError, Effort};
 use crate::compare::figures::median;
+use crate::cpu::MachineLoad;
 use crate::drive::{Way, drive, router};
 use crate::feed::Feed;
 use crate::servers::{Product, Server};
@@ -62,6 +63,7 @@ struct Turn {
     p50: f64,
     p99: f64,
     disk_p99: f64,
+    machine: MachineLoad,
 }
 
 async fn turns(env: &Env, program: &Path, parent: &Path, effort: &Effort) -> Result<Vec<Turn>, BarsError> {
@@ -87,22 +89,27 @@ async fn turn(env: &Env, server: &Server, effort: &Effort, feed: &mut Feed) -> R
     let probe = || fdatasync_micros(env, server.dir().to_owned(), effort.syncs);
     // Measured before and after the run, because the speed of a shared disk changes over time.
     let mut disk = probe().await.map_err(BarsError::Disk)?;
-    let writes = drive(env, server, Way { rate: Some(rate as u64), ..WAY }, &SHAPE, &round).await?.tally.latency;
+    let driven = drive(env, server, Way { rate: Some(rate as u64), ..WAY }, &SHAPE, &round).await?;
+    let (writes, machine) = (driven.tally.latency, driven.machine);
     disk.add(probe().await.map_err(BarsError::Disk)?).expect("both have the same bounds");
     let millis = |micros: &Histogram<u64>, quantile| micros.value_at_quantile(quantile) as f64 / 1e3;
-    Ok(Turn { rate, p50: millis(&writes, 0.5), p99: millis(&writes, 0.99), disk_p99: millis(&disk, 0.99) })
+    Ok(Turn { rate, p50: millis(&writes, 0.5), p99: millis(&writes, 0.99), disk_p99: millis(&disk, 0.99), machine })
 }
 
-/// Returns the median of the turns' ratios. Its detail lists them all.
+/// Returns the median of the turns' ratios. Its detail lists them all, each with the CPU time that the hypervisor has
+/// taken from it.
 fn figure(key: &'static str, turns: &[Turn]) -> Figure {
     let ratio = |turn: &Turn| turn.p99 / turn.disk_p99;
     let middle = |of: fn(&Turn) -> f64| median(&turns.iter().map(of).collect::<Vec<_>>());
-    let ratios: Vec<_> = turns.iter().map(|turn| format!("{:.1}", ratio(turn))).collect();
+    let listed = |turn: &Turn| format!("{:.1} ({:.0} % stolen)", ratio(turn), 100.0 * turn.machine.stolen);
+    let ratios: Vec<_> = turns.iter().map(listed).collect();
     let detail = format!(
-        "writes p50 {:.2} ms, p99 {:.2} ms at {:.1} M points/s; fdatasync of 64 KiB p99 {:.2} ms; turns: {}",
+        "writes p50 {:.2} ms, p99 {:.2} ms at {:.1} M points/s, cores {:.0} % busy; fdatasync of 64 KiB p99 {:.2} \
+         ms; turns: {}",
         middle(|turn| turn.p50),
         middle(|turn| turn.p99),
         middle(|turn| turn.rate) / 1e6,
+        middle(|turn| turn.machine.busy) * 100.0,
         middle(|turn| turn.disk_p99),
         ratios.join(", "),
     );
@@ -115,13 +122,19 @@ mod tests {
 
     #[test]
     fn each_turn_is_divided_by_its_own_disk_and_none_is_hidden() {
-        let turns =
-            [(4.0, 0.5), (90.0, 1.0), (6.0, 2.0)].map(|(p99, disk_p99)| Turn { rate: 15e6, p50: 1.5, p99, disk_p99 });
+        let turns = [(4.0, 0.5, 0.0), (90.0, 1.0, 0.25), (6.0, 2.0, 0.0)].map(|(p99, disk_p99, stolen)| Turn {
+            rate: 15e6,
+            p50: 1.5,
+            p99,
+            disk_p99,
+            machine: MachineLoad { busy: 0.7, stolen },
+        });
         let figure = figure("busy_p99_ratio", &turns);
         assert_eq!(figure.value, Ok(8.0));
         assert_eq!(
             figure.detail,
-            "writes p50 1.50 ms, p99 6.00 ms at 15.0 M points/s; fdatasync of 64 KiB p99 1.00 ms; turns: 8.0, 90.0, 3.0"
+            "writes p50 1.50 ms, p99 6.00 ms at 15.0 M points/s, cores 70 % busy; fdatasync of 64 KiB p99 1.00 ms; \
+             turns: 8.0 (0 % stolen), 90.0 (25 % stolen), 3.0 (0 % stolen)"
         );
     }
 }
