@@ -14,6 +14,8 @@ const U64: u32 = 3;
 const BOOLEAN: u32 = 4;
 const TEXT: u32 = 5;
 const ABSENT: u32 = 6;
+/// Field names, in the order of their numbers.
+const NAMES: [&str; 6] = ["f64", "i64", "u64", "boolean", "text", "absent"];
 
 /// Values of a column, in the list of the column's type. Rows without a value are left out.
 #[derive(Clone, PartialEq, Default, Debug)]
@@ -59,7 +61,7 @@ impl Message for Values {
         ctx: DecodeContext,
     ) -> Result<(), DecodeError> {
         let is_packed = wire_type == WireType::LengthDelimited;
-        match tag {
+        let merged = match tag {
             F64 if is_packed => packed::take_doubles(&mut self.f64, buf, ctx),
             I64 if is_packed => packed::take_varints(&mut self.i64, buf, ctx),
             U64 if is_packed => packed::take_varints(&mut self.u64, buf, ctx),
@@ -69,8 +71,12 @@ impl Message for Values {
             BOOLEAN => encoding::bool::merge_repeated(wire_type, &mut self.boolean, buf, ctx),
             TEXT => encoding::string::merge_repeated(wire_type, &mut self.text, buf, ctx),
             ABSENT => encoding::uint32::merge_repeated(wire_type, &mut self.absent, buf, ctx),
-            _ => encoding::skip_field(wire_type, tag, buf, ctx),
-        }
+            _ => return encoding::skip_field(wire_type, tag, buf, ctx),
+        };
+        merged.map_err(|mut error| {
+            error.push("Values", NAMES[tag as usize - 1]);
+            error
+        })
     }
 
     fn clear(&mut self) {

@@ -47,6 +47,16 @@ fn assert_alike(bytes: &[u8]) {
     assert_eq!(ours, theirs.map(|bytes| (bytes.len(), bytes.clone(), bytes)));
 }
 
+#[test]
+fn an_error_names_its_field() {
+    for tag in F64..=ABSENT {
+        let cut_short = &[(tag << 3 | WireType::LengthDelimited as u32) as u8, 8][..];
+        let ours = Values::decode(cut_short).expect_err("eight bytes are missing").to_string();
+        let theirs = GeneratedValues::decode(cut_short).expect_err("eight bytes are missing").to_string();
+        assert_eq!(ours, theirs.replace("GeneratedValues", "Values"));
+    }
+}
+
 proptest! {
     #[test]
     fn whole_damaged_and_cut_messages_are_read_alike(
