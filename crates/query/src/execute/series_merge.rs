@@ -84,8 +84,13 @@ impl SeriesMerge {
         let count = self.waiting.iter().take_while(|series| Some(series.place().group) == group).count();
         let rows = self.waiting.range(..count).enumerate().map(|(index, series)| NextRow::of(series, index));
         self.heads.extend(rows.map(Reverse));
-        self.open.clear();
-        self.open.extend(self.waiting.drain(..count).map(Some));
+        if count == self.waiting.len() {
+            // An ungrouped query may have millions of series, so the last group takes over their allocation.
+            self.open = Vec::from(std::mem::take(&mut self.waiting)).into_iter().map(Some).collect();
+        } else {
+            self.open.clear();
+            self.open.extend(self.waiting.drain(..count).map(Some));
+        }
     }
 }
 
