@@ -289,14 +289,16 @@ async fn a_lone_checkpoint_that_is_damaged_is_not_an_empty_log() {
 async fn what_an_older_segment_left_is_neither_read_nor_a_witness() {
     let host = host(26);
     let env = host.env();
-    let log = open(&env).await;
+    // Commits fill the rest of their block with zeros, so old ones are left only in a later block.
+    let settings = LogSettings { segment_bytes: 2 * writer::BLOCK_BYTES, ..small() };
+    let log = Log::open(&env, &dir(), settings).await.expect("the log opens");
     let group = log.group(G1.0, G1.1);
-    for i in 0..40 {
+    for i in 0..97 {
         append(&group, vec![entry(i, &"x".repeat(400))]).await.expect("appended");
     }
-    group.purge(36, Bytes::from_static(b"p")).await.expect("purged");
+    group.purge(93, Bytes::from_static(b"p")).await.expect("purged");
     env.clock.sleep(std::time::Duration::from_secs(1)).await;
-    for i in 40..56 {
+    for i in 97..131 {
         append(&group, vec![entry(i, "y")]).await.expect("appended");
     }
     let (state, image) = (content(&log).await, image(&host));
