@@ -121,7 +121,16 @@ impl Preallocator {
     /// Starts to prepare segment `number`, with the file `spare` if there is one. Must be called within a runtime.
     pub(super) fn start(&self, number: u64, spare: Option<Arc<dyn File>>) -> PendingSegment {
         let (wanted, asked) = watch::channel(0);
-        PendingSegment { number, task: tokio::spawn(self.clone().make(number, spare, asked)), wanted }
+        let (shared, make) = (Arc::clone(&self.shared), self.clone().make(number, spare, asked));
+        let task = tokio::spawn(async move {
+            let made = make.await;
+            // The writer asks for the result only when its segment is full, and a failed sync must end the log at once.
+            if let Err(StopReason::Failed(halt)) = &made {
+                shared.fail(halt.clone(), Vec::new());
+            }
+            made
+        });
+        PendingSegment { number, task, wanted }
     }
 
     async fn make(
