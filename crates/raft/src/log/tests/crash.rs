@@ -221,8 +221,10 @@ async fn lives(seed: u64) -> (u64, u64) {
     let rng = Rng::from_seed(seed);
     let host = SimHost::new("n1", &rng.child("host"));
     let rng = rng.child("calls");
-    let bytes_max = [12 << 10, 24 << 10, 40 << 10, u64::MAX][rng.below(4) as usize];
-    let settings = LogSettings { bytes_max, cache_bytes: rng.below(4096) as usize, ..small() };
+    // A commit fills its last block with zeros, so only a segment of two blocks keeps remains of an older one.
+    let segment_bytes = (1 + seed % 2) * writer::BLOCK_BYTES;
+    let bytes_max = segment_bytes.saturating_mul([3, 6, 10, u64::MAX][rng.below(4) as usize]);
+    let settings = LogSettings { segment_bytes, bytes_max, cache_bytes: rng.below(4096) as usize, ..small() };
     let (mut state, mut wear) = (BTreeMap::new(), (0, 0));
     let (mut log, mut meter, mut env) = reopen(&host, &settings, &rng).await;
     for round in 0..6 {
