@@ -19,7 +19,8 @@ use super::{BlockMeta, CHUNK_ROWS_MAX, EncodedChunk, body};
 use crate::chunk::Chunk;
 use crate::small_series_rows::SmallSeriesRows;
 
-/// Bytes that are written or read at a time, about. A commit of the log may have to wait for one such write.
+/// Bytes that are written or read at a time, about. A write ends a little above this, and so mostly fits one piece of
+/// [`File::write_bulk_at`].
 pub(super) const IO_BYTES: usize = 240 << 10;
 
 /// A chunk to write, decoded or encoded.
