@@ -4,7 +4,8 @@
 //! Source: `node/src/members.rs`, which waits until the replica lacks less than the writes of a second.
 //!
 //! Sound: the leader shows its members together with the entries that it knows each to have. If it showed them without
-//! the new voter before, under the same leadership, then it has made the change itself, and had heard of these entries.
+//! the new voter before, under the same leadership and with all inherited entries committed, then it has made the
+//! change itself, and had heard of these entries. A change among the inherited entries was an earlier leader's.
 //! It looks at its log twice a second, and its clock may be slow, so entries count only after [`LACKS_MAX`].
 //! Entries age only while the group commits, because a change that was right may wait long for its majority.
 //!
@@ -27,7 +28,9 @@ const STALL_MAX: Duration = Duration::from_millis(500);
 pub(super) struct ReadyVoters {
     /// For each group, the times at which entries were first known to be committed.
     committed: BTreeMap<GroupIncarnation, Vec<(Duration, u64)>>,
-    /// For each group, the last leadership that was seen, when, and its voters.
+    /// For each leadership, the end of the log when it was first seen. No inherited entry lies beyond it.
+    inherited: BTreeMap<(GroupIncarnation, Leadership), Option<u64>>,
+    /// For each group, the last leadership that was seen with its inherited entries committed, when, and its voters.
     voters: BTreeMap<GroupIncarnation, (Leadership, Duration, BTreeSet<u64>)>,
 }
 
@@ -38,8 +41,10 @@ impl Invariant for ReadyVoters {
         for seen in look.told().filter(|seen| !seen.voters.is_empty()) {
             let (Some(reign), life) = (seen.reign(), seen.life()) else { continue };
             let committed = self.committed.entry(life).or_default();
+            let is_established = seen.committed >= *self.inherited.entry((life, reign)).or_insert(seen.last);
             let now = (reign, look.asked, seen.voters.keys().copied().collect());
-            if let Some((_, at, before)) = self.voters.insert(life, now).filter(|(before, ..)| *before == reign) {
+            let before = is_established.then(|| self.voters.insert(life, now)).flatten();
+            if let Some((_, at, before)) = before.filter(|(before, ..)| *before == reign) {
                 let old = last_old_entry(committed, at).filter(|_| seen.group != META || before.len() > 1);
                 let new = seen.voters.iter().filter(|(replica, _)| !before.contains(replica));
                 if let Some((replica, has)) = new.into_iter().find(|(_, has)| **has < old) {
@@ -88,5 +93,18 @@ mod tests {
         assert!(after(&steady, 5, Some(199)).is_err() && after(&steady, 5, None).is_err());
         assert_eq!(after(&steady, 6, None), Ok(()), "a new leader has not heard of it yet");
         assert_eq!(after(&[1, 2, 10], 5, Some(199)), Ok(()), "the group has stalled");
+    }
+
+    #[test]
+    fn a_new_leader_may_commit_the_change_of_an_earlier_one() {
+        let old = [(1, Some(9)), (2, None), (3, Some(9))];
+        let after = |committed| {
+            let mut elected = led(11, 6, &old);
+            elected.replicas[0].committed = Some(committed);
+            let changed = led(12, 6, &[(1, Some(9)), (3, None), (7, None)]);
+            see::<ReadyVoters>((1..=10).map(|at| led(at, 5, &old)).chain([elected, changed]))
+        };
+        assert_eq!(after(1099), Ok(()), "the change may be entry 1100");
+        assert!(after(1100).is_err());
     }
 }
