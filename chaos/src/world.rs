@@ -241,12 +241,13 @@ impl World {
         self.ended.lock().anyone = true;
     }
 
-    /// Returns the nodes that have just ended by themselves, and marks them as down.
+    /// Returns the nodes that have just ended by themselves, and marks them as down. Their power stays on, so the page
+    /// cache keeps what a failed sync has lost.
     pub(crate) fn bury(&mut self) -> Vec<NodeId> {
         let ended = std::mem::take(&mut self.ended.lock().nodes);
         for node in &ended {
             self.ended.lock().expected.remove(node);
-            self.crash(&node.to_string());
+            self.end(&node.to_string(), SimHost::kill);
             self.halted.insert(node.to_string());
         }
         ended

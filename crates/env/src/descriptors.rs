@@ -260,6 +260,10 @@ impl File for Handle {
         self.file()?.sync_data()
     }
 
+    fn sync_and_evict(&self) -> io::Result<()> {
+        self.file()?.sync_and_evict()
+    }
+
     fn len(&self) -> io::Result<u64> {
         self.file()?.len()
     }

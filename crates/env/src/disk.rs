@@ -111,6 +111,13 @@ pub trait File: Send + Sync + Debug {
     /// again. Therefore the error is never one for which [`is_full`] is true.
     fn sync_data(&self) -> io::Result<()>;
 
+    /// Syncs the file and drops it from the page cache, so that reads return what is on disk. Call it before reading a
+    /// file that an earlier process was writing: if a sync failed there, the cache still shows the lost bytes. The
+    /// length may stay larger than on disk, until the end of the file is written again.
+    fn sync_and_evict(&self) -> io::Result<()> {
+        self.sync_data()
+    }
+
     /// Returns the size in bytes.
     fn len(&self) -> io::Result<u64>;
 

@@ -203,6 +203,18 @@ impl File for OpenFile {
         self.file.sync_data().map_err(not_synced("sync", &self.path))
     }
 
+    #[expect(unsafe_code, reason = "the standard library cannot drop cached pages")]
+    fn sync_and_evict(&self) -> io::Result<()> {
+        // The kernel drops only clean pages.
+        self.sync_data()?;
+        // SAFETY: the descriptor is open, and the call touches no memory of this process.
+        match unsafe { libc::posix_fadvise(self.file.as_raw_fd(), 0, 0, libc::POSIX_FADV_DONTNEED) } {
+            // Some sandboxes lack or forbid the call, and a node must start there, too.
+            0 | libc::ENOSYS | libc::EPERM => Ok(()),
+            code => Err(with_path("drop the cached pages of", &self.path)(io::Error::from_raw_os_error(code))),
+        }
+    }
+
     fn len(&self) -> io::Result<u64> {
         self.file.metadata().map(|m| m.len()).map_err(with_path("read the length of", &self.path))
     }

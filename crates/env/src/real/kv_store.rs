@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::disk::{create_dir, parent, sync_dir, with_path};
-use crate::{Change, KvStore, KvStores};
+use super::disk::{SystemDisk, create_dir, parent, sync_dir, with_path};
+use crate::{Change, Disk, KvStore, KvStores, Open};
 
 /// Size of sled's page cache, for each store.
 const CACHE_BYTES: u64 = 16 << 20;
@@ -46,6 +46,7 @@ impl KvStores for SledStores {
         let guard = OpenGuard::take(&self.open, dir)?;
         create_dir(dir)?;
         wait_for_lock(dir)?;
+        evict_files(dir)?;
         let marker = dir.join(MARKER);
         fs::OpenOptions::new().write(true).create_new(true).open(&marker).map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => damage_error(dir, "its last open did not end"),
@@ -113,6 +114,15 @@ fn wait_for_lock(dir: &Path) -> io::Result<()> {
     }
     let text = format!("the store in {} is locked: another process uses it", dir.display());
     Err(io::Error::new(io::ErrorKind::WouldBlock, text))
+}
+
+/// Syncs all files below `dir` and drops them from the page cache, so that sled recovers only what is on disk.
+fn evict_files(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir).map_err(with_path("list", dir))? {
+        let path = entry.map_err(with_path("list", dir))?.path();
+        if path.is_dir() { evict_files(&path)? } else { SystemDisk.open(&path, Open::Read)?.sync_and_evict()? }
+    }
+    Ok(())
 }
 
 fn damage_error(dir: &Path, why: &str) -> io::Error {

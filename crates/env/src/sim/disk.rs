@@ -156,8 +156,12 @@ impl SimDisk {
     }
 
     /// Ends the process: releases all locks and invalidates all handles. What it wrote stays, but a later crash may
-    /// still take what was not synced.
+    /// still take what was not synced. After a failed `sync_dir` this is a crash, because a file system whose journal
+    /// has failed must be mounted again.
     pub fn kill(&self) {
+        if self.state.lock().pending.iter().any(|change| change.doomed) {
+            return self.crash();
+        }
         let state = &mut *self.state.lock();
         state.life += 1;
         state.locks.clear();

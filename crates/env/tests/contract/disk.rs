@@ -11,6 +11,7 @@ crate::on_both!(
     names_are_taken_once,
     reads_see_writes_and_holes,
     bulk_writes_are_read_back,
+    evicted_files_keep_their_writes,
     the_end_of_a_file,
     cached_reads_are_whole_or_refused,
     renames_replace,
@@ -145,6 +146,13 @@ fn bulk_writes_are_read_back(world: &World) {
     assert!(world.env.disk.read(&path, 2_000_000).expect("read") == [b"hea", &bytes[..]].concat());
     let reader = world.env.disk.open(&path, Open::Read).expect("opened");
     assert!(reader.write_bulk_at(b"y", 0).is_err(), "open to read");
+}
+
+fn evicted_files_keep_their_writes(world: &World) {
+    let (file, path) = (put(world, "a", b"not synced"), world.dir.join("a"));
+    world.env.disk.open(&path, Open::Read).expect("opened").sync_and_evict().expect("evicted");
+    file.write_at(b"now", 0).and_then(|()| file.sync_and_evict()).expect("evicted");
+    assert_eq!(world.env.disk.read(&path, 99).expect("read"), b"now synced");
 }
 
 fn zeros_are_reserved(world: &World) {

@@ -56,11 +56,6 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, segment_bytes: u64) -> Result
         replay.check_base(oldest)?;
     }
     let groups = replay.finish()?;
-    if let Some(newest) = directory.chain.last() {
-        // The bytes that were read may only be in the page cache. They must be synced now, because the header of the
-        // new segment will say that they are.
-        newest.file.sync_data().map_err(|e| Halt::io(format_args!("syncing {}", newest.name()), &e))?;
-    }
     let (number, spare) = directory.next(segment_bytes)?;
     let previous = directory.chain.last().map_or(0, |newest| newest.header.number);
     let resume = ResumePoint { previous, previous_end: end, number, spare, unused: numbers(&directory.unused) };
@@ -139,7 +134,13 @@ impl LogDirectory {
         let len = file.len().map_err(io)?;
         let newer = self.chain.last();
         let named = newer.map(|newer| newer.header.previous);
-        match (segment::read_first_sector(&*file, &path, number)?, named) {
+        let mut first = segment::read_first_sector(&*file, &path, number)?;
+        if newer.is_none() && first != FirstSector::Unreadable {
+            // The next header will vouch for all that is read from the newest segment, so it must come from the disk.
+            file.sync_and_evict().map_err(|error| Halt::io(format_args!("syncing {}", path.display()), &error))?;
+            first = segment::read_first_sector(&*file, &path, number)?;
+        }
+        match (first, named) {
             (FirstSector::Used(header), _) if named.is_none_or(|named| named == number) => {
                 let segment = SegmentFile { header, file, len, path };
                 if len < segment.header.reserved {

@@ -157,6 +157,10 @@ pub(super) fn prepare(
             Some(file) => file,
             None => Arc::from(disk.open(&path, Open::Create)?),
         };
+        if to == of && file.len()? == of {
+            // After a failed sync the file may be shorter on disk than it seems. This write makes its length durable.
+            file.write_at(&[0], of - 1)?;
+        }
         file.reserve_zeroed(to)?;
         if to == of || to.is_multiple_of(SYNC_BYTES) {
             file.sync_data()?;

@@ -3,6 +3,7 @@
 mod bounded; // the budget, and a full disk
 mod crash; // crashes at any time
 mod damage; // damaged and missing files
+mod failed_sync; // a sync that fails, and the start after it
 mod inspected; // the summary for people
 
 use std::collections::BTreeMap;
@@ -10,7 +11,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use meridian_env::sim::{Faults, SimHost};
+use meridian_env::sim::{Faults, SimDisk, SimHost};
 use meridian_env::{Disk, File, Lock, Open, Rng, real};
 use parking_lot::Mutex;
 
@@ -86,12 +87,14 @@ struct Meter {
     end: AtomicU64,
     /// Number of changing calls that still succeed. All later ones fail.
     left: AtomicI64,
+    /// Number of syncs of files after which one fails, and the disk on which it does.
+    failing_sync: Mutex<Option<(u64, SimDisk)>>,
 }
 
 impl Meter {
     fn new(left: i64) -> Arc<Self> {
-        let (writes, syncs, end) = Default::default();
-        Arc::new(Self { writes, syncs, end, left: AtomicI64::new(left) })
+        let (writes, syncs, end, failing_sync) = Default::default();
+        Arc::new(Self { writes, syncs, end, left: AtomicI64::new(left), failing_sync })
     }
 
     fn on(self: &Arc<Self>, env: Env) -> Env {
@@ -177,8 +180,16 @@ impl File for MeteredFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.meter.charge()?;
-        self.meter.syncs.fetch_add(1, Ordering::Relaxed);
+        let before = self.meter.syncs.fetch_add(1, Ordering::Relaxed);
+        if let Some((_, disk)) = self.meter.failing_sync.lock().take_if(|(after, _)| *after == before) {
+            disk.change_faults(|faults| faults.fail_next_sync = true);
+        }
         self.file.sync_data()
+    }
+
+    fn sync_and_evict(&self) -> io::Result<()> {
+        self.meter.charge()?;
+        self.file.sync_and_evict()
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -407,22 +418,6 @@ async fn a_removed_group_is_gone_until_it_is_made_anew() {
     let log = open(&host.env()).await;
     assert_eq!(texts(&log.group(G1.0, G1.1), 0, 9).await, ["0=new"]);
     assert_eq!(texts(&log.group(G1.0, Incarnation(2)), 0, 9).await, ["0=other life"]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_failed_sync_ends_it_all() {
-    let host = host(8);
-    let log = open(&host.env_inline()).await;
-    let group = log.group(G1.0, G1.1);
-    append(&group, vec![entry(0, "good")]).await.expect("appended");
-    host.disk().set_faults(Faults { fail_next_sync: true, ..Faults::default() });
-    let halt = append(&group, vec![entry(1, "bad")]).await.expect_err("the sync failed");
-    assert!(halt.reason.starts_with("writing /n1/log/00000000000000000001.seg at byte 1536: "), "{halt}");
-    assert_eq!(log.failed().await, halt);
-    assert_eq!(append(&group, vec![entry(2, "never")]).await, Err(halt.clone()));
-    assert_eq!(group.save_vote(Bytes::new()).await, Err(halt.clone()));
-    assert_eq!(group.read(0, 1, 0).await, Err(halt));
-    log.close().await;
 }
 
 #[tokio::test(start_paused = true)]

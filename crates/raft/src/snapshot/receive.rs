@@ -299,15 +299,18 @@ fn staged_name(file: &OfferedFile) -> String {
     format!("{:032x}-{}", file.hash, file.name)
 }
 
-/// Removes files that are not wanted or too long. Returns the sizes of the others.
+/// Removes files that are not wanted or too long. Returns the sizes of the others, which are synced and will be read
+/// from the disk: their transfer may have ended before a sync, or because one failed.
 fn prepare(disk: &dyn Disk, dir: &Path, wanted: &BTreeMap<String, u64>) -> io::Result<BTreeMap<String, u64>> {
     disk.create_dir(dir)?;
     let mut there = BTreeMap::new();
     for name in disk.list(dir)? {
         let path = dir.join(&name);
         if let Some(bytes) = wanted.get(&name) {
-            let len = disk.open(&path, Open::Read)?.len()?;
+            let file = disk.open(&path, Open::Read)?;
+            let len = file.len()?;
             if len <= *bytes {
+                file.sync_and_evict()?;
                 there.insert(name, len);
                 continue;
             }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use meridian_env::sim::{Faults, SimDisk, SimHost, seed_ambient};
-use meridian_env::{ChannelSettings, Rng, channel};
+use meridian_env::{ChannelSettings, Open, Rng, channel};
 use meridian_proto::v1::peer_client::PeerClient;
 use meridian_proto::v1::snapshot_part::Part;
 use meridian_proto::v1::snapshot_reply::Reply;
@@ -160,6 +160,22 @@ async fn no_space(client: &mut PeerClient<Channel>, disk: &SimDisk) {
     assert_eq!(have, [0]);
 }
 
+/// A staged file whose sync has failed is whole in the page cache only, so it must be sent again.
+async fn lost_by_a_failed_sync(client: &mut PeerClient<Channel>, disk: &SimDisk) {
+    let offer = || offer(9, vec![file("block", BLOCK)]);
+    let (have, _) = send(client, offer(), vec![data(0, 0, &BLOCK[..300])]).await;
+    assert_eq!(have, [0]);
+    // This is what a process leaves that has ended because of the sync.
+    let (path, _) = disk.files().into_iter().find(|(_, bytes)| *bytes == 300).expect("the staged file");
+    let staged = disk.mount().open(&path, Open::Write).expect("opened");
+    staged.write_at(BLOCK, 0).expect("written");
+    disk.set_faults(Faults { fail_next_sync: true, ..Faults::default() });
+    staged.sync_data().expect_err("the sync fails");
+    let (have, answer) = send(client, offer(), Vec::new()).await;
+    assert_eq!(have, [768]);
+    assert!(answer.expect_err("it is not on the disk").contains("another hash than was offered"));
+}
+
 /// Makes the files of a list whose values are 10 times their indexes in the log: blocks, and the manifest that names
 /// them.
 fn list_of(last: u64, blocks: &[&[u64]]) -> Vec<(String, Vec<u8>)> {
@@ -251,6 +267,7 @@ fn a_snapshot_is_installed_only_if_all_of_it_is_right() {
         refusals(&mut client).await;
         damage_and_resume(&mut client).await;
         no_space(&mut client, &disk).await;
+        lost_by_a_failed_sync(&mut client, &disk).await;
         install(&mut client).await;
         let node = place.lock().clone().expect("it runs");
         let list = &node.replicas[&GroupId(1)];

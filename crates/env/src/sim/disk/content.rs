@@ -83,7 +83,24 @@ impl Content {
 
     pub(super) fn sync(&mut self) {
         for write in std::mem::take(&mut self.pending) {
-            if write.doomed { self.pending.push(write) } else { self.persist(write.offset, &write.bytes) }
+            if write.doomed {
+                self.pending.push(write);
+                continue;
+            }
+            self.persist(write.offset, &write.bytes);
+            for earlier in &mut self.pending {
+                overlay(&mut earlier.bytes, earlier.offset, &write.bytes, write.offset);
+            }
+        }
+    }
+
+    /// Drops the writes whose sync has failed from the page cache. As in XFS, the length that they gave the file stays
+    /// until a crash.
+    pub(super) fn evict(&mut self) {
+        let (len, durable) = (self.len(), self.durable.len() as u64);
+        self.pending.retain(|write| !write.doomed);
+        if len > durable {
+            self.pending.insert(0, Write { offset: durable, bytes: vec![0; (len - durable) as usize], doomed: true });
         }
     }
 

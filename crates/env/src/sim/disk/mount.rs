@@ -187,6 +187,12 @@ impl File for Handle {
         Ok(())
     }
 
+    fn sync_and_evict(&self) -> io::Result<()> {
+        self.sync_data()?;
+        self.node.lock().evict();
+        Ok(())
+    }
+
     fn len(&self) -> io::Result<u64> {
         let _alive = self.mount.lock()?;
         Ok(self.node.lock().len())

@@ -143,6 +143,24 @@ fn a_failed_sync_is_not_made_good_by_the_next() {
     assert!((0..50).any(|seed| lose(&disk(seed))));
 }
 
+#[test]
+fn the_next_process_reads_what_a_failed_sync_lost_until_it_is_evicted() {
+    let (hardware, path) = (disk(1), Path::new(NAMES[0]));
+    let file = put(&*hardware.mount(), NAMES[0], b"synced");
+    file.sync_data().expect("synced");
+    file.write_at(b"LOST", 4).expect("written");
+    hardware.set_faults(Faults { fail_next_sync: true, ..Faults::default() });
+    file.sync_data().expect_err("EIO");
+    hardware.kill();
+
+    let disk = hardware.mount();
+    let file = disk.open(path, Open::Write).expect("opened");
+    file.write_at(b"!", 5).and_then(|()| file.sync_data()).expect("synced");
+    assert_eq!(disk.read(path, 99).expect("read"), b"syncL!ST");
+    file.sync_and_evict().expect("evicted");
+    assert_eq!(disk.read(path, 99).expect("read"), b"synce!\0\0");
+}
+
 /// A disk that serves `left` changing calls and then fails, like a process that dies at that point.
 #[derive(Clone, Debug)]
 struct DyingDisk {

@@ -13,7 +13,7 @@ fn tight() -> LogSettings {
 }
 
 /// Waits until the cleaner has nothing more to do.
-async fn rest(env: &Env) {
+pub(super) async fn rest(env: &Env) {
     env.clock.sleep(Duration::from_secs(3)).await;
 }
 
@@ -436,22 +436,4 @@ async fn another_error_than_a_full_disk_is_a_halt() {
     append(&group, vec![entry(1, "never")]).await.expect_err("the disk is gone");
     assert!(log.failed().await.reason.contains("the power goes"));
     assert!(!*log.full().borrow());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_failed_sync_of_the_next_segment_is_a_halt_before_that_segment_is_needed() {
-    let host = host(38);
-    let env = host.env();
-    let log = Log::open(&env, &dir(), LogSettings { segment_bytes: 256 << 10, ..small() }).await.expect("opened");
-    let group = log.group(G1.0, G1.1);
-    rest(&env).await;
-    // This much of the current segment lets the preparation of the next one go on to its sync.
-    append(&group, vec![entry(0, &"x".repeat(100 << 10))]).await.expect("appended");
-    host.disk().set_faults(Faults { fail_next_sync: true, ..Faults::default() });
-    rest(&env).await;
-    assert!(!host.disk().faults().fail_next_sync, "the sync has failed");
-
-    let halt = append(&group, vec![entry(1, "fits")]).await.expect_err("the log has failed");
-    assert!(halt.reason.contains("preparing"), "{halt}");
-    assert_eq!(log.failed().await.reason, halt.reason);
 }
