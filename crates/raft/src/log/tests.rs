@@ -48,6 +48,11 @@ async fn append(group: &GroupLog, entries: Vec<LogEntry>) -> Result<(), Halt> {
     receiver.await.expect("every append is answered")
 }
 
+/// Waits until the log's own tasks have nothing more to do.
+async fn rest(env: &Env) {
+    env.clock.sleep(std::time::Duration::from_secs(3)).await;
+}
+
 async fn texts(group: &GroupLog, from: u64, to: u64) -> Vec<String> {
     let entries = group.read(from, to, usize::MAX).await.expect("read");
     entries.iter().map(|e| format!("{}={}", e.index, String::from_utf8_lossy(&e.payload))).collect()

@@ -12,11 +12,6 @@ fn tight() -> LogSettings {
     LogSettings { bytes_max: 4 * 4096, ..small() }
 }
 
-/// Waits until the cleaner has nothing more to do.
-pub(super) async fn rest(env: &Env) {
-    env.clock.sleep(Duration::from_secs(3)).await;
-}
-
 fn files(host: &SimHost) -> Vec<String> {
     host.env_inline().disk.list(&dir()).expect("listed")
 }

@@ -1,6 +1,5 @@
 //! A failed sync ends the log. The next process must not rely on the bytes that it left in the page cache.
 
-use super::bounded::rest;
 use super::*;
 
 #[tokio::test(start_paused = true)]
