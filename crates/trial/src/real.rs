@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 pub use self::cluster::{Cluster, NODES};
 pub use self::plan::Kind;
 pub(crate) use self::plan::NetworkCut;
-use self::plan::{FaultAction, FaultPlan, FaultStep};
+use self::plan::{FailingBlocks, FaultAction, FaultPlan, FaultStep};
 use crate::faults::Victim;
 use crate::file;
 use crate::load::{Load, create_database};
@@ -261,7 +261,7 @@ async fn apply_fault(env: &Env, cluster: &mut Cluster, step: FaultStep) -> Resul
             env.clock.sleep(lasts).await;
             nodes.iter().try_for_each(|node| cluster.disk(*node)?.free().map_err(TrialError::from))?;
         }
-        FaultAction::FailSyncs(_) => return fail_syncs(env, cluster, nodes, lasts).await,
+        FaultAction::FailSyncs(blocks, _) => return fail_syncs(env, cluster, nodes, blocks, lasts).await,
     }
     if matches!(action, FaultAction::Kill(_) | FaultAction::PowerCut(_)) {
         nodes.iter().try_for_each(|node| cluster.start_node(*node))?;
@@ -270,26 +270,36 @@ async fn apply_fault(env: &Env, cluster: &mut Cluster, step: FaultStep) -> Resul
 }
 
 /// Makes syncs fail for a while. A node whose sync fails must end by itself, because it cannot know which of its data
-/// is on the disk. A node that had nothing new to sync may go on. In both cases its power is cut before syncs succeed
-/// again: the kernel reports a failure only once, and may do so later.
+/// is on the disk. It then runs once more with the same page cache, as under a supervisor. A node that had nothing new
+/// to sync may go on. In the end its power is cut.
 async fn fail_syncs(
     env: &Env,
     cluster: &mut Cluster,
     nodes: Vec<usize>,
+    blocks: FailingBlocks,
     lasts: Duration,
 ) -> Result<String, TrialError> {
     let mut noticed = false;
     for node in nodes {
+        if blocks == FailingBlocks::NewAndZeroed {
+            cluster.disk(node)?.punch_holes()?;
+        }
         let until = env.clock.now() + lasts;
         while env.clock.now() < until && !cluster.has_ended(node) {
             // Repeated, because files that the node deletes free some space.
             cluster.disk(node)?.fail_syncs()?;
             env.clock.sleep(Duration::from_millis(50)).await;
         }
-        noticed |= cluster.has_ended(node);
+        let has_ended = cluster.has_ended(node);
+        noticed |= has_ended;
+        cluster.disk(node)?.mend_syncs()?;
+        if has_ended {
+            cluster.start_node(node)?;
+            // It may end again: the kernel can report a failure late, and ext4 may have become read-only.
+            env.clock.sleep(lasts).await;
+        }
         cluster.disk(node)?.cut()?;
         cluster.kill(node);
-        cluster.disk(node)?.mend_syncs()?;
         cluster.disk(node)?.mount_again()?;
         cluster.start_node(node)?;
     }

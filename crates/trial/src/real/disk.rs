@@ -78,6 +78,14 @@ impl Disk {
         free(&self.mounted())
     }
 
+    /// Frees the blocks of the image that hold only zeros, so that overwriting them needs space, too.
+    pub(super) fn punch_holes(&self) -> io::Result<()> {
+        // Frozen, because a write between the search for zeros and the hole would be lost.
+        tool::run(&format!("fsfreeze --freeze {}", self.mounted().display()))?;
+        let punched = tool::run(&format!("fallocate --dig-holes {}", self.image().display()));
+        tool::run(&format!("fsfreeze --unfreeze {}", self.mounted().display())).and(punched)
+    }
+
     /// Makes the sync of any new data fail from now on.
     pub(super) fn fail_syncs(&self) -> io::Result<()> {
         fill(&self.backing)

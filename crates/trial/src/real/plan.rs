@@ -72,6 +72,15 @@ pub(crate) enum NetworkCut {
     Lossy,
 }
 
+/// Blocks of a disk whose sync fails.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum FailingBlocks {
+    /// Those that are written for the first time, as by a flush.
+    New,
+    /// Also those that hold only zeros, as the preallocated part of the log does.
+    NewAndZeroed,
+}
+
 /// A fault with its target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FaultAction {
@@ -82,7 +91,7 @@ pub(crate) enum FaultAction {
     Delay(u64, Victim),
     PowerCut(Victim),
     FillDisk(Victim),
-    FailSyncs(Victim),
+    FailSyncs(FailingBlocks, Victim),
 }
 
 impl FaultAction {
@@ -94,7 +103,7 @@ impl FaultAction {
             | Self::Delay(_, who)
             | Self::PowerCut(who)
             | Self::FillDisk(who)
-            | Self::FailSyncs(who) => who,
+            | Self::FailSyncs(_, who) => who,
         }
     }
 
@@ -109,7 +118,7 @@ impl FaultAction {
             Self::Delay(ms, _) => format!("link {ms} ms late"),
             Self::PowerCut(_) => "power cut".to_owned(),
             Self::FillDisk(_) => "full disk".to_owned(),
-            Self::FailSyncs(_) => "failing sync".to_owned(),
+            Self::FailSyncs(..) => "failing sync".to_owned(),
         }
     }
 }
@@ -172,7 +181,7 @@ impl Iterator for FaultPlan {
             FaultAction::Cut(..) | FaultAction::Delay(..) => self.ms(500, 4_000),
             // Long enough that rows which cannot be flushed fill the log or the memory.
             FaultAction::FillDisk(_) => self.ms(5_000, 25_000),
-            FaultAction::FailSyncs(_) => self.ms(3_000, 5_000),
+            FaultAction::FailSyncs(..) => self.ms(3_000, 5_000),
         };
         Some(FaultStep { wait, action, lasts })
     }
@@ -206,7 +215,12 @@ fn cards(kind: Kind) -> Vec<FaultCard> {
         Kind::FullDisk => {
             vec![(FaultAction::FillDisk, Node), (FaultAction::FillDisk, Leader), (FaultAction::FillDisk, All)]
         }
-        Kind::FailingSync => vec![(FaultAction::FailSyncs, Node), (FaultAction::FailSyncs, Leader)],
+        Kind::FailingSync => vec![
+            (|who| FaultAction::FailSyncs(FailingBlocks::New, who), Node),
+            (|who| FaultAction::FailSyncs(FailingBlocks::New, who), Leader),
+            (|who| FaultAction::FailSyncs(FailingBlocks::NewAndZeroed, who), Node),
+            (|who| FaultAction::FailSyncs(FailingBlocks::NewAndZeroed, who), Leader),
+        ],
     }
 }
 
