@@ -11,7 +11,7 @@ use meridian_proto::v1;
 use meridian_raft::Group;
 use meridian_types::{LogIndex, NodeId, ReplicaId, ShardId};
 
-use crate::service::Node;
+use crate::node::Node;
 use crate::shard::Shard;
 
 /// Time between two checks of the clock, and between two requests for hashes.

@@ -10,7 +10,8 @@ use meridian_types::NodeId;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::service::{Node, NodeService, Phase};
+use crate::node::Node;
+use crate::service::{NodeService, Phase};
 use crate::storage;
 
 /// Longest time for handing all groups over to other leaders.

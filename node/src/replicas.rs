@@ -14,8 +14,8 @@ use meridian_types::{Mutant, NodeId, ReplicaId, ShardId};
 
 use crate::config::StorageSettings;
 use crate::damage::{self, Damage};
+use crate::node::Node;
 use crate::retired;
-use crate::service::Node;
 use crate::shard::{Shard, ShardFiles};
 
 /// Directory of the replicas' files, below the node's directory.

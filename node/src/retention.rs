@@ -9,7 +9,7 @@ use futures::future::join_all;
 use meridian_raft::Group;
 use meridian_types::{DatabaseId, Duration, ShardId, Timestamp};
 
-use crate::service::Node;
+use crate::node::Node;
 use crate::shard::{KIND_CUTOFF, Reply, Shard};
 
 /// Time between two checks of the clock, which is also the shortest step of a cutoff.

@@ -16,8 +16,8 @@ use meridian_raft::{Groups, JobError};
 use meridian_types::{ReplicaId, ShardId};
 
 use crate::damage;
+use crate::node::Node;
 use crate::replicas::{INCOMING, SHARDS, files_of};
-use crate::service::Node;
 use crate::shard::Shard;
 
 /// Longest wait for the newest catalogue.

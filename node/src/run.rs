@@ -13,15 +13,15 @@ use meridian_types::{ClusterVersion, Code, Failure, GroupId, Incarnation, NodeId
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::bootstrap::{FIRST_NODE, obtain_identity};
 use crate::config::{Addresses, Config};
+use crate::control::{leaders, reclaim, reconcile, steer};
 use crate::identity::{DataDir, Identity, LOG, REGISTRY};
+use crate::join::bootstrap::{FIRST_NODE, obtain_identity};
+use crate::join::{address, formation, rediscovery, register};
 use crate::meta::Meta;
-use crate::service::{InitRequest, Node, NodeService, Phase, Storage};
-use crate::{
-    address, compare, drain, formation, http, leaders, reclaim, reconcile, rediscovery, register, retention, serve,
-    steer, storage,
-};
+use crate::node::{Node, Storage};
+use crate::service::{InitRequest, NodeService, Phase};
+use crate::{compare, drain, http, retention, serve, storage};
 
 /// Longest time for telling peers that the node is gone.
 const STOP_SERVICES_MAX: Duration = Duration::from_millis(300);

@@ -6,7 +6,9 @@ pub(crate) mod batch; // writes that share an entry
 mod files; // directory of the shard, and its time partitions
 mod quick; // entries that are not worth a thread
 mod reply; // the outcome of an entry
+pub(crate) mod requests;
 mod rules; // the version whose rules apply
+pub(crate) mod state; // shard state that the manifest stores
 mod write_rate; // points in a second
 
 use std::path::Path;
@@ -32,10 +34,9 @@ use meridian_types::{
 pub(crate) use self::files::ShardFiles;
 use self::files::{partition, partition_of_old};
 pub(crate) use self::reply::Reply;
+use self::requests::{Outcome, RequestState, RequestTable, TableLimits};
 pub(crate) use self::rules::ShardVersions;
 use self::write_rate::WriteRate;
-use crate::requests::{Outcome, RequestState, RequestTable, TableLimits};
-use crate::state;
 
 /// The payload is a frame. Kinds are stored: never renumber.
 pub(crate) const KIND_WRITE: u8 = KIND_MACHINE_MIN;

@@ -15,7 +15,7 @@ use meridian_types::{Code, Failure, GroupId, ShardId};
 use crate::config::StorageSettings;
 use crate::looks::Looks;
 use crate::metrics::StorageLevels;
-use crate::service::Node;
+use crate::node::Node;
 use crate::shard::Shard;
 
 /// Time between two checks while there is nothing to do.

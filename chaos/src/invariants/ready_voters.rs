@@ -1,7 +1,7 @@
 //! A new replica votes only once it has nearly all entries of its group. Otherwise a change of members would lower the
 //! number of complete copies.
 //!
-//! Source: `node/src/members.rs`, which waits until the replica lacks less than the writes of a second.
+//! Source: `node/src/control/members.rs`, which waits until the replica lacks less than the writes of a second.
 //!
 //! Sound: the leader shows its members together with the entries that it knows each to have. If it showed them without
 //! the new voter before, under the same leadership and with all inherited entries committed, then it has made the

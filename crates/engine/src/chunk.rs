@@ -6,8 +6,8 @@ use std::ops::Range;
 
 use meridian_types::TimeRange;
 
+use crate::memtable::tail::{Row, Tail, overlaps};
 use crate::size::Size;
-use crate::tail::{Row, Tail, overlaps};
 
 /// Sealed rows of one series.
 #[derive(Debug)]

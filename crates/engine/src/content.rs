@@ -13,10 +13,10 @@ use crate::block::Projection;
 use crate::database::{Database, Measurement};
 use crate::error::StoreError;
 use crate::field_column::FieldColumn;
+use crate::index::series_list::ViewedSeries;
 use crate::merge::MergedRows;
-use crate::pushdown::Pushdown;
+use crate::read::pushdown::Pushdown;
 use crate::read::{SeriesReader, Sources};
-use crate::series_list::ViewedSeries;
 
 /// The logical content of an engine at one moment, ready to be hashed on another thread. While it lives, the files
 /// stay, and writes copy the open rows of series that are not hashed yet.

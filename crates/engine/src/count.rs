@@ -8,10 +8,10 @@ use meridian_types::{DatabaseId, TimeRange};
 use crate::Engine;
 use crate::block::Projection;
 use crate::error::StoreError;
-use crate::parts::{occupied_range, split};
-use crate::pushdown::Pushdown;
+use crate::index::series_list::ViewedSeries;
 use crate::read::SeriesReader;
-use crate::series_list::ViewedSeries;
+use crate::read::parts::{occupied_range, split};
+use crate::read::pushdown::Pushdown;
 
 /// Rows whose times are in memory at once, about.
 const PART_ROWS: u64 = if cfg!(test) { 3 } else { 1 << 20 };
@@ -41,7 +41,7 @@ impl Engine {
     /// True if a series of the measurement fulfils the condition, even one without rows.
     pub fn has_series(&self, database: DatabaseId, measurement: &str, matcher: &Matcher) -> bool {
         let found = self.databases.get(&database).and_then(|db| db.measurements.get(measurement));
-        let matching = |postings: &crate::postings::Postings| {
+        let matching = |postings: &crate::index::postings::Postings| {
             !postings.matching(std::slice::from_ref(matcher), &self.series.tag_values()).is_empty()
         };
         found.is_some_and(|measurement| matching(measurement.postings()))

@@ -13,11 +13,11 @@ use smol_str::SmolStr;
 use crate::Stats;
 use crate::field_column::FieldColumn;
 use crate::identity::MeasurementIdentity;
+use crate::index::postings::{Postings, ShortHash};
+use crate::index::series_list::SeriesList;
 use crate::layouts::{Layout, Layouts};
 use crate::manifest::DatabaseState;
-use crate::postings::{Postings, ShortHash};
-use crate::row_buffer::RowBuffer;
-use crate::series_list::SeriesList;
+use crate::memtable::row_buffer::RowBuffer;
 
 #[derive(Debug, Default)]
 pub(crate) struct Database {

@@ -10,9 +10,9 @@ use meridian_types::{DatabaseId, MapHasher, Mutant, Timestamp};
 
 use crate::Stats;
 use crate::database::Database;
-use crate::frozen::FrozenMemtable;
+use crate::index::series_list::SeriesList;
 use crate::memtable::MemtableRows;
-use crate::series_list::SeriesList;
+use crate::memtable::frozen::FrozenMemtable;
 use crate::size::Size;
 use crate::store::Store;
 use crate::tombstone::Tombstone;

@@ -2,7 +2,7 @@
 
 use meridian_types::{DatabaseId, Dictionary, EncodedTag, SeriesKey, SeriesNumber};
 
-use crate::packed_key;
+use crate::index::packed_key;
 
 /// The identity of a measurement.
 #[derive(Debug)]

@@ -3,16 +3,23 @@
 //!
 //! Answers never depend on the place.
 
+pub(crate) mod frozen;
+pub(crate) mod row_buffer;
+pub(crate) mod series;
+pub(crate) mod small_series;
+pub(crate) mod small_series_rows;
+pub(crate) mod tail;
+
 use meridian_types::{SeriesNumber, TimeRange};
 use triomphe::Arc;
 
+use self::row_buffer::{LIST_WORDS_MAX, RowBuffer, RowList};
+use self::series::Series;
+use self::tail::overlaps;
 use crate::chunk::{Chunk, contains};
-use crate::parts::Extent;
-use crate::row_buffer::{LIST_WORDS_MAX, RowBuffer, RowList};
+use crate::read::parts::Extent;
 use crate::sealed_chunk::SealedChunk;
-use crate::series::Series;
 use crate::size::Size;
-use crate::tail::overlaps;
 
 /// The rows of one series in the memtable. A clone shares them, and does not see later ones. Methods that take a
 /// `buffer` need that of the series' database.

@@ -3,24 +3,29 @@
 //!
 //! Changes nothing, and never reads a file for a series that was not asked for.
 
+pub(crate) mod conditions;
+pub(crate) mod parts;
+pub(crate) mod pushdown;
+pub(crate) mod view;
+
 use std::sync::Arc;
 
 use meridian_query::RowStatistics;
 use meridian_types::{DatabaseId, TimeRange, Timestamp};
 
+use self::parts::Extent;
+use self::pushdown::{ChunkAnswer, Pushdown};
 use crate::Engine;
 use crate::block::{ChunkLocation, Cursor, FoundChunk, OpenChunk, Projection};
 use crate::chunk::contains;
 use crate::error::StoreError;
-use crate::frozen::FrozenMemtable;
+use crate::index::series_list::ViewedSeries;
+use crate::memtable::frozen::FrozenMemtable;
+use crate::memtable::row_buffer::RowBuffer;
+use crate::memtable::tail::overlaps;
 use crate::merge::VisibleChunk;
-use crate::parts::Extent;
-use crate::pushdown::{ChunkAnswer, Pushdown};
-use crate::row_buffer::RowBuffer;
 use crate::sealed_chunk::{self, SealedChunk};
-use crate::series_list::ViewedSeries;
 use crate::store::StoredBlock;
-use crate::tail::overlaps;
 use crate::tombstone::{self, Tombstone};
 
 /// Series whose rows are counted for an estimate. The others are assumed to be like them.

@@ -150,7 +150,7 @@ fn take_record(body: &mut &[u8]) -> Option<SeriesRecord> {
 mod tests {
     use super::*;
     use crate::identity::MeasurementIdentity;
-    use crate::packed_key::{Coded, put};
+    use crate::index::packed_key::{Coded, put};
 
     fn example() -> Vec<SeriesRecord> {
         let record = |number, tags: &mut [(&str, &str)]| SeriesRecord {

@@ -11,7 +11,7 @@ use meridian_types::SeriesNumber;
 use crate::Engine;
 use crate::database::{Measurement, Measurements};
 use crate::field_column::FieldColumn;
-use crate::series_list::SeriesList;
+use crate::index::series_list::SeriesList;
 use crate::write::WriteRefused;
 
 /// The places to which the rows of a shared table go.

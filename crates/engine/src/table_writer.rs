@@ -3,10 +3,10 @@
 use meridian_frame::{Field, Run, Table};
 use meridian_types::{FieldType, Mutant, ValueRef};
 
-use crate::row_buffer::{COLUMNS_MAX, RowBuffer, RowList};
+use crate::memtable::row_buffer::{COLUMNS_MAX, RowBuffer, RowList};
+use crate::memtable::series::Series;
+use crate::memtable::tail::number_cell;
 use crate::rows::TableRows;
-use crate::series::Series;
-use crate::tail::number_cell;
 
 /// Tables with fewer rows are stored row by row, because laying them out by columns would cost more.
 const TRANSPOSED_ROWS_MIN: usize = 4;

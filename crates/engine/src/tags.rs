@@ -4,7 +4,7 @@
 use meridian_types::DatabaseId;
 
 use crate::Engine;
-use crate::postings::Postings;
+use crate::index::postings::Postings;
 
 /// The tags of one measurement, or of all measurements of a database.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use crate::Engine;
 use crate::compact::CompactionOutput;
 use crate::error::StoreError;
 use crate::flush::FlushOutput;
-use crate::frozen::FrozenMemtable;
+use crate::memtable::frozen::FrozenMemtable;
 use crate::store::Store;
 
 /// A background job. It owns its inputs, and a crash may interrupt it at any byte.

@@ -10,8 +10,8 @@ use meridian_types::{Code, DatabaseId, FieldType, SeriesKey, SeriesNumber, limit
 
 use crate::Engine;
 use crate::database::{Database, Measurement, Measurements};
+use crate::index::series_list::SeriesList;
 use crate::memtable::MemtableRows;
-use crate::series_list::SeriesList;
 use crate::shared_table::SharedTargets;
 use crate::table_writer::TableWriter;
 

@@ -12,8 +12,9 @@ use meridian_types::{
 use tonic::{Request, Response, Status};
 
 use super::proposal::{FailureWithLeader, check_log_space, check_log_writes, check_not_stalled};
-use super::{Node, NodeService, convert, deadline_in, departures, internal, moves, not_leader, placements, status};
+use super::{NodeService, convert, deadline_in, departures, internal, moves, not_leader, placements, status};
 use crate::meta::KIND_COMMAND;
+use crate::node::Node;
 use crate::shard::{self, KIND_CHECKSUM};
 
 impl Node {

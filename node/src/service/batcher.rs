@@ -15,7 +15,8 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tracing::Span;
 
 use super::proposal::FailureWithLeader;
-use super::{DEADLINE_MAX, Node, not_leader};
+use super::{DEADLINE_MAX, not_leader};
+use crate::node::Node;
 use crate::shard::{KIND_BATCH, KIND_WRITE, Reply, Shard, batch};
 
 /// Larger frames have an entry of their own, and wait for no other.

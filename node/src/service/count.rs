@@ -9,9 +9,9 @@ use meridian_query::{MATCHERS_MAX, MatchOp, Matcher};
 use meridian_raft::JobError;
 use meridian_types::{Code, DatabaseId, Failure, ShardId, TimeRange};
 
-use super::Node;
 use super::proposal::FailureWithLeader;
 use super::tags::confirmed_group;
+use crate::node::Node;
 use crate::shard::Shard;
 
 /// Longest turn of one count while others wait, in time and in steps.

@@ -5,8 +5,8 @@ use meridian_proto::v1;
 use meridian_query::{SELECTION_BYTES_MAX, Selection};
 use meridian_types::{Code, Failure};
 
-use super::Node;
 use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
+use crate::node::Node;
 use crate::shard::{KIND_DELETE, Reply};
 
 /// Proposes a delete and answers when it is applied.

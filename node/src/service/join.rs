@@ -12,9 +12,10 @@ use meridian_types::{ClusterVersion, Code, Failure, GroupId, NodeId};
 use tokio::sync::oneshot;
 
 use super::node_service::{InitRequest, NodeService, Phase};
-use super::{FailureWithLeader, Node, convert, not_leader};
-use crate::address;
+use super::{FailureWithLeader, convert, not_leader};
 use crate::identity::FoundingSpec;
+use crate::join::address;
+use crate::node::Node;
 
 /// Longest wait for a joining node to answer at its advertised address.
 const REACH_MAX: Duration = Duration::from_secs(2);

@@ -22,36 +22,17 @@ mod tags;
 mod transfer;
 mod watch;
 
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use meridian_client::Cluster;
-use meridian_env::{Context, Env, Halt, Instant, Trace};
-use meridian_meta::Catalogue;
+use meridian_env::{Env, Instant};
 use meridian_proto::v1::shards_server::Shards;
 use meridian_proto::{status_naming_leader, status_of, v1};
-use meridian_raft::{Group, Groups, Header};
-use meridian_types::{
-    ClusterVersion, Code, DatabaseId, Failure, Incarnation, Mutant, NodeId, ReplicaId, RequestId, SessionId, ShardId,
-    Stamp, Timestamp, limits,
-};
-use parking_lot::{Mutex, RwLock};
-use tokio::sync::Semaphore;
-use tokio::sync::watch::{Receiver, Sender};
+use meridian_types::{Code, Failure, NodeId};
 use tonic::{Request, Response, Status, Streaming};
 
-use self::batcher::Batcher;
 use self::proposal::FailureWithLeader;
-use crate::damage::Damage;
-use crate::meta::Meta;
-use crate::metrics::{Metrics, NodeCollector, ScanMetrics};
-use crate::reports::{Silence, UsageReports};
-use crate::shard::{Shard, ShardVersions};
-use crate::storage::MemoryPressure;
 
+pub(crate) use batcher::Batcher;
 pub(crate) use convert::nodes as node_list;
 pub(crate) use join::JOIN_MAX;
 pub(crate) use moves::request as step_request;
@@ -67,206 +48,6 @@ const DEADLINE_MAX: Duration = Duration::from_secs(300);
 fn deadline_in(env: &Env, ms: u32) -> Instant {
     let left = if ms == 0 { Duration::from_secs(10) } else { Duration::from_millis(ms.into()) };
     env.clock.now() + left.min(DEADLINE_MAX)
-}
-
-/// Handle that the services share once the node belongs to a cluster. Clones are the same node.
-#[derive(Clone)]
-pub(crate) struct Node(Arc<NodeParts>);
-
-impl std::ops::Deref for Node {
-    type Target = NodeParts;
-
-    fn deref(&self) -> &NodeParts {
-        &self.0
-    }
-}
-
-/// State of a node. Wide because every service and every background task of a node takes one handle to it.
-pub(crate) struct NodeParts {
-    pub(crate) env: Env,
-    pub(crate) id: NodeId,
-    pub(crate) cluster: Arc<str>,
-    /// Newest version of formats and rules that this node can follow.
-    pub(crate) newest: ClusterVersion,
-    /// Time at which this process opened the node.
-    pub(crate) started: Timestamp,
-    pub(crate) meta: Group<Meta>,
-    published: Receiver<Arc<Catalogue>>,
-    pub(crate) shards: Arc<RwLock<BTreeMap<ShardId, Group<Shard>>>>,
-    /// Semaphore over the bytes of proposals, from their arrival to the reply.
-    pub(crate) budget: Arc<Semaphore>,
-    batcher: Batcher,
-    pub(crate) metrics: Arc<Metrics>,
-    /// Memory that the node's rows use, and its limit.
-    pub(crate) pressure: Arc<MemoryPressure>,
-    /// True if the disk has no room for the log.
-    pub(crate) log_full: Receiver<bool>,
-    /// Replicas that left service because their files are damaged.
-    pub(crate) damages: Arc<Mutex<BTreeMap<ShardId, Damage>>>,
-    /// Data directory, with the files of the replicas.
-    pub(crate) dir: Arc<Path>,
-    /// Highest stamp that any shard of this node has applied, in nanoseconds.
-    pub(crate) stamps: Arc<AtomicI64>,
-    /// Version by whose rules each shard here applies entries.
-    pub(crate) shard_versions: ShardVersions,
-    /// Nodes that do not answer this one.
-    pub(crate) silence: Arc<Silence>,
-    /// Sizes and write rates that the nodes have reported to this one.
-    pub(crate) usage: Arc<UsageReports>,
-    /// First local fault that was found outside of Raft.
-    halted: Sender<Option<Halt>>,
-    /// Client for calls to the other nodes.
-    pub(crate) client: Cluster,
-    /// Becomes true when open streams must end.
-    closing: Receiver<bool>,
-}
-
-/// Parts of the node's storage that its services need.
-pub(crate) struct Storage<'a> {
-    /// Data directory, with the files of the replicas.
-    pub(crate) dir: &'a Path,
-    /// Memory for rows that are in no file yet.
-    pub(crate) memory_bytes: u64,
-    /// Raft groups and their log.
-    pub(crate) groups: &'a Groups,
-}
-
-impl Node {
-    pub(crate) fn new(
-        env: Env,
-        (cluster, id, newest): (Arc<str>, NodeId, ClusterVersion),
-        storage: Storage<'_>,
-        meta: Group<Meta>,
-        client: Cluster,
-        closing: Receiver<bool>,
-    ) -> Self {
-        let published = meta.machine().read().published();
-        let (shards, damages) = (Arc::default(), Arc::default());
-        let budget = Arc::new(Semaphore::new(limits::NODE_PROPOSAL_BYTES_MAX));
-        let collector = NodeCollector {
-            groups: storage.groups.clone(),
-            meta: meta.clone(),
-            shards: Arc::clone(&shards),
-            damages: Arc::clone(&damages),
-            budget: Arc::clone(&budget),
-            scans: ScanMetrics::default(),
-            clock: Arc::clone(&env.clock),
-        };
-        Self(Arc::new(NodeParts {
-            started: env.clock.wall(),
-            env,
-            id,
-            cluster,
-            newest,
-            meta,
-            published,
-            shards,
-            budget,
-            batcher: Batcher::default(),
-            metrics: Arc::new(Metrics::new(collector)),
-            pressure: Arc::new(MemoryPressure::new(storage.memory_bytes)),
-            log_full: storage.groups.log_full(),
-            damages,
-            dir: storage.dir.into(),
-            stamps: Arc::default(),
-            shard_versions: ShardVersions::default(),
-            usage: Arc::default(),
-            silence: Arc::default(),
-            halted: Sender::new(None),
-            client,
-            closing,
-        }))
-    }
-
-    /// Resolves when open streams must end.
-    fn closed(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut closing = self.closing.clone();
-        // A closed sender means the same.
-        async move { drop(closing.wait_for(|closing| *closing).await) }
-    }
-
-    /// Takes a replica with damaged files out of service. `replicas` then asks for another one.
-    pub(crate) fn report_damage(&self, shard: ShardId, why: &str) {
-        let replica = self.shards.read().get(&shard).map(|group| group.spec().replica);
-        if let Some(replica) = replica.filter(|_| !Mutant::ServeDamaged.is_planted()) {
-            self.record_damage(shard, replica, why.to_owned());
-        }
-    }
-
-    pub(crate) fn record_damage(&self, shard: ShardId, replica: ReplicaId, why: String) {
-        let mut damages = self.damages.lock();
-        if damages.get(&shard).is_none_or(|known| known.replica != replica) {
-            tracing::error!(
-                node = %self.id, %shard, %replica, why,
-                "a replica's files are damaged: it leaves service"
-            );
-            damages.insert(shard, Damage { replica, why });
-        }
-    }
-
-    /// Makes the node halt, because it can no longer keep its promises.
-    pub(crate) fn halt(&self, halt: Halt) {
-        self.halted.send_if_modified(|halted| halted.is_none() && halted.replace(halt).is_none());
-    }
-
-    /// Resolves when the node must halt.
-    pub(crate) async fn wait_for_halt(&self) -> Halt {
-        let mut halted = self.halted.subscribe();
-        let seen = halted.wait_for(Option::is_some).await.ok().and_then(|halt| halt.clone());
-        match seen {
-            Some(halt) => halt,
-            None => std::future::pending().await,
-        }
-    }
-
-    /// Returns the catalogue as applied on this node. Never waits.
-    pub(crate) fn catalogue(&self) -> Arc<Catalogue> {
-        Arc::clone(&self.published.borrow())
-    }
-
-    /// Returns the catalogue, with a notification for every new version.
-    pub(crate) fn watch_catalogue(&self) -> Receiver<Arc<Catalogue>> {
-        self.published.clone()
-    }
-
-    fn shard(&self, shard: u32, incarnation: u32) -> Result<Group<Shard>, Failure> {
-        let group = self.shards.read().get(&ShardId(shard)).cloned();
-        let group = group.ok_or_else(|| {
-            // The sender may have a newer catalogue than this node. Then the replica will be started shortly.
-            Failure::new(Code::Moved, format!("{} has no replica of {}", self.id, ShardId(shard)))
-        })?;
-        if group.spec().incarnation != Incarnation(incarnation) {
-            let message = format!("{} is in its life {}", ShardId(shard), group.spec().incarnation.0);
-            return Err(Failure::new(Code::Moved, message));
-        }
-        Ok(group)
-    }
-
-    /// Returns this node's time, or the highest applied stamp if the node's clock is behind that. This works like a
-    /// hybrid logical clock. Otherwise the shards of a node with a slow clock would refuse every request with the right
-    /// time.
-    fn hybrid_time(&self) -> Timestamp {
-        let stamped = Timestamp::new(self.stamps.load(Ordering::Relaxed)).unwrap_or_default();
-        self.env.clock.wall().max(stamped)
-    }
-
-    /// Returns the header of an entry that this node proposes by itself. Such an entry has no further effect if it is
-    /// applied twice.
-    pub(crate) fn own_header(&self, kind: u8, database: DatabaseId, nonce: u64) -> Header {
-        let now = self.env.clock.wall();
-        Header {
-            kind,
-            map_version: self.catalogue().version(),
-            stamp: Stamp(now.nanos()),
-            request: RequestId { session: SessionId { birth: now, nonce }, seq: 0 },
-            pending_from: 0,
-            database,
-        }
-    }
-
-    fn context(&self, deadline: Instant, traceparent: &str) -> Context {
-        Context { principal: "router".into(), deadline, trace: Trace::named(traceparent) }
-    }
 }
 
 /// Returns the failure of a node that does not lead the group, with the leader if it is known.

@@ -11,9 +11,10 @@ use meridian_raft::Group;
 use meridian_types::{Code, DatabaseId, Failure};
 use tonic::Status;
 
+use super::deadline_in;
 use super::proposal::FailureWithLeader;
 use super::scan::{groups_of, refused};
-use super::{Node, deadline_in};
+use crate::node::Node;
 
 /// Limit on the bytes of the names in one part, unless one name alone is larger.
 const PART_BYTES_MAX: usize = 1 << 20;

@@ -16,9 +16,10 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
 
-use super::{Node, convert};
+use super::convert;
+use crate::control::reclaim;
 use crate::identity::FoundingSpec;
-use crate::reclaim;
+use crate::node::Node;
 
 /// Committed entries that a caught-up replica may still have to apply, because some are always under way.
 const LAG_MAX: u64 = 1_024;

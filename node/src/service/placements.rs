@@ -7,7 +7,7 @@ use meridian_proto::v1;
 use meridian_types::limits::{NODES_MAX, VOTERS_MAX};
 use meridian_types::{Code, DATABASE_NAMES, Failure, database_name_is_valid};
 
-use crate::address::check_region;
+use crate::join::address::check_region;
 
 /// Returns the command that makes a placement, or changes its rules.
 pub(super) fn command(placement: v1::Placement) -> Result<Command, Failure> {

@@ -13,8 +13,9 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tracing::Span;
 
 use super::batcher::Waiting;
-use super::{Node, RequiredVersion, deadline_in, not_leader};
-use crate::leaders::DISK_HANGS;
+use super::{RequiredVersion, deadline_in, not_leader};
+use crate::control::leaders::DISK_HANGS;
+use crate::node::Node;
 use crate::shard::{KIND_WRITE, Reply, Shard};
 
 /// If proposals have waited for this long and none has ended, no more are accepted.

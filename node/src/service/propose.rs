@@ -11,8 +11,8 @@ use meridian_proto::v1::shard_reply::Outcome;
 use meridian_types::{ClusterVersion, Failure};
 use tonic::{Status, Streaming};
 
-use super::Node;
 use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
+use crate::node::Node;
 use crate::shard::{KIND_WRITE, Reply};
 
 /// Number of frames from one stream that are processed at once. Further frames wait in the connection.

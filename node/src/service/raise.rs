@@ -7,9 +7,10 @@ use meridian_meta::{Command, Reply};
 use meridian_raft::{Group, ProposeError};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, GroupId, Mutant, NodeId, ShardId};
 
+use super::not_leader;
 use super::proposal::FailureWithLeader;
-use super::{Node, not_leader};
-use crate::bootstrap::node_statuses;
+use crate::join::bootstrap::node_statuses;
+use crate::node::Node;
 use crate::shard::{KIND_VERSION, Shard};
 
 /// Version that an entry of a shard requires.

@@ -21,7 +21,8 @@ use tracing::Instrument;
 use super::proposal::FailureWithLeader;
 use super::scan_plan::{ScanAnswer, ScanPlan};
 use super::scan_shard::ShardReader;
-use super::{Node, not_leader, status};
+use super::{not_leader, status};
+use crate::node::Node;
 use crate::shard::Shard;
 
 /// Batches of up to so many rows are encoded in place, because passing them to the threads for scans would cost more.

@@ -13,8 +13,8 @@ use meridian_query::{ExecError, Plan};
 use meridian_raft::{Group, JobError};
 use meridian_types::{Code, DatabaseId, Failure, ShardId, Witness};
 
-use super::Node;
 use super::scan_plan::{ScanAnswer, ScanPlan, ScanRun};
+use crate::node::Node;
 use crate::shard::Shard;
 
 /// Longest turn of one query on a shard while others wait.

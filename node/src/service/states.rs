@@ -4,8 +4,8 @@ use meridian_proto::v1;
 use meridian_raft::{Group, GroupStatus};
 use meridian_types::{ShardId, Stamp};
 
-use super::Node;
 use crate::damage::Damage;
+use crate::node::Node;
 use crate::shard::Shard;
 
 impl Node {

@@ -7,9 +7,10 @@ use meridian_proto::v1;
 use meridian_raft::Group;
 use meridian_types::{Code, DatabaseId, Failure};
 
+use super::deadline_in;
 use super::proposal::FailureWithLeader;
 use super::scan::refused;
-use super::{Node, deadline_in};
+use crate::node::Node;
 use crate::shard::Shard;
 
 /// Longest list of tag names for people to read, in bytes.

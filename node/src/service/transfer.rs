@@ -9,8 +9,9 @@ use meridian_proto::v1;
 use meridian_raft::Group;
 use meridian_types::{Code, Failure, NodeId, ReplicaId, ShardId};
 
+use super::not_leader;
 use super::proposal::FailureWithLeader;
-use super::{Node, not_leader};
+use crate::node::Node;
 use crate::shard::Shard;
 
 /// Longest wait for the other replica before the transfer begins.

@@ -13,7 +13,8 @@ use meridian_types::EpochId;
 use tokio::sync::watch;
 use tonic::Status;
 
-use super::{Node, convert};
+use super::convert;
+use crate::node::Node;
 
 const REPEAT_EVERY: Duration = Duration::from_secs(1);
 

@@ -2,7 +2,7 @@
 
 use meridian_types::{Failure, LogIndex, SeriesNumber, Witness};
 
-use crate::requests::Weight;
+use crate::shard::requests::Weight;
 
 /// Largest size of an outcome in the manifest, without its text.
 const OUTCOME_WEIGHT: usize = 64;

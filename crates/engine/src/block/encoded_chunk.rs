@@ -12,8 +12,8 @@ use super::body::{self, ChunkKind, Corruption, Projection};
 use super::layout::Slot;
 use super::open_chunk::OpenChunk;
 use crate::chunk::Chunk;
+use crate::memtable::tail::overlaps;
 use crate::size::Size;
-use crate::tail::overlaps;
 
 /// An encoded chunk, and what the directory of a block says about it.
 #[derive(Debug)]

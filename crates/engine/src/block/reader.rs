@@ -17,8 +17,8 @@ use super::read_buffer::ReadBuffer;
 use super::shared_chunk::SharedChunk;
 use super::{BlockError, BlockMeta, meta};
 use crate::chunk::Chunk;
-use crate::parts::Extent;
-use crate::tail::overlaps;
+use crate::memtable::tail::overlaps;
+use crate::read::parts::Extent;
 
 /// Series up to this size are read at once, even if only a part is needed.
 const SERIES_READ_WHOLE_BYTES: u64 = 64 << 10;

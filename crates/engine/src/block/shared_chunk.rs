@@ -14,7 +14,7 @@ use meridian_types::{FieldType, SeriesNumber};
 use super::CHUNK_ROWS_MAX;
 use super::body::{self, Body, ChunkKind, Corruption, DecodedBody, Projection};
 use crate::chunk::{Chunk, ChunkBuilder};
-use crate::small_series_rows::SmallSeriesRows;
+use crate::memtable::small_series_rows::SmallSeriesRows;
 
 /// Text of one chunk, at most.
 const TEXT_BYTES_MAX: usize = 1 << 20;

@@ -15,7 +15,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::chunk::Chunk;
-use crate::tail::Tail;
+use crate::memtable::tail::Tail;
 
 /// A time, and the values by column.
 type Row = (i64, BTreeMap<u16, Value>);
@@ -186,7 +186,7 @@ proptest! {
             let some: Vec<Vec<Row>> = all_rows(&some).iter().map(|rows| rows.iter().map(only).collect()).collect();
             let only: Vec<Vec<Row>> = chunks.iter().map(|rows| rows.iter().map(only).collect()).collect();
             prop_assert_eq!(some, only);
-            let inside = |rows: &&Vec<Row>| crate::tail::overlaps(rows[0].0, rows[rows.len() - 1].0, part);
+            let inside = |rows: &&Vec<Row>| crate::memtable::tail::overlaps(rows[0].0, rows[rows.len() - 1].0, part);
             let inside: Vec<Vec<Row>> = chunks.iter().filter(inside).cloned().collect();
             prop_assert_eq!(all_rows(&chunks_of(&block, number.0, part).expect("read")), inside);
         }

@@ -17,7 +17,7 @@ use super::layout::{self, Footer, IndexEntry, PAGE_ENTRIES, Slot};
 use super::shared_chunk::{EncodedSharedChunk, SharedChunkBuilder};
 use super::{BlockMeta, CHUNK_ROWS_MAX, EncodedChunk, body};
 use crate::chunk::Chunk;
-use crate::small_series_rows::SmallSeriesRows;
+use crate::memtable::small_series_rows::SmallSeriesRows;
 
 /// Bytes that are written or read at a time, about. A write ends a little above this, and so mostly fits one piece of
 /// [`File::write_bulk_at`].

@@ -14,7 +14,7 @@ use crate::Engine;
 use crate::block::{BlockScan, BlockWriter};
 use crate::error::StoreError;
 use crate::flush::{NewFiles, needed_tombstones, write_series};
-use crate::key_pages::KeyPages;
+use crate::index::key_pages::KeyPages;
 use crate::manifest::{BlockRecord, Manifest};
 use crate::read::after_cutoff;
 use crate::rechunk::{ChunkLimits, SealedPart, rechunk};

@@ -14,8 +14,8 @@ use meridian_proto::{PROTOCOL_VERSION, failure_of, v1};
 use meridian_types::{Code, Failure, Kind, NodeId};
 use tokio::sync::mpsc;
 
-use crate::address::check_resolves;
 use crate::identity::{DataDir, FoundingSpec, Identity};
+use crate::join::address::check_resolves;
 use crate::service::{InitRequest, JOIN_MAX, NodeService, Phase};
 
 /// Time between two rounds of join requests.

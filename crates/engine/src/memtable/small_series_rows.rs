@@ -5,7 +5,7 @@
 use meridian_types::SeriesNumber;
 
 use crate::chunk::Chunk;
-use crate::tail::{Tail, columns_of};
+use crate::memtable::tail::{Tail, columns_of};
 
 /// One series in a buffer of packed rows.
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,8 @@ use std::time::Duration;
 use meridian_env::{Context, Instant};
 use meridian_types::{NodeId, ShardId};
 
-use crate::service::{Node, NodeService, Phase};
+use crate::node::Node;
+use crate::service::{NodeService, Phase};
 
 /// Time between two checks.
 const POLL_EVERY: Duration = Duration::from_millis(250);

@@ -10,11 +10,11 @@ use meridian_types::{FieldType, SeriesNumber, TimeRange, ValueRef};
 
 use crate::block::{BlockWriter, EncodedChunk, Projection};
 use crate::chunk::Chunk;
-use crate::parts::Extent;
+use crate::memtable::tail::Tail;
+use crate::read::parts::Extent;
 use crate::rows::TableRows;
 use crate::sealed_chunk::SealedChunk;
 use crate::size::Size;
-use crate::tail::Tail;
 
 /// Memory of a `Series` itself, with its reference count.
 const SERIES_BYTES: u64 = (size_of::<Series>() + size_of::<usize>()) as u64;

@@ -11,10 +11,10 @@ use meridian_types::{DatabaseId, FieldType, Mutant, SeriesNumber, Timestamp};
 
 use crate::Engine;
 use crate::flush::FlushPoint;
-use crate::key_pages::KeyPages;
+use crate::index::key_pages::KeyPages;
 use crate::manifest::DatabaseState;
 use crate::memtable::MemtableRows;
-use crate::row_buffer::RowBuffer;
+use crate::memtable::row_buffer::RowBuffer;
 use crate::size::Size;
 use crate::tombstone::Tombstone;
 

@@ -14,8 +14,9 @@ use meridian_proto::v1;
 use meridian_raft::{Group, Groups, Machine, Successor};
 use meridian_types::{GroupId, LogIndex, NodeId, ReplicaId};
 
-use crate::formation::replica_id;
-use crate::service::{Node, NodeService};
+use crate::join::formation::replica_id;
+use crate::node::Node;
+use crate::service::NodeService;
 
 /// Time between two passes when the catalogue does not change. A replica that lacks less than the writes of this time
 /// can take over at once.

@@ -8,8 +8,8 @@ use meridian_query::{FieldStatistics, RowStatistics, StatisticsRule};
 
 use crate::block::{Corruption, OpenChunk, Projection};
 use crate::chunk::Chunk;
-use crate::conditions::Conditions;
 use crate::field_column::FieldColumn;
+use crate::read::conditions::Conditions;
 
 /// The conditions and aggregates of a query that can be applied to single chunks.
 #[derive(Clone, Debug, Default)]

@@ -9,15 +9,15 @@ use meridian_types::{DatabaseId, FieldType, TimeRange};
 
 use crate::Engine;
 use crate::block::Projection;
-use crate::conditions::Conditions;
 use crate::error::StoreError;
 use crate::field_column::FieldColumn;
 use crate::identity::SeriesIdentity;
+use crate::index::series_list::ViewedSeries;
 use crate::merge::MergedRows;
-use crate::parts::{occupied_range, split, split_newest_first};
-use crate::pushdown::Pushdown;
+use crate::read::conditions::Conditions;
+use crate::read::parts::{occupied_range, split, split_newest_first};
+use crate::read::pushdown::Pushdown;
 use crate::read::{SeriesChunks, SeriesReader, Sources};
-use crate::series_list::ViewedSeries;
 
 /// Values that are read of one series at a time, about. Their rows are in memory together.
 const PART_CELLS: u64 = if cfg!(test) { 64 } else { 1 << 19 };

@@ -6,7 +6,7 @@ use meridian_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::requests::{Outcome, RequestTable, SessionParts};
+use crate::shard::requests::{Outcome, RequestTable, SessionParts};
 use crate::shard::{REQUEST_TABLE_LIMITS, Reply};
 
 /// First layout: the state alone. Written while the shard follows the rules of the first cluster version.

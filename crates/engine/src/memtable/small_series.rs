@@ -6,10 +6,10 @@
 use std::ops::Range;
 
 use crate::block::BlockWriter;
-use crate::frozen::FrozenSeries;
 use crate::memtable::MemtableRows;
-use crate::row_buffer::RowBuffer;
-use crate::small_series_rows::{SmallSeriesEntry, SmallSeriesRows};
+use crate::memtable::frozen::FrozenSeries;
+use crate::memtable::row_buffer::RowBuffer;
+use crate::memtable::small_series_rows::{SmallSeriesEntry, SmallSeriesRows};
 
 /// Words that are packed before they are written, about. They stay in the cache until then.
 const WORDS_MAX: usize = if cfg!(test) { 1 << 10 } else { 16 << 10 };

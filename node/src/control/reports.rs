@@ -11,7 +11,7 @@ use meridian_proto::v1;
 use meridian_types::{GroupId, NodeId, ShardId};
 use parking_lot::Mutex;
 
-use crate::service::Node;
+use crate::node::Node;
 
 /// Time after which others take the place of a silent node.
 const SILENT_MAX: Duration = Duration::from_secs(300);

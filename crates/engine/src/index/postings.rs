@@ -15,7 +15,7 @@ use meridian_query::Matcher;
 use meridian_types::{Dictionary, MapHasher, SeriesKey, SeriesNumber};
 use roaring::RoaringBitmap;
 
-use crate::packed_key::{self, Coded};
+use crate::index::packed_key::{self, Coded};
 
 /// Series in a posting list, at most. Longer lists become bitmaps. A bitmap takes less memory only if the series
 /// numbers are close to each other.

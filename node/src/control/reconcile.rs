@@ -12,14 +12,15 @@ use meridian_raft::{Group, Groups};
 use meridian_types::{DatabaseId, NodeId, ShardId};
 
 use crate::config::StorageSettings;
-use crate::formation;
+use crate::control::members::MemberKeeper;
+use crate::control::voters::VoterKeeper;
 use crate::identity::DataDir;
-use crate::members::MemberKeeper;
+use crate::join::formation;
+use crate::node::Node;
 use crate::replicas;
 use crate::retired;
-use crate::service::{Node, RequiredVersion, node_list};
+use crate::service::{RequiredVersion, node_list};
 use crate::shard::{KIND_DROP, Shard};
-use crate::voters::VoterKeeper;
 
 /// Time between two passes when nothing changes.
 const PASS_EVERY: Duration = Duration::from_millis(500);

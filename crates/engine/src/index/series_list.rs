@@ -8,7 +8,7 @@ use std::sync::Arc;
 use meridian_types::{SeriesKey, SeriesNumber};
 
 use crate::identity::{MeasurementIdentity, SeriesIdentity};
-use crate::key_pages::{KeyPage, KeyPages};
+use crate::index::key_pages::{KeyPage, KeyPages};
 use crate::memtable::MemtableRows;
 
 /// Stands for the measurement of a series that is gone. No measurement has this number, because all series numbers are

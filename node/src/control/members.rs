@@ -12,8 +12,9 @@ use meridian_meta::{Catalogue, Move, MovePhase, MoveStep};
 use meridian_raft::{Group, Groups, Members, MembershipId, Others};
 use meridian_types::{ClusterVersion, LogIndex, Mutant, NodeId, ReplicaId, ShardId};
 
+use crate::node::Node;
 use crate::retired::newest_catalogue;
-use crate::service::{Node, step_request};
+use crate::service::step_request;
 use crate::shard::Shard;
 
 /// Longest time for one step.

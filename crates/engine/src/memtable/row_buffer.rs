@@ -8,8 +8,8 @@
 
 use triomphe::Arc;
 
-use crate::parts::Extent;
-use crate::tail::Tail;
+use crate::memtable::tail::Tail;
+use crate::read::parts::Extent;
 
 /// A row may have the columns below this number.
 pub(crate) const COLUMNS_MAX: u16 = 20;

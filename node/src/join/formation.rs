@@ -11,7 +11,7 @@ use meridian_raft::Others;
 use meridian_types::{NodeId, ReplicaId};
 
 use crate::identity::Identity;
-use crate::service::Node;
+use crate::node::Node;
 
 /// Longest time for one command.
 const STEP_MAX: Duration = Duration::from_secs(5);

@@ -10,10 +10,11 @@ use meridian_proto::{PROTOCOL_VERSION, v1};
 use meridian_raft::Groups;
 use meridian_types::{ClusterVersion, Code, Failure, Kind};
 
-use crate::address::check_resolves;
-use crate::bootstrap::send_join;
 use crate::identity::note_removal;
-use crate::service::{Node, NodeService};
+use crate::join::address::check_resolves;
+use crate::join::bootstrap::send_join;
+use crate::node::Node;
+use crate::service::NodeService;
 
 const POLL_EVERY: Duration = Duration::from_millis(500);
 const LEADER_POLL_EVERY: Duration = Duration::from_millis(50);

@@ -8,8 +8,8 @@ use std::time::Duration;
 use meridian_raft::Groups;
 use meridian_types::{Code, Failure, NodeId};
 
-use crate::bootstrap::node_statuses;
-use crate::service::Node;
+use crate::join::bootstrap::node_statuses;
+use crate::node::Node;
 
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 

@@ -11,7 +11,7 @@ use meridian_meta::{Catalogue, Command, MovePhase, MoveStep, PlannedMove, Report
 use meridian_raft::Groups;
 use meridian_types::{ClusterVersion, Mutant, NodeId, Timestamp};
 
-use crate::service::Node;
+use crate::node::Node;
 
 const PASS_EVERY: Duration = Duration::from_secs(1);
 /// Time for which a node must lead the catalogue before it plans anything. Every node that is there answers in it.

@@ -8,8 +8,8 @@ use meridian_env::Instant;
 use meridian_raft::{Groups, Others};
 use meridian_types::{LogIndex, NodeId, ReplicaId};
 
-use crate::formation::replica_id;
-use crate::service::Node;
+use crate::join::formation::replica_id;
+use crate::node::Node;
 
 const STEP_MAX: Duration = Duration::from_secs(5);
 /// A replica that has the entries from before this time is ready to vote.
