@@ -1,5 +1,5 @@
-//! The release of each simulated node: the newest one or its predecessor. A node of the predecessor halts on every
-//! format that only the newest one has.
+//! The release of each simulated node: the newest one or an older one. A node of the older release halts on every
+//! format that only later ones have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,6 +17,8 @@ pub(crate) struct Releases(Arc<Mutex<Running>>);
 #[derive(Debug)]
 struct Running {
     rng: Rng,
+    /// The older release of this run.
+    older: ClusterVersion,
     /// True if every restart draws one of the two releases.
     is_drawn: bool,
     /// The release that is installed on each node.
@@ -27,14 +29,17 @@ struct Running {
 
 impl Running {
     fn draw(&self) -> ClusterVersion {
-        if self.rng.chance(0.5) { ClusterVersion::NEWEST } else { ClusterVersion::PREVIOUS }
+        if self.rng.chance(0.5) { ClusterVersion::NEWEST } else { self.older }
     }
 }
 
 impl Releases {
-    pub(crate) fn new(shape: &Shape, rng: &Rng) -> Self {
+    /// The older release is the previous one for even seeds, and the first one for odd seeds. A cluster may write the
+    /// first formats under any release, since only an operator raises its version.
+    pub(crate) fn new(seed: u64, shape: &Shape, rng: &Rng) -> Self {
         let mut running = Running {
             rng: rng.child("releases"),
+            older: if seed.is_multiple_of(2) { ClusterVersion::PREVIOUS } else { ClusterVersion::V0_1 },
             is_drawn: shape.mixed == Some(Mixed::Drawn),
             nodes: BTreeMap::new(),
             renewed: BTreeSet::new(),
@@ -44,11 +49,16 @@ impl Releases {
                 None => ClusterVersion::NEWEST,
                 // A cluster that the newest release has begun takes no node of the one before.
                 Some(Mixed::Drawn) if node != NodeId(1) => running.draw(),
-                Some(_) => ClusterVersion::PREVIOUS,
+                Some(_) => running.older,
             };
             running.nodes.insert(node, version);
         }
         Self(Arc::new(Mutex::new(running)))
+    }
+
+    /// Returns the older release of this run.
+    pub(crate) fn older(&self) -> ClusterVersion {
+        self.0.lock().older
     }
 
     /// Starts a node with the release that is installed there, and returns that.

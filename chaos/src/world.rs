@@ -46,7 +46,7 @@ pub(crate) struct World {
     lying: BTreeMap<String, Image>,
     starts: Starts,
     ended: Arc<Mutex<EndedNodes>>,
-    releases: Releases,
+    pub(crate) releases: Releases,
     rng: Rng,
 }
 
@@ -65,7 +65,7 @@ impl World {
             .rng_seed(rng.child("network").u64())
             .build();
         let (hosts, stands, down, halted, off, killed, terminated, doomed, lying, starts) = <_>::default();
-        let (ended, releases) = (Arc::default(), Releases::new(&shape, &rng));
+        let (ended, releases) = (Arc::default(), Releases::new(seed, &shape, &rng));
         let mut world = Self {
             sim,
             shape,

@@ -38,7 +38,7 @@ pub(super) fn strike(world: &mut World, action: &Action, host: &str) -> Result<(
         Action::FailFsync { .. } => world.strike(&Trouble::FailSync { node: node()? }),
         Action::Lie { .. } => world.lie(host),
         Action::InstallNew { .. } => world.install(node()?, ClusterVersion::NEWEST),
-        Action::InstallOld { .. } => world.install(node()?, ClusterVersion::PREVIOUS),
+        Action::InstallOld { .. } => world.install(node()?, world.releases.older()),
         Action::WipeDisk { .. } => {
             must_be_down(world)?;
             world.parts(host).wipe();

@@ -14,10 +14,12 @@ impl ClusterVersion {
     pub const V0_1: Self = Self(1);
     /// Adds: databases can be altered and can have names in any script; integer fields can become float fields.
     pub const V0_2: Self = Self(2);
+    /// Has the formats and rules of [`Self::V0_2`].
+    pub const V0_3: Self = Self(3);
     /// The newest version that this program can read.
-    pub const NEWEST: Self = Self::V0_2;
+    pub const NEWEST: Self = Self::V0_3;
     /// The version before, which the previous release wrote.
-    pub const PREVIOUS: Self = Self::V0_1;
+    pub const PREVIOUS: Self = Self::V0_2;
 
     /// Reads the number from a message or a file. Programs of the first version leave it out, which reads as 0.
     pub fn from_number(number: u32) -> Self {

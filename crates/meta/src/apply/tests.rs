@@ -76,13 +76,13 @@ fn formed(shards: u32) -> Catalogue {
     for id in 1..=3 {
         assert_eq!(catalogue.apply(&join(node(id, 7_172))), Reply::Joined(NodeId(id)));
     }
-    assert_eq!(catalogue.apply(&raise(&[1, 2, 3])), Reply::Raised(ClusterVersion::NEWEST));
+    assert_eq!(catalogue.apply(&raise(&[1, 2, 3])), Reply::Raised(ClusterVersion::V0_2));
     assert_eq!(catalogue.apply(&Command::Form), Reply::Formed);
     catalogue
 }
 
 fn raise(nodes: &[u32]) -> Command {
-    let to = ClusterVersion::NEWEST;
+    let to = ClusterVersion::V0_2;
     Command::RaiseVersion { to, nodes: nodes.iter().map(|id| (NodeId(*id), to)).collect() }
 }
 
