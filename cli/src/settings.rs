@@ -20,7 +20,8 @@ pub(crate) use parse::{address, addresses, bytes, listens, path, span, switch, t
 /// The prefix of all variables.
 const PREFIX: &str = "MERIDIAN_";
 /// Variables with the prefix that are no settings: options of all commands, and some for people who work on Meridian.
-const OTHER_VARIABLES: [&str; 4] = ["MERIDIAN_SERVER", "MERIDIAN_LOG_FORMAT", "MERIDIAN_BIN", "MERIDIAN_BLESS"];
+const OTHER_VARIABLES: [&str; 5] =
+    ["MERIDIAN_SERVER", "MERIDIAN_LOG_FORMAT", "MERIDIAN_BIN", "MERIDIAN_BLESS", "MERIDIAN_CONFORMANCE"];
 const OTHER_PREFIX: &str = "MERIDIAN_TEST_";
 
 /// Form of a setting's value.

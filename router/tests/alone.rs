@@ -44,7 +44,10 @@ async fn check_http(env: &Env, http: &str) {
     assert!(ask(env, http, "HEAD /ping HTTP/1.1", b"").await.0.starts_with("http/1.1 204"));
     let (head, body) = get("/ping?verbose=true").await;
     assert!(head.starts_with("http/1.1 200") && body.starts_with(r#"{"version":"1.8."#), "{head} {body}");
+    // The router looks for a node until the query times out. A paused clock skips these waits.
+    tokio::time::pause();
     let (head, body) = get("/query?q=SHOW%20DATABASES").await;
+    tokio::time::resume();
     assert!(head.starts_with("http/1.1 503") && body.contains("no leader that could be reached"), "{head} {body}");
     let (head, body) = get("/health").await;
     assert!(head.starts_with("http/1.1 200") && body.contains("\"status\":\"pass\""), "{head} {body}");

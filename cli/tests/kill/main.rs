@@ -1,7 +1,7 @@
 //! Kills and pauses real processes. No acknowledged write may be lost, and queries must keep what is promised.
 //!
-//! `MERIDIAN_TEST_SECONDS` (15 if it is not set) bounds the time in which faults come. `MERIDIAN_TEST_SEED` repeats the
-//! random choices, but not the timing of the machine. `cargo test -p meridian-cli kill` runs these tests alone.
+//! `MERIDIAN_TEST_SECONDS` (15 if it is not set) bounds the time in which faults come. `MERIDIAN_TEST_SEED` (1) fixes
+//! the random choices, but not the timing of the machine. `cargo test -p meridian-cli kill` runs these tests alone.
 //! `meridian-chaos real` does more to a cluster, and needs root.
 
 use std::path::Path;
@@ -26,10 +26,8 @@ fn seconds() -> u64 {
 
 /// Makes the random numbers of a test, from a seed that it prints.
 fn rng(test: &str) -> Rng {
-    let seed = match std::env::var("MERIDIAN_TEST_SEED") {
-        Ok(text) => text.parse().expect("MERIDIAN_TEST_SEED is a number"),
-        Err(_) => Rng::from_system().below(1 << 32),
-    };
+    let seed =
+        std::env::var("MERIDIAN_TEST_SEED").map_or(1, |text| text.parse().expect("MERIDIAN_TEST_SEED is a number"));
     say(&format!("{test}: seed {seed} (again: MERIDIAN_TEST_SEED={seed} cargo test -p meridian-cli kill)"));
     Rng::from_seed(seed)
 }

@@ -1,7 +1,6 @@
 //! Behaviour tests of the query languages as text: stored rows, questions and whole answers. Each question runs on one
 //! shard and on several.
 
-mod conformance; // answers recorded from other databases
 mod extremes; // questions with extreme times and numbers
 mod golden; // answers that were checked once, and stay
 mod limits; // short questions that ask for very much

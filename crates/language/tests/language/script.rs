@@ -1,5 +1,7 @@
 //! Questions with their whole answers as text, and how they are asked.
 
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 use meridian_language::{Answer, Dialect, FluxQuery, FluxRun, InfluxqlQuery, InfluxqlRun, QueryHandle};
@@ -96,4 +98,31 @@ pub(crate) fn begin_influxql(world: &World, text: &str, way: Way) -> Result<Box<
         ..InfluxqlQuery::default()
     };
     Ok(Box::new(InfluxqlRun::new(query, Arc::new(world.clone()), now(), QueryHandle::default())?))
+}
+
+/// Returns the tables of an answer by their header and key, without their numbers: their order means nothing.
+pub(crate) fn tables(csv: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for block in csv.replace('\r', "").split("\n\n").filter(|block| !block.trim().is_empty()) {
+        let (header, rows): (Vec<_>, Vec<_>) =
+            block.lines().partition(|line| line.starts_with(['#']) || line.contains(",result,"));
+        let mut by_table: BTreeMap<&str, String> = BTreeMap::new();
+        for row in rows {
+            let mut cells = row.splitn(4, ',');
+            let (_, result, table, rest) = (cells.next(), cells.next(), cells.next(), cells.next());
+            writeln!(by_table.entry(table.unwrap_or_default()).or_default(), "{result:?} {rest:?}").expect("text");
+        }
+        let header = header.join("\n");
+        if by_table.is_empty() {
+            // The number of an empty table stands in its header.
+            let without_number = |line: &str| match line.splitn(4, ',').collect::<Vec<_>>()[..] {
+                [first, result, _, rest] if first == "#default" => format!("{first},{result},{rest}"),
+                _ => line.to_owned(),
+            };
+            found.push(header.lines().map(without_number).collect::<Vec<_>>().join("\n"));
+        }
+        found.extend(by_table.into_values().map(|rows| format!("{header}\n{rows}")));
+    }
+    found.sort();
+    found
 }

@@ -2,8 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::conformance::tables;
-use super::script::{WAYS, answer_of, flux};
+use super::script::{WAYS, answer_of, flux, tables};
 use super::world::World;
 
 /// Rows with series of unequal length, missing fields and all types.

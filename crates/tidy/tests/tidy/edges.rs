@@ -63,7 +63,8 @@ fn crates_depend_only_downwards() {
         };
         for dependency in package.dependencies.iter().filter(|d| d.name.starts_with("meridian-")) {
             let to = short(&dependency.name).to_owned();
-            let in_tests = dependency.kind == DependencyKind::Development && row.tests.contains(&to);
+            let in_tests =
+                dependency.kind == DependencyKind::Development && (to == "features" || row.tests.contains(&to));
             if !row.uses.contains(&to) && !in_tests {
                 found.push(format!("{from} -> {to} ({:?})", dependency.kind));
             }
@@ -77,7 +78,8 @@ fn each_library_is_used_through_its_door() {
     let doors = tree::table(&tree::read("ARCHITECTURE.md"), "Doors");
     assert!(!doors.is_empty(), "ARCHITECTURE.md has lost its table of doors");
     let mut found = Vec::new();
-    for package in members() {
+    // `features` has no code that could use a library.
+    for package in members().into_iter().filter(|package| short(&package.name) != "features") {
         let from = short(&package.name).to_owned();
         for cells in &doors {
             let libraries = tree::quoted(&cells[0]);
@@ -101,7 +103,7 @@ fn only_tests_and_chaos_simulate() {
     for package in members() {
         let from = short(&package.name);
         for dependency in package.dependencies.iter().filter(|d| d.kind != DependencyKind::Development) {
-            if dependency.features.iter().any(simulates) && from != "chaos" {
+            if dependency.features.iter().any(simulates) && !["chaos", "features"].contains(&from) {
                 found.push(format!("{from} turns on {:?} of {}", dependency.features, dependency.name));
             }
         }

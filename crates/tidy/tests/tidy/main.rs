@@ -5,6 +5,7 @@ mod comments;
 mod dependencies;
 mod docs;
 mod edges;
+mod features;
 mod source;
 mod supply;
 mod text;

@@ -1,66 +1,68 @@
-//! Compares answers with those that real InfluxDBs gave. The recorded answers are not part of this repository: the
-//! variable `MERIDIAN_CONFORMANCE` names the folder that has them, and without it these tests only say so.
+//! Compares answers with those that real InfluxDBs gave. The recorded answers are not part of this repository, and
+//! without them these tests count as ignored. `docs/testing.md` says where they are looked for.
 
 #![expect(clippy::print_stderr, reason = "a developer reads how many queries passed")]
+#![expect(clippy::disallowed_methods, reason = "reads files of a developer, which are not part of the repository")]
+
+#[path = "language/script.rs"]
+#[expect(dead_code, reason = "the other tests of the languages use the rest")]
+mod script;
+#[path = "language/world.rs"]
+mod world;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 use std::sync::Arc;
 
+use libtest_mimic::{Arguments, Trial};
 use meridian_language::{Answer, FluxQuery, FluxRun, QueryHandle};
 use serde_json::Value as Json;
 
-use super::script::{Question, Script, Way, flux, influxql, now};
-use super::world::World;
+use crate::script::{Question, Script, Way, flux, influxql, now, tables};
+use crate::world::World;
 
-fn folder() -> Option<std::path::PathBuf> {
-    let folder = std::env::var_os("MERIDIAN_CONFORMANCE");
-    if folder.is_none() {
-        eprintln!("skipped: MERIDIAN_CONFORMANCE names no folder with recorded answers");
+fn main() -> ExitCode {
+    let tests = vec![
+        test("flux_answers_as_influxdb_2_does", "flux.answers", flux_answers_as_influxdb_2_does),
+        test("influxql_answers_as_influxdb_1_does", "influxql.answers", influxql_answers_as_influxdb_1_does),
+        test("public_dashboards_are_answered", "public.flux", public_dashboards_are_answered),
+    ];
+    libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
+}
+
+/// Makes a test that checks the text of one recorded file.
+fn test(name: &str, file: &str, check: fn(&str)) -> Trial {
+    let path = folder().map(|folder| folder.join("influx").join(file));
+    let is_ignored = path.is_none();
+    let trial = Trial::test(name, move || {
+        let path = path.ok_or("no recorded answers were found: name their folder in MERIDIAN_CONFORMANCE")?;
+        check(&std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?);
+        Ok(())
+    });
+    trial.with_ignored_flag(is_ignored)
+}
+
+/// Returns the folder that `MERIDIAN_CONFORMANCE` names, or else a folder `conformance` near the repository.
+fn folder() -> Option<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    if let Some(named) = std::env::var_os("MERIDIAN_CONFORMANCE") {
+        return Some(root.join(named));
     }
-    folder.map(Into::into)
+    let parent = root.join("..");
+    let neighbours = std::fs::read_dir(&parent).ok()?.flatten().map(|entry| entry.path());
+    let candidates = neighbours.chain([parent]).map(|folder| folder.join("conformance"));
+    candidates.filter(|folder| folder.join("influx").is_dir()).min()
 }
 
-#[expect(clippy::disallowed_methods, reason = "reads files of a developer, which are not part of the repository")]
-fn read(file: &str) -> Option<String> {
-    Some(std::fs::read_to_string(folder()?.join("influx").join(file)).expect("a recorded answer"))
+fn recorded(text: &str) -> (World, Vec<Question>) {
+    let script = Script::parse(text);
+    (World::load(&script.lines), script.questions)
 }
 
-fn recorded(file: &str) -> Option<(World, Vec<Question>)> {
-    let script = Script::parse(&read(file)?);
-    Some((World::load(&script.lines), script.questions))
-}
-
-/// Returns the tables of an answer by their header and key, without their numbers: their order means nothing.
-pub(crate) fn tables(csv: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for block in csv.replace('\r', "").split("\n\n").filter(|block| !block.trim().is_empty()) {
-        let (header, rows): (Vec<_>, Vec<_>) =
-            block.lines().partition(|line| line.starts_with(['#']) || line.contains(",result,"));
-        let mut by_table: BTreeMap<&str, String> = BTreeMap::new();
-        for row in rows {
-            let mut cells = row.splitn(4, ',');
-            let (_, result, table, rest) = (cells.next(), cells.next(), cells.next(), cells.next());
-            writeln!(by_table.entry(table.unwrap_or_default()).or_default(), "{result:?} {rest:?}").expect("text");
-        }
-        let header = header.join("\n");
-        if by_table.is_empty() {
-            // The number of an empty table stands in its header.
-            let without_number = |line: &str| match line.splitn(4, ',').collect::<Vec<_>>()[..] {
-                [first, result, _, rest] if first == "#default" => format!("{first},{result},{rest}"),
-                _ => line.to_owned(),
-            };
-            found.push(header.lines().map(without_number).collect::<Vec<_>>().join("\n"));
-        }
-        found.extend(by_table.into_values().map(|rows| format!("{header}\n{rows}")));
-    }
-    found.sort();
-    found
-}
-
-#[test]
-fn flux_answers_as_influxdb_2_does() {
-    let Some((world, questions)) = recorded("flux.answers") else { return };
+fn flux_answers_as_influxdb_2_does(text: &str) {
+    let (world, questions) = recorded(text);
     let mut failed = Vec::new();
     for Question { name, text: question, answer: expected } in &questions {
         for shards in [1, 3] {
@@ -98,9 +100,8 @@ fn plain(json: &Json) -> Json {
     }
 }
 
-#[test]
-fn influxql_answers_as_influxdb_1_does() {
-    let Some((world, questions)) = recorded("influxql.answers") else { return };
+fn influxql_answers_as_influxdb_1_does(text: &str) {
+    let (world, questions) = recorded(text);
     let mut failed = Vec::new();
     for Question { name, text: question, answer: expected } in &questions {
         for shards in [1, 3] {
@@ -190,9 +191,7 @@ fn calls_service(query: &str) -> bool {
     packages.iter().any(|package| query.contains(&format!("import \"{package}\"")))
 }
 
-#[test]
-fn public_dashboards_are_answered() {
-    let Some(text) = read("public.flux") else { return };
+fn public_dashboards_are_answered(text: &str) {
     let bucket = regex::Regex::new(r#"bucket:\s*"[^"]*""#).expect("valid");
     let (mut passed, mut refused) = (0, BTreeMap::<String, Vec<&str>>::new());
     let queries: Vec<_> = text.split("--- next").map(str::trim).filter(|query| !calls_service(query)).collect();

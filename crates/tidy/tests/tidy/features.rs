@@ -1,0 +1,42 @@
+//! Tests of the features that cargo resolves: one set for all tests, and no simulation in the binary that ships.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use crate::{assert_none, edges, tree};
+
+/// Returns a line for each package that these arguments of `cargo tree` select, with its features at the end.
+fn resolved(arguments: &[&str]) -> BTreeSet<String> {
+    let mut command = Command::new(env!("CARGO"));
+    command.args(["tree", "--frozen", "--color=never", "--prefix=none", "--format={p} [{f}]"]).args(arguments);
+    // Without a target, the tree confuses a library of a build script with the same one of a test.
+    command.arg("--target=host-tuple");
+    let output = command.current_dir(tree::root()).output().expect("cargo runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+}
+
+#[test]
+fn tests_of_one_package_have_the_features_of_the_workspace() {
+    let workspace = resolved(&["--workspace"]);
+    let mut found = Vec::new();
+    for package in edges::members() {
+        let alone = resolved(&["--package", &package.name]);
+        found.extend(alone.difference(&workspace).map(|line| format!("{}: {line}", package.name)));
+    }
+    let rule = "compiled again by `cargo test -p`: add the library that asks for more features to crates/features \
+                (`cargo tree --workspace -e features -i NAME` shows it)";
+    assert_none(rule, &found);
+}
+
+#[test]
+fn the_binary_that_ships_cannot_simulate() {
+    assert_eq!(simulating("meridian-chaos").len(), 2, "`env` and `types` have these features");
+    assert_none("in the binary that ships", &simulating("meridian-cli"));
+}
+
+/// Returns the crates that have the feature `sim` or `mutants` in a build of this package.
+fn simulating(package: &str) -> Vec<String> {
+    let lines = resolved(&["--edges=normal", "--package", package]).into_iter();
+    lines.filter(|line| line.split(['[', ',', ']']).any(|word| word == "sim" || word == "mutants")).collect()
+}
