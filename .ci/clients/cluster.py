@@ -120,7 +120,7 @@ class Cluster:
 
 def free_port():
     for _ in range(1_000):
-        port = random.choice(PORTS)
+        port = random.SystemRandom().choice(PORTS)
         try:
             with socket.create_server(("127.0.0.1", port)):
                 return port

@@ -96,9 +96,8 @@ class FullDisk(unittest.TestCase):
             "python": self.write_python,
             "telegraf1": lambda name: self.write_telegraf("v1", "write?db", name),
             "telegraf2": lambda name: self.write_telegraf("v2", "api/v2/write?bucket", name),
+            "javascript": self.write_javascript,
         }
-        if os.environ.get("NODE_PATH"):
-            senders["javascript"] = self.write_javascript
         threads = [threading.Thread(target=write, args=(name,)) for name, write in senders.items()]
         for thread in threads:
             thread.start()
@@ -115,4 +114,5 @@ class FullDisk(unittest.TestCase):
 
 
 if __name__ == "__main__":
+    random.seed(int(os.environ.get("MERIDIAN_TEST_SEED", "1")))
     unittest.main()

@@ -10,7 +10,6 @@ import io
 import json
 import os
 import re
-import shutil
 import subprocess
 import tempfile
 import unittest
@@ -277,15 +276,6 @@ class Grafana(unittest.TestCase):
         ])
 
 
-def is_influx_1():
-    """Tells whether the command line of InfluxDB 1 is installed. That of InfluxDB 2 has the same name."""
-    if not shutil.which("influx"):
-        return False
-    done = subprocess.run(["influx", "-version"], capture_output=True, text=True, timeout=30, check=False)
-    return "shell version: 1." in done.stdout
-
-
-@unittest.skipUnless(is_influx_1(), "SKIPPED: the command line of InfluxDB 1 is not installed")
 class CommandLine(unittest.TestCase):
     """The program `influx` of InfluxDB 1."""
 

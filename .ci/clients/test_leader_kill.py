@@ -5,6 +5,7 @@ processes of its own; needs MERIDIAN_BIN (the binary).
 """
 
 import json
+import os
 import random
 import sys
 import tempfile
@@ -118,4 +119,5 @@ def stamp(nanos):
 
 
 if __name__ == "__main__":
+    random.seed(int(os.environ.get("MERIDIAN_TEST_SEED", "1")))
     unittest.main()

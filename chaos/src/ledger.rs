@@ -179,9 +179,9 @@ mod tests {
         let (hours, speed) = (all.simulated_seconds / 3_600.0, all.speed());
         let [seeds, held, requests, rows] = [all.seeds, all.held, all.acked_batches, all.acked_rows].map(grouped);
         format!(
-            "Runs so far ([ledger.jsonl](ledger.jsonl)): {seeds} seeds, {held} held; {hours:.1} simulated hours, \
+            "Recorded sweeps ([ledger.jsonl](ledger.jsonl)): {seeds} seeds, {held} held; {hours:.1} simulated hours, \
              {speed:.1} simulated seconds per CPU second; {requests} acknowledged requests with {rows} rows. \
-             Faults: {}. Seeds that failed: {}. Their causes are fixed, and the tests replay them (`seeds.txt`).",
+             Faults: {}. Seeds that failed: {}. Their causes are fixed, and they are among those of `seeds.txt`.",
             counts(&all.faults),
             all.failed.len(),
         )

@@ -10,7 +10,6 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-import tools
 import yaml
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -26,13 +25,12 @@ Rule = dict[str, Any]
 
 def run_tests() -> list[str]:
     """Returns the failures of the tests, as promtool tells them."""
-    promtool = tools.from_debian("prometheus", "promtool")
     # promtool makes and syncs a database for each test: in memory that takes a fifth of the time on a busy disk.
     memory = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
     with tempfile.TemporaryDirectory(dir=memory) as scratch:
         file = Path(scratch, "test.yaml")
         file.write_text(f"rule_files: ['{RULES}']\n{TESTS.read_text()}")
-        command = [promtool, "test", "rules", str(file)]
+        command = ["promtool", "test", "rules", str(file)]
         env = {**os.environ, "TMPDIR": scratch}
         done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=120, check=False)
     return [done.stdout + done.stderr] if done.returncode else []

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
+import sys
 import time
 
 from compose_stack import Stack, check_free, meridian, request, until
 from podman import ROOT, Podman
-from tools import from_debian
 
 HTTP = "http://127.0.0.1:8086"
 GRPC = "127.0.0.1:7171"
@@ -18,7 +19,7 @@ PROMETHEUS = "docker.io/prom/prometheus:v3.5.0"
 
 def build_prometheus(podman: Podman) -> None:
     """Builds an image under the name that the Compose file has, from the program of the Debian package."""
-    program = from_debian("prometheus", "prometheus")
+    program = shutil.which("prometheus") or sys.exit("prometheus is not installed")
     context = podman.scratch / "prometheus"
     (context / "etc/prometheus").mkdir(parents=True)
     libraries = subprocess.run(["ldd", program], text=True, capture_output=True, check=False).stdout.split()

@@ -15,7 +15,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 from podman import IMAGE, ROOT, Podman
-from tools import skip
 
 MERIDIAN = str(Path(os.environ.get("MERIDIAN_BIN", ROOT / "target/release/meridian")).resolve())
 
@@ -28,7 +27,7 @@ def check_free(*ports: int) -> None:
             try:
                 probe.bind(("127.0.0.1", port))
             except OSError:
-                skip(f"port {port} is in use")
+                sys.exit(f"FAILED: port {port} is in use")
 
 
 def request(url: str, body: bytes | None = None) -> tuple[int, str]:

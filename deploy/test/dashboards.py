@@ -19,7 +19,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-import tools
 
 ROOT = Path(__file__).resolve().parents[2]
 FILES = ROOT / "deploy/helm/meridian/files"
@@ -118,7 +117,6 @@ class Prometheus:
 @contextmanager
 def monitored_cluster() -> Iterator[Prometheus]:
     """Starts a cluster, and a Prometheus that has seen it at work for some seconds."""
-    program = tools.from_debian("prometheus", "prometheus")
     http, grpc, address = free_addresses(3)
     cluster, prometheus = Cluster(http, grpc), Prometheus(address)
     with tempfile.TemporaryDirectory() as folder:
@@ -132,7 +130,7 @@ def monitored_cluster() -> Iterator[Prometheus]:
             }
             # JSON is YAML, too.
             Path(folder, "prometheus.yml").write_text(json.dumps(config))
-            command = [program, f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/tsdb"]
+            command = ["prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/tsdb"]
             command.append(f"--web.listen-address={address}")
             with running(command, f"http://{address}/-/ready", Path(folder, "prometheus.log")):
                 seen = "count(count_over_time(meridian_build_info[1m]) >= 3) == 4"

@@ -12,8 +12,6 @@ import time
 from pathlib import Path
 from typing import Self
 
-from tools import skip
-
 ROOT = Path(__file__).resolve().parents[2]
 IMAGE = "localhost/meridian:test"
 
@@ -36,7 +34,7 @@ def own_networks() -> None:
     if os.environ.get("MERIDIAN_TEST_OWN_NETWORKS"):
         return
     if os.geteuid() != 0:
-        skip("containers and their networks need root here")
+        sys.exit("FAILED: containers and their networks need root here")
     os.environ["MERIDIAN_TEST_OWN_NETWORKS"] = "1"
     sys.stdout.flush()
     mount = 'mkdir -p /run/containers && mount -t tmpfs containers /run/containers && exec "$@"'

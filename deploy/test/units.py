@@ -13,7 +13,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 from podman import ROOT, Podman
-from tools import skip
 
 # systemd's own scale from 0 to 10, times 10.
 EXPOSURE_MAX = 20
@@ -172,7 +171,7 @@ def check_services(machine: Machine) -> None:
 
 def main() -> None:
     if not (SYSTEMD / "systemd").exists():
-        skip("systemd is not installed")
+        sys.exit("FAILED: systemd is not installed")
     with Podman() as podman:
         package = podman.scratch / "package/meridian.deb"
         package.parent.mkdir()

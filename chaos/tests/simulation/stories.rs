@@ -1,10 +1,25 @@
 //! Plays every story in `scripts` to its end. Each story is something that operators fear.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
+
+use crate::{jobs, must_hold};
+
+/// Stories that take many times as long as the others.
+const LONG: &[&str] = &[
+    "chaos/scripts/a-city-is-lost.txt",
+    "chaos/scripts/a-database-stays-in-asia.txt",
+    "chaos/scripts/a-new-node-gets-its-share.txt",
+    "chaos/scripts/a-node-stays-silent.txt",
+    "chaos/scripts/copies-follow-their-rules.txt",
+    "chaos/scripts/drained-for-a-repair.txt",
+    "chaos/scripts/far-apart.txt",
+    "chaos/scripts/leaders-come-home.txt",
+];
 
 /// Uses the default log filter of `meridian node`.
 #[test]
+#[ignore = "long: .ci/full stories"]
 fn a_node_that_is_away_costs_the_others_a_few_lines() {
     let story = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/away.txt");
     let mut command = Command::new(env!("CARGO_BIN_EXE_meridian-chaos"));
@@ -20,14 +35,30 @@ fn a_node_that_is_away_costs_the_others_a_few_lines() {
 }
 
 #[test]
-fn stories_hold() {
+fn short_stories_hold() {
     #[expect(clippy::disallowed_methods, reason = "the stories are files of the repository")]
     let entries = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts")).expect("the stories");
-    let paths = entries.map(|entry| entry.expect("an entry").path());
-    let mut stories: Vec<PathBuf> = paths.filter(|path| path.extension().is_some_and(|end| end == "txt")).collect();
+    let files: Vec<_> =
+        entries.map(|entry| format!("chaos/scripts/{}", entry.expect("an entry").file_name().display())).collect();
+    let mut stories: Vec<_> =
+        files.iter().map(String::as_str).filter(|file| file.ends_with(".txt") && !LONG.contains(file)).collect();
     stories.sort_unstable();
     assert!(stories.len() >= 20, "{stories:?}");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_meridian-chaos"));
-    let output = command.args(["script", "--jobs", "2"]).args(&stories).output().expect("the simulation starts");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    play(&stories);
+}
+
+#[test]
+#[ignore = "long: .ci/full stories"]
+fn long_stories_hold() {
+    play(LONG);
+}
+
+/// With their own seed, which is odd, these stories begin with the first release.
+#[test]
+fn upgrades_from_the_previous_release_hold() {
+    play(&["--seed", "2", "chaos/scripts/upgrade.txt", "chaos/scripts/old-release-after-the-upgrade.txt"]);
+}
+
+fn play(arguments: &[&str]) {
+    must_hold(&[&["script", "--jobs", &jobs()], arguments].concat());
 }

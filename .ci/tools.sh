@@ -1,0 +1,89 @@
+# shellcheck shell=bash
+# Installs the tools that checks need, once, into cargo's target folder. A tool that cannot be installed fails the
+# check. Scripts source this from the root of the repository.
+
+MERIDIAN_TEST_TOOLS=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/tools")
+export MERIDIAN_TEST_TOOLS PYTHONPYCACHEPREFIX=$MERIDIAN_TEST_TOOLS/pycache
+
+# use_python: puts a Python with the packages of all checks on the PATH.
+use_python() {
+    local files=(.ci/requirements.txt .ci/clients/requirements.txt deploy/test/requirements.txt)
+    install_once python "$(python3 --version && cat "${files[@]}")" install_python "${files[@]}"
+    export PATH="$MERIDIAN_TEST_TOOLS/python/bin:$PATH"
+}
+
+# use_debian PACKAGE: puts its programs on the PATH. It is only unpacked, since an installed server would start.
+use_debian() {
+    install_once "$1" any unpack_debian "$1"
+    export PATH="$MERIDIAN_TEST_TOOLS/$1/usr/bin:$PATH"
+}
+
+# use_npm PACKAGE@VERSION: lets Node.js find this package.
+use_npm() {
+    install_once npm "$1" install_npm "$1"
+    export NODE_PATH="$MERIDIAN_TEST_TOOLS/npm/node_modules"
+}
+
+# use_crate NAME VERSION: puts the programs of a crate on the PATH.
+use_crate() {
+    install_once "$1" "$2" install_crate "$1@$2"
+    export PATH="$MERIDIAN_TEST_TOOLS/$1/bin:$PATH"
+}
+
+# use_system PACKAGE...: installs Debian packages that only work from their usual places. Needs root.
+use_system() {
+    local installed
+    installed=$(dpkg-query --show --showformat='${db:Status-Status}\n' "$@" 2>/dev/null | grep -cx installed || true)
+    [ "$installed" = "$#" ] || three_tries "$*" install_system "$@"
+}
+
+# install_once NAME VERSION INSTALLER ARGUMENT...: the installer gets an empty folder before its arguments.
+install_once() {
+    local folder=$MERIDIAN_TEST_TOOLS/$1
+    [ "$(cat "$folder/.version" 2>/dev/null)" != "$2" ] || return 0
+    rm -rf "$folder"
+    mkdir -p "$folder"
+    three_tries "$1" "$3" "$folder" "${@:4}"
+    echo "$2" >"$folder/.version"
+}
+
+# three_tries NAME COMMAND...: a package index may fail for a moment.
+three_tries() {
+    local pause
+    for pause in 0 5 15; do
+        sleep "$pause"
+        "${@:2}" && return
+    done
+    printf 'FAILED: %s could not be installed in three tries\n' "$1" >&2
+    exit 1
+}
+
+install_python() {
+    local folder=$1
+    shift
+    python3 -m venv "$folder" &&
+        timeout 240 "$folder/bin/pip" install --quiet --disable-pip-version-check --no-input --no-compile \
+            "${@/#/--requirement=}"
+}
+
+# The package lists of the system may be old or missing, and only root can update them. So this keeps its own.
+unpack_debian() (
+    lists=$MERIDIAN_TEST_TOOLS/apt-lists
+    apt=(timeout 120 apt-get -qq -o "Dir::State::Lists=$lists" -o "Dir::Cache=$lists")
+    mkdir -p "$lists/partial" && cd "$1" &&
+        { "${apt[@]}" download "$2" 2>/dev/null || { "${apt[@]}" update && "${apt[@]}" download "$2"; }; } &&
+        dpkg -x "$2"_*.deb .
+)
+
+install_npm() {
+    timeout 120 npm install --prefix "$1" --loglevel=error --no-package-lock --no-audit --no-fund "$2"
+}
+
+install_crate() {
+    cargo install --quiet --locked --debug --root "$1" "$2"
+}
+
+install_system() {
+    timeout 120 apt-get update -qq &&
+        DEBIAN_FRONTEND=noninteractive timeout 300 apt-get install -y -qq --no-install-recommends "$@" >/dev/null
+}

@@ -1,0 +1,51 @@
+//! Determinism is the first thing that CI proves: if two runs of a seed differ, no other result counts.
+
+use crate::{jobs, must_hold};
+
+/// A fresh process for each run: task ids are process-wide.
+#[test]
+fn a_seed_repeats() {
+    must_hold(&["verify", "--seeds", "2..3", "--seconds", "10"]);
+}
+
+#[test]
+#[ignore = "long: .ci/full seeds"]
+fn more_seeds_repeat() {
+    must_hold(&["verify", "--seeds", "1..4", "--seconds", "15"]);
+}
+
+/// Acknowledged rows survive all faults that the seeds draw.
+#[test]
+fn fixed_seeds_hold() {
+    must_hold(&["sweep", "--seeds", "3..6", "--seconds", "10", "--jobs", &jobs()]);
+}
+
+/// Each value of `MERIDIAN_TEST_SEED` has seeds of its own. `.ci/full` takes it from the commit.
+#[test]
+#[ignore = "long: .ci/full seeds"]
+fn fresh_seeds_hold() {
+    let seed: u32 = std::env::var("MERIDIAN_TEST_SEED").map_or(1, |text| text.parse().expect("a seed of 32 bits"));
+    let first = u64::from(seed) * 100;
+    must_hold(&["sweep", "--seeds", &format!("{first}..{}", first + 24), "--seconds", "15", "--jobs", &jobs()]);
+}
+
+/// Faults that are planted in the product must be found. Otherwise a run without findings would prove nothing.
+#[test]
+#[ignore = "long: .ci/full mutants"]
+fn planted_faults_are_found() {
+    must_hold(&["mutants", "skip-sync", "lose-flush-tail", "forget-too-early", "--seconds", "15"]);
+}
+
+/// Runs all seeds that once failed.
+#[test]
+#[ignore = "long: .ci/full seeds"]
+fn kept_seeds_hold() {
+    let kept = include_str!("../../seeds.txt").lines().filter(|line| !line.starts_with('#'));
+    for line in kept {
+        let mut words = line.split_whitespace();
+        let (Some(seed), Some(seconds)) = (words.next(), words.next()) else {
+            panic!("{line:?}: a seed, its seconds, what it found")
+        };
+        must_hold(&["run", "--seed", seed, "--seconds", seconds]);
+    }
+}
