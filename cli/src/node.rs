@@ -88,7 +88,7 @@ Example, on each of three machines, then once on any of them:
             key: "memory_bytes",
             shape: Shape::One("SIZE"),
             default: Some("1GiB"),
-            help: "Memory of points that are in no file yet; beyond it writes have to wait",
+            help: "Memory of points that are in no file yet; near it, writes are refused",
         },
         Setting {
             key: "log_bytes",

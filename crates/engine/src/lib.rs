@@ -9,17 +9,16 @@
 //! Writes go through the modules in this order:
 //!
 //! - `write` checks a frame and applies it.
-//! - `database` knows the measurements and their columns, and `postings` finds series by their tags.
-//! - `series_list` has all series by number, and `key_pages` their keys.
+//! - `database` knows the measurements and their columns. The `index` has all series by number, and finds them by tag.
 //! - `rows` lays out the rows of a frame. In the `memtable` they go to a `row_buffer`, or to the `tail` of a `series`.
 //! - `chunk` sorts the rows of a full tail into columns, and a `sealed_chunk` never changes again.
-//! - `frozen` is the memtable at the moment of a flush. `small_series` packs its series with only a few rows.
+//! - `memtable::frozen` is the memtable at the moment of a flush. `small_series` packs its series with only a few rows.
 //! - `flush` writes the frozen memtable to `block` files, and `compact` merges these. Both form new chunks with
 //!   `rechunk`.
 //!
 //! Queries go the other way:
 //!
-//! - `view` takes the series that a query reads, and `parts` splits the time of long ones.
+//! - `read::view` takes the series that a query reads, and `parts` splits the time of long ones.
 //! - `read` finds the chunks of a series. `pushdown` applies `conditions` and aggregates to single chunks.
 //! - `merge` merges all chunks of a series into one sequence of rows.
 //!
