@@ -192,6 +192,7 @@ impl NodeService {
             version: env!("CARGO_PKG_VERSION").into(),
             newest: self.newest.number(),
             waits_for,
+            disk: None,
             cluster_version: node.as_ref().map_or(0, |node| node.catalogue().cluster_version().number()),
             formation: node.and_then(|node| formation(&node.catalogue())),
         }

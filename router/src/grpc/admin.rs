@@ -260,11 +260,12 @@ async fn node_state(
         departure: map.departure(id).into(),
     };
     match status {
-        Ok(v1::NodeStatusReply { at, groups, round_trips, version, newest, cluster_version, .. }) => {
+        Ok(v1::NodeStatusReply { at, groups, round_trips, version, newest, cluster_version, disk, .. }) => {
             let v1::Node { zone, provider, .. } = at.unwrap_or_default();
             let node = v1::Node { zone, provider, ..node };
             let (node, error) = (Some(node), String::new());
-            (v1::NodeState { node, reachable: true, error, groups, round_trips, version, newest }, cluster_version)
+            let state = v1::NodeState { node, reachable: true, error, groups, round_trips, version, newest, disk };
+            (state, cluster_version)
         }
         Err(failure) => {
             let error = format!("{}: {}", failure.code, failure.message);
