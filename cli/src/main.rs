@@ -5,6 +5,7 @@
 
 mod cluster;
 mod completion;
+mod confirm;
 mod db;
 mod delete;
 mod dev;

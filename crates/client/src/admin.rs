@@ -5,8 +5,8 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meridian_env::{Context, NodeChannel, deadline};
-use meridian_proto::v1;
 use meridian_proto::v1::admin_client::AdminClient;
+use meridian_proto::{failure_of, v1};
 use meridian_types::{Code, DatabaseId, Failure, FieldType, GroupId, NodeId, ReplicaId, ShardId};
 use tonic::{Response, Status};
 
@@ -202,6 +202,16 @@ impl Cluster {
         self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
     }
 
+    /// Removes a placement that has no databases, and its shards. Returns once this process knows.
+    pub async fn drop_placement(&self, context: &Context, name: &str) -> Result<(), Failure> {
+        let call = |mut client: AdminClient<NodeChannel>| {
+            let request = v1::DropPlacementRequest { name: name.to_owned() };
+            async move { client.drop_placement(request).await }.boxed()
+        };
+        let reply = self.meta(context, AttemptLimit::UntilDeadline, call).await?;
+        self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
+    }
+
     /// Returns all placements.
     pub async fn placements(&self, context: &Context) -> Result<Vec<v1::Placement>, Failure> {
         let request = v1::ListPlacementsRequest {};
@@ -257,7 +267,12 @@ impl Cluster {
         let call = client.node_status(v1::NodeStatusRequest {});
         let late = |_| Failure::new(Code::Unreachable, format!("{node} did not answer in time"));
         let reply = deadline(&*self.inner.env.clock, context.deadline, call).await.map_err(late)?;
-        let reply = reply.map(Response::into_inner).map_err(|status| FailedAttempt::status(&status, false).failure)?;
+        let reply = reply.map(Response::into_inner).map_err(|status| failure_of(&status, false))?;
+        if !reply.cluster.is_empty() && !map.cluster.is_empty() && reply.cluster != map.cluster {
+            // Nodes of earlier releases answer callers of any cluster.
+            let text = format!("the node at {} belongs to cluster {}", known.data_address, reply.cluster);
+            return Err(Failure::new(Code::WrongCluster, text));
+        }
         if reply.node != 0 && reply.node != node.0 {
             // A new node may have the address of a lost one.
             let text = format!("at {} is another node, not {node}", known.data_address);

@@ -79,6 +79,7 @@ impl Catalogue {
             Command::PreferLeaders(leaders) => Ok(self.prefer_leaders(leaders)),
             Command::ForgetNode { node } => self.forget_node(*node),
             Command::ApplyPlacement { name, shards, rules } => self.apply_placement(name, *shards, rules),
+            Command::DropPlacement { name } => self.drop_placement(name),
         }
     }
 

@@ -13,7 +13,7 @@ use crate::drains::Drain;
 use crate::fields::{FieldRecord, FieldTypes, Fields};
 use crate::moves::Moves;
 use crate::place::voters;
-use crate::placement::{PLACEMENT_CATALOGUE, PlacementEpoch, Rules};
+use crate::placement::{DroppedShards, PLACEMENT_CATALOGUE, PlacementEpoch, Rules};
 use crate::sections::Section;
 use crate::sites::Sites;
 
@@ -156,6 +156,7 @@ pub struct Catalogue {
     pub(crate) rules: BTreeMap<String, Rules>,
     /// Epochs of all placements but the default one.
     pub(crate) placement_epochs: BTreeMap<EpochId, PlacementEpoch>,
+    pub(crate) dropped_shards: DroppedShards,
     /// Sections that the store does not have yet. Not part of the replicated state.
     pub(crate) changed: BTreeSet<Section>,
 }
@@ -188,6 +189,7 @@ impl Default for Catalogue {
             forgotten: BTreeMap::new(),
             rules: BTreeMap::new(),
             placement_epochs: BTreeMap::new(),
+            dropped_shards: DroppedShards::default(),
             changed: Section::FIXED.into(),
         }
     }

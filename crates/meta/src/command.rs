@@ -238,6 +238,11 @@ pub enum Command {
     },
     /// Makes these replicas the preferred leaders of their shards. Idempotent.
     PreferLeaders(Vec<(ShardId, ReplicaId)>),
+    /// Removes a placement without databases, and its shards. Their ids are never used again.
+    DropPlacement {
+        /// Name of the placement.
+        name: String,
+    },
 }
 
 impl Command {
@@ -266,6 +271,7 @@ impl Command {
             | Self::ApplyPlacement { .. }
             | Self::CreatePlacedDatabase { .. }
             | Self::PreferLeaders(_) => ClusterVersion::V0_2,
+            Self::DropPlacement { .. } => ClusterVersion::V0_3,
         }
     }
 

@@ -261,6 +261,13 @@ impl Catalogue {
         }
     }
 
+    /// Forgets the moves of dropped shards.
+    pub(crate) fn forget_moves_of(&mut self, shards: &BTreeSet<ShardId>) {
+        self.moves.running.retain(|shard, _| !shards.contains(shard));
+        self.moves.ended.retain(|ended| !shards.contains(&ended.shard));
+        self.changed.insert(Section::Moves);
+    }
+
     /// Gives a moving replica whose files are lost a new id. Returns false if no move has it.
     pub(crate) fn replace_moving(&mut self, shard: ShardId, replica: ReplicaId, id: ReplicaId) -> bool {
         let Some(moving) = self.moves.running.get_mut(&shard) else { return false };

@@ -1,12 +1,15 @@
 //! Placements: rules for where the copies of shards are, and the shards that go by them. Each database has the
 //! placement in which it was made.
 
+mod removal; // dropping a placement
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_types::limits::{PLACEMENTS_MAX, SHARDS_MAX, VOTERS_MAX};
 use meridian_types::{Epoch, EpochId, NodeId, ReplicaId, ShardId, TimeRange, database_name_is_valid};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::removal::DroppedShards;
 use crate::catalogue::{Catalogue, Placement, Replica, Shard};
 use crate::place::{Load, place};
 use crate::reply::{Refused, Reply};
@@ -285,21 +288,21 @@ impl Catalogue {
             let why = format!("the cluster has {PLACEMENTS_MAX} placements, the limit: change one of them");
             return Err(Refused::Placement { name: name.to_owned(), why });
         }
-        let last = self.shards.keys().next_back().map_or(0, |shard| shard.0);
-        let all = last.saturating_add(count);
-        if count == 0 || all > SHARDS_MAX {
+        let last = self.last_shard().0;
+        let all = (self.shards.len() as u32).saturating_add(count);
+        if count == 0 || all > SHARDS_MAX || last.checked_add(count).is_none() {
             return Err(Refused::ShardCount(all));
         }
         let mut load = Load::empty(&sites, self.nodes.keys().copied().filter(|id| self.departure(*id).is_none()));
         self.shards.values().flat_map(|shard| &shard.replicas).for_each(|replica| load.add(&sites, replica.node));
         let seats = place(&mut load, &sites, &demand, count).expect("it was checked that the nodes are there");
         let (first, replica) = (ShardId(last + 1), self.next_replica());
-        let ids: Vec<ShardId> = (first.0..=all).map(ShardId).collect();
+        let ids: Vec<ShardId> = (first.0..=last + count).map(ShardId).collect();
         for (id, seats) in ids.iter().zip(seats) {
             let shard = self.seat_shard(*id, &seats);
             self.shards.insert(*id, shard);
         }
-        let id = EpochId(self.epochs.keys().next_back().map_or(0, |epoch| epoch.0 + 1));
+        let id = self.next_epoch();
         self.epochs.insert(id, Epoch { id, range: TimeRange::ALL, table: slot_table(&ids) });
         let copies = demand.copies as u8;
         self.placement_epochs.insert(id, PlacementEpoch { placement: name.to_owned(), first, replica, copies });
@@ -405,6 +408,7 @@ impl Catalogue {
             () if !self.placement_epochs.iter().all(is_known) => Some("shards of an unknown placement"),
             () if !self.rules.keys().all(has_place) => Some("rules of an unknown placement"),
             () if !self.rules.values().all(|rules| rules.mistake().is_none()) => Some("a placement has wrong rules"),
+            () if self.dropped_shards().keys().any(|id| self.shards.contains_key(id)) => Some("a dropped shard lives"),
             () => None,
         }
     }

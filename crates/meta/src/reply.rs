@@ -104,7 +104,7 @@ impl FieldOverLimit {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum Refused {
     /// The cluster is not initialised yet.
-    #[error("the cluster is not begun yet: run `meridian cluster init`")]
+    #[error("the cluster is not initialized yet: run `meridian cluster init`")]
     NotInitialised,
     /// The shards are not placed yet, because some nodes have not joined.
     #[error(
@@ -117,9 +117,7 @@ pub enum Refused {
         wanted: u32,
     },
     /// The cluster was initialised before, with other settings.
-    #[error(
-        "cluster {0} is begun already: `meridian cluster init` is sent once, to one node; the others join by themselves"
-    )]
+    #[error("cluster {0} is already initialized: further nodes only need --join")]
     AlreadyInitialised(ClusterId),
     /// A number of nodes outside its limits.
     #[error("{0} nodes: a cluster begins with 1 to {FIRST_NODES_MAX}, and others can join until it has {NODES_MAX}")]
@@ -131,7 +129,7 @@ pub enum Refused {
     )]
     ShardCount(u32),
     /// More replicas than nodes, or none.
-    #[error("{replication} copies of each shard need as many nodes, and at least 1 of both: there are {nodes} nodes")]
+    #[error("{replication} replicas of each shard need as many nodes, and at least 1 of both: there are {nodes} nodes")]
     Replication {
         /// Number of replicas asked for.
         replication: u8,
@@ -144,11 +142,8 @@ pub enum Refused {
     /// A directory that is not the registered one. It asks to be a new node at the address of an existing node, or to
     /// be that node.
     #[error(
-        "{node} of this cluster is registered at {address}, and this directory is not the one that it joined with: a \
-         node that lost its disk has forgotten its votes and what it acknowledged, and must not come back under its \
-         old name. Give it the very same disk, never a copy or a backup; or, if that is lost for good, run `meridian \
-         cluster replace {node}`, and this one takes its place; or, for a further node, choose another address; or, if \
-         {node} has moved, start it first, so that it registers its new address"
+        "{node} of this cluster is registered at {address} with another data directory: start it with its original \
+         disk, or run `meridian cluster replace {node}` if that is lost"
     )]
     AnotherDirectory {
         /// The node that is registered.
@@ -225,7 +220,7 @@ pub enum Refused {
     #[error("there is no shard {0}")]
     NoShard(ShardId),
     /// The only replica of a shard: no other one could give it back its data.
-    #[error("{replica} is the only copy of {shard}: what it has lost is nowhere else. Restore its files")]
+    #[error("{replica} is the only replica of {shard}: what it has lost is nowhere else. Restore its files")]
     LastReplica {
         /// The shard.
         shard: ShardId,
@@ -257,7 +252,7 @@ pub enum Refused {
     #[error("{0} has just been made and is not in service yet: try again in a moment")]
     Unformed(ShardId),
     /// A node without a replica of the shard.
-    #[error("{node} has no copy of {shard}: see `meridian shard list`")]
+    #[error("{node} has no replica of {shard}: see `meridian shard list`")]
     NoReplica {
         /// The shard.
         shard: ShardId,
@@ -265,7 +260,7 @@ pub enum Refused {
         node: NodeId,
     },
     /// A node that has a replica of the shard already.
-    #[error("{node} has a copy of {shard} already: name another node")]
+    #[error("{node} has a replica of {shard} already: name another node")]
     HasReplica {
         /// The shard.
         shard: ShardId,
@@ -273,7 +268,7 @@ pub enum Refused {
         node: NodeId,
     },
     /// A shard of which another replica moves.
-    #[error("a copy of {shard} is on its way already, by {by}: wait for it, or cancel it")]
+    #[error("a replica of {shard} is on its way already, by {by}: wait for it, or cancel it")]
     Moves {
         /// The shard.
         shard: ShardId,
@@ -292,7 +287,7 @@ pub enum Refused {
         phase: MovePhase,
     },
     /// A node that leaves the cluster, and gets nothing any more.
-    #[error("{0} leaves the cluster: name another node")]
+    #[error("{0} is being decommissioned: name another node")]
     Leaves(NodeId),
     /// All nodes would leave.
     #[error("no node would be left: start another one first")]

@@ -36,6 +36,7 @@ pub(crate) enum Section {
     Forgotten,
     Rules,
     PlacementEpochs,
+    DroppedShards,
     Field(u64),
 }
 
@@ -53,7 +54,7 @@ impl Section {
     ];
 
     /// Sections that are missing while they are empty. The first version does not know them.
-    const LATER: [Self; 9] = [
+    const LATER: [Self; 10] = [
         Self::KeptFrom,
         Self::Versions,
         Self::Locations,
@@ -63,6 +64,7 @@ impl Section {
         Self::Forgotten,
         Self::Rules,
         Self::PlacementEpochs,
+        Self::DroppedShards,
     ];
 
     /// Returns the key of the section. Stored: never rename.
@@ -85,6 +87,7 @@ impl Section {
             Self::Forgotten => b"forgotten".to_vec(),
             Self::Rules => b"rules".to_vec(),
             Self::PlacementEpochs => b"placement-epochs".to_vec(),
+            Self::DroppedShards => b"dropped-shards".to_vec(),
             Self::Field(seq) => format!("field/{seq:016x}").into_bytes(),
         }
     }
@@ -142,6 +145,7 @@ impl Catalogue {
             forgotten: take_later(&mut rest, Section::Forgotten)?,
             rules: take_later(&mut rest, Section::Rules)?,
             placement_epochs: take_later(&mut rest, Section::PlacementEpochs)?,
+            dropped_shards: take_later(&mut rest, Section::DroppedShards)?,
             changed: BTreeSet::new(),
         };
         let mut records = Vec::new();
@@ -186,6 +190,8 @@ impl Catalogue {
             Section::Rules => codec::encode(&self.rules),
             Section::PlacementEpochs if self.placement_epochs.is_empty() => return None,
             Section::PlacementEpochs => codec::encode(&self.placement_epochs),
+            Section::DroppedShards if self.dropped_shards().is_empty() => return None,
+            Section::DroppedShards => codec::encode(&self.dropped_shards),
             Section::Field(seq) => codec::encode(self.fields.get(seq)?),
         })
     }

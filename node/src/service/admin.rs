@@ -125,6 +125,9 @@ fn alter(request: v1::AlterDatabaseRequest, now: Timestamp) -> Result<Command, F
 
 fn drain(request: v1::DrainNodeRequest, now: Timestamp) -> Result<Command, Failure> {
     let (node, span) = (NodeId(request.node), span("the time of a drain", request.span)?);
+    if span.nanos() > 0 && request.begun > 0 {
+        return Err(Failure::new(Code::BadRequest, "`begun` names a drain to end: send it with a `span` of 0"));
+    }
     Ok(match span.nanos() {
         0 => Command::Undrain { node, begun: Some(request.begun).filter(|begun| *begun > 0) },
         nanos => Command::Drain { node, until: now.saturating_add(nanos) },
@@ -152,7 +155,7 @@ impl Admin for NodeService {
         &self,
         _request: Request<v1::ClusterStatusRequest>,
     ) -> Result<Response<v1::ClusterStatusReply>, Status> {
-        let message = "a node knows its own groups only: ask a router, or this node for NodeStatus";
+        let message = "this is a storage node: only a router has the status of the cluster";
         Err(status((Failure::new(Code::NoSuchPath, message), None)))
     }
 
@@ -319,11 +322,7 @@ impl Admin for NodeService {
         &self,
         request: Request<v1::RemoveNodesRequest>,
     ) -> Result<Response<v1::RemoveNodesReply>, Status> {
-        let (node, request) = (self.node()?, request.into_inner());
-        let command = departures::command(&request.nodes, request.how(), node.env.clock.wall());
-        let command = command.map_err(|failure| status((failure, None)))?;
-        node.command(&command, deadline_in(&node.env, 0)).await.map_err(status)?;
-        Ok(Response::new(v1::RemoveNodesReply { version: node.version() }))
+        departures::remove(&self.node()?, request.get_ref()).await.map(Response::new).map_err(status)
     }
 
     async fn plan_moves(&self, request: Request<v1::PlanMovesRequest>) -> Result<Response<v1::PlanMovesReply>, Status> {
@@ -349,11 +348,14 @@ impl Admin for NodeService {
         &self,
         request: Request<v1::ApplyPlacementRequest>,
     ) -> Result<Response<v1::ApplyPlacementReply>, Status> {
-        let node = self.node()?;
-        let command = placements::command(request.into_inner().placement.unwrap_or_default());
-        let command = command.map_err(|failure| status((failure, None)))?;
-        node.command(&command, deadline_in(&node.env, 0)).await.map_err(status)?;
-        Ok(Response::new(v1::ApplyPlacementReply { version: node.version() }))
+        placements::apply(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
+    }
+
+    async fn drop_placement(
+        &self,
+        request: Request<v1::DropPlacementRequest>,
+    ) -> Result<Response<v1::DropPlacementReply>, Status> {
+        placements::remove(&self.node()?, request.into_inner().name).await.map(Response::new).map_err(status)
     }
 
     async fn list_placements(
@@ -419,7 +421,7 @@ impl Node {
     }
 
     /// Returns once this node's catalogue contains every change that was acknowledged before the call.
-    async fn read_meta(&self, at: Instant) -> Result<(), FailureWithLeader> {
+    pub(super) async fn read_meta(&self, at: Instant) -> Result<(), FailureWithLeader> {
         self.meta.read_index(at).await.map(drop).map_err(|error| match error {
             ReadError::Moved(leader) => not_leader(&GroupId::META, leader),
             ReadError::Unconfirmed(why) => (Failure::new(Code::NoLeader, format!("g0: {why}")), None),

@@ -7,10 +7,21 @@ use meridian_proto::v1;
 use meridian_types::limits::NODES_MAX;
 use meridian_types::{Code, Failure, NodeId, ShardId, Timestamp};
 
-use super::placements;
+use super::{FailureWithLeader, deadline_in, placements};
+use crate::node::Node;
+
+/// Serves `RemoveNodes`.
+pub(super) async fn remove(
+    node: &Node,
+    request: &v1::RemoveNodesRequest,
+) -> Result<v1::RemoveNodesReply, FailureWithLeader> {
+    let command = command(&request.nodes, request.how(), node.env.clock.wall()).map_err(|failure| (failure, None))?;
+    node.command(&command, deadline_in(&node.env, 0)).await?;
+    Ok(v1::RemoveNodesReply { version: node.catalogue().version() })
+}
 
 /// Returns the command that has nodes leave, or lets them stay.
-pub(super) fn command(nodes: &[u32], how: v1::Departure, now: Timestamp) -> Result<Command, Failure> {
+fn command(nodes: &[u32], how: v1::Departure, now: Timestamp) -> Result<Command, Failure> {
     if nodes.len() > NODES_MAX as usize {
         let message = format!("{} nodes are named, and a cluster has {NODES_MAX} at most", nodes.len());
         return Err(Failure::new(Code::OverLimit, message));

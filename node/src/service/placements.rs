@@ -7,15 +7,34 @@ use meridian_proto::v1;
 use meridian_types::limits::{NODES_MAX, VOTERS_MAX};
 use meridian_types::{Code, DATABASE_NAMES, Failure, database_name_is_valid};
 
+use super::{FailureWithLeader, deadline_in};
 use crate::join::address::check_region;
+use crate::node::Node;
+
+/// Length above which a name is not quoted in a message.
+const QUOTED_BYTES_MAX: usize = 64;
+
+/// Serves `ApplyPlacement`.
+pub(super) async fn apply(
+    node: &Node,
+    request: v1::ApplyPlacementRequest,
+) -> Result<v1::ApplyPlacementReply, FailureWithLeader> {
+    let command = command(request.placement.unwrap_or_default()).map_err(|failure| (failure, None))?;
+    node.command(&command, deadline_in(&node.env, 0)).await?;
+    Ok(v1::ApplyPlacementReply { version: node.catalogue().version() })
+}
+
+/// Serves `DropPlacement`.
+pub(super) async fn remove(node: &Node, name: String) -> Result<v1::DropPlacementReply, FailureWithLeader> {
+    check_name(&name).map_err(|failure| (failure, None))?;
+    node.command(&Command::DropPlacement { name }, deadline_in(&node.env, 0)).await?;
+    Ok(v1::DropPlacementReply { version: node.catalogue().version() })
+}
 
 /// Returns the command that makes a placement, or changes its rules.
 pub(super) fn command(placement: v1::Placement) -> Result<Command, Failure> {
     let bad = |message: String| Failure::new(Code::BadRequest, message);
-    // What is too long is refused before it reaches the log, where every node would keep it.
-    if !database_name_is_valid(&placement.name) {
-        return Err(bad(format!("the name of a placement has {} bytes: use {DATABASE_NAMES}", placement.name.len())));
-    }
+    check_name(&placement.name)?;
     if placement.voters.len().max(placement.lead.len()) > NODES_MAX as usize {
         return Err(bad(format!("a placement of more than {NODES_MAX} regions: no cluster has as many nodes")));
     }
@@ -41,6 +60,20 @@ pub(super) fn command(placement: v1::Placement) -> Result<Command, Failure> {
     };
     let shards = Some(placement.shards).filter(|shards| *shards > 0);
     Ok(Command::ApplyPlacement { name: placement.name, shards, rules })
+}
+
+/// Refuses an invalid name before it reaches the log, where every node would keep it.
+fn check_name(name: &str) -> Result<(), Failure> {
+    if database_name_is_valid(name) {
+        return Ok(());
+    }
+    let cause = match name.chars().find(|c| !database_name_is_valid(&format!("a{c}"))) {
+        _ if name.len() > QUOTED_BYTES_MAX => format!("has {} bytes", name.len()),
+        Some(' ') => format!("{name:?} contains a blank"),
+        Some(other) => format!("{name:?} contains {other:?}"),
+        None => name.chars().next().map_or("is empty".to_owned(), |first| format!("{name:?} starts with {first:?}")),
+    };
+    Err(Failure::new(Code::BadRequest, format!("the placement name {cause}: use {DATABASE_NAMES}")))
 }
 
 /// Returns all placements. That of the catalogue is only there if it has rules.

@@ -1,7 +1,7 @@
 //! State of this node's replicas, as `NodeStatus` reports it.
 
 use meridian_proto::v1;
-use meridian_raft::{Group, GroupStatus};
+use meridian_raft::{Group, GroupStatus, Members};
 use meridian_types::{ShardId, Stamp};
 
 use crate::damage::Damage;
@@ -18,7 +18,8 @@ impl Node {
             (damaged, self.shards.read().clone())
         };
         let running = shards.iter().filter(|(shard, _)| damaged.iter().all(|state| state.group != shard.0));
-        let (meta, now) = (group_state(&self.meta.status()), Stamp(self.hybrid_time().nanos()));
+        let meta = group_state(&self.meta.status(), &self.meta.members());
+        let now = Stamp(self.hybrid_time().nanos());
         std::iter::once(meta).chain(running.map(|(_, group)| shard_state(group, now))).chain(damaged.clone()).collect()
     }
 
@@ -31,13 +32,14 @@ impl Node {
 
 fn shard_state(group: &Group<Shard>, now: Stamp) -> v1::GroupState {
     // The status is taken first. So the machine has applied at least the entries that the status reports.
-    let state = group_state(&group.status());
+    let state = group_state(&group.status(), &group.members());
     let machine = group.machine().read();
     let (stats, (index, hash)) = (machine.engine().stats(), machine.checksum().unwrap_or_default());
     v1::GroupState {
         series: stats.series,
         points: stats.points,
         file_bytes: stats.file_bytes,
+        unflushed_bytes: stats.row_bytes,
         points_per_second: machine.write_rate.per_second(now) as u64,
         checksum_index: index.0,
         checksum: hash,
@@ -51,7 +53,7 @@ fn damaged_state(shard: ShardId, damage: &Damage) -> v1::GroupState {
     v1::GroupState { group: shard.0, replica: damage.replica.0, role: "damaged".to_owned(), ..Default::default() }
 }
 
-fn group_state(status: &GroupStatus) -> v1::GroupState {
+fn group_state(status: &GroupStatus, known: &Members) -> v1::GroupState {
     let matched = |replica| status.replication.get(&replica).filter(|index| index.0 > 0).map(|index| index.0);
     let members = status.members.iter().map(|(replica, votes)| v1::GroupMember {
         replica: replica.0,
@@ -60,6 +62,7 @@ fn group_state(status: &GroupStatus) -> v1::GroupState {
     });
     v1::GroupState {
         members: members.collect(),
+        voters: known.voters.keys().map(|replica| replica.0).collect(),
         group: status.spec.group.0,
         incarnation: status.spec.incarnation.0,
         replica: status.spec.replica.0,

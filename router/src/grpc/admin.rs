@@ -3,21 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join, join_all};
-use meridian_client::{Database, Map, Node, Shard};
+use meridian_client::{Database, Map};
 use meridian_env::Context;
 use meridian_proto::{status_of, v1};
-use meridian_types::{Code, Failure, NodeId, ShardId, Timestamp};
+use meridian_types::{Code, Failure, ShardId, Timestamp};
 use tonic::{Request, Response, Status};
 
-use super::{context, context_until, transfer};
+use super::{context, context_until, status, transfer};
 use crate::state::RouterState;
 
 /// Longest wait for the status of one node. A node that is down must not delay the status of the others.
 pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Longest wait for the newest map before the status of the cluster.
-const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Longest time for raising the version of the cluster. Every node is asked first, and a silent one is waited for.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,7 +34,7 @@ fn respond<T>(result: Result<T, Failure>) -> Result<Response<T>, Status> {
 
 /// Refuses a call that only nodes serve.
 fn refuse_node_call<T>() -> Result<Response<T>, Status> {
-    let text = "a router does not serve this: ask a node, at its gRPC address";
+    let text = "this is a router: only a storage node serves this call, at its gRPC port (7172 by default)";
     Err(status_of(&Failure::new(Code::NoSuchPath, text)))
 }
 
@@ -48,24 +44,7 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::ClusterStatusRequest>,
     ) -> Result<Response<v1::ClusterStatusReply>, Status> {
-        let mut context = self.context(&request);
-        let known = self.0.map(&context).await.map_err(|failure| status_of(&failure))?;
-        // The node that this router watches may lag behind. Without the catalogue's group, what is known must do.
-        let soon = context.deadline.min(self.0.env.clock.now() + REFRESH_TIMEOUT);
-        let map = self.0.cluster.refresh(&Context { deadline: soon, ..context.clone() }).await.unwrap_or(known);
-        context.deadline = context.deadline.min(self.0.env.clock.now() + NODE_TIMEOUT);
-        let nodes = map.nodes.iter().map(|(id, node)| node_state(&self.0, &context, &map, *id, node));
-        // Without the catalogue's group, the status comes without the placements.
-        let (nodes, placements) = join(join_all(nodes), self.0.cluster.placements(&context)).await;
-        let (nodes, versions): (Vec<_>, Vec<_>) = nodes.into_iter().unzip();
-        respond(Ok(v1::ClusterStatusReply {
-            cluster_version: versions.into_iter().max().unwrap_or(0),
-            cluster: map.cluster.clone(),
-            map_version: map.version,
-            nodes,
-            shards: shards_to_proto(&map),
-            placements: placements.unwrap_or_default(),
-        }))
+        respond(status::cluster_status(&self.0, self.context(&request)).await)
     }
 
     async fn node_status(&self, _: Request<v1::NodeStatusRequest>) -> Result<Response<v1::NodeStatusReply>, Status> {
@@ -216,6 +195,14 @@ impl v1::admin_server::Admin for Admin {
         respond(applied.map(|()| v1::ApplyPlacementReply { version: self.0.cluster.map().version }))
     }
 
+    async fn drop_placement(
+        &self,
+        request: Request<v1::DropPlacementRequest>,
+    ) -> Result<Response<v1::DropPlacementReply>, Status> {
+        let dropped = self.0.cluster.drop_placement(&self.context(&request), &request.get_ref().name).await;
+        respond(dropped.map(|()| v1::DropPlacementReply { version: self.0.cluster.map().version }))
+    }
+
     async fn list_placements(
         &self,
         request: Request<v1::ListPlacementsRequest>,
@@ -236,57 +223,6 @@ impl v1::admin_server::Admin for Admin {
         let context = self.context(&request);
         respond(transfer::transfer_leader(&self.0, &context, request.into_inner()).await)
     }
-}
-
-/// Returns the state of a node of this map, and the version in which the cluster writes as far as this node knows. The
-/// version is 0 if the node does not answer.
-async fn node_state(
-    router: &RouterState,
-    context: &Context,
-    map: &Map,
-    id: NodeId,
-    node: &Node,
-) -> (v1::NodeState, u32) {
-    let status = router.cluster.node_status(context, id).await;
-    let node = v1::Node {
-        id: id.0,
-        region: node.region.clone(),
-        data_address: node.data_address.to_string(),
-        raft_address: node.raft_address.to_string(),
-        http_address: node.http_address.to_string(),
-        zone: String::new(),
-        provider: String::new(),
-        drained_until: map.drained_until(id).map_or(0, Timestamp::nanos),
-        departure: map.departure(id).into(),
-    };
-    match status {
-        Ok(v1::NodeStatusReply { at, groups, round_trips, version, newest, cluster_version, disk, .. }) => {
-            let v1::Node { zone, provider, .. } = at.unwrap_or_default();
-            let node = v1::Node { zone, provider, ..node };
-            let (node, error) = (Some(node), String::new());
-            let state = v1::NodeState { node, reachable: true, error, groups, round_trips, version, newest, disk };
-            (state, cluster_version)
-        }
-        Err(failure) => {
-            let error = format!("{}: {}", failure.code, failure.message);
-            (v1::NodeState { node: Some(node), reachable: false, error, ..Default::default() }, 0)
-        }
-    }
-}
-
-fn shards_to_proto(map: &Map) -> Vec<v1::Shard> {
-    let shard = |(id, shard): (&ShardId, &Shard)| {
-        let replicas = shard.replicas.iter().map(|(id, node)| v1::Replica { id: id.0, node: node.0 }).collect();
-        let preferred = shard.replicas.iter().find(|(_, node)| Some(**node) == shard.preferred);
-        v1::Shard {
-            id: id.0,
-            incarnation: shard.incarnation.0,
-            replicas,
-            preferred: preferred.map_or(0, |(id, _)| id.0),
-            placement: shard.placement.clone(),
-        }
-    };
-    map.shards.iter().map(shard).collect()
 }
 
 fn database_to_proto(database: &Database) -> v1::Database {

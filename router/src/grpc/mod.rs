@@ -4,6 +4,7 @@ mod admin; // calls of operators
 mod ask; // queries as text
 mod data; // writes, deletes and queries
 mod health; // health checks
+mod status; // status of the cluster
 mod transfer; // transfer of leadership
 
 use std::sync::Arc;

@@ -19,7 +19,16 @@ fn node_at(id: u32, region: &str, error: &str, groups: Vec<v1::GroupState>) -> v
     // Nodes of release 0.1 do not report their version.
     let (version, newest) = if id == 2 { (String::new(), 0) } else { ("0.2.0".to_owned(), 2) };
     let reachable = error.is_empty();
-    v1::NodeState { node: Some(node), reachable, error: error.into(), groups, round_trips, version, newest, disk: None }
+    v1::NodeState {
+        node: Some(node),
+        reachable,
+        error: error.into(),
+        groups,
+        round_trips,
+        version,
+        newest,
+        ..<_>::default()
+    }
 }
 
 fn state(group: u32, replica: u64, role: &str, term: u64, applied: u64) -> v1::GroupState {

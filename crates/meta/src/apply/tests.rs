@@ -182,8 +182,8 @@ fn a_cluster_is_begun_once() {
         (with(257, 1, 1), Code::OverLimit, "257 nodes"),
         (with(3, 0, 1), Code::OverLimit, "0 shards"),
         (with(3, 1_025, 1), Code::OverLimit, "1025 shards"),
-        (with(1, 1, 3), Code::BadRequest, "3 copies of each shard need as many nodes"),
-        (with(3, 1, 0), Code::BadRequest, "0 copies"),
+        (with(1, 1, 3), Code::BadRequest, "3 replicas of each shard need as many nodes"),
+        (with(3, 1, 0), Code::BadRequest, "0 replicas"),
     ] {
         let (found, message) = refused(catalogue.apply(&command));
         assert!(found == code && message.starts_with(says), "{found} {message}");
@@ -195,9 +195,7 @@ fn a_cluster_is_begun_once() {
     for other in [init(7, 3), init(8, 2)] {
         let (code, message) = refused(catalogue.apply(&other));
         assert_eq!(code, Code::ClusterExists);
-        assert!(message.ends_with(
-            "7 is begun already: `meridian cluster init` is sent once, to one node; the others join by themselves"
-        ));
+        assert!(message.ends_with("7 is already initialized: further nodes only need --join"));
     }
     assert_eq!(catalogue.version(), 1);
 }

@@ -41,6 +41,7 @@ fn commands_are_written_as_they_were() {
         (apply("x", &[("a", 1), ("b", 2)], &["b"], &[Apart::Provider]), "031301780001020161010162020101620101"),
         (create_in("p", "x"), "03140170017800000a00"),
         (Command::PreferLeaders(vec![(ShardId(1), ReplicaId(300))]), "03150101ac02"),
+        (Command::DropPlacement { name: "x".into() }, "03160178"),
     ] {
         let hex: String = command.encode().iter().map(|b| format!("{b:02x}")).collect();
         assert_eq!(hex, bytes, "{command:?}");
@@ -93,6 +94,7 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
         2 => (0_u32..6).prop_map(forget),
         1 => (1_u32..4, 1_u64..9).prop_map(|(shard, id)| Command::PreferLeaders(vec![(ShardId(shard), ReplicaId(id))])),
         2 => ("[pq]", any_rules()).prop_map(|(name, rules)| Command::ApplyPlacement { name, shards: None, rules }),
+        1 => "[pq]".prop_map(|name| Command::DropPlacement { name }),
         2 => ("[pq]", "[ab]").prop_map(|(placement, name)| create_in(&placement, &name)),
         1 => (1_u32..4, 1_u64..9)
             .prop_map(|(shard, id)| Command::ReplaceReplica { shard: ShardId(shard), replica: ReplicaId(id) }),

@@ -32,7 +32,7 @@ fn a_node_leaves_once_it_holds_nothing() {
     assert!(says(catalogue.apply(&forget(2))).contains("still a part"));
     assert!(says(catalogue.apply(&forget(4))).contains("still a part"), "nobody asked it to leave");
     moved(&mut catalogue, 1, 2, 4);
-    assert!(says(catalogue.apply(&move_(1, 1, 2))).contains("n2 leaves the cluster"));
+    assert!(says(catalogue.apply(&move_(1, 1, 2))).contains("n2 is being decommissioned"));
     moved(&mut catalogue, 2, 2, 4);
     for _ in 0..2 {
         assert_eq!(catalogue.apply(&forget(2)), Reply::Leaving);
@@ -79,7 +79,7 @@ fn the_last_copy_of_a_shard_is_not_given_up() {
     let mut catalogue = formed(1);
     assert_eq!(catalogue.apply(&joins(4, 4)), Reply::Joined(NodeId(4)));
     assert_eq!(catalogue.apply(&remove(&[1, 2], Some(Departure::IsLost))), Reply::Leaving);
-    assert!(says(catalogue.apply(&remove(&[3], Some(Departure::IsLost)))).contains("is the only copy of s1"));
+    assert!(says(catalogue.apply(&remove(&[3], Some(Departure::IsLost)))).contains("is the only replica of s1"));
 }
 
 #[test]

@@ -53,8 +53,8 @@ fn a_replica_moves_step_by_step() {
     assert!(shard.replicas.iter().any(|replica| replica.id == shard.preferred));
     assert!(catalogue.move_of(ShardId(1)).is_none());
     assert_eq!(catalogue.replica_on(shard, NodeId(1)), None);
-    assert!(says(catalogue.apply(&move_(1, 1, 4))).contains("n1 has no copy of s1"));
-    assert!(says(catalogue.apply(&move_(1, 2, 3))).contains("n3 has a copy of s1 already"));
+    assert!(says(catalogue.apply(&move_(1, 1, 4))).contains("n1 has no replica of s1"));
+    assert!(says(catalogue.apply(&move_(1, 2, 3))).contains("n3 has a replica of s1 already"));
     assert!(says(catalogue.apply(&step(9, MoveStep::Cancel))).contains("there is no move m9"));
 }
 
@@ -130,6 +130,6 @@ fn a_copy_is_made_and_another_given_up() {
         let from = from.map(NodeId);
         Command::MoveReplica { shard: ShardId(1), from, to: None, reason: MoveReason::Rules, now: at(0) }
     };
-    assert!(says(catalogue.apply(&command(Some(4)))).contains("the only copy of s1"));
+    assert!(says(catalogue.apply(&command(Some(4)))).contains("the only replica of s1"));
     assert!(says(catalogue.apply(&command(None))).contains("n0 has no copy"));
 }

@@ -1,0 +1,97 @@
+//! Collects the status of the cluster from its nodes. Passes on what they report, and judges nothing.
+
+use std::time::Duration;
+
+use futures::future::{join, join_all};
+use meridian_client::{Map, Node, Shard};
+use meridian_env::Context;
+use meridian_proto::v1;
+use meridian_types::{Code, Failure, NodeId, ShardId, Timestamp};
+
+use super::admin::NODE_TIMEOUT;
+use crate::state::RouterState;
+
+/// Longest wait for the newest map before the status of the cluster.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Serves `ClusterStatus`.
+pub(super) async fn cluster_status(router: &RouterState, context: Context) -> Result<v1::ClusterStatusReply, Failure> {
+    let known = router.map(&context).await?;
+    // The node that this router watches may lag behind. Without the catalogue's group, what is known must do.
+    let map = router.cluster.refresh(&within(router, &context, REFRESH_TIMEOUT)).await.unwrap_or(known);
+    let context = within(router, &context, NODE_TIMEOUT);
+    let nodes = map.nodes.iter().map(|(id, node)| node_state(router, &context, &map, *id, node));
+    // Without the catalogue's group, the status comes without the placements.
+    let (nodes, placements) = join(join_all(nodes), router.cluster.placements(&context)).await;
+    let (nodes, versions): (Vec<_>, Vec<_>) = nodes.into_iter().unzip();
+    Ok(v1::ClusterStatusReply {
+        cluster_version: versions.into_iter().max().unwrap_or(0),
+        cluster: map.cluster.clone(),
+        map_version: map.version,
+        nodes,
+        shards: shards_to_proto(&map),
+        placements: placements.unwrap_or_default(),
+    })
+}
+
+fn within(router: &RouterState, context: &Context, timeout: Duration) -> Context {
+    Context { deadline: context.deadline.min(router.env.clock.now() + timeout), ..context.clone() }
+}
+
+/// Returns the state of a node of this map, and the version in which the cluster writes as far as this node knows. The
+/// version is 0 if the node does not answer.
+async fn node_state(
+    router: &RouterState,
+    context: &Context,
+    map: &Map,
+    id: NodeId,
+    node: &Node,
+) -> (v1::NodeState, u32) {
+    let status = router.cluster.node_status(context, id).await;
+    let node = v1::Node {
+        id: id.0,
+        region: node.region.clone(),
+        data_address: node.data_address.to_string(),
+        raft_address: node.raft_address.to_string(),
+        http_address: node.http_address.to_string(),
+        zone: String::new(),
+        provider: String::new(),
+        drained_until: map.drained_until(id).map_or(0, Timestamp::nanos),
+        departure: map.departure(id).into(),
+    };
+    match status {
+        Ok(status) if status.node == 0 => {
+            let why = if status.waits_for.is_empty() { "it initializes a new cluster" } else { &status.waits_for };
+            let state = unreachable(node, &Failure::new(Code::NotReady, why));
+            (v1::NodeState { disk: status.disk, ..state }, 0)
+        }
+        Ok(v1::NodeStatusReply { at, groups, round_trips, version, newest, cluster_version, disk, .. }) => {
+            let v1::Node { zone, provider, .. } = at.unwrap_or_default();
+            let node = Some(v1::Node { zone, provider, ..node });
+            let state =
+                v1::NodeState { node, reachable: true, groups, round_trips, version, newest, disk, ..<_>::default() };
+            (state, cluster_version)
+        }
+        Err(failure) => (unreachable(node, &failure), 0),
+    }
+}
+
+fn unreachable(node: v1::Node, failure: &Failure) -> v1::NodeState {
+    let error = format!("{}: {}", failure.code, failure.message);
+    v1::NodeState { node: Some(node), error, error_code: failure.code as u32, ..Default::default() }
+}
+
+fn shards_to_proto(map: &Map) -> Vec<v1::Shard> {
+    let shard = |(id, shard): (&ShardId, &Shard)| {
+        let replicas = shard.replicas.iter().map(|(id, node)| v1::Replica { id: id.0, node: node.0 }).collect();
+        let preferred = shard.replicas.iter().find(|(_, node)| Some(**node) == shard.preferred);
+        v1::Shard {
+            id: id.0,
+            incarnation: shard.incarnation.0,
+            replicas,
+            preferred: preferred.map_or(0, |(id, _)| id.0),
+            placement: shard.placement.clone(),
+        }
+    };
+    map.shards.iter().map(shard).collect()
+}
