@@ -11,6 +11,7 @@ mod count;
 mod delete;
 mod distance;
 mod follow;
+pub mod health;
 mod map;
 mod names;
 mod nodes;
