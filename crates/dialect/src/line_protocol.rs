@@ -6,6 +6,7 @@
 //! Lines
 //! - A line ends at a newline outside of a string. One `\r` before it is dropped, and so are spaces and tabs at both
 //!   ends. Blank lines and lines that start with `#` are skipped, and so is a BOM at the very start of the body.
+//!   A comment with text behind a `\r` is refused, because that text was meant as further lines.
 //! - A line is valid UTF-8 of at most `LINE_BYTES_MAX`. An invalid line is reported once and affects no other line.
 //! - A string value may contain newlines; the number of such a line is that of its first one. A quote closes a string
 //!   across a newline only if `,`, a timestamp or the end of the line follows it. A string that is never closed is
@@ -240,10 +241,11 @@ impl<'b> Lines<'b> {
         while !self.rest.is_empty() {
             let number = self.number;
             if let Some(fast::FastLine { head, time, bytes }) = self.quick.line(self.text) {
+                let line = self.rest;
                 self.advance(bytes, 1);
                 let series = match series_of(head, heads) {
                     Ok(series) => series,
-                    Err(reason) => return Some(Err(BadLine { number, reason })),
+                    Err(reason) => return Some(Err(bad_line(number, &line[..bytes], reason))),
                 };
                 let (fields, shape) = self.quick.fields();
                 return Some(Ok(Line { number, series, time, fields: Cow::Borrowed(fields), shape }));
@@ -251,11 +253,20 @@ impl<'b> Lines<'b> {
             let (line, newlines, behind) = split::first_line(self.rest);
             self.advance(self.rest.len() - behind.len(), newlines);
             let text = split::without_blanks(line);
-            if !text.is_empty() && text[0] != b'#' {
-                return Some(self.careful(line.len(), text, heads).map_err(|reason| BadLine { number, reason }).map(
-                    |(series, tail)| Line { number, series, time: tail.time, fields: tail.fields().into(), shape: 0 },
-                ));
+            match text.first() {
+                // Otherwise a comment would swallow all lines behind it.
+                Some(b'#') if has_carriage_return(text) => {
+                    return Some(Err(BadLine { number, reason: LineError::CarriageReturn }));
+                }
+                None | Some(b'#') => continue,
+                Some(_) => {}
             }
+            return Some(match self.careful(line.len(), text, heads) {
+                Ok((series, tail)) => {
+                    Ok(Line { number, series, time: tail.time, fields: tail.fields().into(), shape: 0 })
+                }
+                Err(reason) => Err(bad_line(number, text, reason)),
+            });
         }
         None
     }
@@ -283,6 +294,27 @@ impl<'b> Lines<'b> {
         self.careful = full::Tail::parse(tail, self.precision)?;
         Ok((heads.learn(head, &measurement, key), &self.careful))
     }
+}
+
+/// Makes the error of a line. Where lines have run together, any other reason would mislead.
+#[cold]
+fn bad_line(number: usize, text: &[u8], reason: LineError) -> BadLine {
+    BadLine { number, reason: if has_carriage_return(text) { LineError::CarriageReturn } else { reason } }
+}
+
+/// True if a line has a carriage return outside of quotes, with text behind it.
+fn has_carriage_return(text: &[u8]) -> bool {
+    let mut is_quoted = false;
+    let mut bytes = text.trim_ascii_end().iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' if is_quoted => _ = bytes.next(),
+            b'"' => is_quoted = !is_quoted,
+            b'\r' if !is_quoted => return true,
+            _ => {}
+        }
+    }
+    false
 }
 
 /// Splits a line into its head and the rest. The line has `bytes` bytes; `text` is the line without blanks at both

@@ -100,6 +100,9 @@ pub enum LineError {
          which `curl -d` drops and `--data-binary` keeps"
     )]
     AfterTime(String),
+    /// Lines that end in a carriage return without a line feed, and so are read as one.
+    #[error("a carriage return (CR) alone does not end a line: convert the line ends to LF or CRLF")]
+    CarriageReturn,
 }
 
 impl LineError {

@@ -364,7 +364,7 @@ proptest! {
         let numbers = lines(body.as_bytes(), Precision::Hours).into_iter().map(number);
         let expected = body.split('\n').zip(1..).filter(|(line, _)| {
             let line = line.strip_suffix('\r').unwrap_or(line).trim_matches([' ', '\t']);
-            !line.is_empty() && !line.starts_with('#')
+            !line.is_empty() && (!line.starts_with('#') || line.trim_end().contains('\r'))
         });
         prop_assert_eq!(numbers.collect::<Vec<_>>(), expected.map(|(_, number)| number).collect::<Vec<_>>());
     }
