@@ -68,14 +68,16 @@ pub(crate) fn voters(
     };
     let order: Vec<NodeId> = in_order(false).into_iter().chain(in_order(true)).collect();
     let Some(demand) = demand else { return order.into_iter().take(count).collect() };
-    let (free, mut chosen) = (sites.all(&order), Vec::new());
-    for id in &order {
+    let live = &order[..there];
+    let free = sites.all(live);
+    let mut chosen = Vec::new();
+    for id in live {
         let (others, at) = (sites.all(&chosen), sites.at(*id));
         if demand.allows(&others, at) && demand.leaves_room(&others, at, &free) {
             chosen.push(*id);
         }
     }
-    // Votes where the rules do not want them are better than too few.
+    // Votes where the rules do not want them are better than too few, or than votes of lost nodes.
     let others = order.into_iter().filter(|id| !chosen.contains(id)).take(demand.copies - chosen.len());
     chosen.iter().copied().chain(others).collect()
 }

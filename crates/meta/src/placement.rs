@@ -106,9 +106,22 @@ pub struct Shortage {
 /// Part of the rules for which nodes are missing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 enum Lack {
-    Region { region: String, nodes: usize, wanted: u8 },
-    Nodes { nodes: usize, copies: usize },
+    Region {
+        region: String,
+        nodes: usize,
+        wanted: u8,
+    },
+    Nodes {
+        nodes: usize,
+        copies: usize,
+    },
     Apart(Vec<Apart>),
+    /// Too few zones or providers in the whole cluster. `found` is 0 if no node names one.
+    Parts {
+        part: Apart,
+        found: usize,
+        wanted: usize,
+    },
 }
 
 impl std::fmt::Display for Shortage {
@@ -144,13 +157,21 @@ impl std::fmt::Display for Shortage {
                 nodes(*there),
                 voters(*copies)
             ),
+            Lack::Parts { part, found, wanted } => {
+                let found =
+                    if *found == 0 { format!("no node has --{part}") } else { format!("the nodes have {found}") };
+                write!(
+                    f,
+                    "placement {placement} needs {wanted} {part}s, but {found}: start nodes with different --{part}"
+                )
+            }
             Lack::Apart(parts) => {
                 let parts: Vec<String> = parts.iter().map(ToString::to_string).collect();
                 write!(
                     f,
-                    "{who} voters of which no two share a {}, and the nodes of placement {placement} are not apart \
-                     enough: start others elsewhere, and tell with --zone and --provider where they are",
-                    parts.join(" or a ")
+                    "placement {placement} needs a different --{} for each replica, but too many nodes in its regions \
+                     share one: start nodes elsewhere",
+                    parts.join(" and --")
                 )
             }
         }?;
@@ -370,9 +391,23 @@ impl Catalogue {
         if nodes.len() < demand.copies {
             return Some(Lack::Nodes { nodes: nodes.len(), copies: demand.copies });
         }
+        if let Some(lack) = rules.apart.iter().find_map(|part| self.lack_of(*part, demand.copies, &nodes)) {
+            return Some(lack);
+        }
         let sites: Vec<Site> = nodes.into_iter().map(|(_, site)| site).collect();
         let is_lacking = demand.reach(&[], &sites) < demand.copies;
         is_lacking.then(|| Lack::Apart(rules.apart.iter().copied().collect()))
+    }
+
+    /// Returns the lack of zones or providers, if these nodes have fewer than `wanted`.
+    fn lack_of(&self, part: Apart, wanted: usize, nodes: &[(NodeId, Site)]) -> Option<Lack> {
+        let parts = nodes.iter().map(|(id, site)| match part {
+            Apart::Zone => (site.zone, &self.location(*id).zone),
+            Apart::Provider => (site.provider, &self.location(*id).provider),
+        });
+        let parts: BTreeMap<usize, &String> = parts.collect();
+        let found = if parts.values().all(|name| name.is_empty()) { 0 } else { parts.len() };
+        (parts.len() < wanted).then_some(Lack::Parts { part, found, wanted })
     }
 
     /// Refuses that nodes leave if fewer copies than before could be where the placements want them.

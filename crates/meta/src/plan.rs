@@ -18,7 +18,7 @@ pub use self::explain::{Verdict, explain};
 pub use self::leaders::spread_leaders;
 pub use self::weight::ShardUsage;
 use self::weight::Weights;
-use crate::catalogue::Catalogue;
+use crate::catalogue::{Catalogue, Shard};
 use crate::departures::Departure;
 use crate::moves::MoveReason;
 use crate::placement::PLACEMENT_DEFAULT;
@@ -38,6 +38,13 @@ pub struct Reports {
     pub silent: BTreeSet<NodeId>,
     /// Size and write rate of the shards that nodes have reported.
     pub usage: BTreeMap<ShardId, ShardUsage>,
+}
+
+impl Reports {
+    /// True if a quorum of the shard's replicas answers. Without one, its members cannot change.
+    pub fn has_quorum(&self, shard: &Shard) -> bool {
+        2 * shard.replicas.iter().filter(|replica| !self.absent.contains(&replica.node)).count() > shard.replicas.len()
+    }
 }
 
 /// A move that the cluster should make.
@@ -129,6 +136,8 @@ struct Planner<'a> {
     towards: BTreeMap<NodeId, usize>,
     /// Shards of which a copy moves. The others have to wait.
     moving: BTreeSet<ShardId>,
+    /// Shards without a quorum. Their moves cannot go on, and must not hold up others.
+    stalled: BTreeSet<ShardId>,
     plan: Plan,
 }
 
@@ -160,11 +169,14 @@ impl<'a> Planner<'a> {
             share: BTreeMap::new(),
             towards: BTreeMap::new(),
             moving: BTreeSet::new(),
+            stalled: BTreeSet::new(),
             plan: Plan::default(),
         };
         for shard in catalogue.shards().values() {
             let mut seats: Vec<NodeId> = shard.replicas.iter().map(|replica| replica.node).collect();
-            if let Some(moving) = catalogue.move_of(shard.id) {
+            if !reports.has_quorum(shard) {
+                planner.stalled.insert(shard.id);
+            } else if let Some(moving) = catalogue.move_of(shard.id) {
                 let (from, to) = (moving.from.map(|from| from.node), moving.to.map(|to| to.node));
                 exchange(&mut seats, from, to);
                 to.into_iter().for_each(|to| *planner.towards.entry(to).or_default() += 1);
@@ -218,6 +230,11 @@ impl<'a> Planner<'a> {
         }
         wrong.sort_unstable();
         for (_, shard, from, kept) in wrong {
+            if self.stalled.contains(&shard) {
+                let why = "it has no majority: start the nodes that `meridian cluster status` names".into();
+                self.plan.stuck.push(StuckMove { shard, from, why });
+                continue;
+            }
             let reason = match from {
                 Some(from) if self.catalogue.departure(from).is_some() => MoveReason::Leaves,
                 Some(from) if self.lost.contains(&from) => MoveReason::Silent,

@@ -99,7 +99,50 @@ fn rules_that_nobody_can_fulfil_are_refused_by_name() {
     assert!(says("asia", Some(4_096), &asia()).contains("4097 shards: a cluster begins with 1 to 1024"));
     assert!(says("default", Some(9), &Rules::anywhere(3)).contains("it has 1 shards, and their number cannot change"));
     let apart = rules(&[("seoul", 1), ("tokyo", 1)], &[], &[Apart::Provider]);
-    assert!(says("asia", None, &apart).contains("no two share a provider, and the nodes of placement asia are not"));
+    assert!(says("asia", None, &apart).contains("asia needs 2 providers, but no node has --provider"));
+}
+
+fn drop_placement(catalogue: &mut Catalogue, name: &str) -> Result<(), String> {
+    match catalogue.apply(&Command::DropPlacement { name: name.into() }) {
+        Reply::Refused(refused) => Err(refused.to_string()),
+        _ => Ok(()),
+    }
+}
+
+#[test]
+fn a_dropped_placement_leaves_only_its_used_ids() {
+    let mut catalogue = formed(&CITIES, 2, 3);
+    apply(&mut catalogue, "asia", Some(2), &asia()).unwrap();
+    create(&mut catalogue, "asia", "orders");
+    for (name, why) in [("asia", "holds database \"orders\""), ("default", "cannot be"), ("x", "no placement")] {
+        assert!(drop_placement(&mut catalogue, name).unwrap_err().contains(why), "{name}");
+    }
+    catalogue.apply(&Command::DropDatabase { name: "orders".into() });
+    catalogue.move_replica(ShardId(3), (None, Some(NodeId(7))), crate::MoveReason::Asked, <_>::default()).unwrap();
+    let mut store: BTreeMap<_, _> = catalogue.take_changes().into_iter().collect();
+    assert_eq!(drop_placement(&mut catalogue, "asia"), Ok(()));
+    store.extend(catalogue.take_changes());
+    let mut stored =
+        Catalogue::from_sections(store.into_iter().filter_map(|(key, value)| Some((key, value?)))).unwrap();
+    assert_eq!(stored.encode(), catalogue.encode());
+    assert_eq!([stored.shards().len(), stored.dropped().len(), stored.moves().count()], [2, 0, 0]);
+
+    apply(&mut stored, "asia", Some(1), &asia()).unwrap();
+    assert_eq!(stored.shards_of("asia"), [ShardId(5)].into());
+    assert!(stored.epochs().keys().eq(&[EpochId(0), EpochId(2)]));
+    assert!(stored.has_first_replicas(&stored.shards()[&ShardId(5)]));
+    stored.versions.written = meridian_types::ClusterVersion::V0_2;
+    assert!(drop_placement(&mut stored, "asia").unwrap_err().contains("cluster upgrade"));
+}
+
+#[test]
+fn lost_nodes_give_up_their_votes_whatever_the_rules() {
+    let mut catalogue = formed(&["seoul", "tokyo", "singapore", "seoul", "tokyo", "singapore"], 1, 3);
+    apply(&mut catalogue, PLACEMENT_CATALOGUE, None, &asia()).unwrap();
+    remove(&mut catalogue, &[1, 4], Departure::IsLost);
+    assert_eq!(catalogue.voters(&[1, 2, 3].map(NodeId).into(), &BTreeSet::new()), [2, 3, 5].map(NodeId).into());
+    assert_eq!(drop_placement(&mut catalogue, PLACEMENT_CATALOGUE), Ok(()));
+    assert!(!catalogue.has_rules(PLACEMENT_CATALOGUE));
 }
 
 #[test]
@@ -178,7 +221,7 @@ fn the_catalogue_votes_where_its_rules_want_it() {
     assert_eq!(catalogue.catalogue_homes(Some(NodeId(2))), [NodeId(6), NodeId(4)]);
     assert_eq!(catalogue.catalogue_homes(Some(NodeId(6))), []);
     remove(&mut catalogue, &[2], Departure::IsLost);
-    assert_eq!(votes(&catalogue), [2, 4, 6].map(NodeId).into(), "nobody else is there");
+    assert_eq!(votes(&catalogue), [1, 4, 6].map(NodeId).into(), "a live node elsewhere votes in its place");
     let Reply::Refused(refused) = create(&mut catalogue, PLACEMENT_CATALOGUE, "x") else { panic!("it has no shards") };
     assert!(refused.to_string().contains("there is no placement \"catalogue\""));
 }

@@ -32,7 +32,9 @@ impl Planner<'_> {
         self.share = self.shares(&nodes);
         let mut rooms: Vec<Room> = nodes.into_iter().map(|node| self.room(node)).collect();
         for shard in self.seats.keys().copied().collect::<Vec<_>>() {
-            if let Some((from, to)) = self.better(shard, &rooms).filter(|_| !self.is_busy(shard)) {
+            if let Some((from, to)) =
+                self.better(shard, &rooms).filter(|_| !self.is_busy(shard) && !self.stalled.contains(&shard))
+            {
                 self.add(PlannedMove { shard, from: Some(from), to: Some(to), reason: MoveReason::Balance });
                 rooms.iter_mut().filter(|room| [from, to].contains(&room.node)).for_each(|r| *r = self.room(r.node));
             }

@@ -99,7 +99,7 @@ fn the_copies_of_a_silent_node_are_made_anew_unless_it_will_come_back() {
         let nodes: BTreeSet<_> = nodes.iter().copied().map(NodeId).collect();
         Reports { absent: nodes.clone(), silent: nodes, ..Reports::default() }
     };
-    let mut catalogue = formed(&["a", "a", "a", "b"], 2, 2);
+    let mut catalogue = formed(&["a", "a", "a", "b"], 2, 3);
     let reasons = |catalogue: &Catalogue, reports: &Reports| {
         let planned = plan(catalogue, reports).moves;
         planned.into_iter().map(|m| (m.from.expect("a copy moves").0, m.reason)).collect::<BTreeMap<_, _>>()
@@ -109,6 +109,25 @@ fn the_copies_of_a_silent_node_are_made_anew_unless_it_will_come_back() {
     let until = Timestamp::default().saturating_add(9);
     catalogue.apply(&Command::Drain { node: NodeId(1), until });
     assert_eq!(reasons(&catalogue, &silent(&[1])), BTreeMap::new(), "it is being repaired");
+}
+
+#[test]
+fn shards_without_a_quorum_hold_up_no_others() {
+    let mut catalogue = formed(&["a"; 5], 40, 3);
+    remove(&mut catalogue, &[4, 5], Departure::IsLost);
+    let reports = Reports { absent: [NodeId(4), NodeId(5)].into(), ..Reports::default() };
+    let stalled = catalogue.shards().values().filter(|shard| !reports.has_quorum(shard));
+    let stalled: BTreeSet<ShardId> = stalled.map(|shard| shard.id).collect();
+    for PlannedMove { shard, from, to, reason } in preview(&catalogue, &Reports::default()).moves {
+        if stalled.contains(&shard) {
+            catalogue.apply(&Command::MoveReplica { shard, from, to, reason, now: reports.now });
+        }
+    }
+    assert!(catalogue.moves().count() > 3 * TOWARDS_MAX);
+    let stuck = settle(&mut catalogue, &reports).stuck;
+    assert_eq!(stuck.iter().map(|stuck| stuck.shard).collect::<BTreeSet<_>>(), stalled);
+    assert!(stuck[0].why.starts_with("it has no majority"));
+    assert_eq!([on(&catalogue, 4), on(&catalogue, 5)], [stalled.len(); 2]);
 }
 
 #[test]

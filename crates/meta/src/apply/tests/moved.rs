@@ -131,5 +131,5 @@ fn a_copy_is_made_and_another_given_up() {
         Command::MoveReplica { shard: ShardId(1), from, to: None, reason: MoveReason::Rules, now: at(0) }
     };
     assert!(says(catalogue.apply(&command(Some(4)))).contains("the only replica of s1"));
-    assert!(says(catalogue.apply(&command(None))).contains("n0 has no copy"));
+    assert!(says(catalogue.apply(&command(None))).contains("n0 has no replica"));
 }
