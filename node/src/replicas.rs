@@ -41,6 +41,9 @@ pub(crate) async fn pass(
             unplaced.insert(shard.id);
         }
     }
+    let mut here: BTreeSet<ShardId> = node.damages.lock().keys().chain(&*stored).copied().collect();
+    here.extend(node.shards.read().keys());
+    unplaced.extend(here.into_iter().filter(|shard| catalogue.dropped_shards().contains_key(shard)));
     if !unplaced.is_empty() {
         for shard in retired::remove(node, groups, unplaced).await? {
             stored.remove(&shard);

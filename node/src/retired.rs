@@ -1,4 +1,4 @@
-//! Replicas that have moved to other nodes. Their logs and files are removed, but not the fact that they were here.
+//! Replicas that have moved or were dropped. Their logs and files are removed, but not the fact that they were here.
 //!
 //! A catalogue that is being rebuilt from its log may place such a replica here once more. Started empty, it would vote
 //! against what it had promised, and two leaders could acknowledge writes. So the directory remembers for each shard up
@@ -55,7 +55,8 @@ pub(crate) async fn remove(
     let mut done = BTreeSet::new();
     let Some(catalogue) = newest_catalogue(node).await else { return Ok(done) };
     for id in unplaced {
-        let Some(shard) = catalogue.shards().get(&id).filter(|s| catalogue.replica_on(s, node.id).is_none()) else {
+        let moved = catalogue.shards().get(&id).filter(|shard| catalogue.replica_on(shard, node.id).is_none());
+        let Some(incarnation) = moved.map(|shard| &shard.incarnation).or(catalogue.dropped_shards().get(&id)) else {
             continue;
         };
         // A replica that comes here later has a greater id than all so far.
@@ -66,7 +67,7 @@ pub(crate) async fn remove(
             continue;
         }
         node.shards.write().remove(&id);
-        groups.remove(id.into(), shard.incarnation).await?;
+        groups.remove(id.into(), *incarnation).await?;
         let (disk, dir, shards) = (Arc::clone(&node.env.disk), files_of(node, id), node.dir.join(SHARDS));
         let wipe = move || {
             Shard::wipe(Arc::clone(&disk), &dir)?;

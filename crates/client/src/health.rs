@@ -5,11 +5,11 @@ mod group; // voters, leader and quorum of one group
 mod nodes; // faults of nodes, and which nodes to start
 mod placement; // voters compared with the rules
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use meridian_proto::v1;
-use meridian_types::{GroupId, ShardId};
+use meridian_types::{GroupId, NodeId, ShardId};
 
 pub use self::group::GroupHealth;
 use self::nodes::Nodes;
@@ -95,6 +95,25 @@ fn missing_replicas(groups: &[GroupHealth], nodes: &Nodes<'_>) -> Option<String>
 fn names_where(groups: &[GroupHealth], is_meant: impl Fn(&GroupHealth) -> bool) -> Option<String> {
     let names = group_names(groups.iter().filter(|group| is_meant(group)).map(|group| group.id));
     (!names.is_empty()).then_some(names)
+}
+
+/// Returns a warning for each set of regions, zones or providers whose names differ only by case or outer blanks.
+#[doc(hidden)]
+pub fn similar_locations<'a>(nodes: impl IntoIterator<Item = &'a v1::Node>) -> Vec<String> {
+    let mut spellings = BTreeMap::<_, BTreeMap<&str, NodeId>>::new();
+    for node in nodes {
+        for (kind, within, name) in
+            [("regions", "", &node.region), ("zones", &*node.region, &node.zone), ("providers", "", &node.provider)]
+        {
+            spellings.entry((kind, within, name.trim().to_lowercase())).or_default().insert(name, NodeId(node.id));
+        }
+    }
+    let similar = spellings.into_iter().filter(|(_, names)| names.len() > 1).map(|((kind, ..), names)| {
+        let names = list(names.iter().map(|(name, node)| format!("{name:?} of {node}")), "and");
+        let remedy = if kind == "regions" { "remove the node and add it again" } else { "restart the node" };
+        format!("{names} count as different {kind}: if that is a typo, {remedy} with the right name")
+    });
+    similar.collect()
 }
 
 /// Lists groups for people. Three or more shards that follow each other are shortened, as in `g0, s1 to s8`.

@@ -21,6 +21,7 @@ mod scan;
 mod scan_stream;
 mod session;
 mod tags;
+mod toml_error;
 mod votes;
 mod writer;
 
@@ -34,4 +35,6 @@ pub use propose::{Proposal, Written};
 pub use scan::Scan;
 pub use session::{Pending, Session, Sessions};
 pub use tags::Tags;
+#[doc(hidden)]
+pub use toml_error::describe_toml_error;
 pub use writer::{Bounds, Encoder, FrameStream, Made, Report, Series, Unstored, Writer, WriterSettings};

@@ -3,6 +3,8 @@
 use meridian_proto::v1;
 use serde::Deserialize;
 
+use crate::toml_error::describe_toml_error;
+
 /// Mistake in the file of a placement.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PlacementFileError {
@@ -23,8 +25,7 @@ pub enum PlacementFileError {
 #[serde(deny_unknown_fields)]
 struct PlacementFile {
     name: String,
-    #[serde(default)]
-    shards: u32,
+    shards: Option<u32>,
     voters: toml::Value,
     #[serde(default)]
     lead: Vec<String>,
@@ -35,8 +36,12 @@ struct PlacementFile {
 /// Reads the file of a placement.
 pub fn read_placement(text: &str) -> Result<v1::Placement, PlacementFileError> {
     let text = text.trim_start_matches('\u{feff}');
-    let file: PlacementFile = toml::from_str(text).map_err(|error| PlacementFileError::Toml(error.to_string()))?;
+    let file: PlacementFile =
+        toml::from_str(text).map_err(|error| PlacementFileError::Toml(describe_toml_error(text, &error)))?;
     let wrong = |key, why: String| PlacementFileError::Value { key, why };
+    if file.shards == Some(0) {
+        return Err(wrong("shards", "0 is no number of shards: write 1 or more, or leave it out".into()));
+    }
     let count = |value: &toml::Value| {
         let count = value.as_integer().and_then(|count| u32::try_from(count).ok()).filter(|count| *count > 0);
         let why =
@@ -66,7 +71,7 @@ pub fn read_placement(text: &str) -> Result<v1::Placement, PlacementFileError> {
         }
     };
     let apart = file.apart.iter().map(apart).collect::<Result<Vec<_>, _>>()?;
-    Ok(v1::Placement { name: file.name, shards: file.shards, voters, anywhere, lead: file.lead, apart })
+    Ok(v1::Placement { name: file.name, shards: file.shards.unwrap_or(0), voters, anywhere, lead: file.lead, apart })
 }
 
 #[cfg(test)]
@@ -99,6 +104,11 @@ mod tests {
             ("name = \"a\"\nvoters = 3\napart = [\"rack\"]", "write \"zone\" or \"provider\""),
             ("name = \"a\"\nvoters = 3\nleads = []", "unknown field `leads`, expected one of"),
             ("voters = 3", "missing field `name`"),
+            ("name = \"a\"\nvoters = 3\nshards = 0", "0 is no number of shards"),
+            ("voters = 3\nname =\u{a0}\"a\"", "line 2, column 7 has a no-break space (U+00A0)"),
+            ("name = \u{201c}a\u{201d}", "a typographic quote"),
+            ("name = \"\u{a0}\" x # \u{a0}", "TOML parse error"),
+            ("# a\rvoters = 3\r", "(CR) alone"),
             ("name: a", "line 1"),
         ] {
             let error = read_placement(text).expect_err(text).to_string();

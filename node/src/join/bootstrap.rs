@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_client::connect;
+use meridian_client::health::similar_locations;
 use meridian_env::{Env, deadline};
 use meridian_meta::{Catalogue, ClusterId, Command, Reply};
 use meridian_proto::v1::admin_client::AdminClient;
@@ -95,7 +96,7 @@ async fn request_join(
         }
     }
     let why = if why.is_empty() {
-        "nobody has begun a cluster here, and no node is named to join".into()
+        "its directory belongs to no cluster, and it runs without --join".into()
     } else {
         why.join("; ")
     };
@@ -116,7 +117,16 @@ pub(crate) async fn send_join(env: &Env, address: &str, request: v1::JoinRequest
     let mut client = AdminClient::new(connect(env, address));
     match deadline(&*env.clock, env.clock.now() + JOIN_MAX, client.join(request)).await {
         Ok(Ok(reply)) => Ok(reply.into_inner()),
-        Ok(Err(status)) => Err(failure_of(&status, true)),
+        Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
+            Err(Failure::new(Code::NoSuchPath, "this is not a node's gRPC port, but probably its HTTP or Raft port"))
+        }
+        Ok(Err(status)) => match failure_of(&status, true) {
+            failure if failure.code == Code::Unknown && status.code() == tonic::Code::Internal => {
+                let message = format!("its answer is not gRPC: check that --join names no HTTP port ({failure})");
+                Err(Failure::new(failure.code, message))
+            }
+            failure => Err(failure),
+        },
         Err(_) => Err(Failure::new(Code::Unknown, "no answer")),
     }
 }
@@ -128,6 +138,9 @@ async fn record_join(data_dir: &mut DataDir, service: &NodeService, reply: v1::J
         return Err(Failure::new(Code::Internal, message));
     }
     tracing::info!(%node, cluster, "joined");
+    for warning in similar_locations(&reply.nodes) {
+        tracing::warn!("{warning}");
+    }
     Ok(data_dir.assign_identity((cluster, node, service.advertised.region.clone()), None, reply.nodes).await?)
 }
 

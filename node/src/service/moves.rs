@@ -16,6 +16,9 @@ pub(super) fn begin(request: &v1::MoveReplicaRequest, now: Timestamp) -> Command
 
 /// Returns the command that takes a move one step on.
 pub(super) fn step(request: &v1::StepMoveRequest, now: Timestamp) -> Result<Command, Failure> {
+    if !request.members.is_empty() && request.step() != v1::MoveStep::Finish {
+        return Err(Failure::new(Code::BadRequest, "`members` belongs to the step FINISH only"));
+    }
     let step = match request.step() {
         v1::MoveStep::Switch => MoveStep::Switch,
         v1::MoveStep::Finish => MoveStep::Finish(request.members.iter().copied().map(ReplicaId).collect()),

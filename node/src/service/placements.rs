@@ -35,6 +35,9 @@ pub(super) async fn remove(node: &Node, name: String) -> Result<v1::DropPlacemen
 pub(super) fn command(placement: v1::Placement) -> Result<Command, Failure> {
     let bad = |message: String| Failure::new(Code::BadRequest, message);
     check_name(&placement.name)?;
+    if placement.anywhere > 0 && !placement.voters.is_empty() {
+        return Err(bad("a placement has either `voters` or `anywhere`, not both".into()));
+    }
     if placement.voters.len().max(placement.lead.len()) > NODES_MAX as usize {
         return Err(bad(format!("a placement of more than {NODES_MAX} regions: no cluster has as many nodes")));
     }
@@ -125,6 +128,9 @@ mod tests {
             (v1::Placement { lead: vec!["a".into(); 513], ..asia() }, "more than 512 regions"),
             (v1::Placement { voters: vec![region("a", 1), region("a", 2)], ..asia() }, "is named twice"),
             (v1::Placement { voters: vec![region("a", 256)], ..asia() }, "256 voters are over the limit of 15"),
+            (v1::Placement { name: "my asia".into(), ..asia() }, "contains a blank"),
+            (v1::Placement { name: "1st".into(), ..asia() }, "starts with '1'"),
+            (v1::Placement { anywhere: 3, ..asia() }, "not both"),
             (v1::Placement { apart: vec![7], ..asia() }, "does not know"),
         ] {
             let said = says(placement).expect_err(why);

@@ -16,7 +16,11 @@ const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves `ClusterStatus`.
 pub(super) async fn cluster_status(router: &RouterState, context: Context) -> Result<v1::ClusterStatusReply, Failure> {
-    let known = router.map(&context).await?;
+    let known = router.map(&within(router, &context, REFRESH_TIMEOUT)).await.map_err(|_| {
+        let nodes = router.config.nodes.join(", ");
+        let message = format!("the router has found no cluster at {nodes}: these nodes are down, or not initialized");
+        Failure::new(Code::NotReady, message)
+    })?;
     // The node that this router watches may lag behind. Without the catalogue's group, what is known must do.
     let map = router.cluster.refresh(&within(router, &context, REFRESH_TIMEOUT)).await.unwrap_or(known);
     let context = within(router, &context, NODE_TIMEOUT);
@@ -56,7 +60,10 @@ async fn node_state(
         http_address: node.http_address.to_string(),
         zone: String::new(),
         provider: String::new(),
-        drained_until: map.drained_until(id).map_or(0, Timestamp::nanos),
+        drained_until: map
+            .drained_until(id)
+            .filter(|until| *until > router.env.clock.wall())
+            .map_or(0, Timestamp::nanos),
         departure: map.departure(id).into(),
     };
     match status {
