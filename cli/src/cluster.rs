@@ -4,6 +4,8 @@
 mod drain;
 mod init;
 pub(crate) mod moves;
+pub(crate) mod node_name;
+mod nodes;
 pub(crate) mod plan;
 mod remove;
 pub(crate) mod status;
@@ -22,6 +24,9 @@ use crate::output;
 use crate::server::Server;
 
 const WATCH_EVERY: Duration = Duration::from_secs(2);
+/// Longest wait for a router that has just started to find its cluster.
+const DISCOVERY_MAX: Duration = Duration::from_secs(10);
+const ASK_EVERY: Duration = Duration::from_millis(100);
 
 /// The cluster: its beginning, its nodes, shards and leaders.
 #[derive(Debug, clap::Args)]
@@ -35,6 +40,7 @@ pub(crate) struct Args {
 enum Command {
     Init(init::InitArgs),
     Status(StatusArgs),
+    Nodes(nodes::NodesArgs),
     Drain(drain::DrainArgs),
     Undrain(drain::UndrainArgs),
     Remove(remove::RemoveArgs),
@@ -61,6 +67,9 @@ answered a leader. A line on stderr says what is wrong and what helps. Groups wi
 come first: they are not written and not read until enough of their nodes run, and the exit code
 is 6. A node that does not answer is shown as unreachable, and that alone is no error.
 
+`healthy` means that every node answers and has disk space, every group has a leader that a majority
+hears, and every placement is met.
+
 With --without it says instead what would go on if these nodes were gone, and how long a write would
 wait for a majority. The exit code is 6 if something would stop.
 
@@ -86,6 +95,7 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     let args = match args.command {
         Command::Init(args) => return init::run(args, server).await,
         Command::Upgrade(args) => return upgrade::run(args, server).await,
+        Command::Nodes(args) => return nodes::run(args, server).await,
         Command::Drain(args) => return drain::drain(args, server).await,
         Command::Undrain(args) => return drain::undrain(args, server).await,
         Command::Remove(args) => return remove::remove(args, server).await,
@@ -127,14 +137,21 @@ async fn show_status(status: &Status, args: &StatusArgs, server: &Server) -> Res
 /// Asks a router for the state of the cluster.
 pub(crate) async fn ask_status(server: &Server) -> Result<Status, CliError> {
     let mut admin = server.admin().await?;
-    Ok(server.ask(admin.cluster_status(v1::ClusterStatusRequest {})).await?.into_inner().into())
+    let clock = &server.env.clock;
+    let by = server.deadline().min(clock.now() + DISCOVERY_MAX);
+    loop {
+        match server.ask(admin.cluster_status(v1::ClusterStatusRequest {})).await {
+            Err(failure) if failure.code == Code::NotReady && clock.now() < by => clock.sleep(ASK_EVERY).await,
+            reply => return Ok(reply?.into_inner().into()),
+        }
+    }
 }
 
 /// Says what would go on without some nodes.
 fn say_without(status: &Status, args: &StatusArgs) -> Result<(), CliError> {
     let fates = status.without(&args.without).map_err(|why| Failure::new(Code::NoGroup, why))?;
     if fates.iter().any(without::Fate::stops) {
-        output::say("what stops needs voters elsewhere: see `meridian placement apply --help`");
+        output::say("placements marked STOP need replicas elsewhere: see `meridian placement apply --help`");
     }
     output::print(match args.json {
         true => serde_json::json!({ "without": fates }).to_string() + "\n",

@@ -35,13 +35,14 @@ mod surface; // tests that everything stays that releases offer
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser};
 use meridian_env::{Env, real};
 use meridian_types::{Duration, parse_duration};
 
 use crate::failure::CliError;
 use crate::log::LogArgs;
-use crate::server::Server;
+use crate::server::{Server, ServerRole, about_join};
 
 /// Batches are large buffers with short lives. An allocator that returned each to the kernel would have the kernel
 /// clear it again for the next one.
@@ -104,13 +105,13 @@ enum Command {
     Schema(schema::Args),
     /// Delete rows of one measurement in a range of time
     Delete(delete::Args),
-    /// Begin a cluster; see nodes, shards and leaders
+    /// Initialize a cluster; see nodes, shards and leaders
     Cluster(cluster::Args),
     /// List shards, and choose who leads them
     Shard(shard::Args),
     /// Create, list and drop databases
     Db(db::Args),
-    /// Say where copies go, and who leads
+    /// Say where replicas go, and who leads
     Placement(placement::Args),
     Smoke(smoke::Args),
     Inspect(inspect::Args),
@@ -118,11 +119,11 @@ enum Command {
 }
 
 impl Command {
-    /// Returns the server to ask if neither `--server` nor `MERIDIAN_SERVER` names one.
-    fn server_default(&self) -> &'static str {
+    /// Returns the kind of process that `--server` must name.
+    fn server_role(&self) -> ServerRole {
         match self {
-            Self::Cluster(args) if args.asks_a_node() => "127.0.0.1:7172",
-            _ => "127.0.0.1:7171",
+            Self::Cluster(args) if args.asks_a_node() => ServerRole::Node,
+            _ => ServerRole::Router,
         }
     }
 
@@ -141,12 +142,26 @@ impl Command {
 
 fn main() -> ExitCode {
     real::use_small_pages();
-    match start(Cli::parse()) {
+    let matches = Cli::command().get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    match check_client_flags(&matches).and_then(|()| start(cli)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             output::say(&error.render());
             ExitCode::from(error.exit_code())
         }
+    }
+}
+
+/// Refuses the global flags of clients on a server, where they could be mistaken for its settings.
+fn check_client_flags(matches: &ArgMatches) -> Result<(), CliError> {
+    let Some(command @ ("node" | "router" | "dev")) = matches.subcommand_name() else { return Ok(()) };
+    match ["server", "timeout"].into_iter().find(|flag| matches.value_source(flag) == Some(ValueSource::CommandLine)) {
+        Some(flag) => Err(CliError::usage(
+            format!("--{flag} is for commands that ask a cluster: `meridian {command}` does not use it"),
+            format!("leave it out; `meridian {command} --help` lists the settings"),
+        )),
+        None => Ok(()),
     }
 }
 
@@ -175,11 +190,12 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 }
 
 async fn run(cli: Cli, env: Env) -> Result<(), CliError> {
-    let address = cli.server.unwrap_or_else(|| cli.command.server_default().to_owned());
+    let role = cli.command.server_role();
+    let address = cli.server.unwrap_or_else(|| role.default_address().to_owned());
     let server = Server::new(env.clone(), address, cli.timeout);
-    match cli.command {
+    let outcome = match cli.command {
         Command::Dev(args) => dev::run(env, args, &cli.log).await,
-        Command::Node(args) => node::run(env, args).await,
+        Command::Node(args) => node::run(env, args).await.map_err(about_join),
         Command::Router(args) => router::run(env, args).await,
         Command::Write(args) => write::write(args, &server).await,
         Command::Import(args) => write::import(args, &server).await,
@@ -193,6 +209,10 @@ async fn run(cli: Cli, env: Env) -> Result<(), CliError> {
         Command::Smoke(args) => until_interrupt(smoke::run(args, &server)).await,
         Command::Inspect(args) => until_interrupt(inspect::run(env, args)).await,
         Command::Completion(args) => completion::run(&args),
+    };
+    match outcome {
+        Err(error) => Err(server.diagnose(error, role).await),
+        done => done,
     }
 }
 
@@ -215,8 +235,6 @@ fn positive_duration(text: &str) -> Result<Duration, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     /// Parses `line`, one argument per word. Returns the first part of clap's message if it refuses.

@@ -97,3 +97,12 @@ fn the_manual_says_what_every_command_prints_and_how_it_ends() {
     }
     assert_eq!(rows.len(), leaves.len(), "docs/cli.md has a row for a command that is not there");
 }
+
+/// clap wraps a longer line, which leaves its last word on a line of its own.
+#[test]
+fn paragraphs_of_help_pages_fit_their_width() {
+    let texts = commands().into_iter().filter_map(|(_, command)| command.get_after_help().map(ToString::to_string));
+    let text = texts.collect::<Vec<_>>().join("\n");
+    let long: Vec<_> = text.lines().filter(|line| line.chars().count() > WIDTH).collect();
+    assert!(long.is_empty(), "{long:#?}");
+}

@@ -33,11 +33,6 @@ pub(crate) fn counted(n: u64, one: &str) -> String {
     format!("{} {one}{}", grouped(n), if n == 1 { "" } else { "s" })
 }
 
-/// `1 copy`, `14 copies`.
-pub(crate) fn copies(n: u64) -> String {
-    if n == 1 { "1 copy".to_owned() } else { format!("{} copies", grouped(n)) }
-}
-
 /// A number of bytes as people write it: `512 B`, `3.1 GiB`.
 pub(crate) fn size(bytes: u64) -> String {
     let units = ["KiB", "MiB", "GiB", "TiB", "PiB"];
@@ -66,7 +61,7 @@ pub(crate) fn grouped(n: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{copies, counted, size};
+    use super::{counted, size};
 
     #[test]
     fn sizes_read_well() {
@@ -80,7 +75,6 @@ mod tests {
     fn counts_read_well() {
         assert_eq!(counted(0, "row"), "0 rows");
         assert_eq!(counted(1, "row"), "1 row");
-        assert_eq!([0, 1, 1_024].map(copies), ["0 copies", "1 copy", "1,024 copies"]);
         assert_eq!(counted(999, "row"), "999 rows");
         assert_eq!(counted(1_234_567, "line"), "1,234,567 lines");
     }

@@ -1,5 +1,8 @@
 //! `meridian placement`: where the copies of shards go, and who leads them.
 
+mod change; // effect of new rules
+mod removal; // `placement drop`
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -9,10 +12,13 @@ use meridian_proto::v1;
 use meridian_types::{Code, Failure};
 use serde::Serialize;
 
+use self::change::PlacementChange;
+use crate::cluster::ask_status;
 use crate::cluster::plan::{PlannedRecord, StuckRecord};
+use crate::confirm::Confirmation;
 use crate::failure::CliError;
 use crate::input::Source;
-use crate::output::{self, copies, counted};
+use crate::output::{self, counted};
 use crate::server::Server;
 use crate::table::{self, number, text};
 
@@ -31,22 +37,24 @@ pub(crate) struct Args {
 enum Command {
     Apply(Apply),
     List(List),
+    Drop(removal::DropArgs),
 }
 
-/// Make a placement, or change the rules of one
+/// Create a placement, or change the rules of one
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The file is TOML:
 
   name = \"asia\"
-  shards = 8                                   # of a new placement; never changes
-  voters = { seoul = 1, tokyo = 1, singapore = 1 }   # copies in each region; or so many anywhere: 3
-  lead = [\"seoul\", \"tokyo\"]                    # regions of the leaders, the best first
-  apart = [\"zone\", \"provider\"]                 # no two copies of a shard share one
+  shards = 8                                         # of a new placement; never changes
+  voters = { seoul = 1, tokyo = 1, singapore = 1 }   # replicas by region; or anywhere: 3
+  lead = [\"seoul\", \"tokyo\"]                          # regions of the leaders, the best first
+  apart = [\"zone\", \"provider\"]                       # no two replicas of a shard share one
 
-Refused if the nodes cannot fulfil the rules. When they change, copies move while writes and reads go
-on. `default` is the placement of databases that name none, and `catalogue` is that of the votes on the
-catalogue. A cluster that began on one machine gets further copies by `voters = 3` for `default`.
+Refused if the nodes cannot fulfil the rules. When they change, replicas move while writes and reads
+go on. On a terminal, it asks before it removes replicas. `default` is the placement of databases
+that name none, and `catalogue` is that of the catalogue's voters. A cluster that began on one
+machine gets further replicas by `voters = 3` for `default`.
 
 Examples:
   meridian placement apply asia.toml --dry-run
@@ -55,9 +63,8 @@ Examples:
 struct Apply {
     /// The file; - is stdin
     file: PathBuf,
-    /// Say which copies would move, and change nothing
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
     /// Print the outcome as one JSON object
     #[arg(long)]
     json: bool,
@@ -77,6 +84,7 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     match args.command {
         Command::Apply(args) => apply(&args, server).await,
         Command::List(args) => list(&args, server).await,
+        Command::Drop(args) => removal::run(args, server).await,
     }
 }
 
@@ -86,6 +94,9 @@ struct Outcome {
     placement: String,
     /// `planned` or `applied`.
     state: &'static str,
+    /// True if the placement did not exist.
+    is_new: bool,
+    removed_replicas: u64,
     /// Copies that move, or are made or given up, because of it.
     moves: Vec<PlannedRecord>,
     /// Copies that wait until another node is there.
@@ -98,23 +109,27 @@ async fn apply(args: &Apply, server: &Server) -> Result<(), CliError> {
     let mut admin = server.admin().await?;
     let request = v1::PlanMovesRequest { placement: Some(placement.clone()), ..v1::PlanMovesRequest::default() };
     let planned = server.ask(admin.plan_moves(request)).await.map_err(about_placement)?.into_inner();
+    let status = ask_status(server).await?;
+    let change = PlacementChange::new(&placement, &status, &planned);
+    output::say(&change::lead_warnings(&placement, &status));
+    let goes_on = match change.loss() {
+        Some(loss) => args.confirmation.confirm(&server.env, &loss, "yes").await?,
+        None => !args.confirmation.dry_run,
+    };
+    if goes_on {
+        let request = v1::ApplyPlacementRequest { placement: Some(placement.clone()) };
+        server.change(admin.apply_placement(request), server.deadline()).await.map_err(about_placement)?;
+    }
+    output::say(&change.text(goes_on));
     let outcome = Outcome {
-        placement: name.clone(),
-        state: if args.dry_run { "planned" } else { "applied" },
+        placement: name,
+        state: if goes_on { "applied" } else { "planned" },
+        is_new: change.is_new,
+        removed_replicas: change.removed,
         moves: planned.moves.iter().map(PlannedRecord::from).collect(),
         stuck: planned.stuck.iter().map(StuckRecord::from).collect(),
     };
-    let moves = outcome.moves.len() as u64;
-    if args.dry_run {
-        output::say(&format!("{name} can be applied: {} would move", copies(moves)));
-    } else {
-        let request = v1::ApplyPlacementRequest { placement: Some(placement) };
-        server.change(admin.apply_placement(request), server.deadline()).await.map_err(about_placement)?;
-        output::say(&match moves {
-            0 => format!("placement {name} is applied"),
-            more => format!("placement {name} is applied, and {} move: see `meridian cluster moves`", copies(more)),
-        });
-    }
+    outcome.stuck.iter().for_each(|stuck| output::say(&stuck.text()));
     if args.json {
         output::print(serde_json::to_string(&outcome).expect("strings are always JSON") + "\n")?;
     }
@@ -124,6 +139,9 @@ async fn apply(args: &Apply, server: &Server) -> Result<(), CliError> {
 fn about_placement(failure: Failure) -> CliError {
     match failure.code {
         Code::Unknown => CliError::with_help(failure, "run it again: it changes nothing twice"),
+        Code::BadRequest | Code::OverLimit => {
+            CliError::with_help(failure, "see `meridian placement apply --help` and `meridian cluster nodes`")
+        }
         _ => failure.into(),
     }
 }
@@ -142,7 +160,8 @@ async fn read_file(path: &Path, server: &Server) -> Result<v1::Placement, CliErr
     let help = "see `meridian placement apply --help` for an example";
     let text = meridian_env::run(&*server.env.work, Class::Scan, job).await;
     let text = text.map_err(|error| CliError::usage(format!("{shown}: {error}"), help))?;
-    let text = String::from_utf8(text).map_err(|_| CliError::usage(format!("{shown}: it is no text"), help))?;
+    let text = String::from_utf8(text)
+        .map_err(|_| CliError::usage(format!("{shown}: it is not UTF-8: save it in that encoding"), help))?;
     read_placement(&text).map_err(|error| CliError::usage(format!("{shown}: {error}"), help))
 }
 

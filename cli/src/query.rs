@@ -67,14 +67,39 @@ pub(crate) struct Args {
     format: Format,
 }
 
+/// Arguments that a query as text has no use for.
+const SELECT_ARGUMENTS: [&str; 21] = [
+    "measurement",
+    "fields",
+    "conditions",
+    "start",
+    "end",
+    "aggregates",
+    "every",
+    "time_zone",
+    "with_empty",
+    "offset",
+    "group_by",
+    "function",
+    "period",
+    "ahead",
+    "top",
+    "bottom",
+    "quantile",
+    "count_values",
+    "desc",
+    "group_limit",
+    "limit",
+];
+
 /// A query as text, in place of the other arguments.
 #[derive(Debug, clap::Args)]
 struct Text {
     /// A query in Flux, in place of a measurement
-    #[arg(long, value_name = "TEXT", conflicts_with_all = ["measurement", "influxql"])]
+    #[arg(long, value_name = "TEXT", conflicts_with = "influxql", conflicts_with_all = SELECT_ARGUMENTS)]
     flux: Option<String>,
     /// Statements in InfluxQL, in place of a measurement
-    #[arg(long, value_name = "TEXT", conflicts_with = "measurement")]
+    #[arg(long, value_name = "TEXT", conflicts_with_all = SELECT_ARGUMENTS)]
     influxql: Option<String>,
     /// Show what runs where, in place of the answer; for --flux and --influxql
     #[arg(long, conflicts_with = "measurement")]
@@ -181,13 +206,14 @@ Examples:
   meridian query cpu --db metrics --start -1d --every 1h --agg mean,max --group-by host
   meridian query cpu --db metrics --group-by host --desc --group-limit 1
   meridian query cpu --db metrics --agg count --format json
-  meridian query cpu --db metrics --start 2026-01-01 --every 1mo --time-zone Europe/Berlin --agg sum
+  meridian query cpu --db metrics --start 2026-01-01 --every 1mo --time-zone Asia/Seoul --agg sum
   meridian query http --db metrics --start -1h --every 1m --function rate --period 5m --agg sum
   meridian query --flux 'from(bucket: \"metrics\") |> range(start: -1h) |> count()'
   meridian query --db metrics --influxql 'SELECT mean(usage) FROM cpu GROUP BY host'";
 
 /// Runs the command.
 pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
+    args.check_combinations()?;
     let format = args.format;
     let db = args.db.clone().unwrap_or_default();
     if let Some((language, query)) = args.text.query() {
@@ -279,6 +305,20 @@ impl Text {
 }
 
 impl Args {
+    /// Refuses flags that would have no effect, where that depends on values.
+    fn check_combinations(&self) -> Result<(), CliError> {
+        if let (Some(db), Some(flux)) = (&self.db, &self.text.flux)
+            && !flux.contains(&format!("\"{db}"))
+        {
+            let message = format!("--db {db} has no effect on a Flux query, which names its own bucket");
+            return Err(CliError::usage(message, format!("leave it out, or write from(bucket: {db:?})")));
+        }
+        if self.text.explain && self.format != Format::Table {
+            return Err(CliError::usage("--explain prints plain text, whatever --format says", "leave --format out"));
+        }
+        self.steps.check_ahead()
+    }
+
     fn select(self, now: Timestamp) -> Result<v1::Select, CliError> {
         let aggregate = |a: Aggregate| match a {
             Aggregate::Count => v1::Aggregate::Count,

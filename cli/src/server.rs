@@ -1,7 +1,10 @@
 //! Connection to the router that commands talk to: connects, bounds the wait for answers, and turns errors into
 //! failures. Never sends a request twice.
 
+mod diagnosis; // finds out what answers at a wrong address
+
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use meridian_client::connect;
@@ -13,7 +16,9 @@ use meridian_types::{Code, Failure, limits};
 use tonic::Status;
 use tonic::transport::Channel;
 
+pub(crate) use self::diagnosis::ServerRole;
 use crate::failure::CliError;
+use crate::settings;
 
 /// Longest wait for a first connection. It is short, because a person waits.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
@@ -25,12 +30,19 @@ pub(crate) struct Server {
     pub(crate) env: Env,
     address: String,
     timeout: Duration,
+    /// True once the address has accepted a connection.
+    has_connected: AtomicBool,
 }
 
 impl Server {
     /// Makes a client of the router at `address`. Does not connect yet.
     pub(crate) fn new(env: Env, address: String, timeout: meridian_types::Duration) -> Self {
-        Self { env, address, timeout: Duration::from_nanos(timeout.nanos().unsigned_abs()) }
+        Self {
+            env,
+            address,
+            timeout: Duration::from_nanos(timeout.nanos().unsigned_abs()),
+            has_connected: AtomicBool::new(false),
+        }
     }
 
     /// Returns a client of the router's `Data` service, after a check that the router can be reached.
@@ -49,13 +61,27 @@ impl Server {
     /// connection, after which the request may or may not have been executed. An address where nothing listens is the
     /// commonest mistake, and this check makes it a certain failure.
     async fn channel(&self) -> Result<Channel, CliError> {
+        self.check_address()?;
         let connecting = self.env.net.connect(&self.address);
         let at = self.env.clock.now() + CONNECT_MAX.min(self.timeout);
         match deadline(&*self.env.clock, at, connecting).await {
-            Ok(Ok(_)) => Ok(connect(&self.env, &self.address)),
+            Ok(Ok(_)) => {
+                self.has_connected.store(true, Ordering::Relaxed);
+                Ok(connect(&self.env, &self.address))
+            }
             Ok(Err(error)) => Err(unreachable(&self.address, &error)),
             Err(_) => Err(unreachable(&self.address, &io::Error::new(io::ErrorKind::TimedOut, "no answer"))),
         }
+    }
+
+    /// Refuses an address that is not `HOST:PORT`.
+    pub(crate) fn check_address(&self) -> Result<(), CliError> {
+        if settings::address(&self.address).is_ok() {
+            return Ok(());
+        }
+        let failure = Failure::new(Code::Unreachable, format!("--server {:?} is not HOST:PORT", self.address));
+        let help = "write it without http:// and with the gRPC port: 7171 for a router, 7172 for `cluster init`";
+        Err(CliError::with_help(failure, help))
     }
 
     /// Returns the deadline of a call that is made now.
@@ -118,10 +144,23 @@ pub(crate) fn about_shard(failure: Failure) -> CliError {
     }
 }
 
-/// Makes the error of a command that named `database`. If it does not exist, the help is the command that creates it.
+/// Makes the error of a command that named `database`. The router's message says how to create a missing one.
 pub(crate) fn about_database(failure: Failure, database: &str) -> CliError {
     match failure.code {
-        Code::NoDatabase => CliError::with_help(failure, format!("meridian db create {database}")),
+        Code::NoDatabase if database.is_empty() => CliError::with_help(failure, "see `meridian db list`"),
+        Code::NoDatabase => {
+            CliError::with_help(failure, format!("check the spelling of {database:?}: see `meridian db list`"))
+        }
         _ => failure.into(),
+    }
+}
+
+/// Adds help to the error of a node whose `--join` names something other than a node's gRPC port.
+pub(crate) fn about_join(error: CliError) -> CliError {
+    match error {
+        CliError::Failed { failure, .. } if failure.code == Code::NoSuchPath => {
+            CliError::with_help(failure, "--join takes the --listen-data address of a node (port 7172 by default)")
+        }
+        other => other,
     }
 }

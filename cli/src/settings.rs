@@ -12,10 +12,11 @@ use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use meridian_client::describe_toml_error;
 
 use crate::failure::CliError;
 
-pub(crate) use parse::{address, addresses, bytes, listens, path, span, switch, text};
+pub(crate) use parse::{address, addresses, bytes, host, listens, path, span, switch, text};
 
 /// The prefix of all variables.
 const PREFIX: &str = "MERIDIAN_";
@@ -166,7 +167,14 @@ impl Values {
             }
         }
         if let Some((path, text)) = file {
-            values.read_file(P::SETTINGS, path, text);
+            match text.parse() {
+                Ok(table) => values.read_file(P::SETTINGS, path, table),
+                Err(error) => {
+                    // Without the file, settings that it has would be reported as missing or in conflict.
+                    values.mistakes.push(format!("{}: {}", path.display(), describe_toml_error(text, &error)));
+                    return values;
+                }
+            }
         }
         let mut has_links = false;
         for (name, value) in variables {
@@ -195,17 +203,16 @@ impl Values {
         values
     }
 
-    fn read_file(&mut self, settings: &'static [Setting], path: &Path, text: &str) {
-        let table: toml::Table = match text.parse() {
-            Ok(table) => table,
-            Err(error) => return self.mistakes.push(format!("{}: {error}", path.display())),
-        };
+    fn read_file(&mut self, settings: &'static [Setting], path: &Path, table: toml::Table) {
         for (key, value) in table {
             let Some(setting) = settings.iter().find(|setting| setting.key == key) else {
                 self.mistakes.push(format!("key `{key}` in {}: no such setting", path.display()));
                 continue;
             };
             let place = Place::Key(path.to_owned(), setting.key);
+            if value.as_array().is_some_and(|list| list.len() > 1) && !matches!(setting.shape, Shape::Many(_)) {
+                self.mistakes.push(format!("{place}: it takes one value, not a list"));
+            }
             match plain(&value) {
                 Some(text) => drop(self.given.insert(setting.key, (place, text))),
                 None => self.mistakes.push(format!("{place}: use a string, a number, a bool or a list of strings")),

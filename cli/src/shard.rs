@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use crate::cluster::ask_status;
 use crate::cluster::moves::MoveRecord;
+use crate::cluster::node_name::NodeName;
 use crate::failure::CliError;
 use crate::output;
 use crate::server::{Server, about_shard};
@@ -63,8 +64,8 @@ struct TransferArgs {
     #[arg(value_parser = shard)]
     shard: ShardId,
     /// The node that is to lead
-    #[arg(long, value_name = "NODE", value_parser = node)]
-    to: NodeId,
+    #[arg(long, value_name = "NODE")]
+    to: NodeName,
     /// Print the outcome as one JSON object
     #[arg(long)]
     json: bool,
@@ -85,11 +86,11 @@ struct MoveArgs {
     #[arg(value_parser = shard)]
     shard: ShardId,
     /// The node that has a copy
-    #[arg(long, value_name = "NODE", value_parser = node)]
-    from: NodeId,
+    #[arg(long, value_name = "NODE")]
+    from: NodeName,
     /// The node that is to have one in its place
-    #[arg(long, value_name = "NODE", value_parser = node)]
-    to: NodeId,
+    #[arg(long, value_name = "NODE")]
+    to: NodeName,
     /// Say if the copy can move, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -103,12 +104,8 @@ pub(crate) fn shard(text: &str) -> Result<ShardId, &'static str> {
     id(text, 's').map(ShardId).ok_or("write s3 or 3; see `meridian shard list`")
 }
 
-/// Reads `n2` or `2`.
-pub(crate) fn node(text: &str) -> Result<NodeId, &'static str> {
-    id(text, 'n').map(NodeId).ok_or("write n2 or 2; see `meridian cluster status`")
-}
-
-fn id(text: &str, prefix: char) -> Option<u32> {
+/// Reads a number above zero, with or without its prefix.
+pub(crate) fn id(text: &str, prefix: char) -> Option<u32> {
     let digits = text.strip_prefix(prefix).unwrap_or(text);
     let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit());
     digits.parse().ok().filter(|id| is_plain && *id > 0)
@@ -131,14 +128,16 @@ async fn list(args: &ListArgs, server: &Server) -> Result<(), CliError> {
 }
 
 async fn move_copy(args: &MoveArgs, server: &Server) -> Result<(), CliError> {
+    let from = args.from.look_up(server).await?;
+    let to = args.to.look_up(server).await?;
     if args.dry_run {
         let status = ask_status(server).await?;
-        status.check_move(args.shard, args.from, args.to).map_err(about_shard)?;
-        output::say(&format!("{} can go from {} to {}", args.shard, args.from, args.to));
+        status.check_move(args.shard, from, to).map_err(about_shard)?;
+        output::say(&format!("{} can go from {from} to {to}", args.shard));
         return Ok(());
     }
     let mut admin = server.admin().await?;
-    let request = v1::MoveReplicaRequest { shard: args.shard.0, from_node: args.from.0, to_node: args.to.0 };
+    let request = v1::MoveReplicaRequest { shard: args.shard.0, from_node: from.0, to_node: to.0 };
     let reply = server.change(admin.move_replica(request), server.deadline()).await.map_err(about_shard)?;
     let record = MoveRecord::new(&reply.into_inner().r#move.unwrap_or_default(), &BTreeMap::new());
     output::say(&record.text());
@@ -147,9 +146,10 @@ async fn move_copy(args: &MoveArgs, server: &Server) -> Result<(), CliError> {
 
 async fn transfer_leader(args: &TransferArgs, server: &Server) -> Result<(), CliError> {
     let mut admin = server.admin().await?;
-    let request = v1::TransferShardLeaderRequest { shard: args.shard.0, to_node: args.to.0 };
+    let to = args.to.look_up(server).await?;
+    let request = v1::TransferShardLeaderRequest { shard: args.shard.0, to_node: to.0 };
     let reply = server.change(admin.transfer_leader(request), server.deadline()).await.map_err(about_shard)?;
-    let done = TransferReply::new(args.shard, args.to, &reply.into_inner());
+    let done = TransferReply::new(args.shard, to, &reply.into_inner());
     if args.json {
         output::print(serde_json::to_string(&done).expect("strings and numbers are always JSON") + "\n")?;
     }
@@ -185,7 +185,7 @@ mod tests {
 
     #[test]
     fn ids_are_read_as_they_print() {
-        assert_eq!((shard("s3"), shard("3"), node("n12")), (Ok(ShardId(3)), Ok(ShardId(3)), Ok(NodeId(12))));
+        assert_eq!((shard("s3"), shard("3")), (Ok(ShardId(3)), Ok(ShardId(3))));
         for bad in ["", "s", "s0", "0", "n3", "s-1", "s+1", "s4294967296", "ss1"] {
             assert!(shard(bad).is_err(), "{bad:?}");
         }

@@ -24,10 +24,10 @@ const MEASUREMENT: &str = "smoke";
 const RETENTION_NANOS: i64 = 3_600_000_000_000;
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// Check that a cluster works: all copies are there, and a write, a read and a delete succeed
+/// Check that a cluster works: it is healthy, and a write, a read and a delete succeed
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-It waits up to --timeout until every group has a leader and all its copies. Then it writes 1,000
+It waits up to --timeout until `meridian cluster status` says healthy. Then it writes 1,000
 rows into a database of its own, reads them back, deletes them, and drops the database.
 
 With --quick it only asks /ready of one process, at its HTTP address: a health check for an image
@@ -37,7 +37,7 @@ Examples:
   meridian smoke --server router-1:7171
   meridian smoke --quick 127.0.0.1:8086 --timeout 2s")]
 pub(crate) struct Args {
-    /// Only ask whether this router or node is ready, at its HTTP address
+    /// Only ask whether this router or node is ready, at its HTTP address, in place of --server
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "json")]
     quick: Option<String>,
     /// One JSON object
@@ -105,8 +105,9 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     if let Some(http) = &args.quick {
         return quick(server, http).await;
     }
+    server.check_address()?;
     let mut report = Report::default();
-    if report.check(server, "groups", has_all_copies(server)).await {
+    if report.check(server, "groups", wait_until_healthy(server)).await {
         let trial = Trial::new(server);
         if report.check(server, "create", trial.create()).await {
             let is_written = report.check(server, "write", trial.write()).await;
@@ -117,7 +118,8 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
         }
     }
     output::print(if args.json { report.json() } else { report.table() })?;
-    report.failed.map_or(Ok(()), |failure| Err(failure.into()))
+    let help = "see `meridian cluster status` and `meridian cluster nodes`";
+    report.failed.map_or(Ok(()), |failure| Err(CliError::with_help(failure, help)))
 }
 
 async fn quick(server: &Server, http: &str) -> Result<(), CliError> {
@@ -128,12 +130,11 @@ async fn quick(server: &Server, http: &str) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Waits until every group has a leader and all its copies.
-async fn has_all_copies(server: &Server) -> Result<String, Failure> {
+async fn wait_until_healthy(server: &Server) -> Result<String, Failure> {
     let by = server.deadline();
     loop {
         let status = match ask_status(server).await.map_err(into_failure) {
-            Ok(status) if status.is_healthy() => {
+            Ok(status) if status.health().is_healthy() => {
                 return Ok(format!("{}: every copy is there", counted(status.groups().len() as u64, "group")));
             }
             other => other,

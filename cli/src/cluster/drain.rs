@@ -7,6 +7,7 @@ use meridian_types::{Code, Failure, NodeId};
 use serde::Serialize;
 
 use crate::cluster::ask_status;
+use crate::cluster::node_name::NodeName;
 use crate::cluster::status::Status;
 use crate::failure::CliError;
 use crate::output;
@@ -25,9 +26,8 @@ Examples:
   meridian cluster drain n2
   meridian cluster drain n2 --for 4h --dry-run")]
 pub(super) struct DrainArgs {
-    /// The node, as `meridian cluster status` names it
-    #[arg(value_parser = crate::shard::node)]
-    node: NodeId,
+    /// The node: its id, host name or address
+    node: NodeName,
     /// Time after which the node may lead again, whether it was restarted or not
     #[arg(long = "for", default_value = "1h", value_name = "SPAN", value_parser = crate::positive_duration)]
     span: meridian_types::Duration,
@@ -47,9 +47,8 @@ Its leaders come home within a minute. Nothing changes if the node is not draine
 Example:
   meridian cluster undrain n2")]
 pub(super) struct UndrainArgs {
-    /// The node, as `meridian cluster status` names it
-    #[arg(value_parser = crate::shard::node)]
-    node: NodeId,
+    /// The node: its id, host name or address
+    node: NodeName,
     /// Say if the node is drained, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -86,7 +85,8 @@ impl Outcome {
 
 /// Runs `meridian cluster drain`.
 pub(super) async fn drain(args: DrainArgs, server: &Server) -> Result<(), CliError> {
-    let (node, before) = (args.node, ask_status(server).await?);
+    let before = ask_status(server).await?;
+    let node = args.node.resolve(&before)?;
     check(&before, node)?;
     let led = before.led_by(node);
     if args.dry_run {
@@ -122,7 +122,8 @@ pub(super) async fn drain(args: DrainArgs, server: &Server) -> Result<(), CliErr
 
 /// Runs `meridian cluster undrain`.
 pub(super) async fn undrain(args: UndrainArgs, server: &Server) -> Result<(), CliError> {
-    let (node, before) = (args.node, ask_status(server).await?);
+    let before = ask_status(server).await?;
+    let node = args.node.resolve(&before)?;
     before.check_node(node)?;
     let drained = before.drained_until(&node.to_string());
     let Some(until) = drained.filter(|_| !args.dry_run) else {

@@ -13,7 +13,7 @@ use crate::server::Server;
 
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
-/// Begin a cluster: once, at one node that belongs to none
+/// Initialize a cluster: once, at one node that belongs to none
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 --server is a node here, its gRPC address [default: 127.0.0.1:7172]. The other nodes join by
@@ -21,8 +21,9 @@ themselves, if they were started with --join and the address of this one. As soo
 them are there, the shards get their places, and the cluster takes writes.
 
 With --if-absent, a script may run this at each start: it succeeds once the cluster is formed, also
-if an earlier run has begun it. A cluster begins only after --nodes different nodes have answered
-that they belong to none, so a node that has lost its disk cannot begin a second one.
+if an earlier run has initialized it, and warns of flags that differ from that run. A new cluster
+needs --nodes different nodes that belong to none. So raise --nodes and set --join when a cluster
+grows: with --nodes 1, a node that has lost its disk initializes a second cluster.
 
 Examples:
   meridian cluster init --server db-1:7172 --nodes 3 --shards 8
@@ -34,10 +35,10 @@ pub(super) struct InitArgs {
     /// Shards, which cannot be changed later
     #[arg(long, default_value_t = 8, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     shards: u32,
-    /// Copies of each shard [default: 3, or --nodes if that is less]
+    /// Replicas of each shard [default: 3, or --nodes if that is less]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     replication: Option<u32>,
-    /// Succeed if the cluster exists, and begin one only if all nodes belong to none
+    /// Succeed if the cluster exists, and initialize one only if all nodes belong to none
     #[arg(long)]
     if_absent: bool,
     /// Longest wait for the other nodes; they may come later, too
@@ -47,11 +48,12 @@ pub(super) struct InitArgs {
 
 /// Runs the command.
 pub(super) async fn run(args: InitArgs, server: &Server) -> Result<(), CliError> {
+    server.check_address()?;
     let clock = &*server.env.clock;
     let end = clock.now() + Duration::from_nanos(args.wait.nanos().unsigned_abs());
     let begun = if args.if_absent { begin_if_absent(&args, server, end).await? } else { begin(&args, server).await? };
     output::print(format!("{}\n", begun.cluster))?;
-    let found = if args.if_absent { "is" } else { "begins" };
+    let found = if args.if_absent { "is" } else { "is initialized" };
     output::say(&format!("cluster {} {found} at {}", begun.cluster, NodeId(begun.node)));
 
     let mut admin = server.admin().await?;
@@ -59,15 +61,15 @@ pub(super) async fn run(args: InitArgs, server: &Server) -> Result<(), CliError>
     loop {
         let status = server.ask(admin.node_status(v1::NodeStatusRequest {})).await?.into_inner();
         let formation = status.formation.unwrap_or_default();
+        if told.is_empty() && !formation.joined.is_empty() {
+            output::say(&unapplied_flags(&args, &formation));
+        }
         for node in &formation.joined {
             if told.insert(node.id) {
                 output::say(&arrival(node, told.len(), formation.nodes));
             }
         }
         if formation.formed && status.waits_for.is_empty() {
-            if let Some(other) = other_numbers(&args, &formation) {
-                output::say(&other);
-            }
             output::say(&next_steps(&formation));
             return Ok(());
         }
@@ -121,17 +123,18 @@ pub(crate) fn is_final(failure: &Failure) -> bool {
     !matches!(failure.kind(), Kind::Retry | Kind::Overloaded | Kind::Unknown)
 }
 
-/// Says which numbers the cluster was begun with, if they are not those of this command.
-fn other_numbers(args: &InitArgs, formation: &v1::Formation) -> Option<String> {
-    let copies = args.replication.unwrap_or(args.nodes.min(3));
-    let (asked, has) = ((args.nodes, args.shards, copies), (formation.nodes, formation.shards, formation.replication));
-    (asked != has).then(|| {
-        let (nodes, shards, copies) = has;
-        format!(
-            "the cluster was begun with --nodes {nodes} --shards {shards} --replication {copies} and keeps these \
-             numbers"
-        )
-    })
+/// Returns a warning for each flag that differs from the settings of the existing cluster.
+fn unapplied_flags(args: &InitArgs, formation: &v1::Formation) -> String {
+    let replication = args.replication.unwrap_or(args.nodes.min(3));
+    let flags = [
+        ("nodes", args.nodes, formation.nodes, "further nodes only need --join"),
+        ("shards", args.shards, formation.shards, "that cannot change"),
+        ("replication", replication, formation.replication, "`meridian placement apply` changes that"),
+    ];
+    let warnings = flags.into_iter().filter(|(_, asked, has, _)| asked != has).map(|(flag, asked, has, remedy)| {
+        format!("warning: --{flag} {asked} is not applied: the cluster was initialized with {has}, and {remedy}\n")
+    });
+    warnings.collect()
 }
 
 fn arrival(node: &v1::Node, count: usize, wanted: u32) -> String {
@@ -147,7 +150,7 @@ fn next_steps(formation: &v1::Formation) -> String {
          \x20 meridian db create metrics\n",
         counted(nodes.len() as u64, "node"),
         counted(formation.shards.into(), "shard"),
-        if formation.replication == 1 { "1 copy".into() } else { format!("{} copies", formation.replication) },
+        counted(formation.replication.into(), "replica"),
         nodes.join(","),
     )
 }

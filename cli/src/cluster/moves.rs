@@ -27,7 +27,7 @@ Examples:
   meridian cluster moves --watch
   meridian cluster moves --cancel m7")]
 pub(super) struct MovesArgs {
-    /// Show them until none is under way
+    /// Show them until none is under way or planned
     #[arg(long, conflicts_with = "cancel")]
     watch: bool,
     /// Leave everything where it was, if it is not too late
@@ -67,6 +67,8 @@ pub(crate) struct MoveRecord {
     arriving_bytes: Option<u64>,
     /// Entries of the leader's log that the new copy has yet to apply. Null if nobody reports it.
     lag: Option<u64>,
+    /// Entries that it has applied.
+    applied_entries: Option<u64>,
     begun: String,
     ended: Option<String>,
 }
@@ -85,6 +87,7 @@ impl MoveRecord {
             from: node(moving.from),
             to: node(moving.to),
             lag: progress.and_then(|progress| progress.lag),
+            applied_entries: progress.map(|progress| progress.applied),
             phase,
             reason: plan::reason(moving.reason()),
             arrived_bytes: arriving.map(|(arrived, _)| arrived),
@@ -109,8 +112,11 @@ impl MoveRecord {
 
     /// Says how much has arrived, in a few letters.
     fn copied(&self) -> String {
-        let parts = self.arrived_bytes.zip(self.arriving_bytes);
-        parts.map_or_else(|| "-".to_owned(), |(here, all)| format!("{} of {}", output::size(here), output::size(all)))
+        match (self.arrived_bytes.zip(self.arriving_bytes), self.applied_entries.zip(self.lag)) {
+            (Some((here, all)), _) => format!("{} of {}", output::size(here), output::size(all)),
+            (None, Some((applied, lag))) => format!("{applied} of {} entries", applied + lag),
+            (None, None) => "-".to_owned(),
+        }
     }
 
     /// Says what becomes of the move.
@@ -132,14 +138,17 @@ pub(super) async fn run(args: MovesArgs, server: &Server) -> Result<(), CliError
         return if args.json { output::print(record.json()) } else { Ok(()) };
     }
     loop {
+        // The plan is read first, so that a move that begins in between is not missed.
+        let planned = plan::ask_plan(server).await?;
         let records = records(server).await?;
         output::print(match args.json {
             true => records.iter().map(MoveRecord::json).collect(),
             false => table(&records),
         })?;
         let left = records.iter().filter(|record| record.is_under_way()).count();
-        if !args.watch || left == 0 {
-            output::say(&format!("{left} under way\n"));
+        if !args.watch || left + planned.moves.len() == 0 {
+            planned.stuck.iter().for_each(|stuck| output::say(&plan::StuckRecord::from(stuck).text()));
+            output::say(&format!("{left} under way, {} planned", planned.moves.len()));
             return Ok(());
         }
         server.env.clock.sleep(ASK_EVERY).await;
@@ -188,6 +197,7 @@ pub(super) async fn lines_under_way(server: &Server) -> Result<String, CliError>
 pub(crate) struct Progress {
     /// Entries of the leader's log that it has yet to apply.
     lag: Option<u64>,
+    applied: u64,
     /// Bytes of files that have arrived, and the size of all; both 0 if none arrive.
     arrived: (u64, u64),
 }
@@ -202,7 +212,7 @@ fn progress(status: &v1::ClusterStatusReply) -> BTreeMap<(u32, u64), Progress> {
     let progress = |state: &v1::GroupState| {
         let applied = state.applied_index.map_or(0, |applied| applied + 1);
         let lag = last(state.group).map(|last| (last + 1).saturating_sub(applied));
-        ((state.group, state.replica), Progress { lag, arrived: (state.arrived_bytes, state.arriving_bytes) })
+        ((state.group, state.replica), Progress { lag, applied, arrived: (state.arrived_bytes, state.arriving_bytes) })
     };
     groups().map(progress).collect()
 }
@@ -260,6 +270,7 @@ mod tests {
         let nodes = vec![node(state(4, "leader", 99, 99)), node(arrives)];
         let progress = progress(&v1::ClusterStatusReply { nodes, ..v1::ClusterStatusReply::default() });
         let record = MoveRecord::new(&moving, &progress);
+        assert_eq!(MoveRecord { arrived_bytes: None, ..record.clone() }.copied(), "40 of 100 entries");
         assert_eq!(record.text(), "m7: s3 goes from n2 to n5, copying");
         assert_eq!(
             table(&[record]),

@@ -13,9 +13,9 @@ use crate::table::{self, text};
 /// Show the moves that the cluster will make by itself
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Copies leave nodes that are removed or lost, and those that have not answered for five minutes while
-others of their region do, and go where their placement wants them. When none moves any more, the others
-are spread over regions, zones and nodes. A node gets two copies at a time.
+Replicas leave nodes that are removed or lost, and those that have not answered for five minutes
+while others of their region do, and go where their placement wants them. When none moves any more,
+the others are spread over regions, zones and nodes. A node gets two replicas at a time.
 
 Examples:
   meridian cluster plan
@@ -73,7 +73,7 @@ impl From<&v1::StuckMove> for StuckRecord {
 
 impl StuckRecord {
     /// Says what waits, and why.
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let Self { shard, from, why } = self;
         match from {
             Some(from) => format!("{shard} stays on {from}: {why}"),
@@ -104,12 +104,11 @@ fn line(record: &impl Serialize) -> String {
 
 /// Runs `meridian cluster plan`.
 pub(super) async fn plan(args: PlanArgs, server: &Server) -> Result<(), CliError> {
-    let mut admin = server.admin().await?;
-    let reply = server.ask(admin.plan_moves(v1::PlanMovesRequest::default())).await?.into_inner();
+    let reply = ask_plan(server).await?;
     let (moves, stuck): (Vec<_>, Vec<_>) =
         (reply.moves.iter().map(PlannedRecord::from).collect(), reply.stuck.iter().map(StuckRecord::from).collect());
     if moves.is_empty() && stuck.is_empty() {
-        output::say("every copy is where it should be");
+        output::say("no further move is planned: `meridian cluster moves` shows those under way");
     }
     if args.json {
         return output::print(moves.iter().map(line).chain(stuck.iter().map(line)).collect::<String>());
@@ -121,6 +120,12 @@ pub(super) async fn plan(args: PlanArgs, server: &Server) -> Result<(), CliError
         vec![planned.shard, node(planned.from), node(planned.to), planned.reason.to_owned()]
     };
     output::print(table::render(&headings, moves.into_iter().map(row)))
+}
+
+/// Returns the moves that will follow those under way.
+pub(super) async fn ask_plan(server: &Server) -> Result<v1::PlanMovesReply, CliError> {
+    let mut admin = server.admin().await?;
+    Ok(server.ask(admin.plan_moves(v1::PlanMovesRequest::default())).await?.into_inner())
 }
 
 /// A verdict as `--json` prints it.

@@ -3,15 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use meridian_client::health::{group_names, list};
 use meridian_env::Instant;
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, Kind, NodeId};
+use meridian_types::{Code, Failure, GroupId, Kind, NodeId};
 use serde::Serialize;
 
 use crate::cluster::ask_status;
 use crate::cluster::moves::{self, MoveRecord};
+use crate::cluster::node_name::NodeName;
 use crate::cluster::plan::{PlannedRecord, StuckRecord};
 use crate::cluster::status::Status;
+use crate::confirm::Confirmation;
 use crate::failure::CliError;
 use crate::output::{self, counted};
 use crate::server::Server;
@@ -22,52 +25,51 @@ const SILENT_MAX: Duration = Duration::from_secs(60);
 /// Bytes that a node sends a second, unless its setting `snapshot_bytes_per_second` says otherwise.
 const BYTES_PER_SECOND: u64 = 64 << 20;
 
-/// Move everything off nodes, then remove them from the cluster for ever
+/// Decommission nodes: move their replicas to others, then remove them for ever
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Writes and reads go on. The copies of the nodes go to others, two at a time to each; then the nodes
-end by themselves, and their addresses are free. Name all nodes that are to go, so that no copy moves
-twice. Refused if the others could not hold all copies. Interrupting the command changes nothing: the
-nodes go on leaving.
+Writes and reads go on. The replicas of the nodes go to others, two at a time to each; then the
+nodes exit, and their addresses are free. Name all nodes that are to go, so that no replica moves
+twice. Refused if the others could not hold all replicas, or if a shard has no majority. Asks first
+on a terminal. Interrupting the wait changes nothing: the nodes go on leaving.
 
 Examples:
   meridian cluster remove n2 --dry-run
   meridian cluster remove n2 n3
   meridian cluster remove n2 --cancel")]
 pub(super) struct RemoveArgs {
-    /// The nodes, as `meridian cluster status` names them
-    #[arg(required = true, value_name = "NODE", value_parser = crate::shard::node)]
-    nodes: Vec<NodeId>,
+    /// The nodes: their ids, host names or addresses
+    #[arg(required = true, value_name = "NODE")]
+    nodes: Vec<NodeName>,
     /// Let the nodes stay; what has moved already stays where it is
     #[arg(long, conflicts_with = "dry_run")]
     cancel: bool,
     /// Do not wait until the nodes are gone
     #[arg(long)]
     no_wait: bool,
-    /// Say where the copies would go, and change nothing
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
     /// Print the outcome as one JSON object
     #[arg(long)]
     json: bool,
 }
 
-/// Give up a node that is lost for good
+/// Mark a node as lost for good, and rebuild its replicas on others
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Other nodes make its copies anew. Its addresses are free at once: a new node in an empty directory may
-take its place, and gets an id of its own. If the old one ever comes back, it is turned away.
+Its replicas are discarded, and other nodes rebuild them. Its addresses are free at once: a new node
+in an empty directory may take its place, and gets an id of its own. Refused if one of its shards
+has no majority. Asks first on a terminal. Once the replicas are rebuilt, the old node cannot come
+back. Until then, `meridian cluster remove --cancel` takes the command back.
 
 Examples:
   meridian cluster replace n2 --dry-run
   meridian cluster replace n2")]
 pub(super) struct ReplaceArgs {
-    /// The node, as `meridian cluster status` names it
-    #[arg(value_parser = crate::shard::node)]
-    node: NodeId,
-    /// Say where its copies would go, and change nothing
-    #[arg(long)]
-    dry_run: bool,
+    /// The node: its id, host name or address
+    node: NodeName,
+    #[command(flatten)]
+    confirmation: Confirmation,
     /// Print the outcome as one JSON object
     #[arg(long)]
     json: bool,
@@ -104,7 +106,7 @@ impl Outcome {
     fn text(&self) -> String {
         let (who, copies) = (self.nodes.join(" and "), (self.moves.len() + self.stuck.len()) as u64);
         if copies == 0 {
-            return format!("{who}: no copies of shards are there");
+            return format!("{who}: no replicas are left to move");
         }
         let mut to: BTreeMap<&str, u64> = BTreeMap::new();
         self.moves
@@ -112,7 +114,7 @@ impl Outcome {
             .filter_map(|planned| planned.to.as_deref())
             .for_each(|node| *to.entry(node).or_default() += 1);
         let to: Vec<String> = to.into_iter().map(|(node, count)| format!("{node} ({count})")).collect();
-        let mut text = format!("{who}: {} of shards", output::copies(copies));
+        let mut text = format!("{who}: {}", counted(copies, "replica"));
         if !to.is_empty() {
             let seconds = self.bytes.div_ceil(BYTES_PER_SECOND).max(1);
             let span = if seconds < 90 { counted(seconds, "second") } else { counted(seconds.div_ceil(60), "minute") };
@@ -132,54 +134,74 @@ impl Outcome {
 
 /// Runs `meridian cluster remove`.
 pub(super) async fn remove(args: RemoveArgs, server: &Server) -> Result<(), CliError> {
+    let status = ask_status(server).await?;
+    let nodes = args.nodes.iter().map(|name| name.resolve(&status)).collect::<Result<Vec<_>, _>>()?;
     if args.cancel {
-        request(&args.nodes, v1::Departure::Unspecified, server).await?;
-        let nodes: Vec<String> = args.nodes.iter().map(NodeId::to_string).collect();
+        request(&nodes, v1::Departure::Unspecified, server).await?;
+        let nodes: Vec<String> = nodes.iter().map(NodeId::to_string).collect();
         output::say(&format!("{} may stay", nodes.join(" and ")));
         let outcome = Outcome { nodes, state: "stays", bytes: 0, moves: Vec::new(), stuck: Vec::new() };
         return outcome.print(args.json);
     }
-    let outcome = plan(&args.nodes, v1::Departure::Leaves, server).await?;
-    output::say(&outcome.text());
-    if args.dry_run {
+    let outcome = plan(&nodes, v1::Departure::Leaves, &status, server).await?;
+    if !args.confirmation.confirm(&server.env, &outcome.text(), "yes").await? {
         return outcome.print(args.json);
     }
     let earlier = moves::records(server).await?.into_iter().filter(|record| !record.is_under_way());
     let told = earlier.map(|record| record.text()).collect();
-    request(&args.nodes, v1::Departure::Leaves, server).await?;
+    request(&nodes, v1::Departure::Leaves, server).await?;
     if args.no_wait {
         output::say("they leave: `meridian cluster moves --watch` shows how far they are");
         return Outcome { state: "leaves", ..outcome }.print(args.json);
     }
-    wait(&args.nodes, server, told).await?;
+    wait(&nodes, server, told).await?;
     Outcome { state: "removed", ..outcome }.print(args.json)
 }
 
 /// Runs `meridian cluster replace`.
 pub(super) async fn replace(args: ReplaceArgs, server: &Server) -> Result<(), CliError> {
-    let (node, status) = (args.node, ask_status(server).await?);
+    let status = ask_status(server).await?;
+    let node = args.node.resolve(&status)?;
     status.check_node(node)?;
     if status.is_reachable(node) {
         let failure = Failure::new(Code::BadRequest, format!("{node} answers, so it is not lost"));
         return Err(CliError::with_help(failure, format!("meridian cluster remove {node}")));
     }
-    let outcome = plan(&[node], v1::Departure::Lost, server).await?;
-    output::say(&outcome.text());
-    if args.dry_run {
+    let outcome = plan(&[node], v1::Departure::Lost, &status, server).await?;
+    let replicas = counted(status.replicas_on(&node.to_string()) as u64, "replica");
+    let loss = format!("{}\nThis marks {node} as lost, and discards its {replicas}.", outcome.text());
+    if !args.confirmation.confirm(&server.env, &loss, "yes").await? {
         return outcome.print(args.json);
     }
     request(&[node], v1::Departure::Lost, server).await?;
-    output::say(&format!("{node} is given up. A new node may have its addresses: start it in an empty directory"));
+    output::say(&format!("{node} is marked lost. A new node may have its addresses: start it in an empty directory"));
     Outcome { state: "lost", ..outcome }.print(args.json)
 }
 
+/// Refuses if the catalogue or a shard on these nodes has no quorum. The leader of the catalogue checks this as well,
+/// but there may be none, and it needs some seconds to notice that a node is down.
+fn check_quorums(nodes: &[NodeId], status: &Status) -> Result<(), CliError> {
+    let groups = status.health().groups().iter().filter(|group| !group.is_quorum(group.serving.len()));
+    let stalled: Vec<_> = groups
+        .filter(|group| group.id == GroupId::META || nodes.iter().any(|node| group.voters.contains(node)))
+        .collect();
+    let Some(first) = stalled.first() else { return Ok(()) };
+    let code = if first.id == GroupId::META { Code::Unreachable } else { Code::BadRequest };
+    let names = group_names(stalled.iter().map(|group| group.id));
+    let message = format!("the replicas of {} cannot be rebuilt: there is no majority in {names}", list(nodes, "and"));
+    let down: BTreeSet<_> = stalled.iter().flat_map(|group| group.voters.difference(&group.serving)).collect();
+    let help = format!("keep the disks of {}: only a start with these disks restores the majority", list(down, "and"));
+    Err(CliError::with_help(Failure::new(code, message), help))
+}
+
 /// Returns what would become of the copies on the nodes. Fails if the cluster would refuse to let them go.
-async fn plan(nodes: &[NodeId], how: v1::Departure, server: &Server) -> Result<Outcome, CliError> {
+async fn plan(nodes: &[NodeId], how: v1::Departure, status: &Status, server: &Server) -> Result<Outcome, CliError> {
+    check_quorums(nodes, status)?;
     let mut admin = server.admin().await?;
     let request =
         v1::PlanMovesRequest { nodes: nodes.iter().map(|node| node.0).collect(), how: how.into(), placement: None };
     let planned = server.ask(admin.plan_moves(request)).await.map_err(about_nodes)?.into_inner();
-    Ok(Outcome::new(nodes, &ask_status(server).await?, &planned))
+    Ok(Outcome::new(nodes, status, &planned))
 }
 
 async fn request(nodes: &[NodeId], how: v1::Departure, server: &Server) -> Result<(), CliError> {
@@ -191,6 +213,7 @@ async fn request(nodes: &[NodeId], how: v1::Departure, server: &Server) -> Resul
 fn about_nodes(failure: Failure) -> CliError {
     match failure.code {
         Code::Unknown => CliError::with_help(failure, "run it again: it changes nothing twice"),
+        Code::BadRequest | Code::NoGroup => CliError::with_help(failure, "see `meridian cluster nodes`"),
         _ => failure.into(),
     }
 }
@@ -250,7 +273,7 @@ mod tests {
         let outcome = Outcome { bytes: 41 << 30, ..Outcome::new(&[NodeId(2)], &Status::from(cluster()), &reply) };
         assert_eq!(
             outcome.text(),
-            "n2: 4 copies of shards. They go to n4 (2), n5 (1): 41.0 GiB, about 11 minutes\n\
+            "n2: 4 replicas. They go to n4 (2), n5 (1): 41.0 GiB, about 11 minutes\n\
              s4 stays on n2: start another one"
         );
         let json = serde_json::to_string(&Outcome { moves: vec![], ..outcome }).expect("JSON");
@@ -260,6 +283,6 @@ mod tests {
             format!(r#"{{"nodes":["n2"],"state":"planned","bytes":44023414784,"moves":[],"stuck":{stuck}}}"#)
         );
         let nothing = Outcome::new(&[NodeId(4)], &Status::from(cluster()), &v1::PlanMovesReply::default());
-        assert_eq!(nothing.text(), "n4: no copies of shards are there");
+        assert_eq!(nothing.text(), "n4: no replicas are left to move");
     }
 }

@@ -5,15 +5,16 @@ pub(crate) mod without; // the cluster without some of its nodes
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meridian_client::health::{ClusterHealth, GroupHealth, group_names, similar_locations};
 use meridian_proto::v1;
 use meridian_types::{ClusterVersion, Code, Failure, GroupId, Incarnation, NodeId, ReplicaId, ShardId, Timestamp};
 use serde::Serialize;
 
-use crate::output::{self, counted};
+use crate::output::counted;
 use crate::table::{self, number, text};
 
-/// A leader that last heard from a majority longer ago than this may have lost it.
-const HEARD_MS: u64 = 5_000;
+/// Most nodes whose round trips are listed pair by pair. Those of more nodes are listed by region.
+const PAIRED_NODES_MAX: usize = 6;
 
 /// The object that `--json` prints. Unknown numbers are null. Ids have the same form as everywhere, such as `n3`.
 #[derive(Debug, Serialize)]
@@ -26,13 +27,11 @@ pub(crate) struct Status {
     writes: String,
     nodes: Vec<Node>,
     groups: Vec<Group>,
-    /// Regions that should lead, by placement.
     #[serde(skip)]
-    lead: BTreeMap<String, Vec<String>>,
+    health: ClusterHealth,
+    #[serde(skip)]
+    reply: v1::ClusterStatusReply,
 }
-
-/// The verdict on a cluster that lacks nothing.
-const HEALTHY: &str = "healthy: every copy is there";
 
 #[derive(Debug, Serialize)]
 struct Node {
@@ -76,7 +75,20 @@ pub(crate) struct Group {
     pub(crate) leader: Option<String>,
     /// True if a majority of the replicas is there, so that the group can be written and read.
     pub(crate) has_majority: bool,
+    /// Nodes whose replicas vote.
+    pub(crate) voters: Vec<String>,
     pub(crate) replicas: Vec<Replica>,
+    #[serde(skip)]
+    number: GroupId,
+    /// Size of the largest replica, with the rows that are not flushed yet.
+    #[serde(skip)]
+    bytes: u64,
+}
+
+impl Group {
+    fn voting(&self) -> impl Iterator<Item = &Replica> + Clone {
+        self.replicas.iter().filter(|replica| replica.role != "learner" && self.voters.contains(&replica.node))
+    }
 }
 
 /// A replica as its node reports it. Without a report, only its id, its node and its role are set.
@@ -111,7 +123,7 @@ impl From<v1::ClusterStatusReply> for Status {
             told.insert(shard.id, replicas.collect());
         }
         let mut nodes = BTreeMap::new();
-        for state in reply.nodes {
+        for state in reply.nodes.clone() {
             let node = state.node.unwrap_or_default();
             if !state.reachable {
                 // Every node has a replica of the catalogue, whose id is the node's own number.
@@ -144,31 +156,28 @@ impl From<v1::ClusterStatusReply> for Status {
             };
             nodes.insert(node.id, view);
         }
-        let placements: BTreeMap<u32, String> =
-            reply.shards.into_iter().map(|shard| (shard.id, shard.placement)).collect();
-        let placement = |id| match placements.get(&id).map(String::as_str) {
-            _ if id == GroupId::META.0 => "catalogue",
-            None | Some("") => "default",
-            Some(name) => name,
-        };
+        let health = ClusterHealth::of(&reply);
         let mut groups: Vec<Group> =
-            told.into_iter().map(|(id, told)| group(id, placement(id), &told, &nodes)).collect();
+            health.groups().iter().filter_map(|health| Some(group(health, told.get(&health.id.0)?, &nodes))).collect();
         groups.sort_by_key(|group| group.has_majority);
-        let nodes: Vec<Node> = nodes.into_values().collect();
-        let verdict = verdict(&groups, &nodes);
-        let writes = ClusterVersion::from_number(reply.cluster_version).to_string();
-        let lead = reply.placements.into_iter().map(|placement| (placement.name, placement.lead)).collect();
-        Self { verdict, cluster: reply.cluster, map_version: reply.map_version, writes, nodes, groups, lead }
+        Self {
+            verdict: health.verdict(),
+            cluster: reply.cluster.clone(),
+            map_version: reply.map_version,
+            writes: ClusterVersion::from_number(reply.cluster_version).to_string(),
+            nodes: nodes.into_values().collect(),
+            groups,
+            health,
+            reply,
+        }
     }
 }
 
-fn group(id: u32, placement: &str, told: &ReplicaReports, nodes: &BTreeMap<u32, Node>) -> Group {
+fn group(health: &GroupHealth, told: &ReplicaReports, nodes: &BTreeMap<u32, Node>) -> Group {
     let states = || told.values().filter_map(|(node, state)| Some((*node, state.as_ref()?)));
     // A leader that was cut off may not know yet that there is a newer one.
     let leader = states().filter(|(_, state)| state.role == "leader").max_by_key(|(_, state)| state.term);
     let last = leader.and_then(|(_, state)| state.last_index);
-    let members = leader.iter().flat_map(|(_, state)| &state.members);
-    let voters: BTreeSet<u64> = members.filter(|member| member.votes).map(|member| member.replica).collect();
     let mut replicas: Vec<_> = told.iter().collect();
     replicas.sort_by_key(|(id, (node, _))| (*node, **id));
     let replica = |(id, (node, state)): (&u64, &(u32, Option<v1::GroupState>))| {
@@ -181,7 +190,12 @@ fn group(id: u32, placement: &str, told: &ReplicaReports, nodes: &BTreeMap<u32, 
         let Some(state) = state else { return place };
         Replica {
             // A voter calls itself a learner until it has the entry that gives it a vote, but it counts already.
-            role: if state.role == "learner" && voters.contains(id) { "follower" } else { &state.role }.to_owned(),
+            role: if state.role == "learner" && health.serving.contains(&NodeId(*node)) {
+                "follower"
+            } else {
+                &state.role
+            }
+            .to_owned(),
             term: Some(state.term),
             last: state.last_index,
             committed: state.committed_index,
@@ -194,12 +208,14 @@ fn group(id: u32, placement: &str, told: &ReplicaReports, nodes: &BTreeMap<u32, 
             ..place
         }
     };
-    let is_heard = leader.and_then(|(_, state)| state.majority_ms).is_some_and(|ago| ago < HEARD_MS);
-    let has_majority = is_heard || 2 * states().filter(|(_, state)| serves(&state.role)).count() > told.len();
+    let has_majority = health.has_quorum;
     Group {
         has_majority,
-        id: if id == GroupId::META.0 { GroupId::META.to_string() } else { ShardId(id).to_string() },
-        placement: placement.to_owned(),
+        id: group_names([health.id]),
+        number: health.id,
+        placement: health.placement.clone(),
+        voters: health.voters.iter().map(NodeId::to_string).collect(),
+        bytes: states().map(|(_, state)| state.file_bytes.saturating_add(state.unflushed_bytes)).max().unwrap_or(0),
         incarnation: states().map(|(_, s)| s.incarnation).max().map(|i| Incarnation(i).to_string()),
         // A leader that has lost its majority goes on reporting that it leads.
         leader: leader.filter(|_| has_majority).map(|(node, _)| NodeId(node).to_string()),
@@ -212,38 +228,8 @@ fn serves(role: &str) -> bool {
     ["leader", "follower", "candidate"].contains(&role)
 }
 
-/// The state of the cluster in one sentence, with the nodes to start.
-fn verdict(groups: &[Group], nodes: &[Node]) -> String {
-    let is_expected = |node: &&Node| !node.reachable && node.departure != Some("lost");
-    let gone: Vec<&str> = nodes.iter().filter(is_expected).map(|node| &*node.id).collect();
-    let helps = if gone.is_empty() { String::new() } else { format!(": start {}", gone.join(" or ")) };
-    let which = |is_meant: fn(&&Group) -> bool| names(groups.iter().filter(is_meant));
-    let headless = which(|group| !group.has_majority);
-    if !headless.is_empty() {
-        return format!("no majority, so writes and reads are refused, in {headless}{helps}");
-    }
-    let is_there = |replica: &Replica| !["unreachable", "missing", "damaged", "failed"].contains(&&*replica.role);
-    let short = names(groups.iter().filter(|group| !group.replicas.iter().all(is_there)));
-    if !short.is_empty() {
-        return format!("writes and reads work, but copies are missing of {short}{helps}");
-    }
-    match nodes.iter().find(|node| !node.reachable) {
-        Some(_) => format!("every copy is there, but not every node{helps}"),
-        None => HEALTHY.to_owned(),
-    }
-}
-
-/// Lists the ids of groups. Three or more that follow each other are shortened, as in `s1 to s8`.
 fn names<'a>(groups: impl Iterator<Item = &'a Group>) -> String {
-    let number = |id: &str| id[1..].parse::<u32>().unwrap_or_default();
-    let mut ids: Vec<&str> = groups.map(|group| &*group.id).collect();
-    ids.sort_by_key(|id| (*id != GroupId::META.to_string(), number(id)));
-    let follow = |a: &&str, b: &&str| a[..1] == b[..1] && number(a) + 1 == number(b);
-    let runs = ids.chunk_by(follow).map(|run| match run {
-        [first, .., last] if run.len() > 2 => format!("{first} to {last}"),
-        few => few.join(", "),
-    });
-    runs.collect::<Vec<_>>().join(", ")
+    group_names(groups.map(|group| group.number))
 }
 
 fn drain_end(nanos: i64) -> Option<String> {
@@ -319,9 +305,24 @@ impl Status {
         &self.verdict
     }
 
-    /// True if every node answers and every copy is there.
-    pub(crate) fn is_healthy(&self) -> bool {
-        self.verdict == HEALTHY && self.groups.iter().all(|group| group.leader.is_some())
+    pub(crate) fn health(&self) -> &ClusterHealth {
+        &self.health
+    }
+
+    /// Returns the nodes as the router reports them.
+    pub(crate) fn node_states(&self) -> impl Iterator<Item = (&v1::Node, &v1::NodeState)> {
+        self.reply.nodes.iter().filter_map(|state| Some((state.node.as_ref()?, state)))
+    }
+
+    /// Renders a line for each likely typo in the locations of nodes.
+    pub(crate) fn warnings(&self) -> String {
+        let warnings = similar_locations(self.node_states().map(|(node, _)| node));
+        warnings.iter().map(|warning| format!("warning: {warning}\n")).collect()
+    }
+
+    /// Counts the replicas of shards that belong on a node.
+    pub(crate) fn replicas_on(&self, node: &str) -> usize {
+        self.shards().flat_map(|group| &group.replicas).filter(|replica| replica.node == node).count()
     }
 
     /// Returns the shards, and the group that holds the catalogue.
@@ -347,8 +348,11 @@ impl Status {
         };
         let is_on = |node: NodeId| group.replicas.iter().any(|replica| replica.node == node.to_string());
         match (is_on(from), is_on(to)) {
-            (false, _) => refused(format!("{from} has no copy of {shard}")),
-            (_, true) => refused(format!("{to} has a copy of {shard} already")),
+            (false, _) => refused(format!("{from} has no replica of {shard}")),
+            (_, true) => refused(format!("{to} has a replica of {shard} already")),
+            _ if self.nodes.iter().any(|node| node.id == to.to_string() && node.departure.is_some()) => {
+                Err(Failure::new(Code::BadRequest, format!("{to} is being decommissioned: name another node")))
+            }
             _ => Ok(()),
         }
     }
@@ -363,7 +367,7 @@ impl Status {
     pub(crate) fn bytes_on(&self, node: NodeId) -> u64 {
         let node = node.to_string();
         let here = self.shards().filter(|group| group.replicas.iter().any(|replica| replica.node == node));
-        here.filter_map(|group| group.replicas.iter().filter_map(|replica| replica.file_bytes).max()).sum()
+        here.map(|group| group.bytes).sum()
     }
 
     /// Returns the time until which a node is drained, if it is.
@@ -386,14 +390,11 @@ impl Status {
         let is_left = |replica: &&Replica| {
             replica.node != node && serves(&replica.role) && self.drained_until(&replica.node).is_none()
         };
-        // Every node follows the catalogue, and most of them without a vote. One that does not answer may have one.
-        let votes = |replica: &&Replica| replica.role != "learner";
         let stops = |group: &&Group| {
-            let voters = || group.replicas.iter().filter(votes);
-            voters().any(|replica| replica.node == node) && 2 * voters().filter(is_left).count() <= voters().count()
+            group.voters.contains(&node) && 2 * group.voting().filter(is_left).count() <= group.voters.len()
         };
         let stopped: Vec<&Group> = self.groups.iter().filter(stops).collect();
-        let replicas = stopped.iter().flat_map(|group| &group.replicas).filter(votes);
+        let replicas = stopped.iter().flat_map(|group| group.voting());
         let absent = replicas.filter(|replica| replica.node != node && !is_left(replica));
         let absent: BTreeSet<&str> = absent.map(|replica| &*replica.node).collect();
         (names(stopped.into_iter()), absent.into_iter().collect())
@@ -419,11 +420,9 @@ impl Status {
             let why = node.error.as_deref().unwrap_or("no reason is known");
             summary += &format!("{} at {} is unreachable: {why}\n", node.id, node.address);
         }
-        for node in self.nodes.iter().filter(|node| node.departure.is_some()) {
-            let copies = self.shards().flat_map(|group| &group.replicas).filter(|replica| replica.node == node.id);
-            let how = if node.departure == Some("lost") { "is given up" } else { "leaves" };
-            let copies = output::copies(copies.count() as u64);
-            summary += &format!("{} {how}: it has {copies} for other nodes\n", node.id);
+        for node in self.nodes.iter().filter(|node| node.departure == Some("leaves")) {
+            let replicas = counted(self.replicas_on(&node.id) as u64, "replica");
+            summary += &format!("{} is being decommissioned: {replicas} still to move\n", node.id);
         }
         for (node, until) in self.nodes.iter().filter_map(|node| Some((node, node.drained_until.as_ref()?))) {
             summary += &format!("{} is drained until {until}: it should lead nothing\n", node.id);
@@ -431,7 +430,7 @@ impl Status {
         for group in self.groups.iter().filter(|group| group.leader.is_none()) {
             summary += &format!("{} has no leader that could be asked\n", group.id);
         }
-        summary
+        summary + &self.warnings()
     }
 
     /// Releases of the nodes, and the cluster version by which they write.
@@ -452,12 +451,20 @@ impl Status {
     fn distances(&self) -> String {
         let pairs = self.nodes.iter().enumerate().flat_map(|(at, node)| {
             let others = self.nodes[at + 1..].iter();
-            others.filter_map(|other| {
+            others.filter_map(move |other| {
                 let ms = node.round_trips.get(&other.id).or_else(|| other.round_trips.get(&node.id))?;
-                Some(format!("{} {} {ms:.1} ms", node.id, other.id))
+                Some((node, other, *ms))
             })
         });
-        let pairs: Vec<String> = pairs.collect();
+        let pairs: Vec<String> = if self.nodes.len() <= PAIRED_NODES_MAX {
+            pairs.map(|(node, other, ms)| format!("{} {} {ms:.1} ms", node.id, other.id)).collect()
+        } else {
+            let mut longest = BTreeMap::<(&str, &str), f64>::new();
+            for (Node { region: a, .. }, Node { region: b, .. }, ms) in pairs {
+                longest.entry((a.min(b), a.max(b))).and_modify(|most| *most = most.max(ms)).or_insert(ms);
+            }
+            longest.iter().map(|((a, b), ms)| format!("{a} {b} up to {ms:.1} ms")).collect()
+        };
         if pairs.is_empty() { String::new() } else { format!("round trips: {}\n", pairs.join(", ")) }
     }
 }

@@ -4,6 +4,8 @@ use meridian_proto::v1;
 use meridian_proto::v1::steps::Across as SentAcross;
 use meridian_types::Duration;
 
+use crate::failure::CliError;
+
 /// A function of each series, in place of aggregates of all rows.
 #[derive(Debug, clap::Args)]
 pub(super) struct Steps {
@@ -64,6 +66,14 @@ enum Function {
 }
 
 impl Steps {
+    /// Refuses `--ahead` for a function that does not use it.
+    pub(super) fn check_ahead(&self) -> Result<(), CliError> {
+        if self.ahead.is_some() && !matches!(self.function, Some(Function::PredictLinear)) {
+            return Err(CliError::usage("--ahead is for --function predict_linear only", "leave it out"));
+        }
+        Ok(())
+    }
+
     /// Returns what the router gets, if a function is asked for.
     pub(super) fn steps(&self) -> Option<v1::Steps> {
         let nanos = |span: Option<Duration>| span.map_or(0, Duration::nanos);

@@ -49,6 +49,12 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
 
 /// Parses `HOST:PORT`. Port 0 is for listening only.
 pub(crate) fn address(address: &str) -> Result<String, String> {
+    if let Some((scheme, _)) = address.split_once("://") {
+        return Err(format!("use HOST:PORT, without {scheme}://"));
+    }
+    if address.contains(|c: char| c.is_whitespace() || c == ';') {
+        return Err("use HOST:PORT without blanks, and commas between several".into());
+    }
     let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     if port.is_none() {
         return Err("use HOST:PORT with a port from 0 to 65535, as in 127.0.0.1:8086".into());

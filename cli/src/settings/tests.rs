@@ -49,8 +49,20 @@ fn all_mistakes_are_told_at_once() {
     all.refuse("region", "is wrong");
     let error = all.finish().expect_err("much is wrong").render();
     assert_eq!(error, include_str!("../../testdata/settings.txt"));
-    let error = values::<Router>("", "= x", &[]).finish().expect_err("two mistakes").render();
-    assert!(error.contains("2 settings are wrong") && error.contains("--nodes is missing"), "{error}");
+}
+
+#[test]
+fn a_mistake_in_a_file_is_named_alone() {
+    for (file, says) in [
+        ("nodes = 'a:1'\n= x", "error: n.toml: TOML parse error at line 2"),
+        ("nodes =\u{a0}'a:1'", "error: n.toml: line 1, column 8 has a no-break space"),
+        ("nodes = 'a:1'\nhttp = ['a:1', 'b:1']", "error: key `http` in n.toml: it takes one value"),
+    ] {
+        let error = values::<Router>("", file, &[]).finish().expect_err(file).render();
+        assert!(error.starts_with(says) && !error.contains("--nodes is missing"), "{error}");
+    }
+    assert_eq!(addresses("a:1,http://b:2"), Err("use HOST:PORT, without http://".into()));
+    assert!(addresses("a:1 b:2").is_err());
 }
 
 #[test]

@@ -44,6 +44,7 @@ fn state(group: u32, replica: u64, role: &str, term: u64, applied: u64) -> v1::G
         applied_index: Some(applied),
         series: 10,
         points: 1_000,
+        voters: if group == 0 { vec![1, 2, 3] } else { Vec::new() },
         majority_ms: (role == "leader").then_some(term * 30),
         ..Default::default()
     }
@@ -87,38 +88,16 @@ fn a_cluster_in_trouble_is_shown_as_it_is() {
 }
 
 #[test]
-fn the_verdict_says_what_to_do() {
-    let told = |roles: [&str; 3], gone: &[usize]| {
-        let shard = |id: u32| v1::Shard {
-            id,
-            incarnation: 1,
-            replicas: (1..4).map(|node| v1::Replica { id: u64::from(3 * id + node), node }).collect(),
-            preferred: 0,
-            placement: String::new(),
-        };
-        let groups = |node: usize| {
-            let state = |id: u32| state(id, u64::from(3 * id) + node as u64, roles[node - 1], 1, 9);
-            if gone.contains(&node) { Vec::new() } else { (0..9).map(state).collect() }
-        };
-        let error = |node| if gone.contains(&node) { "connection refused" } else { "" };
-        let nodes = (1..4).map(|node| node_at(node as u32, "a", error(node), groups(node))).collect();
-        let reply = v1::ClusterStatusReply { nodes, shards: (1..9).map(shard).collect(), ..Default::default() };
-        let status = Status::from(reply);
-        (status.verdict().to_owned(), status.is_served())
-    };
-    let told = |roles, gone| {
-        let (verdict, is_served) = told(roles, gone);
-        format!("{verdict} ({is_served})")
-    };
-    let all = ["leader", "follower", "follower"];
-    assert_eq!(told(all, &[]), "healthy: every copy is there (true)");
-    assert_eq!(told(all, &[3]), "writes and reads work, but copies are missing of g0, s1 to s8: start n3 (true)");
-    let refused = "no majority, so writes and reads are refused, in g0, s1 to s8: start n1 or n3 (false)";
-    assert_eq!(told(all, &[1, 3]), refused);
-    assert_eq!(
-        told(["leader", "damaged", "follower"], &[]),
-        "writes and reads work, but copies are missing of g0, s1 to s8 (true)"
-    );
+fn a_node_that_is_down_and_has_no_vote_does_not_count() {
+    let mut nodes: Vec<_> = (1..8).map(|id| node_at(id, "a", "refused", vec![])).collect();
+    for (id, role) in [(1, "leader"), (2, "follower"), (3, "follower")] {
+        let replica = state(0, id.into(), role, 1, 1);
+        nodes[id as usize - 1] = node_at(id, "a", "", vec![replica]);
+    }
+    let status = Status::from(v1::ClusterStatusReply { nodes, ..Default::default() });
+    assert!(!status.without(&["node=n1".parse().unwrap()]).unwrap()[0].stops());
+    assert_eq!(status.stopped_without(NodeId(2)).0, "");
+    assert_eq!(status.distances(), "round trips: a a up to 240.3 ms\n");
 }
 
 #[test]
@@ -127,11 +106,18 @@ fn a_voter_of_a_new_shard_counts_before_it_has_heard_of_its_vote() {
     let leader = v1::GroupState { members, ..state(1, 1, "leader", 1, 1) };
     let states = [leader, state(1, 2, "follower", 1, 1), state(1, 3, "learner", 0, 0), state(1, 4, "learner", 1, 1)];
     let nodes = states.map(|state| node_at(state.replica as u32, "a", "", vec![state])).into();
-    let status = Status::from(v1::ClusterStatusReply { nodes, ..Default::default() });
+    let shards = vec![v1::Shard { id: 1, ..Default::default() }];
+    let status = Status::from(v1::ClusterStatusReply { nodes, shards, ..Default::default() });
     let roles: Vec<_> = status.groups[0].replicas.iter().map(|replica| &*replica.role).collect();
     assert_eq!(roles, ["leader", "follower", "follower", "learner"]);
-    let fates = status.without(&[without::Gone::Node("n1".into())]).expect("there is such a node");
+    let fates = status.without(&["node=n1".parse().unwrap()]).expect("there is such a node");
     assert!(!fates[0].stops());
+}
+
+#[test]
+fn a_dry_run_refuses_a_move_to_a_node_that_leaves() {
+    let refused = Status::from(cluster()).check_move(ShardId(1), NodeId(1), NodeId(4)).unwrap_err();
+    assert!(refused.message.starts_with("n4 is being decommissioned"));
 }
 
 #[test]

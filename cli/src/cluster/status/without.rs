@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
+use meridian_client::health::list;
 use meridian_types::GroupId;
 use serde::Serialize;
 
 use super::{Group, Node, Replica, Status, names, serves};
+use crate::cluster::node_name::NodeName;
 use crate::output::counted;
 use crate::table::{self, text};
 
@@ -18,7 +20,7 @@ pub(crate) enum Gone {
     Region(String),
     Zone(String),
     Provider(String),
-    Node(String),
+    Node(NodeName),
 }
 
 impl FromStr for Gone {
@@ -31,7 +33,7 @@ impl FromStr for Gone {
             "region" => Ok(Self::Region(name.into())),
             "zone" => Ok(Self::Zone(name.into())),
             "provider" => Ok(Self::Provider(name.into())),
-            "node" => crate::shard::node(name).map(|node| Self::Node(node.to_string())).map_err(str::to_owned),
+            "node" => name.parse().map(Self::Node).map_err(str::to_owned),
             other => Err(format!(
                 "{other:?} is no part of a cluster: write region=NAME, zone=NAME, provider=NAME or node=n2"
             )),
@@ -45,7 +47,7 @@ impl fmt::Display for Gone {
             Self::Region(name) => write!(f, "region {name}"),
             Self::Zone(name) => write!(f, "zone {name}"),
             Self::Provider(name) => write!(f, "provider {name}"),
-            Self::Node(name) => f.write_str(name),
+            Self::Node(name) => name.fmt(f),
         }
     }
 }
@@ -56,7 +58,7 @@ impl Gone {
             Self::Region(name) => node.region == *name,
             Self::Zone(name) => node.zone.as_ref() == Some(name),
             Self::Provider(name) => node.provider.as_ref() == Some(name),
-            Self::Node(name) => node.id == *name,
+            Self::Node(name) => name.matches(&node.id, &node.address),
         }
     }
 }
@@ -88,7 +90,10 @@ impl Status {
     /// Fails if no node is meant.
     pub(crate) fn without(&self, gone: &[Gone]) -> Result<Vec<Fate>, String> {
         if let Some(unknown) = gone.iter().find(|gone| !self.nodes.iter().any(|node| gone.has(node))) {
-            return Err(format!("no node is in {unknown}"));
+            return Err(match unknown {
+                Gone::Node(name) => format!("there is no node {name}"),
+                part => format!("no node is in {part}"),
+            });
         }
         let is_catalogue = |group: &Group| group.id == GroupId::META.to_string();
         let placements: BTreeSet<_> =
@@ -119,13 +124,14 @@ impl Status {
     /// Returns the voters of a group that would be left.
     fn left<'a>(&'a self, group: &'a Group, gone: &[Gone]) -> Vec<&'a Node> {
         let node = |replica: &Replica| self.node(&replica.node).filter(|node| !gone.iter().any(|gone| gone.has(node)));
-        group.replicas.iter().filter(|replica| serves(&replica.role)).filter_map(node).collect()
+        group.voting().filter(|replica| serves(&replica.role)).filter_map(node).collect()
     }
 
     /// Returns who would lead a group; `None` if it has no majority. That is the present leader, if it is left, unless
     /// the placement wants another region.
     fn next_leader(&self, group: &Group, gone: &[Gone]) -> Option<NextLeader> {
-        let (voters, left) = (group.replicas.iter().filter(votes).count(), self.left(group, gone));
+        let voters = group.voters.len();
+        let left = self.left(group, gone);
         if 2 * left.len() <= voters {
             return None;
         }
@@ -138,7 +144,7 @@ impl Status {
             ways.sort_by(f64::total_cmp);
             Some(if voters < 2 { 0.0 } else { ways[voters / 2 - 1] })
         };
-        let lead = self.lead.get(&group.placement);
+        let lead = self.reply.placements.iter().find(|rules| rules.name == group.placement).map(|rules| &rules.lead);
         let rank = |node: &Node| lead.and_then(|lead| lead.iter().position(|region| *region == node.region));
         let best = left.iter().min_by(|a, b| {
             let by_wish = |node: &Node| (rank(node).unwrap_or(usize::MAX), group.leader.as_ref() != Some(&node.id));
@@ -148,31 +154,25 @@ impl Status {
         best.map(|leader| (leader.region.clone(), wait(leader)))
     }
 
-    /// Says which groups would stop. If all lose the same voters of one region, says that.
+    /// Says which groups would stop, and for lack of which nodes.
     fn reason_to_stop(&self, stopped: &[&Group], gone: &[Gone]) -> String {
-        let lost = |group: &&Group| {
-            let left: Vec<&str> = self.left(group, gone).into_iter().map(|node| &*node.id).collect();
-            let lost = group.replicas.iter().filter(votes).filter(|replica| !left.contains(&&*replica.node));
-            let regions: BTreeSet<_> =
-                lost.clone().map(|replica| self.node(&replica.node).map(|n| &*n.region)).collect();
-            (regions, lost.count(), group.replicas.iter().filter(votes).count())
-        };
-        let kinds: BTreeSet<_> = stopped.iter().map(lost).collect();
         let what = match stopped {
-            [group] if group.id == GroupId::META.to_string() => "the catalogue".to_owned(),
-            _ => counted(stopped.len() as u64, "shard"),
+            [] => return String::new(),
+            [group] if group.number == GroupId::META => "the catalogue".to_owned(),
+            _ => format!("{} ({})", counted(stopped.len() as u64, "shard"), names(stopped.iter().copied())),
         };
-        match kinds.first().map(|(regions, lost, all)| (regions.iter().collect::<Vec<_>>(), lost, all)) {
-            Some((regions, lost, all)) if kinds.len() == 1 && regions.len() == 1 => {
-                format!("{} has {lost} of {all} voters of {what}", regions[0].unwrap_or("nowhere"))
-            }
-            _ => names(stopped.iter().copied()),
+        let mut lost = BTreeSet::new();
+        for group in stopped {
+            let left = self.left(group, gone);
+            lost.extend(group.voters.iter().filter(|voter| left.iter().all(|node| node.id != **voter)));
         }
+        let verb = if lost.len() == 1 { "has" } else { "have" };
+        let lost = list(lost, "and");
+        if stopped.iter().all(|group| group.voters.len() == 1) {
+            return format!("{lost} {verb} the only replica of {what}");
+        }
+        format!("{what} would have no majority without {lost}")
     }
-}
-
-fn votes(replica: &&Replica) -> bool {
-    replica.role != "learner"
 }
 
 /// Renders one row for each placement.
@@ -213,7 +213,13 @@ mod tests {
             }
         };
         let nodes = [(1, "eu", "leader"), (2, "eu", "follower"), (3, "us", "follower"), (4, "us", "learner")];
-        Status::from(v1::ClusterStatusReply { nodes: nodes.map(node).into(), ..v1::ClusterStatusReply::default() })
+        let replicas = (1..4).map(|node| v1::Replica { id: node.into(), node }).collect();
+        let shards = vec![v1::Shard { id: 1, replicas, ..v1::Shard::default() }];
+        Status::from(v1::ClusterStatusReply {
+            nodes: nodes.map(node).into(),
+            shards,
+            ..v1::ClusterStatusReply::default()
+        })
     }
 
     #[test]
@@ -231,21 +237,12 @@ mod tests {
         assert_eq!(without(&[]), Ok(go_on("eu", 2)));
         assert_eq!(without(&["region=us"]), Ok(go_on("eu", 2)));
         assert_eq!(without(&["node=n1"]), Ok(go_on("eu", 140)));
-        assert_eq!(
-            without(&["region=eu"]),
-            Ok("placement  writes                                       leaders  a write waits for\n\
-                default    STOP: eu has 2 of 3 voters of 1 shard        -        -\n\
-                catalogue  STOP: eu has 2 of 3 voters of the catalogue  -        -\n"
-                .into())
-        );
-        assert_eq!(
-            without(&["node=n2", "node=n3"]),
-            Ok("placement  writes    leaders  a write waits for\n\
-                default    STOP: s1  -        -\ncatalogue  STOP: g0  -        -\n"
-                .into())
-        );
+        let stopped = without(&["region=eu"]).unwrap();
+        assert!(stopped.contains("STOP: 1 shard (s1) would have no majority without n1 and n2"), "{stopped}");
+        let stopped = without(&["node=n2", "node=n3"]).unwrap();
+        assert!(stopped.contains("STOP: the catalogue would have no majority without n2 and n3"), "{stopped}");
         assert_eq!(without(&["region=asia"]), Err("no node is in region asia".into()));
-        for bad in ["eu", "region=", "node=x", "rack=7"] {
+        for bad in ["eu", "region=", "node=n0", "rack=7"] {
             assert!(bad.parse::<Gone>().is_err(), "{bad}");
         }
     }
