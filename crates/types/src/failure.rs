@@ -109,9 +109,9 @@ codes! {
     /// A directory or an address is in use by another process.
     InUse = 25, Exists, "Stop the process that uses it, or choose another directory or address.";
     /// A node that has run before came back without its data.
-    LostDisk = 26, NotAllowed, "Give the node the very same disk again, never a copy or a backup of it. If it is lost \
-        for good: `meridian cluster replace NODE`, and start the new one in an empty directory.";
-    /// The cluster is begun already.
+    LostDisk = 26, NotAllowed, "Use the node's original disk, never a copy or a backup. If that is lost: `meridian \
+        cluster replace NODE`, then start in an empty directory.";
+    /// The cluster is already initialized.
     ClusterExists = 27, Exists, "`meridian cluster init` is sent once, to one node: see `meridian cluster status`.";
     /// The node was removed from its cluster.
     Removed = 28, NotAllowed, "Its directory is of no use any more. To add this machine again, start a node in an \
