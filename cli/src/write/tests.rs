@@ -41,7 +41,7 @@ fn a_run_ends_with_the_code_of_the_worst() {
     assert_eq!(exit(&refused, failed(Code::NoLeader)).0, 6);
     let (code, text) = exit(&refused, failed(Code::NoDatabase));
     assert_eq!(code, 4);
-    assert!(text.ends_with("help: meridian db create metrics\n"), "{text}");
+    assert!(text.ends_with("see `meridian db list`\n"), "{text}");
     assert_eq!(exit(&refused, Some(Stop::Unreadable(CliError::usage("cut off", "mend it")))).0, 2);
 }
 

@@ -122,6 +122,7 @@ impl Groups {
     pub async fn start<M: Machine>(&self, spec: GroupSpec, machine: M) -> Result<Group<M>, Halt> {
         let jobs = Jobs::new(machine, self.env.clone(), self.halted.clone());
         let network = Network {
+            backlog: <_>::default(),
             spare: SpareSlot::default(),
             peers: Arc::clone(&self.peers),
             transfers: Arc::clone(&self.transfers),

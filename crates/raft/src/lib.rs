@@ -46,6 +46,7 @@ mod adapter;
 mod answers;
 mod any_machine; // a machine without its type
 mod background;
+mod backlog; // rate limit for the log that a new learner has missed
 mod catch_up;
 mod commits;
 mod confirm;

@@ -115,6 +115,10 @@ impl<M: Machine> Group<M> {
         if let Some(known) = effective.membership().get_node(&replica.0) {
             return if known.node == on { Ok(()) } else { Err(MembershipError::Elsewhere(replica, known.node)) };
         }
+        // A node that joins needs the catalogue at once.
+        if self.spec().group != meridian_types::GroupId::META {
+            self.network().backlog.set(replica, self.status().last.unwrap_or_default());
+        }
         let change = ChangeMembers::AddNodes(BTreeMap::from([(replica.0, Member { node: on })]));
         self.change(change, Others::Follow, &effective, at).await
     }

@@ -24,6 +24,7 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RPCTypes};
 
+use crate::backlog::Backlog;
 use crate::commits;
 use crate::entry;
 use crate::heartbeats;
@@ -59,6 +60,7 @@ pub(crate) struct Network {
     pub(crate) incarnation: Incarnation,
     pub(crate) replica: ReplicaId,
     pub(crate) spare: SpareSlot,
+    pub(crate) backlog: Backlog,
 }
 
 impl Network {
@@ -67,7 +69,8 @@ impl Network {
             v1::GroupRef { group: self.group.0, incarnation: self.incarnation.0, from: self.replica.0, to: target };
         let transfers = Arc::clone(&self.transfers);
         let (peers, log) = (Arc::clone(&self.peers), self.log.clone());
-        Link { peers, transfers, log, group, node: member.node, purpose, spare: self.spare.clone() }
+        let backlog = self.backlog.clone();
+        Link { peers, transfers, log, group, node: member.node, purpose, spare: self.spare.clone(), backlog }
     }
 }
 
@@ -97,6 +100,7 @@ pub(crate) struct Link {
     pub(crate) node: NodeId,
     purpose: Purpose,
     spare: SpareSlot,
+    backlog: Backlog,
 }
 
 impl Link {
@@ -206,7 +210,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
         if self.purpose == Purpose::Control {
             return openraft::network::stream_append_sequential(self, input, option);
         }
-        let mut requests = self.while_leading(input);
+        let requests = self.while_leading(input);
+        let mut requests =
+            self.backlog.clone().throttle(requests, ReplicaId(self.group.to), Arc::clone(&self.transfers));
         Box::pin(async move {
             let Some(first) = requests.next().await else {
                 return Ok(futures::stream::empty().boxed());

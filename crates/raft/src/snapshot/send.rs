@@ -95,7 +95,7 @@ impl Transfers {
     }
 
     /// Waits until `bytes` more bytes may be sent.
-    async fn throttle(&self, bytes: u64) {
+    pub(crate) async fn throttle(&self, bytes: u64) {
         let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(self.bytes_per_second);
         let span = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
         let at = {

@@ -1,0 +1,52 @@
+//! Limits the rate at which a new learner gets the log that it has missed. That log stands in for a snapshot, so both
+//! share one limit. Later entries are not limited, or a learner of a busy shard would never catch up.
+
+use std::sync::Arc;
+
+use futures::{Stream, StreamExt};
+use meridian_types::{LogIndex, ReplicaId};
+use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
+
+use crate::snapshot::Transfers;
+use crate::types::{Payload, TypeConfig};
+
+type Request = AppendEntriesRequest<TypeConfig>;
+
+/// The learner that this replica has added last, and the end of the log at that time. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Backlog(Arc<Mutex<Option<(ReplicaId, LogIndex)>>>);
+
+impl Backlog {
+    pub(crate) fn set(&self, learner: ReplicaId, last: LogIndex) {
+        *self.0.lock() = Some((learner, last));
+    }
+
+    /// Passes on the requests for `target`, and delays those with entries of its backlog.
+    pub(crate) fn throttle(
+        self,
+        requests: impl Stream<Item = Request> + Send + 'static,
+        target: ReplicaId,
+        transfers: Arc<Transfers>,
+    ) -> impl Stream<Item = Request> + Send + Unpin + 'static {
+        let last = self.0.lock().filter(|(learner, _)| *learner == target).map(|(_, last)| last);
+        Box::pin(requests.then(move |request| {
+            let bytes = last.map_or(0, |last| bytes_up_to(&request, last));
+            let transfers = (bytes > 0).then(|| Arc::clone(&transfers));
+            async move {
+                if let Some(transfers) = transfers {
+                    transfers.throttle(bytes).await;
+                }
+                request
+            }
+        }))
+    }
+}
+
+fn bytes_up_to(request: &Request, last: LogIndex) -> u64 {
+    let sizes = request.entries.iter().filter(|entry| entry.log_id.index <= last.0).map(|entry| match &entry.payload {
+        Payload::Normal(command) => command.payload.len() as u64,
+        Payload::Blank | Payload::Membership(_) => 0,
+    });
+    sizes.sum()
+}
