@@ -1,4 +1,4 @@
-# The image holds the static binary and an empty /data, and nothing else: podman build -f deploy/Dockerfile -t meridian .
+# The image holds the static binary and an empty /data, and nothing else: docker build -f deploy/Dockerfile -t meridian .
 # With `--build-context build=DIR`, a folder that `deploy/build DIR` has filled takes the place of the stage `build`.
 FROM docker.io/library/rust:1.95-bookworm AS compile
 COPY . /src
@@ -16,5 +16,7 @@ USER 65532:65532
 VOLUME /data
 EXPOSE 8086 7171
 ENV MERIDIAN_DATA=/data
+# For the default command and for routers. A container that runs `node` overrides it with port 7174.
+HEALTHCHECK --interval=10s --start-period=60s CMD ["/meridian", "smoke", "--quick", "127.0.0.1:8086", "--timeout=5s"]
 ENTRYPOINT ["/meridian"]
 CMD ["dev", "--data", "/data", "--http", "0.0.0.0:8086", "--grpc", "0.0.0.0:7171", "--insecure-listen"]

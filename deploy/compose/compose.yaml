@@ -4,7 +4,8 @@ name: meridian
 
 x-meridian: &meridian
   image: ${MERIDIAN_IMAGE:-meridian}
-  build: { context: ../.., dockerfile: deploy/Dockerfile }
+  # node-1 alone builds or pulls the image: concurrent builds of one tag can fail.
+  pull_policy: never
   read_only: true
   networks: [timeseries-network]
 
@@ -27,6 +28,8 @@ x-node-environment: &node-environment
 services:
   node-1:
     <<: *node
+    build: { context: ../.., dockerfile: deploy/Dockerfile }
+    pull_policy: missing
     command: [node]
     environment: { <<: *node-environment, MERIDIAN_ADVERTISE: node-1, MERIDIAN_REGION: a }
     volumes: ["node-1:/data"]
@@ -45,11 +48,14 @@ services:
   init:
     <<: *meridian
     restart: on-failure
+    healthcheck: { disable: true }
     command: [cluster, init, --if-absent, --server=node-1:7172, --nodes=3, --shards=8, --wait=5m]
 
   influxdb:
     <<: *meridian
     restart: unless-stopped
+    # A router finishes the requests under way first.
+    stop_grace_period: 60s
     command: [router, --auto-create-databases]
     environment:
       MERIDIAN_NODES: node-1:7172,node-2:7172,node-3:7172

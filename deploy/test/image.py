@@ -59,6 +59,8 @@ def main() -> None:
 
         podman.run("network", "create", NETWORK)
         url = start(podman)
+        health = podman.try_run("healthcheck", "run", "one")
+        expect(health.returncode == 0, "its health check succeeds", health.stdout + health.stderr)
         written = status(f"{url}/api/v2/write?bucket=demo", LINE)
         expect(written == 204, "a write over HTTP is answered with 204", written)
         podman.run("stop", "--time", "30", "one")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
@@ -37,7 +38,9 @@ def own_networks() -> None:
         sys.exit("FAILED: containers and their networks need root here")
     os.environ["MERIDIAN_TEST_OWN_NETWORKS"] = "1"
     sys.stdout.flush()
-    mount = 'mkdir -p /run/containers && mount -t tmpfs containers /run/containers && exec "$@"'
+    mount = 'mkdir -p /run/containers && mount -t tmpfs containers /run/containers'
+    # /sys shows the devices of the network namespace that mounted it, which may be another one.
+    mount += ' && mkdir /run/containers/sys && mount -t sysfs -o ro sysfs /run/containers/sys && exec "$@"'
     os.execvp("unshare", ["unshare", "--mount", "sh", "-c", mount, "sh", sys.executable, *sys.argv])
 
 
@@ -48,7 +51,7 @@ def keep_bridge_addresses() -> None:
     the bridge, and with it the server of names, for up to half a minute.
     """
     while True:
-        for bridge in Path("/sys/class/net").glob("podman*/bridge"):
+        for bridge in Path("/run/containers/sys/class/net").glob("podman*/bridge"):
             device = bridge.parent
             try:
                 if (device / "addr_assign_type").read_text().strip() != "3":
@@ -102,9 +105,11 @@ class Podman:
         file = str(ROOT / "deploy/Dockerfile")
         context = self.scratch / "context"
         context.mkdir(exist_ok=True)
-        self.run("build", "--file", file, "--build-context", f"build={stage}", "--tag", tag, str(context))
+        # Podman's default format has no place for a health check.
+        options = ["--format", "docker", "--file", file, "--build-context", f"build={stage}", "--tag", tag]
+        self.run("build", *options, str(context))
 
     def address(self, container: str, network: str) -> str:
-        """Returns the IP address of a container."""
-        form = f'{{{{(index .NetworkSettings.Networks "{network}").IPAddress}}}}'
-        return self.run("inspect", "--format", form, container)
+        """Returns the IP address of a container, as it stands in a URL."""
+        found = json.loads(self.run("inspect", "--format", "{{json .NetworkSettings.Networks}}", container))[network]
+        return str(found["IPAddress"] or f"[{found['GlobalIPv6Address']}]")
