@@ -12,6 +12,8 @@ import yaml
 from podman import ROOT
 
 CHART = ROOT / "deploy/helm/meridian"
+# The chart of the previous release, from `helm package`.
+[RELEASED] = (ROOT / "deploy/test/released").glob("*.tgz")
 
 # Fields of `spec` that Kubernetes lets no upgrade change.
 IMMUTABLE = {

@@ -43,16 +43,18 @@ class Pod:
 class Kubelet:
     """Pods on one network of podman. Volumes outlive their pods, and each pod that starts gets a new address."""
 
-    def __init__(self, podman: Podman, network: str = "pods") -> None:
+    def __init__(self, podman: Podman, network: str = "pods", ipv6: bool = False) -> None:
         self.podman, self.network = podman, network
-        self.volumes = podman.scratch / "volumes"
+        self.volumes = podman.scratch / "volumes" / network
         self.services: list[Manifest] = []
         self.addresses: dict[str, str] = {}
-        podman.run("network", "create", network)
+        self.config_maps: dict[str, dict[str, str]] = {}
+        podman.run("network", "create", *(["--subnet", "fd00:7172::/64"] if ipv6 else []), network)
 
     def apply(self, manifests: list[Manifest]) -> None:
         """Starts all pods, and waits for none."""
         self.services += [manifest for manifest in manifests if manifest["kind"] == "Service"]
+        self.config_maps |= {each["metadata"]["name"]: each["data"] for each in manifests if each["kind"] == "ConfigMap"}
         for pod in pods(manifests, "StatefulSet", "Deployment", "Job"):
             self.start(pod)
 
@@ -61,6 +63,7 @@ class Kubelet:
         context, rights = pod.spec.get("securityContext", {}), pod.container.get("securityContext", {})
         variables = self.variables(pod)
         command = ["run", "--detach", "--name", pod.name, "--hostname", pod.name, "--network", self.network]
+        command += ["--no-healthcheck"]
         command += [option for alias in self.aliases(pod) for option in ("--network-alias", alias)]
         command += [option for key, value in variables.items() for option in ("--env", f"{key}={value}")]
         if pod.spec.get("restartPolicy") == "OnFailure":
@@ -117,6 +120,8 @@ class Kubelet:
         for variable in pod.container.get("env", []):
             if "value" in variable:
                 variables[variable["name"]] = variable["value"]
+            elif source := variable["valueFrom"].get("configMapKeyRef"):
+                variables[variable["name"]] = self.config_maps[source["name"]][source["key"]]
             else:
                 variables[variable["name"]] = field(pod, variable["valueFrom"]["fieldRef"]["fieldPath"])
         return variables

@@ -18,10 +18,14 @@ from podman import ROOT
 
 # Values that no file of ours sets, for the parts of the templates that only they reach.
 OTHER_VALUES = """
-image: {pullSecrets: [registry]}
+image: {pullSecrets: [registry], routerTag: old}
+ipv6: true
+platformAssignsUser: true
+jobs: {cpuLimit: 500m, priorityClassName: low, podAnnotations: {example.org/inject: "false"}}
 cluster: {peers: ["db-1.example.org:7172"]}
 nodes:
   zone: room-1
+  podAnnotations: {example.org/inject: "false"}
   storageClass: fast
   domain: nodes.example.org
   settings: {log_bytes: 4GiB, flush_after: 5m}

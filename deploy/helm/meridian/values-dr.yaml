@@ -1,6 +1,5 @@
-# A second cluster, for the day on which the one of values-prod.yaml is lost.
+# A smaller, independent cluster for a second site. Nothing replicates to it: it holds only what clients write to it.
 cluster:
-  # As many as there, so that it can take over the data shard by shard.
   shards: 64
 
 nodes:
@@ -19,4 +18,4 @@ routers:
   memory: 4Gi
 
 monitoring:
-  enabled: true
+  enabled: auto

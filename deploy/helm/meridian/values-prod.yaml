@@ -17,4 +17,4 @@ routers:
   memory: 4Gi
 
 monitoring:
-  enabled: true
+  enabled: auto

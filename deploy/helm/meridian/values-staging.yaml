@@ -12,4 +12,4 @@ routers:
   count: 2
 
 monitoring:
-  enabled: true
+  enabled: auto

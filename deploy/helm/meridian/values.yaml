@@ -3,6 +3,8 @@ image:
   repository: meridian
   # Empty: the version of Meridian that this chart was made for.
   tag: ""
+  # Tag of the routers, which stay on the old release until all nodes are upgraded. Empty: the same as `tag`.
+  routerTag: ""
   # Names of Secrets in the same namespace, with the login of the registry.
   pullSecrets: []
 
@@ -17,12 +19,16 @@ cluster:
 
 nodes:
   count: 3
+  # Numbers of pods that a lower `count` may drop: their nodes are removed, but the pods cannot run to show it.
+  removed: []
   # City in which this release runs. A node never changes its region.
   region: default
   # Empty: the pod's label topology.kubernetes.io/zone, which Kubernetes sets from 1.35 on.
   zone: ""
   # Requested, but no limit: a node that has to wait for its next slice of time loses its shards to others.
   cpu: 2
+  # For a ResourceQuota on limits.cpu, here and in `routers` and `jobs`. Empty: no limit.
+  cpuLimit: ""
   # Request and limit. Writes wait when a quarter of it is full of points that are in no file yet.
   memory: 4Gi
   disk: 100Gi
@@ -38,6 +44,8 @@ nodes:
   settings: {}
   nodeSelector: {}
   tolerations: []
+  priorityClassName: ""
+  podAnnotations: {}
 
 routers:
   # Not used with autoscale.
@@ -50,6 +58,7 @@ routers:
     # Part of `cpu` that is in use on average, in percent.
     target: 70
   cpu: 1
+  cpuLimit: ""
   # Request and limit. Large queries are refused when all of them have reserved an eighth of it.
   memory: 2Gi
   service:
@@ -59,6 +68,24 @@ routers:
   settings: {}
   nodeSelector: {}
   tolerations: []
+  priorityClassName: ""
+  podAnnotations: {}
+
+# The init job and the pods of the smoke test.
+jobs:
+  cpu: 100m
+  cpuLimit: ""
+  memory: 128Mi
+  # Each of these three, if empty, is that of the routers.
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  podAnnotations: {}
+
+# True: pods listen on IPv6 as well as IPv4. Needed where IPv6 is the only or the primary address family.
+ipv6: false
+# True: pods name no user and no group, as OpenShift's default policy demands. False: they run as 65532.
+platformAssignsUser: false
 
 log:
   # Such as meridian_raft=debug. Empty: what an operator needs.
@@ -72,7 +99,7 @@ networkPolicy:
   peers: []
 
 monitoring:
-  # Creates ServiceMonitor, alerts and dashboards. Needs the Prometheus operator.
+  # Creates ServiceMonitor, alerts and dashboards. `true` requires the Prometheus operator; `auto` warns without it.
   enabled: false
   # By these labels, Prometheus finds the monitor and the alerts.
   labels: {}

@@ -45,34 +45,123 @@ helm.sh/chart: {{ printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace 
 {{- mul (int64 $number) (index $units (trimPrefix $number .)) }}
 {{- end }}
 
-{{- /* What all pods have in common. Service links would set variables such as MERIDIAN_PORT, which are no settings. */}}
+{{- /* Millicores of a quantity such as 2 or 500m. */}}
+{{- define "meridian.millicores" -}}
+{{- toString . | hasSuffix "m" | ternary 1 1000 | mulf (toString . | trimSuffix "m") | int }}
+{{- end }}
+
+{{- /* Address on which nodes and routers listen. */}}
+{{- define "meridian.listen" -}}
+{{- if .Values.ipv6 }}[::]{{ else }}0.0.0.0{{ end }}
+{{- end }}
+
+{{- define "meridian.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
+{{- define "meridian.routerImage" -}}
+{{ .Values.image.repository }}:{{ coalesce .Values.image.routerTag .Values.image.tag .Chart.AppVersion }}
+{{- end }}
+
+{{- /*
+Values of the section nodes, routers or jobs, as JSON. Takes a list: root, section. The defaults of jobs are repeated
+here because `helm upgrade --reuse-values` from chart 0.2 does not read values.yaml.
+*/}}
+{{- define "meridian.section" -}}
+{{- $values := (first .).Values }}
+{{- $section := get $values (last .) | default dict | deepCopy }}
+{{- if eq (last .) "jobs" }}
+{{- $inherited := pick $values.routers "nodeSelector" "tolerations" "priorityClassName" }}
+{{- range $key, $default := merge (dict "cpu" "100m" "memory" "128Mi") $inherited }}
+{{- $_ := get $section $key | default $default | set $section $key }}
+{{- end }}
+{{- end }}
+{{- toJson $section }}
+{{- end }}
+
+{{- /*
+Fields that all pods have. Takes a list: root, section. Service links would set variables such as MERIDIAN_PORT, which
+are no settings.
+*/}}
 {{- define "meridian.pod" -}}
+{{- $root := first . }}
+{{- $section := include "meridian.section" . | fromJson -}}
 enableServiceLinks: false
 automountServiceAccountToken: false
 securityContext:
   runAsNonRoot: true
+  {{- if not $root.Values.platformAssignsUser }}
   runAsUser: 65532
   runAsGroup: 65532
   fsGroup: 65532
+  {{- end }}
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
-{{- with .Values.image.pullSecrets }}
+{{- range $key, $value := pick $section "nodeSelector" "tolerations" "priorityClassName" }}
+{{- if $value }}
+{{ dict $key $value | toYaml }}
+{{- end }}
+{{- end }}
+{{- with $root.Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
-  - name: {{ . }}
+  - name: {{ quote . }}
   {{- end }}
 {{- end }}
 {{- end }}
 
-{{- /* What all containers have in common. */}}
+{{- /* Fields that all containers have. Takes a list: root, section. */}}
 {{- define "meridian.container" -}}
-image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{- $section := include "meridian.section" . | fromJson -}}
+resources:
+  requests:
+    cpu: {{ $section.cpu }}
+    memory: {{ $section.memory }}
+  limits:
+    {{- with $section.cpuLimit }}
+    {{- if lt (include "meridian.millicores" . | int) (include "meridian.millicores" $section.cpu | int) }}
+    {{- fail (printf "%s.cpuLimit=%v must be at least %s.cpu=%v" (last $) . (last $) $section.cpu) }}
+    {{- end }}
+    cpu: {{ . }}
+    {{- end }}
+    memory: {{ $section.memory }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities:
     drop: [ALL]
+{{- end }}
+
+{{- /* Spec of a pod that runs the smoke test. Takes a list: root, image. */}}
+{{- define "meridian.smoke" -}}
+{{- $root := first . }}
+{{- include "meridian.pod" (list $root "jobs") }}
+restartPolicy: Never
+containers:
+  - name: smoke
+    image: {{ last . | quote }}
+    {{- include "meridian.container" (list $root "jobs") | nindent 4 }}
+    args:
+      - smoke
+      - --server={{ include "meridian.name" $root }}:7171
+{{- end }}
+
+{{- /* Variable with the addresses of all nodes. */}}
+{{- define "meridian.seeds" -}}
+- name: SEEDS
+  valueFrom:
+    configMapKeyRef:
+      name: {{ include "meridian.name" . }}-cluster
+      key: seeds
+{{- end }}
+
+{{- /* Not empty if Kubernetes is known to lack the Prometheus operator. Without a cluster, Helm knows no kind at all. */}}
+{{- define "meridian.lacksOperator" -}}
+{{- $apis := .Capabilities.APIVersions }}
+{{- range list "ServiceMonitor" "PrometheusRule" }}
+{{- if and ($apis.Has "apps/v1/Deployment") (not ($apis.Has (print "monitoring.coreos.com/v1/" .))) }}true{{ end }}
+{{- end }}
 {{- end }}
 
 {{- /* Arguments for the log. */}}

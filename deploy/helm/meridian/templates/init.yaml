@@ -20,12 +20,17 @@ template:
   metadata:
     labels:
       {{- include "meridian.selector" (list . "init") | nindent 6 }}
+    {{- with (.Values.jobs).podAnnotations }}
+    annotations:
+      {{- toYaml . | nindent 6 }}
+    {{- end }}
   spec:
-    {{- include "meridian.pod" . | nindent 4 }}
+    {{- include "meridian.pod" (list . "jobs") | nindent 4 }}
     restartPolicy: OnFailure
     containers:
       - name: init
-        {{- include "meridian.container" . | nindent 8 }}
+        image: {{ include "meridian.image" . | quote }}
+        {{- include "meridian.container" (list . "jobs") | nindent 8 }}
         args:
           - cluster
           - init

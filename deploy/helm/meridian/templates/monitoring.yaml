@@ -1,4 +1,8 @@
-{{- if .Values.monitoring.enabled }}
+{{- $lacksOperator := include "meridian.lacksOperator" . }}
+{{- if and $lacksOperator (eq (toString .Values.monitoring.enabled) "true") }}
+{{- fail "monitoring.enabled=true needs the Prometheus operator: install it, or set the value to auto or false" }}
+{{- end }}
+{{- if and .Values.monitoring.enabled (not $lacksOperator) }}
 {{- $name := include "meridian.name" . }}
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor

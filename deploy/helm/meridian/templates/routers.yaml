@@ -42,8 +42,12 @@ spec:
     metadata:
       labels:
         {{- include "meridian.selector" (list . "router") | nindent 8 }}
+      {{- with .Values.routers.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
-      {{- include "meridian.pod" . | nindent 6 }}
+      {{- include "meridian.pod" (list . "routers") | nindent 6 }}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -51,25 +55,19 @@ spec:
           labelSelector:
             matchLabels:
               {{- include "meridian.selector" (list . "router") | nindent 14 }}
-      {{- with .Values.routers.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.routers.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
       containers:
         - name: router
-          {{- include "meridian.container" . | nindent 10 }}
+          image: {{ include "meridian.routerImage" . | quote }}
+          {{- include "meridian.container" (list . "routers") | nindent 10 }}
           args:
             - router
-            - --nodes={{ include "meridian.nodes" . }}
-            - --http=0.0.0.0:8086
-            - --grpc=0.0.0.0:7171
+            - --nodes=$(SEEDS)
+            - --http={{ include "meridian.listen" . }}:8086
+            - --grpc={{ include "meridian.listen" . }}:7171
             - --insecure-listen
             {{- include "meridian.log" . | nindent 12 }}
           env:
+            {{- include "meridian.seeds" . | nindent 12 }}
             - name: MERIDIAN_QUERY_MEMORY_BYTES
               value: {{ div (include "meridian.bytes" .Values.routers.memory) 8 | quote }}
             {{- with .Values.routers.settings }}
@@ -80,12 +78,6 @@ spec:
               containerPort: 8086
             - name: grpc
               containerPort: 7171
-          resources:
-            requests:
-              cpu: {{ .Values.routers.cpu }}
-              memory: {{ .Values.routers.memory }}
-            limits:
-              memory: {{ .Values.routers.memory }}
           # Requests still come until every host knows that this pod is going.
           lifecycle:
             preStop:
@@ -120,6 +112,9 @@ spec:
       {{- include "meridian.selector" (list . "router") | nindent 6 }}
 {{- with .Values.routers.autoscale }}
 {{- if .enabled }}
+{{- if gt (int .min) (int .max) }}
+{{- fail (printf "routers.autoscale.min=%v must not exceed routers.autoscale.max=%v" .min .max) }}
+{{- end }}
 ---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler

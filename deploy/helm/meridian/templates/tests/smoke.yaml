@@ -8,12 +8,8 @@ metadata:
     helm.sh/hook: test
     # It stays until the next test, so that `helm test --logs` finds it.
     helm.sh/hook-delete-policy: before-hook-creation
+    {{- with (.Values.jobs).podAnnotations }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 spec:
-  {{- include "meridian.pod" . | nindent 2 }}
-  restartPolicy: Never
-  containers:
-    - name: smoke
-      {{- include "meridian.container" . | nindent 6 }}
-      args:
-        - smoke
-        - --server={{ include "meridian.name" . }}:7171
+  {{- include "meridian.smoke" (list . (include "meridian.routerImage" .)) | nindent 2 }}

@@ -1,0 +1,109 @@
+"""Checks what the chart's values and the Compose file do to pods and services, without running any."""
+
+from __future__ import annotations
+
+import json
+import tarfile
+import tempfile
+import unittest
+from pathlib import Path
+from shutil import copytree
+
+import yaml
+from helm import CHART, RELEASED, Manifest, helm, refused_changes, render
+from podman import ROOT
+
+# The section of values.yaml for the pods of each component.
+SECTIONS = {"node": "nodes", "router": "routers", "init": "jobs", "smoke": "jobs"}
+SCHEDULING = {"nodeSelector": {"a": "b"}, "tolerations": [{"key": "a"}], "priorityClassName": "high"}
+
+
+def templates(*options: str) -> dict[str, Manifest]:
+    """Returns the pod templates by component."""
+    return {
+        manifest["metadata"]["labels"]["app.kubernetes.io/component"]: manifest["spec"].get("template", manifest)
+        for manifest in render(*options)
+        if manifest["kind"] in ("StatefulSet", "Deployment", "Job", "Pod")
+    }
+
+
+def set_values(section: str, values: Manifest) -> list[str]:
+    return [f"--set-json={section}.{key}={json.dumps(value)}" for key, value in values.items()]
+
+
+class Chart(unittest.TestCase):
+    def test_more_nodes_in_any_region_restart_no_pod(self) -> None:
+        before = templates("--set=nodes.count=1")
+        after = templates("--set=nodes.count=5,cluster.peers={db.example.org:7172}")
+        for part in ("node", "router"):
+            self.assertEqual(before[part], after[part])
+
+    def test_every_pod_takes_scheduling_annotations_and_resources(self) -> None:
+        values = {**SCHEDULING, "podAnnotations": {"a": "b"}, "cpu": 3, "cpuLimit": 4, "memory": "5Gi"}
+        resources = {"requests": {"cpu": 3, "memory": "5Gi"}, "limits": {"cpu": 4, "memory": "5Gi"}}
+        for part, section in SECTIONS.items():
+            pod = templates(*set_values(section, values))[part]
+            self.assertEqual({key: pod["spec"].get(key) for key in SCHEDULING}, SCHEDULING)
+            self.assertEqual(pod["metadata"]["annotations"]["a"], "b")
+            self.assertEqual(pod["spec"]["containers"][0]["resources"], resources)
+
+    def test_jobs_are_scheduled_like_routers(self) -> None:
+        pods = templates(*set_values("routers", SCHEDULING))
+        for part in ("init", "smoke"):
+            self.assertEqual({key: pods[part]["spec"].get(key) for key in SCHEDULING}, SCHEDULING)
+
+    def test_the_platform_can_assign_the_user(self) -> None:
+        for pod in templates("--set=platformAssignsUser=true").values():
+            context = pod["spec"]["securityContext"]
+            self.assertFalse(context.keys() & {"runAsUser", "runAsGroup", "fsGroup"})
+            self.assertTrue(context["runAsNonRoot"])
+
+    def test_a_rollout_pauses_even_where_min_ready_seconds_is_ignored(self) -> None:
+        probe = templates()["node"]["spec"]["containers"][0]["readinessProbe"]
+        self.assertGreaterEqual((probe.get("successThreshold", 1) - 1) * probe["periodSeconds"], 5)
+
+    def test_contradictions_are_refused_by_name(self) -> None:
+        for values in (
+            "routers.autoscale.min=11,routers.autoscale.enabled=true",
+            "nodes.cpuLimit=1500m",
+            "nodes.removed={2}",
+            "cluster.peers={db.example.org:7172,db.example.org:7172}",
+            "cluster.peers={meridian-node-0.meridian-nodes:7172}",
+        ):
+            with self.subTest(values):
+                self.assertIn(values.split("=")[0], helm("template", "meridian", str(CHART), f"--set={values}").stderr)
+
+    def test_rendering_without_a_cluster_keeps_the_alerts(self) -> None:
+        self.assertIn("PrometheusRule", [each["kind"] for each in render(f"--values={CHART}/values-prod.yaml")])
+
+    def test_the_defaults_of_the_previous_chart_suffice(self) -> None:
+        """`helm upgrade --reuse-values` puts them in place of values.yaml."""
+        with tempfile.TemporaryDirectory() as folder, tarfile.open(RELEASED) as package:
+            chart = copytree(CHART, Path(folder) / "meridian")
+            defaults = package.extractfile("meridian/values.yaml")
+            assert defaults
+            (chart / "values.yaml").write_bytes(defaults.read())
+            self.assertEqual(render(chart=chart), render())
+        self.assertEqual(refused_changes(render(chart=RELEASED), render()), [])
+
+
+class Compose(unittest.TestCase):
+    def setUp(self) -> None:
+        services = yaml.safe_load((ROOT / "deploy/compose/compose.yaml").read_text())["services"]
+        self.services = {name: service for name, service in services.items() if "MERIDIAN_IMAGE" in service["image"]}
+
+    def test_one_service_builds_the_image_and_no_other_pulls_it(self) -> None:
+        policies = [service.get("pull_policy") for service in self.services.values() if "build" not in service]
+        self.assertEqual(policies, ["never"] * (len(self.services) - 1))
+
+    def test_servers_get_time_to_stop(self) -> None:
+        for name in self.services.keys() - {"init"}:
+            self.assertEqual(self.services[name].get("stop_grace_period"), "60s", name)
+
+    def test_each_service_chooses_its_health_check(self) -> None:
+        for service in self.services.values():
+            self.assertIn("healthcheck", service)
+
+
+if __name__ == "__main__":
+    unittest.main()
