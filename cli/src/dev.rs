@@ -82,7 +82,7 @@ pub(crate) async fn run(env: Env, mut args: Args, log: &LogArgs) -> Result<(), C
     serve::warn_of_few_files();
     let setup = influx::setup(&env).await?;
     if setup.is_some() {
-        args.data = influx::data_dir(args.data);
+        args.data = influx::data_dir(&env, args.data).await?;
     }
     serve::check_listen(&[&args.http, &args.grpc], args.insecure_listen)?;
     for address in [&args.http, &args.grpc] {

@@ -1,6 +1,8 @@
 //! First-start variables of InfluxDB's image, so that a stack made for it runs with only its image changed. They create
 //! the bucket as a database at every start, if it is absent.
 
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -119,16 +121,31 @@ impl Setup {
 }
 
 /// Returns the directory for the data: that of InfluxDB if a volume is mounted there, so that its data outlives the
-/// container as before.
-#[expect(clippy::disallowed_methods, reason = "a file of the kernel has no length, and Disk reads by length")]
-pub(crate) fn data_dir(given: PathBuf) -> PathBuf {
+/// container as before. Refuses a volume that this user cannot write.
+#[expect(clippy::disallowed_methods, reason = "Disk knows no owners, and reads by a length that /proc does not have")]
+pub(crate) async fn data_dir(env: &Env, given: PathBuf) -> Result<PathBuf, CliError> {
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     if !is_mounted(&mounts, DATA) {
-        return given;
+        return Ok(given);
     }
     let dir = PathBuf::from(DATA).join("meridian");
     tracing::warn!(dir = %dir.display(), "the data goes to the volume that is mounted for InfluxDB");
-    dir
+    let (disk, path) = (std::sync::Arc::clone(&env.disk), dir.clone());
+    let probe = move || disk.create_dir(&path).and_then(|()| disk.lock(&path.join("LOCK"))).map(drop);
+    let error = match meridian_env::run(&*env.work, Class::Flush, probe).await {
+        Err(error) if error.kind() != ErrorKind::WouldBlock => error,
+        // The caller reports a lock that another process holds.
+        _ => return Ok(dir),
+    };
+    let help = match std::fs::metadata(&dir).or_else(|_| std::fs::metadata(DATA)) {
+        Ok(owner) if error.kind() == ErrorKind::PermissionDenied => {
+            let user = format!("{}:{}", owner.uid(), owner.gid());
+            format!("run the container as the owner of the volume: `user: \"{user}\"` in Compose, or --user {user}")
+        }
+        _ => format!("mount a writable volume with free space at {DATA}"),
+    };
+    let failure = Failure::new(Code::Internal, format!("{} cannot be used: {error}", dir.display()));
+    Err(CliError::with_help(failure, help))
 }
 
 /// True if `mounts`, in the format of `/proc/self/mountinfo`, has this mount point.

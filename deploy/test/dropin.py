@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import time
 
 from compose_stack import Stack, check_free, request, until
 from influxdb_client import InfluxDBClient, Point
 from influxdb_client.client.write_api import SYNCHRONOUS
-from podman import ROOT, Podman
+from podman import IMAGE, ROOT, Podman
 
 URL = "http://127.0.0.1:8086"
 
@@ -32,6 +33,25 @@ def main() -> None:
             assert all(name in found for name in expected), f"{attempt} start: {found}"
             print(f"ok: {attempt} start: {len(expected)} of {len(expected)} rows are there")
             stack("down", "--timeout", "60")
+        check_used_volume(podman)
+
+
+def check_used_volume(podman: Podman) -> None:
+    """A volume that InfluxDB has used works under InfluxDB's user, and the image's own user is told so."""
+    volume = podman.scratch / "used"
+    volume.mkdir(mode=0o700)
+    (volume / "influxd.bolt").write_text("InfluxDB")
+    os.chown(volume, 1000, 1000)
+    options = ["--network=none", f"--volume={volume}:/var/lib/influxdb2"]
+    options += ["--env=DOCKER_INFLUXDB_INIT_MODE=setup", "--env=DOCKER_INFLUXDB_INIT_BUCKET=mybucket", IMAGE]
+    refused = podman.try_run("run", "--rm", *options, timeout=60)
+    podman.run("run", "--detach", "--name=used", "--user=1000:1000", *options)
+    until("it is healthy", 60, lambda: podman.try_run("healthcheck", "run", "used").returncode == 0)
+    podman.run("exec", "used", "/meridian", "smoke")
+    assert (volume / "meridian").is_dir() and (volume / "influxd.bolt").read_text() == "InfluxDB"
+    print("ok: as user 1000 it keeps its data beside InfluxDB's files")
+    assert refused.returncode and 'user: "1000:1000"' in refused.stderr and "--data" not in refused.stderr, refused.stderr
+    print("ok: as its own user it names the owner of the volume")
 
 
 if __name__ == "__main__":
