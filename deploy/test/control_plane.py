@@ -83,7 +83,7 @@ class ControlPlane:
 
             start("etcd", f"--data-dir={self.folder}/etcd")
             start("kube-apiserver", *self.api_server_flags())
-            until("the API server answers", 120, lambda: answers("/api/v1/namespaces/default"))
+            until("the API server is ready", 180, lambda: answers("/readyz"))
             client = [f"--kubeconfig={self.config}", "--leader-elect=false", "--secure-port=0"]
             # The test's host sends no heartbeats.
             start("kube-controller-manager", *client, "--controllers=*,-nodelifecycle")
@@ -115,7 +115,7 @@ class ControlPlane:
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(SERVER + path, data, headers, method=method)
         with urllib.request.urlopen(request, timeout=30, context=self.tls) as answer:
-            return json.load(answer)
+            return json.load(answer) if answer.headers.get_content_type() == "application/json" else answer.read()
 
     def client(self, program: str, *args: str) -> subprocess.CompletedProcess[str]:
         """Runs `helm` or `kubectl` without the caller's settings, which may name another cluster."""
