@@ -34,3 +34,10 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 /// one. New things are either fields and methods that the older release ignores, or they wait until the cluster writes
 /// the version that has them (`meridian_types::ClusterVersion`).
 pub const PROTOCOL_VERSION: u32 = 4;
+
+/// Metadata key for the id of the caller's cluster. A node of another cluster refuses the call, and puts its own id
+/// under this key of the status.
+pub const CLUSTER_KEY: &str = "meridian-cluster";
+
+/// Name in a node's gRPC health service that is not serving while the node's disk is full.
+pub const HEALTH_DISK: &str = "meridian.disk";

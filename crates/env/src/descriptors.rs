@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::{Disk, File, Lock, Open};
+use crate::{Disk, File, Lock, Open, VolumeSpace};
 
 /// A [`Disk`] with a bounded number of files open for reading. Files that are opened for writing pass through, and so
 /// do whole files that are read at once.
@@ -62,8 +62,8 @@ fn alive(readers: Option<Vec<Weak<Reader>>>) -> Vec<Arc<Reader>> {
 }
 
 impl Disk for BoundedDisk {
-    fn free_bytes(&self, path: &Path) -> io::Result<u64> {
-        self.disk.free_bytes(path)
+    fn space(&self, path: &Path) -> io::Result<VolumeSpace> {
+        self.disk.space(path)
     }
 
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>> {

@@ -24,6 +24,15 @@ pub enum Open {
     Create,
 }
 
+/// Size of a file system, and the part of it that this process may still write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct VolumeSpace {
+    /// Bytes that are free.
+    pub free_bytes: u64,
+    /// Bytes in all.
+    pub total_bytes: u64,
+}
+
 /// A file system.
 pub trait Disk: Send + Sync + Debug + 'static {
     /// Opens or creates a file.
@@ -52,8 +61,8 @@ pub trait Disk: Send + Sync + Debug + 'static {
     /// with `WouldBlock` if another process, or another value in this one, holds the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
 
-    /// Returns the number of bytes that this process may still write to the file system of `path`.
-    fn free_bytes(&self, path: &Path) -> io::Result<u64> {
+    /// Returns the space of the file system of `path`.
+    fn space(&self, path: &Path) -> io::Result<VolumeSpace> {
         let text = format!("nobody knows how much is free at {}", path.display());
         Err(io::Error::new(io::ErrorKind::Unsupported, text))
     }
@@ -124,6 +133,11 @@ pub trait File: Send + Sync + Debug {
     /// Extends the file to `to` bytes by writing zeros in bulk, so that later writes only overwrite. Durable after
     /// `sync_data`.
     fn reserve_zeroed(&self, to: u64) -> io::Result<()>;
+
+    /// Extends the file to `to` bytes that take space on the disk, if possible without writing them.
+    fn allocate(&self, to: u64) -> io::Result<()> {
+        self.reserve_zeroed(to)
+    }
 
     /// Fills `buffer`, or fails with `UnexpectedEof`.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {

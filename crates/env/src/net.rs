@@ -78,6 +78,15 @@ pub struct Conn {
     pub permit: Option<OwnedSemaphorePermit>,
 }
 
+impl Conn {
+    /// Returns the metadata of the first gRPC call, and closes the connection without an answer.
+    pub async fn first_call(self) -> Option<tonic::metadata::MetadataMap> {
+        let mut connection = h2::server::handshake(self.io).await.ok()?;
+        let (request, _) = connection.accept().await?.ok()?;
+        Some(tonic::metadata::MetadataMap::from_headers(request.into_parts().0.headers))
+    }
+}
+
 impl AsyncRead for Conn {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_read(cx, buf)

@@ -7,6 +7,7 @@ mod cork; // small writes that leave together
 use std::convert::Infallible;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 
@@ -21,6 +22,7 @@ use http_body::{Body, Frame};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio_util::io::InspectReader;
+use tonic::metadata::MetadataMap;
 use tonic::{ConnectError, Status};
 
 use self::cork::Corked;
@@ -29,7 +31,18 @@ use crate::{ChannelSettings, Clock, Env, Instant, Net, deadline};
 /// A gRPC channel to one server. It connects at its first use and reconnects after a failure. Clones share the
 /// connection, which ends with the last of them.
 #[derive(Clone, Debug)]
-pub struct NodeChannel(Arc<Inner>);
+pub struct NodeChannel(Arc<Inner>, Option<Arc<dyn ServerCheck>>);
+
+/// Check that a channel leads to the intended server. Each connection is checked, because another process may have
+/// taken over the address.
+pub trait ServerCheck: Send + Sync + std::fmt::Debug {
+    /// Adds the caller's identity to a call, so that the server can check it as well.
+    fn identify(&self, metadata: &mut MetadataMap);
+
+    /// Asks the server who it is, before a call. After an error the call is not sent. After `true`, further calls on
+    /// this connection are not checked.
+    fn verify(&self, server: NodeChannel) -> BoxFuture<'_, Result<bool, Status>>;
+}
 
 #[derive(Debug)]
 struct Inner {
@@ -46,26 +59,37 @@ struct Inner {
 enum Link {
     Closed,
     Opening(Opening),
-    Open(SendRequest<Bytes>),
+    Open(Connection),
 }
 
-type Opening = Shared<BoxFuture<'static, Result<SendRequest<Bytes>, Arc<io::Error>>>>;
+#[derive(Clone, Debug)]
+struct Connection {
+    sender: SendRequest<Bytes>,
+    is_verified: Arc<AtomicBool>,
+}
+
+type Opening = Shared<BoxFuture<'static, Result<Connection, Arc<io::Error>>>>;
 
 impl NodeChannel {
     /// Makes a channel to the server at `to` (`host:port`).
     pub fn new(env: &Env, to: &str, settings: ChannelSettings) -> Self {
         let (net, clock) = (Arc::clone(&env.net), Arc::clone(&env.clock));
-        Self(Arc::new(Inner { net, clock, to: to.into(), settings, link: Mutex::new(Link::Closed) }))
+        Self(Arc::new(Inner { net, clock, to: to.into(), settings, link: Mutex::new(Link::Closed) }), None)
+    }
+
+    /// Makes the channel send calls only to a server that passes the check.
+    pub fn checked_by(self, check: Arc<dyn ServerCheck>) -> Self {
+        Self(self.0, Some(check))
     }
 
     /// Returns the connection. Opens it if there is none, or if the last one has failed.
-    async fn connection(&self) -> Result<SendRequest<Bytes>, Status> {
+    async fn connection(&self) -> Result<Connection, Status> {
         let opening = {
             let mut link = self.0.link.lock();
             if let Link::Open(connection) = &*link {
                 let mut connection = connection.clone();
                 // A clone has opened no stream yet, so it is ready, or the connection has failed.
-                if let Some(Ok(())) = poll_fn(|cx| connection.poll_ready(cx)).now_or_never() {
+                if let Some(Ok(())) = poll_fn(|cx| connection.sender.poll_ready(cx)).now_or_never() {
                     return Ok(connection);
                 }
             }
@@ -103,7 +127,18 @@ impl NodeChannel {
         let (mut parts, body) = request.into_parts();
         parts.uri = self.uri(parts.uri)?;
         let mut connection = self.connection().await?;
-        let sent = connection.send_request(Request::from_parts(parts, ()), false);
+        if let Some(check) = &self.1 {
+            // If the check has to open another connection, this one has failed, and sends nothing.
+            if !connection.is_verified.load(Ordering::Relaxed)
+                && check.verify(Self(Arc::clone(&self.0), None)).await.map_err(mark_not_sent)?
+            {
+                connection.is_verified.store(true, Ordering::Relaxed);
+            }
+            let mut metadata = MetadataMap::from_headers(parts.headers);
+            check.identify(&mut metadata);
+            parts.headers = metadata.into_headers();
+        }
+        let sent = connection.sender.send_request(Request::from_parts(parts, ()), false);
         let (response, stream) = sent.map_err(|error| not_sent(error.to_string()))?;
         let mut sending = Sending { body, stream, next: None, is_blocked: false, unread: None };
         // Most requests are one message, which is there already.
@@ -132,7 +167,7 @@ impl NodeChannel {
 }
 
 /// Records the result of an attempt to connect.
-fn note(inner: &Weak<Inner>, connected: Option<SendRequest<Bytes>>) {
+fn note(inner: &Weak<Inner>, connected: Option<Connection>) {
     if let Some(inner) = inner.upgrade() {
         *inner.link.lock() = connected.map_or(Link::Closed, Link::Open);
     }
@@ -140,8 +175,11 @@ fn note(inner: &Weak<Inner>, connected: Option<SendRequest<Bytes>>) {
 
 /// Returns the status of a request that certainly has not left this process.
 fn not_sent(why: String) -> Status {
-    let mut status = Status::unavailable(why.clone());
-    status.set_source(Arc::new(ConnectError(why.into())));
+    mark_not_sent(Status::unavailable(why))
+}
+
+fn mark_not_sent(mut status: Status) -> Status {
+    status.set_source(Arc::new(ConnectError(status.message().into())));
     status
 }
 
@@ -160,12 +198,7 @@ impl tower::Service<Request<tonic::body::Body>> for NodeChannel {
 }
 
 /// Connects, and starts the task of the connection.
-async fn connect(
-    net: &dyn Net,
-    clock: &Arc<dyn Clock>,
-    to: &str,
-    settings: ChannelSettings,
-) -> io::Result<SendRequest<Bytes>> {
+async fn connect(net: &dyn Net, clock: &Arc<dyn Clock>, to: &str, settings: ChannelSettings) -> io::Result<Connection> {
     let conn = net.connect(to).await?;
     let last_read = Arc::new(Mutex::new(clock.now()));
     let (heard, now) = (Arc::clone(&last_read), Arc::clone(clock));
@@ -191,7 +224,7 @@ async fn connect(
             () = silence => tracing::debug!(to, "closed: the other side answers no pings"),
         }
     });
-    Ok(sender)
+    Ok(Connection { sender, is_verified: Arc::default() })
 }
 
 /// Pings the server whenever it has been silent. Ends once a ping is not answered in time.
@@ -202,11 +235,16 @@ async fn watch(clock: &dyn Clock, settings: ChannelSettings, mut pings: h2::Ping
             clock.sleep_until(quiet).await;
             continue;
         }
-        let pinged = clock.now();
-        let answered = deadline(clock, pinged + settings.keep_alive_timeout, pings.ping(Ping::opaque())).await;
-        // Anything that arrives shows that the server is there, even if it is too busy to answer pings.
-        if !matches!(answered, Ok(Ok(_))) && *last_read.lock() <= pinged {
-            return;
+        // h2 takes no further ping before this one's answer was polled, so a late answer is still awaited.
+        let mut pong = pin!(pings.ping(Ping::opaque()));
+        let mut since = clock.now();
+        loop {
+            match deadline(clock, since + settings.keep_alive_timeout, &mut pong).await {
+                Ok(Ok(_)) => break,
+                // Anything that arrives shows that the server is there, even if it is too busy to answer pings.
+                Err(_) if *last_read.lock() > since => since = clock.now(),
+                _ => return,
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf};
 use tower::Service;
 
 use super::*;
@@ -197,4 +197,62 @@ async fn a_silent_server_is_given_up() {
     assert!(lost.source().is_none_or(|source| !source.is::<ConnectError>()), "it may have arrived: {lost:?}");
     *state.silent.lock() = None;
     assert_eq!(echo(&mut channel, vec![part(b"x")]).await.expect("a new connection"), "x");
+}
+
+/// Reads HTTP/2 frames up to the next ping, and returns the frame that answers it.
+async fn next_pong(io: &mut DuplexStream) -> Vec<u8> {
+    loop {
+        let mut frame = vec![0; 9];
+        io.read_exact(&mut frame).await.expect("the connection stays open");
+        frame.resize(9 + usize::from(frame[2]), 0);
+        io.read_exact(&mut frame[9..]).await.expect("a whole frame");
+        if frame[3] == 6 {
+            frame[4] = 1;
+            return frame;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_pong_does_not_close_the_connection() {
+    const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+    const WINDOW_UPDATE: [u8; 13] = [0, 0, 4, 8, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+    let (channel, state) = channel();
+    *state.silent.lock() = Some(Vec::new());
+    channel.connection().await.expect("connected");
+    let mut io = state.silent.lock().as_mut().and_then(Vec::pop).expect("the server's end");
+    io.read_exact(&mut [0; 24]).await.expect("the preface");
+    io.write_all(&SETTINGS).await.expect("open");
+    let late = next_pong(&mut io).await;
+    for _ in 0..4 {
+        channel.0.clock.sleep(channel.0.settings.keep_alive_timeout * 3 / 10).await;
+        io.write_all(&WINDOW_UPDATE).await.expect("open");
+    }
+    io.write_all(&late).await.expect("open");
+    assert_eq!(next_pong(&mut io).await, late, "it pings again");
+}
+
+/// Check that gives the listed verdicts, the last one first.
+#[derive(Debug)]
+struct Verdicts(Mutex<Vec<Result<bool, Status>>>);
+
+impl ServerCheck for Verdicts {
+    fn identify(&self, _: &mut MetadataMap) {}
+
+    fn verify(&self, _: NodeChannel) -> BoxFuture<'_, Result<bool, Status>> {
+        async { self.0.lock().pop().expect("no further check") }.boxed()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_connection_is_checked_until_its_server_is_known() {
+    let verdicts = Verdicts(Mutex::new(vec![Err(Status::unavailable("another server")), Ok(true), Ok(false)]));
+    let mut channel = channel().0.checked_by(Arc::new(verdicts));
+    for _ in 0..4 {
+        assert_eq!(echo(&mut channel, vec![part(b"x")]).await.expect("answered"), "x");
+    }
+    *channel.0.link.lock() = Link::Closed;
+    let refused = echo(&mut channel, vec![part(b"x")]).await.expect_err("the new connection is checked");
+    assert_eq!(refused.message(), "another server");
+    assert!(refused.source().is_some_and(|source| source.is::<ConnectError>()), "{refused:?}");
 }

@@ -7,7 +7,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use crate::{Disk, File, Lock, Open, is_full};
+use crate::{Disk, File, Lock, Open, VolumeSpace, is_full};
 
 /// Zeros for filling files. Static, because a buffer of zeros would have to be cleared anew for each write.
 static ZEROS: [u8; PIECE_BYTES] = [0; PIECE_BYTES];
@@ -71,8 +71,8 @@ pub(super) fn create_dir(dir: &Path) -> io::Result<()> {
 }
 
 impl Disk for SystemDisk {
-    fn free_bytes(&self, path: &Path) -> io::Result<u64> {
-        super::limits::free_bytes(path).map_err(with_path("ask for the free space at", path))
+    fn space(&self, path: &Path) -> io::Result<VolumeSpace> {
+        super::limits::space(path).map_err(with_path("ask for the free space at", path))
     }
 
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>> {
@@ -217,6 +217,19 @@ impl File for OpenFile {
 
     fn len(&self) -> io::Result<u64> {
         self.file.metadata().map(|m| m.len()).map_err(with_path("read the length of", &self.path))
+    }
+
+    #[expect(unsafe_code, reason = "the standard library cannot allocate blocks")]
+    fn allocate(&self, to: u64) -> io::Result<()> {
+        // SAFETY: the descriptor is open, and the call touches no memory of this process.
+        if unsafe { libc::fallocate(self.file.as_raw_fd(), 0, 0, to.cast_signed()) } == 0 {
+            return Ok(());
+        }
+        match io::Error::last_os_error() {
+            error if is_full(&error) => Err(with_path("allocate", &self.path)(error)),
+            // Not every file system has the call.
+            _ => self.reserve_zeroed(to),
+        }
     }
 
     fn reserve_zeroed(&self, to: u64) -> io::Result<()> {

@@ -6,6 +6,8 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+use crate::VolumeSpace;
+
 const NOTHING: libc::rlimit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
 
 fn open_files() -> io::Result<libc::rlimit> {
@@ -37,8 +39,8 @@ pub(super) fn raise_open_files() -> io::Result<u64> {
     Ok(limit.rlim_max)
 }
 
-/// Returns the number of bytes that this process may still write to the file system of `path`.
-pub(super) fn free_bytes(path: &Path) -> io::Result<u64> {
+/// Returns the space of the file system of `path`.
+pub(super) fn space(path: &Path) -> io::Result<VolumeSpace> {
     let path = CString::new(path.as_os_str().as_bytes())?;
     // SAFETY: zeros are a valid value of this type, the path ends with a zero, and the call writes one value of the
     // type.
@@ -46,7 +48,16 @@ pub(super) fn free_bytes(path: &Path) -> io::Result<u64> {
         let mut found: libc::statvfs = std::mem::zeroed();
         (libc::statvfs(path.as_ptr(), &raw mut found), found)
     };
-    if done == 0 { Ok(found.f_bavail.saturating_mul(found.f_frsize)) } else { Err(io::Error::last_os_error()) }
+    if done != 0 {
+        return Err(io::Error::last_os_error());
+    }
+    if found.f_blocks == 0 {
+        return Err(io::Error::new(io::ErrorKind::Unsupported, "the file system does not report its size"));
+    }
+    Ok(VolumeSpace {
+        free_bytes: found.f_bavail.saturating_mul(found.f_frsize),
+        total_bytes: found.f_blocks.saturating_mul(found.f_frsize),
+    })
 }
 
 /// Ends the process at once, without a core file. The memory may be many gigabytes, and the reason for the abort may be

@@ -8,7 +8,10 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::content::SECTOR;
 use super::{Change, FILE_BYTES_MAX, Node, State, clean, fail, parent, stale_handle};
-use crate::{Disk, File, Lock, Open};
+use crate::{Disk, File, Lock, Open, VolumeSpace};
+
+/// Size that a disk without a capacity reports.
+const UNLIMITED_BYTES: u64 = 1 << 40;
 
 /// Handle of one process to its host's disk.
 #[derive(Clone, Debug)]
@@ -25,6 +28,12 @@ impl Mount {
 }
 
 impl Disk for Mount {
+    fn space(&self, _: &Path) -> io::Result<VolumeSpace> {
+        let state = self.lock()?;
+        let total_bytes = state.faults.capacity_bytes.unwrap_or(UNLIMITED_BYTES);
+        Ok(VolumeSpace { free_bytes: total_bytes.saturating_sub(state.used_bytes()), total_bytes })
+    }
+
     fn open(&self, path: &Path, how: Open) -> io::Result<Box<dyn File>> {
         let path = clean(path);
         let mut state = self.lock()?;
