@@ -116,6 +116,9 @@ pub(crate) fn node_ended(ended: Result<Result<(), RunError>, JoinError>) -> Fail
 pub(crate) fn router_ended(ended: Result<Result<(), meridian_router::RunError>, JoinError>) -> Failure {
     match ended {
         Ok(Ok(())) => Failure::new(Code::Internal, "the router stopped by itself"),
+        Ok(Err(error @ meridian_router::RunError::MixedClusters(_))) => {
+            Failure::new(Code::WrongCluster, error.to_string())
+        }
         Ok(Err(error)) => Failure::new(Code::InUse, error.to_string()),
         Err(error) => Failure::new(Code::Internal, format!("the router failed: {error}")),
     }

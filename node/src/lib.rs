@@ -7,6 +7,7 @@ mod compare; // compares the replicas of a shard
 mod config;
 mod control; // control loops for replicas, voters and leaders
 mod damage; // record of damaged replicas
+mod disk; // free space and the reserve
 mod drain; // orderly shutdown
 mod http;
 mod identity; // data directory and the node's identity in it

@@ -198,6 +198,11 @@ impl Machine for Meta {
         Ok(())
     }
 
+    /// All commands may use the reserve of a full disk, because they are small and some free space.
+    fn adds_data(_kind: u8) -> bool {
+        false
+    }
+
     fn freeze(&mut self) -> Option<Job<JobOutcome>> {
         let applied = self.applied.clone().filter(|applied| self.is_file_old(applied))?;
         let (disk, path, catalogue) = (Arc::clone(&self.disk), self.path.clone(), Arc::clone(&self.catalogue));

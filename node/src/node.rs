@@ -19,6 +19,7 @@ use tokio::sync::watch::{Receiver, Sender};
 
 use crate::control::reports::{Silence, UsageReports};
 use crate::damage::Damage;
+use crate::disk::DiskStatus;
 use crate::meta::Meta;
 use crate::metrics::{Metrics, NodeCollector, ScanMetrics};
 use crate::service::Batcher;
@@ -55,8 +56,7 @@ pub(crate) struct NodeParts {
     pub(crate) metrics: Arc<Metrics>,
     /// Memory that the node's rows use, and its limit.
     pub(crate) pressure: Arc<MemoryPressure>,
-    /// True if the disk has no room for the log.
-    pub(crate) log_full: Receiver<bool>,
+    pub(crate) disk: Arc<DiskStatus>,
     /// Replicas that left service because their files are damaged.
     pub(crate) damages: Arc<Mutex<BTreeMap<ShardId, Damage>>>,
     /// Data directory, with the files of the replicas.
@@ -85,6 +85,7 @@ pub(crate) struct Storage<'a> {
     pub(crate) memory_bytes: u64,
     /// Raft groups and their log.
     pub(crate) groups: &'a Groups,
+    pub(crate) disk: Arc<DiskStatus>,
 }
 
 impl Node {
@@ -121,7 +122,7 @@ impl Node {
             batcher: Batcher::default(),
             metrics: Arc::new(Metrics::new(collector)),
             pressure: Arc::new(MemoryPressure::new(storage.memory_bytes)),
-            log_full: storage.groups.log_full(),
+            disk: storage.disk,
             damages,
             dir: storage.dir.into(),
             stamps: Arc::default(),

@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -15,6 +16,7 @@ use tokio::task::JoinSet;
 
 use crate::config::{Addresses, Config};
 use crate::control::{leaders, reclaim, reconcile, steer};
+use crate::disk::{DiskMonitor, fit_to_volume};
 use crate::identity::{DataDir, Identity, LOG, REGISTRY};
 use crate::join::bootstrap::{FIRST_NODE, obtain_identity};
 use crate::join::{address, formation, rediscovery, register};
@@ -68,8 +70,9 @@ fn run_boxed<'a>(
     run_node(env, config, started, stop).boxed()
 }
 
-async fn run_node(env: Env, config: Config, started: Started<'_>, stop: BoxFuture<'_, ()>) -> Result<(), RunError> {
+async fn run_node(env: Env, mut config: Config, started: Started<'_>, stop: BoxFuture<'_, ()>) -> Result<(), RunError> {
     let mut data_dir = DataDir::open(&env, &config).boxed().await.map_err(Failure::from)?;
+    fit_to_volume(&env, &mut config).boxed().await;
     let listen = &config.listen;
     let (data, mut raft, web) =
         (bind(&env, &listen.data).await?, bind(&env, &listen.raft).await?, bind(&env, &listen.http).await?);
@@ -84,14 +87,15 @@ async fn run_node(env: Env, config: Config, started: Started<'_>, stop: BoxFutur
     started(listening.clone());
 
     let mut stop = pin!(stop);
+    let closes = closing.subscribe();
     let entering =
-        enter_cluster(&env, &config, &mut data_dir, (&service, init_requests), &listening.data, closing.subscribe());
+        enter_cluster(&env, &config, &mut data_dir, (&service, init_requests), &listening.data, closes, &mut services);
     let entered = tokio::select! {
         biased;
         () = &mut stop => None,
         // Boxed: the compiler cannot prove Send for nested borrows held across awaits (rust-lang/rust#102211).
         entered = entering.boxed() => Some(entered),
-        never = serve::turn_away(&mut *raft) => match never {},
+        never = serve::turn_away(&mut *raft, &service) => match never {},
     };
     let (groups, node) = match entered {
         Some(Ok(taken)) => taken,
@@ -106,9 +110,8 @@ async fn run_node(env: Env, config: Config, started: Started<'_>, stop: BoxFutur
     let mut peers = JoinSet::new();
     peers.spawn(serve::peers(raft, groups.clone(), gone.subscribe()));
     spawn_background_tasks(&mut services, &node, (&groups, &service), &config);
-    let settings = config.storage.clone();
-    let storing = storage::run(node.clone(), groups.clone(), settings.clone()).boxed();
-    let passes = reconcile::run(node.clone(), groups.clone(), data_dir, settings).boxed();
+    let storing = storage::run(node.clone(), groups.clone(), config.storage.clone(), config.log.segment_bytes).boxed();
+    let passes = reconcile::run(node.clone(), groups.clone(), data_dir, config.storage.clone()).boxed();
     let rediscovered = rediscovery::run(&node, &groups, service.nonce, &config.join).boxed();
     let registered = register::run(&node, &groups, &service, &config.join).boxed();
     let end = tokio::select! {
@@ -178,43 +181,54 @@ async fn enter_cluster(
     (service, init_requests): (&NodeService, mpsc::Receiver<InitRequest>),
     listening: &str,
     closing: watch::Receiver<bool>,
+    services: &mut JoinSet<()>,
 ) -> Result<(Groups, Node), RunError> {
     let identity = match data_dir.identity() {
         Some(identity) => identity,
         None => obtain_identity(data_dir, service, &config.join, init_requests).await?,
     };
-    Ok(open_node(env, config, data_dir, &identity, listening, closing).await?)
+    service.affiliation.set(&identity.cluster);
+    let groups = open_log(env, config, data_dir, &identity).await?;
+    // On a full disk, all that follows needs the space of the reserve.
+    services.spawn(DiskMonitor::start(env, config, &groups, &service.disk).await.run());
+    let node = open_node(service, config, data_dir, &identity, &groups, listening, closing).await?;
+    Ok((groups, node))
 }
 
-/// Opens the log and the catalogue, and sets the addresses of the other nodes.
-async fn open_node(
-    env: &Env,
-    config: &Config,
-    data_dir: &DataDir,
-    identity: &Identity,
-    listening: &str,
-    closing: watch::Receiver<bool>,
-) -> Result<(Groups, Node), Halt> {
-    let (cluster, id) = (identity.cluster.clone(), identity.node());
+async fn open_log(env: &Env, config: &Config, data_dir: &DataDir, identity: &Identity) -> Result<Groups, Halt> {
     let settings = GroupsConfig {
-        cluster: cluster.clone(),
-        node: id,
+        cluster: identity.cluster.clone(),
+        node: identity.node(),
         timing: config.timing,
         log: config.log.clone(),
         incoming: data_dir.path().join(crate::replicas::INCOMING),
         snapshot_bytes_per_second: config.storage.snapshot_bytes_per_second,
     };
-    let groups = Groups::open(env.clone(), &data_dir.path().join(LOG), settings).await?;
+    Groups::open(env.clone(), &data_dir.path().join(LOG), settings).await
+}
+
+/// Opens the catalogue, and sets the addresses of the other nodes.
+async fn open_node(
+    service: &NodeService,
+    config: &Config,
+    data_dir: &DataDir,
+    identity: &Identity,
+    groups: &Groups,
+    listening: &str,
+    closing: watch::Receiver<bool>,
+) -> Result<Node, Halt> {
+    let env = &service.env;
+    let id = identity.node();
     // The log must have its first segment before anything else is written. So a directory that has other data but no
     // log has lost its log, and one that has neither is new.
     groups.log_begun().await;
-    let meta = start_meta(env, data_dir, config.newest, identity, &groups).await?;
+    let meta = start_meta(env, data_dir, config.newest, identity, groups).await?;
     let others = data_dir.nodes.iter().filter(|node| NodeId(node.id) != id);
     let seeds = std::iter::once(listening.to_owned()).chain(others.map(|node| node.data_address.clone())).collect();
-    let whose = (cluster.into(), id, config.newest);
-    let client = Cluster::connect(env, seeds);
+    let whose = (identity.cluster.as_str().into(), id, config.newest);
+    let client = Cluster::connect_to(env, &identity.cluster, seeds);
     let memory_bytes = config.storage.memory_bytes;
-    let storage = Storage { dir: data_dir.path(), memory_bytes, groups: &groups };
+    let storage = Storage { dir: data_dir.path(), memory_bytes, groups, disk: Arc::clone(&service.disk) };
     let node = Node::new(env.clone(), whose, storage, meta, client, closing);
     for other in &data_dir.nodes {
         groups.set_address(NodeId(other.id), &other.raft_address);
@@ -224,8 +238,7 @@ async fn open_node(
         groups.set_address(other.id, &other.addr_raft);
     }
     node.catalogue().forgotten().for_each(|removed| groups.forget(removed));
-    storage::measure_disk(&node).await;
-    Ok((groups, node))
+    Ok(node)
 }
 
 /// Starts this node's replica of the catalogue; every node has one. The node that begins a cluster is its only voter at

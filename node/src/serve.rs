@@ -4,10 +4,12 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use meridian_env::{Listener, incoming};
-use meridian_proto::DESCRIPTORS;
+use futures::stream::FuturesUnordered;
+use meridian_env::{Listener, deadline, incoming};
+use meridian_proto::{DESCRIPTORS, HEALTH_DISK};
 use meridian_raft::Groups;
 use tokio::sync::watch;
+use tonic::service::InterceptorLayer;
 use tonic::transport::Server;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -16,6 +18,10 @@ use crate::service::{NodeService, Phase};
 
 /// Time between two pings to a caller. Callers ping more often, so this only finds those that are gone.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
+/// Longest wait for the first call on a connection that is turned away.
+const FIRST_CALL_MAX: Duration = Duration::from_millis(500);
+/// Most open calls on one connection. After a pause of this node, its callers may have cancelled as many.
+const STREAMS_MAX: u32 = 1_024;
 
 /// Serves peers until the node is gone, and then tells every peer to close its connection. An open connection would
 /// answer for replicas that no longer run.
@@ -29,11 +35,18 @@ pub(crate) async fn peers(listener: Box<dyn Listener>, groups: Groups, mut gone:
     }
 }
 
-/// Accepts connections and closes them, so that callers see a listener. There is no replica to call yet.
-pub(crate) async fn turn_away(listener: &mut dyn Listener) -> std::convert::Infallible {
+/// Accepts connections, notes whom they call, and closes them. There is no replica to call yet.
+pub(crate) async fn turn_away(listener: &mut dyn Listener, service: &NodeService) -> std::convert::Infallible {
+    let clock = &*service.env.clock;
+    let mut calls = FuturesUnordered::new();
     loop {
-        if let Err(error) = listener.accept().await {
-            tracing::debug!(%error, "a connection could not be turned away");
+        tokio::select! {
+            biased;
+            accepted = listener.accept() => match accepted {
+                Ok(conn) => calls.push(deadline(clock, clock.now() + FIRST_CALL_MAX, conn.first_call())),
+                Err(error) => tracing::debug!(%error, "a connection could not be turned away"),
+            },
+            Some(call) = calls.next() => call.iter().flatten().for_each(|call| service.affiliation.note_call(call)),
         }
     }
 }
@@ -49,6 +62,7 @@ pub(crate) async fn data(listener: Box<dyn Listener>, service: NodeService, mut 
     // Older tools, such as grpcurl 1.8, know only the alpha version.
     let (v1, v1alpha) = (reflection().build_v1(), reflection().build_v1alpha());
     let server = server()
+        .layer(InterceptorLayer::new(service.affiliation.clone()))
         .add_service(service.shards_server())
         .add_service(service.admin_server())
         .add_service(health_service)
@@ -61,6 +75,7 @@ pub(crate) async fn data(listener: Box<dyn Listener>, service: NodeService, mut 
     let ended = tokio::select! {
         biased;
         ended = server => ended,
+        never = tell_disk(health.clone(), service.clone()) => match never {},
         never = tell_health(health, service) => match never {},
     };
     if let Err(error) = ended {
@@ -81,6 +96,16 @@ async fn tell_health(health: HealthReporter, service: NodeService) -> std::conve
     }
 }
 
+/// Reports to routers whether the disk is full.
+async fn tell_disk(health: HealthReporter, service: NodeService) -> std::convert::Infallible {
+    let mut levels = service.disk.levels();
+    loop {
+        let status = if service.disk.check().is_ok() { ServingStatus::Serving } else { ServingStatus::NotServing };
+        health.set_service_status(HEALTH_DISK, status).await;
+        levels.changed().await.expect("the service holds the sender");
+    }
+}
+
 fn server() -> Server {
     let settings = meridian_env::ChannelSettings::default();
     Server::builder()
@@ -89,6 +114,6 @@ fn server() -> Server {
         .max_frame_size(Some(settings.frame_bytes_max))
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(settings.keep_alive_timeout))
-        .max_concurrent_streams(1_024)
-        .http2_max_pending_accept_reset_streams(Some(20))
+        .max_concurrent_streams(STREAMS_MAX)
+        .http2_max_pending_accept_reset_streams(Some(STREAMS_MAX as usize))
 }

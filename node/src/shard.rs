@@ -424,6 +424,10 @@ impl Machine for Shard {
         quick::is_quick(run)
     }
 
+    fn adds_data(kind: u8) -> bool {
+        matches!(kind, KIND_WRITE | KIND_BATCH)
+    }
+
     fn freeze(&mut self) -> Option<Job<EngineOutcome>> {
         let files = self.files.as_ref()?;
         let catalogue = Arc::clone(&files.catalogue.borrow());
@@ -433,9 +437,15 @@ impl Machine for Shard {
     }
 
     fn upkeep(&mut self) -> Option<Job<EngineOutcome>> {
+        self.upkeep_within(u64::MAX)
+    }
+
+    fn upkeep_within(&mut self, room_bytes: u64) -> Option<Job<EngineOutcome>> {
         let catalogue = self.files.as_ref().map(|files| Arc::clone(&files.catalogue.borrow()));
         self.engine
-            .upkeep(|database| catalogue.as_ref().map_or(0, |catalogue| partition_of_old(catalogue, database)))
+            .upkeep_within(room_bytes, |database| {
+                catalogue.as_ref().map_or(0, |catalogue| partition_of_old(catalogue, database))
+            })
             .map(job)
     }
 

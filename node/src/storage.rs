@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use meridian_env::{Class, Halt, Instant};
-use meridian_raft::{Group, Groups, JobError, Machine};
+use meridian_raft::{DiskLevel, Group, Groups, JobError, Machine};
 use meridian_types::{Code, Failure, GroupId, ShardId};
 
 use crate::config::StorageSettings;
@@ -24,6 +24,15 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 const UPKEEP_EVERY: Duration = Duration::from_millis(250);
 /// Time between two attempts after the disk was full.
 const FULL_WAIT: Duration = Duration::from_secs(1);
+/// Longest time until a flush while the disk is full, while its space is low, and while a follower has none. Only a
+/// flush frees the space of rows that are dropped, deleted or expired.
+const FLUSH_FULL: Duration = Duration::from_secs(1);
+const FLUSH_LOW: Duration = Duration::from_secs(10);
+const FLUSH_FOR_FOLLOWER: Duration = Duration::from_secs(30);
+/// Time for which flushes stay early after a shortage. The first shard may end it, while the others have more to free.
+const HURRY_FOR: Duration = Duration::from_secs(60);
+/// Segments by which the log may exceed its budget for the sake of slow followers.
+const OVER_BUDGET_SEGMENTS: u64 = 2;
 
 /// Memory that the rows of a node use, and its limit. Every proposal reads it; only the storage task writes it.
 #[derive(Debug)]
@@ -64,9 +73,17 @@ impl MemoryPressure {
 }
 
 /// Runs for as long as the node lives. Returns only if the node must halt.
-pub(crate) async fn run(node: Node, groups: Groups, settings: StorageSettings) -> Halt {
-    let (since, looks) = Default::default();
-    let flusher = Flusher { node: node.clone(), groups, settings, since, looks };
+pub(crate) async fn run(node: Node, groups: Groups, settings: StorageSettings, segment_bytes: u64) -> Halt {
+    let flusher = Flusher {
+        node: node.clone(),
+        groups,
+        settings,
+        segment_bytes,
+        hurry_until: None,
+        since: BTreeMap::new(),
+        postponed: BTreeMap::new(),
+        looks: Looks::default(),
+    };
     tokio::select! {
         biased;
         halt = flusher.run() => halt,
@@ -96,6 +113,11 @@ struct Flusher {
     settings: StorageSettings,
     /// Time at which each shard was first seen with rows that are in no file.
     since: BTreeMap<ShardId, Instant>,
+    /// Time until which a shard whose flush found no space leaves the turn to others, which may free some.
+    postponed: BTreeMap<ShardId, Instant>,
+    segment_bytes: u64,
+    /// Time until which flushes are early, because space was short.
+    hurry_until: Option<Instant>,
     looks: Looks,
 }
 
@@ -108,16 +130,8 @@ pub(crate) struct ShardLoad {
     log_bytes: u64,
     /// True if entries were applied that are not in files yet.
     is_dirty: bool,
-    /// True if these entries have waited long enough.
+    /// True if these entries have waited long enough, or their flush removes files.
     is_due: bool,
-}
-
-/// Measures the free space of the disk for the metrics. Until then they would say that the disk is full.
-pub(crate) async fn measure_disk(node: &Node) {
-    let (disk, dir) = (std::sync::Arc::clone(&node.env.disk), std::sync::Arc::clone(&node.dir));
-    if let Ok(free) = meridian_env::run(&*node.env.work, Class::Scan, move || disk.free_bytes(&dir)).await {
-        node.metrics.storage.set_free_bytes(free);
-    }
 }
 
 /// Returns the shard to flush next, if one needs it, and the threads to do it on. A flush gives way to the writes,
@@ -147,7 +161,7 @@ impl Flusher {
             let (now, looks) = (clock.now(), &mut self.looks);
             // All are asked, so that each is due again only after it has applied something.
             let due = shards(&self.node).iter().filter(|(_, group)| looks.is_due(group, now)).count();
-            if !looks.is_due(&self.node.meta, now) && due == 0 {
+            if !looks.is_due(&self.node.meta, now) && due == 0 && self.node.disk.level() == DiskLevel::Enough {
                 clock.sleep(POLL_EVERY).await;
                 continue;
             }
@@ -168,12 +182,14 @@ impl Flusher {
             match self.flush(shard, class).await {
                 Ok(()) => {
                     self.since.remove(&shard);
+                    self.postponed.remove(&shard);
                     self.looks.again(shard.into());
                 }
                 Err(JobError::Halt(halt)) => return halt,
                 Err(JobError::Full(why)) => {
-                    tracing::warn!(%shard, why, "the disk is full: the flush is tried again");
-                    clock.sleep(FULL_WAIT).await;
+                    if self.postponed.insert(shard, clock.now() + 2 * FULL_WAIT).is_none() {
+                        tracing::warn!(%shard, why, "no space for a flush: it is tried again");
+                    }
                 }
                 Err(JobError::Damaged(why)) => {
                     self.node.report_damage(shard, &why);
@@ -190,27 +206,39 @@ impl Flusher {
             shards(&self.node).into_iter().filter(|(shard, _)| !damages.contains_key(shard)).collect()
         };
         // `apply` holds the machine's lock for as long as it computes, so no async thread may wait for it.
-        let (disk, dir) = (std::sync::Arc::clone(&self.node.env.disk), std::sync::Arc::clone(&self.node.dir));
-        let job = move || {
-            let looked: Vec<_> = groups.into_iter().map(|(shard, group)| measure_shard(shard, &group)).collect();
-            (looked, disk.free_bytes(&dir))
-        };
-        let (looked, free) = meridian_env::run(&*self.node.env.work, Class::Scan, job).await;
-        if let Ok(free) = free {
-            self.node.metrics.storage.set_free_bytes(free);
-        }
+        let job = move || groups.into_iter().map(|(shard, group)| measure_shard(shard, &group)).collect();
+        let looked: Vec<_> = meridian_env::run(&*self.node.env.work, Class::Scan, job).await;
         let (mut loads, shards): (Vec<ShardLoad>, Vec<StorageLevels>) = looked.into_iter().unzip();
         self.update_metrics(&shards);
         let now = self.node.env.clock.now();
+        if self.node.disk.level() > DiskLevel::Enough {
+            self.hurry_until = Some(now + HURRY_FOR);
+        }
         for load in &mut loads {
             if load.is_dirty {
                 let since = *self.since.entry(load.shard).or_insert(now);
-                load.is_due = now - since >= self.settings.flush_after;
+                load.is_due |= now - since >= self.flush_after(load.shard);
+                load.is_dirty = !self.is_postponed(load.shard);
             } else {
                 self.since.remove(&load.shard);
             }
         }
         loads
+    }
+
+    fn is_postponed(&self, shard: ShardId) -> bool {
+        self.postponed.get(&shard).is_some_and(|until| self.node.env.clock.now() < *until)
+    }
+
+    /// Returns the longest time for which a shard's entries may be in no file.
+    fn flush_after(&self, shard: ShardId) -> Duration {
+        self.settings.flush_after.min(match self.node.disk.level() {
+            DiskLevel::Full | DiskLevel::Exhausted => FLUSH_FULL,
+            DiskLevel::Low => FLUSH_LOW,
+            _ if Some(self.node.env.clock.now()) < self.hurry_until => FLUSH_LOW,
+            _ if self.node.shards.read().get(&shard).is_some_and(Group::has_exhausted_follower) => FLUSH_FOR_FOLLOWER,
+            DiskLevel::Enough => Duration::MAX,
+        })
     }
 
     /// Updates the metrics.
@@ -231,18 +259,31 @@ impl Flusher {
             self.node.metrics.storage.flushed(self.node.env.clock.now() - start);
             tracing::debug!(%shard, took = ?(self.node.env.clock.now() - start), "flushed");
         }
-        group.purge(self.settings.log_keep_bytes).await?;
+        // A follower without space never gets to a drop in the log, but the snapshot after it may fit.
+        if group.has_exhausted_follower() && self.is_snapshot_better(shard, group.clone()).await {
+            group.trim().await?;
+        } else {
+            group.purge(self.settings.log_keep_bytes).await?;
+        }
         Ok(())
     }
 
+    /// True if a shard's files are so small that a follower loses nothing by getting them in place of the log.
+    async fn is_snapshot_better(&self, shard: ShardId, group: Group<Shard>) -> bool {
+        let (load, levels) =
+            meridian_env::run(&*self.node.env.work, Class::Scan, move || measure_shard(shard, &group)).await;
+        levels.file_bytes < load.log_bytes.max(self.segment_bytes)
+    }
+
     /// Frees the oldest part of a log that is over its limit. The group whose entries pin that part is flushed and
-    /// purges all of them, without a tail for slow followers. These get a snapshot instead.
-    async fn release_pinned_log(&self) -> Result<(), Halt> {
+    /// purges them. Far over the limit, it keeps none for slow followers, which get a snapshot instead.
+    async fn release_pinned_log(&mut self) -> Result<(), Halt> {
         let Some(pinned) = self.groups.log_pinned() else { return Ok(()) };
         let shard = self.node.shards.read().get(&ShardId(pinned.0)).cloned();
         let outcome = match shard {
-            Some(group) => flush_and_purge(&group, 0).await,
-            None if pinned == GroupId::META => flush_and_purge(&self.node.meta, 0).await,
+            _ if self.is_postponed(ShardId(pinned.0)) => return Ok(()),
+            Some(group) => self.release(&group).await,
+            None if pinned == GroupId::META => self.release(&self.node.meta).await,
             None => return Ok(()),
         };
         match outcome {
@@ -252,11 +293,21 @@ impl Flusher {
                 Ok(())
             }
             Err(error) => {
-                tracing::warn!(group = %pinned, %error, "the log stays over its budget for now");
+                if self.postponed.insert(ShardId(pinned.0), self.node.env.clock.now() + 2 * FULL_WAIT).is_none() {
+                    tracing::warn!(group = %pinned, %error, "the log stays over its budget for now");
+                }
                 Ok(())
             }
             Ok(()) => Ok(()),
         }
+    }
+
+    async fn release<M: Machine>(&self, group: &Group<M>) -> Result<(), JobError> {
+        if self.groups.log_bytes() > self.settings.log_bytes.saturating_add(OVER_BUDGET_SEGMENTS * self.segment_bytes) {
+            return flush_and_purge(group, 0).await;
+        }
+        group.flush().await?;
+        Ok(group.trim().await?)
     }
 
     /// Flushes the catalogue and purges its log when that has grown. The catalogue changes rarely.
@@ -279,10 +330,11 @@ impl Flusher {
 fn measure_shard(shard: ShardId, group: &Group<Shard>) -> (ShardLoad, StorageLevels) {
     let machine = group.machine().read();
     let (stats, is_dirty) = (machine.engine().stats(), machine.is_dirty());
+    let is_due = machine.engine().has_obsolete_blocks();
     drop(machine);
     let levels = StorageLevels { row_bytes: stats.row_bytes, file_bytes: stats.file_bytes, blocks: stats.blocks };
     let log_bytes = group.log_bytes();
-    (ShardLoad { shard, row_bytes: stats.row_bytes, log_bytes, is_dirty, is_due: false }, levels)
+    (ShardLoad { shard, row_bytes: stats.row_bytes, log_bytes, is_dirty, is_due }, levels)
 }
 
 async fn flush_and_purge<M: Machine>(group: &Group<M>, keep: u64) -> Result<(), JobError> {
@@ -296,9 +348,10 @@ async fn flush_and_purge<M: Machine>(group: &Group<M>, keep: u64) -> Result<(), 
 async fn track_memory(node: Node) -> Halt {
     loop {
         let groups = shards(&node);
+        let log_bytes = groups.iter().map(|(_, group)| group.log_bytes()).sum();
         let at_once =
             groups.iter().map(|(_, group)| Some(group.machine().try_read()?.engine().stats().row_bytes)).sum();
-        let rows = match at_once {
+        let rows: u64 = match at_once {
             Some(rows) => rows,
             // A shard is applying entries, which no async thread may wait for.
             None => {
@@ -308,6 +361,7 @@ async fn track_memory(node: Node) -> Halt {
             }
         };
         node.pressure.row_bytes.store(rows, Ordering::Relaxed);
+        node.disk.set_unflushed_bytes(rows.min(log_bytes));
         node.env.clock.sleep(POLL_EVERY).await;
     }
 }
@@ -317,7 +371,7 @@ async fn run_upkeep(node: Node) -> Halt {
     let mut looks = Looks::default();
     loop {
         let is_due = looks.is_due(&node.meta, node.env.clock.now());
-        let mut worked = match if is_due { node.meta.upkeep().await } else { Ok(false) } {
+        let mut worked = match if is_due { node.meta.upkeep(u64::MAX).await } else { Ok(false) } {
             Ok(worked) => worked,
             Err(JobError::Halt(halt)) => return halt,
             // A node without its catalogue is of no use, and the catalogue's replica is not replaced by another one.
@@ -336,7 +390,7 @@ async fn run_upkeep(node: Node) -> Halt {
             if !looks.is_due(&group, node.env.clock.now()) {
                 continue;
             }
-            match group.upkeep().await {
+            match group.upkeep(node.disk.merge_room()).await {
                 Ok(true) => {
                     worked = true;
                     looks.again(shard.into());
@@ -345,7 +399,7 @@ async fn run_upkeep(node: Node) -> Halt {
                 Ok(false) => {}
                 Err(JobError::Halt(halt)) => return halt,
                 Err(JobError::Full(why)) => {
-                    tracing::warn!(%shard, why, "the disk is full: blocks are merged later");
+                    tracing::warn!(%shard, why, "no space to rewrite blocks: it is tried again");
                     node.env.clock.sleep(FULL_WAIT).await;
                 }
                 Err(JobError::Damaged(why)) => node.report_damage(shard, &why),

@@ -83,6 +83,9 @@ pub enum RunError {
         /// Error of the operating system.
         source: std::io::Error,
     },
+    /// The nodes belong to different clusters.
+    #[error("--nodes: {}", .0.message)]
+    MixedClusters(meridian_types::Failure),
     /// The gRPC server ended without being told to.
     #[error("the gRPC server failed: {0}")]
     Grpc(#[from] tonic::transport::Error),
@@ -127,6 +130,7 @@ async fn run_router(env: Env, config: Config, started: Started<'_>, stop: BoxFut
     let clock = Arc::clone(&env.clock);
     let drain = config.request_timeout;
     let router = Arc::new(RouterState::new(env, config, stopping));
+    let cluster = router.cluster.clone();
     let http = http::serve(Arc::clone(&router), http);
     let grpc = grpc::serve(router, grpc);
     let serving = async { tokio::try_join!(http, grpc).map(drop) };
@@ -134,6 +138,7 @@ async fn run_router(env: Env, config: Config, started: Started<'_>, stop: BoxFut
     tokio::select! {
         biased;
         ended = &mut serving => return ended,
+        conflict = cluster.conflict() => return Err(RunError::MixedClusters(conflict)),
         () = stop => {}
     }
     stop_sender.send_replace(true);

@@ -1,6 +1,7 @@
-//! Readiness check. A linearizable read from the shards shows that this router can really write and read now. A router
+//! Readiness check. A linearizable read from the shards shows that this router can really reach them now. A router
 //! that can serve only some shards is ready too. Otherwise, one lost shard would make a load balancer remove all
 //! routers, and the data of the other shards would be out of reach as well.
+//! Shards whose disks are full are listed, but never make a router unready: queries and deletes still need it.
 //!
 //! The shards are read at most once a second, and never twice at the same time, however often clients ask.
 
@@ -59,14 +60,14 @@ impl RouterState {
         }
         let shards: Vec<ShardId> = map.shards.keys().copied().collect();
         if self.read_from(&map, &shards).await.is_ok() {
-            return Ok(UnservedShards::new());
+            return Ok(self.cluster.shards_without_space());
         }
         let reads = shards.iter().map(async |shard| (*shard, self.read_from(&map, &[*shard]).await));
         let unserved = join_all(reads).await.into_iter().filter_map(|(shard, answer)| Some((shard, answer.err()?)));
         let unserved: UnservedShards = unserved.collect();
         match unserved.values().next() {
             Some(failure) if unserved.len() == shards.len() => Err(failure.clone()),
-            _ => Ok(unserved),
+            _ => Ok(self.cluster.shards_without_space().into_iter().chain(unserved).collect()),
         }
     }
 

@@ -135,6 +135,8 @@ impl Product {
     /// to the data directory.
     pub(crate) fn is_log(self, path: &Path) -> bool {
         let folder = match self {
+            // Space that is set aside for the log holds no data either.
+            Self::Meridian if path.ends_with("reserve") => return true,
             Self::Meridian => "log",
             Self::VictoriaMetrics => return false,
             Self::InfluxDb => "wal",

@@ -1,19 +1,21 @@
 //! Handle to a cluster. Follows the catalogue, knows the leaders, and retries calls that certainly were not applied or
 //! are safe to repeat.
 
+mod outage; // reasons why a shard does not serve
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meridian_env::{Context, Distances, Elapsed, Env, Instant, deadline};
-use meridian_proto::{failure_of, leader_of};
+use meridian_proto::{CLUSTER_KEY, failure_of, leader_of};
 use meridian_types::{Code, Failure, GroupId, Kind, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tonic::Status;
 
-use crate::distance;
+use crate::distance::{self, ProbeResult};
 use crate::follow::follow;
 use crate::map::Map;
 use crate::nodes::Channels;
@@ -55,6 +57,7 @@ pub struct Cluster {
     pub(crate) inner: Arc<Inner>,
 }
 
+/// State behind all handles. Wide because calls, the watch and the probes each keep what they learn of the nodes here.
 #[derive(Debug)]
 pub(crate) struct Inner {
     pub(crate) env: Env,
@@ -77,6 +80,9 @@ pub(crate) struct Inner {
     /// Nodes that did not answer the last call, with the time until which redirects to them are ignored. Others are
     /// asked first. The flag is true if the call failed at once, so that asking again costs little.
     silent: Mutex<BTreeMap<NodeId, (Instant, bool)>>,
+    pub(crate) probes: Mutex<BTreeMap<NodeId, ProbeResult>>,
+    /// Set while no cluster is followed, because the seeds belong to different ones.
+    pub(crate) conflict: watch::Sender<Option<Failure>>,
 }
 
 impl Inner {
@@ -95,6 +101,8 @@ impl Inner {
             distances: Distances::default(),
             version_apart: Mutex::default(),
             silent: Mutex::default(),
+            probes: Mutex::default(),
+            conflict: watch::Sender::new(None),
         }
     }
 
@@ -143,15 +151,43 @@ impl FailedAttempt {
             connected &= !error.is::<tonic::ConnectError>();
             cause = error.source();
         }
-        Self { failure: failure_of(status, sent && connected), leader: leader_of(status) }
+        let failure = if !connected {
+            Failure::new(Code::Unreachable, status.message())
+        } else if status.metadata().contains_key(CLUSTER_KEY) {
+            // A node of another cluster has refused the call, so the node that was meant is down.
+            Failure { code: Code::Unreachable, ..failure_of(status, false) }
+        } else {
+            failure_of(status, sent)
+        };
+        Self { failure, leader: leader_of(status) }
     }
 }
 
 impl Cluster {
     /// Follows the catalogue of the cluster to which the nodes at `seeds` belong (`host:port` of their gRPC), for as
-    /// long as a clone of the handle is held.
+    /// long as a clone of the handle is held. While they belong to different clusters, all calls fail.
     pub fn connect(env: &Env, seeds: Vec<String>) -> Self {
-        let cluster = Self { inner: Arc::new(Inner::new(env)) };
+        Self::start(Inner::new(env), seeds)
+    }
+
+    /// Like [`Cluster::connect`], for a caller that knows the id of its cluster.
+    #[doc(hidden)]
+    pub fn connect_to(env: &Env, cluster: &str, seeds: Vec<String>) -> Self {
+        let inner = Inner::new(env);
+        inner.channels.bind(cluster);
+        Self::start(inner, seeds)
+    }
+
+    /// Resolves if the seeds turn out to belong to different clusters. That never happens once there is a map.
+    #[doc(hidden)]
+    pub async fn conflict(&self) -> Failure {
+        let mut conflicts = self.inner.conflict.subscribe();
+        let conflict = conflicts.wait_for(Option::is_some).await.expect("the sender lives as long as self");
+        conflict.clone().expect("waited for")
+    }
+
+    fn start(inner: Inner, seeds: Vec<String>) -> Self {
+        let cluster = Self { inner: Arc::new(inner) };
         tokio::spawn(follow(Arc::downgrade(&cluster.inner), seeds.into_iter().map(Arc::from).collect()));
         tokio::spawn(distance::follow(Arc::downgrade(&cluster.inner)));
         cluster
@@ -176,7 +212,9 @@ impl Cluster {
             // not to blame.
             self.inner.behind.notify_waiters();
         }
-        Err(Failure::new(Code::NotReady, "the catalogue has not reached this process in time"))
+        let conflict = self.inner.conflict.borrow().clone();
+        Err(conflict
+            .unwrap_or_else(|| Failure::new(Code::NotReady, "the catalogue has not reached this process in time")))
     }
 
     /// Returns a map that holds everything acknowledged anywhere before this call.
@@ -235,7 +273,8 @@ impl Cluster {
             }
             clock.sleep(pause).await;
         }
-        Err(maybe_applied.unwrap_or(last))
+        let conflict = self.inner.conflict.borrow().clone();
+        Err(conflict.unwrap_or_else(|| self.explain(group, maybe_applied.unwrap_or(last))))
     }
 
     /// Makes one attempt of a call to a node.
@@ -249,7 +288,7 @@ impl Cluster {
         let now = self.inner.env.clock.now();
         let end =
             if patience == AttemptLimit::Repeatable { context.deadline.min(now + TRY_MAX) } else { context.deadline };
-        let tried = match self.patiently(node, patience, end, call).await {
+        let mut tried = match self.patiently(node, patience, end, call).await {
             Ok(tried) => tried,
             Err(_) => {
                 let ended = self.inner.env.clock.now();
@@ -262,8 +301,11 @@ impl Cluster {
                 return Err(FailedAttempt { failure: late(node, patience, is_over), leader: None });
             }
         };
-        match &tried {
-            Err(tried) if tried.failure.code == Code::Unreachable => self.note_silence(node, now),
+        match &mut tried {
+            Err(tried) if tried.failure.code == Code::Unreachable => {
+                tried.failure.message = format!("{node} cannot be reached: {}", tried.failure.message);
+                self.note_silence(node, now);
+            }
             _ => {
                 self.inner.note_answer(node);
                 self.inner.heard.lock().insert(node, self.inner.env.clock.now());

@@ -1,13 +1,15 @@
 //! Measures the round trip to each node, so that a distant one is not taken for dead, and notices nodes that answer
-//! again. The calls also keep the connections open.
+//! again or have full disks. The calls also keep the connections open.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_env::deadline;
+use meridian_proto::HEALTH_DISK;
 use meridian_types::NodeId;
 use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
 
 use crate::cluster::Inner;
 
@@ -15,6 +17,14 @@ use crate::cluster::Inner;
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// Longest round trip. A node that takes longer counts as unreachable.
 const DISTANCE_MAX: Duration = Duration::from_secs(2);
+
+/// State of a node at its last measurement.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ProbeResult {
+    Up,
+    DiskFull,
+    Down,
+}
 
 /// Measures until the last handle to the cluster is dropped.
 pub(crate) async fn follow(inner: Weak<Inner>) {
@@ -37,10 +47,18 @@ async fn measure(inner: &Inner, node: NodeId, address: &Arc<str>) {
     let mut health = inner.channels.health(address);
     loop {
         let began = clock.now();
-        let asked = health.check(HealthCheckRequest::default());
+        let asked = health.check(HealthCheckRequest { service: HEALTH_DISK.into() });
         let answered = deadline(clock, began + DISTANCE_MAX, asked).await;
         let now = clock.now();
-        if !matches!(answered, Ok(Ok(_))) {
+        let result = match answered {
+            Ok(Ok(reply)) if reply.get_ref().status() == ServingStatus::NotServing => ProbeResult::DiskFull,
+            Ok(Ok(_)) => ProbeResult::Up,
+            // Nodes of 0.2 do not know the name.
+            Ok(Err(status)) if status.code() == tonic::Code::NotFound => ProbeResult::Up,
+            _ => ProbeResult::Down,
+        };
+        inner.probes.lock().insert(node, result);
+        if result == ProbeResult::Down {
             return;
         }
         inner.note_answer(node);

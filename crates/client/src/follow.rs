@@ -1,5 +1,7 @@
 //! Follows the catalogue by watching one node, and the next one if that fails or is behind.
 
+mod seeds; // the cluster of the first addresses
+
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -15,6 +17,7 @@ const WATCH_SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// Keeps the map of `inner` current until the last handle is dropped. Watches one node after the other.
 pub(crate) async fn follow(inner: Weak<Inner>, seeds: Vec<Arc<str>>) {
+    bind(&inner, &seeds).await;
     let mut last = None;
     loop {
         let Some(held) = inner.upgrade() else { return };
@@ -28,6 +31,20 @@ pub(crate) async fn follow(inner: Weak<Inner>, seeds: Vec<Arc<str>>) {
         }
         last = Some(address);
         clock.sleep(PAUSE_MAX).await;
+    }
+}
+
+/// Waits until the cluster is known, or the last handle is dropped.
+async fn bind(inner: &Weak<Inner>, seeds: &[Arc<str>]) {
+    while let Some(held) = inner.upgrade().filter(|held| !held.channels.is_bound()) {
+        let found = seeds::cluster_of(&held, seeds).await;
+        held.conflict.send_replace(found.clone().err());
+        if let Ok(Some(cluster)) = found {
+            held.channels.bind(&cluster);
+        }
+        if !held.channels.is_bound() {
+            held.env.clock.sleep(PAUSE_MAX).await;
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Channels to nodes. Each is opened at its first use and kept.
 
+mod identity; // keeps calls within one cluster
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,6 +13,7 @@ use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic_health::pb::health_client::HealthClient;
 
+use self::identity::{ClusterCheck, OwnCluster};
 use crate::scan_stream::IdleStreams;
 
 /// Makes a channel to a server at `host:port`, for programs that call one server's services themselves.
@@ -38,11 +41,23 @@ pub(crate) struct Channels {
     env: Env,
     open: Mutex<BTreeMap<(Arc<str>, Traffic), NodeChannel>>,
     pub(crate) idle: IdleStreams,
+    cluster: OwnCluster,
 }
 
 impl Channels {
     pub(crate) fn new(env: Env) -> Self {
-        Self { env, open: Mutex::default(), idle: IdleStreams::default() }
+        Self { env, open: Mutex::default(), idle: IdleStreams::default(), cluster: OwnCluster::default() }
+    }
+
+    /// Restricts all later calls to the nodes of this cluster. Has no effect if the text cannot be an id.
+    pub(crate) fn bind(&self, cluster: &str) {
+        if let Ok(id) = cluster.parse() {
+            self.cluster.get_or_init(|| id);
+        }
+    }
+
+    pub(crate) fn is_bound(&self) -> bool {
+        self.cluster.get().is_some()
     }
 
     fn channel(&self, address: &Arc<str>, traffic: Traffic) -> NodeChannel {
@@ -54,7 +69,10 @@ impl Channels {
                 ..ChannelSettings::default()
             },
         };
-        let open = || NodeChannel::new(&self.env, address, settings);
+        let open = || {
+            NodeChannel::new(&self.env, address, settings)
+                .checked_by(Arc::new(ClusterCheck::new(&self.cluster, address)))
+        };
         self.open.lock().entry((Arc::clone(address), traffic)).or_insert_with(open).clone()
     }
 

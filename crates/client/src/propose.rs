@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use meridian_env::Context;
+use meridian_proto::v1;
 use meridian_proto::v1::shard_reply::Outcome;
-use meridian_proto::{failure_of, v1};
 use meridian_types::{Code, DatabaseId, Failure, NodeId, RequestId, SeriesNumber, ShardId, Witness};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -139,8 +139,8 @@ impl Pipes {
                 Ok(replies) => drain(replies.into_inner(), &state).await,
             };
             let failure = match sent.load(Ordering::Relaxed) {
-                true => Failure::new(Code::Unknown, format!("the connection ended: {status}")),
-                false => failure_of(&status, false),
+                true => Failure::new(Code::Unknown, format!("the connection to {node} ended: {}", status.message())),
+                false => FailedAttempt::status(&status, false).failure,
             };
             let waiting = state.waiting.lock().take().unwrap_or_default();
             for (_, waiter) in waiting {

@@ -57,6 +57,14 @@ impl Engine {
         Some(Task::new(move || write(&dir, &base, &frozen)))
     }
 
+    /// True if the next flush removes blocks, because their database was dropped or all their rows have expired.
+    pub fn has_obsolete_blocks(&self) -> bool {
+        self.store.iter().flat_map(|store| &store.manifest.blocks).any(|block| {
+            let database = self.databases.get(&block.meta.database);
+            database.is_none_or(|db| db.cutoff.is_some_and(|cutoff| block.meta.time_max < cutoff.nanos()))
+        })
+    }
+
     /// Puts the blocks of a flush in the place of the frozen memtable.
     pub(crate) fn install_flush(&mut self, flushed: FlushOutput) {
         let FlushOutput { manifest, new_blocks, new_series_table, kept_series_tables } = flushed;

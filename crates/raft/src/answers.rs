@@ -1,11 +1,14 @@
 //! Answers of a replica to the replicas of its group on other nodes.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use meridian_env::Instant;
 use meridian_proto::v1;
-use meridian_types::{Incarnation, NodeId, ReplicaId};
+use meridian_types::{Code, Incarnation, NodeId, ReplicaId};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::RaftEntry;
@@ -16,17 +19,21 @@ use crate::entry;
 use crate::group::Group;
 use crate::machine::Machine;
 use crate::pace::Beat;
-use crate::service::{Replica, fatal, malformed};
+use crate::service::{Replica, fatal, malformed, refuse};
 use crate::timing::Timing;
 use crate::types::{TypeConfig, Vote};
 use crate::wire;
 
 impl<M: Machine> Group<M> {
-    /// True if this follower hears a leader, and wants no other one. openraft knows only of the leader's own
-    /// heartbeats, which are rare in a quiet group.
+    /// True if this replica hears a leader or leads a majority, and wants no other leader. openraft knows only of the
+    /// leader's own heartbeats, which are rare in a quiet group.
     fn is_content(&self) -> bool {
         let role = self.raft().metrics().borrow_watched().state;
-        role == ServerState::Follower && self.hears_leader(self.env().clock.now())
+        match role {
+            ServerState::Follower => self.hears_leader(self.env().clock.now()),
+            ServerState::Leader => self.leads_quietly(),
+            _ => false,
+        }
     }
 }
 
@@ -45,13 +52,24 @@ impl<M: Machine> Replica for Group<M> {
         requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
     ) -> BoxStream<'static, Result<v1::AppendReply, Status>> {
         let group = self.clone();
-        let requests = self.clone().pace_catch_up(requests).inspect(move |request| {
+        let fits = Arc::new(AtomicBool::new(true));
+        let all_fit = Arc::clone(&fits);
+        let requests = requests.take_while(move |request| {
+            fits.store(group.has_space_for(request), Ordering::Relaxed);
+            std::future::ready(fits.load(Ordering::Relaxed))
+        });
+        // After an error the leader pauses, and then sends the refused entries again.
+        let refusal = futures::stream::iter([refuse(Code::Overloaded, "this node's disk is full")])
+            .filter(move |_| std::future::ready(!all_fit.load(Ordering::Relaxed)));
+        let group = self.clone();
+        let requests = self.clone().pace_catch_up(requests.boxed()).inspect(move |request| {
             let last = request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id);
             last.into_iter().for_each(|last| group.staging().note_append(request.vote, last.index));
         });
         self.raft()
             .stream_append(self.clone().check_requests(requests.boxed(), previous_crc))
             .map(|r| r.map(wire::appended_out).map_err(fatal))
+            .chain(refusal.map(Err))
             .boxed()
     }
 

@@ -76,8 +76,11 @@ impl<M: Machine> Jobs<M> {
     }
 
     /// Runs the machine's next upkeep job. Returns true if there was one.
-    pub(crate) async fn upkeep(self: &Arc<Self>) -> Result<bool, JobError> {
-        self.to_the_end(|jobs| async move { jobs.next(Class::Compact, M::upkeep).await }).await
+    pub(crate) async fn upkeep(self: &Arc<Self>, room_bytes: u64) -> Result<bool, JobError> {
+        self.to_the_end(|jobs| async move {
+            jobs.next(Class::Compact, move |machine| machine.upkeep_within(room_bytes)).await
+        })
+        .await
     }
 
     /// Makes received files the machine's state. Waits for disk space if there is none, because openraft cannot go back
@@ -127,7 +130,11 @@ impl<M: Machine> Jobs<M> {
         }
     }
 
-    async fn next(self: &Arc<Self>, class: Class, plan: fn(&mut M) -> Option<Job<M::Done>>) -> Result<bool, JobError> {
+    async fn next(
+        self: &Arc<Self>,
+        class: Class,
+        plan: impl FnOnce(&mut M) -> Option<Job<M::Done>> + Send + 'static,
+    ) -> Result<bool, JobError> {
         let _lock = self.job_lock.lock().await;
         match self.ended() {
             Some(EndReason::Stopped) => return Ok(false),

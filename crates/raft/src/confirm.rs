@@ -86,7 +86,7 @@ impl Claim {
 type VotersOnNode = Vec<(usize, u64)>;
 
 /// Asks voters until every claim is confirmed. Fails if all voters have answered or timed out before that; the error
-/// names the first group that is not confirmed, and the last reason.
+/// names the first group that is not confirmed, and the reason.
 ///
 /// Asks only as many nodes as are needed, the fastest ones. Asks the others as soon as one of these does not confirm or
 /// is late.
@@ -107,7 +107,6 @@ pub(crate) async fn confirm(peers: &Arc<Peers>, mut claims: Vec<Claim>) -> Resul
         .into_iter()
         .partition(|(node, _)| place.next() < Some(nodes_needed) || confirm_times.is_stale(*node, now));
     let mut replies: FuturesUnordered<_> = first.into_iter().map(|asked| ask(peers, &claims, asked)).collect();
-    let mut why = "no majority holds the vote by which it leads".to_owned();
     while !claims.iter().all(Claim::is_confirmed) {
         let reply = match others.is_empty() {
             true => Ok(replies.next().await),
@@ -121,15 +120,16 @@ pub(crate) async fn confirm(peers: &Arc<Peers>, mut claims: Vec<Claim>) -> Resul
                 }
                 all
             }
-            Ok(Some((_, Err(error)))) => {
-                why = error.to_string();
-                false
-            }
             Ok(None) if others.is_empty() => {
                 let claim = claims.iter().find(|claim| !claim.is_confirmed());
-                return claim.map_or(Ok(()), |claim| Err((GroupId(claim.group.group), why)));
+                return claim.map_or(Ok(()), |claim| {
+                    Err((
+                        GroupId(claim.group.group),
+                        no_majority(&claim.membership, |id| id == claim.group.from || claim.held.contains(&id)),
+                    ))
+                });
             }
-            Ok(None) | Err(Elapsed) => false,
+            Ok(None | Some((_, Err(_)))) | Err(Elapsed) => false,
         };
         if !is_enough {
             replies.extend(others.drain(..).map(|asked| ask(peers, &claims, asked)));
@@ -141,6 +141,14 @@ pub(crate) async fn confirm(peers: &Arc<Peers>, mut claims: Vec<Claim>) -> Resul
         tokio::spawn(async move { while replies.next().await.is_some() {} });
     }
     Ok(())
+}
+
+/// Returns the reason for an unconfirmed read, with the nodes of the voters that are missing.
+pub(crate) fn no_majority(membership: &StoredMembership, has_confirmed: impl Fn(u64) -> bool) -> String {
+    let membership = membership.membership();
+    let missing = membership.voter_ids().filter(|id| !has_confirmed(*id));
+    let nodes: Vec<_> = missing.filter_map(|id| Some(membership.get_node(&id)?.node.to_string())).collect();
+    format!("no majority: {} did not confirm the leader", nodes.join(" and "))
 }
 
 /// Returns the number of nodes, counted from the first, that are enough to confirm every claim if all of them confirm.

@@ -14,6 +14,7 @@ use tokio::sync::{Mutex, watch};
 
 use crate::adapter::Adapter;
 use crate::background::{EndReason, Jobs};
+use crate::disks::DiskLevel;
 use crate::entry::Header;
 use crate::groups::GroupSpec;
 use crate::log::GroupLog;
@@ -34,6 +35,9 @@ const STOP_MAX: Duration = Duration::from_secs(10);
 /// Bound for the log while a follower catches up, as a multiple of the tail that is always kept. If it needs more than
 /// this, it gets another snapshot, and has most of that already.
 const TAILS_MAX: u64 = 8;
+
+/// Reason for people, in place of the errors of openraft that show its inner state.
+pub(crate) const INTERRUPTED: &str = "the replica stopped or lost the lead before it could answer";
 
 /// Reason why a proposal has no reply.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -219,7 +223,7 @@ impl<M: Machine> Group<M> {
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
                 Err(ProposeError::Moved(self.next_leader(at).await.or(node(&to))))
             }
-            Ok(Err(error)) => Err(ProposeError::Unknown(error.to_string())),
+            Ok(Err(_)) => Err(ProposeError::Unknown(INTERRUPTED.into())),
         }
     }
 
@@ -312,9 +316,9 @@ impl<M: Machine> Group<M> {
         Ok(false)
     }
 
-    /// Runs the machine's next upkeep job. Returns true if there was one.
-    pub async fn upkeep(&self) -> Result<bool, JobError> {
-        let kept = self.jobs().upkeep().await;
+    /// Runs the machine's next upkeep job, as [`Machine::upkeep_within`] chooses it. Returns true if there was one.
+    pub async fn upkeep(&self, room_bytes: u64) -> Result<bool, JobError> {
+        let kept = self.jobs().upkeep(room_bytes).await;
         self.check_damage(&kept).await;
         kept
     }
@@ -325,10 +329,22 @@ impl<M: Machine> Group<M> {
     pub async fn purge(&self, keep_bytes: u64) -> Result<(), Halt> {
         let Some(mut upto) = self.log().index_keeping(keep_bytes) else { return Ok(()) };
         let sent = self.shared.parts.network.transfers.needed_after(self.spec.group);
-        if let Some(needed_after) = sent.into_iter().chain(self.slowest_follower()).min() {
+        if let Some(needed_after) = sent.into_iter().chain(self.slowest_follower(DiskLevel::Exhausted)).min() {
             let bound = self.log().index_keeping(keep_bytes.saturating_mul(TAILS_MAX));
             upto = upto.min(bound.map_or(needed_after, |bound| bound.max(needed_after)));
         }
+        self.purge_flushed(upto).await
+    }
+
+    /// Purges all entries that the machine's files cover, except those that a replica needs next and can take now.
+    pub async fn trim(&self) -> Result<(), Halt> {
+        let sent = self.shared.parts.network.transfers.needed_after(self.spec.group);
+        let needed_after = sent.into_iter().chain(self.slowest_follower(DiskLevel::Full)).min();
+        self.purge_flushed(needed_after.unwrap_or(u64::MAX)).await
+    }
+
+    /// Purges the entries up to `upto`, as far as the machine's files cover them.
+    async fn purge_flushed(&self, upto: u64) -> Result<(), Halt> {
         let (snapshot, purged) = {
             let metrics = self.raft().metrics();
             let metrics = metrics.borrow_watched();

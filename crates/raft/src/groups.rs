@@ -9,6 +9,7 @@ use meridian_types::{GroupId, Incarnation, NodeId, ReplicaId};
 use tokio::sync::{mpsc, watch};
 
 use crate::background::Jobs;
+use crate::disks::{DiskLevel, DiskRoom};
 use crate::failover;
 use crate::group::{Group, Parts};
 use crate::log::{Log, LogFigures, LogSettings};
@@ -198,10 +199,15 @@ impl Groups {
         self.log.begun().await;
     }
 
-    /// Returns a flag that is true while the disk is so full that the log cannot go on for long. Propose no new entries
-    /// then.
-    pub fn log_full(&self) -> watch::Receiver<bool> {
-        self.log.full()
+    /// True while the log finds no space for its next segment, or for the entries that a leader sends.
+    pub fn lacks_space(&self) -> bool {
+        *self.log.full().borrow() || self.peers.disks().is_outgrown(self.env.clock.now())
+    }
+
+    /// Sets the level of this node's disk, which its peers then learn, and the room on it.
+    pub fn set_disk(&self, level: DiskLevel, room: DiskRoom) {
+        self.peers.disks().set_own(self.peers.node(), level, room);
+        self.log.keep_short(level >= DiskLevel::Low);
     }
 
     /// Returns the bytes of snapshots that this node has sent since it started.
@@ -216,7 +222,7 @@ impl Groups {
     /// Returns the gRPC service that other nodes' replicas call.
     pub fn service(&self) -> tonic::service::Routes {
         let (peers, replicas) = (Arc::clone(&self.peers), Arc::clone(&self.replicas));
-        let service = Service { peers, replicas, full: self.log.full() };
+        let service = Service { peers, replicas };
         tonic::service::Routes::new(service.server())
     }
 

@@ -50,6 +50,7 @@ mod backlog; // rate limit for the log that a new learner has missed
 mod catch_up;
 mod commits;
 mod confirm;
+mod disks; // disk space of this node and of its peers
 mod entry;
 mod failover;
 mod group;
@@ -81,6 +82,7 @@ mod timing;
 mod types;
 mod wire;
 
+pub use disks::{DiskLevel, DiskRoom};
 pub use entry::{EntryError, Header, KIND_MACHINE_MIN};
 pub use group::{Group, GroupStatus, ProposeError};
 pub use groups::{GroupSpec, Groups, GroupsConfig, SNAPSHOT_BYTES_PER_SECOND};

@@ -92,6 +92,11 @@ pub trait Machine: Send + Sync + 'static {
         false
     }
 
+    /// False if entries of this kind are small or free space, so that a node with a full disk takes them.
+    fn adds_data(_kind: u8) -> bool {
+        true
+    }
+
     /// Freezes the memtable at the last applied entry, and returns the job that writes it to files and commits them by
     /// one manifest edit. Meanwhile, apply goes on in a new memtable. Returns `None` if the files are up to date. If
     /// the job of a frozen memtable has failed, the next call returns it again.
@@ -100,6 +105,11 @@ pub trait Machine: Send + Sync + 'static {
     /// Returns the next upkeep job, such as a compaction or the removal of files; `None` if there is none. The job also
     /// commits by one manifest edit.
     fn upkeep(&mut self) -> Option<Job<Self::Done>>;
+
+    /// Like [`Machine::upkeep`], but leaves out jobs that write more than `room_bytes` and free no space.
+    fn upkeep_within(&mut self, _room_bytes: u64) -> Option<Job<Self::Done>> {
+        self.upkeep()
+    }
 
     /// Returns the job that reads the machine's own files again, to reset the memory to their state; `None` if the
     /// machine cannot do that. The result of the job goes to [`Machine::install`].

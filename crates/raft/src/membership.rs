@@ -13,7 +13,8 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, ServerState};
 
-use crate::group::{Group, node};
+use crate::disks::DiskLevel;
+use crate::group::{Group, INTERRUPTED, node};
 use crate::machine::Machine;
 use crate::types::{LogId, Member, StoredMembership, TypeConfig};
 
@@ -59,10 +60,11 @@ pub struct Successor {
 /// Reason why a membership is not known to have changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MembershipError {
-    /// Certainly not changed, because this replica does not lead. Contains the leader's node, if known.
+    /// This replica does not lead. Contains the leader's node, if known. A change of voters has two steps, and the
+    /// first may be committed: ask the leader again.
     #[error("this replica does not lead the group")]
     Moved(Option<NodeId>),
-    /// Certainly not changed, because another change is not finished. Try again.
+    /// Another change is not finished, or came between the two steps of this one. Try again.
     #[error("another change of the group's membership is not finished")]
     InProgress,
     /// Certainly not changed. A replica must be a learner before it becomes a voter, so that it has the data.
@@ -181,7 +183,7 @@ impl<M: Machine> Group<M> {
     }
 
     /// On the leader, returns the voters that could take over: those that have answered just now, the longest log
-    /// first.
+    /// first, and those with full disks last.
     pub fn successors(&self) -> Vec<Successor> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
@@ -194,28 +196,36 @@ impl<M: Machine> Group<M> {
         };
         let others = membership.voter_ids().filter(|id| *id != self.spec().replica.0);
         let mut successors: Vec<_> = others.filter_map(successor).collect();
-        successors.sort_by_key(|successor| std::cmp::Reverse(successor.last));
+        successors.sort_by_key(|other| (self.disk_level(other.node) >= DiskLevel::Full, std::cmp::Reverse(other.last)));
         successors
     }
 
-    /// On the leader, returns the last entry of the replica that is furthest behind, among those whose nodes answer.
-    pub(crate) fn slowest_follower(&self) -> Option<u64> {
+    /// On the leader, returns the last entry of the replica that is furthest behind, among those whose nodes answer
+    /// and whose disks are at most at this level.
+    pub(crate) fn slowest_follower(&self, level_max: DiskLevel) -> Option<u64> {
         let (metrics, peers) = (self.raft().metrics(), self.peers());
         let metrics = metrics.borrow_watched();
         let (membership, now) = (metrics.membership_config.membership(), peers.clock().now());
-        let answers = |id| membership.get_node(id).is_some_and(|member| peers.distances().is_heard(member.node, now));
+        let answers = |id| {
+            membership.get_node(id).is_some_and(|member| {
+                peers.distances().is_heard(member.node, now) && self.disk_level(member.node) <= level_max
+            })
+        };
         let followers = metrics.replication.iter().flatten().filter(|(id, _)| answers(id));
         followers.map(|(_, last)| last.map_or(0, |last| last.index)).min()
     }
 
     /// True if enough voters have answered recently to elect a leader, including this replica.
     pub fn hears_majority(&self) -> bool {
-        let (effective, peers) = (self.effective(), self.peers());
-        let (membership, now) = (effective.membership(), peers.clock().now());
-        let is_there = |id: &&u64| {
-            let node = membership.get_node(id).map(|member| member.node);
-            node.is_some_and(|node| node == peers.node() || peers.distances().is_heard(node, now))
-        };
+        let now = self.env().clock.now();
+        self.is_quorum(|node| node == self.peers().node() || self.peers().distances().is_heard(node, now))
+    }
+
+    /// True if the voters on the nodes that count are a quorum.
+    pub(crate) fn is_quorum(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+        let effective = self.effective();
+        let membership = effective.membership();
+        let is_there = |id: &&u64| membership.get_node(id).is_some_and(|member| counts(member.node));
         membership.get_joint_config().iter().all(|voters| 2 * voters.iter().filter(is_there).count() > voters.len())
     }
 
@@ -258,7 +268,10 @@ impl<M: Machine> Group<M> {
                 ClientWriteError::PreconditionFailed(_)
                 | ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)),
             ))) => Err(MembershipError::InProgress),
-            Ok(Err(error)) => Err(MembershipError::Unknown(error.to_string())),
+            Ok(Err(error)) => {
+                tracing::debug!(%error, "a change of members has no outcome");
+                Err(MembershipError::Unknown(INTERRUPTED.into()))
+            }
         }
     }
 }

@@ -26,6 +26,7 @@ use openraft::{OptionalSend, RPCTypes};
 
 use crate::backlog::Backlog;
 use crate::commits;
+use crate::disks::DiskLevel;
 use crate::entry;
 use crate::heartbeats;
 use crate::history;
@@ -45,7 +46,7 @@ const STREAM_IDLE_MIN: Duration = Duration::from_secs(1);
 
 /// Pause after an append has failed. It is short, because the next write may need this replica for its majority.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// The same if the replica's node answers no call at all.
+/// The same if the replica's node answers no call at all, or has no space.
 const SILENT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// Pause between two tries to send a snapshot.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -315,8 +316,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         }
         let (peers, node) = (Arc::clone(&self.peers), self.node);
         let pause = move || match peers.distances().is_heard(node, peers.clock().now()) {
-            true => RETRY_INTERVAL,
-            false => SILENT_RETRY_INTERVAL,
+            true if peers.disks().level(node) < DiskLevel::Exhausted => RETRY_INTERVAL,
+            _ => SILENT_RETRY_INTERVAL,
         };
         Some(Backoff::new(std::iter::repeat_with(pause)))
     }

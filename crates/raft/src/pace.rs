@@ -43,6 +43,8 @@ struct State {
     left_out: u64,
     /// Last change of leader for which a caller has waited: the term, whether this replica led in it, and the time.
     leaderless: Option<((u64, bool), Instant)>,
+    /// Last term in which this replica began to hand over.
+    handed_over: Option<u64>,
 }
 
 /// The last heartbeat that a follower got.
@@ -203,6 +205,20 @@ impl<M: Machine> Group<M> {
     /// True if this follower hears its leader, or the leader's node.
     pub(crate) fn hears_leader(&self, now: Instant) -> bool {
         self.pace().is_led(now, self.run().timing, |node| self.peers().pulses().heard(node))
+    }
+
+    /// Records that this leader hands over, and so must not stand in the way of an election.
+    pub(crate) fn note_hand_over(&self) {
+        let term = self.raft().metrics().borrow_watched().current_term;
+        self.pace().0.lock().handed_over = Some(term);
+    }
+
+    /// True if this is a quiet leader that is not handing over, and a majority has answered its last heartbeat.
+    pub(crate) fn leads_quietly(&self) -> bool {
+        let status = self.status();
+        let patience = Duration::from_millis(SPARSE_MS + self.run().timing.heartbeat_ms);
+        let is_handing_over = self.pace().0.lock().handed_over == Some(status.term);
+        self.pace().is_quiet() && !is_handing_over && status.majority.is_some_and(|since| since < patience)
     }
 
     /// Stops or starts openraft's clock. Returns what is to be sent. Quiet leaders send nothing unless `is_beat`.

@@ -8,13 +8,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use meridian_env::{ChannelSettings, Clock, Distances, Env, Instant, NodeChannel, deadline};
 use meridian_proto::v1::peer_client::PeerClient;
-use meridian_proto::{PROTOCOL_VERSION, failure_of, v1};
+use meridian_proto::{CLUSTER_KEY, PROTOCOL_VERSION, failure_of, v1};
 use meridian_types::{Code, NodeId, limits};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tonic::metadata::MetadataMap;
 
 use crate::confirm::ConfirmTimes;
+use crate::disks::Disks;
 use crate::heartbeats::HeartbeatBatcher;
 use crate::network::{RpcError, unreachable};
 use crate::pulses::Pulses;
@@ -51,6 +52,7 @@ pub(crate) struct Peers {
     distances: Distances<NodeId>,
     batcher: HeartbeatBatcher,
     pulses: Pulses,
+    disks: Disks,
     /// Address of each node, and the time at which it became known.
     addresses: Mutex<BTreeMap<NodeId, (Arc<str>, Instant)>>,
     channels: Mutex<BTreeMap<(NodeId, Purpose), OpenChannel>>,
@@ -80,6 +82,7 @@ impl Peers {
             distances: Distances::default(),
             batcher: HeartbeatBatcher::new(timing.heartbeat_delay()),
             pulses: Pulses::default(),
+            disks: Disks::new(),
             addresses: Mutex::default(),
             channels: Mutex::default(),
             removed: Mutex::default(),
@@ -139,6 +142,10 @@ impl Peers {
     /// Returns the batcher for heartbeats.
     pub(crate) fn batcher(&self) -> &HeartbeatBatcher {
         &self.batcher
+    }
+
+    pub(crate) fn disks(&self) -> &Disks {
+        &self.disks
     }
 
     pub(crate) fn pulses(&self) -> &Pulses {
@@ -232,7 +239,10 @@ impl Peers {
         self.identify(to, request.metadata_mut());
         let clock = &*self.env.clock;
         match deadline(clock, clock.now() + timeout, client.confirm(request)).await {
-            Ok(Ok(reply)) if reply.get_ref().held.len() == count => Ok(reply.into_inner().held),
+            Ok(Ok(reply)) if reply.get_ref().held.len() == count => {
+                self.disks.learn(to, reply.metadata());
+                Ok(reply.into_inner().held)
+            }
             Ok(Ok(_)) => Err(unreachable(&format!("{to} does not say of each vote whether it holds"))),
             Ok(Err(status)) => {
                 if failure_of(&status, true).code == Code::Removed {
@@ -256,12 +266,13 @@ impl Peers {
         self.pulses.send(to, self.env.clock.now());
         let replies = client.heartbeats(request).await.map_err(|status| unreachable(&status.to_string()))?;
         self.pulses.learn(to, replies.metadata());
+        self.disks.learn(to, replies.metadata());
         Ok(replies.into_inner())
     }
 
     pub(crate) fn identify(&self, to: NodeId, metadata: &mut MetadataMap) {
         let cluster = self.cluster.parse().expect("a cluster id is hexadecimal digits");
-        metadata.insert("meridian-cluster", cluster);
+        metadata.insert(CLUSTER_KEY, cluster);
         metadata.insert("meridian-from", self.node.0.into());
         metadata.insert("meridian-to", to.0.into());
         metadata.insert("meridian-protocol", PROTOCOL_VERSION.into());

@@ -15,9 +15,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{ReadPolicy, ServerState};
 
-use crate::confirm::{Claim, confirm};
+use crate::confirm::{Claim, confirm, no_majority};
 use crate::entry;
-use crate::group::{Group, node};
+use crate::group::{Group, INTERRUPTED, node};
 use crate::groups::GroupSpec;
 use crate::machine::Machine;
 use crate::peers::Peers;
@@ -128,10 +128,14 @@ impl<M: Machine> Group<M> {
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => {
                 return Err((self.spec(), ReadError::Moved(self.next_leader(until).await.or(node(&to)))));
             }
-            Err(other) => return Err((self.spec(), ReadError::Unconfirmed(other.to_string()))),
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(quorum))) => {
+                let why = no_majority(&self.effective(), |id| quorum.got.contains(&id));
+                return Err((self.spec(), ReadError::Unconfirmed(why)));
+            }
+            Err(_) => return Err((self.spec(), ReadError::Unconfirmed(INTERRUPTED.into()))),
         };
         let ready = linearizer.await_ready(&self.raft()).await;
-        let state = ready.map_err(|error| (self.spec(), ReadError::Unconfirmed(error.to_string())))?;
+        let state = ready.map_err(|_| (self.spec(), ReadError::Unconfirmed(INTERRUPTED.into())))?;
         Ok((LogIndex(state.applied().map_or(0, |id| id.index)), None))
     }
 

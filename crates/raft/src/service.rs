@@ -8,11 +8,10 @@ use futures::{Stream, StreamExt};
 use meridian_env::{Halt, Instant};
 use meridian_proto::v1::heartbeat_answer::Result as Part;
 use meridian_proto::v1::peer_server::{Peer, PeerServer};
-use meridian_proto::{PROTOCOL_VERSION, failure_of, status_of, v1};
+use meridian_proto::{CLUSTER_KEY, PROTOCOL_VERSION, failure_of, status_of, v1};
 use meridian_types::{Code, Failure, GroupId, Incarnation, NodeId, ReplicaId, limits};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use parking_lot::RwLock;
-use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::entry::EntryError;
@@ -83,8 +82,6 @@ pub(crate) type Replicas = Arc<RwLock<ReplicaMap>>;
 pub(crate) struct Service {
     pub(crate) peers: Arc<Peers>,
     pub(crate) replicas: Replicas,
-    /// True while the disk is too full for the log to take more entries.
-    pub(crate) full: watch::Receiver<bool>,
 }
 
 impl Service {
@@ -103,7 +100,7 @@ impl Service {
             let message = format!("peer speaks protocol version {protocol:?}, this node speaks {PROTOCOL_VERSION}");
             return Err(refuse(Code::WrongVersion, message));
         }
-        let cluster = text("meridian-cluster");
+        let cluster = text(CLUSTER_KEY);
         if cluster != self.peers.cluster() {
             let own = self.peers.cluster();
             return Err(refuse(
@@ -200,17 +197,12 @@ impl Peer for Service {
         let Some(first) = stream.message().await? else {
             return Ok(Response::new(futures::stream::empty().boxed()));
         };
-        if *self.full.borrow() {
-            return Err(refuse(Code::Overloaded, "this node's disk is full: it takes no entries until there is space"));
-        }
         let replica = self.replica(first.group, first.vote)?;
-        let (full, previous_crc) = (self.full.clone(), first.previous_crc);
-        // Requests that are refused here are sent again when the stream is reopened.
+        let previous_crc = first.previous_crc;
         let end = StreamEnd { from, peers: Arc::clone(&self.peers) };
-        let requests = requests(first, stream).take_while(move |_| {
+        let requests = requests(first, stream).inspect(move |_| {
             // Moves the guard into the stream, so that it is dropped with it.
             let _ = &end;
-            std::future::ready(!*full.borrow())
         });
         Ok(Response::new(replica.stream_append(previous_crc, requests.boxed())))
     }
@@ -247,6 +239,7 @@ impl Peer for Service {
         let first = replies.next().await;
         let mut response = Response::new(futures::stream::iter(first).chain(replies).boxed());
         Pulses::tell(response.metadata_mut());
+        self.peers.disks().tell(self.peers.node(), response.metadata_mut());
         Ok(response)
     }
 
@@ -271,7 +264,9 @@ impl Peer for Service {
             Some(replica.holds(&wire::vote_in(asked.vote).ok()?))
         };
         let held = request.into_inner().leaderships.into_iter().map(|asked| held(asked).unwrap_or(false));
-        Ok(Response::new(v1::ConfirmReply { held: held.collect() }))
+        let mut response = Response::new(v1::ConfirmReply { held: held.collect() });
+        self.peers.disks().tell(self.peers.node(), response.metadata_mut());
+        Ok(response)
     }
 
     async fn transfer_leader(

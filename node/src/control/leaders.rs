@@ -1,6 +1,6 @@
 //! Decides who should lead the groups that this node leads. Shards go home to the replica that the catalogue prefers,
 //! or else to the best region that their placement names, so that leaders stay spread and near their users. A node that
-//! is drained, or whose disk hangs, hands all of them over.
+//! is drained, or whose disk hangs or is short of space, hands all of them over.
 //!
 //! A transfer stops the writes of a shard for a moment, and may fail. So leaders go home only if the node there is sure
 //! to take over, and never soon after another change.
@@ -11,7 +11,7 @@ use std::time::Duration;
 use meridian_env::{Context, Instant, deadline};
 use meridian_meta::{Catalogue, Command, Move, MovePhase};
 use meridian_proto::v1;
-use meridian_raft::{Group, Groups, Machine, Successor};
+use meridian_raft::{DiskLevel, Group, Groups, Machine, Successor};
 use meridian_types::{GroupId, LogIndex, NodeId, ReplicaId};
 
 use crate::join::formation::replica_id;
@@ -42,6 +42,7 @@ const STEP_MAX: Duration = Duration::from_secs(1);
 /// Looks after the groups for as long as the node lives.
 pub(crate) async fn run(node: Node, groups: Groups, service: NodeService) {
     let mut catalogues = node.watch_catalogue();
+    let mut levels = node.disk.levels();
     let mut keeper =
         LeaderKeeper { node, groups, steady: BTreeMap::new(), last_node: None, led: BTreeMap::new(), started: None };
     loop {
@@ -49,7 +50,11 @@ pub(crate) async fn run(node: Node, groups: Groups, service: NodeService) {
         keeper.pass().await;
         keeper.end_drains(&service).await;
         let clock = &*keeper.node.env.clock;
-        drop(deadline(clock, clock.now() + PASS_EVERY, catalogues.changed()).await);
+        tokio::select! {
+            biased;
+            _ = deadline(clock, clock.now() + PASS_EVERY, catalogues.changed()) => {}
+            Ok(()) = levels.changed() => {}
+        }
     }
 }
 
@@ -102,6 +107,8 @@ enum Reason {
     /// The node is drained, or leaves the cluster.
     Drained,
     DiskHangs,
+    /// The disk is short of space.
+    DiskSpace,
     /// The replica here is about to leave the group.
     Leaves,
 }
@@ -123,6 +130,7 @@ impl LeaderKeeper {
         let reason = match () {
             () if !catalogue.may_lead(self.node.id, self.node.env.clock.wall()) => Some(Reason::Drained),
             () if self.node.meta.log_stalled() >= DISK_HANGS => Some(Reason::DiskHangs),
+            () if self.node.disk.level() > DiskLevel::Enough => Some(Reason::DiskSpace),
             () => None,
         };
         let meta = self.node.meta.clone();
@@ -172,9 +180,13 @@ impl LeaderKeeper {
         let may_lead = |other: &&Successor| catalogue.may_lead(other.node, wall);
         let mut others = group.successors();
         others.retain(|other| Some(other.replica) != leaving);
+        let own = self.node.disk.level();
+        others.retain(|other| has_space_to_lead(group.disk_level(other.node), own, reason));
         let mut successors: Vec<Successor> = others.iter().filter(may_lead).copied().collect();
-        if successors.is_empty() && reason == Some(Reason::Leaves) {
-            // A node that is drained or leaves has to lead, because the voters cannot change under this leader.
+        if successors.is_empty() && (reason == Some(Reason::Leaves) || own >= DiskLevel::Full) {
+            // A node that is drained or leaves has to lead, because this leader cannot change the voters, or has no
+            // space.
+            others.retain(|other| reason == Some(Reason::Leaves) || group.disk_level(other.node) < DiskLevel::Full);
             successors = others;
         }
         let is_steady = |node| self.steady.get(&node).is_some_and(|from| now >= *from);
@@ -218,6 +230,16 @@ impl LeaderKeeper {
     }
 }
 
+/// True if a node whose disk is at the level `other` may take over from this one. It must not want to hand back.
+fn has_space_to_lead(other: DiskLevel, own: DiskLevel, reason: Option<Reason>) -> bool {
+    match reason {
+        None => other == DiskLevel::Enough,
+        Some(Reason::DiskSpace) => other < own.min(DiskLevel::Full),
+        Some(Reason::Drained | Reason::DiskHangs) => other < DiskLevel::Full || own >= DiskLevel::Full,
+        Some(Reason::Leaves) => true,
+    }
+}
+
 /// Returns the replica that should lead in place of this one. `homes` are better than this one, the best first, and
 /// `successors` are those that may lead, the longest log first.
 fn next_leader(
@@ -231,6 +253,7 @@ fn next_leader(
     let at_home = homes.iter().find_map(at);
     let next = match reason {
         Some(Reason::Drained | Reason::Leaves) => at_home.or(successors.first()),
+        Some(Reason::DiskSpace) => at_home.or(successors.iter().find(|other| is_ready(other))),
         Some(Reason::DiskHangs) => at_home.or(successors.first()).filter(|_| led_for >= STALLED_AFTER),
         None => {
             let settled = SETTLED * 2_u32.pow(led.returned.min(DOUBLED_MAX));

@@ -187,7 +187,7 @@ async fn check_init(
         );
         return Err(Failure::new(Code::NotReady, message));
     }
-    Ok(())
+    service.affiliation.check_absent(request).await
 }
 
 /// Checks that the catalogue accepts these numbers, before anything is promised.

@@ -34,6 +34,10 @@ pub(crate) async fn run(node: &Node, groups: &Groups, nonce: u64, join: &[String
                         let (node, cluster) = (node.id, status.cluster.as_str());
                         tracing::warn!(%node, address, cluster, "a node of another cluster is at an address of --join");
                     }
+                    // If the address of a member was taken over, --join is not to blame.
+                    if node.catalogue().nodes().values().any(|member| member.addr_data == *address) {
+                        others += 1;
+                    }
                     foreign = Some((address, status.cluster));
                     continue;
                 }

@@ -1,6 +1,7 @@
 //! gRPC services for routers and operators.
 
 mod admin;
+mod affiliation; // keeps clusters apart
 mod batcher;
 mod convert;
 mod count;

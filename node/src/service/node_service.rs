@@ -16,8 +16,10 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
 
+use super::affiliation::Affiliation;
 use super::convert;
 use crate::control::reclaim;
+use crate::disk::DiskStatus;
 use crate::identity::FoundingSpec;
 use crate::node::Node;
 
@@ -65,6 +67,8 @@ pub(crate) struct NodeService {
     /// gRPC addresses of nodes that asked to be let in before this one belonged to a cluster.
     asking: Arc<Mutex<BTreeSet<String>>>,
     pub(super) begin: mpsc::Sender<InitRequest>,
+    pub(crate) affiliation: Affiliation,
+    pub(crate) disk: Arc<DiskStatus>,
 }
 
 impl NodeService {
@@ -78,7 +82,9 @@ impl NodeService {
         let (begin, init_requests) = mpsc::channel(1);
         let phase = watch::Sender::new(Phase::Waiting("it has just started".into()));
         let (advertised, asking) = (Arc::new(at), Arc::default());
-        (Self { env, advertised, nonce, newest, settle_time, phase, asking, begin }, init_requests)
+        let affiliation = Affiliation::new(&env.clock);
+        let disk = Arc::default();
+        (Self { env, advertised, nonce, newest, settle_time, phase, asking, begin, affiliation, disk }, init_requests)
     }
 
     /// Remembers the address of a node that looks for a cluster.
@@ -115,24 +121,38 @@ impl NodeService {
     }
 
     pub(super) fn not_initialised(&self) -> Failure {
-        let message = format!(
-            "this node belongs to no cluster yet: begin one with `meridian cluster init --server {} --nodes N`, or \
-             start it with --join HOST:PORT of a node of the cluster that it is to join",
-            self.advertised.data_address
-        );
+        let message = self.absence().unwrap_or_else(|| {
+            format!(
+                "this node belongs to no cluster yet: begin one with `meridian cluster init --server {} --nodes N`, \
+                 or start it with --join HOST:PORT of a node of the cluster that it is to join",
+                self.advertised.data_address
+            )
+        });
         Failure::new(Code::NotReady, message).retry_after_ms(500)
+    }
+
+    /// Returns why a node does not serve yet, if its cluster exists and must not be initialized.
+    fn absence(&self) -> Option<String> {
+        match self.affiliation.is_set() {
+            true if self.disk.check().is_err() => Some(
+                "the disk is full, and the node needs space to start: remove other files, or grow the volume".into(),
+            ),
+            true => Some("the node is opening its directory".into()),
+            false => self.affiliation.lost_member(),
+        }
     }
 
     /// Returns an error with the reason if the node is not ready. A rolling restart waits for this between two nodes.
     pub(crate) fn ready(&self) -> Result<(), String> {
         match self.phase() {
-            Phase::Waiting(why) => Err(format!("not initialised: {why}")),
+            Phase::Waiting(why) => Err(self.absence().unwrap_or_else(|| format!("not initialised: {why}"))),
             Phase::Initialising => Err("the cluster is about to begin here".into()),
             Phase::Stopping(_) => Err("stopping".into()),
             Phase::Member(_, since) if self.env.clock.now() < since + self.settle_time => {
                 Err("it has just started".into())
             }
             Phase::Member(node, since) => {
+                self.disk.check()?;
                 caught_up(&node, self.is_long_since(since))?;
                 let is_early = self.env.clock.now() < since + LEADS_AFTER;
                 match reclaim::led_elsewhere(&node).filter(|_| is_early) {
@@ -154,7 +174,12 @@ impl NodeService {
     pub(crate) fn metrics(&self, accept: Option<&str>) -> Page {
         let usage = (self.env.usage)();
         match self.phase() {
-            Phase::Member(node, _) | Phase::Stopping(node) => node.metrics.page(usage, accept),
+            Phase::Member(node, _) | Phase::Stopping(node) => {
+                if let Some(disk) = self.disk.report() {
+                    node.metrics.storage.set_free_bytes(disk.free_bytes);
+                }
+                node.metrics.page(usage, accept)
+            }
             Phase::Waiting(_) | Phase::Initialising => meridian_metrics::page(None, usage, accept),
         }
     }
@@ -172,7 +197,7 @@ impl NodeService {
     /// Returns the answer to `NodeStatus`.
     pub(super) fn status(&self) -> v1::NodeStatusReply {
         let (phase, waits_for, node) = match self.phase() {
-            Phase::Waiting(why) => (v1::Phase::NotInitialised, why, None),
+            Phase::Waiting(why) => (v1::Phase::NotInitialised, self.absence().unwrap_or(why), None),
             Phase::Initialising => (v1::Phase::Initialising, String::new(), None),
             Phase::Member(node, since) => {
                 let waits_for = caught_up(&node, self.is_long_since(since)).err().unwrap_or_default();
@@ -192,7 +217,7 @@ impl NodeService {
             version: env!("CARGO_PKG_VERSION").into(),
             newest: self.newest.number(),
             waits_for,
-            disk: None,
+            disk: self.disk.report(),
             cluster_version: node.as_ref().map_or(0, |node| node.catalogue().cluster_version().number()),
             formation: node.and_then(|node| formation(&node.catalogue())),
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meridian_env::{Context, deadline};
 use meridian_proto::{request_id, v1};
-use meridian_raft::{Group, Header, Machine};
+use meridian_raft::{DiskLevel, Group, Header, Machine};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, Mutant, NodeId, ShardId, Stamp, limits};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tracing::Span;
@@ -15,6 +15,7 @@ use tracing::Span;
 use super::batcher::Waiting;
 use super::{RequiredVersion, deadline_in, not_leader};
 use crate::control::leaders::DISK_HANGS;
+use crate::disk::REMEDY;
 use crate::node::Node;
 use crate::shard::{KIND_WRITE, Reply, Shard};
 
@@ -53,14 +54,29 @@ pub(super) struct PreparedProposal {
     budget: OwnedSemaphorePermit,
 }
 
-/// Refuses while the disk has no space for the next log segment.
+/// Refuses any entry once even the reserve is used up.
 pub(super) fn check_log_space(node: &Node) -> Result<(), Failure> {
-    if !*node.log_full.borrow() {
+    if !node.meta.is_log_blocked() {
         return Ok(());
     }
     let message =
-        format!("the disk of {} is full: free some space there, and it takes writes again by itself", node.id);
+        format!("the disk of {} is full, and its reserve is used up: remove other files, or grow the volume", node.id);
     Err(Failure::new(Code::Overloaded, message).retry_after_ms(1_000))
+}
+
+/// Refuses new points unless a quorum has space for them, and this node can store them as well.
+fn check_point_space(node: &Node, group: &Group<Shard>) -> Result<(), Failure> {
+    if let Some(full) = group.blocking_disks() {
+        let full: Vec<_> = full.iter().map(NodeId::to_string).collect();
+        let message =
+            format!("the disk of {} is full, so no majority can store points: {REMEDY}", full.join(" and of "));
+        return Err(Failure::new(Code::Overloaded, message).retry_after_ms(1_000));
+    }
+    if node.disk.level() == DiskLevel::Exhausted {
+        let message = format!("the disk of {} is full: another node is about to lead", node.id);
+        return Err(Failure::new(Code::NoLeader, message).retry_after_ms(50));
+    }
+    Ok(())
 }
 
 /// Refuses a proposal while the disk of this node hangs. The node may have handed over, and cannot even store that.
@@ -102,6 +118,12 @@ pub(super) async fn prepare_proposal(
         }
     }
     check_log_writes(node).map_err(plain)?;
+    if kind == KIND_WRITE {
+        check_point_space(node, &group).map_err(plain)?;
+        // A proposal whose deadline has passed is refused later.
+        let _late = deadline(&*node.env.clock, context.deadline, node.disk.admit(entry.bytes as u64)).await;
+        check_point_space(node, &group).map_err(plain)?;
+    }
     check_log_space(node).and_then(|()| check_not_stalled(&group)).map_err(plain)?;
     let request = request_id(entry.request).map_err(|e| plain(e.into()))?;
     let now = node.hybrid_time();

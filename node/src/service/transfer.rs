@@ -37,6 +37,10 @@ impl Node {
         if to == self.id {
             return Ok(v1::TransferShardLeaderReply { changed: false, term: group.status().term });
         }
+        if group.disk_level(to) > group.disk_level(self.id) {
+            let text = format!("{to} is short of disk space, and would hand {shard} back: free some space there first");
+            return Err((Failure::new(Code::Overloaded, text), None));
+        }
         self.wait_for_log(&group, replica, to).await?;
         group.transfer_leader(replica).await.map_err(|error| {
             let text = format!("{to} cannot take {shard} over from {} now: {error}. Ask again later", self.id);

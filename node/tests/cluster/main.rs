@@ -4,6 +4,7 @@
 mod damage;
 mod joining;
 mod nodes;
+mod outages;
 
 use std::path::Path;
 use std::time::Duration;

@@ -51,12 +51,24 @@ impl Engine {
     /// Returns the next compaction, if there is something to compact. `partition_max` gives the longest time partition,
     /// in nanoseconds, in which old rows of a database may be merged.
     pub fn upkeep(&mut self, partition_max: impl Fn(DatabaseId) -> i64) -> Option<Task> {
+        self.upkeep_within(u64::MAX, partition_max)
+    }
+
+    /// Like [`Engine::upkeep`]. In place of a merge of more than `room_bytes`, carries out the deletes in the smallest
+    /// block that has any, because that frees space.
+    pub fn upkeep_within(&mut self, room_bytes: u64, partition_max: impl Fn(DatabaseId) -> i64) -> Option<Task> {
         let store = self.store.as_ref()?;
         let base = Arc::clone(&store.manifest);
         let is_in_manifest = |t: &&Tombstone| base.tombstones.iter().any(|kept| kept.index == t.index);
         let tombstones: Vec<Tombstone> = self.tombstones.iter().filter(is_in_manifest).cloned().collect();
         let has_deletes = |record: &BlockRecord| tombstones.iter().any(|tombstone| tombstone.concerns(record));
-        let plan::CompactionPlan { blocks, partition } = plan::plan(&base.blocks, has_deletes, partition_max)?;
+        let plan::CompactionPlan { mut blocks, mut partition } = plan::plan(&base.blocks, has_deletes, partition_max)?;
+        if blocks.iter().map(|index| base.blocks[*index].meta.bytes).sum::<u64>() > room_bytes {
+            let with_deletes = base.blocks.iter().enumerate().filter(|(_, record)| has_deletes(record));
+            let (index, smallest) = with_deletes.min_by_key(|(_, record)| record.meta.bytes)?;
+            blocks = vec![index];
+            partition = smallest.partition;
+        }
         let inputs: Vec<_> = blocks.into_iter().map(|index| Arc::clone(&store.blocks[index])).collect();
         if inputs.iter().any(|input| !self.databases.contains_key(&input.record.meta.database)) {
             // The database was dropped, and the next flush removes the file.

@@ -312,6 +312,27 @@ fn deletes_leave_the_disk_and_take_their_tombstones_along() {
 }
 
 #[test]
+fn without_room_only_deletes_and_drops_change_files() {
+    let mut replica = Replica::new(2);
+    for n in 0..4 {
+        replica.apply(row(0, n % 3, 1, n));
+        let task = replica.freeze();
+        replica.run(task);
+    }
+    assert!(replica.engine.upkeep(|_| 1_000).is_some() && replica.engine.upkeep_within(0, |_| 1_000).is_none());
+    replica.apply(Entry::Delete(D1, Some(0), Some(1), -5, 50));
+    let task = replica.freeze();
+    replica.run(task);
+    while let Some(task) = replica.engine.upkeep_within(0, |_| 1_000) {
+        replica.run(Some(task));
+    }
+    assert!(replica.engine.tombstones.is_empty() && !replica.engine.has_obsolete_blocks());
+    replica.check();
+    replica.engine.drop_database(D1);
+    assert!(replica.engine.has_obsolete_blocks());
+}
+
+#[test]
 fn what_expires_goes_as_whole_files() {
     let mut replica = Replica::new(3);
     for time in 0..21 {

@@ -164,10 +164,15 @@ impl Log {
     }
 
     /// Returns a flag that is true while there is no space for the next segment. Until there is, records go to the rest
-    /// of the current segment, and those that do not fit wait. So accept no proposals and no entries from peers then,
-    /// to leave the room to votes and purges. The flag clears by itself.
+    /// of the current segment, and those that do not fit wait. So accept no new data then, to leave the room to
+    /// votes, purges and deletes. The flag clears by itself.
     pub(crate) fn full(&self) -> watch::Receiver<bool> {
         self.shared.full()
+    }
+
+    /// Sets whether the log stays as short as it can, whatever its budget.
+    pub(crate) fn keep_short(&self, is_short: bool) {
+        self.shared.keep_short(is_short);
     }
 
     /// Waits until the directory has a segment, or the log has ended. On a full disk, a new log waits for space first.
@@ -205,6 +210,16 @@ impl GroupLog {
     /// Returns the time for which the present write to the disk has lasted; zero if there is none.
     pub(crate) fn writes_for(&self, now: Instant) -> Duration {
         self.shared.writes_for(now)
+    }
+
+    /// True while there is no space for the next segment.
+    pub(crate) fn is_full(&self) -> bool {
+        self.shared.is_full()
+    }
+
+    /// True while no record can be written, because the current segment is used up as well.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.shared.is_blocked()
     }
 
     /// True if the entry at `index` existed and is purged.

@@ -45,13 +45,6 @@ impl SpaceWait {
         Self { shared: Arc::clone(shared), clock: Arc::clone(clock), is_short: false }
     }
 
-    /// Ends the wait: the caller has the space that it needs for now.
-    fn over(&mut self) {
-        if std::mem::take(&mut self.is_short) {
-            self.shared.waits_for_space(false);
-        }
-    }
-
     /// Waits before the next try. Call this after a failure for lack of space, and try again when it returns.
     pub(super) async fn wait(&mut self, why: &io::Error) -> Result<(), StopReason> {
         if !self.is_short {
@@ -69,7 +62,9 @@ impl SpaceWait {
 
 impl Drop for SpaceWait {
     fn drop(&mut self) {
-        self.over();
+        if self.is_short {
+            self.shared.waits_for_space(false);
+        }
     }
 }
 
@@ -142,7 +137,8 @@ impl Preallocator {
         let mut space = SpaceWait::new(&self.shared, &self.clock);
         let mut made = 0;
         loop {
-            if made > 0 && wanted.wait_for(|wanted| *wanted >= made).await.is_err() {
+            // A full disk has space again only once a whole segment fits, and gets no writes that could set the pace.
+            if made > 0 && !space.is_short && wanted.wait_for(|wanted| *wanted >= made).await.is_err() {
                 return Err(StopReason::Ended);
             }
             let (disk, dir) = (Arc::clone(&self.disk), self.dir.clone());
@@ -161,12 +157,7 @@ impl Preallocator {
                     self.shared.prepared(number, self.bytes);
                     return Ok(file);
                 }
-                Ok(file) => {
-                    // The rest is prepared only as the log is written to. So the log must not be reported as full here,
-                    // or its users would stop writing and the report would never clear.
-                    space.over();
-                    (made, spare) = (to, Some(file));
-                }
+                Ok(file) => (made, spare) = (to, Some(file)),
                 Err(PrepareError::Failed(halt)) => return Err(StopReason::Failed(halt)),
                 Err(PrepareError::Full(why)) => {
                     made = 0;

@@ -67,6 +67,8 @@ struct Commits {
     figures: LogFigures,
     /// Start of the one that is being written.
     since: Option<Instant>,
+    /// True while the writer waits for a segment.
+    lacks_segment: bool,
 }
 
 /// Write statistics of the log since it was opened.
@@ -371,8 +373,8 @@ impl SharedLog {
         }
     }
 
-    /// Returns the next step that keeps the log within its budget. Nothing is copied while the disk is full, because
-    /// the rest of the current segment is reserved for votes and purges.
+    /// Returns the next step that keeps the log within its budget. On a full disk, entries are copied only if the log
+    /// is to be short: that takes a little of the current segment, and frees a whole one.
     pub(super) fn next_cleanup(&self) -> Cleanup {
         let mut state = self.state.lock();
         if state.closing || self.failed.borrow().is_some() {
@@ -383,13 +385,13 @@ impl SharedLog {
         if !removable.is_empty() {
             return Cleanup::Remove(removable);
         }
-        if *self.full.borrow()
+        if (self.is_full() || state.space.is_short)
             && let Some((number, _)) = state.pop_retired()
         {
             return Cleanup::Discard(number);
         }
         match state.space.plan(&self.limits) {
-            Plan::Copy(segment) if !*self.full.borrow() => Cleanup::Copy(state.remainder(segment)),
+            Plan::Copy(segment) if !self.is_full() || state.space.is_short => Cleanup::Copy(state.remainder(segment)),
             _ => Cleanup::Rest,
         }
     }
@@ -432,6 +434,24 @@ impl SharedLog {
         self.full.subscribe()
     }
 
+    pub(super) fn is_full(&self) -> bool {
+        *self.full.borrow()
+    }
+
+    pub(super) fn is_blocked(&self) -> bool {
+        self.is_full() && self.commits.lock().lacks_segment
+    }
+
+    pub(super) fn set_lacks_segment(&self, lacks: bool) {
+        self.commits.lock().lacks_segment = lacks;
+    }
+
+    pub(super) fn keep_short(&self, is_short: bool) {
+        if std::mem::replace(&mut self.state.lock().space.is_short, is_short) != is_short {
+            self.cleanup_wanted.notify_one();
+        }
+    }
+
     /// Counts the callers that wait for disk space: one more if `begins`, otherwise one less. The disk counts as full
     /// while there is any.
     pub(super) fn waits_for_space(&self, begins: bool) {
@@ -439,11 +459,6 @@ impl SharedLog {
         *waiting_for_space = if begins { *waiting_for_space + 1 } else { *waiting_for_space - 1 };
         let is_full = *waiting_for_space > 0;
         if self.full.send_if_modified(|full| std::mem::replace(full, is_full) != is_full) {
-            if is_full {
-                tracing::warn!("the disk is full: nothing is acked beyond what the current log segment holds");
-            } else {
-                tracing::info!("the disk has space again");
-            }
             self.cleanup_wanted.notify_one();
         }
     }

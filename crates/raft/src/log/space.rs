@@ -44,6 +44,8 @@ pub(super) struct Space {
     prepared: BTreeMap<u64, u64>,
     /// Sizes of retired files in bytes, by the number of their old segment.
     retired: BTreeMap<u64, u64>,
+    /// True while the disk is short of space. The log then keeps no segment but the newest, and no retired file.
+    pub(super) is_short: bool,
 }
 
 #[derive(Debug)]
@@ -89,7 +91,9 @@ impl Space {
     /// count towards the budget, and may take no more than their share of it.
     pub(super) fn may_retire(&self, number: u64, segment_bytes: u64, limits: &Limits) -> bool {
         let is_one = self.segments.get(&number).is_some_and(|segment| segment.bytes == segment_bytes);
-        is_one && self.retired.values().sum::<u64>() + segment_bytes <= limits.bytes_max / RETIRED_SHARE
+        is_one
+            && !self.is_short
+            && self.retired.values().sum::<u64>() + segment_bytes <= limits.bytes_max / RETIRED_SHARE
     }
 
     /// Adds a needed record of `len` bytes to a segment.
@@ -136,7 +140,7 @@ impl Space {
     pub(super) fn plan(&self, limits: &Limits) -> Plan {
         let mut bytes = self.bytes();
         for (number, segment) in self.but_newest() {
-            if bytes <= limits.bytes_max {
+            if bytes <= limits.bytes_max && !self.is_short {
                 return Plan::Rest;
             }
             // If several groups need the same amount, the one with the lowest key is named.

@@ -133,7 +133,9 @@ impl Writer {
         }
         let end = current.offset + span;
         if end > current.len {
+            self.preallocator.shared.set_lacks_segment(true);
             self.preallocator.grow(&current.file, current.number, end).await?;
+            self.preallocator.shared.set_lacks_segment(false);
             current.len = end;
         }
         Ok(())
@@ -144,7 +146,9 @@ impl Writer {
     async fn begin(&mut self, previous: u64, previous_end: u64) -> Result<CurrentSegment, StopReason> {
         let next = self.next.take().expect("the writer ends when a segment could not be made");
         let number = next.number;
+        self.preallocator.shared.set_lacks_segment(true);
         let file = next.finish().await?;
+        self.preallocator.shared.set_lacks_segment(false);
         self.next = Some(self.preallocator.start(number + 1, None));
         let reserved = self.preallocator.bytes;
         let opening = segment::opening_bytes(&self.metadata);

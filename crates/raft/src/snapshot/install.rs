@@ -17,6 +17,7 @@ use tonic::{Status, Streaming};
 use super::offer::{Offer, offer_in};
 use super::receive::ReplySender;
 use super::{Snapshot, SnapshotData, reply};
+use crate::disks::DiskLevel;
 use crate::group::Group;
 use crate::machine::Machine;
 use crate::service::{fatal, malformed, refuse};
@@ -39,7 +40,10 @@ impl<M: Machine> Group<M> {
         let group = self.clone();
         tokio::spawn(async move {
             let result = group.install_reporting_busy(offer, parts, &replies).await;
-            if let Err(status) = &result {
+            // A full disk refuses every offer, and the node has reported it already.
+            if let Err(status) = &result
+                && group.disk_level(group.peers().node()) < DiskLevel::Full
+            {
                 tracing::warn!(group = %group.spec().group, error = status.message(), "no snapshot was installed");
             }
             let last = |vote: Vote| reply(v1::snapshot_reply::Reply::Installed(wire::vote_out(&vote)));
@@ -86,7 +90,7 @@ impl<M: Machine> Group<M> {
             return Ok(vote);
         }
         let own = self.jobs().snapshot().await;
-        let received = staging.receive(&offer, own, parts, replies).await?;
+        let received = staging.receive(&offer, own, self.peers().disks().snapshot_room(), parts, replies).await?;
         // Checked again, because the replica's state may have changed in the meantime. openraft panics at a snapshot
         // that contradicts the entries that it knows to be committed.
         if let Some(vote) = self.not_needed(&offer).await? {

@@ -99,10 +99,17 @@ impl SnapshotStaging {
         &self,
         offer: &Offer,
         own: Option<MachineSnapshot>,
+        room_bytes: u64,
         parts: &mut Streaming<v1::SnapshotPart>,
         replies: &ReplySender,
     ) -> Result<ReceivedSnapshot, Status> {
         let mut have = self.prepare(offer).await?;
+        let needed = offer.files.iter().zip(&have).map(|(file, have)| file.bytes - have).fold(0, u64::saturating_add);
+        if needed > room_bytes {
+            self.clear().await?;
+            let text = format!("no space is left for the snapshot: it needs {needed} bytes, and may take {room_bytes}");
+            return Err(refuse(Code::Overloaded, text));
+        }
         let own: BTreeMap<u128, MachineFile> =
             own.into_iter().flat_map(|snapshot| snapshot.files).map(|f| (f.hash, f)).collect();
         for (file, have) in offer.files.iter().zip(&mut have).filter(|(file, have)| **have < file.bytes) {

@@ -121,7 +121,7 @@ impl Node {
                         continue;
                     }
                     group.flush().await.expect("the disk is fine");
-                    group.upkeep().await.expect("the disk is fine");
+                    group.upkeep(u64::MAX).await.expect("the disk is fine");
                     group.purge(KEEP_BYTES).await.expect("the log is fine");
                 }
             });

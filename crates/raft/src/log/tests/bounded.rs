@@ -432,3 +432,18 @@ async fn another_error_than_a_full_disk_is_a_halt() {
     assert!(log.failed().await.reason.contains("the power goes"));
     assert!(!*log.full().borrow());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_with_space_for_a_part_of_a_segment_stays_full() {
+    let host = host(37);
+    let env = host.env();
+    capacity(&host, Some(3 << 19));
+    let log = Log::open(&env, &dir(), LogSettings { segment_bytes: 1 << 20, ..small() }).await.expect("opens");
+    let group = log.group(G1.0, G1.1);
+    append(&group, vec![entry(0, &"x".repeat(400 << 10))]).await.expect("the current segment has room");
+    let mut full = log.full();
+    full.wait_for(|full| *full).await.expect("the log lives");
+    env.clock.sleep(Duration::from_secs(10)).await;
+    assert!(!full.has_changed().expect("the log lives"));
+    assert!(!group.is_blocked(), "the current segment still has room");
+}
