@@ -13,7 +13,9 @@ compile_error!(
 mod actions; // lets simulated clients act on machines
 mod bars; // requirements on the judge itself
 mod cities; // how far regions are apart
+mod drills; // single faults under which service must go on
 mod elastic; // bars of clusters that change
+mod health; // checks the status against the machines
 mod hosts; // settings of the simulated nodes
 mod invariants; // properties of replicas that hold at any time
 mod ledger; // results of seeds

@@ -7,18 +7,19 @@ use meridian_client::connect;
 use meridian_env::{Env, Rng, deadline};
 use meridian_proto::v1;
 use meridian_proto::v1::admin_client::AdminClient;
-use meridian_trial::Load;
 use meridian_trial::moves::begin_move;
 use meridian_types::NodeId;
 
+use crate::health::RegionRules;
 use crate::shape::{LostDisk, LostForGood, Shape};
+use crate::workload::Clients;
 
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// Longest drain in milliseconds.
 const DRAIN_MS_MAX: u64 = 8_000;
 
 /// Operates the cluster for as long as clients write.
-pub(crate) async fn operate(env: &Env, shape: &Shape, load: &Load) {
+pub(crate) async fn operate(env: &Env, shape: &Shape, clients: &Clients) {
     let routers: Vec<_> = shape.routers().collect();
     // A node that returns with an older disk has also forgotten that a copy has left it, which no promise covers.
     let forgets = shape.lost.is_some_and(|lost| matches!(lost.disk, LostDisk::Reverted(_)));
@@ -26,14 +27,15 @@ pub(crate) async fn operate(env: &Env, shape: &Shape, load: &Load) {
     // Drawn apart, so that worlds without them stay as they were.
     let rules = env.rng.child("rules");
     let mut may_change = may_remove && shape.regions > 1 && rules.chance(0.5);
-    while load.is_running() {
+    while clients.load.is_running() {
         env.clock.sleep(Duration::from_millis(500 + env.rng.below(3_000))).await;
         let via = format!("{}:7171", routers[env.rng.below(routers.len() as u64) as usize]);
         let until = env.clock.now() + ANSWER_MAX;
         if may_change && rules.chance(0.3) {
             may_change = false;
-            let done = deadline(&*env.clock, until, change_rules(env, shape, &rules, &via)).await;
-            tracing::debug!(done = done.is_ok_and(|done| done.is_some()), "the operator");
+            let done = deadline(&*env.clock, until, change_rules(env, shape, &rules, &via)).await.ok().flatten();
+            tracing::debug!(done = done.is_some(), "the operator");
+            *clients.rules.lock() = done.unwrap_or_default();
             continue;
         }
         let done = match env.rng.below(10) {
@@ -74,18 +76,19 @@ async fn remove(env: &Env, shape: &Shape, via: &str) -> Option<()> {
 }
 
 /// Has the copies of all shards go to regions that are drawn, and their leaders to one of these.
-async fn change_rules(env: &Env, shape: &Shape, rules: &Rng, via: &str) -> Option<()> {
-    let mut voters = std::collections::BTreeMap::<String, u32>::new();
+async fn change_rules(env: &Env, shape: &Shape, rules: &Rng, via: &str) -> Option<RegionRules> {
+    let mut voters = RegionRules::new();
     for _ in 0..shape.copies() {
         let node = NodeId(1 + rules.below(shape.nodes.into()) as u32);
         *voters.entry(shape.region_name(node)).or_default() += 1;
     }
+    let wanted = voters.clone();
     let lead = voters.keys().next().cloned().into_iter().collect();
     let voters = voters.into_iter().map(|(region, voters)| v1::RegionVoters { region, voters }).collect();
     let placement = Some(v1::Placement { name: "default".into(), voters, lead, ..v1::Placement::default() });
     tracing::debug!(?placement, "changes the rules");
     let request = v1::ApplyPlacementRequest { placement };
-    AdminClient::new(connect(env, via)).apply_placement(request).await.ok().map(drop)
+    AdminClient::new(connect(env, via)).apply_placement(request).await.ok().map(|_| wanted)
 }
 
 fn draw(env: &Env, count: u32) -> u32 {

@@ -8,6 +8,7 @@ use meridian_env::Rng;
 use meridian_trial::{Fault, Faults, ReadCounts, TrialError, Victim, Violation};
 use meridian_types::NodeId;
 
+use crate::drills::DRILL_MAX;
 use crate::record::Record;
 use crate::report::Target;
 use crate::rest::REST_MAX;
@@ -96,7 +97,8 @@ pub(crate) fn run(seed: u64, seconds: u64, again: &str) -> RunResult {
     // The planner begins only after ten seconds under one leader, so worlds whose nodes come and go need more time.
     let (times, rest) = if shape.members.is_some() { (2, LEAVE_MAX + REST_MAX) } else { (1, Duration::ZERO) };
     let writes_end = Duration::from_secs(seconds * times);
-    let limit = writes_end + (CATCH_UP_MAX + HEAL_MAX + rest) * shape.slower();
+    let drill = shape.drill.map_or(Duration::ZERO, |_| DRILL_MAX);
+    let limit = writes_end + (CATCH_UP_MAX + HEAL_MAX + rest + drill) * shape.slower();
     let mut world = World::new(seed, shape, limit);
     let clients = workload::start(&mut world, &rng);
     let nodes = world.shape.nodes as usize;
@@ -164,6 +166,7 @@ impl Run {
                 self.world.heal();
                 self.world.install_everywhere();
                 self.is_healed = true;
+                *self.clients.is_healed.lock() = true;
             }
             if self.is_healed && self.has_formed {
                 self.lose(now);

@@ -11,6 +11,7 @@ use meridian_proto::v1;
 use meridian_types::NodeId;
 
 use crate::cities::City;
+use crate::drills::Drill;
 
 /// Shape of one world. Wide because each property that may differ is drawn for itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,6 +45,8 @@ pub(crate) struct Shape {
     pub(crate) members: Option<LostForGood>,
     /// Nodes of two releases in one cluster; `None` if all run the newest.
     pub(crate) mixed: Option<Mixed>,
+    /// Fault that comes alone, after all others.
+    pub(crate) drill: Option<Drill>,
 }
 
 /// See [`Shape::members`].
@@ -175,6 +178,7 @@ impl Shape {
             late_cities: BTreeMap::new(),
             members: None,
             mixed: None,
+            drill: None,
         };
         let cities = rng.child("cities");
         if regions > 1 && cities.chance(CITIES) {
@@ -196,6 +200,10 @@ impl Shape {
         let members = rng.child("members");
         if shape.mixed.is_none() && members.chance(MEMBERS) {
             shape.add_members(&members);
+        }
+        // Unnoticed damage or a wiped disk would be a second fault.
+        if !may_rot && shape.members.is_none() && shape.lost.is_none_or(|lost| lost.disk != LostDisk::Wiped) {
+            shape.drill = Some(Drill::ALL[rng.child("drill").below(Drill::ALL.len() as u64) as usize]);
         }
         shape
     }
@@ -244,6 +252,7 @@ impl Shape {
             late_cities: BTreeMap::new(),
             members: None,
             mixed: None,
+            drill: None,
         }
     }
 
@@ -327,6 +336,7 @@ impl std::fmt::Display for Shape {
             )
             .chain(self.lost.map(|lost| lost.disk.name()))
             .chain(self.layers.iter().map(|layer| layer.name()))
+            .chain(self.drill.map(Drill::name))
             .try_for_each(|name| write!(f, " {name}"))
     }
 }

@@ -32,7 +32,7 @@ use crate::script::{
 use crate::shape::{Mixed, Shape};
 use crate::workload::HEAL_MAX;
 use crate::world::{PEOPLE, World};
-use crate::{HARNESS, cities, exit_code, scenario, sweep, trace};
+use crate::{HARNESS, cities, exit_code, hosts, scenario, sweep, trace};
 use people::StoryClients;
 use sight::ClusterObserver;
 use strike::strike;
@@ -301,6 +301,7 @@ impl StoryRunner {
             Action::Cut { .. } | Action::CutOneWay { .. } | Action::Hold { .. } | Action::LoseAnswers { .. } => {
                 self.cut(action).await
             }
+            Action::BeginOther { node } => self.begin_other(node).await,
             Action::Heal {} => self.heal().await,
             _ => self.hit(action).await,
         }
@@ -338,7 +339,9 @@ impl StoryRunner {
                 }
                 nodes.iter().map(NodeId::to_string).collect()
             }
-            Action::CrashAfterFsync { node } => vec![self.node(node).await?],
+            Action::CrashAfterFsync { node } | Action::LendAddress { node } | Action::ReturnAddress { node } => {
+                vec![self.node(node).await?]
+            }
             other => return Err(StoryError::Story(format!("{other} is nothing that is done to processes"))),
         };
         match action {
@@ -380,6 +383,12 @@ impl StoryRunner {
             Far::TheRest {} => self.sight.shape.servers().filter(|host| !here.contains(host)).collect(),
         };
         Ok((here, there))
+    }
+
+    async fn begin_other(&mut self, node: &Node) -> Result<(), StoryError> {
+        let name = self.node(node).await?;
+        let host = self.sight.shape.nodes().find(|host| host.to_string() == name).expect("it names a node");
+        Ok(hosts::begin_other(&self.env, host, self.sight.shape.shards).await?)
     }
 
     async fn heal(&mut self) -> Result<(), StoryError> {

@@ -24,7 +24,7 @@ use crate::operator::operate;
 use crate::processes::Starts;
 use crate::shape::{LostDisk, Shape};
 use crate::world::World;
-use crate::{members, rest};
+use crate::{health, members, rest};
 
 const SERIES: u32 = 24;
 const PAUSE_MS_MAX: u64 = 60;
@@ -80,6 +80,9 @@ pub(crate) struct Clients {
     /// Numbers of the faults and changes that clients have caused, by their names.
     pub(crate) caused: Arc<Mutex<BTreeMap<String, u64>>>,
     pub(crate) world: WorldActions,
+    pub(crate) rules: Arc<Mutex<health::RegionRules>>,
+    /// True once all drawn faults have ended.
+    pub(crate) is_healed: Arc<Mutex<bool>>,
     /// Verdict of the judge at the end.
     pub(crate) verdict: Arc<Mutex<Option<Result<ReadCounts, TrialError>>>>,
 }
@@ -87,7 +90,19 @@ pub(crate) struct Clients {
 impl Clients {
     fn new(load: Load) -> Self {
         let (busiest, sightings, broken, without, removed, caused, world, verdict) = <_>::default();
-        Self { load, busiest, sightings, broken, without, removed, caused, world, verdict }
+        Self {
+            load,
+            busiest,
+            sightings,
+            broken,
+            without,
+            removed,
+            caused,
+            world,
+            verdict,
+            rules: Arc::default(),
+            is_healed: Arc::default(),
+        }
     }
 
     /// Counts a fault or a change that a client has caused.
@@ -136,9 +151,9 @@ pub(crate) fn start(world: &mut World, rng: &Rng) -> Clients {
         Ok(())
     });
     if world.shape.transfers {
-        let (shape, load) = (world.shape.clone(), load.clone());
+        let (shape, clients) = (world.shape.clone(), clients.clone());
         world.client("mover", move |env| async move {
-            operate(&env, &shape, &load).await;
+            operate(&env, &shape, &clients).await;
             Ok(())
         });
     }
@@ -153,11 +168,12 @@ pub(crate) fn start(world: &mut World, rng: &Rng) -> Clients {
     }
     let (shape, watched) = (world.shape.clone(), clients.clone());
     world.client("judge", move |env| async move {
+        let health = health::watch(&env, &shape, &watched).await;
         while Arc::strong_count(&writing) > 1 {
             env.clock.sleep(Duration::from_millis(100)).await;
         }
         let judged = judge(&env, &shape, &watched).await;
-        *watched.verdict.lock() = Some(judged);
+        *watched.verdict.lock() = Some(health.and(judged));
         Ok(())
     });
     clients
@@ -249,14 +265,25 @@ async fn judge(env: &Env, shape: &Shape, clients: &Clients) -> Result<ReadCounts
     if shape.members.is_some() {
         rest::check(env, shape, clients).await?;
     }
-    wait_settled(env, &nodes, shape.copies(), env.clock.now() + HEAL_MAX * shape.slower()).await?;
-    let checked = serves(env, shape, &clients.load).await?;
-    // Reading everything back from far regions takes long, so the comparison has a deadline of its own.
-    let until = env.clock.now() + HEAL_MAX * shape.slower();
-    checksums(env, (&nodes, shape.copies()), &clients.load.last_entries(), until).await?;
+    while shape.drill.is_some() && !*clients.is_healed.lock() {
+        env.clock.sleep(LOOK_EVERY).await;
+    }
+    let checked = converges(env, shape, &clients.load, &nodes).await?;
     let moves = call(env, AdminClient::new(connect(env, FRONT)).list_moves(v1::ListMovesRequest {})).await;
     let is_done = |one: &&v1::Move| one.phase() == v1::MovePhase::Done;
     moves.unwrap_or_default().moves.iter().filter(is_done).for_each(|_| clients.count("moved copy".into()));
+    let Some(drill) = shape.drill else { return Ok(checked) };
+    drill.run(env, shape, clients, &nodes).await?;
+    converges(env, shape, &clients.load, &nodes).await
+}
+
+/// Checks that the cluster settles and serves, and that its replicas are alike.
+async fn converges(env: &Env, shape: &Shape, load: &Load, nodes: &[String]) -> Result<ReadCounts, TrialError> {
+    wait_settled(env, nodes, shape.copies(), env.clock.now() + HEAL_MAX * shape.slower()).await?;
+    let checked = serves(env, shape, load).await?;
+    // Reading everything back from far regions takes long, so the comparison has a deadline of its own.
+    let until = env.clock.now() + HEAL_MAX * shape.slower();
+    checksums(env, (nodes, shape.copies()), &load.last_entries(), until).await?;
     Ok(checked)
 }
 

@@ -45,6 +45,8 @@ pub(crate) struct World {
     /// Durable content of the disks that lie about syncs.
     lying: BTreeMap<String, Image>,
     starts: Starts,
+    /// Hosts that run a node of another cluster in place of their own.
+    lent: Arc<Mutex<BTreeSet<NodeId>>>,
     ended: Arc<Mutex<EndedNodes>>,
     pub(crate) releases: Releases,
     rng: Rng,
@@ -79,6 +81,7 @@ impl World {
             doomed,
             lying,
             starts,
+            lent: Arc::default(),
             ended,
             releases,
             rng,
@@ -124,13 +127,19 @@ impl World {
     fn start_node(&mut self, node: NodeId) {
         let (host, shape, ended) = (self.host(&node.to_string()), self.shape.clone(), Arc::clone(&self.ended));
         let (releases, killed, terminated) = (self.releases.clone(), self.killed.clone(), self.terminated.clone());
+        let lent = Arc::clone(&self.lent);
         self.sim.host(node.to_string(), move || {
             let lives = !killed.has(&node.to_string());
             let (releases, ended) = (releases.clone(), Arc::clone(&ended));
             let stop = terminated.listen(node);
             let started = lives.then(|| {
                 let newest = releases.start(node);
-                (newest, host.env(), config(node, newest, &shape))
+                let mut config = config(node, newest, &shape);
+                if lent.lock().contains(&node) {
+                    config.data = "/other".into();
+                    config.join.clear();
+                }
+                (newest, host.env(), config)
             });
             async move {
                 let Some((newest, env, config)) = started else { return std::future::pending().await };
@@ -350,6 +359,16 @@ impl World {
             self.sim.bounce(host);
             tracing::info!(host, "started again");
         }
+    }
+
+    /// Kills the node on a host. Starts one with another directory and without `--join` there, or the host's own again.
+    pub(crate) fn lend_address(&mut self, node: NodeId, is_lent: bool) {
+        self.kill(&node.to_string());
+        match is_lent {
+            true => self.lent.lock().insert(node),
+            false => self.lent.lock().remove(&node),
+        };
+        self.restart(&node.to_string());
     }
 
     /// Installs another release on a node, and restarts it if it runs.

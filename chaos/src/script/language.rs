@@ -136,6 +136,12 @@ language! {
         Lie: "lie about the fsyncs of" of: Nodes;
         /// Deletes everything on the disk. The node must be down.
         WipeDisk: "wipe the disk of" of: Nodes;
+        /// Kills a node, and starts one with an empty directory and without `--join` at its address.
+        LendAddress: "lend the address of" node: Node;
+        /// Makes that one a cluster of its own, whose shards and database have the same ids.
+        BeginOther: "begin another cluster at" node: Node;
+        /// Kills it, and starts the original node again.
+        ReturnAddress: "return the address of" node: Node;
         /// Flips a bit in a file of rows.
         DamageBlock: "damage a block of" of: Nodes;
         /// Flips a bit of the log, in a part that later commits say was durable. The node must be down.

@@ -36,6 +36,8 @@ pub(super) fn strike(world: &mut World, action: &Action, host: &str) -> Result<(
         Action::FillDisk { .. } => world.strike(&Trouble::Full { node: node()?, bytes: 0 }),
         Action::FreeDisk { .. } => world.lift(&Trouble::Full { node: node()?, bytes: 0 }),
         Action::FailFsync { .. } => world.strike(&Trouble::FailSync { node: node()? }),
+        Action::LendAddress { .. } => world.lend_address(node()?, true),
+        Action::ReturnAddress { .. } => world.lend_address(node()?, false),
         Action::Lie { .. } => world.lie(host),
         Action::InstallNew { .. } => world.install(node()?, ClusterVersion::NEWEST),
         Action::InstallOld { .. } => world.install(node()?, world.releases.older()),

@@ -198,6 +198,30 @@ impl Load {
         }
     }
 
+    /// Deletes some recent rows, and repeats that until it is acknowledged.
+    pub async fn delete_once(&self, env: &Env, grpc: &str, until: Instant) -> Result<(), TrialError> {
+        let delete = self.shared.generator.lock().delete();
+        let delete = delete.ok_or_else(|| TrialError::Harness("no row was written before a delete".into()))?;
+        let op = self.shared.history.lock().begin(Operation::Delete(delete));
+        let session = Session::begin(env);
+        let pending = session.request();
+        let request = call::proto_delete(&delete, pending.id, pending.pending_from());
+        loop {
+            match call::delete(env, connect(env, grpc), request.clone()).await {
+                Ok(entries) => {
+                    self.record_outcome(env, op, ClientOutcome::Acked, entries);
+                    return Ok(());
+                }
+                Err(failure) if env.clock.now() > until => {
+                    return Err(TrialError::Liveness(format!(
+                        "a delete through {grpc} is not acknowledged: {failure}"
+                    )));
+                }
+                Err(_) => env.clock.sleep(RETRY_EVERY).await,
+            }
+        }
+    }
+
     /// Deletes recent rows over gRPC. Each request has an id, with which it is repeated.
     pub async fn delete(self, env: Env, grpc: String) {
         let mut session = Session::begin(&env);
