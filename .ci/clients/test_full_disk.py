@@ -7,6 +7,7 @@ Needs MERIDIAN_BIN (the binary) and, for the client in JavaScript, NODE_PATH.
 import json
 import os
 import random
+import re
 import shutil
 import subprocess
 import tempfile
@@ -187,6 +188,8 @@ class SmallDisks(unittest.TestCase):
         log = self.cluster.tail("n3", 10_000)
         self.assertRegex(log, "ERROR.*the disk is full")
         self.assertNotIn("has space again", log)
+        name = re.search(r"replica started node=(n\d)", log).group(1)
+        self.cluster.meridian("cluster", "drain", name, "--timeout", "10s")
         self.cluster.meridian("db", "drop", BUCKET, "--yes")
         self.expect_recovery()
 

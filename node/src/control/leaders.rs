@@ -50,9 +50,12 @@ pub(crate) async fn run(node: Node, groups: Groups, service: NodeService) {
         keeper.pass().await;
         keeper.end_drains(&service).await;
         let clock = &*keeper.node.env.clock;
+        // If the present write of the log hangs, the next pass comes as soon as that is certain.
+        let pause = DISK_HANGS.checked_sub(keeper.node.meta.log_stalled()).filter(|left| !left.is_zero());
+        let pause = pause.map_or(PASS_EVERY, |left| left.min(PASS_EVERY));
         tokio::select! {
             biased;
-            _ = deadline(clock, clock.now() + PASS_EVERY, catalogues.changed()) => {}
+            _ = deadline(clock, clock.now() + pause, catalogues.changed()) => {}
             Ok(()) = levels.changed() => {}
         }
     }

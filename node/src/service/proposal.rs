@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use meridian_client::health::list;
 use meridian_env::{Context, deadline};
 use meridian_proto::{request_id, v1};
 use meridian_raft::{DiskLevel, Group, Header, Machine};
@@ -67,9 +68,11 @@ pub(super) fn check_log_space(node: &Node) -> Result<(), Failure> {
 /// Refuses new points unless a quorum has space for them, and this node can store them as well.
 fn check_point_space(node: &Node, group: &Group<Shard>) -> Result<(), Failure> {
     if let Some(full) = group.blocking_disks() {
-        let full: Vec<_> = full.iter().map(NodeId::to_string).collect();
-        let message =
-            format!("the disk of {} is full, so no majority can store points: {REMEDY}", full.join(" and of "));
+        let disks = match &full[..] {
+            [one] => format!("the disk of {one} is"),
+            several => format!("the disks of {} are", list(several, "and")),
+        };
+        let message = format!("{disks} full, so no majority can store points: {REMEDY}");
         return Err(Failure::new(Code::Overloaded, message).retry_after_ms(1_000));
     }
     if node.disk.level() == DiskLevel::Exhausted {
