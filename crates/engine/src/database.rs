@@ -99,6 +99,16 @@ impl Measurements {
         index
     }
 
+    /// Removes a measurement. Its index is not given again.
+    pub(crate) fn remove(&mut self, name: &str, hasher: MapHasher) -> Option<Measurement> {
+        let index = self.by_name.remove(name)?;
+        let gone = std::mem::replace(&mut self.all[index], Measurement::new(hasher));
+        if let Some(identity) = &gone.identity {
+            self.by_number.remove(&identity.number);
+        }
+        Some(gone)
+    }
+
     /// Gives a column of a measurement to each new field. Also gives a new column to a field of integers that has
     /// become one of floats.
     pub(crate) fn register(&mut self, index: usize, fields: &[Field]) {
@@ -132,7 +142,7 @@ impl Measurements {
         series: &mut SeriesList,
         stats: &mut Stats,
     ) -> SeriesNumber {
-        let Measurement { numbers, postings, identity, .. } = &mut self.all[index];
+        let Measurement { numbers, postings, identity, tag_bytes, .. } = &mut self.all[index];
         let number = series.next_number();
         numbers.insert_unique(hash.whole(), (hash, number), |(of, _)| of.whole());
         let measurement = identity.get_or_insert_with(|| {
@@ -141,6 +151,7 @@ impl Measurements {
         });
         let (packed_key, bytes) = postings.insert((number, key), &measurement.dictionary, &series.tag_values());
         stats.add_series(packed_key.len() + bytes);
+        *tag_bytes += packed_key.len() + bytes;
         series.push(measurement, key, &packed_key);
         number
     }
@@ -166,6 +177,8 @@ pub(crate) struct Measurement {
     /// Series numbers by the hash of the series key. The keys themselves are in the list of series.
     numbers: HashTable<(ShortHash, SeriesNumber)>,
     postings: Postings,
+    /// Memory that the tags of its series take, in their keys and in the index.
+    pub(crate) tag_bytes: usize,
     /// `None` until the measurement has a series.
     identity: Option<Arc<MeasurementIdentity>>,
 }
@@ -178,6 +191,7 @@ impl Measurement {
             hasher,
             numbers: HashTable::new(),
             postings: Postings::new(hasher),
+            tag_bytes: 0,
             identity: None,
         }
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_query::Selection;
-use meridian_types::{DatabaseId, MapHasher, Mutant, Timestamp};
+use meridian_types::{DatabaseId, MapHasher, Mutant, TimeRange, Timestamp};
 
 use crate::Stats;
 use crate::database::Database;
@@ -38,6 +38,8 @@ pub struct Engine {
     pub(crate) frozen: Option<Arc<FrozenMemtable>>,
     /// Series below this number are in the series tables on disk.
     pub(crate) series_in_files: u32,
+    /// The last entry that has dropped a measurement since the files were opened, or 0.
+    pub(crate) measurement_dropped_at: u64,
     /// `None` for an engine without files.
     pub(crate) store: Option<Store>,
     /// True if a field takes both integers and floats.
@@ -58,6 +60,7 @@ impl Engine {
             tombstones: Vec::new(),
             frozen: None,
             series_in_files: 0,
+            measurement_dropped_at: 0,
             store: None,
             mixes_numbers: true,
         }
@@ -78,7 +81,33 @@ impl Engine {
         for number in gone.memtable_series {
             self.series.rows[number.0 as usize] = MemtableRows::NONE;
         }
-        self.series.keys.remove(database);
+        self.series.keys.remove(|measurement| measurement.database == database);
+    }
+
+    /// Removes a measurement with its rows, series and field types, as of the entry `index`. A later write begins a new
+    /// measurement of this name, whose series get new numbers.
+    pub fn drop_measurement(&mut self, index: u64, database: DatabaseId, name: &str) {
+        let Some(db) = self.databases.get_mut(&database) else { return };
+        let Some(gone) = db.measurements.remove(name, self.hasher) else { return };
+        for number in gone.postings().series() {
+            db.stats.replace(self.series.forget(number).size(), Size::default());
+        }
+        db.stats.remove_series(gone.postings().series().count(), gone.tag_bytes);
+        db.memtable_series.retain(|number| !self.series.rows[number.0 as usize].is_absent());
+        if db.memtable_series.is_empty() {
+            db.buffer = Default::default();
+        }
+        self.series.keys.remove(|measurement| measurement.database == database && *measurement.name == *name);
+        self.measurement_dropped_at = index;
+        // No query finds the rows in blocks any more. A tombstone makes compactions remove them.
+        if let Ok(all) = Selection::builder(TimeRange::ALL).measurement(Some(name.to_owned())).build() {
+            self.delete(index, database, all);
+        }
+    }
+
+    /// True if the manifest may still list a measurement that is dropped.
+    pub(crate) fn has_unflushed_drop(&self) -> bool {
+        self.measurement_dropped_at > self.durable_index()
     }
 
     /// True if the database was dropped. It has no points, and never will have any.

@@ -252,17 +252,19 @@ impl<'a> NewFiles<'a> {
         base: &Manifest,
         frozen: &FrozenMemtable,
     ) -> Result<(NewSeriesTable, usize), StoreError> {
-        let mut table = SeriesTable::of(frozen.keys.range(frozen.new_series.clone()));
+        let first = if frozen.rewrites_series { 0 } else { frozen.new_series.start };
+        let previous = if frozen.rewrites_series { &[][..] } else { &base.series_tables };
+        let mut table = SeriesTable::of(frozen.keys.range(first..frozen.new_series.end));
         if table.is_empty() {
-            return Ok((None, base.series_tables.len()));
+            return Ok((None, previous.len()));
         }
-        let mut kept = base.series_tables.len();
+        let mut kept = previous.len();
         let mut bytes = table.bytes();
-        while let Some(record) = base.series_tables[..kept].last().filter(|record| record.bytes <= 2 * bytes) {
+        while let Some(record) = previous[..kept].last().filter(|record| record.bytes <= 2 * bytes) {
             bytes += record.bytes;
             kept -= 1;
         }
-        if let Some(oldest) = base.series_tables.get(kept) {
+        if let Some(oldest) = previous.get(kept) {
             table = SeriesTable::of(frozen.keys.range(oldest.first.0..frozen.new_series.end));
         }
         let number = self.next_number();

@@ -44,6 +44,12 @@ impl Stats {
         self.series += 1;
         self.bytes += (SERIES_BYTES + tag_bytes) as u64;
     }
+
+    /// Stops counting some series, whose tags took `tag_bytes` together.
+    pub(crate) fn remove_series(&mut self, count: usize, tag_bytes: usize) {
+        self.series -= count as u64;
+        self.bytes = self.bytes.saturating_sub((count * SERIES_BYTES + tag_bytes) as u64);
+    }
 }
 
 impl std::iter::Sum for Stats {

@@ -57,7 +57,8 @@ impl Engine {
     /// Like [`Engine::upkeep`]. In place of a merge of more than `room_bytes`, carries out the deletes in the smallest
     /// block that has any, because that frees space.
     pub fn upkeep_within(&mut self, room_bytes: u64, partition_max: impl Fn(DatabaseId) -> i64) -> Option<Task> {
-        let store = self.store.as_ref()?;
+        // A compaction leaves out the series of a dropped measurement, so it waits for the flush that holds the drop.
+        let store = self.store.as_ref().filter(|_| !self.has_unflushed_drop())?;
         let base = Arc::clone(&store.manifest);
         let is_in_manifest = |t: &&Tombstone| base.tombstones.iter().any(|kept| kept.index == t.index);
         let tombstones: Vec<Tombstone> = self.tombstones.iter().filter(is_in_manifest).cloned().collect();
@@ -144,7 +145,7 @@ impl CompactionJob {
         let mut scans = scans.collect::<Result<Vec<_>, _>>()?;
         let mut has_rows = false;
         while let Some(number) = scans.iter().filter_map(BlockScan::series).min() {
-            // If the measurement is unknown, its database was dropped meanwhile, and the series is skipped.
+            // If the measurement is unknown, it or its database was dropped, and the series is skipped.
             let measurement = self.measurement_of.get(number.0 as usize).copied();
             if let Some((measurement, types)) = measurement.and_then(|m| Some((m, self.types.get(&m)?))) {
                 let measurement_of = &self.measurement_of;

@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_types::{DatabaseId, SeriesNumber};
+use meridian_types::SeriesNumber;
 
 use crate::identity::{MeasurementIdentity, SeriesIdentity};
 
@@ -21,7 +21,7 @@ pub(crate) struct KeyPage {
     bytes: Vec<u8>,
     /// End of each key in `bytes`.
     ends: Vec<u32>,
-    /// One for each run of series of the same measurement. `None` for series of a dropped database.
+    /// One for each run of series of the same measurement. `None` for series that are gone.
     measurements: Vec<Option<Arc<MeasurementIdentity>>>,
     /// Index in `measurements` of each series.
     runs: Vec<u8>,
@@ -85,13 +85,13 @@ impl KeyPages {
         numbers.filter_map(|number| self.get(SeriesNumber(number)))
     }
 
-    /// Frees the keys of a database. Its series keep their numbers, and are gone.
-    pub(crate) fn remove(&mut self, database: DatabaseId) {
+    /// Frees the keys of some measurements. Their series keep their numbers, and are gone.
+    pub(crate) fn remove(&mut self, is_gone: impl Fn(&MeasurementIdentity) -> bool) {
         for page in &mut self.0 {
-            if page.measurements.iter().flatten().any(|measurement| measurement.database == database) {
+            if page.measurements.iter().flatten().any(|measurement| is_gone(measurement)) {
                 let mut rest = KeyPage::default();
                 for index in 0..page.ends.len() {
-                    rest.push(page.at(index).filter(|(measurement, _)| measurement.database != database));
+                    rest.push(page.at(index).filter(|(measurement, _)| !is_gone(measurement)));
                 }
                 *page = Arc::new(rest);
             }
@@ -101,6 +101,7 @@ impl KeyPages {
 
 #[cfg(test)]
 mod tests {
+    use meridian_types::DatabaseId;
     use proptest::collection::vec;
     use proptest::prelude::*;
 
@@ -126,7 +127,7 @@ mod tests {
                 model.extend(one.map(|(database, key)| (number, database, key)));
                 seen.push((pages.clone(), model.clone()));
                 if number % 11 == 10 {
-                    pages.remove(DatabaseId(1));
+                    pages.remove(|measurement| measurement.database == DatabaseId(1));
                     model.retain(|(_, database, _)| *database != 1);
                 }
             }

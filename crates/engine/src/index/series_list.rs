@@ -50,6 +50,12 @@ impl SeriesList {
         }
     }
 
+    /// Marks a series as gone, and returns its rows in the memtable. The caller removes its key.
+    pub(crate) fn forget(&mut self, number: SeriesNumber) -> MemtableRows {
+        self.measurements[number.0 as usize] = GONE;
+        self.rows[number.0 as usize].take()
+    }
+
     /// Returns the identity of a series, which must exist.
     pub(crate) fn identity(&self, number: SeriesNumber) -> SeriesIdentity<'_> {
         self.keys.get(number).expect("a measurement goes with its series")

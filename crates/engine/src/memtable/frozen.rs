@@ -33,6 +33,8 @@ pub(crate) struct FrozenMemtable {
     pub(crate) keys: KeyPages,
     /// Numbers of the series that are in no series table on disk yet. The next series gets the one at the end.
     pub(crate) new_series: Range<u32>,
+    /// True if the series tables on disk may have series of a dropped measurement, and are replaced.
+    pub(crate) rewrites_series: bool,
     /// Column types of each measurement, by the measurement's number.
     pub(crate) types: BTreeMap<SeriesNumber, Arc<[FieldType]>>,
     /// Length of the time partitions of each database, in nanoseconds.
@@ -94,6 +96,7 @@ impl Engine {
             tombstones: self.tombstones.clone(),
             keys: self.series.keys.clone(),
             new_series: self.series_in_files..self.series.next_number().0,
+            rewrites_series: self.has_unflushed_drop(),
             types: measurements.filter_map(|m| Some((m.identity()?.number, m.types().into()))).collect(),
             partitions: self.databases.keys().map(|id| (*id, partition(*id).max(1))).collect(),
             rows_max: self.chunk_rows_max,

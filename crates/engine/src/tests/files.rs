@@ -21,6 +21,7 @@ enum Entry {
     Delete(DatabaseId, Option<u8>, Option<u8>, i64, i64),
     Cutoff(DatabaseId, i64),
     Drop(DatabaseId),
+    DropMeasurement(DatabaseId, u8),
 }
 
 /// A step of a test, in which files may change.
@@ -54,6 +55,7 @@ fn entry() -> impl Strategy<Value = Entry> {
         4 => delete,
         1 => (database(), -9_i64..12).prop_map(|(database, at)| Entry::Cutoff(database, at)),
         1 => Just(Entry::Drop(D2)),
+        2 => (database(), 0..2_u8).prop_map(|(database, m)| Entry::DropMeasurement(database, m)),
     ]
 }
 
@@ -85,6 +87,7 @@ fn apply(engine: &mut Engine, index: u64, entry: &Entry) {
         }
         Entry::Cutoff(database, cutoff) => engine.cut_off(*database, at(*cutoff)),
         Entry::Drop(database) => engine.drop_database(*database),
+        Entry::DropMeasurement(database, m) => engine.drop_measurement(index, *database, &format!("m{m}")),
     }
 }
 
@@ -490,4 +493,26 @@ fn damage_is_noticed_and_never_answered() {
         }
     }
     replica.check();
+}
+
+#[test]
+fn a_dropped_measurement_frees_its_types_its_series_and_its_blocks() {
+    let mut replica = Replica::new(1);
+    let row = |time| Row { measurement: 0, host: 0, time, fields: [(1, 1)].into() };
+    replica.apply(Entry::Write(D1, vec![row(1)]));
+    let flush = replica.freeze();
+    replica.run(flush);
+    replica.apply(Entry::Write(D1, vec![row(2)]));
+    let text = frame(&[("m0", "h0", 3, &[("f1", ValueRef::Str("a"))])]);
+    assert!(matches!(replica.engine.write(D1, &text), Err(WriteRefused::TypeConflict { .. })));
+
+    replica.apply(Entry::DropMeasurement(D1, 0));
+    assert_eq!(replica.plain.stats(), Stats::default());
+    let flush = replica.freeze();
+    replica.run(flush);
+    replica.engine = open(&replica.disk);
+    let compaction = replica.engine.upkeep(|_| 0);
+    replica.run(compaction);
+    assert_eq!(replica.engine.stats(), Stats::default());
+    assert_eq!(replica.engine.write(D1, &text), Ok(Written { points: 1, series: vec![SeriesNumber(1)] }));
 }
