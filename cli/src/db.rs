@@ -1,16 +1,21 @@
 //! `meridian db`: creates, alters, lists and drops databases. Drops nothing without a confirmation or `--yes`.
 
-use std::io::IsTerminal as _;
+mod loss; // rows that a command discards
 
-use meridian_env::Class;
-use meridian_proto::v1;
-use meridian_types::{Code, DATABASE_NAMES, DatabaseId, Duration, Failure, database_name_is_valid, parse_duration};
+use meridian_proto::{policies_from_wire, v1};
+use meridian_types::{
+    Code, DATABASE_NAMES, DatabaseId, DatabasePolicies, Duration, Failure, Policies, PolicyAction, PolicyChange,
+    TimeRange, Timestamp, database_name_is_valid, parse_duration, split_policy,
+};
 use serde::Serialize;
 
+use crate::confirm::Confirmation;
 use crate::failure::CliError;
 use crate::server::Server;
-use crate::{input, output, table};
+use crate::{output, table};
 
+/// A shorter retention is often a slip: `12m` is minutes, not months.
+const HOUR_NANOS: i64 = 3_600_000_000_000;
 const EXISTS_HELP: &str = "use it, choose another name, or add --if-absent";
 
 /// Databases: each has its own measurements, retention and placement.
@@ -47,7 +52,7 @@ struct Create {
     /// Where its copies go, as `meridian placement list` names it; never changes
     #[arg(long, value_name = "NAME", default_value = "default")]
     placement: String,
-    /// Succeed if a database of this name exists already
+    /// Succeed if a database of this name exists already; it keeps its settings, and a warning names those that differ
     #[arg(long)]
     if_absent: bool,
     /// Check the name and the placement, and change nothing
@@ -71,7 +76,7 @@ Examples:
   meridian db alter metrics --retention 90d
   meridian db alter metrics --float cpu usage")]
 struct Alter {
-    /// Name of the database
+    /// Name of the database, which means its default retention policy, or DATABASE/POLICY
     name: String,
     /// Age at which points are removed; 0 is never
     #[arg(long, value_name = "SPAN", value_parser = parse_duration)]
@@ -82,6 +87,14 @@ struct Alter {
     /// Turn an integer field into a float field, with all that is stored in it; there is no way back
     #[arg(long, num_args = 2, value_names = ["MEASUREMENT", "FIELD"])]
     float: Vec<String>,
+    /// Give this name to the default retention policy
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["retention", "future", "float", "detach"])]
+    policy_name: Option<String>,
+    /// Make the retention policy DATABASE.POLICY a database of its own
+    #[arg(long, conflicts_with_all = ["retention", "future", "float"])]
+    detach: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 /// List the databases
@@ -97,11 +110,10 @@ struct List {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian db drop metrics --yes")]
 struct Drop {
-    /// Its name
+    /// Name of the database, or DATABASE/POLICY for only one of its retention policies
     name: String,
-    /// Do not ask
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 /// Runs the command.
@@ -120,11 +132,11 @@ async fn create(args: Create, server: &Server) -> Result<(), CliError> {
     }
     let request = v1::CreateDatabaseRequest {
         name: args.name.clone(),
-        shard_by: args.shard_by,
+        shard_by: args.shard_by.clone(),
         retention: args.retention.nanos(),
         future: args.future.nanos(),
         if_absent: args.if_absent,
-        placement: args.placement,
+        placement: args.placement.clone(),
     };
     let mut admin = server.admin().await?;
     let reply =
@@ -136,8 +148,43 @@ async fn create(args: Create, server: &Server) -> Result<(), CliError> {
             }
         })?;
     let made = reply.into_inner().database.unwrap_or_default();
+    warn_of_other_settings(&args, &made);
     output::say(&format!("database {:?} is ready ({})", args.name, DatabaseId(made.id)));
     if args.json { output::print(json(vec![made])) } else { Ok(()) }
+}
+
+/// Names each setting in which an existing database differs from what was asked for.
+fn warn_of_other_settings(args: &Create, found: &v1::Database) {
+    let mut shard_by = args.shard_by.clone();
+    shard_by.sort();
+    shard_by.dedup();
+    let View { name, retention, future, placement, .. } = found.clone().into();
+    let asked_retention = if args.retention.nanos() == 0 { "0".to_owned() } else { args.retention.to_string() };
+    for (flag, has, asked, can_change) in [
+        ("retention", retention.unwrap_or_else(|| "0".to_owned()), asked_retention, true),
+        ("future", future, args.future.to_string(), true),
+        ("shard-by", format!("{:?}", found.shard_by.join(",")), format!("{:?}", shard_by.join(",")), false),
+        ("placement", placement, args.placement.clone(), false),
+    ] {
+        let remedy = match can_change {
+            true => format!("change it by `meridian db alter {name} --{flag} {asked}`"),
+            false => "that cannot be changed".to_owned(),
+        };
+        if has != asked {
+            output::say(&format!("warning: database {name:?} exists with --{flag} {has}, not {asked}: {remedy}"));
+        }
+    }
+}
+
+/// Returns the stored databases, and the retention policies that they are.
+pub(crate) async fn policies(server: &Server) -> Result<(Vec<v1::Database>, Policies), CliError> {
+    let reply = server.ask(server.admin().await?.list_databases(v1::ListDatabasesRequest {})).await?.into_inner();
+    let policies = policies_from_wire(reply.policies, &reply.databases);
+    Ok((reply.databases, policies))
+}
+
+fn not_listed(failure: impl Into<Failure>) -> CliError {
+    CliError::with_help(failure.into(), "see `meridian db list`")
 }
 
 /// Says what `create` would do.
@@ -160,6 +207,7 @@ async fn check_create(args: &Create, server: &Server) -> Result<(), CliError> {
         let failure = Failure::new(Code::NoGroup, format!("there is no placement {placement:?} for databases"));
         return Err(CliError::with_help(failure, "see `meridian placement list`"));
     }
+    databases.iter().filter(|database| database.name == *name).for_each(|found| warn_of_other_settings(args, found));
     output::say(&match exists {
         true => format!("database {name:?} exists, and would stay as it is"),
         false => format!("database {name:?} would be made in placement {placement}"),
@@ -169,6 +217,54 @@ async fn check_create(args: &Create, server: &Server) -> Result<(), CliError> {
 }
 
 async fn alter(args: Alter, server: &Server) -> Result<(), CliError> {
+    let (databases, policies) = policies(server).await?;
+    let stored = policies.find(&args.name).map_err(not_listed)?;
+    let kept = databases.iter().find(|database| database.name == stored).map_or(0, |database| database.retention);
+    let goes_on = match expiring(&args, stored, kept, server).await {
+        Some(loss) => args.confirmation.confirm(&server.env, &loss, "yes").await?,
+        None if args.confirmation.dry_run => {
+            args.confirmation.confirm(&server.env, "This deletes no rows.", "").await?
+        }
+        None => true,
+    };
+    if !goes_on {
+        return Ok(());
+    }
+    let (change, done) = match &args.policy_name {
+        Some(name) => (
+            PolicyChange::new(PolicyAction::NameDefault, stored, name),
+            format!("the default retention policy of {stored:?} is named {name:?}"),
+        ),
+        None if args.detach => {
+            let (database, policy) = split_policy(stored);
+            let (database, policy) = match policies.ambiguous().find(|(_, policy)| policy.stored_as == stored) {
+                Some(found) => found,
+                None => policies.locate(database, policy).map_err(not_listed)?,
+            };
+            (
+                PolicyChange::new(PolicyAction::Detach, database, &policy.name),
+                format!("{stored:?} is a database of its own"),
+            )
+        }
+        None => return alter_settings(Alter { name: stored.to_owned(), ..args }, server).await,
+    };
+    server
+        .change(server.admin().await?.change_policy(v1::ChangePolicyRequest::from(change)), server.deadline())
+        .await?;
+    output::say(&done);
+    Ok(())
+}
+
+/// Describes the rows that a shorter retention than `kept_nanos` deletes, if there may be any.
+async fn expiring(args: &Alter, stored: &str, kept_nanos: i64, server: &Server) -> Option<String> {
+    let retention = args.retention.filter(|new| new.nanos() > 0 && (kept_nanos == 0 || new.nanos() < kept_nanos))?;
+    let cutoff = server.env.clock.wall().saturating_add(-retention.nanos());
+    let rows = loss::rows(server, args.confirmation, &[stored], TimeRange::new(Timestamp::MIN, cutoff).ok()?).await?;
+    let unit = if retention.nanos() < HOUR_NANOS { " (less than an hour)" } else { "" };
+    Some(format!("A retention of {retention}{unit} deletes {rows} of {stored:?} for good: all before {cutoff}."))
+}
+
+async fn alter_settings(args: Alter, server: &Server) -> Result<(), CliError> {
     let (retention, future) = (args.retention.map(Duration::nanos), args.future.map(Duration::nanos));
     let name = |names: &[String; 2]| {
         let [measurement, field] = names.clone();
@@ -195,27 +291,33 @@ async fn alter(args: Alter, server: &Server) -> Result<(), CliError> {
 }
 
 async fn list(args: &List, server: &Server) -> Result<(), CliError> {
-    let mut admin = server.admin().await?;
-    let reply = server.ask(admin.list_databases(v1::ListDatabasesRequest {})).await?;
-    let databases = reply.into_inner().databases;
-    output::print(if args.json { json(databases) } else { plain(databases) })
+    let (databases, policies) = policies(server).await?;
+    output::print(if args.json { json(databases) } else { plain(databases) })?;
+    for (database, known) in policies.0.iter().filter(|(name, known)| **known != DatabasePolicies::autogen(name)) {
+        let all: Vec<_> = known.all.iter().map(|policy| format!("{} in {:?}", policy.name, policy.stored_as)).collect();
+        output::say(&format!("retention policies of {database:?} (default {}): {}", known.default, all.join(", ")));
+    }
+    Ok(())
 }
 
 async fn drop_database(args: Drop, server: &Server) -> Result<(), CliError> {
-    let name = args.name;
-    if !args.yes && !std::io::stdin().is_terminal() {
-        let message = "dropping a database needs --yes where nobody can be asked (stdin is no terminal)";
-        return Err(CliError::usage(message, format!("meridian db drop {name} --yes")));
+    let Drop { name, confirmation } = args;
+    confirmation.require_yes_in_scripts("dropping a database")?;
+    let (_, policies) = policies(server).await?;
+    let stored: Vec<&str> = match policies.0.get(&name) {
+        Some(known) => {
+            let own = known.all.iter().filter(|policy| !policies.is_ambiguous(&name, policy));
+            own.map(|policy| &*policy.stored_as).collect()
+        }
+        None => vec![policies.find(&name).map_err(not_listed)?],
+    };
+    let rows = loss::rows(server, confirmation, &stored, TimeRange::ALL).await.unwrap_or_else(|| "no rows".to_owned());
+    let parts =
+        if stored.len() > 1 { format!(" in its retention policies {}", stored.join(", ")) } else { String::new() };
+    if !confirmation.confirm(&server.env, &format!("This drops {name:?}, with {rows}{parts}."), &name).await? {
+        return Ok(());
     }
     let mut admin = server.admin().await?;
-    if !args.yes {
-        output::say("This deletes the database and all its points. Type its name to go on:");
-        let typed = meridian_env::run(&*server.env.work, Class::Scan, input::line).await;
-        if typed.map_err(CliError::Start)? != name {
-            let message = format!("what was typed is not {name:?}: nothing was dropped");
-            return Err(CliError::usage(message, format!("meridian db drop {name} --yes")));
-        }
-    }
     let request = v1::DropDatabaseRequest { name: name.clone() };
     server.change(admin.drop_database(request), server.deadline()).await.map_err(|failure| match failure.code {
         Code::NoDatabase | Code::Unknown => CliError::with_help(failure, "see `meridian db list`"),

@@ -3,19 +3,17 @@
 
 mod count;
 
-use std::io::IsTerminal as _;
-
 use meridian_client::Session;
-use meridian_env::Class;
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, ShardId, TimeRange};
 
+use crate::confirm::Confirmation;
 use crate::failure::CliError;
+use crate::output;
 use crate::output::counted;
 use crate::query::{All, matchers, range, written};
 use crate::server::{Server, about_database};
 use crate::write::until_settled;
-use crate::{input, output};
 
 /// Rows of one measurement, with all of their fields.
 #[derive(Debug, clap::Args)]
@@ -32,7 +30,7 @@ Examples:
 pub(crate) struct Args {
     /// Measurement whose rows are deleted; names are case-sensitive
     measurement: String,
-    /// The database
+    /// The database, which means its default retention policy, or DATABASE/POLICY
     #[arg(long)]
     db: String,
     /// A condition on a tag, or several joined by `and`; all must hold
@@ -44,9 +42,8 @@ pub(crate) struct Args {
     /// First instant that stays
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     end: String,
-    /// Do not ask
-    #[arg(long)]
-    yes: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 /// Reads the conditions of `--where`. Refuses patterns: the values that a pattern matches may differ between releases,
@@ -55,7 +52,7 @@ fn plain(text: &str) -> Result<All<v1::Matcher>, String> {
     let found = matchers(text)?;
     match found.0.iter().all(|matcher| matches!(matcher.op(), v1::MatchOp::Eq | v1::MatchOp::NotEq)) {
         true => Ok(found),
-        false => Err("a delete takes TAG=VALUE and TAG!=VALUE only: see with a query which values match".into()),
+        false => Err("a delete takes TAG=VALUE and TAG!=VALUE only: DELETE in InfluxQL takes patterns".into()),
     }
 }
 
@@ -68,10 +65,7 @@ impl Args {
 /// Runs the command.
 pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     let range = range(Some(&args.start), Some(&args.end), server.env.clock.wall())?;
-    if !args.yes && !std::io::stdin().is_terminal() {
-        let message = "a delete needs --yes where nobody can be asked (stdin is no terminal)";
-        return Err(CliError::usage(message, "type the same line with --yes"));
-    }
+    args.confirmation.require_yes_in_scripts("a delete")?;
     let data = server.data().await?;
     let asked = v1::CountRequest {
         database: args.db.clone(),
@@ -87,12 +81,9 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
         return Ok(());
     }
     let what = format!("{}: {}", count::rows(&count), sentence(&args, range));
-    if !args.yes {
-        output::say(&format!("This deletes {what}.\nType yes to go on:"));
-        let typed = meridian_env::run(&*server.env.work, Class::Scan, input::line).await;
-        if typed.map_err(CliError::Start)? != "yes" {
-            return Err(CliError::usage("what was typed is not yes: nothing was deleted", "type yes, or add --yes"));
-        }
+    let is_settled = args.confirmation.yes && !args.confirmation.dry_run;
+    if !is_settled && !args.confirmation.confirm(&server.env, &format!("This deletes {what}."), "yes").await? {
+        return Ok(());
     }
     let session = Session::begin(&server.env);
     let pending = session.request();

@@ -53,6 +53,9 @@ pub(crate) struct Args {
     /// Shards that the cluster is formed with [default: 8]
     #[arg(long, value_name = "N")]
     shards: Option<u32>,
+    /// Longest time of a query, without the waits for a client that is reading
+    #[arg(long, default_value = "60s", value_name = "SPAN", value_parser = crate::settings::span)]
+    query_timeout: Duration,
     /// Run each node and the router as a process of its own, as `meridian node` and `meridian router` do
     #[arg(long)]
     processes: bool,
@@ -143,6 +146,7 @@ async fn up(
         grpc: args.grpc.clone(),
         nodes,
         auto_create_databases: true,
+        query_timeout: args.query_timeout,
         ..meridian_router::Config::default()
     })?;
     watched(parts, serve::wait_ready(env, &args.http, READY_MAX)).await?;

@@ -104,7 +104,10 @@ impl Setup {
             let mut admin = AdminClient::new(connect(env, &at));
             let end = env.clock.now() + ANSWER_MAX;
             let failure = match deadline(&*env.clock, end, admin.create_database(request.clone())).await {
-                Ok(Ok(_)) => {
+                Ok(Ok(reply)) => {
+                    if reply.into_inner().database.is_some_and(|found| found.retention != request.retention) {
+                        output::say("warning: the database exists with another retention: see `meridian db alter`");
+                    }
                     output::say(&format!("database {:?} is ready", self.bucket));
                     return Ok(());
                 }

@@ -218,7 +218,8 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     let db = args.db.clone().unwrap_or_default();
     if let Some((language, query)) = args.text.query() {
         let (json, explain) = (format == Format::Json, args.text.explain);
-        let request = v1::AskRequest { database: db, language: language.into(), text: query, json, explain };
+        let request =
+            v1::AskRequest { database: db, language: language.into(), text: query, json, explain, strict: true };
         return text::run(server, request, format).await;
     }
     let select = args.select(server.env.clock.wall())?;
@@ -305,16 +306,15 @@ impl Text {
 }
 
 impl Args {
-    /// Refuses flags that would have no effect, where that depends on values.
+    /// Names the flags that would have no effect, where that depends on values.
     fn check_combinations(&self) -> Result<(), CliError> {
         if let (Some(db), Some(flux)) = (&self.db, &self.text.flux)
             && !flux.contains(&format!("\"{db}"))
         {
-            let message = format!("--db {db} has no effect on a Flux query, which names its own bucket");
-            return Err(CliError::usage(message, format!("leave it out, or write from(bucket: {db:?})")));
+            output::say(&format!("warning: --db {db} has no effect on a Flux query, which names its own bucket"));
         }
         if self.text.explain && self.format != Format::Table {
-            return Err(CliError::usage("--explain prints plain text, whatever --format says", "leave --format out"));
+            output::say("warning: --explain prints plain text, whatever --format says");
         }
         self.steps.check_ahead()
     }

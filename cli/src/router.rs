@@ -41,13 +41,19 @@ impl Program for Router {
             key: "auto_create_databases",
             shape: Shape::Switch,
             default: Some("false"),
-            help: "Create a database at its first write",
+            help: "Create a database or retention policy at its first write",
         },
         Setting {
             key: "request_timeout",
             shape: Shape::One("SPAN"),
             default: Some("10s"),
             help: "How long a write may take",
+        },
+        Setting {
+            key: "query_timeout",
+            shape: Shape::One("SPAN"),
+            default: Some("60s"),
+            help: "How long a query may take, without the waits for a client that is reading",
         },
         Setting {
             key: "query_memory_bytes",
@@ -103,6 +109,7 @@ fn config(values: &mut Values) -> Config {
         nodes: values.take("nodes", settings::addresses),
         auto_create_databases: values.take("auto_create_databases", settings::switch),
         request_timeout: values.take("request_timeout", settings::span),
+        query_timeout: values.take("query_timeout", settings::span),
         query_memory_bytes: values.take("query_memory_bytes", settings::bytes),
     }
 }

@@ -1,5 +1,6 @@
 //! Control loops: they bring replicas, voters and leaders to where the catalogue wants them.
 
+pub(crate) mod fences; // dropped measurements and changed default policies, in the shards
 pub(crate) mod leaders; // who should lead, and transfers
 pub(crate) mod members; // members of the groups that this node leads
 pub(crate) mod reclaim; // takes leadership back after a restart

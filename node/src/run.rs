@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::config::{Addresses, Config};
-use crate::control::{leaders, reclaim, reconcile, steer};
+use crate::control::{fences, leaders, reclaim, reconcile, steer};
 use crate::disk::{DiskMonitor, fit_to_volume};
 use crate::identity::{DataDir, Identity, LOG, REGISTRY};
 use crate::join::bootstrap::{FIRST_NODE, obtain_identity};
@@ -153,6 +153,7 @@ fn spawn_background_tasks(
 ) {
     services.spawn(leaders::run(node.clone(), groups.clone(), service.clone()));
     services.spawn(steer::run(node.clone(), groups.clone()));
+    services.spawn(fences::run(node.clone()));
     services.spawn(retention::run(node.clone()));
     services.spawn(reclaim::run(node.clone(), service.clone(), node.env.clock.now()));
     services.spawn(compare::run(node.clone(), config.storage.compare_every));

@@ -3,6 +3,7 @@
 //! their manifest.
 
 pub(crate) mod batch; // writes that share an entry
+mod fences; // refuses routers whose catalogue is too old
 mod files; // directory of the shard, and its time partitions
 mod quick; // entries that are not worth a thread
 mod reply; // the outcome of an entry
@@ -31,8 +32,9 @@ use meridian_types::{
     Timestamp, Witness, limits,
 };
 
+use self::fences::ShardFences;
 pub(crate) use self::files::ShardFiles;
-use self::files::{partition, partition_of_old};
+use self::files::{is_replaced, partition, partition_of_old};
 pub(crate) use self::reply::Reply;
 use self::requests::{Outcome, RequestState, RequestTable, TableLimits};
 pub(crate) use self::rules::ShardVersions;
@@ -54,6 +56,8 @@ pub(crate) const KIND_CHECKSUM: u8 = KIND_MACHINE_MIN + 4;
 pub(crate) const KIND_VERSION: u8 = KIND_MACHINE_MIN + 5;
 /// The payload is several writes ([`batch`]), of which each is applied and answered by itself.
 pub(crate) const KIND_BATCH: u8 = KIND_MACHINE_MIN + 6;
+/// Sets the fence of the header's database to its map version. The payload names a measurement to drop, or is empty.
+pub(crate) const KIND_FENCE: u8 = KIND_MACHINE_MIN + 7;
 
 /// Limits of the request table. It is replicated state, so changing them changes the format of the log.
 pub(crate) const REQUEST_TABLE_LIMITS: TableLimits =
@@ -70,6 +74,7 @@ pub(crate) struct Shard {
     incarnation: Incarnation,
     engine: Engine,
     requests: RequestTable<Reply>,
+    fences: ShardFences,
     index: LogIndex,
     stamp: Stamp,
     /// Version by whose rules entries are applied.
@@ -98,6 +103,7 @@ impl Shard {
             incarnation,
             engine,
             requests: RequestTable::new(REQUEST_TABLE_LIMITS),
+            fences: ShardFences::new(),
             index: LogIndex(0),
             stamp: Stamp::default(),
             version: ClusterVersion::V0_1,
@@ -146,14 +152,16 @@ impl Shard {
         self.requests = RequestTable::new(REQUEST_TABLE_LIMITS);
         (self.index, self.mark, self.stamp) = (LogIndex(0), AppliedMark(Bytes::new()), Stamp::default());
         self.checksum_due = LogIndex(0);
+        self.fences.clear();
         self.set_version(ClusterVersion::V0_1);
         let Some(FlushPoint { index, mark, state }) = self.engine.durable() else { return Ok(()) };
-        let (version, stamp, requests) = state::decode(&state).map_err(|error| match error {
+        let (version, stamp, requests, fences) = state::decode(&state).map_err(|error| match error {
             state::StateError::Version(_) => JobError::Halt(Halt::new(format!("{}: {error}", self.id))),
             state::StateError::Malformed => JobError::Damaged(format!("{}: {error}", self.id)),
         })?;
         (self.index, self.mark) = (LogIndex(index), AppliedMark(mark.into()));
         (self.stamp, self.requests) = (stamp, requests);
+        self.fences = fences;
         self.publish_stamp();
         self.set_version(version);
         Ok(())
@@ -230,6 +238,10 @@ impl Shard {
                 return Ok(refused(Code::SessionExpired, text));
             }
             RequestState::New => {}
+        }
+        // Not recorded, so that the rows can be routed again under the same id.
+        if let (KIND_WRITE, Err(stale)) = (header.kind, self.check_fence(header.database, header.map_version)) {
+            return Ok(Reply::Refused(stale));
         }
         let reply = apply(self)?;
         // Refused numbers are not recorded: nothing is stored, and the sender may use the same id for the rows by key.
@@ -323,8 +335,10 @@ impl Shard {
             KIND_DELETE => self.apply_once(header, payload, |shard| Ok(shard.delete(header.database, payload)))?,
             KIND_DROP => {
                 self.engine.drop_database(header.database);
+                self.fences.remove(&header.database);
                 Reply::Dropped
             }
+            KIND_FENCE => self.apply_fence(header, payload),
             KIND_CUTOFF => self.cut_off(header.database, payload),
             KIND_CHECKSUM => {
                 self.to_hash = Some((entry.index, self.engine.content()));
@@ -369,19 +383,6 @@ fn refused(code: Code, mut message: String) -> Reply {
 
 fn id_text(request: RequestId, what: &str) -> String {
     format!("request {request} {what}")
-}
-
-/// True if the files of `found` belong to an earlier replica than `owner`. While the catalogue is being rebuilt from
-/// its log, it may name an earlier replica than that of the files. These must stay.
-fn is_replaced(found: &str, owner: &str) -> bool {
-    let parts = |text: &str| -> Option<(String, u64)> {
-        let (life, replica) = text.rsplit_once("/r")?;
-        Some((life.to_owned(), replica.parse().ok()?))
-    };
-    match (parts(found), parts(owner)) {
-        (Some((life, found)), Some((wanted, replica))) if life == wanted => found < replica,
-        _ => true,
-    }
 }
 
 /// Converts an error of the files for the callers that run jobs on them.
@@ -431,7 +432,7 @@ impl Machine for Shard {
     fn freeze(&mut self) -> Option<Job<EngineOutcome>> {
         let files = self.files.as_ref()?;
         let catalogue = Arc::clone(&files.catalogue.borrow());
-        let state = state::encode(self.version, self.stamp, &self.requests);
+        let state = state::encode(self.version, self.stamp, &self.requests, &self.fences);
         let point = FlushPoint { index: self.index.0, mark: self.mark.0.to_vec(), state };
         self.engine.freeze(point, |database| partition(files, &catalogue, database)).map(job)
     }
@@ -496,11 +497,11 @@ mod tests {
 
     use super::*;
 
-    fn shard() -> Shard {
+    pub(super) fn shard() -> Shard {
         Shard::new(ShardId(1), Incarnation(1), 0)
     }
 
-    fn frame(value: i64) -> Bytes {
+    pub(super) fn frame(value: i64) -> Bytes {
         let mut frame = FrameBuilder::new();
         let key = SeriesKey::from_tags(&mut [("host", "a")]).expect("a key");
         let time = Timestamp::new(0).expect("in range");
@@ -521,13 +522,13 @@ mod tests {
         Entry { index: LogIndex(index), header, payload }
     }
 
-    fn apply(shard: &mut Shard, entry: Entry) -> Reply {
+    pub(super) fn apply(shard: &mut Shard, entry: Entry) -> Reply {
         let mut replies = Vec::new();
         shard.apply(&[entry], &AppliedMark(Bytes::new()), &mut |_, reply| replies.push(reply)).expect("no halt");
         replies.pop().expect("one reply an entry")
     }
 
-    fn code(reply: &Reply) -> Option<Code> {
+    pub(super) fn code(reply: &Reply) -> Option<Code> {
         match reply {
             Reply::Refused(failure) => Some(failure.code),
             _ => None,

@@ -3,6 +3,7 @@
 
 mod answer;
 mod convert;
+mod policies;
 mod status;
 mod values; // the one message whose codec is not generated
 
@@ -25,6 +26,7 @@ pub mod v1 {
 
 pub use answer::ResultRow;
 pub use convert::{ConvertError, request_id};
+pub use policies::{policies_from_wire, policies_to_wire};
 pub use status::{exit_code, failure_of, http_status, leader_of, status_naming_leader, status_of};
 
 /// Descriptors of all messages and services, for gRPC reflection.

@@ -5,12 +5,14 @@
 //! restart would lose. Uses network, clock and threads only through `Env`, so that [`run`] is the same in production
 //! and in simulation.
 
+mod answer_channel; // parts of an answer, its end and its timeout
 mod ask; // queries as text, in a query language
 mod buffers; // buffers of large request bodies
 mod delete; // deletes, in all shards
 mod grpc; // gRPC services
 mod http; // HTTP paths for InfluxDB clients and operators
 mod metrics; // counters and histograms
+mod policies; // changes of retention policies
 mod read; // queries
 mod ready; // readiness check
 mod schema; // measurements, fields and tags
@@ -37,10 +39,12 @@ pub struct Config {
     pub grpc: String,
     /// gRPC addresses of some nodes of the cluster, as `host:port`. The router learns the others from them.
     pub nodes: Vec<String>,
-    /// True if a write to a database that does not exist creates it.
+    /// True if a write to a database or retention policy that does not exist creates it.
     pub auto_create_databases: bool,
     /// Longest time from the arrival of a write to its answer. Also limits the time to drain requests at shutdown.
     pub request_timeout: Duration,
+    /// Longest time of a query, without the waits for its client. A gRPC client may set another.
+    pub query_timeout: Duration,
     /// Memory that all queries in Flux and InfluxQL may hold together.
     pub query_memory_bytes: u64,
 }
@@ -53,6 +57,7 @@ impl Default for Config {
             nodes: Vec::new(),
             auto_create_databases: false,
             request_timeout: Duration::from_secs(10),
+            query_timeout: Duration::from_mins(1),
             query_memory_bytes: 512 << 20,
         }
     }

@@ -13,7 +13,8 @@ impl RouterState {
         context: &Context,
         request: v1::SchemaRequest,
     ) -> Result<v1::SchemaReply, Failure> {
-        let (database, named) = (self.database(context, &request.database).await?, request.measurement.as_deref());
+        let (_, database) = self.newest_database(context, &request.database).await?;
+        let named = request.measurement.as_deref();
         let mut tags = self.cluster.tags_by_measurement(context, database.id, named).await?;
         // Looking up the tags has fetched the newest map.
         let map = self.cluster.map();

@@ -9,8 +9,7 @@ use std::time::Duration;
 use meridian_client::{Cluster, Database, Map, Sessions};
 use meridian_env::{Context, Env, Rng, Trace};
 use meridian_language::MemoryPool;
-use meridian_proto::v1;
-use meridian_types::{Code, DATABASE_NAMES, Failure, RequestId, database_name_is_valid, policy_database};
+use meridian_types::{Code, DATABASE_NAMES, Failure, PolicyError, RequestId, database_name_is_valid, split_policy};
 use tokio::sync::{Semaphore, watch};
 
 use crate::Config;
@@ -22,8 +21,6 @@ use crate::write::{Budget, Combiner, SeriesCache};
 
 /// Limit on the queries in progress. Each one buffers a window of bytes for each shard.
 const QUERIES_MAX: usize = 128;
-/// Timeout of a query if the client sets none, from its arrival to its last row.
-pub(crate) const QUERY_TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 /// Longest timeout that a client may set for a query.
 pub(crate) const QUERY_TIMEOUT_MAX: Duration = Duration::from_hours(24);
 
@@ -121,50 +118,43 @@ impl RouterState {
         if map.version > 0 { Ok(map) } else { self.cluster.map_at(context, 1).await }
     }
 
-    /// Returns the database of this name. Finds every database whose creation was acknowledged before this call.
+    /// Returns the stored database that a name means. Finds each whose creation was acknowledged before this call.
     pub(crate) async fn database(&self, context: &Context, name: &str) -> Result<Arc<Database>, Failure> {
-        let none =
-            || Failure::new(Code::NoDatabase, format!("database {name:?} does not exist: meridian db create {name}"));
-        self.find_database(context, name).await?.ok_or_else(none)
+        database_in(&*self.map_with(context, name).await?, name)
     }
 
-    /// Like [`Self::database`], but returns `None` if the database certainly does not exist.
-    pub(crate) async fn find_database(&self, context: &Context, name: &str) -> Result<Option<Arc<Database>>, Failure> {
-        if !database_name_is_valid(name) {
-            let text = format!("{:?} is no database name: use {DATABASE_NAMES}", clip(name, 80));
+    /// Returns a map that has the database of a name, or else the newest map.
+    pub(crate) async fn map_with(&self, context: &Context, name: &str) -> Result<Arc<Map>, Failure> {
+        let (database, _) = split_policy(name);
+        if !database_name_is_valid(database) {
+            let text = format!("{:?} is no database name: use {DATABASE_NAMES}", clip(database, 80));
             return Err(Failure::new(Code::BadRequest, text));
         }
-        if let Some(database) = self.map(context).await?.databases.get(name) {
-            return Ok(Some(Arc::clone(database)));
-        }
-        Ok(self.cluster.refresh(context).await?.databases.get(name).map(Arc::clone))
+        let map = self.map(context).await?;
+        if map.policies().find(name).is_ok() { Ok(map) } else { self.cluster.refresh(context).await }
     }
 
-    /// Returns the name of the database that a client of InfluxDB means: that of the retention policy, if the policy
-    /// has one of its own. Clients name both, or `database/policy` as the bucket.
-    pub(crate) async fn meant_database(
+    /// Like [`Self::database`], by the newest map: the default policy may just have changed.
+    pub(crate) async fn newest_database(
         &self,
         context: &Context,
-        name: String,
-        policy: Option<&str>,
-    ) -> Result<String, Failure> {
-        let (database, policy) = match name.split_once('/') {
-            Some((database, policy)) => (database.to_owned(), policy.to_owned()),
-            None => (name, policy.unwrap_or_default().to_owned()),
-        };
-        let Some(own) = policy_database(&database, &policy).filter(|own| database_name_is_valid(own)) else {
-            return Ok(database);
-        };
-        Ok(if self.find_database(context, &own).await?.is_some() { own } else { database })
+        name: &str,
+    ) -> Result<(Arc<Map>, Arc<Database>), Failure> {
+        self.database(context, name).await?;
+        let map = self.cluster.refresh(context).await?;
+        let database = database_in(&map, name)?;
+        Ok((map, database))
     }
+}
 
-    /// Creates a database, unless another request has just done so.
-    pub(crate) async fn create_database(&self, context: &Context, name: &str) -> Result<Arc<Database>, Failure> {
-        let request = v1::CreateDatabaseRequest { name: name.to_owned(), if_absent: true, ..Default::default() };
-        let created = self.cluster.create_database(context, request).await?;
-        let unreadable = |e: meridian_proto::ConvertError| Failure::new(Code::Internal, e.to_string());
-        Ok(Arc::new(self.cluster.map().with_epochs(created).map_err(unreadable)?))
-    }
+/// Returns the stored database that a client means by `database`, `database/policy` or `database.policy`.
+pub(crate) fn database_in(map: &Map, name: &str) -> Result<Arc<Database>, Failure> {
+    let missing = match map.policies().find(name).map(|stored| map.databases.get(stored)) {
+        Ok(Some(database)) => return Ok(Arc::clone(database)),
+        Ok(None) | Err(PolicyError::NoDatabase(_)) => split_policy(name).0,
+        Err(error) => return Err(error.into()),
+    };
+    Err(Failure::new(Code::NoDatabase, format!("database {missing:?} does not exist: meridian db create {missing}")))
 }
 
 /// Cuts a text to at most `bytes_max` bytes, so that it fits into a message.

@@ -18,6 +18,7 @@ fn config(http: &str) -> Config {
         // Nothing listens at the port of tcpmux.
         nodes: vec!["127.0.0.1:1".into()],
         request_timeout: Duration::from_millis(50),
+        query_timeout: Duration::from_millis(500),
         ..Config::default()
     }
 }
@@ -44,11 +45,8 @@ async fn check_http(env: &Env, http: &str) {
     assert!(ask(env, http, "HEAD /ping HTTP/1.1", b"").await.0.starts_with("http/1.1 204"));
     let (head, body) = get("/ping?verbose=true").await;
     assert!(head.starts_with("http/1.1 200") && body.starts_with(r#"{"version":"1.8."#), "{head} {body}");
-    // The router looks for a node until the query times out. A paused clock skips these waits.
-    tokio::time::pause();
     let (head, body) = get("/query?q=SHOW%20DATABASES").await;
-    tokio::time::resume();
-    assert!(head.starts_with("http/1.1 503") && body.contains("no leader that could be reached"), "{head} {body}");
+    assert!(head.starts_with("http/1.1 503") && body.starts_with(r#"{"error":"#), "{head} {body}");
     let (head, body) = get("/health").await;
     assert!(head.starts_with("http/1.1 200") && body.contains("\"status\":\"pass\""), "{head} {body}");
     let (head, body) = get("/ready").await;

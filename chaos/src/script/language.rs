@@ -191,6 +191,9 @@ language! {
         Write: "write" series: Series, "" value: Value, "at" at: DataTime;
         /// Deletes all rows in the range, of all series that have these tags.
         Delete: "delete" series: Series, "" range: Range;
+        DropMeasurement: "drop the measurement" measurement: Measurement;
+        /// Makes a new retention policy the default. To clients, the rows of the story's one measurement are then gone.
+        NewDefault: "start a default policy without" measurement: Measurement;
     }
 
     /// Half-open, never empty.

@@ -14,7 +14,7 @@ use meridian_trial::{ClientOutcome, TrialError, call};
 use meridian_types::{ClusterVersion, Failure, Kind, Value};
 use tokio::task::{JoinHandle, spawn_local};
 
-use super::request::{DATABASE, Request, RequestOutcome, address, key_of, request, select, send, spread};
+use super::request::{DATABASE, Request, RequestOutcome, address, key_of, request, select, send, spread, statement};
 use super::told::{ClientChange, ClientHistory, Key, Rows, unlike};
 use super::{LOOK_EVERY, StoryError};
 use crate::script::{
@@ -204,7 +204,7 @@ impl StoryClients {
 
     async fn change(&mut self, change: &Change, via: Numbered<'r'>, then: &Then) -> Result<(), StoryError> {
         let (series, deed) = self.deed(change);
-        let request = request(&self.env, &deed);
+        let request = statement(change).unwrap_or_else(|| request(&self.env, &deed));
         let op = self.asked.borrow_mut().begin(deed);
         let sending = spawn_local(send(self.env.clone(), via, request.clone()));
         let mut sent = SentChange { op, series, request, waits: Some((via, sending)) };
@@ -231,6 +231,10 @@ impl StoryClients {
             }
             Change::Write { series, value, at: time } => {
                 (key_of(series), ClientChange::Write([((key_of(series), at(time)), value.0)].into()))
+            }
+            Change::DropMeasurement { measurement } | Change::NewDefault { measurement } => {
+                let all = (measurement.0.clone(), BTreeMap::new());
+                (all.clone(), ClientChange::Delete(all, i64::MIN, i64::MAX))
             }
             Change::Delete { series, range: Range::Between { from, to } } => {
                 (key_of(series), ClientChange::Delete(key_of(series), at(from), at(to)))

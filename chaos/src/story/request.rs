@@ -10,7 +10,7 @@ use meridian_trial::call;
 use meridian_types::{Code, Failure, RequestId, SessionId};
 
 use super::told::{ClientChange, Key};
-use crate::script::{Numbered, Series, Tag};
+use crate::script::{Change, Numbered, Series, Tag};
 
 pub(super) const DATABASE: &str = "story";
 const FIELD: &str = "value";
@@ -25,6 +25,7 @@ pub(super) type RequestOutcome = Result<Vec<u32>, Failure>;
 pub(super) enum Request {
     Write(v1::WriteRequest),
     Delete(v1::DeleteRequest),
+    Statement(v1::AskRequest),
 }
 
 pub(super) fn address(via: Numbered<'r'>) -> String {
@@ -94,10 +95,28 @@ pub(super) fn request(env: &Env, deed: &ClientChange) -> Request {
     }
 }
 
+/// Makes the request for a change that only InfluxQL has.
+pub(super) fn statement(change: &Change) -> Option<Request> {
+    let text = match change {
+        Change::DropMeasurement { measurement } => format!("DROP MEASUREMENT {}", measurement.0),
+        Change::NewDefault { .. } => format!("CREATE RETENTION POLICY new ON {DATABASE} DURATION INF DEFAULT"),
+        _ => return None,
+    };
+    let language = v1::Language::Influxql.into();
+    Some(Request::Statement(v1::AskRequest {
+        database: DATABASE.into(),
+        language,
+        text,
+        strict: true,
+        ..Default::default()
+    }))
+}
+
 /// Sends a change once.
 pub(super) async fn send(env: Env, via: Numbered<'r'>, request: Request) -> RequestOutcome {
     let mut client = DataClient::new(connect(&env, &address(via)));
     let witnesses = match request {
+        Request::Statement(request) => call::call(&env, client.ask(request)).await.map(|_| Vec::new())?,
         Request::Delete(request) => call::call(&env, client.delete(request)).await?.witnesses,
         Request::Write(request) => {
             let rows = request.rows.len() as u64;

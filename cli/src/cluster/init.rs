@@ -23,7 +23,7 @@ them are there, the shards get their places, and the cluster takes writes.
 With --if-absent, a script may run this at each start: it succeeds once the cluster is formed, also
 if an earlier run has initialized it, and warns of flags that differ from that run. A new cluster
 needs --nodes different nodes that belong to none. So raise --nodes and set --join when a cluster
-grows: with --nodes 1, a node that has lost its disk initializes a second cluster.
+grows: with --nodes 1, a node that has lost its disk and hears no other begins a second cluster.
 
 Examples:
   meridian cluster init --server db-1:7172 --nodes 3 --shards 8

@@ -49,6 +49,14 @@ pub(super) async fn run(args: UpgradeArgs, server: &Server) -> Result<(), CliErr
         }
         Plan::Raise { from, to, nodes } => (from, to, nodes),
     };
+    let (_, policies) = crate::db::policies(server).await?;
+    for (database, policy) in policies.ambiguous().filter(|_| to >= ClusterVersion::V0_3) {
+        let name = &policy.stored_as;
+        output::say(&format!(
+            "{name:?} becomes a retention policy of {database:?}, so deletes and drops there cover it, too. If it is \
+             unrelated, run `meridian db alter {name} --detach` after the upgrade"
+        ));
+    }
     if !args.yes {
         if !std::io::stdin().is_terminal() {
             let message = "an upgrade needs --yes where nobody can be asked (stdin is no terminal)";

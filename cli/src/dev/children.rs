@@ -110,6 +110,7 @@ impl Parts for Children {
             format!("--grpc={}", config.grpc),
             format!("--auto-create-databases={}", config.auto_create_databases),
             format!("--request-timeout={}ms", config.request_timeout.as_millis()),
+            format!("--query-timeout={}ms", config.query_timeout.as_millis()),
             format!("--query-memory-bytes={}", config.query_memory_bytes),
             "--insecure-listen".to_owned(),
         ];

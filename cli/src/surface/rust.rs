@@ -1,7 +1,7 @@
 //! Lists the public API of the Rust client, read from its source: names with their types and signatures. Of the crate
 //! `types` it includes what the client and its example mention, and of `env` what the example uses.
 //!
-//! Macros are not expanded, so the ids and codes of `types` are missing. Methods that are hidden from the documentation
+//! Macros are not expanded, so the ids and codes of `types` are missing. Items that are hidden from the documentation
 //! serve the other crates of the workspace, and are left out.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,10 +88,14 @@ impl Crate {
             match (&item, path) {
                 (Item::Mod(module), _) if module.content.is_none() && !is_conditional(&module.attrs) => {
                     let name = module.ident.to_string();
-                    let named = path.filter(|_| is_public(&module.vis)).map(|path| format!("{path}::{name}"));
+                    let named = path
+                        .filter(|_| is_public(&module.vis) && !is_hidden(&module.attrs))
+                        .map(|path| format!("{path}::{name}"));
                     self.module(&inner, &name, named.as_deref());
                 }
-                (Item::Use(names), Some(path)) if is_public(&names.vis) => self.export(&names.tree, path),
+                (Item::Use(names), Some(path)) if is_public(&names.vis) && !is_hidden(&names.attrs) => {
+                    self.export(&names.tree, path)
+                }
                 (item, Some(path)) => {
                     if let Some(name) = name_of(item) {
                         self.public.insert(name.clone(), format!("{path}::{name}"));

@@ -119,6 +119,10 @@ impl Judge<'_> {
                 let rows = self.database.answer(question).expect("small sums");
                 answer::check(&out, question, shown, &rows);
             }
+            // Later queries find the rows.
+            Asks::Delete(_) if line.args.iter().any(|arg| arg == "--dry-run") => {
+                assert!(err.contains("nothing was"), "{err}")
+            }
             Asks::Delete(delete) => self.deleted(delete, &err),
             Asks::Store(rows) => self.stored(rows, &(out + &err)),
         }

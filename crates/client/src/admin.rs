@@ -77,6 +77,46 @@ impl Cluster {
         self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
     }
 
+    /// Changes a retention policy, and returns once this process knows.
+    #[doc(hidden)]
+    pub async fn change_policy(&self, context: &Context, request: v1::ChangePolicyRequest) -> Result<(), Failure> {
+        let only_creates =
+            matches!(request.action(), v1::PolicyAction::CreateDatabase | v1::PolicyAction::CreateMissing);
+        let patience = if only_creates { AttemptLimit::Repeatable } else { AttemptLimit::UntilDeadline };
+        let call = |mut client: AdminClient<NodeChannel>| {
+            let request = request.clone();
+            async move { client.change_policy(request).await }.boxed()
+        };
+        let reply = self.meta(context, patience, call).await?;
+        self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
+    }
+
+    /// Drops a measurement with its field types, and returns once this process knows.
+    #[doc(hidden)]
+    pub async fn drop_measurement(
+        &self,
+        context: &Context,
+        databases: &[DatabaseId],
+        measurement: &str,
+    ) -> Result<(), Failure> {
+        let databases = databases.iter().map(|database| database.0).collect();
+        let request = v1::DropMeasurementRequest { databases, measurement: measurement.to_owned() };
+        let call = |mut client: AdminClient<NodeChannel>| {
+            let request = request.clone();
+            async move { client.drop_measurement(request).await }.boxed()
+        };
+        let reply = self.meta(context, AttemptLimit::UntilDeadline, call).await?;
+        self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
+    }
+
+    /// Confirms to the catalogue that a shard has applied the fence of this version.
+    #[doc(hidden)]
+    pub async fn confirm_fence(&self, context: &Context, version: u64, shard: ShardId) -> Result<(), Failure> {
+        let request = v1::ConfirmFenceRequest { version, shard: shard.0 };
+        let call = |mut client: AdminClient<NodeChannel>| async move { client.confirm_fence(request).await }.boxed();
+        self.meta(context, AttemptLimit::Repeatable, call).await.map(drop)
+    }
+
     /// Registers fields with their types. Returns the fields that already have another type. Afterwards this process
     /// knows all others.
     pub async fn register_fields(

@@ -250,7 +250,9 @@ impl Cluster {
                 self.note_leader(group, node, tried.leader);
                 match tried.failure.kind() {
                     // The same bytes would get the same answer.
-                    _ if tried.failure.code == Code::SendKeys => return Err(tried.failure),
+                    _ if matches!(tried.failure.code, Code::SendKeys | Code::StaleCatalogue) => {
+                        return Err(tried.failure);
+                    }
                     Kind::Retry => last = tried.failure,
                     // An earlier attempt may have been applied, and this refusal says nothing about it.
                     Kind::Overloaded if maybe_applied.is_some() => {}

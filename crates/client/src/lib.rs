@@ -11,6 +11,7 @@ mod count;
 mod delete;
 mod distance;
 mod follow;
+#[doc(hidden)]
 pub mod health;
 mod map;
 mod names;

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_proto::{ConvertError, v1};
+use meridian_proto::{ConvertError, policies_from_wire, v1};
 use meridian_types::{
-    ClusterVersion, DatabaseId, Duration, Epoch, EpochId, FieldType, Incarnation, NodeId, ReplicaId, SeriesKey,
-    ShardId, Slot, SlotTable, TimeRange, Timestamp, slot_of,
+    ClusterVersion, DatabaseId, Duration, Epoch, EpochId, FieldType, Incarnation, NodeId, Policies, ReplicaId,
+    SeriesKey, ShardId, Slot, SlotTable, TimeRange, Timestamp, slot_of,
 };
 
 /// Region and addresses of a node. Each address is `host:port`.
@@ -86,7 +86,7 @@ pub struct Shard {
 
 type Fields = BTreeMap<String, Arc<BTreeMap<String, FieldType>>>;
 
-/// One version of the catalogue.
+/// One version of the catalogue. Wide because it has each of its sections.
 #[derive(Clone, Default, Debug)]
 pub struct Map {
     /// Number of the version; 0 before anything is known.
@@ -103,6 +103,7 @@ pub struct Map {
     departures: Arc<BTreeMap<NodeId, v1::Departure>>,
     /// Databases by name.
     pub databases: Arc<BTreeMap<String, Arc<Database>>>,
+    policies: Arc<Policies>,
     /// Shards by id.
     pub shards: Arc<BTreeMap<ShardId, Shard>>,
     /// Epochs of the default placement, in which databases are made unless another one is named.
@@ -124,6 +125,12 @@ impl Map {
     #[doc(hidden)]
     pub fn cluster_version(&self) -> ClusterVersion {
         self.cluster_version
+    }
+
+    /// Returns the retention policies, by which the names of clients resolve to databases.
+    #[doc(hidden)]
+    pub fn policies(&self) -> &Arc<Policies> {
+        &self.policies
     }
 
     /// True once the cluster has shards.
@@ -208,6 +215,7 @@ impl Map {
             }
         }
         if let Some(list) = update.databases {
+            map.policies = Arc::new(policies_from_wire(list.policies, &list.databases));
             let database = |database| {
                 let database = map.with_epochs(database)?;
                 Ok::<_, ConvertError>((database.name.clone(), Arc::new(database)))
@@ -307,7 +315,9 @@ mod tests {
         };
         let update = |epochs, databases| v1::CatalogueUpdate { version: 1, epochs, databases, ..<_>::default() };
         let databases = vec![database(1, "orders", "asia"), database(2, "metrics", "")];
-        let map = Map::default().updated(update(None, Some(v1::DatabaseList { databases }))).expect("valid");
+        let map = Map::default()
+            .updated(update(None, Some(v1::DatabaseList { databases, policies: Vec::new() })))
+            .expect("valid");
         assert!(!map.is_formed() && map.databases["orders"].shards_in(TimeRange::ALL).is_empty());
         let epochs = vec![epoch(0, "", 1), epoch(1, "asia", 2)];
         let map = map.updated(update(Some(v1::EpochList { epochs }), None)).expect("valid");

@@ -48,9 +48,20 @@ pub struct Written {
 impl Cluster {
     /// Stores a frame in its shard, at most once, whatever breaks on the way. Returns by the context's deadline.
     pub async fn propose(&self, context: &Context, proposal: Proposal) -> Result<Written, Failure> {
+        self.propose_routed(context, proposal, self.map().version).await
+    }
+
+    /// Like [`Cluster::propose`], for a frame that was checked and routed by this version of the map.
+    #[doc(hidden)]
+    pub async fn propose_routed(
+        &self,
+        context: &Context,
+        proposal: Proposal,
+        map_version: u64,
+    ) -> Result<Written, Failure> {
         let group = proposal.shard.into();
         let proposal = &proposal;
-        let call = |node, address| self.propose_to(context, proposal, node, address).boxed();
+        let call = |node, address| self.propose_to(context, proposal, map_version, node, address).boxed();
         self.on_leader(context, group, AttemptLimit::Repeatable, call).await
     }
 
@@ -58,6 +69,7 @@ impl Cluster {
         &self,
         context: &Context,
         proposal: &Proposal,
+        map_version: u64,
         node: NodeId,
         address: Arc<str>,
     ) -> Result<Written, FailedAttempt> {
@@ -70,7 +82,7 @@ impl Cluster {
             call: 0,
             shard: proposal.shard.0,
             incarnation: shard.incarnation.0,
-            map_version: map.version,
+            map_version,
             database: proposal.database.0,
             request: Some(proposal.request.into()),
             pending_from: proposal.pending_from,

@@ -45,7 +45,8 @@ pub struct Scan {
     ended: bool,
     replies: ScanStream,
     clock: Arc<dyn Clock>,
-    deadline: Instant,
+    /// `None` if the caller bounds its own waits.
+    deadline: Option<Instant>,
 }
 
 /// A version of the catalogue that holds everything acknowledged before the call.
@@ -90,8 +91,17 @@ impl Scan {
         self.ended
     }
 
+    /// Lets the rest of the answer take any time, for a caller whose deadline moves.
+    #[doc(hidden)]
+    pub fn lift_deadline(&mut self) {
+        self.deadline = None;
+    }
+
     async fn part(&mut self) -> Result<v1::ScanReply, Failure> {
-        let next = deadline(&*self.clock, self.deadline, self.replies.message()).await;
+        let next = match self.deadline {
+            Some(at) => deadline(&*self.clock, at, self.replies.message()).await,
+            None => Ok(self.replies.message().await),
+        };
         let late = |_| Failure::new(Code::Unreachable, "the answer did not arrive before the deadline");
         let reply = next.map_err(late)?.map_err(|status| failure_of(&status, false))?;
         let cut = || Failure::new(Code::Unreachable, "a node's answer broke off");
@@ -310,7 +320,7 @@ impl Cluster {
         };
         // A read changes nothing, so it may be repeated after any failure.
         let mut replies = self.send_scan(address, request).await.map_err(|s| FailedAttempt::status(&s, false))?;
-        let deadline = context.deadline;
+        let deadline = Some(context.deadline);
         let mut first = loop {
             match replies.message().await.map_err(|s| FailedAttempt::status(&s, false))? {
                 Some(sign) if sign.at_work => self.note_work(node),

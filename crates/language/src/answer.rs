@@ -1,8 +1,8 @@
 //! The way in which every language answers: it says what it needs of the stored data, and makes parts of the answer of
 //! what it gets.
 
-use meridian_query::{Matcher, Row};
-use meridian_types::{Duration, Failure, TimeRange};
+use meridian_query::{Row, Selection};
+use meridian_types::{Failure, PolicyChange};
 
 use crate::catalogue::{Leaf, NamesLeaf};
 
@@ -26,38 +26,22 @@ pub enum Step {
     End,
 }
 
-/// A change that a statement asks for.
+/// All that one statement changes.
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// Creates a database, unless it exists.
-    CreateDatabase {
-        /// Name of the database.
-        name: String,
-        /// Time for which points are kept.
-        retention: Option<Duration>,
-    },
-    /// Drops a database, if it exists.
+    /// Creates a database, or changes its retention policies.
+    Policy(PolicyChange),
+    /// Drops a database with all its policies, if it exists.
     DropDatabase(String),
-    /// Sets the time for which a database keeps points. Creates it if it does not exist.
-    KeepFor {
-        /// Name of the database.
-        name: String,
-        /// Time for which points are kept.
-        retention: Option<Duration>,
-    },
-    /// Deletes rows of a measurement.
-    Delete {
-        /// Name of the database.
-        database: String,
+    /// Drops a measurement with its field types.
+    DropMeasurement {
+        /// Names of the stored databases.
+        databases: Vec<String>,
         /// Name of the measurement.
         measurement: String,
-        /// Conditions on tags; all must hold.
-        matchers: Vec<Matcher>,
-        /// Range of time.
-        range: TimeRange,
-        /// True if a tag that the measurement lacks is no error. It counts as empty then.
-        may_lack_tags: bool,
     },
+    /// Deletes rows. Each selection is checked, and comes with the name of its stored database.
+    Delete(Vec<(String, Selection)>),
 }
 
 /// A query that is being answered. Pure: reads no clock and waits for nothing.

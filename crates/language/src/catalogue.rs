@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_query::Plan;
-use meridian_types::{Duration, FieldType};
+use meridian_types::{Duration, FieldType, Policies};
 
 /// Fields of a measurement, with their types.
 pub type Fields = Arc<BTreeMap<String, FieldType>>;
@@ -25,9 +25,9 @@ pub trait Catalogue: std::fmt::Debug + Send + Sync {
     /// Returns all databases, by name.
     fn databases(&self) -> Vec<DatabaseEntry>;
 
-    /// True if there is a database of this name.
-    fn has_database(&self, name: &str) -> bool {
-        self.databases().iter().any(|entry| entry.name == name)
+    /// Returns the retention policies, by which the names in queries resolve to these databases.
+    fn policies(&self) -> Arc<Policies> {
+        Arc::new(Policies::of_names(self.databases().iter().map(|entry| entry.name.as_str())))
     }
 
     /// Returns the measurements of a database with their fields, by name. `None` if there is no such database.

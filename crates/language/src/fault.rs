@@ -29,6 +29,11 @@ impl Fault {
         Self { code: Code::OverLimit, ..Self::new(message) }
     }
 
+    /// An error of another crate.
+    pub(crate) fn with_code(code: Code, error: &dyn std::fmt::Display) -> Self {
+        Self { code, ..Self::new(error.to_string()) }
+    }
+
     /// Sets the place, unless the error has one.
     pub(crate) fn or_at(mut self, at: usize) -> Self {
         self.at.get_or_insert(at);

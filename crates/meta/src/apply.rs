@@ -64,6 +64,10 @@ impl Catalogue {
             Command::AlterDatabase { name, retention, future, now, floats } => {
                 self.alter_database(name, (*retention, *future), *now, floats)
             }
+            Command::ChangePolicy { change, now } => self.change_policy(change, *now),
+            Command::DropMeasurement { databases, measurement } => Ok(self.drop_measurement(databases, measurement)),
+            Command::ConfirmFence { version, shard } => Ok(self.confirm_fence(*version, *shard)),
+            Command::DropDatabase { name } if self.has_policies() => self.drop_with_policies(name),
             Command::DropDatabase { name } => self.drop_database(name),
             Command::ConfirmDropped { database, shard } => self.confirm_dropped(*database, *shard),
             Command::RegisterFields { database, fields } => self.register_fields(*database, fields),
@@ -209,6 +213,9 @@ impl Catalogue {
         if let Some((node, newest)) = nodes.iter().find(|(_, newest)| **newest < to) {
             return Err(Refused::TooOld { node: *node, newest: *newest, to });
         }
+        if !self.has_policies() && to >= ClusterVersion::V0_3 {
+            self.adopt_policies();
+        }
         self.versions = Versions { written: to, nodes };
         self.change([Section::Versions]);
         Ok(Reply::Raised(to))
@@ -256,6 +263,20 @@ impl Catalogue {
                 Err(Refused::DatabaseExists(name.to_owned()))
             };
         }
+        let database = self.insert_database(placement, name, (shard_by, retention, future))?;
+        if self.has_policies() {
+            self.list_as_default(name);
+        }
+        Ok(Reply::Database(database))
+    }
+
+    /// Adds a stored database whose name is free and whose settings are checked.
+    pub(crate) fn insert_database(
+        &mut self,
+        placement: &str,
+        name: &str,
+        (shard_by, retention, future): (Option<Vec<String>>, Duration, Duration),
+    ) -> Result<Database, Refused> {
         if !self.placements.contains_key(placement) {
             return Err(Refused::NoPlacement(placement.to_owned()));
         }
@@ -266,10 +287,10 @@ impl Catalogue {
         let before = self.databases.insert(id, database.clone());
         assert!(before.is_none() && !self.dropped.contains_key(&id), "{id} is given twice");
         self.change([Section::Databases]);
-        Ok(Reply::Database(database))
+        Ok(database)
     }
 
-    fn alter_database(
+    pub(crate) fn alter_database(
         &mut self,
         name: &str,
         (retention, future): (Option<Duration>, Option<Duration>),
@@ -301,17 +322,22 @@ impl Catalogue {
 
     fn drop_database(&mut self, name: &str) -> Result<Reply, Refused> {
         let id = self.database(name).ok_or_else(|| Refused::NoDatabase(name.to_owned()))?.id;
-        let dropped = self.databases.remove(&id).expect("it was just found");
+        self.remove_database(id);
+        Ok(Reply::Dropped(id))
+    }
+
+    pub(crate) fn remove_database(&mut self, id: DatabaseId) {
+        let Some(dropped) = self.databases.remove(&id) else { return };
+        self.remove_fences(id);
         if self.kept_from.remove(&id).is_some() {
             self.changed.insert(Section::KeptFrom);
         }
         let waiting = self.shards_of(&dropped.placement);
-        self.dropped.insert(id, Dropped { id, name: name.to_owned(), waiting });
+        self.dropped.insert(id, Dropped { id, name: dropped.name, waiting });
         let records = self.fields.forget(id);
         self.counters.fields = self.fields.log().len() as u64;
         self.changed.extend(records.into_iter().map(Section::Field));
         self.change([Section::Databases, Section::Dropped]);
-        Ok(Reply::Dropped(id))
     }
 
     fn confirm_dropped(&mut self, database: DatabaseId, shard: ShardId) -> Result<Reply, Refused> {
@@ -375,6 +401,7 @@ impl Catalogue {
         if let Some((measurement, field, _)) = fields.iter().find(|(m, f, _)| !name_is_valid(m) || !name_is_valid(f)) {
             return Err(Refused::FieldName { measurement: measurement.clone(), field: field.clone() });
         }
+        fields.iter().try_for_each(|(measurement, ..)| self.check_not_dropping(database, measurement))?;
         let (mut conflicts, mut over_limit) = (Vec::new(), Vec::new());
         let first = self.counters.next_field;
         for (measurement, field, field_type) in fields {
@@ -428,7 +455,7 @@ impl Catalogue {
 }
 
 /// Refuses negative durations: those decoded from bytes have not passed `Duration::from_nanos`.
-fn check_spans(retention: Option<Duration>, future: Option<Duration>) -> Result<(), Refused> {
+pub(crate) fn check_spans(retention: Option<Duration>, future: Option<Duration>) -> Result<(), Refused> {
     let spans = [("retention", retention), ("future", future)];
     match spans.into_iter().find_map(|(what, span)| Some((what, span.filter(|span| span.nanos() < 0)?))) {
         Some((what, span)) => Err(Refused::NegativeDuration { what: what.to_owned(), nanos: span.nanos() }),

@@ -10,10 +10,12 @@ use serde::{Deserialize, Serialize};
 use crate::command::{ClusterId, Location, NodeSpec};
 use crate::departures::Departure;
 use crate::drains::Drain;
+use crate::fences::Fences;
 use crate::fields::{FieldRecord, FieldTypes, Fields};
 use crate::moves::Moves;
 use crate::place::voters;
 use crate::placement::{DroppedShards, PLACEMENT_CATALOGUE, PlacementEpoch, Rules};
+use crate::policies::StoredPolicies;
 use crate::sections::Section;
 use crate::sites::Sites;
 
@@ -39,7 +41,7 @@ pub struct Placement {
     pub replication: u8,
 }
 
-/// A named set of series.
+/// A stored database: the series of one retention policy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Database {
     /// Id of the database, never reused.
@@ -157,6 +159,8 @@ pub struct Catalogue {
     /// Epochs of all placements but the default one.
     pub(crate) placement_epochs: BTreeMap<EpochId, PlacementEpoch>,
     pub(crate) dropped_shards: DroppedShards,
+    pub(crate) policies: StoredPolicies,
+    pub(crate) fences: Fences,
     /// Sections that the store does not have yet. Not part of the replicated state.
     pub(crate) changed: BTreeSet<Section>,
 }
@@ -190,6 +194,8 @@ impl Default for Catalogue {
             rules: BTreeMap::new(),
             placement_epochs: BTreeMap::new(),
             dropped_shards: DroppedShards::default(),
+            policies: StoredPolicies::default(),
+            fences: Fences::default(),
             changed: Section::FIXED.into(),
         }
     }
@@ -260,8 +266,13 @@ impl Catalogue {
         &self.databases
     }
 
-    /// Returns the live database of this name. Searches through all of them: routers keep their own map by name.
+    /// Returns the live database that a client means by a name, which may be that of a retention policy.
     pub fn database(&self, name: &str) -> Option<&Database> {
+        self.stored(if self.has_policies() { self.policies().find(name).ok()? } else { name })
+    }
+
+    /// Returns the live database of this name. Searches through all of them: routers keep their own map by name.
+    pub(crate) fn stored(&self, name: &str) -> Option<&Database> {
         self.databases.values().find(|d| d.name == name)
     }
 
@@ -296,8 +307,8 @@ impl Catalogue {
         self.fields.types(database)
     }
 
-    /// Returns the type of a field, once it is decided. While the database lives, it can only change from integer to
-    /// float.
+    /// Returns the type of a field, once it is decided. While its measurement lives, it can only change from integer
+    /// to float.
     pub fn field_type(&self, database: DatabaseId, measurement: &str, field: &str) -> Option<FieldType> {
         self.fields.types(database)?.get(measurement)?.get(field).copied()
     }
@@ -306,7 +317,7 @@ impl Catalogue {
     /// Numbers are the same on every replica.
     ///
     /// The log no longer has the records of dropped databases. A watcher that does not find a database's id in
-    /// [`Catalogue::databases`] forgets its fields, and never has to start over.
+    /// [`Catalogue::databases`] forgets its fields. It starts over only after a measurement was dropped.
     pub fn fields_since(&self, cursor: u64) -> (&[FieldRecord], u64) {
         (self.fields.since(cursor), self.counters.next_field)
     }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use meridian_types::{ClusterVersion, DatabaseId, Duration, FieldType, MoveId, NodeId, ReplicaId, ShardId, Timestamp};
+use meridian_types::{
+    ClusterVersion, DatabaseId, Duration, FieldType, MoveId, NodeId, PolicyChange, ReplicaId, ShardId, Timestamp,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, DecodeError};
@@ -74,7 +76,7 @@ pub enum Command {
         /// If the name exists, reply with that database, whatever its settings, instead of a refusal.
         if_absent: bool,
     },
-    /// Drops a database. Its name is free at once; its id is never used again.
+    /// Drops a database with its retention policies. Its name is free at once; its id is never used again.
     DropDatabase {
         /// Name of the database.
         name: String,
@@ -243,6 +245,27 @@ pub enum Command {
         /// Name of the placement.
         name: String,
     },
+    /// Creates, changes or drops a retention policy.
+    ChangePolicy {
+        /// The change.
+        change: PolicyChange,
+        /// As in `AlterDatabase`.
+        now: Timestamp,
+    },
+    /// Forgets the fields of a measurement, and has the shards drop its rows.
+    DropMeasurement {
+        /// Stored databases that may have it.
+        databases: Vec<DatabaseId>,
+        /// Name of the measurement.
+        measurement: String,
+    },
+    /// Confirms that a shard has applied a fence. Idempotent.
+    ConfirmFence {
+        /// Version of the catalogue that has set the fence.
+        version: u64,
+        /// The shard.
+        shard: ShardId,
+    },
 }
 
 impl Command {
@@ -271,7 +294,10 @@ impl Command {
             | Self::ApplyPlacement { .. }
             | Self::CreatePlacedDatabase { .. }
             | Self::PreferLeaders(_) => ClusterVersion::V0_2,
-            Self::DropPlacement { .. } => ClusterVersion::V0_3,
+            Self::DropPlacement { .. }
+            | Self::ChangePolicy { .. }
+            | Self::DropMeasurement { .. }
+            | Self::ConfirmFence { .. } => ClusterVersion::V0_3,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Types of all fields, and the log of these decisions, from which watchers learn them in order.
 //!
-//! A type is decided once per (database, measurement, field) and kept until the database is dropped. The only change
-//! allowed is from an integer field to a float field.
+//! A type is decided once per (database, measurement, field) and kept until the measurement is dropped. The only
+//! change allowed is from an integer field to a float field.
 
 use std::collections::BTreeMap;
 
@@ -100,6 +100,14 @@ impl Fields {
     pub(crate) fn forget(&mut self, database: DatabaseId) -> Vec<u64> {
         self.types.remove(&database);
         self.log.extract_if(.., |r| r.database == database).map(|r| r.seq).collect()
+    }
+
+    /// Removes a measurement, and returns the numbers of its records.
+    pub(crate) fn forget_measurement(&mut self, database: DatabaseId, measurement: &str) -> Vec<u64> {
+        if self.types.get_mut(&database).and_then(|types| types.remove(measurement)).is_none() {
+            return Vec::new();
+        }
+        self.log.extract_if(.., |r| r.database == database && r.measurement == measurement).map(|r| r.seq).collect()
     }
 
     /// Loads stored records, in the order of their numbers.

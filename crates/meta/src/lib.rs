@@ -10,11 +10,13 @@ mod codec; // version byte and postcard
 mod command; // commands in the log
 mod departures; // nodes that leave the cluster
 mod drains; // nodes that should lead nothing
+mod fences; // changes that shards must enforce
 mod fields; // types of fields, and their log
 mod moves; // moves of replicas to other nodes
 mod place; // nodes for the replicas of each shard
 mod placement; // rules for where replicas are
 mod plan; // moves that the cluster makes by itself
+mod policies; // retention policies
 mod reply; // replies and refusals
 mod ring; // shards for the slots of an epoch
 mod sections; // the stored form: whole, or by changes
@@ -25,6 +27,7 @@ pub use codec::DecodeError;
 pub use command::{ClusterId, Command, Location, NodeSpec};
 pub use departures::Departure;
 pub use drains::Drain;
+pub use fences::Fence;
 pub use fields::{FieldRecord, FieldTypes};
 pub use moves::{Move, MovePhase, MoveReason, MoveStep};
 pub use placement::{Apart, PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, Rules, Shortage, Voters};

@@ -1,7 +1,9 @@
 //! Replies of the catalogue to commands. A refusal is a reply like any other: it is the same on every replica.
 
 use meridian_types::limits::{FIELDS_MAX, FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, SHARDS_MAX, TAGS_MAX};
-use meridian_types::{ClusterVersion, Code, DATABASE_NAMES, DatabaseId, FieldType, MoveId, NodeId, ReplicaId, ShardId};
+use meridian_types::{
+    ClusterVersion, Code, DATABASE_NAMES, DatabaseId, FieldType, MoveId, NodeId, PolicyError, ReplicaId, ShardId,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::catalogue::Database;
@@ -48,6 +50,8 @@ pub enum Reply {
     Leaving,
     /// The placement has these rules, now or before.
     Placed,
+    /// The change is made. The shards of these databases may still have to confirm it.
+    Pending(Vec<DatabaseId>),
 }
 
 impl Reply {
@@ -312,6 +316,12 @@ pub enum Refused {
     /// Rules of a placement that the nodes do not fulfil, or would not if some left.
     #[error("{0}")]
     Unfulfilled(Shortage),
+    /// A retention policy that is missing, or a change that contradicts one.
+    #[error("{0}")]
+    Policy(PolicyError),
+    /// A measurement that some shard has yet to drop.
+    #[error("measurement {0:?} is being dropped, and takes rows again once every shard has confirmed that")]
+    Dropping(String),
 }
 
 impl Refused {
@@ -320,6 +330,8 @@ impl Refused {
         match self {
             Self::NotInitialised | Self::NotFormed { .. } | Self::Unformed(_) | Self::Moves { .. } => Code::NotReady,
             Self::AlreadyInitialised(_) => Code::ClusterExists,
+            Self::Policy(error) => error.code(),
+            Self::Dropping(_) => Code::NotReady,
             Self::Removed(_) => Code::Removed,
             Self::RegionChanged { .. } => Code::WrongCluster,
             Self::AnotherDirectory { .. } => Code::LostDisk,

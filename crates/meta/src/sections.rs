@@ -37,6 +37,8 @@ pub(crate) enum Section {
     Rules,
     PlacementEpochs,
     DroppedShards,
+    Policies,
+    Fences,
     Field(u64),
 }
 
@@ -54,7 +56,7 @@ impl Section {
     ];
 
     /// Sections that are missing while they are empty. The first version does not know them.
-    const LATER: [Self; 10] = [
+    const LATER: [Self; 12] = [
         Self::KeptFrom,
         Self::Versions,
         Self::Locations,
@@ -65,6 +67,8 @@ impl Section {
         Self::Rules,
         Self::PlacementEpochs,
         Self::DroppedShards,
+        Self::Policies,
+        Self::Fences,
     ];
 
     /// Returns the key of the section. Stored: never rename.
@@ -88,6 +92,8 @@ impl Section {
             Self::Rules => b"rules".to_vec(),
             Self::PlacementEpochs => b"placement-epochs".to_vec(),
             Self::DroppedShards => b"dropped-shards".to_vec(),
+            Self::Policies => b"policies".to_vec(),
+            Self::Fences => b"fences".to_vec(),
             Self::Field(seq) => format!("field/{seq:016x}").into_bytes(),
         }
     }
@@ -146,6 +152,8 @@ impl Catalogue {
             rules: take_later(&mut rest, Section::Rules)?,
             placement_epochs: take_later(&mut rest, Section::PlacementEpochs)?,
             dropped_shards: take_later(&mut rest, Section::DroppedShards)?,
+            policies: take_later(&mut rest, Section::Policies)?,
+            fences: take_later(&mut rest, Section::Fences)?,
             changed: BTreeSet::new(),
         };
         let mut records = Vec::new();
@@ -192,6 +200,10 @@ impl Catalogue {
             Section::PlacementEpochs => codec::encode(&self.placement_epochs),
             Section::DroppedShards if self.dropped_shards().is_empty() => return None,
             Section::DroppedShards => codec::encode(&self.dropped_shards),
+            Section::Policies if self.policies == Default::default() => return None,
+            Section::Policies => codec::encode(&self.policies),
+            Section::Fences if self.fences == Default::default() => return None,
+            Section::Fences => codec::encode(&self.fences),
             Section::Field(seq) => codec::encode(self.fields.get(seq)?),
         })
     }
@@ -230,7 +242,7 @@ impl Catalogue {
         ensure(self.drains.values().all(|d| d.begun <= self.counters.version), "a drain begins later")?;
         self.check_replicas()?;
         let wrong = self.wrong_move().or_else(|| self.wrong_departure()).or_else(|| self.wrong_placement());
-        wrong.map_or(Ok(()), |wrong| Err(DecodeError::Inconsistent(wrong)))?;
+        wrong.or_else(|| self.wrong_policy()).map_or(Ok(()), |wrong| Err(DecodeError::Inconsistent(wrong)))?;
         ensure(self.epochs.values().all(|e| e.range.start() < e.range.end()), "an epoch is empty")?;
         ensure(self.epochs.values().all(|e| e.table.shards().iter().all(known)), "a slot's owner is unknown")?;
         let log = self.fields.log();

@@ -92,6 +92,18 @@ impl Matcher {
         is_plain.then(|| Self::new(tag, MatchOp::Re, texts.join("|")).ok())?
     }
 
+    /// Makes the condition that a tag equals one of these texts, whatever their characters. For selections only: plans
+    /// have no encoding for it.
+    pub fn among(tag: &str, texts: &[&str]) -> Result<Self, PlanError> {
+        let mut texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
+        texts.sort_unstable();
+        texts.dedup();
+        match &texts[..] {
+            [text] => Self::new(tag, MatchOp::Eq, text),
+            _ => Ok(Self { test: Test::OneOf(texts), ..Self::new(tag, MatchOp::Eq, "")? }),
+        }
+    }
+
     /// Returns the same condition on another tag.
     #[must_use]
     pub fn renamed(&self, tag: &str) -> Self {
@@ -146,7 +158,7 @@ impl Matcher {
 
 impl PartialEq for Matcher {
     fn eq(&self, other: &Self) -> bool {
-        (&self.tag, self.op, &self.value) == (&other.tag, other.op, &other.value)
+        (&self.tag, self.op, &self.value, self.texts()) == (&other.tag, other.op, &other.value, other.texts())
     }
 }
 

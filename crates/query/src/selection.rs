@@ -9,14 +9,17 @@
 //! version:u8 has_measurement:u8 measurement:str? start:i64 end:i64 matchers:[tag:str op:u8 value:str]
 //! ```
 //! Little-endian; `str` is `len:u32` and UTF-8, `[…]` is `count:u32` and the items; flags are 0 or 1.
+//! From cluster version 0.3 on, a matcher may have a list: `tag:str 5:u8 values:[str]`.
 
 use meridian_types::{Code, TimeRange, limits, name_is_valid};
 
-use crate::plan_bytes::{put_matchers, put_range, read_matcher, read_range};
-use crate::wire::{DecodeError, Reader, put_bytes};
+use crate::plan_bytes::{put_range, read_range};
+use crate::wire::{DecodeError, Reader, put_bytes, put_len};
 use crate::{MATCHERS_MAX, MatchOp, Matcher};
 
 const VERSION: u8 = 1;
+/// Stored in place of the comparison of a matcher with a list of values.
+const AMONG: u8 = 5;
 
 /// Limit on the bytes of an encoded selection. Shards keep it as long as older points may be on disk.
 pub const SELECTION_BYTES_MAX: usize = 256 << 10;
@@ -34,7 +37,7 @@ const _: () = assert!(SELECTION_BYTES_MAX <= limits::PROPOSAL_BYTES_MAX, "a sele
 pub struct Selection {
     /// Name of the measurement, or `None` for the whole database.
     pub measurement: Option<String>,
-    /// Conditions on tags, `=` and `!=` only; all must hold. An empty list covers all series.
+    /// Conditions on tags, `=`, `!=` and [`Matcher::among`] only; all must hold. An empty list covers all series.
     pub matchers: Vec<Matcher>,
     /// Half-open range of data time.
     pub range: TimeRange,
@@ -62,6 +65,31 @@ impl Selection {
         self.is_of(measurement) && self.matchers.iter().all(|matcher| matcher.matches_value(value_of(matcher.tag())))
     }
 
+    /// True if a matcher has a list of values, which releases before 0.3 cannot read.
+    pub fn has_lists(&self) -> bool {
+        self.matchers.iter().any(|matcher| values(matcher).len() != 1)
+    }
+
+    /// Returns selections without lists that cover the same rows, or `None` if there would be more than `count_max`.
+    pub fn without_lists(&self, count_max: usize) -> Option<Vec<Self>> {
+        let mut all = vec![Vec::new()];
+        for matcher in &self.matchers {
+            if all.len() * values(matcher).len() > count_max {
+                return None;
+            }
+            let singles = values(matcher).iter().flat_map(|value| Matcher::new(matcher.tag(), matcher.op(), value));
+            all = singles
+                .flat_map(|single| all.iter().map(move |before| [&before[..], std::slice::from_ref(&single)].concat()))
+                .collect();
+        }
+        let Self { measurement, range, .. } = self;
+        Some(
+            all.into_iter()
+                .map(|matchers| Self { measurement: measurement.clone(), matchers, range: *range })
+                .collect(),
+        )
+    }
+
     /// Encodes the selection for [`Selection::decode`]. Equal selections have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![VERSION, self.measurement.is_some().into()];
@@ -69,7 +97,8 @@ impl Selection {
             put_bytes(&mut out, measurement.as_bytes());
         }
         put_range(&mut out, self.range);
-        put_matchers(&mut out, &self.matchers);
+        put_len(&mut out, self.matchers.len());
+        self.matchers.iter().for_each(|matcher| put_matcher(&mut out, matcher));
         out
     }
 
@@ -79,16 +108,44 @@ impl Selection {
         let has_measurement = reader.flag("the measurement")?;
         let measurement = if has_measurement { Some(reader.str("the measurement")?.to_owned()) } else { None };
         let range = read_range(reader)?;
-        let matchers = reader.list("the matchers", MATCHERS_MAX, |reader| {
-            let (tag, op, value) = read_matcher(reader)?;
-            // Checked before the matcher is made, which would compile a pattern.
-            let plain = reader.check(is_plain(op).then_some(op), "a matcher's comparison")?;
-            reader.check(Matcher::new(tag, plain, value).ok(), "a matcher")
-        })?;
+        let matchers = reader.list("the matchers", MATCHERS_MAX, read_matcher)?;
         reader.end("the selection")?;
         let built = Self::builder(range).measurement(measurement).matchers(matchers).build();
         reader.check(built.ok(), "the selection")
     }
+}
+
+fn values(matcher: &Matcher) -> &[String] {
+    matcher.texts().unwrap_or_default()
+}
+
+fn put_matcher(out: &mut Vec<u8>, matcher: &Matcher) {
+    put_bytes(out, matcher.tag().as_bytes());
+    match values(matcher) {
+        [_] => out.push(matcher.op() as u8),
+        list => {
+            out.push(AMONG);
+            put_len(out, list.len());
+        }
+    }
+    values(matcher).iter().for_each(|value| put_bytes(out, value.as_bytes()));
+}
+
+fn read_matcher(reader: &mut Reader<'_>) -> Result<Matcher, DecodeError> {
+    let tag = reader.str("a matcher's tag")?;
+    let matcher = match reader.u8("a matcher's comparison")? {
+        AMONG => {
+            let list = reader.list("a matcher's values", SELECTION_BYTES_MAX, |reader| reader.str("a value"))?;
+            let is_canonical = list.len() != 1 && list.is_sorted_by(|a, b| a < b);
+            Matcher::among(tag, &list).ok().filter(|_| is_canonical)
+        }
+        number => {
+            // Checked before the matcher is made, which would compile a pattern.
+            let op = reader.check(MatchOp::from_stored(number).filter(|op| is_plain(*op)), "a matcher's comparison")?;
+            Matcher::new(tag, op, reader.str("a matcher's value")?).ok()
+        }
+    };
+    reader.check(matcher, "a matcher")
 }
 
 /// A selection under construction. See [`Selection`] for the meaning of its parts.
@@ -121,7 +178,7 @@ impl SelectionBuilder {
         }
         for matcher in &selection.matchers {
             Selection::check_op(matcher.tag(), matcher.op())?;
-            let bytes = matcher.value().len();
+            let bytes = values(matcher).iter().map(String::len).max().unwrap_or(0);
             if bytes > limits::TAG_VALUE_BYTES_MAX {
                 return Err(SelectionError::ValueTooLong { tag: matcher.tag().to_owned(), bytes });
             }
@@ -153,8 +210,7 @@ pub enum SelectionError {
     },
     /// A comparison with a pattern.
     #[error(
-        "the condition on tag {tag:?} has {op}, and a delete takes = and != only: ask with a query which values match, \
-         and delete those"
+        "the condition on tag {tag:?} has {op}, and a delete takes = and != only: DELETE in InfluxQL takes patterns"
     )]
     Pattern {
         /// The tag.

@@ -116,6 +116,8 @@ codes! {
     /// The node was removed from its cluster.
     Removed = 28, NotAllowed, "Its directory is of no use any more. To add this machine again, start a node in an \
         empty directory.";
+    /// The router's copy of the catalogue is older than a change of the database.
+    StaleCatalogue = 29, Retry, "Retry; routers do so by themselves.";
 }
 
 impl Code {

@@ -10,6 +10,7 @@ pub mod limits;
 mod map;
 mod mutant;
 mod placement;
+mod policies;
 mod request;
 mod series;
 mod time;
@@ -24,6 +25,10 @@ pub use ids::{
 pub use map::{Map, MapHasher, Set};
 pub use mutant::Mutant;
 pub use placement::{Epoch, SLOTS, SlotTable, SlotTableError, slot_of};
+pub use policies::{
+    DatabasePolicies, POLICY_AUTOGEN, Policies, Policy, PolicyAction, PolicyChange, PolicyError, PolicyStep,
+    split_policy,
+};
 pub use request::{RequestId, SessionId, Stamp, Witness};
 pub use series::{
     DATABASE_NAMES, EncodedTag, KeyError, SeriesKey, database_name_is_valid, name_is_valid, policy_database,

@@ -1,6 +1,6 @@
 //! Administration: changes of the catalogue, and the status of this node.
 
-use meridian_env::{Class, Instant, deadline};
+use meridian_env::{Class, Instant};
 use meridian_meta::{Catalogue, Command, PLACEMENT_DEFAULT, Refused, Reply};
 use meridian_proto::v1;
 use meridian_proto::v1::admin_server::Admin;
@@ -12,7 +12,7 @@ use meridian_types::{
 use tonic::{Request, Response, Status};
 
 use super::proposal::{FailureWithLeader, check_log_space, check_log_writes, check_not_stalled};
-use super::{NodeService, convert, deadline_in, departures, internal, moves, not_leader, placements, status};
+use super::{NodeService, convert, deadline_in, departures, internal, moves, not_leader, placements, policies, status};
 use crate::meta::KIND_COMMAND;
 use crate::node::Node;
 use crate::shard::{self, KIND_CHECKSUM};
@@ -215,16 +215,39 @@ impl Admin for NodeService {
         &self,
         request: Request<v1::DropDatabaseRequest>,
     ) -> Result<Response<v1::DropDatabaseReply>, Status> {
-        let node = self.node()?;
         let command = Command::DropDatabase { name: request.into_inner().name };
-        let at = deadline_in(&node.env, 0);
-        match node.command(&command, at).await.map_err(status)? {
-            Reply::Dropped(database) => {
-                node.wait_dropped(database, at).await.map_err(|failure| status((failure, None)))?;
-                Ok(Response::new(v1::DropDatabaseReply { version: node.version() }))
-            }
-            other => Err(internal(format!("dropping a database was answered with {other:?}"))),
-        }
+        let version = policies::complete(&self.node()?, &command).await.map_err(status)?;
+        Ok(Response::new(v1::DropDatabaseReply { version }))
+    }
+
+    async fn change_policy(
+        &self,
+        request: Request<v1::ChangePolicyRequest>,
+    ) -> Result<Response<v1::ChangePolicyReply>, Status> {
+        let version = policies::change(&self.node()?, request.into_inner()).await.map_err(status)?;
+        Ok(Response::new(v1::ChangePolicyReply { version }))
+    }
+
+    async fn drop_measurement(
+        &self,
+        request: Request<v1::DropMeasurementRequest>,
+    ) -> Result<Response<v1::DropMeasurementReply>, Status> {
+        let v1::DropMeasurementRequest { databases, measurement } = request.into_inner();
+        let command =
+            Command::DropMeasurement { databases: databases.into_iter().map(DatabaseId).collect(), measurement };
+        let version = policies::complete(&self.node()?, &command).await.map_err(status)?;
+        Ok(Response::new(v1::DropMeasurementReply { version }))
+    }
+
+    async fn confirm_fence(
+        &self,
+        request: Request<v1::ConfirmFenceRequest>,
+    ) -> Result<Response<v1::ConfirmFenceReply>, Status> {
+        let node = self.node()?;
+        let v1::ConfirmFenceRequest { version, shard } = request.into_inner();
+        let command = Command::ConfirmFence { version, shard: ShardId(shard) };
+        node.command(&command, deadline_in(&node.env, 0)).await.map_err(status)?;
+        Ok(Response::new(v1::ConfirmFenceReply {}))
     }
 
     async fn list_databases(
@@ -233,8 +256,8 @@ impl Admin for NodeService {
     ) -> Result<Response<v1::ListDatabasesReply>, Status> {
         let node = self.node()?;
         node.read_meta(deadline_in(&node.env, 0)).await.map_err(status)?;
-        let databases = convert::databases(&node.catalogue()).databases;
-        Ok(Response::new(v1::ListDatabasesReply { databases }))
+        let v1::DatabaseList { databases, policies } = convert::databases(&node.catalogue());
+        Ok(Response::new(v1::ListDatabasesReply { databases, policies }))
     }
 
     async fn register_fields(
@@ -409,17 +432,6 @@ impl Admin for NodeService {
 }
 
 impl Node {
-    /// Returns once every shard has removed a dropped database. From then on, the shards themselves refuse a router
-    /// that does not know of the drop.
-    async fn wait_dropped(&self, database: DatabaseId, at: Instant) -> Result<(), Failure> {
-        let mut catalogues = self.watch_catalogue();
-        let gone = catalogues.wait_for(|catalogue| !catalogue.dropped().contains_key(&database));
-        match deadline(&*self.env.clock, at, gone).await {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(Failure::new(Code::Unknown, "the database is dropped, but not every shard has confirmed it yet")),
-        }
-    }
-
     /// Returns once this node's catalogue contains every change that was acknowledged before the call.
     pub(super) async fn read_meta(&self, at: Instant) -> Result<(), FailureWithLeader> {
         self.meta.read_index(at).await.map(drop).map_err(|error| match error {

@@ -40,8 +40,8 @@ pub(super) struct Waiting {
 #[derive(Clone, Default)]
 pub(crate) struct Batcher(Arc<Mutex<Option<Lists>>>);
 
-/// Waiting writes of each replica.
-type Lists = BTreeMap<(ShardId, ReplicaId), (Group<Shard>, Vec<Waiting>)>;
+/// Waiting writes by replica and map version, which the writes of an entry share.
+type Lists = BTreeMap<(ShardId, ReplicaId, u64), (Group<Shard>, Vec<Waiting>)>;
 
 impl Node {
     /// Proposes an entry, alone or together with others. It stays in the log's queue even if the caller stops waiting.
@@ -58,7 +58,9 @@ impl Node {
             tokio::spawn(propose_in_turn(self.clone()));
         }
         let lists = lists.get_or_insert_default();
-        let (_, list) = lists.entry((shard, group.spec().replica)).or_insert_with(|| (group.clone(), Vec::new()));
+        let (_, list) = lists
+            .entry((shard, group.spec().replica, entry.header.map_version))
+            .or_insert_with(|| (group.clone(), Vec::new()));
         list.push(entry);
         if list.iter().map(|entry| entry.payload.len()).sum::<usize>() >= BATCH_BYTES_MAX {
             tokio::spawn(propose(self.clone(), group.clone(), std::mem::take(list)));

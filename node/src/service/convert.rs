@@ -1,7 +1,7 @@
 //! Conversion of the catalogue into wire messages.
 
 use meridian_meta::{Catalogue, Database, FieldRecord};
-use meridian_proto::v1;
+use meridian_proto::{policies_to_wire, v1};
 
 use super::{departures, placements};
 
@@ -38,7 +38,10 @@ pub(super) fn databases(catalogue: &Catalogue) -> v1::DatabaseList {
         kept_from: catalogue.kept_from(one.id).map(meridian_types::Timestamp::nanos),
         ..database(one)
     };
-    v1::DatabaseList { databases: catalogue.databases().values().map(known).collect() }
+    v1::DatabaseList {
+        databases: catalogue.databases().values().map(known).collect(),
+        policies: policies_to_wire(catalogue.policies()),
+    }
 }
 
 pub(super) fn shards(catalogue: &Catalogue) -> v1::ShardList {

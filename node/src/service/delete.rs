@@ -3,7 +3,7 @@
 
 use meridian_proto::v1;
 use meridian_query::{SELECTION_BYTES_MAX, Selection};
-use meridian_types::{Code, Failure};
+use meridian_types::{ClusterVersion, Code, Failure};
 
 use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
 use crate::node::Node;
@@ -24,20 +24,25 @@ pub(super) async fn serve(node: &Node, request: v1::ShardDelete) -> Result<v1::S
         cluster_version: request.cluster_version,
     };
     let proposal = prepare_proposal(node, KIND_DELETE, entry).await?;
-    check(&request.selection).map_err(|failure| (failure, None))?;
+    check(&request.selection, ClusterVersion::from_number(request.cluster_version))
+        .map_err(|failure| (failure, None))?;
     match proposal.propose(request.selection).await? {
         Reply::Deleted { witness } => Ok(v1::ShardDeleteReply { witness: Some(witness.into()) }),
         _ => Err(unexpected_reply("a delete")),
     }
 }
 
-/// Checks that `apply` can read the selection.
-fn check(bytes: &[u8]) -> Result<(), Failure> {
+/// Checks that `apply` can read the selection. It is proposed only once the shard has the router's cluster version.
+fn check(bytes: &[u8], version: ClusterVersion) -> Result<(), Failure> {
     if bytes.len() > SELECTION_BYTES_MAX {
         let message = format!("the selection has {} bytes, over the limit of {SELECTION_BYTES_MAX}", bytes.len());
         return Err(Failure::new(Code::OverLimit, message));
     }
-    Selection::decode(bytes).map(drop).map_err(|error| Failure::new(error.code(), error.to_string()))
+    let selection = Selection::decode(bytes).map_err(|error| Failure::new(error.code(), error.to_string()))?;
+    if selection.has_lists() && version < ClusterVersion::V0_3 {
+        return Err(Failure::new(Code::WrongVersion, format!("the formats of {version} have no lists of tag values")));
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -51,8 +56,10 @@ mod tests {
     fn only_what_apply_can_read_enters_a_log() {
         let matcher = Matcher::new("host", MatchOp::Eq, "a").expect("valid");
         let selection = Selection::builder(TimeRange::ALL).matchers([matcher]).build().expect("valid");
-        assert_eq!(check(&selection.encode()), Ok(()));
-        let code = |bytes: &[u8]| check(bytes).map_err(|failure| failure.code);
+        assert_eq!(check(&selection.encode(), ClusterVersion::V0_2), Ok(()));
+        let code = |bytes: &[u8]| check(bytes, ClusterVersion::V0_2).map_err(|failure| failure.code);
+        let list = Selection::builder(TimeRange::ALL).matchers(Matcher::among("host", &["a", "b"])).build();
+        assert_eq!(code(&list.expect("valid").encode()), Err(Code::WrongVersion));
         assert_eq!(code(b"poison"), Err(Code::WrongVersion));
         assert_eq!(code(&selection.encode()[..9]), Err(Code::Internal));
         assert_eq!(code(&vec![1; SELECTION_BYTES_MAX + 1]), Err(Code::OverLimit));

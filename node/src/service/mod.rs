@@ -12,6 +12,7 @@ mod moves;
 mod names;
 mod node_service;
 mod placements;
+mod policies;
 mod proposal;
 mod propose;
 mod raise;

@@ -20,7 +20,7 @@ use tracing::Instrument;
 
 use super::proposal::FailureWithLeader;
 use super::scan_plan::{ScanAnswer, ScanPlan};
-use super::scan_shard::ShardReader;
+use super::scan_shard::{ScannedDatabase, ShardReader};
 use super::{not_leader, status};
 use crate::node::Node;
 use crate::shard::Shard;
@@ -94,7 +94,7 @@ async fn answer(
     let plain = |failure: Failure| (failure, None);
     let groups = groups_of(&node, &request.shards).map_err(plain)?;
     let plan = ScanPlan::decode(&*node.env.work, &request.plan).await.map_err(plain)?;
-    let database = DatabaseId(request.database);
+    let database = ScannedDatabase { id: DatabaseId(request.database), map_version: request.map_version };
     let until = node.env.clock.now() + Duration::from_millis(request.deadline_ms.into());
     let (_, unconfirmed) = Group::prepare_read(&groups, until).await.map_err(refused)?;
     let held = |other: &v1::ShardRef| node.shard(other.shard, other.incarnation).ok()?.held_vote();

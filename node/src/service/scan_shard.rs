@@ -27,10 +27,17 @@ const INLINE_LOOKUPS_MAX: usize = 256;
 /// Most values that one scan reads inline, over all its shards.
 const INLINE_VALUES_MAX: u64 = 1 << 15;
 
+/// The database of a scan, with the version of the catalogue that the caller has.
+#[derive(Clone, Copy)]
+pub(super) struct ScannedDatabase {
+    pub(super) id: DatabaseId,
+    pub(super) map_version: u64,
+}
+
 /// Reads the shards of one scan.
 pub(super) struct ShardReader<'a> {
     node: &'a Node,
-    database: DatabaseId,
+    database: ScannedDatabase,
     plan: &'a ScanPlan,
     deadline: Instant,
     /// Number of values that may still be read inline.
@@ -38,7 +45,7 @@ pub(super) struct ShardReader<'a> {
 }
 
 impl<'a> ShardReader<'a> {
-    pub(super) fn new(node: &'a Node, database: DatabaseId, plan: &'a ScanPlan, deadline: Instant) -> Self {
+    pub(super) fn new(node: &'a Node, database: ScannedDatabase, plan: &'a ScanPlan, deadline: Instant) -> Self {
         Self { node, database, plan, deadline, inline_values: AtomicU64::new(INLINE_VALUES_MAX) }
     }
 
@@ -65,7 +72,7 @@ impl<'a> ShardReader<'a> {
         let (database, source) = (self.database, self.plan.sources().first().map(Arc::clone));
         let list = move |machine: &Shard| {
             check_database(machine, database)?;
-            let tags = machine.engine().tags(database, source.as_ref().map(|plan| &*plan.measurement));
+            let tags = machine.engine().tags(database.id, source.as_ref().map(|plan| &*plan.measurement));
             let tags: Vec<_> = tags.names().take(INLINE_LOOKUPS_MAX).map(str::to_owned).collect();
             Ok((machine.witness(), (tags.len() < INLINE_LOOKUPS_MAX).then_some(tags)))
         };
@@ -188,30 +195,30 @@ impl ShardScan {
 /// look up.
 fn try_views(
     group: &Group<Shard>,
-    database: DatabaseId,
+    database: ScannedDatabase,
     plan: &ScanPlan,
 ) -> Option<Result<(Witness, Vec<View>), Failure>> {
     let machine = group.machine().try_read()?;
     let sources = plan.sources();
     let is_quick =
-        |source: &Arc<Plan>| machine.engine().is_view_at_most(INLINE_LOOKUPS_MAX / sources.len(), database, source);
+        |source: &Arc<Plan>| machine.engine().is_view_at_most(INLINE_LOOKUPS_MAX / sources.len(), database.id, source);
     sources.iter().all(is_quick).then(|| open_views(&machine, database, plan))
 }
 
 /// Opens a view for each source of the plan, all of one moment.
-fn open_views(machine: &Shard, database: DatabaseId, plan: &ScanPlan) -> Result<(Witness, Vec<View>), Failure> {
+fn open_views(machine: &Shard, database: ScannedDatabase, plan: &ScanPlan) -> Result<(Witness, Vec<View>), Failure> {
     check_database(machine, database)?;
-    let view = |source: &Arc<Plan>| match machine.engine().outdated(database, source) {
+    let view = |source: &Arc<Plan>| match machine.engine().outdated(database.id, source) {
         Some(field) => Err(Failure::new(Code::TypeConflict, format!("field {field:?} has become one of floats"))),
-        None => Ok(machine.engine().view(database, source)),
+        None => Ok(machine.engine().view(database.id, source)),
     };
     Ok((machine.witness(), plan.sources().iter().map(view).collect::<Result<_, _>>()?))
 }
 
-fn check_database(machine: &Shard, database: DatabaseId) -> Result<(), Failure> {
-    match machine.engine().is_dropped(database) {
+fn check_database(machine: &Shard, database: ScannedDatabase) -> Result<(), Failure> {
+    match machine.engine().is_dropped(database.id) {
         true => Err(Failure::new(Code::NoDatabase, "the database was dropped")),
-        false => Ok(()),
+        false => machine.check_fence(database.id, database.map_version),
     }
 }
 

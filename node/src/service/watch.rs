@@ -36,6 +36,7 @@ pub struct Updates {
     /// The epochs. Each is large, and never changes.
     epochs: Vec<EpochId>,
     fields: u64,
+    measurements_dropped: u64,
 }
 
 impl Updates {
@@ -47,6 +48,11 @@ impl Updates {
     /// Returns the next update. It has version 0 while fields are left over, so that a watcher does not take a part of
     /// the catalogue for the whole.
     pub fn next(&mut self, catalogue: &Catalogue) -> v1::CatalogueUpdate {
+        let replace = !self.begun || self.measurements_dropped != catalogue.measurements_dropped();
+        if replace {
+            self.fields = 0;
+            self.measurements_dropped = catalogue.measurements_dropped();
+        }
         let (records, _) = catalogue.fields_since(self.fields);
         let mut bytes = 0;
         let fits = |record: &&FieldRecord| {
@@ -59,8 +65,7 @@ impl Updates {
         if let Some(last) = records[..taken].last() {
             self.fields = last.seq + 1;
         }
-        let fields =
-            v1::FieldList { replace: !self.begun, fields: records[..taken].iter().map(convert::field).collect() };
+        let fields = v1::FieldList { replace, fields: records[..taken].iter().map(convert::field).collect() };
         self.begun = true;
         let is_told = |placement: &str| placement.is_empty() || self.knows_placements;
         let mut databases = convert::databases(catalogue);

@@ -48,3 +48,16 @@ pub(super) fn partition_of_old(catalogue: &Catalogue, database: DatabaseId) -> i
         some => some.unwrap_or(0) / 8,
     }
 }
+
+/// True if the files of `found` belong to an earlier replica than `owner`. While the catalogue is being rebuilt from
+/// its log, it may name an earlier replica than that of the files. These must stay.
+pub(super) fn is_replaced(found: &str, owner: &str) -> bool {
+    let parts = |text: &str| -> Option<(String, u64)> {
+        let (life, replica) = text.rsplit_once("/r")?;
+        Some((life.to_owned(), replica.parse().ok()?))
+    };
+    match (parts(found), parts(owner)) {
+        (Some((life, found)), Some((wanted, replica))) if life == wanted => found < replica,
+        _ => true,
+    }
+}

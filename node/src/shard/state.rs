@@ -1,4 +1,4 @@
-//! State that a shard keeps beside the engine's, as bytes in the manifest: the stamp and the request table. Layout:
+//! State that a shard keeps beside the engine's, as bytes in the manifest: stamp, request table and fences. Layout:
 //! docs/formats/manifest.md. The order of variants and fields is stored: only append, never reorder.
 
 use meridian_types::{
@@ -6,6 +6,7 @@ use meridian_types::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::shard::fences::ShardFences;
 use crate::shard::requests::{Outcome, RequestTable, SessionParts};
 use crate::shard::{REQUEST_TABLE_LIMITS, Reply};
 
@@ -13,6 +14,8 @@ use crate::shard::{REQUEST_TABLE_LIMITS, Reply};
 const PLAIN: u8 = 1;
 /// Second layout: the cluster version comes before the state.
 const VERSION: u8 = 2;
+/// Third layout: the fences follow. Written once there is one.
+const FENCED: u8 = 3;
 
 #[derive(Serialize, Deserialize)]
 struct State {
@@ -51,14 +54,19 @@ struct StoredWitness {
 /// Error for bytes that are no state of a version known here.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum StateError {
-    #[error("the shard's state has format version {0}, this binary reads versions {PLAIN} to {VERSION}")]
+    #[error("the shard's state has format version {0}, this binary reads versions {PLAIN} to {FENCED}")]
     Version(u8),
     #[error("the shard's state cannot be read")]
     Malformed,
 }
 
 /// Encodes the state for [`decode`].
-pub(crate) fn encode(version: ClusterVersion, stamp: Stamp, requests: &RequestTable<Reply>) -> Vec<u8> {
+pub(crate) fn encode(
+    version: ClusterVersion,
+    stamp: Stamp,
+    requests: &RequestTable<Reply>,
+    fences: &ShardFences,
+) -> Vec<u8> {
     let (floor, sessions) = requests.parts();
     let session = |parts: SessionParts<Reply>| Session {
         id: parts.id,
@@ -70,16 +78,22 @@ pub(crate) fn encode(version: ClusterVersion, stamp: Stamp, requests: &RequestTa
     let state = State { stamp, floor, sessions };
     let encoded = match version {
         ClusterVersion::V0_1 => postcard::to_extend(&state, vec![PLAIN]),
-        _ => postcard::to_extend(&(version, state), vec![VERSION]),
+        _ if fences.is_empty() => postcard::to_extend(&(version, state), vec![VERSION]),
+        _ => postcard::to_extend(&(version, state, fences), vec![FENCED]),
     };
     encoded.expect("numbers and texts are encoded into memory")
 }
 
-/// Decodes the cluster version, the stamp and the request table.
-pub(crate) fn decode(bytes: &[u8]) -> Result<(ClusterVersion, Stamp, RequestTable<Reply>), StateError> {
-    let (version, state): (_, State) = match bytes.split_first() {
-        Some((&PLAIN, body)) => postcard::from_bytes(body).map(|state| (ClusterVersion::V0_1, state)),
-        Some((&VERSION, body)) => postcard::from_bytes(body),
+/// Decodes the cluster version, the stamp, the request table and the fences.
+pub(crate) fn decode(bytes: &[u8]) -> Result<(ClusterVersion, Stamp, RequestTable<Reply>, ShardFences), StateError> {
+    let (version, state, fences): (_, State, _) = match bytes.split_first() {
+        Some((&PLAIN, body)) => {
+            postcard::from_bytes(body).map(|state| (ClusterVersion::V0_1, state, ShardFences::new()))
+        }
+        Some((&VERSION, body)) => {
+            postcard::from_bytes(body).map(|(version, state)| (version, state, ShardFences::new()))
+        }
+        Some((&FENCED, body)) => postcard::from_bytes(body),
         Some((&other, _)) => return Err(StateError::Version(other)),
         None => return Err(StateError::Malformed),
     }
@@ -91,7 +105,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(ClusterVersion, Stamp, RequestTabl
     }
     let sessions: Option<Vec<_>> = state.sessions.into_iter().map(session).collect();
     let sessions = sessions.ok_or(StateError::Malformed)?;
-    Ok((version, state.stamp, RequestTable::restore(REQUEST_TABLE_LIMITS, state.floor, sessions)))
+    Ok((version, state.stamp, RequestTable::restore(REQUEST_TABLE_LIMITS, state.floor, sessions), fences))
 }
 
 fn session(stored: Session) -> Option<SessionParts<Reply>> {
@@ -158,16 +172,16 @@ mod tests {
     fn what_is_stored_comes_back_and_answers_alike() {
         let before = example();
         for (written, first) in [(ClusterVersion::V0_1, 1), (ClusterVersion::V0_2, 2)] {
-            let bytes = encode(written, Stamp(102), &before);
+            let bytes = encode(written, Stamp(102), &before, &ShardFences::new());
             assert_eq!(bytes[0], first, "older releases read the first layout alone");
-            let (version, stamp, after) = decode(&bytes).expect("it was just encoded");
+            let (version, stamp, after, _) = decode(&bytes).expect("it was just encoded");
             assert_eq!((version, stamp), (written, Stamp(102)));
             for (id, check) in
                 [(request(1, 5), 7), (request(1, 4), 7), (request(2, 0), 8), (request(2, 1), 9), (request(2, 2), 0)]
             {
                 assert_eq!(after.find(id, check), before.find(id, check), "{id:?}");
             }
-            assert_eq!(encode(version, stamp, &after), bytes);
+            assert_eq!(encode(version, stamp, &after, &ShardFences::new()), bytes);
         }
     }
 
@@ -175,15 +189,19 @@ mod tests {
     #[test]
     fn states_are_written_as_they_were() {
         let empty = RequestTable::new(REQUEST_TABLE_LIMITS);
-        assert_eq!(encode(ClusterVersion::V0_1, Stamp(3), &empty), [1, 6, 0, 0]);
-        assert_eq!(encode(ClusterVersion::V0_2, Stamp(3), &empty), [2, 2, 6, 0, 0]);
+        assert_eq!(encode(ClusterVersion::V0_1, Stamp(3), &empty, &ShardFences::new()), [1, 6, 0, 0]);
+        assert_eq!(encode(ClusterVersion::V0_2, Stamp(3), &empty, &ShardFences::new()), [2, 2, 6, 0, 0]);
+        let fences = ShardFences::from([(meridian_types::DatabaseId(4), 9)]);
+        let fenced = encode(ClusterVersion::V0_3, Stamp(3), &empty, &fences);
+        assert_eq!(fenced, [3, 3, 6, 0, 0, 1, 4, 9]);
+        assert_eq!(decode(&fenced).expect("it was just encoded").3, fences);
     }
 
     #[test]
     fn other_bytes_are_refused() {
-        let bytes = encode(ClusterVersion::V0_2, Stamp(102), &example());
-        assert!(matches!(decode(&[3]), Err(StateError::Version(3))));
-        let ahead = encode(ClusterVersion::V0_1, Stamp(101), &example());
+        let bytes = encode(ClusterVersion::V0_2, Stamp(102), &example(), &ShardFences::new());
+        assert!(matches!(decode(&[4]), Err(StateError::Version(4))));
+        let ahead = encode(ClusterVersion::V0_1, Stamp(101), &example(), &ShardFences::new());
         assert!(matches!(decode(&ahead), Err(StateError::Malformed)), "a session was used after the last entry");
         (0..bytes.len()).for_each(|at| assert!(decode(&bytes[..at]).is_err(), "cut at {at}"));
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use meridian_client::Map;
 use meridian_language::{Catalogue, DatabaseEntry, Fields};
+use meridian_types::Policies;
 use parking_lot::RwLock;
 
 /// The map that a query goes by. It stays the same until the query itself changes something.
@@ -34,8 +35,8 @@ impl Catalogue for MapCatalogue {
         self.map().databases.values().map(entry).collect()
     }
 
-    fn has_database(&self, name: &str) -> bool {
-        self.0.read().databases.contains_key(name)
+    fn policies(&self) -> Arc<Policies> {
+        Arc::clone(self.0.read().policies())
     }
 
     fn measurements(&self, database: &str) -> Option<Vec<(String, Fields)>> {

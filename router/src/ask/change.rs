@@ -1,73 +1,86 @@
-//! Changes that statements of a query language ask for.
+//! Makes the changes that statements of a query language ask for. The language has checked them.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
+use futures::future::join_all;
+use meridian_client::Map;
 use meridian_env::Context;
 use meridian_language::Change;
-use meridian_proto::v1;
-use meridian_query::{Matcher, Selection};
-use meridian_types::{Code, Duration, Failure};
+use meridian_query::Selection;
+use meridian_types::{ClusterVersion, Code, Failure, TimeRange};
 
-use crate::state::RouterState;
+use crate::policies::needs_upgrade;
+use crate::state::{RouterState, database_in};
 use crate::write::RequestIds;
 
+/// Selections of one statement that are deleted at a time.
+const DELETES_AT_ONCE: usize = 16;
+/// Before cluster version 0.3 each value of a list is a delete of its own, and each slows queries until a compaction.
+const SINGLE_VALUES_MAX: usize = 256;
+
 impl RouterState {
-    /// Makes a change. Changes that are made already are none.
-    pub(super) async fn change(self: &Arc<Self>, context: &Context, change: Change) -> Result<(), Failure> {
+    /// Makes a change that was planned by this map.
+    pub(super) async fn change(&self, context: &Context, map: &Map, change: Change) -> Result<(), Failure> {
+        let is_upgraded = map.cluster_version() >= ClusterVersion::V0_3;
         match change {
-            Change::CreateDatabase { name, retention } => self.keep(context, name, retention, false).await,
-            Change::KeepFor { name, retention } => self.keep(context, name, retention, true).await,
+            Change::Policy(change) => self.change_policy(context, change).await,
             Change::DropDatabase(name) => match self.cluster.drop_database(context, &name).await {
                 Err(failure) if failure.code == Code::NoDatabase => Ok(()),
                 dropped => dropped,
             },
-            Change::Delete { database, measurement, mut matchers, range, may_lack_tags } => {
-                if may_lack_tags {
-                    match self.without_missing_tags(context, &database, &measurement, matchers).await? {
-                        Some(left) => matchers = left,
-                        None => return Ok(()),
-                    }
+            Change::DropMeasurement { databases, measurement } if is_upgraded => {
+                let ids = databases.iter().map(|name| database_in(map, name).map(|database| database.id));
+                self.cluster.drop_measurement(context, &ids.collect::<Result<Vec<_>, _>>()?, &measurement).await?;
+                tracing::info!(?databases, measurement, peer = %context.principal, "dropped");
+                Ok(())
+            }
+            Change::DropMeasurement { databases, measurement } => {
+                let all = Selection::builder(TimeRange::ALL).measurement(Some(measurement)).build();
+                let all = all.map_err(|error| Failure::new(error.code(), error.to_string()))?;
+                self.delete_each(context, map, databases.into_iter().map(|name| (name, all.clone())).collect()).await
+            }
+            Change::Delete(selections) if is_upgraded => self.delete_each(context, map, selections).await,
+            Change::Delete(selections) => self.delete_each(context, map, without_lists(selections)?).await,
+        }
+    }
+
+    async fn delete_each(
+        &self,
+        context: &Context,
+        map: &Map,
+        selections: Vec<(String, Selection)>,
+    ) -> Result<(), Failure> {
+        for some in selections.chunks(DELETES_AT_ONCE) {
+            let deletes = some.iter().map(|(name, selection)| self.delete_planned(context, map, name, selection));
+            match join_all(deletes).await.into_iter().find_map(Result::err) {
+                None => {}
+                Some(failure) if selections.len() == 1 => return Err(failure),
+                Some(failure) => {
+                    let text = format!("the delete may be done in part: send it again; {failure}");
+                    return Err(Failure::new(Code::Unknown, text));
                 }
-                let selection = Selection::builder(range).measurement(Some(measurement)).matchers(matchers);
-                let selection = selection.build().map_err(|error| Failure::new(error.code(), error.to_string()))?;
-                let deleted = self.delete("influxql", context, &database, selection, RequestIds::Router).await;
-                deleted.map(drop)
             }
         }
+        Ok(())
     }
 
-    /// Leaves out the conditions on tags that a measurement does not have. Returns `None` if one of them cannot hold.
-    async fn without_missing_tags(
+    async fn delete_planned(
         &self,
         context: &Context,
-        database: &str,
-        measurement: &str,
-        matchers: Vec<Matcher>,
-    ) -> Result<Option<Vec<Matcher>>, Failure> {
-        let database = self.database(context, database).await?.id;
-        let names: BTreeSet<_> = matchers.iter().map(|matcher| matcher.tag().to_owned()).collect();
-        let tags = self.cluster.tags(context, database, Some(measurement), &names).await?;
-        let (known, missing): (Vec<_>, Vec<_>) =
-            matchers.into_iter().partition(|matcher| tags.known.contains(matcher.tag()));
-        Ok(missing.iter().all(|matcher| matcher.matches_value("")).then_some(known))
-    }
-
-    /// Creates a database, or sets the retention of one that is there.
-    async fn keep(
-        &self,
-        context: &Context,
-        name: String,
-        retention: Option<Duration>,
-        alters: bool,
+        map: &Map,
+        name: &str,
+        selection: &Selection,
     ) -> Result<(), Failure> {
-        let nanos = retention.map(Duration::nanos);
-        if alters && self.find_database(context, &name).await?.is_some() {
-            let request = v1::AlterDatabaseRequest { name, retention: nanos, ..Default::default() };
-            return self.cluster.alter_database(context, request).await.map(drop);
-        }
-        let retention = nanos.unwrap_or_default();
-        let request = v1::CreateDatabaseRequest { name, retention, if_absent: true, ..Default::default() };
-        self.cluster.create_database(context, request).await.map(drop)
+        let database = database_in(map, name)?;
+        let deleting = self.delete_checked(context, &database, selection, RequestIds::Router);
+        self.log_delete("influxql", context, (name, selection), deleting).await.map(drop)
     }
+}
+
+fn without_lists(selections: Vec<(String, Selection)>) -> Result<Vec<(String, Selection)>, Failure> {
+    let mut singles = Vec::new();
+    for (database, selection) in selections {
+        let some = selection.without_lists(SINGLE_VALUES_MAX);
+        let some = some.ok_or_else(|| needs_upgrade(&format!("a delete of over {SINGLE_VALUES_MAX} tag values")))?;
+        singles.extend(some.into_iter().map(|single| (database.clone(), single)));
+    }
+    Ok(singles)
 }

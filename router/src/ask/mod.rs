@@ -9,25 +9,24 @@ mod checked_map; // the newest map, asked for while the query runs
 mod explain; // what runs where
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::future::FusedFuture;
-use meridian_client::{Database, Map};
-use meridian_env::{Class, Context, deadline, run};
+use futures::{FutureExt, StreamExt};
+use meridian_client::Map;
+use meridian_env::{Class, Context, run};
 use meridian_language::{
     Answer, Catalogue, FluxQuery, FluxRun, InfluxqlQuery, InfluxqlRun, Leaf, NamesLeaf, NamesOf, QueryHandle, Step,
 };
 use meridian_proto::v1;
 use meridian_query::Row;
-use meridian_types::{Code, Failure, Timestamp};
-use tokio::sync::mpsc::{Receiver, Sender};
+use meridian_types::{Code, Failure, Kind, Timestamp};
 use tracing::Instrument;
 
+use crate::answer_channel::{AnswerSender, AnswerStream, answer_channel};
 use crate::metrics::outcome_of;
-use crate::read::{ClientGone, MergedRows, unless_gone};
-use crate::state::RouterState;
+use crate::read::{MergedRows, may_be_outdated};
+use crate::state::{RouterState, database_in};
 use catalogue::MapCatalogue;
 use checked_map::CheckedMap;
 use explain::Explanation;
@@ -58,15 +57,20 @@ pub(crate) struct Question {
 }
 
 impl Question {
-    pub(crate) fn flux(query: FluxQuery, explains: bool) -> Self {
+    /// `asked_now` takes the place of the clock.
+    pub(crate) fn flux(query: FluxQuery, asked_now: Option<Timestamp>, explains: bool) -> Self {
         let begin = move |catalogue, now, handle| {
+            let now = asked_now.unwrap_or(now);
             let run: Box<dyn Answer> = Box::new(FluxRun::new(query.clone(), catalogue, now, handle)?);
             Ok(run)
         };
         Self { language: "flux", explains, is_short: false, begin: Arc::new(begin) }
     }
 
-    pub(crate) fn influxql(query: InfluxqlQuery, explains: bool) -> Self {
+    pub(crate) fn influxql(mut query: InfluxqlQuery, explains: bool) -> Self {
+        // An explanation has no place for errors, and whoever asks for one does not expect a delete.
+        query.is_strict |= explains;
+        query.may_change &= !explains;
         let is_short = query.is_short();
         let begin = move |catalogue, now, handle| {
             let run: Box<dyn Answer> = Box::new(InfluxqlRun::new(query.clone(), catalogue, now, handle)?);
@@ -77,11 +81,10 @@ impl Question {
 }
 
 /// The answer to a query.
-#[derive(Debug)]
 pub(crate) enum Reply {
     Whole(Vec<u8>),
     /// The first parts, and the channel of the others. An error there means that the answer has broken off.
-    Parts(Vec<Bytes>, Receiver<Result<Bytes, Failure>>),
+    Parts(Vec<Bytes>, AnswerStream<Bytes>),
 }
 
 /// Stops the work on a query once nobody waits for it any more.
@@ -99,28 +102,22 @@ impl RouterState {
         let trace = context.trace.as_ref().map(tracing::field::display);
         let endpoint = question.language;
         let span = tracing::info_span!("ask", endpoint, trace);
-        let (sender, mut parts) = tokio::sync::mpsc::channel(PARTS_WAITING);
+        let (sender, mut parts) = answer_channel(&self.env.clock, context.deadline, PARTS_WAITING);
         let router = Arc::clone(self);
         let answering = async move {
             let (mut in_flight, started) = (router.metrics.begin(endpoint), router.env.clock.now());
-            let until = context.deadline;
-            let gone = |ClientGone| Err(Failure::new(Code::Unreachable, "the client has gone away"));
-            let working =
-                async { unless_gone(&sender, router.answer(&context, &question, &sender)).await.unwrap_or_else(gone) };
-            let late = |_| {
-                Err(Failure::new(
-                    Code::Unreachable,
-                    "the query took longer than its timeout: ask for less, or allow it more time",
-                ))
-            };
-            match deadline(&*router.env.clock, until, working).await.unwrap_or_else(late) {
-                Ok(()) => in_flight.done("ok"),
-                Err(failure) => {
-                    in_flight.done(outcome_of(&failure));
-                    tracing::info!(code = %failure.code, why = failure.message, "refused");
-                    drop(deadline(&*router.env.clock, until + Duration::from_secs(1), sender.send(Err(failure))).await);
+            let map = CheckedMap::at_hand(&router, &context);
+            let mut output = Output { parts: &sender, map, was_old: false, has_sent: false, may_have_changed: false };
+            let mut outcome = sender.supervise(router.answer(&context, &question, &mut output)).await;
+            if let Err(failure) = &mut outcome {
+                if output.may_have_changed && matches!(failure.kind(), Kind::Retry | Kind::Overloaded) {
+                    *failure = Failure::new(Code::Unknown, format!("some changes may be made: {failure}"));
                 }
+                tracing::info!(code = %failure.code, why = failure.message, "refused");
             }
+            in_flight.done(outcome.as_ref().map_or_else(outcome_of, |()| "ok"));
+            drop(output);
+            sender.finish(outcome);
             router.metrics.query_took(router.env.clock.now() - started);
         };
         // Only a long answer, which goes on after this call, needs a task of its own.
@@ -130,7 +127,7 @@ impl RouterState {
             let part = tokio::select! {
                 biased;
                 () = &mut answering => continue,
-                part = parts.recv() => part,
+                part = parts.next() => part,
             };
             let Some(part) = part.transpose()? else { return Ok(Reply::Whole(first.concat())) };
             bytes += part.len();
@@ -144,29 +141,28 @@ impl RouterState {
         }
     }
 
-    /// Answers a query. Begins again if its map was old, or if a field has become one of floats meanwhile, and nothing
-    /// was sent yet.
+    /// Answers a query. Begins again if its map was old, or has become so meanwhile, and nothing was sent or
+    /// changed yet.
     async fn answer(
         self: &Arc<Self>,
         context: &Context,
         question: &Question,
-        parts: &Sender<Result<Bytes, Failure>>,
+        output: &mut Output<'_>,
     ) -> Result<(), Failure> {
         let Ok(_permit) = Arc::clone(&self.queries).try_acquire_owned() else {
             let text = "too many queries are under way in this router: send again later, or through another";
             return Err(Failure::new(Code::Overloaded, text).retry_after_ms(RETRY_AFTER_MS));
         };
-        let mut output = Output { parts, map: CheckedMap::at_hand(self, context), was_old: false, has_sent: false };
-        let mut done = self.answer_once(context, question, &mut output).await;
+        let mut done = self.answer_once(context, question, output).await;
         // An answer without parts, and a failure, may come of an old map as well.
         if output.was_old || !output.map.is_newest().await? {
-            done = self.answer_once(context, question, &mut output).await;
+            done = self.answer_once(context, question, output).await;
         }
         match done {
-            Err(failure) if failure.code == Code::TypeConflict && !output.has_sent => {
+            Err(failure) if may_be_outdated(&failure) && !output.has_sent && !output.may_have_changed => {
                 output.map = CheckedMap::at_hand(self, context);
                 output.map.is_newest().await?;
-                self.answer_once(context, question, &mut output).await
+                self.answer_once(context, question, output).await
             }
             done => done,
         }
@@ -190,6 +186,7 @@ impl RouterState {
             let step;
             (answer, step) = self.step(answer, rows, |answer| answer.next()).await?;
             rows = 0;
+            let context = &Context { deadline: output.parts.deadline(), ..context.clone() };
             let done = match step {
                 Step::End => match explained.take() {
                     Some(explained) => return output.send(explained.text()).await,
@@ -202,8 +199,10 @@ impl RouterState {
                 }
                 Step::Change(change) => {
                     output.check_map().await?;
-                    let changed = self.change(context, change).await;
-                    catalogue.renew(self.cluster.refresh(context).await?);
+                    let had_changed = std::mem::replace(&mut output.may_have_changed, true);
+                    let changed = Box::pin(self.change(context, &catalogue.map(), change)).await;
+                    output.may_have_changed = had_changed || changed.is_ok();
+                    catalogue.renew(self.cluster.map());
                     changed
                 }
                 Step::Names(leaf) => match self.names(context, &catalogue.map(), leaf, output).await {
@@ -220,7 +219,7 @@ impl RouterState {
                     let read;
                     (answer, read) = self.read_leaf(context, &map, leaf, answer, output).await?;
                     if let (Some(explained), Ok(count)) = (&mut explained, &read) {
-                        let shards = Self::database_in(&map, &database)?.shards_in(plan.range).len();
+                        let shards = database_in(&map, &database)?.shards_in(plan.range).len();
                         explained.scanned(&plan, shards, *count, self.env.clock.now() - began);
                     }
                     read.map(|count| *scanned = count)
@@ -280,12 +279,6 @@ impl RouterState {
         if is_quick { job() } else { run(&*self.env.work, Class::Scan, job).await }
     }
 
-    fn database_in(map: &Map, name: &str) -> Result<Arc<Database>, Failure> {
-        let none =
-            || Failure::new(Code::NoDatabase, format!("database {name:?} does not exist: meridian db create {name}"));
-        map.databases.get(name).map(Arc::clone).ok_or_else(none)
-    }
-
     async fn scan_leaf(
         &self,
         context: &Context,
@@ -293,7 +286,7 @@ impl RouterState {
         leaf: Leaf,
         output: &mut Output<'_>,
     ) -> Result<MergedRows, Failure> {
-        let database = Self::database_in(map, &leaf.database)?;
+        let database = database_in(map, &leaf.database)?;
         let (bytes, shards) = (Bytes::from(leaf.plan.encode()), database.shards_in(leaf.plan.range));
         if shards.is_empty() {
             return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
@@ -316,7 +309,7 @@ impl RouterState {
         leaf: NamesLeaf,
         output: &mut Output<'_>,
     ) -> Result<Vec<String>, Failure> {
-        let database = Self::database_in(map, &leaf.database)?;
+        let database = database_in(map, &leaf.database)?;
         let (bytes, shards) = (Bytes::from(leaf.plan.encode()), database.shards_in(leaf.plan.range));
         let is_of_all_series = leaf.plan.matchers.is_empty() && leaf.plan.predicate.is_none();
         if matches!(leaf.of, NamesOf::Tags)
@@ -338,11 +331,13 @@ impl RouterState {
 
 /// The parts of an answer on their way to the client, and the map by which they are made.
 struct Output<'a> {
-    parts: &'a Sender<Result<Bytes, Failure>>,
+    parts: &'a AnswerSender<Bytes>,
     map: CheckedMap,
     /// True if the query was stopped because its map was old.
     was_old: bool,
     has_sent: bool,
+    /// True once a statement has changed something, and while one is at it.
+    may_have_changed: bool,
 }
 
 impl Output<'_> {
@@ -358,7 +353,6 @@ impl Output<'_> {
     async fn send(&mut self, part: Vec<u8>) -> Result<(), Failure> {
         self.check_map().await?;
         self.has_sent = true;
-        let gone = |_| Failure::new(Code::Unreachable, "the client has gone away");
-        self.parts.send(Ok(part.into())).await.map_err(gone)
+        self.parts.send(part.into()).await
     }
 }

@@ -8,7 +8,7 @@ mod verdict; // result over all shards, pure
 
 use bytes::Bytes;
 use futures::future::join_all;
-use meridian_client::{Deletion, Map};
+use meridian_client::{Database, Deletion, Map};
 use meridian_env::Context;
 use meridian_query::Selection;
 use meridian_types::{Code, DatabaseId, Failure, RequestId, ShardId, Witness};
@@ -48,10 +48,22 @@ impl RouterState {
         selection: Selection,
         ids: RequestIds,
     ) -> Result<Vec<Witness>, Failure> {
+        let deleting = self.delete_all(context, database, &selection, ids);
+        self.log_delete(endpoint, context, (database, &selection), deleting).await
+    }
+
+    /// Counts and logs a delete.
+    pub(crate) async fn log_delete(
+        &self,
+        endpoint: &'static str,
+        context: &Context,
+        (database, selection): (&str, &Selection),
+        deleting: impl Future<Output = Result<Vec<Witness>, Failure>>,
+    ) -> Result<Vec<Witness>, Failure> {
         let mut in_flight = self.metrics.begin(endpoint);
         let trace = context.trace.as_ref().map(tracing::field::display);
         let span = tracing::info_span!("delete", endpoint, database, peer = %context.principal, trace);
-        let result = self.delete_all(context, database, &selection, ids).instrument(span.clone()).await;
+        let result = deleting.instrument(span.clone()).await;
         span.in_scope(|| match &result {
             Err(failure) => tracing::info!(code = %failure.code, why = failure.message, "failed"),
             // Unlike a write, a delete is logged as info: somebody will ask where the points are.
@@ -73,15 +85,25 @@ impl RouterState {
         ids: RequestIds,
     ) -> Result<Vec<Witness>, Failure> {
         check_birth(ids, self.env.clock.wall())?;
-        self.database(context, name).await?;
         // All acknowledged rows must go, so the map must have every shard that could hold some.
-        let map = self.cluster.refresh(context).await?;
-        let database = self.database(context, name).await?;
+        let (map, database) = self.newest_database(context, name).await?;
         if !map.is_formed() {
             return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
         }
         check_measurement(&map, database.id, selection)?;
+        self.check_no_fields(context, &map, database.id, selection).await?;
         self.check_tags(context, database.id, TagRequest::Delete(selection)).await?;
+        self.delete_checked(context, &database, selection, ids).await
+    }
+
+    /// Deletes a selection whose names are checked, from every shard.
+    pub(crate) async fn delete_checked(
+        &self,
+        context: &Context,
+        database: &Database,
+        selection: &Selection,
+        ids: RequestIds,
+    ) -> Result<Vec<Witness>, Failure> {
         let bytes = Bytes::from(selection.encode());
         let mut held = self.budget.hold();
         held.grow_to(bytes.len())?;

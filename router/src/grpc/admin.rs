@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use meridian_client::{Database, Map};
 use meridian_env::Context;
-use meridian_proto::{status_of, v1};
+use meridian_proto::{policies_to_wire, status_of, v1};
 use meridian_types::{Code, Failure, ShardId, Timestamp};
 use tonic::{Request, Response, Status};
 
@@ -95,7 +95,32 @@ impl v1::admin_server::Admin for Admin {
     ) -> Result<Response<v1::ListDatabasesReply>, Status> {
         let map = self.0.cluster.refresh(&self.context(&request)).await;
         let list = |map: Arc<Map>| map.databases.values().map(|database| database_to_proto(database)).collect();
-        respond(map.map(|map| v1::ListDatabasesReply { databases: list(map) }))
+        respond(
+            map.map(|map| v1::ListDatabasesReply { policies: policies_to_wire(map.policies()), databases: list(map) }),
+        )
+    }
+
+    async fn change_policy(
+        &self,
+        request: Request<v1::ChangePolicyRequest>,
+    ) -> Result<Response<v1::ChangePolicyReply>, Status> {
+        let context = self.context(&request);
+        let changed = async { self.0.change_policy(&context, request.into_inner().try_into()?).await }.await;
+        respond(changed.map(|()| v1::ChangePolicyReply { version: self.0.cluster.map().version }))
+    }
+
+    async fn drop_measurement(
+        &self,
+        _: Request<v1::DropMeasurementRequest>,
+    ) -> Result<Response<v1::DropMeasurementReply>, Status> {
+        refuse_node_call()
+    }
+
+    async fn confirm_fence(
+        &self,
+        _: Request<v1::ConfirmFenceRequest>,
+    ) -> Result<Response<v1::ConfirmFenceReply>, Status> {
+        refuse_node_call()
     }
 
     async fn register_fields(

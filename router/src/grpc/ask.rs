@@ -7,7 +7,6 @@ use meridian_env::Context;
 use meridian_language::{FluxQuery, Format, InfluxqlQuery};
 use meridian_proto::{status_of, v1};
 use meridian_types::{Code, Failure};
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use crate::ask::{Question, Reply};
@@ -25,8 +24,7 @@ pub(super) async fn ask(
         Reply::Parts(first, parts) => (first, Some(parts)),
     };
     let part = |part| v1::AskReply { part, end: false };
-    let rest = parts.map(ReceiverStream::new).into_iter().map(|parts| parts.boxed());
-    let rest = stream::select_all(rest).map(move |next| next.map(part).map_err(|failure| status_of(&failure)));
+    let rest = stream::select_all(parts).map(move |next| next.map(part).map_err(|failure| status_of(&failure)));
     let end = stream::iter([Ok(v1::AskReply { end: true, ..Default::default() })]);
     Ok(stream::iter(first.into_iter().map(part).map(Ok)).chain(rest).chain(end))
 }
@@ -37,11 +35,20 @@ fn question(request: v1::AskRequest) -> Result<Question, Failure> {
         v1::Language::Flux if request.json => {
             Err(Failure::new(Code::BadRequest, "Flux answers as CSV only: ask for it without json"))
         }
-        v1::Language::Flux => Ok(Question::flux(FluxQuery { text: request.text, ..FluxQuery::default() }, explains)),
+        v1::Language::Flux => {
+            Ok(Question::flux(FluxQuery { text: request.text, ..FluxQuery::default() }, None, explains))
+        }
         v1::Language::Influxql => {
             let format = if request.json { Format::Json } else { Format::Csv };
             let (text, database) = (request.text, request.database);
-            let query = InfluxqlQuery { text, database, format, may_change: true, ..InfluxqlQuery::default() };
+            let query = InfluxqlQuery {
+                text,
+                database,
+                format,
+                may_change: true,
+                is_strict: request.strict,
+                ..InfluxqlQuery::default()
+            };
             Ok(Question::influxql(query, explains))
         }
         v1::Language::Unspecified => {

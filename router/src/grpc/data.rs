@@ -4,7 +4,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryStreamExt};
 use meridian_proto::{request_id, status_of, v1};
 use meridian_types::{Code, Failure, Witness, limits};
 use prost::Message;
@@ -97,7 +97,8 @@ impl v1::data_server::Data for Data {
     async fn query(&self, request: Request<v1::Select>) -> Result<Response<Self::QueryStream>, Status> {
         let context = query_context(&self.0, &request);
         let answer = Arc::clone(&self.0).query(context, request.into_inner()).await;
-        Ok(Response::new(Box::pin(answer.map_err(|failure| status_of(&failure))?)))
+        let parts = answer.map_err(|failure| status_of(&failure))?;
+        Ok(Response::new(Box::pin(parts.map_err(|failure| status_of(&failure)))))
     }
 
     async fn ask(&self, request: Request<v1::AskRequest>) -> Result<Response<Self::AskStream>, Status> {

@@ -20,7 +20,7 @@ use tonic::transport::Server;
 use tonic_health::pb::health_server::HealthServer;
 
 use crate::RunError;
-use crate::state::{QUERY_TIMEOUT_DEFAULT, QUERY_TIMEOUT_MAX, RouterState};
+use crate::state::{QUERY_TIMEOUT_MAX, RouterState};
 
 /// Silence after which the server sends a keep-alive ping to a client, and the longest time for the answer.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -75,7 +75,11 @@ fn context<T>(router: &RouterState, request: &Request<T>, timeout: Duration) -> 
 
 /// Makes the context of a query. The client chooses the timeout, up to [`QUERY_TIMEOUT_MAX`].
 fn query_context<T>(router: &RouterState, request: &Request<T>) -> Context {
-    context_until(router, request, client_timeout(request).unwrap_or(QUERY_TIMEOUT_DEFAULT).min(QUERY_TIMEOUT_MAX))
+    context_until(
+        router,
+        request,
+        client_timeout(request).unwrap_or(router.config.query_timeout).min(QUERY_TIMEOUT_MAX),
+    )
 }
 
 fn context_until<T>(router: &RouterState, request: &Request<T>, timeout: Duration) -> Context {

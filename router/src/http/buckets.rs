@@ -1,20 +1,21 @@
-//! Buckets and organisations, as clients of InfluxDB 2 manage them. A bucket is a database. There is one organisation,
-//! which has any name that a client gives it.
+//! Buckets and organisations, as clients of InfluxDB 2 manage them. A bucket is one retention policy of a database.
+//! There is one organisation, which has any name that a client gives it.
 
 use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, Path, Query, State};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, body::Bytes};
 use meridian_client::Database;
 use meridian_env::{Context, Identity};
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, Timestamp};
+use meridian_types::{Code, Failure, PolicyAction, PolicyChange, Timestamp, split_policy};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::answer::failure_response;
+use super::parameters::{OtherKeys, Parameters, check_keys};
 use super::write::bad_request;
 use crate::state::RouterState;
 
@@ -23,6 +24,8 @@ const ORGANISATION: u64 = 1;
 /// Buckets in one answer, if the client names no other number.
 const LIMIT_DEFAULT: usize = 20;
 const SECOND_NANOS: i64 = 1_000_000_000;
+/// Keys of a bucket that are not kept. Clients send back what they have read, with their own defaults.
+const INERT_KEYS: [&str; 9] = ["id", "orgID", "type", "description", "rp", "createdAt", "updatedAt", "labels", "links"];
 
 #[derive(Debug, Deserialize)]
 pub(super) struct BucketFilter {
@@ -42,14 +45,20 @@ pub(super) struct Organisation {
 #[serde(rename_all = "camelCase")]
 struct Bucket {
     name: Option<String>,
-    #[serde(default)]
-    retention_rules: Vec<Rule>,
+    retention_rules: Option<Vec<Rule>>,
+    schema_type: Option<String>,
+    #[serde(flatten)]
+    others: OtherKeys,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Rule {
     every_seconds: i64,
+    #[serde(rename = "type")]
+    kind: Option<String>,
+    #[serde(flatten)]
+    others: OtherKeys,
 }
 
 type Router = State<Arc<RouterState>>;
@@ -94,12 +103,14 @@ pub(super) async fn list(
     State(router): Router,
     ConnectInfo(peer): Peer,
     Query(asked): Query<BucketFilter>,
+    uri: Uri,
 ) -> Response {
     let listed = async {
+        Parameters::of_uri(&uri, &["name", "id", "limit", "offset", "after"])?;
         let map = router.cluster.refresh(&context(&router, peer)).await?;
         let is_asked = |database: &&Arc<Database>| {
             let number = id(database.id.0.into());
-            asked.name.as_ref().is_none_or(|name| *name == database.name)
+            asked.name.as_ref().is_none_or(|name| map.policies().find(name) == Ok(&database.name))
                 && asked.id.as_ref().is_none_or(|id| *id == number)
                 && asked.after.as_ref().is_none_or(|after| number > *after)
         };
@@ -121,25 +132,36 @@ pub(super) async fn list(
 fn parse(body: &Bytes) -> Result<Bucket, Failure> {
     let bucket: Bucket =
         serde_json::from_slice(body).map_err(|error| bad_request(format!("the body is no bucket: {error}")))?;
-    match bucket.retention_rules.iter().any(|rule| rule.every_seconds < 0) {
-        true => Err(bad_request("everySeconds must not be negative".into())),
-        false => Ok(bucket),
+    check_keys(&bucket.others, &["name", "retentionRules"], &INERT_KEYS)?;
+    match bucket.schema_type.as_deref() {
+        None | Some("" | "implicit") => Ok(bucket),
+        Some(_) => Err(bad_request("schemaType must be \"implicit\": a field has the type of its first value".into())),
     }
 }
 
-/// Returns the retention of the rules in nanoseconds; 0 is for ever.
-fn retention(bucket: &Bucket) -> i64 {
-    bucket.retention_rules.first().map_or(0, |rule| rule.every_seconds.saturating_mul(SECOND_NANOS))
+/// Returns the retention of the rules in nanoseconds, if there is a rule; 0 is for ever.
+fn retention(bucket: &Bucket) -> Result<Option<i64>, Failure> {
+    let rule = match bucket.retention_rules.as_deref().unwrap_or_default() {
+        [] => return Ok(None),
+        [rule] if matches!(rule.kind.as_deref(), None | Some("" | "expire")) => rule,
+        _ => return Err(bad_request("retentionRules takes one rule, of the type \"expire\"".into())),
+    };
+    check_keys(&rule.others, &["type", "everySeconds"], &["shardGroupDurationSeconds"])?;
+    match rule.every_seconds {
+        ..0 => Err(bad_request("everySeconds must not be negative".into())),
+        seconds => Ok(Some(seconds.saturating_mul(SECOND_NANOS))),
+    }
 }
 
 fn converted(database: v1::Database) -> Result<Database, Failure> {
     Database::try_from(database).map_err(|error| Failure::new(Code::Internal, error.to_string()))
 }
 
-pub(super) async fn create(State(router): Router, ConnectInfo(peer): Peer, body: Bytes) -> Response {
+pub(super) async fn create(State(router): Router, ConnectInfo(peer): Peer, uri: Uri, body: Bytes) -> Response {
     let created = async {
+        Parameters::of_uri(&uri, &[])?;
         let bucket = parse(&body)?;
-        let retention = retention(&bucket);
+        let retention = retention(&bucket)?.unwrap_or(0);
         let name = bucket.name.ok_or_else(|| bad_request("the bucket has no name".into()))?;
         let request = v1::CreateDatabaseRequest { name, retention, ..Default::default() };
         let database = converted(router.cluster.create_database(&context(&router, peer), request).await?)?;
@@ -166,11 +188,24 @@ pub(super) async fn show(State(router): Router, ConnectInfo(peer): Peer, Path(wa
     respond(found.map(|database| Json(described(&database)).into_response()))
 }
 
-pub(super) async fn remove(State(router): Router, ConnectInfo(peer): Peer, Path(wanted): Path<String>) -> Response {
+/// Drops a bucket. Other policies of its database are other buckets, and stay.
+pub(super) async fn remove(
+    State(router): Router,
+    ConnectInfo(peer): Peer,
+    Path(wanted): Path<String>,
+    uri: Uri,
+) -> Response {
     let context = context(&router, peer);
     let removed = async {
+        Parameters::of_uri(&uri, &[])?;
         let database = find(&router, &context, &wanted).await?;
-        router.cluster.drop_database(&context, &database.name).await?;
+        let policies = Arc::clone(router.cluster.map().policies());
+        let (name, policy) = split_policy(&database.name);
+        let (owner, policy) = policies.locate(name, policy)?;
+        match policies.0[owner].all.iter().any(|other| other != policy && !policies.is_ambiguous(owner, other)) {
+            true => router.change_policy(&context, PolicyChange::new(PolicyAction::Drop, owner, &policy.name)).await?,
+            false => router.cluster.drop_database(&context, owner).await?,
+        }
         Ok(StatusCode::NO_CONTENT.into_response())
     };
     respond(removed.await)
@@ -181,17 +216,19 @@ pub(super) async fn change(
     State(router): Router,
     ConnectInfo(peer): Peer,
     Path(wanted): Path<String>,
+    uri: Uri,
     body: Bytes,
 ) -> Response {
     let context = context(&router, peer);
     let changed = async {
+        Parameters::of_uri(&uri, &[])?;
         let (bucket, database) = (parse(&body)?, find(&router, &context, &wanted).await?);
         if bucket.name.as_ref().is_some_and(|name| *name != database.name) {
             return Err(bad_request("a bucket keeps its name: create another one".into()));
         }
         let request = v1::AlterDatabaseRequest {
             name: database.name.clone(),
-            retention: (!bucket.retention_rules.is_empty()).then(|| retention(&bucket)),
+            retention: retention(&bucket)?,
             ..Default::default()
         };
         let database = converted(router.cluster.alter_database(&context, request).await?)?;

@@ -13,6 +13,7 @@ use meridian_types::{Code, Failure, TimeError, TimeRange, Timestamp, parse_time}
 use serde::Deserialize;
 
 use super::answer;
+use super::parameters::Parameters;
 use super::write::ids;
 use super::{body, write};
 use crate::state::{RouterState, clip};
@@ -23,7 +24,7 @@ const BODY_BYTES_MAX: usize = 2 << 20;
 /// Limit on the bytes of an error text, which may quote long names.
 const TEXT_BYTES_MAX: usize = 1_024;
 
-/// Parameters of the query string. `org` and all others are ignored.
+/// Parameters of the query string.
 #[derive(Default, Debug, Deserialize)]
 pub(super) struct Params {
     bucket: Option<String>,
@@ -31,6 +32,7 @@ pub(super) struct Params {
 
 /// JSON body of the request.
 #[derive(Default, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 struct DeleteBody {
     start: Option<String>,
     stop: Option<String>,
@@ -89,6 +91,7 @@ async fn delete(
     request: Request,
 ) -> Result<(), Failure> {
     let Query(params) = params.map_err(|error| write::bad_request(error.body_text()))?;
+    Parameters::of_uri(request.uri(), &["bucket"])?;
     let database = params.bucket.filter(|name| !name.is_empty());
     let database = database.ok_or_else(|| write::bad_request("the query names no database: add bucket=NAME".into()))?;
     let (parts, body) = request.into_parts();
@@ -158,7 +161,7 @@ mod tests {
     }
 
     fn between(start: &str, stop: &str) -> String {
-        parsed(&format!(r#"{{"start": {start:?}, "stop": {stop:?}, "ignored": 1}}"#))
+        parsed(&format!(r#"{{"start": {start:?}, "stop": {stop:?}}}"#))
     }
 
     #[test]

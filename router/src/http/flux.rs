@@ -1,7 +1,6 @@
-//! `POST /api/v2/query`: Flux, answered as annotated CSV. `org` is ignored, and need not be there.
+//! `POST /api/v2/query`: Flux, answered as annotated CSV.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{ConnectInfo, Request, State};
@@ -11,19 +10,16 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use meridian_env::Identity;
 use meridian_language::{Dialect, FluxQuery};
-use meridian_types::{Code, Failure};
+use meridian_types::{Code, Failure, Timestamp, parse_time};
 use serde::Deserialize;
 use serde_json::Value as Json;
-use tokio_stream::wrappers::ReceiverStream;
 
 use super::answer::failure_response;
 use super::body;
+use super::parameters::{OtherKeys, Parameters, check_keys};
 use super::write::bad_request;
 use crate::ask::{Question, Reply};
-use crate::state::RouterState;
-
-/// Longest time of a query.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::state::{RouterState, clip};
 
 /// The body of a request in JSON.
 #[derive(Debug, Deserialize)]
@@ -36,6 +32,9 @@ struct QueryBody {
     options: Json,
     #[serde(default)]
     params: Json,
+    now: Option<String>,
+    #[serde(flatten)]
+    others: OtherKeys,
 }
 
 #[derive(Default, Debug, Deserialize)]
@@ -44,6 +43,34 @@ struct AskedDialect {
     header: Option<bool>,
     delimiter: Option<String>,
     annotations: Option<Vec<String>>,
+    comment_prefix: Option<String>,
+    date_time_format: Option<String>,
+    #[serde(flatten)]
+    others: OtherKeys,
+}
+
+impl TryFrom<AskedDialect> for Dialect {
+    type Error = Failure;
+
+    fn try_from(asked: AskedDialect) -> Result<Self, Failure> {
+        check_keys(&asked.others, &["header", "delimiter", "annotations"], &[])?;
+        let annotations = asked.annotations.unwrap_or_default();
+        check_choices("annotations", &annotations, &["datatype", "group", "default"])?;
+        check_choices("commentPrefix", asked.comment_prefix.as_slice(), &["#"])?;
+        check_choices("dateTimeFormat", asked.date_time_format.as_slice(), &["RFC3339", "RFC3339Nano"])?;
+        let delimiter = asked.delimiter.filter(|text| !text.is_empty()).map_or(Some(','), |text| text.parse().ok());
+        match delimiter.filter(|delimiter| !matches!(delimiter, '"' | '\r' | '\n')) {
+            Some(delimiter) => Ok(Self { header: asked.header.unwrap_or(true), delimiter, annotations }),
+            None => Err(bad_request("delimiter must be one character, and no quote or line end".into())),
+        }
+    }
+}
+
+fn check_choices(key: &str, values: &[String], choices: &[&str]) -> Result<(), Failure> {
+    match values.iter().find(|value| !value.is_empty() && !choices.contains(&value.as_str())) {
+        Some(value) => Err(bad_request(format!("{key} has {:?}: use {}", clip(value, 32), choices.join(" or ")))),
+        None => Ok(()),
+    }
 }
 
 pub(super) async fn query(
@@ -52,7 +79,7 @@ pub(super) async fn query(
     request: Request,
 ) -> Response {
     match answer(&router, peer, request).await {
-        Ok(reply) => ([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], body_of(reply)).into_response(),
+        Ok(body) => ([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], body).into_response(),
         Err(failure) => {
             let mut response = failure_response(&failure);
             let code = if failure.code == Code::NoDatabase { "not found" } else { "invalid" };
@@ -65,23 +92,24 @@ pub(super) async fn query(
     }
 }
 
-async fn answer(router: &Arc<RouterState>, peer: Identity, request: Request) -> Result<Reply, Failure> {
+async fn answer(router: &Arc<RouterState>, peer: Identity, request: Request) -> Result<Body, Failure> {
     let (parts, body) = request.into_parts();
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
-    let context = router.context(peer.address, TIMEOUT, traceparent);
+    let context = router.context(peer.address, router.config.query_timeout, traceparent);
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
-    let query = parse(&parts.headers, &body)?;
-    let explains = parts.uri.query().unwrap_or_default().split('&').any(|pair| pair == "explain=1");
-    router.ask(context, Question::flux(query, explains)).await
+    let (query, now) = parse(&parts.headers, &body)?;
+    let explains = Parameters::of_uri(&parts.uri, &["explain"])?.switch("explain")?;
+    let dialect = query.dialect.clone();
+    Ok(body_of(router.ask(context, Question::flux(query, now, explains)).await?, dialect))
 }
 
-/// Reads the query of a body, which is JSON or the program itself.
-fn parse(headers: &HeaderMap, body: &Bytes) -> Result<FluxQuery, Failure> {
+/// Reads the query of a body, which is JSON or the program itself, and the time that it gives for `now()`.
+fn parse(headers: &HeaderMap, body: &Bytes) -> Result<(FluxQuery, Option<Timestamp>), Failure> {
     let text = std::str::from_utf8(body).map_err(|error| bad_request(format!("the query is not UTF-8: {error}")))?;
     let text = text.trim_start_matches('\u{feff}');
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     if kind.starts_with("application/vnd.flux") || !text.trim_start().starts_with('{') {
-        return Ok(FluxQuery { text: text.to_owned(), ..FluxQuery::default() });
+        return Ok((FluxQuery { text: text.to_owned(), ..FluxQuery::default() }, None));
     }
     let asked: QueryBody = serde_json::from_str(text)
         .map_err(|error| bad_request(format!("the body is no query: {error}; send {{\"query\": \"from(…)\"}}")))?;
@@ -89,29 +117,31 @@ fn parse(headers: &HeaderMap, body: &Bytes) -> Result<FluxQuery, Failure> {
         return Err(bad_request("only \"type\": \"flux\" is served here: send InfluxQL to /query".into()));
     }
     let query = asked.query.ok_or_else(|| bad_request("the body has no \"query\"".into()))?;
-    let AskedDialect { header, delimiter, annotations } = asked.dialect.unwrap_or_default();
-    let dialect = Dialect {
-        header: header.unwrap_or(true),
-        delimiter: delimiter.and_then(|text| text.chars().next()).unwrap_or(','),
-        annotations: annotations.unwrap_or_default(),
-    };
-    Ok(FluxQuery { text: query, options: asked.options, params: asked.params, dialect, is_plain: false })
+    check_keys(&asked.others, &["query", "type", "dialect", "extern", "params", "now"], &[])?;
+    let dialect = asked.dialect.unwrap_or_default().try_into()?;
+    let now = parse_now(&asked.now.unwrap_or_default())?;
+    Ok((FluxQuery { text: query, options: asked.options, params: asked.params, dialect, is_plain: false }, now))
+}
+
+fn parse_now(text: &str) -> Result<Option<Timestamp>, Failure> {
+    // Programs in Go send the year 1 for a time that is not set.
+    if matches!(text, "" | "0001-01-01T00:00:00Z") {
+        return Ok(None);
+    }
+    match parse_time(text, Timestamp::default()) {
+        Ok(now) if text.contains(['T', 't']) => Ok(Some(now)),
+        _ => Err(bad_request(format!("now is {:?}: use RFC 3339, such as 2026-01-31T12:00:00Z", clip(text, 64)))),
+    }
 }
 
 /// Sends an answer. If it breaks off, ends it with a table that names the error, as InfluxDB does.
-fn body_of(reply: Reply) -> Body {
+fn body_of(reply: Reply, dialect: Dialect) -> Body {
     let (first, parts) = match reply {
         Reply::Whole(bytes) => return bytes.into(),
         Reply::Parts(first, parts) => (first, parts),
     };
-    let ended = |part: Result<Bytes, Failure>| {
-        part.unwrap_or_else(|failure| {
-            let text = failure.message.replace('"', "\"\"");
-            format!("\r\n,error,reference\r\n,\"{text}\",\r\n").into()
-        })
-    };
-    let parts = stream::iter(first).chain(ReceiverStream::new(parts).map(ended));
-    Body::from_stream(parts.map(Ok::<_, std::convert::Infallible>))
+    let rest = parts.map(move |part| part.unwrap_or_else(|failure| dialect.error_table(&failure.message).into()));
+    Body::from_stream(stream::iter(first).chain(rest).map(Ok::<_, std::convert::Infallible>))
 }
 
 #[cfg(test)]
@@ -127,7 +157,7 @@ mod tests {
         };
         let text = |kind: &str, body: &str| {
             let parsed = parse(&headers(kind), &body.to_owned().into());
-            parsed.map(|query| (query.text, query.dialect.annotations.len())).map_err(|failure| failure.message)
+            parsed.map(|(query, _)| (query.text, query.dialect.annotations.len())).map_err(|failure| failure.message)
         };
         let flux = "from(bucket: \"b\")";
         assert_eq!(text("application/vnd.flux", flux), Ok((flux.into(), 0)));

@@ -8,20 +8,34 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use futures::{StreamExt, stream};
 use meridian_env::Identity;
 use meridian_language::{Format, InfluxqlQuery};
 use meridian_types::{Failure, Kind};
 use serde_json::json;
-use tokio_stream::wrappers::ReceiverStream;
 
 use super::answer::failure_status;
 use super::body;
-use super::flux::TIMEOUT;
+use super::parameters::Parameters;
 use super::write::bad_request;
 use crate::ask::{Question, Reply};
 use crate::state::RouterState;
+
+/// The last three mean nothing for a query, in InfluxDB too. Some clients send them with every request.
+const PARAMETERS: [&str; 12] = [
+    "q",
+    "db",
+    "rp",
+    "epoch",
+    "params",
+    "chunked",
+    "chunk_size",
+    "pretty",
+    "explain",
+    "precision",
+    "time_precision",
+    "node_id",
+];
 
 pub(super) async fn query(
     State(router): State<Arc<RouterState>>,
@@ -31,7 +45,7 @@ pub(super) async fn query(
     match answer(&router, peer, request).await {
         Ok((reply, format, is_pretty)) => {
             let kind = if format == Format::Csv { "text/csv" } else { "application/json" };
-            ([(header::CONTENT_TYPE, kind)], body_of(reply, is_pretty)).into_response()
+            ([(header::CONTENT_TYPE, kind)], body_of(reply, format, is_pretty)).into_response()
         }
         Err(failure) => refusal(&failure),
     }
@@ -59,30 +73,17 @@ fn refusal(failure: &Failure) -> Response {
 async fn answer(router: &Arc<RouterState>, peer: Identity, request: Request) -> Result<(Reply, Format, bool), Failure> {
     let (parts, body) = request.into_parts();
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
-    let context = router.context(peer.address, TIMEOUT, traceparent);
+    let context = router.context(peer.address, router.config.query_timeout, traceparent);
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
-    let mut parameters = form(parts.uri.query().unwrap_or_default().as_bytes());
-    parameters.extend(form(&body));
+    let parameters = Parameters::of_uri(&parts.uri, &PARAMETERS)?.with_form(&body, &PARAMETERS)?;
     let query = parse(&parameters, &parts.headers, parts.method == Method::POST)?;
-    let (format, is_pretty) = (query.format, is_set(parameters.get("pretty")));
-    Ok((router.ask(context, Question::influxql(query, is_set(parameters.get("explain")))).await?, format, is_pretty))
+    let format = query.format;
+    let is_pretty = parameters.switch("pretty")? && format != Format::Csv;
+    Ok((router.ask(context, Question::influxql(query, parameters.switch("explain")?)).await?, format, is_pretty))
 }
 
-/// Reads parameters in the encoding of forms. Bytes that are none give none.
-fn form(text: &[u8]) -> BTreeMap<String, String> {
-    serde_urlencoded::from_bytes::<Vec<(String, String)>>(text).unwrap_or_default().into_iter().collect()
-}
-
-fn is_set(value: Option<&String>) -> bool {
-    value.is_some_and(|text| !matches!(&**text, "" | "0" | "false"))
-}
-
-fn parse(
-    parameters: &BTreeMap<String, String>,
-    headers: &HeaderMap,
-    may_change: bool,
-) -> Result<InfluxqlQuery, Failure> {
-    let given = |name: &str| parameters.get(name).cloned().unwrap_or_default();
+fn parse(parameters: &Parameters<'_>, headers: &HeaderMap, may_change: bool) -> Result<InfluxqlQuery, Failure> {
+    let given = |name: &str| parameters.text(name).to_owned();
     let text = Some(given("q")).filter(|text| !text.is_empty());
     let text = text.ok_or_else(|| bad_request("missing required parameter \"q\"".into()))?;
     let epoch = match &*given("epoch") {
@@ -102,25 +103,40 @@ fn parse(
         }
     };
     let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let format = match is_set(parameters.get("chunked")) {
+    let chunk_size = match parameters.text("chunk_size") {
+        "" => 0,
+        text => text.parse().map_err(|_| bad_request("chunk_size is no number of rows, such as 10000".into()))?,
+    };
+    let format = match parameters.switch("chunked")? {
         _ if accept.contains("csv") => Format::Csv,
-        true => Format::Chunks(given("chunk_size").parse().unwrap_or_default()),
+        true => Format::Chunks(chunk_size),
         false => Format::Json,
     };
     let (database, policy) = (given("db"), given("rp"));
-    Ok(InfluxqlQuery { text, database, policy, parameters: values, epoch, format, may_change, is_plain: false })
+    Ok(InfluxqlQuery { text, database, policy, parameters: values, epoch, format, may_change, ..Default::default() })
 }
 
-/// Sends an answer. If it breaks off, the connection is cut, which no client takes for an end.
-fn body_of(reply: Reply, is_pretty: bool) -> Body {
+/// Sends an answer. If it breaks off, the reason follows and the connection is cut, which no client takes for an end.
+fn body_of(reply: Reply, format: Format, is_pretty: bool) -> Body {
     match reply {
         Reply::Whole(bytes) if is_pretty => indented(&bytes).into(),
         Reply::Whole(bytes) => bytes.into(),
         Reply::Parts(first, parts) => {
-            let broken = |part: Result<Bytes, Failure>| part.map_err(|failure| std::io::Error::other(failure.message));
-            Body::from_stream(stream::iter(first).map(Ok).chain(ReceiverStream::new(parts).map(broken)))
+            let rest = parts.flat_map(move |part| match part {
+                Ok(part) => stream::iter([Ok(part)]).left_stream(),
+                Err(failure) => stream::iter([Ok(format.error_text(&failure.message).into())])
+                    .chain(stream::once(cut(failure)))
+                    .right_stream(),
+            });
+            Body::from_stream(stream::iter(first).map(Ok).chain(rest))
         }
     }
+}
+
+/// Fails the body, after the server has had a turn to write what it holds.
+async fn cut<T>(failure: Failure) -> Result<T, Failure> {
+    tokio::task::yield_now().await;
+    Err(failure)
 }
 
 /// Spreads JSON over lines, for people.
@@ -169,12 +185,23 @@ mod tests {
 
     #[test]
     fn parameters_come_from_both_places() {
-        let parsed = |text: &str| parse(&form(text.as_bytes()), &HeaderMap::new(), false);
+        let parsed = |text: &str| {
+            parse(&Parameters::default().with_form(text.as_bytes(), &PARAMETERS)?, &HeaderMap::new(), false)
+        };
         let query =
             parsed("q=SHOW+DATABASES&db=d&epoch=ms&chunked=true&chunk_size=5&params=%7B%22a%22%3A1%7D").expect("valid");
         assert_eq!((&*query.text, &*query.database, query.epoch), ("SHOW DATABASES", "d", Some(1_000_000)));
         assert_eq!((query.format, query.parameters.len()), (Format::Chunks(5), 1));
-        for bad in ["", "q=", "q=x&epoch=w", "q=x&params=5"] {
+        for bad in [
+            "",
+            "q=",
+            "q=x&epoch=w",
+            "q=x&params=5",
+            "q=x&q=y",
+            "q=x&epoc=s",
+            "q=x&chunked=maybe",
+            "q=x&chunk_size=many",
+        ] {
             assert!(parsed(bad).is_err(), "{bad}");
         }
     }

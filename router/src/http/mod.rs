@@ -8,6 +8,7 @@ mod delete; // POST /api/v2/delete
 mod flux; // POST /api/v2/query
 mod influxql; // /query
 mod key; // Idempotency-Key
+mod parameters; // names of parameters and JSON keys
 mod unread_body; // bodies that a handler has not read
 mod write; // POST /api/v2/write and /write
 

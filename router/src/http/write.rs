@@ -10,21 +10,39 @@ use axum::response::Response;
 use meridian_dialect::encoding;
 use meridian_dialect::line_protocol::Precision;
 use meridian_env::Identity;
-use meridian_types::{Code, Failure};
+use meridian_types::{Code, Failure, split_policy};
 use serde::Deserialize;
 
 use super::answer::{self, Dialect};
+use super::parameters::Parameters;
 use super::{body, key};
 use crate::state::{RouterState, clip};
 use crate::write::{FailedWrite, RequestIds, Source, WriteSummary, counted};
 
-/// Parameters of the query string of both paths. `org` and all others are ignored.
+/// Parameters of the query string of both paths.
 #[derive(Default, Debug, Deserialize)]
 pub(super) struct Params {
     bucket: Option<String>,
     db: Option<String>,
     rp: Option<String>,
     precision: Option<String>,
+}
+
+impl Params {
+    /// Returns the name of the database, as `database/policy` if a policy is named. Empty if there is none.
+    fn name(&self) -> Result<String, Failure> {
+        let [bucket, db, policy] = [&self.bucket, &self.db, &self.rp].map(|text| text.as_deref().unwrap_or_default());
+        let database = if bucket.is_empty() { db } else { bucket };
+        if !db.is_empty() && db != database {
+            return Err(bad_request("bucket and db name different databases: give one".into()));
+        }
+        match split_policy(database) {
+            ("", _) => Ok(String::new()),
+            (database, "") if !policy.is_empty() => Ok(format!("{database}/{policy}")),
+            (_, named) if policy.is_empty() || policy == named => Ok(database.to_owned()),
+            _ => Err(bad_request("rp and the database name different retention policies: give one".into())),
+        }
+    }
 }
 
 type ParsedParams = Result<Query<Params>, QueryRejection>;
@@ -62,7 +80,7 @@ async fn handle(
     };
     let (database, trace) = (tracing::field::Empty, tracing::field::Empty);
     let span = tracing::info_span!("write", endpoint, peer = %peer.address, database, trace);
-    let named = params.as_ref().ok().and_then(|params| params.db.clone()).unwrap_or_default();
+    let named = params.as_ref().ok().and_then(|params| params.name().ok()).unwrap_or_default();
     let result = counted(&router, endpoint, span, write(dialect, &router, peer, params, request)).await;
     answer::write_response(dialect, &named, &result)
 }
@@ -75,14 +93,13 @@ async fn write(
     request: Request,
 ) -> Result<WriteSummary, FailedWrite> {
     let Query(params) = params.map_err(|error| bad_request(error.body_text()))?;
-    let policy = params.rp.clone();
-    let (database, precision) = target(dialect, params)?;
+    Parameters::of_uri(request.uri(), &["bucket", "db", "rp", "precision"])?;
+    let (database, precision) = target(dialect, &params)?;
     let (parts, body) = request.into_parts();
     let ids = ids(&parts.headers)?;
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
     let context = router.context(peer.address, router.config.request_timeout, traceparent);
     tracing::Span::current().record("trace", context.trace.as_ref().map(tracing::field::display));
-    let database = router.meant_database(&context, database, policy.as_deref()).await?;
     tracing::Span::current().record("database", &database);
     // The bytes are held in the budget until the result is known, because the frames made from the body live as long.
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
@@ -102,16 +119,16 @@ async fn write(
 }
 
 /// Returns the database and the unit of time that a request names.
-fn target(dialect: Dialect, params: Params) -> Result<(String, Precision), Failure> {
-    let (what, database, units) = match dialect {
-        Dialect::V1 => ("db", params.db, "n u ms s m h"),
-        Dialect::V2 => ("bucket", params.bucket, "ns us ms s"),
+fn target(dialect: Dialect, params: &Params) -> Result<(String, Precision), Failure> {
+    let (what, units) = match dialect {
+        Dialect::V1 => ("db", "n u ms s m h"),
+        Dialect::V2 => ("bucket", "ns us ms s"),
     };
     let known = |text: &str| match dialect {
         Dialect::V1 => Precision::from_v1(text),
         Dialect::V2 => Precision::from_v2(text),
     };
-    let database = database.filter(|name| !name.is_empty());
+    let database = Some(params.name()?).filter(|name| !name.is_empty());
     let database = database.ok_or_else(|| bad_request(format!("the query names no database: add {what}=NAME")))?;
     let precision = match params.precision.as_deref() {
         None | Some("") => Precision::Nanos,
@@ -146,13 +163,13 @@ mod tests {
 
     #[test]
     fn each_dialect_names_database_and_precision_its_own_way() {
-        let v1 = |precision| target(Dialect::V1, params("b", "d", precision)).map_err(|f| f.message);
-        let v2 = |precision| target(Dialect::V2, params("b", "d", precision)).map_err(|f| f.message);
+        let v1 = |precision| target(Dialect::V1, &params("", "d", precision)).map_err(|f| f.message);
+        let v2 = |precision| target(Dialect::V2, &params("b", "", precision)).map_err(|f| f.message);
         assert_eq!(v1(""), Ok(("d".into(), Precision::Nanos)));
         assert_eq!(v2("ms"), Ok(("b".into(), Precision::Millis)));
         assert_eq!(v1("m"), Ok(("d".into(), Precision::Minutes)));
         assert_eq!(v2("m"), Err("precision \"m\" is not known: use one of ns us ms s".into()));
-        let none = target(Dialect::V2, Params::default()).map_err(|f| f.message);
+        let none = target(Dialect::V2, &Params::default()).map_err(|f| f.message);
         assert_eq!(none, Err("the query names no database: add bucket=NAME".into()));
     }
 

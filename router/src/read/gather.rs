@@ -4,20 +4,17 @@
 
 use std::sync::Arc;
 
-use meridian_env::{Context, Env, deadline};
-use meridian_proto::{status_of, v1};
+use meridian_env::Env;
+use meridian_proto::v1;
 use meridian_query::{Aggregate, Merge, Plan, columns};
-use meridian_types::{Code, Failure, FieldType};
+use meridian_types::{Failure, FieldType};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::sync::mpsc::Sender;
-use tonic::Status;
 
 use super::empty::EmptyWindows;
 use super::merged::MergedRows;
 use super::rows::Messages;
 use super::step_rows::StepRows;
-
-type ReplySender = Sender<Result<v1::QueryReply, Status>>;
+use crate::answer_channel::AnswerSender;
 
 /// Merge of the scans of one query, which sends its rows to the client.
 #[derive(Debug)]
@@ -37,10 +34,6 @@ pub(super) enum QueriedRows {
     /// Functions of series at steps in time.
     Steps(Box<StepRows>),
 }
-
-/// The client has cancelled the query or closed its connection.
-#[derive(Debug)]
-pub(crate) struct ClientGone;
 
 impl QueriedRows {
     fn is_done(&self) -> bool {
@@ -94,45 +87,13 @@ impl GatherMerge {
         Self { plan, header, merged, _permit: permit }
     }
 
-    /// Sends the whole answer. Returns the number of its rows, or `None` if the client has gone away. A failure is also
-    /// sent to the client.
-    pub(super) async fn send_all(
-        &mut self,
-        env: &Env,
-        context: &Context,
-        replies: &ReplySender,
-    ) -> Result<Option<u64>, Failure> {
-        let sending = self.send_parts(env, replies);
-        // Without a deadline, a client that stops reading would hold the shards' answers for ever.
-        let late = |_| {
-            Err(Failure::new(
-                Code::Unreachable,
-                "the query was not answered, or not read, before its timeout: ask for less, or allow it more time",
-            ))
-        };
-        match deadline(&*env.clock, context.deadline, sending).await.unwrap_or_else(late) {
-            Ok(Ok(rows)) => Ok(Some(rows)),
-            Ok(Err(ClientGone)) => Ok(None),
-            Err(failure) => {
-                // If the client does not read the failure in time, the stream ends without a `QueryEnd`, which tells
-                // the client too that the answer is incomplete.
-                let telling = replies.send(Err(status_of(&failure)));
-                drop(deadline(&*env.clock, context.deadline, telling).await);
-                Err(failure)
-            }
-        }
-    }
-
-    async fn send_parts(&mut self, env: &Env, replies: &ReplySender) -> Result<Result<u64, ClientGone>, Failure> {
+    /// Sends the whole answer. Returns the number of its rows.
+    pub(super) async fn send_all(&mut self, env: &Env, replies: &AnswerSender<v1::QueryReply>) -> Result<u64, Failure> {
         // The last message is held back until the end is known, so that a short answer is a single message.
         let mut reply = v1::QueryReply { header: Some(self.header.clone()), ..Default::default() };
         let (mut messages, mut count) = (Messages::new(Arc::clone(&self.plan)), 0);
         while !self.merged.is_done() {
-            // A shard may take long. If the client goes away, neither the shard nor the permit of this query may be
-            // kept busy until the shard has answered.
-            let next = unless_gone(replies, self.merged.next(env, messages)).await;
-            let Ok(next) = next else { return Ok(Err(ClientGone)) };
-            messages = next?;
+            messages = self.merged.next(env, messages).await?;
             if self.merged.is_done() {
                 messages.close();
             }
@@ -141,27 +102,14 @@ impl GatherMerge {
                 count += rows.times.len() as u64;
                 reply.rows = Some(rows);
                 let is_last = full.peek().is_none() && self.merged.is_done();
-                if !is_last && send(replies, std::mem::take(&mut reply)).await.is_err() {
-                    return Ok(Err(ClientGone));
+                if !is_last {
+                    replies.send(std::mem::take(&mut reply)).await?;
                 }
             }
         }
         reply.end = Some(v1::QueryEnd { witnesses: self.merged.witnesses(), rows: count });
-        Ok(send(replies, reply).await.map(|()| count))
+        replies.send(reply).await.map(|()| count)
     }
-}
-
-/// Waits for a future, but stops if the client goes away first.
-pub(crate) async fn unless_gone<T, R>(replies: &Sender<R>, waiting: impl Future<Output = T>) -> Result<T, ClientGone> {
-    tokio::select! {
-        biased;
-        () = replies.closed() => Err(ClientGone),
-        done = waiting => Ok(done),
-    }
-}
-
-async fn send(replies: &ReplySender, reply: v1::QueryReply) -> Result<(), ClientGone> {
-    replies.send(Ok(reply)).await.map_err(|_| ClientGone)
 }
 
 /// Returns the names and types of the values in rows and windows.
@@ -181,20 +129,9 @@ pub(super) fn header(plan: &Plan) -> v1::QueryHeader {
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt;
     use meridian_types::TimeRange;
 
     use super::*;
-
-    #[test]
-    fn a_client_that_leaves_is_noticed_while_a_shard_is_silent() {
-        let (replies, answer) = tokio::sync::mpsc::channel::<()>(1);
-        assert!(matches!(unless_gone(&replies, std::future::ready(7)).now_or_never(), Some(Ok(7))));
-        let mut waiting = Box::pin(unless_gone(&replies, std::future::pending::<()>()));
-        assert!(waiting.as_mut().now_or_never().is_none(), "the shard is silent and the client is there");
-        drop(answer);
-        assert!(matches!(waiting.now_or_never(), Some(Err(ClientGone))));
-    }
 
     #[test]
     fn columns_have_names_and_types() {

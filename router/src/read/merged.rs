@@ -20,7 +20,9 @@ pub(crate) struct MergedRows {
 }
 
 impl MergedRows {
-    pub(crate) fn new(plan: Arc<Plan>, scans: Vec<Scan>) -> Self {
+    /// The caller bounds the waits for the scans.
+    pub(crate) fn new(plan: Arc<Plan>, mut scans: Vec<Scan>) -> Self {
+        scans.iter_mut().for_each(Scan::lift_deadline);
         Self { merge: Arc::new(Mutex::new(Merge::new(plan, scans.len()))), scans }
     }
 

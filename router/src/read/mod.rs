@@ -20,19 +20,17 @@ use meridian_env::{Class, Context, run};
 use meridian_proto::v1;
 use meridian_query::{Matcher, Plan, StepPlan};
 use meridian_types::{Code, Failure, Mutant};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 use tracing::Instrument;
 
+use crate::answer_channel::{AnswerStream, answer_channel};
 use crate::metrics::outcome_of;
-use crate::state::RouterState;
+use crate::state::{RouterState, database_in};
 use crate::tags::TagRequest;
 use empty::EmptyWindows;
 use gather::{GatherMerge, QueriedRows};
 use plan::CheckedQuery;
 use step_rows::StepRows;
 
-pub(crate) use gather::{ClientGone, unless_gone};
 pub(crate) use merged::MergedRows;
 pub(crate) use plan::match_op;
 
@@ -42,7 +40,7 @@ const MESSAGES_WAITING: usize = 2;
 const RETRY_AFTER_MS: u32 = 500;
 
 /// Stream of the messages of an answer.
-pub(crate) type ReplyStream = ReceiverStream<Result<v1::QueryReply, Status>>;
+pub(crate) type ReplyStream = AnswerStream<v1::QueryReply>;
 
 impl RouterState {
     /// Answers a query. Returns a failure if one is found before the stream begins. Later failures end the stream.
@@ -50,7 +48,7 @@ impl RouterState {
         let trace = context.trace.as_ref().map(tracing::field::display);
         let span = tracing::info_span!("query", database = select.database, measurement = select.measurement, trace);
         let started = self.env.clock.now();
-        let (sender, answer) = tokio::sync::mpsc::channel(MESSAGES_WAITING);
+        let (sender, answer) = answer_channel(&self.env.clock, context.deadline, MESSAGES_WAITING);
         let result = self.start_scans(&context, select).instrument(span.clone()).await;
         let mut gather = match result {
             Ok(gather) => gather,
@@ -62,19 +60,20 @@ impl RouterState {
         };
         let gathering = async move {
             let mut in_flight = self.metrics.begin("query");
-            match gather.send_all(&self.env, &context, &sender).await {
-                Ok(Some(rows)) => {
+            let sent = sender.supervise(gather.send_all(&self.env, &sender)).await;
+            match &sent {
+                Ok(rows) => {
                     in_flight.done("ok");
-                    self.metrics.rows_read.inc_by(rows);
+                    self.metrics.rows_read.inc_by(*rows);
                     tracing::debug!(rows, "answered");
                 }
-                // The client has cancelled the query.
-                Ok(None) => {}
+                Err(_) if sender.is_client_gone() => {}
                 Err(failure) => {
-                    in_flight.done(outcome_of(&failure));
+                    in_flight.done(outcome_of(failure));
                     tracing::info!(code = %failure.code, why = failure.message, "failed");
                 }
             }
+            sender.finish(sent.map(drop));
             self.metrics.query_took(self.env.clock.now() - started);
         };
         // A short answer is complete at once. It then leaves in one write with the headers of the response.
@@ -82,7 +81,7 @@ impl RouterState {
         if gathering.as_mut().now_or_never().is_none() {
             tokio::spawn(gathering);
         }
-        Ok(ReceiverStream::new(answer))
+        Ok(answer)
     }
 
     /// Checks and plans a query, and starts its scans.
@@ -97,7 +96,7 @@ impl RouterState {
         // Compiling regular expressions can take long, so that runs on the threads for scans.
         let query = if inline { check() } else { run(&*self.env.work, Class::Scan, check).await }?;
         let (plan, header, rows) = match self.scan(context, &query, false).await {
-            Err(failure) if failure.code == Code::TypeConflict => self.scan(context, &query, true).await?,
+            Err(failure) if may_be_outdated(&failure) => self.scan(context, &query, true).await?,
             scanned => scanned?,
         };
         Ok(GatherMerge::new(plan, header, rows, permit))
@@ -134,6 +133,13 @@ impl RouterState {
             }
             false => self.cluster.scan(context, &shards, database.id, &bytes).await?,
         };
+        // Scans carry the version of the map at hand, which may have passed a fence since the query was planned.
+        if !by_newest && self.cluster.map().version > map.version {
+            let (_, newer, same) = self.plan(context, query, false).await?;
+            if newer.id != database.id || same != *plan {
+                return Box::pin(self.scan(context, query, true)).await;
+            }
+        }
         if let (Some(steps), Some(asked)) = (&query.steps, steps) {
             let rows = QueriedRows::Steps(Box::new(StepRows::new(asked, &query.select, scans)));
             return Ok((Arc::clone(&plan), steps.header(&plan), rows));
@@ -151,8 +157,8 @@ impl RouterState {
         by_newest: bool,
     ) -> Result<(Arc<Map>, Arc<Database>, Plan), Failure> {
         let select = &query.select;
-        let database = self.database(context, &select.database).await?;
-        let map = self.cluster.map();
+        let map = self.map_with(context, &select.database).await?;
+        let database = database_in(&map, &select.database)?;
         if !by_newest && let Ok(plan) = query.plan(&map, &database) {
             return Ok((map, database, plan));
         }
@@ -160,8 +166,13 @@ impl RouterState {
             true => map,
             false => self.cluster.refresh(context).await?,
         };
-        let database = self.database(context, &select.database).await?;
+        let database = database_in(&map, &select.database)?;
         let plan = query.plan(&map, &database)?;
         Ok((map, database, plan))
     }
+}
+
+/// True if a shard may have refused a plan because of the map by which it was made.
+pub(crate) fn may_be_outdated(failure: &Failure) -> bool {
+    matches!(failure.code, Code::TypeConflict | Code::StaleCatalogue | Code::NoDatabase)
 }

@@ -24,7 +24,8 @@ pub(super) struct StepRows {
 }
 
 impl StepRows {
-    pub(super) fn new(plan: StepPlan, select: &v1::Select, scans: Vec<Scan>) -> Self {
+    pub(super) fn new(plan: StepPlan, select: &v1::Select, mut scans: Vec<Scan>) -> Self {
+        scans.iter_mut().for_each(Scan::lift_deadline);
         let plan = Arc::new(plan);
         let merge = StepMerge::new(Arc::clone(&plan), scans.len());
         Self { groups: GroupRows::new(Arc::clone(&plan), select), plan, scans, merge, is_merged: false }

@@ -27,7 +27,7 @@ impl RouterState {
             return Err(Failure::new(Code::Overloaded, text));
         };
         let v1::CountRequest { database, measurement, matchers, range } = request;
-        let database = self.database(context, &database).await?;
+        let (map, database) = self.newest_database(context, &database).await?;
         if range.is_some() {
             let delete = v1::DeleteRequest {
                 measurement: Some(measurement.clone()),
@@ -36,7 +36,7 @@ impl RouterState {
                 ..Default::default()
             };
             let selection = selection(&delete)?;
-            check_measurement(&*self.cluster.refresh(context).await?, database.id, &selection)?;
+            check_measurement(&map, database.id, &selection)?;
             self.check_tags(context, database.id, TagRequest::Delete(&selection)).await?;
         }
         let range = range.map(TryInto::try_into).transpose()?;

@@ -8,6 +8,7 @@ mod count; // count of the rows of a delete
 mod known; // cache of known tags, bounded
 mod refusal; // text for an unknown tag, pure
 
+use meridian_client::Map;
 use meridian_env::Context;
 use meridian_query::{Matcher, Plan, Selection};
 use meridian_types::{Code, DatabaseId, Failure};
@@ -58,7 +59,9 @@ impl RouterState {
         request: TagRequest<'_>,
     ) -> Result<(), Failure> {
         let measurement = request.measurement();
-        let unknown = self.tags.unknown(database, measurement, request.names());
+        // The cache may have tags of a measurement that was dropped since, so no delete relies on it.
+        let cached = measurement.filter(|_| matches!(request, TagRequest::Query(_)));
+        let unknown = self.tags.unknown(database, cached, request.names());
         if unknown.is_empty() {
             return Ok(());
         }
@@ -77,5 +80,24 @@ impl RouterState {
         let map = self.cluster.map();
         let is_field = measurement.is_some_and(|measurement| map.field_type(database, measurement, name).is_some());
         Err(Failure::new(Code::BadQuery, refusal::text(request, name, is_field, &tags)))
+    }
+
+    /// Refuses a delete in all measurements if a name is a tag of one and only a field of another. There it would count
+    /// as a missing tag, and the condition could hold for every row.
+    pub(crate) async fn check_no_fields(
+        &self,
+        context: &Context,
+        map: &Map,
+        database: DatabaseId,
+        selection: &Selection,
+    ) -> Result<(), Failure> {
+        for (measurement, fields) in map.measurements(database).filter(|_| selection.measurement.is_none()) {
+            let on_fields = selection.matchers.iter().filter(|matcher| fields.contains_key(matcher.tag()));
+            let own = Selection::builder(selection.range).measurement(Some(measurement.clone()));
+            let own = own.matchers(on_fields.cloned()).build();
+            let own = own.map_err(|error| Failure::new(error.code(), error.to_string()))?;
+            self.check_tags(context, database, TagRequest::Delete(&own)).await?;
+        }
+        Ok(())
     }
 }

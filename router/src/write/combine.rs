@@ -13,15 +13,15 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};
 use meridian_env::{Class, Context, Instant, deadline, run};
-use meridian_types::{DatabaseId, Kind, ShardId};
+use meridian_types::{Kind, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::company::Company;
 use super::prepare::{Prepared, Rules, prepare_together};
-use super::verdict::{ShardOutcome, verdict};
-use super::{FailedWrite, INLINE_BYTES_MAX, RequestIds, Source, WriteSummary};
-use crate::state::RouterState;
+use super::verdict::ShardOutcome;
+use super::{FailedWrite, INLINE_BYTES_MAX, RequestIds, Route, Source, WriteAttempts, WriteRequest, WriteSummary};
+use crate::state::{RouterState, database_in};
 
 /// Larger writes have frames of their own, and wait for no other.
 const SMALL_BYTES_MAX: usize = 64 << 10;
@@ -42,7 +42,7 @@ pub(crate) struct Combiner {
 }
 
 /// Writes by their database and the version of their map, so that all of a batch agree on the types of fields.
-type WriteBatches = BTreeMap<(DatabaseId, u64), WriteBatch>;
+type WriteBatches = BTreeMap<Route, WriteBatch>;
 
 #[derive(Debug, Default)]
 struct WriteBatch {
@@ -73,9 +73,12 @@ impl RouterState {
     ) -> Result<WriteSummary, FailedWrite> {
         // Writes share a deadline, so one whose body came slowly would leave the others no time.
         let has_time = context.deadline >= self.env.clock.now() + self.config.request_timeout * 9 / 10;
-        let known = self.cluster.map().databases.get(database).cloned();
-        if let Some(known) = known.filter(|_| has_time && source.bytes() <= SMALL_BYTES_MAX) {
-            let request = (self.rules(known, RequestIds::Router, self.env.clock.wall()), source.clone());
+        let map = self.cluster.map();
+        let write = WriteRequest { database, source, ids: RequestIds::Router, clock: self.env.clock.wall() };
+        let mut attempts = WriteAttempts::default();
+        let known = database_in(&map, database).ok();
+        if let Some(known) = known.filter(|_| has_time && write.source.bytes() <= SMALL_BYTES_MAX) {
+            let request = (write.rules(map, known), write.source.clone());
             if let Ok((prepared, proposals)) = self.enqueue(context, request.clone()).await {
                 let mut outcomes = join_all(proposals).await;
                 for (outcome, (_, points)) in outcomes.iter_mut().zip(&prepared.points) {
@@ -84,10 +87,13 @@ impl RouterState {
                 if outcomes.iter().any(may_blame_rows) {
                     Box::pin(self.repeat_alone(context, &request, &mut outcomes)).await;
                 }
-                return self.summary(prepared, verdict(outcomes));
+                attempts.record(request.0.database.id, write.ids, outcomes);
+                if !attempts.has_stale() {
+                    return self.summary(prepared, attempts.verdict());
+                }
             }
         }
-        Box::pin(self.write(context, database, source, RequestIds::Router)).await
+        Box::pin(self.write_rest(context, &write, attempts)).await
     }
 
     fn enqueue(self: &Arc<Self>, context: &Context, request: (Rules, Source)) -> oneshot::Receiver<CombinedWrite> {
@@ -96,7 +102,7 @@ impl RouterState {
         if waiting.is_none() {
             tokio::spawn(Arc::clone(self).send_in_turn());
         }
-        let batch = waiting.get_or_insert_default().entry((request.0.database.id, request.0.map.version)).or_default();
+        let batch = waiting.get_or_insert_default().entry(request.0.route()).or_default();
         batch.context.get_or_insert_with(|| context.clone());
         batch.bytes += request.1.bytes();
         batch.requests.push(request);
@@ -145,14 +151,15 @@ impl RouterState {
     /// Encodes a batch, and hands each of its writes the proposals of its shards.
     async fn send(self: Arc<Self>, batch: WriteBatch, under_way: Option<UnderWay>) {
         let WriteBatch { requests, replies, context: Some(context), bytes } = batch else { return };
-        let (database, cache) = (requests[0].0.database.id, Arc::clone(&self.series_cache));
+        let route = requests[0].0.route();
+        let cache = Arc::clone(&self.series_cache);
         let job = move || prepare_together(&requests, &cache);
         let (frames, all) =
             if bytes <= INLINE_BYTES_MAX { job() } else { run(&*self.env.work, Class::Scan, job).await };
         let proposal = |(shard, frames)| {
             let (router, context, under_way) = (Arc::clone(&self), context.clone(), under_way.clone());
             let proposing = async move {
-                let outcome = router.propose_shard(&context, database, shard, frames, RequestIds::Router).await;
+                let outcome = router.propose_shard(&context, route, shard, frames, RequestIds::Router).await;
                 drop(under_way);
                 ShardOutcome { series: Vec::new(), ..outcome }
             };
@@ -172,7 +179,7 @@ impl RouterState {
         let Ok(Prepared { mut frames, .. }) = self.prepare(rules, source).await else { return };
         for outcome in outcomes.iter_mut().filter(|outcome| may_blame_rows(outcome)) {
             let Some(frames) = frames.remove(&outcome.shard) else { continue };
-            let alone = self.propose_shard(context, rules.database.id, outcome.shard, frames, RequestIds::Router).await;
+            let alone = self.propose_shard(context, rules.route(), outcome.shard, frames, RequestIds::Router).await;
             // A shared frame before the refused one may have stored some of the rows.
             *outcome = ShardOutcome { witness: alone.witness.or(outcome.witness), ..alone };
         }

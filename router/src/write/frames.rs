@@ -2,6 +2,7 @@
 //! client's request id.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_client::{Database, Map};
@@ -15,13 +16,24 @@ use super::refused::RefusedRows;
 use super::shard_batch::EncodedFrame;
 use super::verdict::AllStored;
 use super::{
-    INLINE_BYTES_MAX, NewFields, RequestIds, WriteSummary, check_birth, earliest, is_created, latest, no_owner,
+    INLINE_BYTES_MAX, NewFields, RequestIds, Route, WriteAttempts, WriteSummary, check_birth, earliest, latest,
+    no_owner,
 };
 use crate::state::RouterState;
 
 /// Memory that a row and a value take in addition to the bytes of the frame. The budget counts it too.
 const ROW_BYTES: usize = 64;
 const POINT_BYTES: usize = 8;
+
+/// A checked frame of a client, and where it goes.
+struct FrameWrite {
+    database: String,
+    frame: Arc<Frame>,
+    only_shard: Option<ShardId>,
+    ids: RequestIds,
+    /// Time at which the request arrived.
+    clock: Timestamp,
+}
 
 impl RouterState {
     /// Stores a frame. Each shard stores all of its part or nothing.
@@ -40,36 +52,59 @@ impl RouterState {
         let frame = self.run_job(request.frame.len(), move || check_frame(request.frame)).await?;
         // The frame may have been much smaller while it was packed.
         held.grow_to(frame.bytes().len() + ROW_BYTES * frame.rows() + POINT_BYTES * frame.points())?;
-        let mut database = self.target(context, &request.database).await?;
-        check_times(&frame, &database, ids, clock)?;
-        let new_fields = match missing_fields(&self.cluster.map(), &database, &frame) {
-            // A field of integers may have become one of floats since this map was fetched.
-            Err(failure) if failure.code == Code::TypeConflict => {
-                missing_fields(&*self.cluster.refresh(context).await?, &database, &frame)?
-            }
-            found => found?,
-        };
-        if !new_fields.is_empty() {
-            if !is_created(&database) {
-                database = self.create_if_missing(context, database).await?;
-                // Another request may have created the database in the meantime, with its own settings.
-                check_times(&frame, &database, ids, clock)?;
-            }
-            self.register(context, database.id, &new_fields).await?;
-        }
-        let (map, id, rows, bytes) = (self.cluster.map(), database.id, frame.rows() as u64, frame.bytes().len());
-        if !missing_fields(&map, &database, &frame)?.is_empty() {
-            let text = format!("a measurement would have over {} fields, the limit", limits::FIELDS_MAX);
-            return Err(Failure::new(Code::OverLimit, text));
-        }
+        let rows = frame.rows() as u64;
         let only_shard = (request_shard != 0).then_some(ShardId(request_shard));
-        let SplitFrame { frames, owners, replaced } =
-            self.run_job(bytes, move || split(&map, &database, &frame, only_shard)).await?;
-        let AllStored { points, witnesses, series } = self.propose(context, id, frames, ids).await?;
+        let write = FrameWrite { database: request.database, frame: Arc::new(frame), only_shard, ids, clock };
+        let mut attempts = WriteAttempts::default();
+        let (owners, replaced) = loop {
+            let (route, SplitFrame { frames, owners, replaced }) =
+                match self.route_frame(context, &write, &attempts).await {
+                    Ok(routed) => routed,
+                    Err(failure) => return Err(attempts.abandon(failure)),
+                };
+            let outcomes = self.propose(context, route, attempts.unsettled(frames), ids).await;
+            attempts.record(route.database, ids, outcomes);
+            if !attempts.has_stale() {
+                break (owners, replaced);
+            }
+        };
+        let AllStored { points, witnesses, series } = attempts.verdict()?;
         self.metrics.points_written.inc_by(points);
         self.metrics.points_replaced.inc_by(replaced);
         let series = series_numbers(&owners, &series);
         Ok(WriteSummary { points, replaced, witnesses, refused: RefusedRows::default(), rows, series })
+    }
+
+    /// Checks and splits a frame by one map that has its database and all its fields.
+    async fn route_frame(
+        &self,
+        context: &Context,
+        write: &FrameWrite,
+        attempts: &WriteAttempts,
+    ) -> Result<(Route, SplitFrame), Failure> {
+        let FrameWrite { only_shard, ids, clock, .. } = *write;
+        let frame = Arc::clone(&write.frame);
+        let mut is_refreshed = false;
+        loop {
+            let (map, database) = self.target(context, &write.database, attempts).await?;
+            let checked =
+                check_times(&frame, &database, ids, clock).and_then(|()| missing_fields(&map, &database, &frame));
+            if checked.is_err() && !is_refreshed && self.has_newer_map(context, &map).await {
+                is_refreshed = true;
+                continue;
+            }
+            let new_fields = checked?;
+            if new_fields.is_empty() {
+                let route = Route { database: database.id, map_version: map.version };
+                let parts =
+                    self.run_job(frame.bytes().len(), move || split(&map, &database, &frame, only_shard)).await?;
+                return Ok((route, parts));
+            }
+            if Box::pin(self.register(context, &database, &new_fields)).await? {
+                let text = format!("a measurement would have over {} fields, the limit", limits::FIELDS_MAX);
+                return Err(Failure::new(Code::OverLimit, text));
+            }
+        }
     }
 
     /// Runs a job on `bytes` bytes. Large jobs run on the threads for scans, so that they do not delay connections.

@@ -4,6 +4,7 @@
 //! Reports success only after every shard has stored its part. Never reports that nothing was stored if a shard may
 //! have stored its part.
 
+mod attempts; // rows that are routed again, pure
 mod budget; // bytes of requests in progress
 mod combine; // small writes that share frames
 mod company; // whether small writes wait for others, pure
@@ -21,6 +22,7 @@ mod target; // the database, created if needed
 mod verdict; // outcomes of all shards, pure
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use meridian_client::{Database, Map};
 use meridian_env::{Class, Context, run};
@@ -29,9 +31,10 @@ use tracing::{Instrument, Span};
 
 use crate::metrics::outcome_of;
 use crate::state::RouterState;
+use attempts::WriteAttempts;
 use new_fields::NewFields;
 use prepare::{Prepared, Rules, prepare};
-use target::{earliest, is_created, latest};
+use target::{Route, earliest, latest};
 use verdict::AllStored;
 
 pub(crate) use budget::{Budget, Reservation};
@@ -45,6 +48,8 @@ pub(crate) use verdict::badness;
 
 /// Requests above this size are parsed by worker threads. Smaller ones are parsed on the thread of their connection.
 const INLINE_BYTES_MAX: usize = 64 << 10;
+/// Longest wait for the newest map before rows are refused by the one at hand.
+const REFRESH_MAX: Duration = Duration::from_secs(2);
 /// Longest time by which a client's session may be ahead of this router's clock. Shards allow twice as much, for
 /// routers whose clocks differ from theirs. Shards evict sessions by their time of birth, so those of a client with a
 /// fast clock would outlive all others.
@@ -65,6 +70,16 @@ pub(crate) enum RequestIds {
         /// The lowest sequence number of the session that is still pending.
         pending_from: u64,
     },
+}
+
+/// The rows of a request, and where they go.
+#[derive(Debug)]
+struct WriteRequest<'a> {
+    database: &'a str,
+    source: Source,
+    ids: RequestIds,
+    /// Time at which the request arrived.
+    clock: Timestamp,
 }
 
 /// Result of a write in which no shard failed. Some or all rows may have been refused.
@@ -111,23 +126,60 @@ impl RouterState {
     ) -> Result<WriteSummary, FailedWrite> {
         let clock = self.env.clock.wall();
         check_birth(ids, clock)?;
-        let mut rules = self.rules(self.target(context, database).await?, ids, clock);
-        let mut prepared = self.prepare(&rules, &source).await?;
-        // If the catalogue cannot be reached, the known map decides.
-        if prepared.may_be_outdated && self.cluster.refresh(context).await.is_ok() {
-            rules.map = self.cluster.map();
-            prepared = self.prepare(&rules, &source).await?;
+        self.write_rest(context, &WriteRequest { database, source, ids, clock }, WriteAttempts::default()).await
+    }
+
+    /// Stores the rows that the attempts so far have left.
+    async fn write_rest(
+        &self,
+        context: &Context,
+        request: &WriteRequest<'_>,
+        mut attempts: WriteAttempts,
+    ) -> Result<WriteSummary, FailedWrite> {
+        loop {
+            let (route, mut prepared) = match self.route(context, request, &attempts).await {
+                Ok(routed) => routed,
+                Err(failed) => return Err(FailedWrite { failure: attempts.abandon(failed.failure), ..failed }),
+            };
+            let frames = attempts.unsettled(std::mem::take(&mut prepared.frames));
+            attempts.record(route.database, request.ids, self.propose(context, route, frames, request.ids).await);
+            if !attempts.has_stale() {
+                return self.summary(prepared, attempts.verdict());
+            }
         }
-        if !prepared.new_fields.is_empty() {
-            let Prepared { new_fields, refused, rows, .. } = prepared;
-            rules = self
-                .register_schema(context, rules, new_fields, ids, clock)
-                .await
-                .map_err(|failure| FailedWrite { failure, refused, rows })?;
-            prepared = self.prepare(&rules, &source).await?;
+    }
+
+    /// Checks and encodes the rows by one map that has their database and all their fields.
+    async fn route(
+        &self,
+        context: &Context,
+        request: &WriteRequest<'_>,
+        attempts: &WriteAttempts,
+    ) -> Result<(Route, Prepared), FailedWrite> {
+        let mut is_refreshed = false;
+        let mut is_full = false;
+        loop {
+            let (map, database) = self.target(context, request.database, attempts).await?;
+            let rules = Rules { registered: is_full, ..request.rules(map, database) };
+            let prepared = self.prepare(&rules, &request.source).await?;
+            if prepared.may_be_outdated && !is_refreshed && self.has_newer_map(context, &rules.map).await {
+                is_refreshed = true;
+            } else if prepared.new_fields.is_empty() {
+                return Ok((rules.route(), prepared));
+            } else {
+                let Prepared { new_fields, refused, rows, .. } = prepared;
+                let registered = Box::pin(self.register(context, &rules.database, &new_fields)).await;
+                is_full = registered.map_err(|failure| FailedWrite { failure, refused, rows })?;
+            }
         }
-        let stored = self.propose(context, rules.database.id, std::mem::take(&mut prepared.frames), ids).await;
-        self.summary(prepared, stored)
+    }
+
+    /// Fetches the newest map. If the catalogue cannot be reached, the known map decides, and the write has time left.
+    async fn has_newer_map(&self, context: &Context, known: &Map) -> bool {
+        let now = self.env.clock.now();
+        let deadline = now + REFRESH_MAX.min(context.deadline.saturating_duration_since(now) / 2);
+        let newest = self.cluster.refresh(&Context { deadline, ..context.clone() }).await;
+        newest.is_ok_and(|map| map.version > known.version)
     }
 
     /// Counts a write whose shards have all answered, and returns its result.
@@ -144,11 +196,22 @@ impl RouterState {
         }
     }
 
-    fn rules(&self, database: Arc<Database>, ids: RequestIds, clock: Timestamp) -> Rules {
+    async fn prepare(&self, rules: &Rules, source: &Source) -> Result<Prepared, Failure> {
+        if source.bytes() <= INLINE_BYTES_MAX {
+            return prepare(rules, &self.series_cache, source);
+        }
+        let (rules, cache, source) = (rules.clone(), Arc::clone(&self.series_cache), source.clone());
+        run(&*self.env.work, Class::Scan, move || prepare(&rules, &cache, &source)).await
+    }
+}
+
+impl WriteRequest<'_> {
+    fn rules(&self, map: Arc<Map>, database: Arc<Database>) -> Rules {
+        let Self { ids, clock, .. } = *self;
         // A retry must be judged like the first try.
         let now = if let RequestIds::IdempotencyKey(session) = ids { session.birth } else { clock };
         Rules {
-            map: self.cluster.map(),
+            map,
             default_time: match ids {
                 RequestIds::Router => Some(clock),
                 RequestIds::IdempotencyKey(session) => Some(session.birth),
@@ -162,28 +225,6 @@ impl RouterState {
             by_number: matches!(ids, RequestIds::Router),
             registered: false,
         }
-    }
-
-    /// Registers the database and the new fields in the catalogue, and returns the rules that hold afterwards.
-    async fn register_schema(
-        &self,
-        context: &Context,
-        rules: Rules,
-        new_fields: NewFields,
-        ids: RequestIds,
-        clock: Timestamp,
-    ) -> Result<Rules, Failure> {
-        let database = self.create_if_missing(context, rules.database).await?;
-        self.register(context, database.id, &new_fields).await?;
-        Ok(Rules { registered: true, ..self.rules(database, ids, clock) })
-    }
-
-    async fn prepare(&self, rules: &Rules, source: &Source) -> Result<Prepared, Failure> {
-        if source.bytes() <= INLINE_BYTES_MAX {
-            return prepare(rules, &self.series_cache, source);
-        }
-        let (rules, cache, source) = (rules.clone(), Arc::clone(&self.series_cache), source.clone());
-        run(&*self.env.work, Class::Scan, move || prepare(&rules, &cache, &source)).await
     }
 }
 

@@ -16,6 +16,7 @@ use super::schemas::Schema;
 use super::series_cache::SeriesCache;
 use super::shard_batch::{EncodedFrame, Naming, ShardBatch};
 use super::source::{Row, Series, Source, parts};
+use super::target::Route;
 use super::{no_owner, over_limit};
 
 /// The conditions that the rows of a request must meet, and how they are encoded.
@@ -36,11 +37,15 @@ pub(crate) struct Rules {
     /// Encodes series by their numbers, where these are known. A request that may be retried through another router is
     /// encoded with keys only, so that the retry has the same bytes.
     pub(crate) by_number: bool,
-    /// Set once the new fields of the request were registered: a field that the map still lacks is refused.
+    /// Set once the catalogue had no room for a new field: a field that the map still lacks is refused.
     pub(crate) registered: bool,
 }
 
 impl Rules {
+    pub(super) fn route(&self) -> Route {
+        Route { database: self.database.id, map_version: self.map.version }
+    }
+
     fn naming(&self) -> Naming {
         match self.by_number {
             false => Naming::Keys,
@@ -67,7 +72,7 @@ pub(crate) struct Prepared {
     pub(crate) replaced: u64,
     /// Fields that the map lacks. If there are any, there are no frames.
     pub(super) new_fields: NewFields,
-    /// True if a float came for an integer field. The field may have been changed to float since this map.
+    /// True if a row was refused for its type or its time. The field or the retention may have changed since this map.
     pub(super) may_be_outdated: bool,
 }
 
@@ -255,6 +260,7 @@ impl<'a> Rows<'a> {
 
     fn refuse(&mut self, number: u64, error: &RowError) {
         self.count += 1;
+        self.may_be_outdated |= error.depends_on_map();
         self.refused.add(number, error);
     }
 
@@ -319,10 +325,7 @@ impl<'a> Rows<'a> {
             match type_of(name) {
                 Some(stored) if stored == value.field_type() => {}
                 Some(FieldType::F64) if value.field_type().is_whole() => has_integers_for_floats = true,
-                Some(stored) => {
-                    self.may_be_outdated |= stored.is_whole() && value.field_type() == FieldType::F64;
-                    return Err(self.conflict(row, name, stored, *value));
-                }
+                Some(stored) => return Err(self.conflict(row, name, stored, *value)),
                 None => new_fields.push((*name, value.field_type())),
             }
         }

@@ -6,12 +6,13 @@ use std::collections::VecDeque;
 use futures::future::join_all;
 use meridian_client::{Proposal, Written};
 use meridian_env::Context;
-use meridian_types::{Code, DatabaseId, Failure, RequestId, ShardId};
+use meridian_types::{Code, RequestId, ShardId};
 
 use super::RequestIds;
 use super::prepare::Frames;
 use super::shard_batch::EncodedFrame;
-use super::verdict::{AllStored, ShardOutcome, verdict};
+use super::target::Route;
+use super::verdict::ShardOutcome;
 use crate::state::RouterState;
 
 impl RouterState {
@@ -19,13 +20,12 @@ impl RouterState {
     pub(super) async fn propose(
         &self,
         context: &Context,
-        database: DatabaseId,
+        route: Route,
         frames: Frames,
         ids: RequestIds,
-    ) -> Result<AllStored, Failure> {
-        let shards =
-            frames.into_iter().map(|(shard, frames)| self.propose_shard(context, database, shard, frames, ids));
-        verdict(join_all(shards).await)
+    ) -> Vec<ShardOutcome> {
+        let shards = frames.into_iter().map(|(shard, frames)| self.propose_shard(context, route, shard, frames, ids));
+        join_all(shards).await
     }
 
     /// Stores the frames of one shard. Stops at the first one that fails, because later frames would overtake its
@@ -33,17 +33,20 @@ impl RouterState {
     pub(super) async fn propose_shard(
         &self,
         context: &Context,
-        database: DatabaseId,
+        route: Route,
         shard: ShardId,
         frames: Vec<EncodedFrame>,
         ids: RequestIds,
     ) -> ShardOutcome {
+        let Route { database, map_version } = route;
         let mut outcome = ShardOutcome { shard, witness: None, points: 0, series: Vec::new(), failure: None };
         let (mut frames, mut number) = (VecDeque::from(frames), 0);
         while let Some(frame) = frames.pop_front() {
             let proposal =
                 |request, pending_from| Proposal { shard, database, request, pending_from, frame: frame.bytes.clone() };
-            let propose = |request, pending_from| self.cluster.propose(context, proposal(request, pending_from));
+            let propose = |request, pending_from| {
+                self.cluster.propose_routed(context, proposal(request, pending_from), map_version)
+            };
             let written = match ids {
                 RequestIds::Router => self.with_own_id(propose).await,
                 RequestIds::IdempotencyKey(session) => {

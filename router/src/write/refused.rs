@@ -95,7 +95,7 @@ pub(crate) enum RowError {
     /// The time is too far in the future.
     #[error(
         "timestamp {time} is after {latest}, the last that the database's `future` setting allows now: check the \
-         precision and the clock"
+         precision and the clock, or raise it by `meridian db alter --future`"
     )]
     Ahead { time: Timestamp, latest: Timestamp },
     /// The time is older than the retention.
@@ -139,6 +139,14 @@ pub(crate) enum RowError {
 }
 
 impl RowError {
+    /// True if a newer map might take the row.
+    pub(super) fn depends_on_map(&self) -> bool {
+        matches!(
+            self,
+            Self::Type { .. } | Self::Whole { .. } | Self::Ahead { .. } | Self::Old { .. } | Self::Gone { .. }
+        )
+    }
+
     fn code(&self) -> Code {
         match self {
             Self::Line(error) => error.code(),

@@ -5,10 +5,14 @@ use std::sync::Arc;
 
 use meridian_client::{Database, Map};
 use meridian_env::Context;
-use meridian_types::{DatabaseId, Duration, Failure, Timestamp, limits};
+use meridian_proto::v1;
+use meridian_types::{
+    Code, DatabaseId, Duration, Failure, PolicyAction, PolicyChange, Timestamp, limits, split_policy,
+};
 
+use super::attempts::WriteAttempts;
 use super::{NewFields, RequestIds};
-use crate::state::RouterState;
+use crate::state::{RouterState, database_in};
 
 /// Limits of one call to the catalogue: number of fields, and bytes of their names.
 const REGISTER_FIELDS_MAX: usize = 4_096;
@@ -16,44 +20,78 @@ const REGISTER_BYTES_MAX: usize = 512 << 10;
 /// Placeholder for the id of a database that does not exist yet. The catalogue counts from 1.
 const NOT_MADE: DatabaseId = DatabaseId(0);
 
-impl RouterState {
-    /// Returns the database. If it does not exist and may be created, returns a placeholder. The database is created
-    /// only once it is known that the input has a row to store.
-    pub(super) async fn target(&self, context: &Context, name: &str) -> Result<Arc<Database>, Failure> {
-        if !self.config.auto_create_databases {
-            return self.database(context, name).await;
-        }
-        Ok(self.find_database(context, name).await?.unwrap_or_else(|| Arc::new(not_created(name, &self.cluster.map()))))
-    }
+/// The database of some frames, and the version of the map by which they were checked and routed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Route {
+    pub(super) database: DatabaseId,
+    pub(super) map_version: u64,
+}
 
-    /// Returns the database itself. Creates it first if `database` is a placeholder.
-    pub(super) async fn create_if_missing(
+impl RouterState {
+    /// Returns a map, and the database of a write by that map. If it does not exist and may be created, returns a
+    /// placeholder. The database is created only once it is known that the input has a row to store.
+    pub(super) async fn target(
         &self,
         context: &Context,
-        database: Arc<Database>,
-    ) -> Result<Arc<Database>, Failure> {
-        if is_created(&database) { Ok(database) } else { self.create_database(context, &database.name).await }
+        name: &str,
+        attempts: &WriteAttempts,
+    ) -> Result<(Arc<Map>, Arc<Database>), Failure> {
+        let map = if attempts.has_stale() {
+            self.cluster.refresh(context).await?
+        } else {
+            self.map_with(context, name).await?
+        };
+        let database = match (attempts.database, database_in(&map, name)) {
+            (Some(id), _) => {
+                let found = map.databases.values().find(|database| database.id == id).cloned();
+                found.ok_or_else(|| Failure::new(Code::NoDatabase, format!("{name:?} was dropped during the write")))?
+            }
+            (None, Err(_)) if self.config.auto_create_databases => Arc::new(not_created(name, &map)),
+            (None, found) => found?,
+        };
+        Ok((map, database))
     }
 
-    /// Registers new fields with their types. If a field already has another type, or the measurement has no room for
-    /// it, the rows are refused when they are checked again.
+    /// Creates the database if it is a placeholder, and otherwise registers new fields with their types. The rows must
+    /// then be checked again. Returns true if a measurement has no room for a field.
     pub(super) async fn register(
+        &self,
+        context: &Context,
+        database: &Database,
+        new_fields: &NewFields,
+    ) -> Result<bool, Failure> {
+        if database.id == NOT_MADE {
+            let (database, policy) = split_policy(&database.name);
+            self.change_policy(context, PolicyChange::new(PolicyAction::CreateMissing, database, policy)).await?;
+            return Ok(false);
+        }
+        match self.register_fields(context, database.id, new_fields).await {
+            Ok(conflicts) => Ok(conflicts.iter().any(|conflict| conflict.stored() == v1::FieldType::Unspecified)),
+            // The name may mean another database by now.
+            Err(failure) if failure.code == Code::NoDatabase => self.cluster.refresh(context).await.map(|_| false),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    async fn register_fields(
         &self,
         context: &Context,
         database: DatabaseId,
         new_fields: &NewFields,
-    ) -> Result<(), Failure> {
+    ) -> Result<Vec<v1::FieldConflict>, Failure> {
+        let mut conflicts = Vec::new();
         let (mut batch, mut bytes) = (Vec::new(), 0);
         for (measurement, field, field_type) in new_fields.iter() {
             let size = measurement.len() + field.len();
             if batch.len() == REGISTER_FIELDS_MAX || !batch.is_empty() && bytes + size > REGISTER_BYTES_MAX {
-                self.cluster.register_fields(context, database, std::mem::take(&mut batch)).await?;
+                conflicts.extend(self.cluster.register_fields(context, database, std::mem::take(&mut batch)).await?);
                 bytes = 0;
             }
             bytes += size;
             batch.push((measurement.to_owned(), field.to_owned(), field_type));
         }
-        self.cluster.register_fields(context, database, batch).await.map(drop)
+        conflicts.extend(self.cluster.register_fields(context, database, batch).await?);
+        Ok(conflicts)
     }
 }
 
@@ -71,10 +109,6 @@ pub(super) fn not_created(name: &str, map: &Map) -> Database {
         placement: String::new(),
         epochs: Arc::clone(&map.epochs),
     }
-}
-
-pub(super) fn is_created(database: &Database) -> bool {
-    database.id != NOT_MADE
 }
 
 /// Returns the latest time that a point of the database may have, if the current time is `now`.

@@ -22,7 +22,7 @@ impl Draft<'_> {
             let slip = *one_of(self.here.rng, &slips);
             self.conditions(typed, conditions, slip.0, slip.1);
         }
-        if !self.has("--yes") {
+        if !self.has("--yes") && !self.has("--dry-run") {
             self.slips.push("--yes".to_owned());
         }
         self.others(page, typed, &["<MEASUREMENT>", "--start", "--end", "--where"]);

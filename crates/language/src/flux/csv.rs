@@ -24,6 +24,27 @@ impl Default for Dialect {
     }
 }
 
+impl Dialect {
+    /// Returns the table that ends an answer which has broken off. Clients know it by its header.
+    pub fn error_table(&self, message: &str) -> Vec<u8> {
+        let mut writer = Writer::new(self.clone());
+        writer.out.extend_from_slice(b"\r\n");
+        for annotation in &self.annotations {
+            let value = match &**annotation {
+                "datatype" => "string",
+                "group" => "true",
+                _ => "",
+            };
+            writer.row(&format!("#{annotation}"), std::iter::repeat_n(value.to_owned(), 2));
+        }
+        for row in [["error", "reference"], [message, ""]] {
+            writer.row("", row.into_iter().map(str::to_owned));
+        }
+        writer.finish();
+        writer.out
+    }
+}
+
 /// Name of a result, and the columns of its tables: name, type, and whether it is part of the group key.
 type Header = (String, Vec<(String, Kind, bool)>);
 

@@ -20,13 +20,14 @@ pub(crate) fn of_extern(json: &Json) -> Result<Vec<Statement>> {
 }
 
 /// Returns `params` as a record of that name.
-pub(crate) fn of_params(json: &Json) -> Option<Statement> {
-    let value = plain(json, 0)?;
-    matches!(value.form, Form::Record { .. }).then(|| Statement::Assign {
-        name: "params".into(),
-        value,
-        is_option: false,
-    })
+pub(crate) fn of_params(json: &Json) -> Result<Option<Statement>> {
+    if json.is_null() {
+        return Ok(None);
+    }
+    match plain(json, 0).filter(|_| json.is_object()) {
+        Some(value) => Ok(Some(Statement::Assign { name: "params".into(), value, is_option: false })),
+        None => Err(Fault::new(format!("\"params\" must be a JSON object, nested at most {DEPTH_MAX} deep"))),
+    }
 }
 
 fn malformed(why: &str) -> Fault {
@@ -41,7 +42,7 @@ fn option(statement: &Json) -> Result<Statement> {
     let assignment = statement.get("assignment").ok_or_else(|| malformed("it has a statement that is no option"))?;
     let name = text(&assignment["id"], "name")?;
     let value = assignment.get("init").ok_or_else(|| malformed("an option has no value"))?;
-    Ok(Statement::Assign { name: name.into(), value: node(value, 0)?, is_option: false })
+    Ok(Statement::Assign { name: name.into(), value: node(value, 0)?, is_option: matches!(name, "now" | "location") })
 }
 
 fn text<'j>(json: &'j Json, name: &str) -> Result<&'j str> {
@@ -60,7 +61,9 @@ fn node(json: &Json, depth: usize) -> Result<Expression> {
     let number = || value.as_str().map(str::to_owned).or_else(|| value.is_number().then(|| value.to_string()));
     Ok(expression(match kind {
         "StringLiteral" => Form::Literal(Scalar::text(text(json, "value")?)),
-        "BooleanLiteral" => Form::Literal(Scalar::Bool(value.as_bool().unwrap_or_default())),
+        "BooleanLiteral" => {
+            Form::Literal(Scalar::Bool(value.as_bool().ok_or_else(|| malformed("a boolean has no valid value"))?))
+        }
         "IntegerLiteral" => {
             Form::Literal(Scalar::Int(parsed(number())?.parse().map_err(|_| malformed("a number is too large"))?))
         }
@@ -75,7 +78,14 @@ fn node(json: &Json, depth: usize) -> Result<Expression> {
             Form::Literal(Scalar::Time(time.map_err(|error| malformed(&error.to_string()))?.nanos()))
         }
         "DurationLiteral" => Form::Literal(Scalar::Span(span(list("values"))?)),
-        "UnaryExpression" => Form::Negative(Box::new(inner("argument")?)),
+        "UnaryExpression" => match text(json, "operator")? {
+            "-" => Form::Negative(Box::new(inner("argument")?)),
+            "not" => Form::Not(Box::new(inner("argument")?)),
+            "+" => return inner("argument"),
+            other => return Err(malformed(&format!("the operator {other:?} is not supported"))),
+        },
+        "ObjectExpression" if !json["with"].is_null() => return Err(malformed("\"with\" is not supported")),
+        "CallExpression" if !list("arguments").is_empty() => return Err(malformed("a call has arguments")),
         "BinaryExpression" => {
             let (operator, _) =
                 Operator::of(text(json, "operator")?).ok_or_else(|| malformed("an operator is unknown"))?;

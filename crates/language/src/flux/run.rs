@@ -109,7 +109,7 @@ impl FluxRun {
         let prepare = || {
             let program = parse(&text)?;
             let mut options = options::of_extern(&options)?;
-            options.extend(options::of_params(&params));
+            options.extend(options::of_params(&params)?);
             let mut known = check::KnownNames::default();
             check::statements(&options, &mut known).map_err(|fault| Fault { at: None, ..fault })?;
             check::statements(&program.statements, &mut known)?;

@@ -12,6 +12,9 @@ use crate::catalogue::Fields;
 use crate::fault::{Fault, Result};
 use crate::scalar::Scalar;
 
+/// Stands for the name of the measurement in conditions of listings and deletes.
+pub(crate) const MEASUREMENT_NAME: &str = "_name";
+
 /// Conditions on the rows of a measurement.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Conditions {
@@ -170,6 +173,33 @@ pub(crate) fn columns<'e>(expression: &'e Expression, found: &mut Vec<(&'e Arc<s
     }
 }
 
+/// Refuses the functions in a condition that cannot be computed from one row.
+pub(crate) fn check_calls(expression: &Expression) -> Result<()> {
+    match expression {
+        Expression::Binary(first, others) => {
+            check_calls(first)?;
+            others.iter().try_for_each(|(_, other)| check_calls(other))
+        }
+        Expression::Call(at, name, arguments) => {
+            match (math::function(name), math::function_of_two(name), arguments.len()) {
+                (Some(_), _, 1) | (_, Some(_), 2) => arguments.iter().try_for_each(check_calls),
+                _ => Err(Fault::at(*at, format!("invalid function call in condition: {name}(): use a subquery"))),
+            }
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns a condition with its comparisons of `_name` decided for one measurement.
+pub(crate) fn for_measurement(condition: &Expression, measurement: &str) -> Expression {
+    let Expression::Binary(first, others) = condition else { return condition.clone() };
+    if matches!(&**first, Expression::Column(name, None) if &**name == MEASUREMENT_NAME) {
+        return Expression::Literal(Scalar::Bool(holds(condition, &|_| Scalar::text(measurement))));
+    }
+    let others = others.iter().map(|(operator, other)| (*operator, for_measurement(other, measurement)));
+    Expression::Binary(Box::new(for_measurement(first, measurement)), others.collect())
+}
+
 /// True if a row fulfils a condition. `value` returns the value of a column.
 pub(crate) fn holds(expression: &Expression, value: &dyn Fn(&str) -> Scalar) -> bool {
     let Expression::Binary(first, others) = expression else {
@@ -194,6 +224,15 @@ fn computed(expression: &Expression, value: &dyn Fn(&str) -> Scalar) -> Scalar {
         Expression::Binary(first, others) => others.iter().fold(computed(first, value), |left, (operator, other)| {
             math::apply(*operator, &left, &computed(other, value))
         }),
+        Expression::Call(_, name, arguments) => {
+            match (math::function(name), math::function_of_two(name), &arguments[..]) {
+                (Some(function), _, [one]) => math::of_one(name, function, &computed(one, value)),
+                (_, Some(operator), [left, right]) => {
+                    math::apply(operator, &computed(left, value), &computed(right, value))
+                }
+                _ => Scalar::Null,
+            }
+        }
         _ => Scalar::Null,
     }
 }

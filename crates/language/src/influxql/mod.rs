@@ -2,10 +2,12 @@
 //! and all that needs the whole answer, is computed here.
 
 mod condition; // WHERE
+mod delete; // DELETE and DROP SERIES
 mod functions; // functions over rows and series
 mod math; // operators on single values
 mod parse; // text to tree: SELECT
 mod parse_other; // the other statements
+mod policies; // the retention policies that a statement covers
 mod prepare; // columns of an answer
 mod run; // statements, one after the other
 mod select; // SELECT, source after source

@@ -1,6 +1,7 @@
 //! Parses InfluxQL statements. Keywords may be in any case.
 
 mod expression; // operators, calls and literals
+mod policy; // databases and retention policies
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +9,9 @@ use std::sync::Arc;
 use jiff::tz::TimeZone;
 use serde_json::Value as Json;
 
-use super::syntax::{Dimension, Expression, Field, Fill, MeasurementSource, Names, Select, Source, Statement};
+use super::syntax::{
+    ColumnKind, Dimension, Expression, Field, Fill, MeasurementSource, Names, Select, Source, Statement,
+};
 use super::token::{Token, tokens};
 use crate::budget::Budget;
 use crate::fault::{Fault, Result};
@@ -312,14 +315,20 @@ impl Parser {
             } else if matches!(self.peek(), Token::Pattern(_)) {
                 dimensions.push(Dimension::Tags(Names::Matching(self.pattern()?)));
             } else if self.is_word("time") && matches!(self.tokens.get(self.next + 1), Some((_, Token::Sign("(")))) {
+                if every.is_some() {
+                    return Err(Fault::at(self.at(), "multiple time dimensions not allowed"));
+                }
                 self.next += 2;
                 let length = self.span()?;
                 let offset = if self.takes_sign(",") { self.offset()? } else { Span::default() };
                 self.expect_sign(")")?;
                 every = Some((length, offset));
             } else {
+                let at = self.at();
                 let name = self.name()?;
-                self.only()?;
+                if self.only()?.map_or(&*name == "time", |kind| kind != ColumnKind::Tags) {
+                    return Err(Fault::at(at, "GROUP BY takes tags, and windows such as time(1m)"));
+                }
                 dimensions.push(Dimension::Tags(Names::One(name)));
             }
             if !self.takes_sign(",") {
@@ -341,7 +350,7 @@ impl Parser {
         let (at, is_negative) = (self.at(), self.takes_sign("-"));
         let sign = if is_negative { -1.0 } else { 1.0 };
         let fill = match self.advance() {
-            Token::Word(word) => match &*word.to_ascii_lowercase() {
+            Token::Word(word) if !is_negative => match &*word.to_ascii_lowercase() {
                 "null" => Fill::Null,
                 "none" => Fill::None,
                 "previous" => Fill::Previous,
@@ -364,9 +373,7 @@ impl Parser {
         if !self.takes(&["time"]) && !self.is_word("asc") && !self.is_word("desc") {
             return Err(Fault::at(self.at(), "only ORDER BY time supported at this time"));
         }
-        let is_descending = self.takes(&["desc"]);
-        self.takes(&["asc"]);
-        Ok(is_descending)
+        Ok(!self.takes(&["asc"]) && self.takes(&["desc"]))
     }
 
     fn zone(&mut self) -> Result<TimeZone> {

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use meridian_types::PolicyAction;
+
 use super::parse::Parser;
 use super::syntax::{MeasurementSource, Names, Show, ShowKind, Source, Statement};
 use super::token::Token;
 use crate::fault::{Fault, Result};
 use crate::pattern::Pattern;
-use crate::span::Span;
 use crate::table::Name;
 
 const NO_USERS: &str = "users and grants are not supported: put a proxy with a login in front of the router";
@@ -30,7 +31,7 @@ impl Parser {
             return self.create();
         }
         if self.takes(&["alter", "retention", "policy"]) {
-            return self.retention_policy();
+            return self.retention_policy(PolicyAction::Alter);
         }
         if self.takes(&["delete"]) {
             return self.delete();
@@ -59,7 +60,7 @@ impl Parser {
 
     fn create(&mut self) -> Result<Statement> {
         if self.takes(&["retention", "policy"]) {
-            return self.retention_policy();
+            return self.retention_policy(PolicyAction::Create);
         }
         if self.takes(&["continuous"]) {
             return self.refused(NO_CONTINUOUS);
@@ -71,34 +72,7 @@ impl Parser {
             return self.refused(NO_USERS);
         }
         self.expect("database")?;
-        let name = self.name()?;
-        let retention = if self.takes(&["with"]) { self.policy_settings()? } else { None };
-        Ok(Statement::CreateDatabase { name, retention })
-    }
-
-    fn retention_policy(&mut self) -> Result<Statement> {
-        let policy = self.name()?;
-        self.expect("on")?;
-        let database = self.name()?;
-        Ok(Statement::KeepFor { database, policy, retention: self.policy_settings()? })
-    }
-
-    /// Parses the settings of a retention policy, of which only the duration has a meaning here.
-    fn policy_settings(&mut self) -> Result<Option<Span>> {
-        let mut retention = None;
-        loop {
-            if self.takes(&["duration"]) {
-                retention = Some(if self.takes(&["inf"]) { Span::default() } else { self.span()? });
-            } else if self.takes(&["shard", "duration"]) {
-                self.span()?;
-            } else if self.takes(&["replication"]) {
-                self.advance();
-            } else if self.takes(&["name"]) {
-                self.name()?;
-            } else if !self.takes(&["default"]) {
-                return Ok(retention);
-            }
-        }
+        self.create_database()
     }
 
     fn measured_list(&mut self) -> Result<Vec<MeasurementSource>> {
@@ -123,12 +97,10 @@ impl Parser {
             return self.delete();
         }
         if self.takes(&["measurement"]) {
-            let measured = MeasurementSource { database: None, policy: None, name: Names::One(self.name()?) };
-            return Ok(Statement::Delete { sources: vec![measured], condition: None });
+            return Ok(Statement::DropMeasurement(self.name()?));
         }
         if self.takes(&["retention", "policy"]) {
-            return self
-                .refused("a database has one retention policy, which stays: change it by ALTER RETENTION POLICY");
+            return self.retention_policy(PolicyAction::Drop);
         }
         for (word, instead) in [
             ("continuous", NO_CONTINUOUS),
@@ -190,11 +162,18 @@ impl Parser {
     }
 
     fn shown(&mut self, mut what: ShowKind) -> Result<Statement> {
+        let not_taken: &[&str] = match what {
+            ShowKind::Databases => &["ON", "FROM", "WITH", "WHERE"],
+            ShowKind::RetentionPolicies => &["FROM", "WITH", "WHERE"],
+            ShowKind::FieldKeys => &["WHERE"],
+            _ => &[],
+        };
+        self.refuse_clauses(not_taken)?;
         let database = if self.takes(&["on"]) { Some(self.name()?) } else { None };
-        let mut sources = self.measured_list()?;
-        if self.takes(&["with", "measurement"]) {
-            sources.push(MeasurementSource { database: None, policy: None, name: self.compared_name()?.0 });
-        }
+        self.refuse_clauses(not_taken)?;
+        let sources = self.measured_list()?;
+        let measurements = if self.takes(&["with", "measurement"]) { Some(self.compared_name()?) } else { None };
+        self.refuse_clauses(not_taken)?;
         if let ShowKind::TagValues(keys, is_one_of) = &mut what {
             if !self.takes(&["with", "key"]) {
                 return Err(self.unexpected("WITH KEY"));
@@ -216,7 +195,14 @@ impl Parser {
         }
         let condition = self.condition()?;
         let (limit, offset) = (self.count("limit")?, self.count("offset")?);
-        Ok(Statement::Show(Show { what, database, sources, condition, limit, offset }))
+        Ok(Statement::Show(Show { what, database, sources, measurements, condition, limit, offset }))
+    }
+
+    fn refuse_clauses(&self, clauses: &[&str]) -> Result<()> {
+        match clauses.iter().find(|clause| self.is_word(clause)) {
+            Some(clause) => Err(Fault::at(self.at(), format!("this statement takes no {clause}: leave it out"))),
+            None => Ok(()),
+        }
     }
 
     /// Parses a comparison with a name. True if the name must match.

@@ -24,6 +24,8 @@ pub(crate) struct Schema {
 /// The columns of an answer, ready to be computed.
 #[derive(Clone, Debug)]
 pub(crate) struct Prepared {
+    /// Name of the column with the time.
+    pub(crate) time_name: Name,
     /// Names of the columns, without that of the time.
     pub(crate) names: Vec<Name>,
     pub(crate) columns: Vec<Node>,
@@ -61,11 +63,18 @@ pub(crate) struct Call {
 impl Prepared {
     pub(crate) fn new(select: &Select, schema: &Schema, dimensions: &[Name], budget: &Budget) -> Result<Self> {
         let fields = expand(select, schema, dimensions, budget.clone())?;
-        let mut prepared = Self { names: Vec::new(), columns: Vec::new(), inputs: Vec::new(), calls: Vec::new() };
+        let mut prepared = Self {
+            time_name: "time".into(),
+            names: Vec::new(),
+            columns: Vec::new(),
+            inputs: Vec::new(),
+            calls: Vec::new(),
+        };
         let mut names = UniqueNames::default();
         let every = select.every.map(|(every, _)| every.nanos);
         for Field { expression, alias } in fields {
             if matches!(&expression, Expression::Column(name, None) if &**name == "time") {
+                prepared.time_name = alias.unwrap_or(prepared.time_name);
                 continue;
             }
             let name = alias.unwrap_or_else(|| name_of(&expression).into());

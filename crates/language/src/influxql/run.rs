@@ -4,24 +4,25 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
-use meridian_query::{Predicate, Row};
-use meridian_types::{Code, Duration, Failure, Kind, TimeRange, Timestamp, policy_database};
+use meridian_query::Row;
+use meridian_types::{Code, Duration, Failure, Kind, Timestamp, split_policy};
 use serde_json::Value as Json;
 
-use super::condition::Conditions;
+use super::delete::DeletePlanner;
 use super::parse::parse;
+use super::policies::{PolicyScope, stored_databases};
 use super::select::{Context, SelectRun, SelectStep};
 use super::show::ShowRun;
-use super::source::{Measurement, database_of};
-use super::syntax::{Expression, MeasurementSource, Source, Statement};
-use super::times::{self, Times};
+use super::syntax::{Source, Statement};
+use super::times::Times;
 use super::write::{Format, Writer};
 use crate::answer::{ANSWER_BYTES_MAX, Answer, Change, Step};
 use crate::budget::{Budget, QueryHandle};
-use crate::catalogue::{Catalogue, Fields};
+use crate::catalogue::Catalogue;
 use crate::fault::{Fault, Result};
-use crate::span::Span;
-use crate::table::Name;
+
+/// Shortest retention of a policy, as in InfluxDB. It keeps `6m`, meant as months, from deleting nearly everything.
+const RETENTION_NANOS_MIN: i64 = 3_600 * 1_000_000_000;
 
 /// An InfluxQL query, as a client sends it.
 #[derive(Clone, Default, Debug)]
@@ -40,6 +41,8 @@ pub struct InfluxqlQuery {
     pub format: Format,
     /// True if statements may change something.
     pub may_change: bool,
+    /// True if a failed statement fails the whole query, instead of having an error in the answer.
+    pub is_strict: bool,
     /// True if shards only return rows, and everything is computed here. The answer is the same.
     pub is_plain: bool,
 }
@@ -50,6 +53,7 @@ pub struct InfluxqlRun {
     text: String,
     context: Arc<Context>,
     may_change: bool,
+    is_strict: bool,
     statements: VecDeque<(usize, Statement)>,
     current: StatementRun,
     /// Rows of the shards that the statement has not taken yet.
@@ -65,7 +69,9 @@ enum StatementRun {
     None,
     Select(Box<SelectRun>),
     Show(Box<ShowRun>),
-    Changes(VecDeque<Change>),
+    Delete(Box<DeletePlanner>),
+    /// A change, until it is handed out.
+    Change(Option<Change>),
     /// The writer has all rows of the statement.
     Written,
 }
@@ -89,12 +95,17 @@ impl InfluxqlRun {
         handle: QueryHandle,
     ) -> Result<Self, Failure> {
         let statements = parse(&query.text, &query.parameters).map_err(|fault| fault.in_text(&query.text))?;
-        let (database, is_plain) = (query.database.as_str().into(), query.is_plain);
-        let context = Context { catalogue, now: now.nanos(), budget: Budget::new(&handle), database, is_plain };
-        let policy = Name::from(query.policy.as_str());
-        let database = match database_of(&context, None, Some(&policy)) {
-            Ok(database) => database,
-            Err(_) => Arc::clone(&context.database),
+        let (database, policy) = match &*query.policy {
+            "" => split_policy(&query.database),
+            policy => (&*query.database, policy),
+        };
+        let context = Context {
+            catalogue,
+            now: now.nanos(),
+            budget: Budget::new(&handle),
+            database: database.into(),
+            policy: policy.into(),
+            is_plain: query.is_plain,
         };
         let is_measurement = |source: &Source| matches!(source, Source::MeasurementSource(_));
         let is_one =
@@ -103,8 +114,9 @@ impl InfluxqlRun {
             is_simple: query.is_short() && is_one,
             rows: VecDeque::new(),
             text: query.text,
-            context: Arc::new(Context { database, ..context }),
+            context: Arc::new(context),
             may_change: query.may_change,
+            is_strict: query.is_strict,
             statements: statements.into_iter().enumerate().collect(),
             current: StatementRun::None,
             writer: Writer::new(query.format, query.epoch),
@@ -115,72 +127,32 @@ impl InfluxqlRun {
     fn begin(&mut self, statement: Statement) -> Result<StatementRun> {
         let is_change = !matches!(statement, Statement::Select(_) | Statement::Show(_) | Statement::Refused(_));
         if is_change && !self.may_change {
-            return Err(Fault::new("this statement changes something: send it by POST"));
+            return Err(Fault::new("this statement changes something: send it by POST, and without explain"));
         }
         let mut budget = self.context.budget.clone();
         budget.check()?;
-        let change = |change| Ok(StatementRun::Changes([change].into()));
+        let change = |change| Ok(StatementRun::Change(Some(change)));
         match statement {
             Statement::Select(select) => {
                 let select = SelectRun::new(&self.context, *select, Times::default(), &mut budget)?;
                 Ok(StatementRun::Select(Box::new(select)))
             }
             Statement::Show(show) => Ok(StatementRun::Show(Box::new(ShowRun::new(&self.context, show)?))),
-            Statement::CreateDatabase { name, retention } => {
-                change(Change::CreateDatabase { name: name.to_string(), retention: kept_for(retention)? })
+            Statement::Policy(policy) => {
+                policy.retention.map_or(Ok(()), check_retention)?;
+                change(Change::Policy(policy))
             }
             Statement::DropDatabase(name) => change(Change::DropDatabase(name.to_string())),
-            Statement::KeepFor { database, policy, retention } => {
-                let name = policy_database(&database, &policy).unwrap_or_else(|| database.to_string());
-                change(Change::KeepFor { name, retention: kept_for(retention)? })
+            Statement::DropMeasurement(name) => {
+                let stored = stored_databases(&self.context, &self.context.database, None, PolicyScope::Delete)?;
+                let databases = stored.iter().map(ToString::to_string).collect();
+                change(Change::DropMeasurement { databases, measurement: name.to_string() })
             }
             Statement::Delete { sources, condition } => {
-                self.deletes(sources, condition, budget).map(StatementRun::Changes)
+                Ok(StatementRun::Delete(Box::new(DeletePlanner::new(&self.context, &sources, condition)?)))
             }
             Statement::Refused(instead) => Err(Fault::new(instead)),
         }
-    }
-
-    fn deletes(
-        &self,
-        mut sources: Vec<MeasurementSource>,
-        condition: Option<Expression>,
-        mut budget: Budget,
-    ) -> Result<VecDeque<Change>> {
-        let (times, rest) = match condition {
-            Some(condition) => times::split(condition, self.context.now, &TimeZone::UTC)?,
-            None => Default::default(),
-        };
-        let conditions = Conditions::of(rest.as_ref(), &Fields::default())?;
-        let matcher = |condition| match condition {
-            Predicate::Tag(matcher) => Ok(matcher),
-            _ => Err(Fault::new("rows are deleted by time and by tags, joined by AND only")),
-        };
-        let matchers = conditions.pushed.into_iter().map(matcher).collect::<Result<Vec<_>>>()?;
-        if !conditions.rest.is_empty() {
-            return Err(Fault::new("rows are deleted by time and by tags, which are compared with texts"));
-        }
-        let at = |nanos| Timestamp::default().saturating_add(nanos);
-        let (start, end) = (times.start.map_or(Timestamp::MIN, at), times.end.map_or(Timestamp::END, at));
-        let Ok(range) = TimeRange::new(start, end) else { return Ok(VecDeque::new()) };
-        if sources.is_empty() {
-            sources.push(MeasurementSource { database: None, policy: None, name: super::parse_other::all_names()? });
-        }
-        let mut found = Vec::new();
-        for source in &sources {
-            found.extend(Measurement::find(&self.context, source, &mut budget)?);
-        }
-        let bytes = matchers.iter().map(|matcher| size_of_val(matcher) + matcher.tag().len() + matcher.value().len());
-        budget.hold(bytes.sum::<usize>().saturating_mul(found.len()))?;
-        let may_lack_tags = found.len() > 1;
-        let changes = found.into_iter().map(|measurement| Change::Delete {
-            database: measurement.database.to_string(),
-            measurement: measurement.name.to_string(),
-            matchers: matchers.clone(),
-            range,
-            may_lack_tags,
-        });
-        Ok(changes.collect())
     }
 
     /// Goes on until something is needed, or the statement ends.
@@ -205,7 +177,11 @@ impl InfluxqlRun {
                     self.current = StatementRun::Written;
                 }
             },
-            StatementRun::Changes(changes) => match changes.pop_front() {
+            StatementRun::Delete(planner) => match planner.next()? {
+                Some(leaf) => return Ok(Some(Step::Names(leaf))),
+                None => self.current = StatementRun::Change(Some(planner.finish()?)),
+            },
+            StatementRun::Change(change) => match change.take() {
                 Some(change) => return Ok(Some(Step::Change(change))),
                 None => self.end(None),
             },
@@ -239,11 +215,14 @@ impl InfluxqlRun {
     }
 }
 
-/// Returns a retention that has a fixed length.
-fn kept_for(retention: Option<Span>) -> Result<Option<Duration>> {
-    let Some(span) = retention else { return Ok(None) };
-    let duration = Duration::from_nanos(span.nanos).filter(|_| span.months == 0);
-    duration.map(Some).ok_or_else(|| Fault::new("a retention is a duration without months, such as 30d"))
+fn check_retention(retention: Duration) -> Result<()> {
+    match (1..RETENTION_NANOS_MIN).contains(&retention.nanos()) {
+        false => Ok(()),
+        true => Err(Fault::new(format!(
+            "retention policy duration must be at least 1h0m0s, and is {retention}: m means minutes, so write months \
+             as days, such as 180d"
+        ))),
+    }
 }
 
 impl Answer for InfluxqlRun {
@@ -287,7 +266,8 @@ impl Answer for InfluxqlRun {
         let taken = match &mut self.current {
             StatementRun::Select(select) => select.names(&names),
             StatementRun::Show(show) => show.names(names),
-            StatementRun::None | StatementRun::Changes(_) | StatementRun::Written => Ok(()),
+            StatementRun::Delete(planner) => planner.names(names),
+            StatementRun::None | StatementRun::Change(_) | StatementRun::Written => Ok(()),
         };
         taken.or_else(|fault| self.failed(fault.in_text(&self.text)))
     }
@@ -306,7 +286,9 @@ impl Answer for InfluxqlRun {
     /// Writes errors of the query into the answer, as InfluxDB does. Others fail the whole request, so that clients try
     /// again.
     fn failed(&mut self, failure: Failure) -> Result<(), Failure> {
-        if !matches!(failure.kind(), Kind::Fix | Kind::NotFound | Kind::Exists) || failure.code == Code::TypeConflict {
+        let needs_upgrade = failure.code == Code::WrongVersion && matches!(self.current, StatementRun::Change(_));
+        let is_final = needs_upgrade || matches!(failure.kind(), Kind::Fix | Kind::NotFound | Kind::Exists);
+        if self.is_strict || !is_final || failure.code == Code::TypeConflict {
             return Err(failure);
         }
         self.end(Some(&failure.message));

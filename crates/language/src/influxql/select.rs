@@ -7,7 +7,8 @@ use std::sync::Arc;
 use meridian_query::{Plan, Row as StoredRow};
 use meridian_types::{TimeRange, Timestamp};
 
-use super::condition::Conditions;
+use super::condition::{self, Conditions};
+use super::policies::{PolicyScope, measurements_in};
 use super::prepare::{Prepared, Schema};
 use super::series::{Frame, Group, Row, raw_row, rows};
 use super::source::{GroupData, Measurement, Reader};
@@ -34,6 +35,8 @@ pub(super) struct Context {
     pub(super) budget: Budget,
     /// Database of names without one; may be empty.
     pub(super) database: Name,
+    /// Retention policy of names in that database without one; may be empty.
+    pub(super) policy: Name,
     /// True if shards only return rows.
     pub(super) is_plain: bool,
 }
@@ -105,6 +108,7 @@ impl SelectRun {
             Some(condition) => times::split(condition, context.now, &select.zone)?,
             None => (Times::default(), None),
         };
+        condition.iter().try_for_each(condition::check_calls)?;
         let times = times.within(outer);
         let mut run = Self {
             context: Arc::clone(context),
@@ -123,7 +127,7 @@ impl SelectRun {
         for source in std::mem::take(&mut run.select.sources) {
             match source {
                 Source::MeasurementSource(measured) => {
-                    let found = Measurement::find(context, &measured, budget)?;
+                    let found = measurements_in(context, None, &[measured], PolicyScope::Select, budget)?;
                     run.origins.extend(found.into_iter().map(Origin::Measurement));
                 }
                 Source::Select(mut inner) => {
@@ -369,7 +373,8 @@ impl SelectRun {
         if number < first || limit > 0 && number - first >= limit {
             return None;
         }
-        let columns = std::iter::once(Name::from("time")).chain(self.prepared().names.iter().cloned()).collect();
+        let prepared = self.prepared();
+        let columns = std::iter::once(Arc::clone(&prepared.time_name)).chain(prepared.names.iter().cloned()).collect();
         let tags = self.dimensions.iter().cloned().zip(tags.iter().cloned()).collect();
         Some(Arc::new(Head { name: Arc::clone(name), tags, columns }))
     }
@@ -443,8 +448,11 @@ impl SelectRun {
     }
 
     /// Answers with the rows that a subquery has made of one group.
-    fn answer_rows(&mut self, name: &Name, tags: &[Name], rows: Vec<Row>) -> Result<()> {
+    fn answer_rows(&mut self, name: &Name, tags: &[Name], mut rows: Vec<Row>) -> Result<()> {
         let prepared = self.prepared();
+        if prepared.is_raw() && self.select.descending {
+            rows.sort_by_key(|(time, _)| std::cmp::Reverse(*time));
+        }
         match prepared.is_raw() {
             _ if rows.is_empty() => Ok(()),
             true => self.send(name, tags, rows.into_iter().map(|row| raw_row(&prepared, row))),

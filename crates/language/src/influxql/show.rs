@@ -1,16 +1,17 @@
 //! Answers `SHOW` statements, from the catalogue and from the names that shards list.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
 use meridian_query::Predicate;
-use meridian_types::{TimeRange, Timestamp};
+use meridian_types::{DatabasePolicies, TimeRange};
 
-use super::condition::Conditions;
-use super::select::{Context, Head, Part};
-use super::source::{Measurement, database_of};
-use super::syntax::{MeasurementSource, Show, ShowKind};
+use super::condition::{self, Conditions};
+use super::policies::{PolicyScope, measurements_in};
+use super::select::{Context, Head, Part, no_database};
+use super::source::Measurement;
+use super::syntax::{Expression, Show, ShowKind};
 use super::times;
 use crate::budget::Budget;
 use crate::catalogue::{Fields, NamesLeaf, NamesOf};
@@ -26,6 +27,10 @@ const ROW_BYTES: usize = size_of::<Vec<Scalar>>() + size_of::<Scalar>();
 pub(super) struct ShowRun {
     show: Show,
     conditions: Vec<Predicate>,
+    /// The condition, if it depends on the name of the measurement.
+    by_name: Option<Expression>,
+    /// Series so far of the measurement that is being counted. Several policies may have the same.
+    counted: (Name, BTreeSet<String>),
     range: TimeRange,
     /// Questions that are left, with the measurement and, for values, the tag.
     left: VecDeque<(Measurement, NamesOf)>,
@@ -50,13 +55,21 @@ impl ShowRun {
         if !conditions.rest.is_empty() {
             return Err(Fault::new("SHOW takes conditions that compare tags with texts"));
         }
-        let at = |nanos| Timestamp::default().saturating_add(nanos);
-        let (start, end) = (times.start.map_or(Timestamp::MIN, at), times.end.map_or(Timestamp::END, at));
-        let range = TimeRange::new(start, end).map_err(|error| Fault::new(error.to_string()))?;
-        let conditions = conditions.pushed;
-        let (left, found) = (VecDeque::new(), BTreeMap::new());
-        let mut run =
-            Self { show, conditions, range, left, asked: None, found, columns: &[], budget: context.budget.clone() };
+        let mut columns = Vec::new();
+        rest.iter().for_each(|rest| condition::columns(rest, &mut columns));
+        let has_name = columns.iter().any(|(name, _)| &***name == condition::MEASUREMENT_NAME);
+        let mut run = Self {
+            show,
+            conditions: conditions.pushed,
+            by_name: rest.filter(|_| has_name),
+            counted: Default::default(),
+            range: times.range().map_err(|error| Fault::new(error.to_string()))?,
+            left: VecDeque::new(),
+            asked: None,
+            found: BTreeMap::new(),
+            columns: &[],
+            budget: context.budget.clone(),
+        };
         run.begin(context)?;
         Ok(run)
     }
@@ -65,8 +78,8 @@ impl ShowRun {
         let all = "".into();
         self.columns = match &self.show.what {
             ShowKind::Databases => {
-                let names = context.catalogue.databases().into_iter().map(|entry| entry.name);
-                self.found.insert("databases".into(), names.map(|name| text(&name)).collect());
+                let names = context.catalogue.policies().0.keys().map(|name| text(name)).collect();
+                self.found.insert("databases".into(), names);
                 &["name"]
             }
             ShowKind::RetentionPolicies => {
@@ -93,33 +106,26 @@ impl ShowRun {
     }
 
     fn measurements(&mut self, context: &Context) -> Result<()> {
-        let database = self.show.database.clone();
-        let mut measurements = Vec::new();
-        if self.show.sources.is_empty() {
-            let name = super::parse_other::all_names()?;
-            self.show.sources.push(MeasurementSource { database: None, policy: None, name });
+        let Show { database, sources, .. } = &self.show;
+        let mut measurements =
+            measurements_in(context, database.as_ref(), sources, PolicyScope::Show, &mut self.budget)?;
+        if let Some((names, is_among)) = &self.show.measurements {
+            measurements.retain(|measurement| names.has(&measurement.name) == *is_among);
         }
-        for source in &self.show.sources {
-            let source = MeasurementSource { database: source.database.clone().or(database.clone()), ..source.clone() };
-            measurements.extend(Measurement::find(context, &source, &mut self.budget)?);
-        }
+        let is_unfiltered = self.conditions.is_empty() && self.range == TimeRange::ALL;
         for measurement in measurements {
             self.budget.check()?;
             let name = Arc::clone(&measurement.name);
             let of = match &self.show.what {
-                ShowKind::Measurements if self.conditions.is_empty() => {
+                ShowKind::Measurements | ShowKind::MeasurementCount if is_unfiltered => {
                     self.found.entry("measurements".into()).or_default().push(text(&name));
-                    continue;
-                }
-                ShowKind::MeasurementCount => {
-                    self.found.entry("".into()).or_default().push(text(&name));
                     continue;
                 }
                 ShowKind::FieldKeys => {
                     let row = |(field, kind): (&String, &meridian_types::FieldType)| {
                         [text(field), text(kind.name())].concat()
                     };
-                    self.found.insert(name, measurement.fields.iter().map(row).collect());
+                    self.found.entry(name).or_default().extend(measurement.fields.iter().map(row));
                     continue;
                 }
                 ShowKind::TagKeys | ShowKind::TagValues(..) => NamesOf::Tags,
@@ -127,39 +133,43 @@ impl ShowRun {
             };
             self.left.push_back((measurement, of));
         }
-        if let ShowKind::MeasurementCount = self.show.what {
-            let count = self.found.remove("").map_or(0, |rows| rows.len());
-            self.found.insert("".into(), vec![vec![Scalar::Int(count as i64)]]);
-        }
         Ok(())
     }
 
-    /// Returns the policies of a database: its own retention, and each database `name.policy`.
+    /// Returns the retention policies of a database, oldest first.
     fn policies(&self, context: &Context) -> Result<Vec<Vec<Scalar>>> {
-        let database = database_of(context, self.show.database.as_ref(), None)?;
-        let policy = |entry: crate::DatabaseEntry| {
-            let name = match entry.name.strip_prefix(&*database)? {
-                "" => "autogen",
-                rest => rest.strip_prefix('.')?,
-            };
-            let duration = Scalar::text(&hours(entry.retention.nanos()));
-            let is_default = Scalar::Bool(name == "autogen");
-            Some(vec![Scalar::text(name), duration, Scalar::text("168h0m0s"), Scalar::Int(1), is_default])
+        let database = self.show.database.as_ref().unwrap_or(&context.database);
+        let policies = context.catalogue.policies();
+        let known = match policies.0.get(&**database) {
+            Some(known) => known.clone(),
+            None => DatabasePolicies::autogen(policies.find(database).map_err(|_| no_database(database))?),
         };
-        Ok(context.catalogue.databases().into_iter().filter_map(policy).collect())
+        let stored = context.catalogue.databases().into_iter();
+        let retentions: BTreeMap<_, _> = stored.map(|entry| (entry.name, entry.retention.nanos())).collect();
+        let rows = known.all.iter().map(|policy| {
+            let duration = Scalar::text(&hours(retentions.get(&policy.stored_as).copied().unwrap_or(0)));
+            let is_default = Scalar::Bool(policy.name == known.default);
+            vec![Scalar::text(&policy.name), duration, Scalar::text("168h0m0s"), Scalar::Int(1), is_default]
+        });
+        Ok(rows.collect())
     }
 
     /// Returns the next question for the shards.
     pub(super) fn next(&mut self) -> Result<Option<NamesLeaf>> {
         self.asked = self.left.pop_front();
         let Some((measurement, of)) = &self.asked else { return Ok(None) };
-        measurement.names_leaf(of.clone(), self.conditions.clone(), self.range).map(Some)
+        let conditions = match self.by_name.as_ref().map(|all| condition::for_measurement(all, &measurement.name)) {
+            Some(own) => Conditions::of(Some(&own), &Fields::default())?.pushed,
+            None => self.conditions.clone(),
+        };
+        measurement.names_leaf(of.clone(), conditions, self.range).map(Some)
     }
 
     /// Takes the answer to the last question.
     pub(super) fn names(&mut self, names: Vec<String>) -> Result<()> {
         let Some((measurement, of)) = self.asked.take() else { return Ok(()) };
-        if !matches!(self.show.what, ShowKind::Measurements | ShowKind::SeriesCount { .. }) {
+        if !matches!(self.show.what, ShowKind::Measurements | ShowKind::MeasurementCount | ShowKind::SeriesCount { .. })
+        {
             self.budget.hold(names.iter().map(|name| ROW_BYTES + name.len()).sum())?;
         }
         let name = Arc::clone(&measurement.name);
@@ -175,8 +185,8 @@ impl ShowRun {
                 let rows = names.iter().map(|value| [text(&tag), text(value)].concat());
                 self.found.entry(name).or_default().extend(rows);
             }
-            (ShowKind::TagKeys, _) => _ = self.found.insert(name, names.iter().map(|name| text(name)).collect()),
-            (ShowKind::Measurements, _) if !names.is_empty() => {
+            (ShowKind::TagKeys, _) => self.found.entry(name).or_default().extend(names.iter().map(|name| text(name))),
+            (ShowKind::Measurements | ShowKind::MeasurementCount, _) if !names.is_empty() => {
                 self.found.entry("measurements".into()).or_default().push(text(&name));
             }
             (ShowKind::Series, _) => {
@@ -184,10 +194,15 @@ impl ShowRun {
                 self.found.entry("".into()).or_default().extend(rows);
             }
             (ShowKind::SeriesCount { is_exact }, _) => {
+                if self.counted.0 != name {
+                    self.counted = (Arc::clone(&name), BTreeSet::new());
+                }
+                let before = self.counted.1.len();
+                self.counted.1.append(&mut names.into_iter().collect());
                 let place = if *is_exact { name } else { "".into() };
                 let rows = self.found.entry(place).or_insert_with(|| vec![vec![Scalar::Int(0)]]);
                 if let Some(Scalar::Int(count)) = rows[0].first_mut() {
-                    *count += names.len() as i64;
+                    *count += (self.counted.1.len() - before) as i64;
                 }
             }
             _ => {}
@@ -200,9 +215,15 @@ impl ShowRun {
         let (offset, limit) = (self.show.offset, if self.show.limit == 0 { usize::MAX } else { self.show.limit });
         let always = matches!(self.show.what, ShowKind::Databases | ShowKind::Nothing(_) | ShowKind::RetentionPolicies);
         let mut parts = Vec::new();
+        if let ShowKind::MeasurementCount = self.show.what {
+            let mut names = self.found.remove("measurements").unwrap_or_default();
+            names.dedup();
+            self.found.insert("".into(), vec![vec![Scalar::Int(names.len() as i64)]]);
+        }
         for (name, mut rows) in std::mem::take(&mut self.found) {
-            if !matches!(self.show.what, ShowKind::RetentionPolicies | ShowKind::FieldKeys) {
+            if !matches!(self.show.what, ShowKind::RetentionPolicies) {
                 rows.sort();
+                rows.dedup();
             }
             let rows: Vec<_> = rows.into_iter().skip(offset).take(limit).collect();
             if rows.is_empty() && !always {

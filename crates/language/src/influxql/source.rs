@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_query::{Aggregate, MATCHERS_MAX, Matcher, Plan, PlanBuilder, Predicate, Row as StoredRow, Tags, Window};
-use meridian_types::{Duration, FieldType, Map, SeriesKey, TimeRange, policy_database};
+use meridian_types::{Duration, FieldType, Map, SeriesKey, TimeRange};
 
 use super::condition::{self, Conditions};
 use super::functions::Function;
@@ -12,7 +12,7 @@ use super::math::{converted, difference};
 use super::prepare::{Call, Prepared};
 use super::select::{Context, Head, no_database};
 use super::series::{Frame, Row};
-use super::syntax::{ColumnKind, MeasurementSource, Names};
+use super::syntax::{ColumnKind, Names};
 use crate::budget::Budget;
 use crate::catalogue::{Fields, NamesLeaf, NamesOf};
 use crate::fault::{Fault, Result};
@@ -30,33 +30,20 @@ pub(super) struct Measurement {
     pub(super) fields: Fields,
 }
 
-fn failed(error: meridian_query::PlanError) -> Fault {
-    Fault { code: error.code(), ..Fault::new(error.to_string()) }
-}
-
-/// Returns the database of a name with a retention policy. A policy may have a database of its own.
-pub(super) fn database_of(context: &Context, database: Option<&Name>, policy: Option<&Name>) -> Result<Name> {
-    let database = database.unwrap_or(&context.database);
-    let exists = |name: &str| context.catalogue.has_database(name);
-    let own = policy.and_then(|policy| policy_database(database, policy));
-    match own.filter(|own| exists(own)) {
-        Some(own) => Ok(own.into()),
-        None if exists(database) => Ok(Arc::clone(database)),
-        None => Err(no_database(database)),
-    }
+pub(super) fn failed(error: meridian_query::PlanError) -> Fault {
+    Fault::with_code(error.code(), &error)
 }
 
 impl Measurement {
-    /// Returns the measurements that a source names, in the order of their names.
-    pub(super) fn find(context: &Context, measured: &MeasurementSource, budget: &mut Budget) -> Result<Vec<Self>> {
+    /// Returns the named measurements of a stored database, in the order of their names.
+    pub(super) fn find(context: &Context, database: Name, names: &Names, budget: &mut Budget) -> Result<Vec<Self>> {
         budget.check()?;
-        let database = database_of(context, measured.database.as_ref(), measured.policy.as_ref())?;
-        if let Names::One(name) = &measured.name {
+        if let Names::One(name) = names {
             let fields = context.catalogue.fields(&database, name);
             return Ok(fields.map(|fields| Self { database, name: Arc::clone(name), fields }).into_iter().collect());
         }
         let all = context.catalogue.measurements(&database).ok_or_else(|| no_database(&database))?;
-        let found = all.into_iter().filter(|(name, _)| measured.name.has(name));
+        let found = all.into_iter().filter(|(name, _)| names.has(name));
         let measurement =
             |(name, fields): (String, Fields)| Self { database: Arc::clone(&database), name: name.into(), fields };
         let found: Vec<_> = found.map(measurement).collect();

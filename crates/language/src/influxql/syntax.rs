@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use meridian_types::PolicyChange;
 
 use crate::pattern::Pattern;
 use crate::scalar::{Kind, Scalar};
@@ -14,18 +15,11 @@ use crate::table::Name;
 pub(crate) enum Statement {
     Select(Box<Select>),
     Show(Show),
-    CreateDatabase {
-        name: Name,
-        retention: Option<Span>,
-    },
+    /// `CREATE DATABASE`, and statements about a retention policy.
+    Policy(PolicyChange),
     DropDatabase(Name),
-    /// `CREATE` or `ALTER RETENTION POLICY`.
-    KeepFor {
-        database: Name,
-        policy: Name,
-        retention: Option<Span>,
-    },
-    /// `DELETE`, `DROP SERIES` and `DROP MEASUREMENT`.
+    DropMeasurement(Name),
+    /// `DELETE` and `DROP SERIES`.
     Delete {
         sources: Vec<MeasurementSource>,
         condition: Option<Expression>,
@@ -214,6 +208,8 @@ pub(crate) struct Show {
     pub(crate) what: ShowKind,
     pub(crate) database: Option<Name>,
     pub(crate) sources: Vec<MeasurementSource>,
+    /// The names of `WITH MEASUREMENT`, with true if a measurement must be among them.
+    pub(crate) measurements: Option<(Names, bool)>,
     pub(crate) condition: Option<Expression>,
     /// Limits, of which 0 is none.
     pub(crate) limit: usize,

@@ -3,6 +3,7 @@
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+use meridian_types::{TimeError, TimeRange, Timestamp};
 
 use super::syntax::{Expression, Operator};
 use crate::fault::{Fault, Result};
@@ -18,6 +19,12 @@ pub(crate) struct Times {
 }
 
 impl Times {
+    /// Returns the range, unless it is empty.
+    pub(crate) fn range(self) -> Result<TimeRange, TimeError> {
+        let start = self.start.map_or(Timestamp::MIN, |nanos| Timestamp::default().saturating_add(nanos));
+        TimeRange::new(start, self.end.map_or(Timestamp::END, |nanos| Timestamp::default().saturating_add(nanos)))
+    }
+
     /// Returns the part that two ranges have in common.
     pub(crate) fn within(self, other: Self) -> Self {
         let both = |a: Option<i64>, b: Option<i64>, pick: fn(i64, i64) -> i64| match (a, b) {
@@ -33,6 +40,20 @@ pub(crate) fn split(condition: Expression, now: i64, zone: &TimeZone) -> Result<
     let mut reader = Reader { times: Times::default(), now, zone };
     let rest = reader.strip(condition)?;
     Ok((reader.times, rest))
+}
+
+/// True if a condition on time is one of several alternatives. [`split`] would make it hold for all of them.
+pub(crate) fn is_under_or(condition: &Expression) -> bool {
+    let Expression::Binary(first, others) = condition else { return false };
+    let test = if matches!(others[..], [(Operator::Or, _), ..]) { has_time } else { is_under_or };
+    test(first) || others.iter().any(|(_, other)| test(other))
+}
+
+fn has_time(expression: &Expression) -> bool {
+    match expression {
+        Expression::Binary(first, others) => has_time(first) || others.iter().any(|(_, other)| has_time(other)),
+        other => is_time(other),
+    }
 }
 
 struct Reader<'z> {

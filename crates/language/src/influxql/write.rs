@@ -27,6 +27,16 @@ pub enum Format {
     Csv,
 }
 
+impl Format {
+    /// Returns the text that ends an answer which has broken off. No client takes what is before it for complete.
+    pub fn error_text(self, message: &str) -> Vec<u8> {
+        match self {
+            Self::Csv => format!("error\n{}\n", csv_cell(message)).into_bytes(),
+            Self::Json | Self::Chunks(_) => format!("\n{{\"error\":{}}}\n", quoted(message)).into_bytes(),
+        }
+    }
+}
+
 /// Writes the answers of statements, in parts of a bounded size.
 #[derive(Debug)]
 pub(super) struct Writer {
@@ -161,7 +171,7 @@ impl Writer {
     pub(super) fn end(&mut self, error: Option<&str>) {
         self.waiting.clear();
         if let (Format::Csv, Some(text)) = (self.format, error) {
-            return self.push(&format!("error\n{}\n", csv_cell(text)));
+            return self.out.extend(self.format.error_text(text));
         }
         let error = error.map(|text| format!(",\"error\":{}", quoted(text))).unwrap_or_default();
         match self.format {

@@ -3,6 +3,7 @@
 mod commands;
 mod left;
 mod moved;
+mod policies;
 mod raised;
 mod replaced;
 

@@ -135,3 +135,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_list_covers_its_values_and_is_stored_in_order() {
+    let list = Matcher::among("h", &["b|", "", "b|"]).expect("valid");
+    let selection = Selection::builder(TimeRange::ALL).matchers([list]).build().expect("valid");
+    let bytes = selection.encode();
+    assert_eq!(bytes[18..], *b"\x01\0\0\0\x01\0\0\0h\x05\x02\0\0\0\0\0\0\0\x02\0\0\0b|", "the layout is stored");
+    assert_eq!(Selection::decode(&bytes), Ok(selection.clone()));
+    let singles = selection.without_lists(2).expect("two values");
+    assert!(selection.has_lists() && !singles.iter().any(Selection::has_lists));
+    for (value, is_covered) in [("", true), ("b|", true), ("b", false)] {
+        assert_eq!(selection.matches("m", |_| value), is_covered);
+        assert_eq!(singles.iter().any(|single| single.matches("m", |_| value)), is_covered);
+    }
+    assert_eq!(selection.without_lists(1), None);
+}

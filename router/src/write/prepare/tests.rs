@@ -41,7 +41,7 @@ fn rules_of(version: u64, fields: &[(&str, &str, FieldType)]) -> Rules {
     let update = v1::CatalogueUpdate {
         version,
         cluster_version: ClusterVersion::NEWEST.number(),
-        databases: Some(v1::DatabaseList { databases: vec![database.clone()] }),
+        databases: Some(v1::DatabaseList { databases: vec![database.clone()], policies: Vec::new() }),
         epochs: Some(v1::EpochList { epochs: vec![epoch] }),
         fields: Some(v1::FieldList { replace: true, fields: fields.iter().map(entry).collect() }),
         ..v1::CatalogueUpdate::default()
@@ -193,7 +193,8 @@ fn good_lines_become_rows_and_bad_ones_are_named() {
             "3 E0001 the line has no field: write name=value after the measurement and its tags, with a space between",
             "4 E0004 field \"v\" of measurement \"cpu\" is float, not boolean: send float, or use another name",
             "5 E0005 timestamp 1970-01-01T00:00:00.000010001Z is after 1970-01-01T00:00:00.00001Z, the last that the \
-             database's `future` setting allows now: check the precision and the clock",
+             database's `future` setting allows now: check the precision and the clock, or raise it by \
+             `meridian db alter --future`",
         ]
     );
     assert_eq!((prepared.rows, prepared.refused.total()), (6, 3));

@@ -14,7 +14,7 @@ use crate::flux::value::{Origin, Record, Tables, Value};
 use crate::scalar::{Kind, Scalar};
 use crate::span::Span;
 use crate::table::{Column, Name, Table};
-use meridian_types::policy_database;
+use meridian_types::PolicyError;
 
 const DAY_NANOS: i64 = 86_400_000_000_000;
 
@@ -69,18 +69,21 @@ fn from(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         return Err(Fault::new("from() finds buckets by name: use from(bucket: \"…\")"));
     }
     arguments.accept(&["org", "orgID", "token"]);
-    let bucket = arguments.text("bucket")?;
+    let database = stored_database(machine, arguments)?;
     let graph = machine.graph()?;
-    // A bucket may be named as InfluxDB 1.8 names them, with its retention policy.
-    let database = match bucket.split_once('/') {
-        Some((database, policy)) => policy_database(database, policy)
-            .filter(|own| graph.catalogue.measurements(own).is_some())
-            .unwrap_or_else(|| database.to_owned())
-            .into(),
-        None => bucket,
-    };
     let source = Source { is_plain: graph.is_plain, ..Source::new(database) };
     Ok(Value::Tables(Tables { from: Origin::Source(Arc::new(source)), is_yielded: false }))
+}
+
+/// Returns the stored database of the argument `bucket`, which may name a retention policy as `database/policy`.
+fn stored_database(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Name> {
+    let bucket = arguments.text("bucket")?;
+    match machine.graph()?.catalogue.policies().find(&bucket) {
+        Ok(stored) => Ok(stored.into()),
+        // A missing bucket is an error only if it is read.
+        Err(PolicyError::NoDatabase(_)) => Ok(bucket),
+        Err(error) => Err(Fault::with_code(error.code(), &error)),
+    }
 }
 
 fn stored(source: Source) -> Value {
@@ -234,7 +237,7 @@ fn names(machine: &mut Machine<'_>, arguments: &Arguments, kind: NamesKind) -> R
         };
         tests.extend(of_function);
     }
-    let database = arguments.text("bucket")?;
+    let database = stored_database(machine, arguments)?;
     let names = Names { kind, source: Source { range: Some((start, stop)), tests, ..Source::new(database) } };
     machine.graph()?.tables(Node::Names(Arc::new(names))).map(Value::Tables)
 }

@@ -1,0 +1,54 @@
+//! Counts the rows that a drop or a shorter retention discards. A count that fails or takes long never holds the
+//! command up: operators also drop data to save a cluster that is in trouble.
+
+use std::io::IsTerminal as _;
+use std::time::Duration;
+
+use meridian_env::deadline;
+use meridian_proto::v1;
+use meridian_types::TimeRange;
+
+use crate::confirm::Confirmation;
+use crate::failure::CliError;
+use crate::output::counted;
+use crate::server::Server;
+
+/// Longest count if nobody decides by it.
+const UNASKED_MAX: Duration = Duration::from_secs(2);
+
+/// Describes the number of rows that some stored databases have in a range. Returns `None` if there certainly are none.
+pub(super) async fn rows(
+    server: &Server,
+    confirmation: Confirmation,
+    databases: &[&str],
+    range: TimeRange,
+) -> Option<String> {
+    let is_asked = confirmation.dry_run || !confirmation.yes && std::io::stdin().is_terminal();
+    let until = if is_asked { server.deadline() } else { server.env.clock.now() + UNASKED_MAX };
+    let mut rows = 0;
+    let is_whole =
+        matches!(deadline(&*server.env.clock, until, count(server, databases, range, &mut rows)).await, Ok(Ok(())));
+    match (is_whole, rows) {
+        (true, 0) => None,
+        (true, _) => Some(counted(rows, "row")),
+        (false, 0) => Some("an unknown number of rows".to_owned()),
+        (false, _) => Some(format!("at least {}", counted(rows, "row"))),
+    }
+}
+
+async fn count(server: &Server, databases: &[&str], range: TimeRange, rows: &mut u64) -> Result<(), CliError> {
+    let mut data = server.data().await?;
+    for database in databases {
+        let request = v1::SchemaRequest { database: (*database).to_owned(), measurement: None };
+        for measurement in server.ask(data.schema(request)).await?.into_inner().measurements {
+            let request = v1::CountRequest {
+                database: (*database).to_owned(),
+                measurement: measurement.name,
+                matchers: Vec::new(),
+                range: Some(range.into()),
+            };
+            *rows += server.ask(data.count(request)).await?.into_inner().rows;
+        }
+    }
+    Ok(())
+}

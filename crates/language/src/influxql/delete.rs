@@ -1,0 +1,197 @@
+//! Plans `DELETE` and `DROP SERIES`. Checks the condition against every measurement and resolves its patterns to tag
+//! values, all before the first row is deleted. Shards get only texts to compare.
+
+mod clauses; // the condition as alternatives
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use jiff::tz::TimeZone;
+use meridian_query::{MatchOp, Matcher, Selection};
+use meridian_types::{TimeRange, limits};
+
+use self::clauses::{Clause, TagTest, clauses};
+use super::condition::{self, MEASUREMENT_NAME};
+use super::policies::{PolicyScope, measurements_in};
+use super::select::Context;
+use super::source::{Measurement, failed};
+use super::syntax::{ColumnKind, Expression, MeasurementSource};
+use super::times;
+use crate::answer::Change;
+use crate::budget::Budget;
+use crate::catalogue::{NamesLeaf, NamesOf};
+use crate::fault::{Fault, Result};
+use crate::table::Name;
+
+/// Bytes of the lists of values in one selection. More values are deleted by several.
+const LISTS_BYTES_MAX: usize = meridian_query::SELECTION_BYTES_MAX / 2;
+
+/// A delete that is being planned.
+#[derive(Debug)]
+pub(super) struct DeletePlanner {
+    clauses: Vec<Clause>,
+    /// `None` if no time fulfils the condition.
+    range: Option<TimeRange>,
+    targets: Vec<DeleteTarget>,
+    /// Names that the shards have yet to list, each for a target by its index. The last are asked for first.
+    wanted: Vec<(usize, NamesOf)>,
+    budget: Budget,
+}
+
+/// A measurement, and its stored names as far as the condition needs them.
+#[derive(Debug)]
+struct DeleteTarget {
+    measurement: Measurement,
+    tags: BTreeSet<String>,
+    values: BTreeMap<String, Vec<String>>,
+}
+
+impl DeletePlanner {
+    pub(super) fn new(context: &Context, sources: &[MeasurementSource], condition: Option<Expression>) -> Result<Self> {
+        let mut budget = context.budget.clone();
+        let measurements = measurements_in(context, None, sources, PolicyScope::Delete, &mut budget)?;
+        if condition.as_ref().is_some_and(times::is_under_or) {
+            return Err(Fault::new("a delete takes no condition on time under OR: send one statement for each range"));
+        }
+        let (times, rest) = match condition {
+            Some(condition) => times::split(condition, context.now, &TimeZone::UTC)?,
+            None => Default::default(),
+        };
+        let mut wanted = Vec::new();
+        if let Some(rest) = &rest {
+            check_no_fields(rest, &measurements)?;
+            wanted.extend((0..measurements.len()).map(|index| (index, NamesOf::Tags)));
+        }
+        let clauses = rest.as_ref().map_or_else(|| Ok(vec![Clause::new()]), clauses)?;
+        let targets = measurements.into_iter().map(|measurement| DeleteTarget {
+            measurement,
+            tags: BTreeSet::new(),
+            values: BTreeMap::new(),
+        });
+        Ok(Self { clauses, range: times.range().ok(), targets: targets.collect(), wanted, budget })
+    }
+
+    /// Returns the next names that the shards must list.
+    pub(super) fn next(&self) -> Result<Option<NamesLeaf>> {
+        let Some((index, of)) = self.wanted.last() else { return Ok(None) };
+        self.targets[*index].measurement.names_leaf(of.clone(), Vec::new(), TimeRange::ALL).map(Some)
+    }
+
+    /// Takes the names that were asked for.
+    pub(super) fn names(&mut self, names: Vec<String>) -> Result<()> {
+        let Some((index, of)) = self.wanted.pop() else { return Ok(()) };
+        self.budget.hold(names.iter().map(|name| size_of::<String>() + name.len()).sum())?;
+        let target = &mut self.targets[index];
+        if let NamesOf::Values(tag) = of {
+            target.values.insert(tag, names);
+            return Ok(());
+        }
+        target.tags = names.into_iter().collect();
+        let tests = self.clauses.iter().flatten().filter(|test| test.needs_values());
+        let tags: BTreeSet<&String> = tests.filter_map(|test| target.tags.get(&*test.tag)).collect();
+        self.wanted.extend(tags.into_iter().map(|tag| (index, NamesOf::Values(tag.clone()))));
+        Ok(())
+    }
+
+    /// Returns all that the statement deletes, once no names are wanted.
+    pub(super) fn finish(&mut self) -> Result<Change> {
+        self.check_tags()?;
+        let mut selections = Vec::new();
+        let Some(range) = self.range else { return Ok(Change::Delete(selections)) };
+        for target in &self.targets {
+            let Measurement { database, name, .. } = &target.measurement;
+            for clause in &self.clauses {
+                for matchers in target.matchers(clause, &mut self.budget)? {
+                    let built =
+                        Selection::builder(range).measurement(Some(name.to_string())).matchers(matchers).build();
+                    let selection = built.map_err(|error| Fault::with_code(error.code(), &error))?;
+                    selections.push((database.to_string(), selection));
+                }
+            }
+        }
+        Ok(Change::Delete(selections))
+    }
+
+    /// Refuses a tag that no measurement has. It counts as empty, so `hots != 'a'` would hold for every row. Over
+    /// several measurements, a test that then holds for no row is no mistake.
+    fn check_tags(&self) -> Result<()> {
+        let names: BTreeSet<&Name> = self.targets.iter().map(|target| &target.measurement.name).collect();
+        let tags: BTreeSet<&str> = self.targets.iter().flat_map(|target| &target.tags).map(String::as_str).collect();
+        let tests = self.clauses.iter().flatten();
+        let mut unknown = tests.filter(|test| &*test.tag != MEASUREMENT_NAME && !tags.contains(&*test.tag));
+        let (Some(name), Some(test)) = (names.first(), unknown.find(|test| names.len() == 1 || test.holds(""))) else {
+            return Ok(());
+        };
+        let owner = if names.len() == 1 { format!("{name:?}") } else { "any of these measurements".to_owned() };
+        Err(Fault::new(format!("{:?} is no tag of {owner}, so nothing was deleted: see SHOW TAG KEYS", test.tag)))
+    }
+}
+
+impl DeleteTarget {
+    /// Returns the matchers of the selections that together cover a clause.
+    fn matchers(&self, clause: &Clause, budget: &mut Budget) -> Result<Vec<Vec<Matcher>>> {
+        let list_bytes_max = (LISTS_BYTES_MAX / clause.len().max(1)).max(limits::TAG_VALUE_BYTES_MAX);
+        let mut selections = vec![Vec::new()];
+        for test in clause {
+            if !self.tags.contains(&*test.tag) {
+                let value = if &*test.tag == MEASUREMENT_NAME { &*self.measurement.name } else { "" };
+                selections.retain(|_| test.holds(value));
+                continue;
+            }
+            let mut longer = Vec::new();
+            for alternative in self.alternatives(test, list_bytes_max)? {
+                for matchers in &selections {
+                    let matchers = [&matchers[..], std::slice::from_ref(&alternative)].concat();
+                    let texts = matchers.iter().filter_map(Matcher::texts).flatten();
+                    budget.hold(size_of_val(&matchers[..]) + texts.map(|text| text_bytes(text)).sum::<usize>())?;
+                    longer.push(matchers);
+                }
+            }
+            selections = longer;
+        }
+        Ok(selections)
+    }
+
+    /// Returns matchers of which one holds for each stored value that passes a test.
+    fn alternatives(&self, test: &TagTest, list_bytes_max: usize) -> Result<Vec<Matcher>> {
+        if let Some(text) = test.only_exception() {
+            return Ok(vec![Matcher::new(&*test.tag, MatchOp::NotEq, text).map_err(failed)?]);
+        }
+        let values: Vec<&str> = match self.values.get(&*test.tag).filter(|_| test.needs_values()) {
+            Some(stored) => stored.iter().map(String::as_str).chain([""]).filter(|value| test.holds(value)).collect(),
+            None => test.texts().collect(),
+        };
+        let mut bytes = 0;
+        let lists = values.chunk_by(|_, next| {
+            bytes += text_bytes(next);
+            let has_room = bytes <= list_bytes_max;
+            if !has_room {
+                bytes = 0;
+            }
+            has_room
+        });
+        lists.map(|list| Matcher::among(&test.tag, list).map_err(failed)).collect()
+    }
+}
+
+fn text_bytes(text: &str) -> usize {
+    size_of::<String>() + text.len()
+}
+
+/// Refuses a condition on a name that is a field of any of the measurements.
+fn check_no_fields(condition: &Expression, measurements: &[Measurement]) -> Result<()> {
+    let mut columns = Vec::new();
+    condition::columns(condition, &mut columns);
+    let may_be_fields = columns.into_iter().filter(|(_, kind)| *kind != Some(ColumnKind::Tags));
+    let names: BTreeSet<Name> = may_be_fields.map(|(name, _)| Arc::clone(name)).collect();
+    for measurement in measurements {
+        if let Some(field) = measurement.fields.keys().find(|field| names.contains(field.as_str())) {
+            return Err(Fault::new(format!(
+                "fields not supported in WHERE clause during deletion: {field:?} is a field of {:?}, so nothing was \
+                 deleted: use tags and time, and {field:?}::tag for a tag of this name",
+                measurement.name
+            )));
+        }
+    }
+    Ok(())
+}

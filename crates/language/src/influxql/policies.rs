@@ -1,0 +1,74 @@
+//! Finds the stored databases that a statement covers. A `SELECT` reads one retention policy. Listings and deletes
+//! cover all, unless the statement or the request names one.
+
+use std::sync::Arc;
+
+use super::parse_other::all_names;
+use super::select::{Context, no_database};
+use super::source::Measurement;
+use super::syntax::MeasurementSource;
+use crate::budget::Budget;
+use crate::fault::{Fault, Result};
+use crate::table::Name;
+
+/// The policies that a statement covers if none is named.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum PolicyScope {
+    /// The default policy.
+    Select,
+    /// All policies.
+    Show,
+    /// All policies but those that may be unrelated databases of an earlier release.
+    Delete,
+}
+
+/// Returns the measurements of some sources, or all if there is no source. Each comes once for each policy that has it.
+/// `database` is for the sources that name none.
+pub(super) fn measurements_in(
+    context: &Context,
+    database: Option<&Name>,
+    sources: &[MeasurementSource],
+    scope: PolicyScope,
+    budget: &mut Budget,
+) -> Result<Vec<Measurement>> {
+    if sources.is_empty() {
+        let all = MeasurementSource { database: None, policy: None, name: all_names()? };
+        return measurements_in(context, database, &[all], scope, budget);
+    }
+    let mut found = Vec::new();
+    for source in sources {
+        let database = source.database.as_ref().or(database).unwrap_or(&context.database);
+        for stored in stored_databases(context, database, source.policy.as_deref(), scope)? {
+            found.extend(Measurement::find(context, stored, &source.name, budget)?);
+        }
+    }
+    found.sort_by_key(|found| (Arc::clone(&found.name), Arc::clone(&found.database)));
+    found.dedup_by(|a, b| a.name == b.name && a.database == b.database);
+    Ok(found)
+}
+
+/// Returns the stored databases of the policy that is named, or else of those in the scope.
+pub(super) fn stored_databases(
+    context: &Context,
+    database: &str,
+    policy: Option<&str>,
+    scope: PolicyScope,
+) -> Result<Vec<Name>> {
+    if database.is_empty() {
+        return Err(no_database(database));
+    }
+    let policies = context.catalogue.policies();
+    let policy = policy.unwrap_or(if *database == *context.database { &context.policy } else { "" });
+    match policies.0.get(database).filter(|known| scope != PolicyScope::Select && known.is_unnamed(policy)) {
+        // Whoever deletes from `"default".cpu` means one policy.
+        Some(known) if scope == PolicyScope::Show || policy.is_empty() => {
+            let all = known.all.iter();
+            let covered = all.filter(|policy| scope == PolicyScope::Show || !policies.is_ambiguous(database, policy));
+            Ok(covered.map(|policy| policy.stored_as.as_str().into()).collect())
+        }
+        _ => match policies.resolve(database, policy) {
+            Ok(stored) => Ok(vec![stored.into()]),
+            Err(error) => Err(Fault::with_code(error.code(), &error)),
+        },
+    }
+}

@@ -1,0 +1,40 @@
+//! Changes of the catalogue that shards must follow: of retention policies, and drops. Each is answered once every
+//! shard has, so that no router can act as if it had not happened.
+
+use meridian_env::deadline;
+use meridian_meta::{Command, Reply};
+use meridian_proto::v1;
+use meridian_types::{Code, Failure, PolicyChange, PolicyStep, limits};
+
+use super::deadline_in;
+use super::proposal::{FailureWithLeader, unexpected_reply};
+use crate::node::Node;
+
+/// Changes a retention policy. Returns the version of the catalogue that has the change.
+pub(super) async fn change(node: &Node, request: v1::ChangePolicyRequest) -> Result<u64, FailureWithLeader> {
+    let change = PolicyChange::try_from(request).map_err(|error| (error.into(), None))?;
+    let catalogue = node.catalogue();
+    let known = catalogue.databases().len().max(catalogue.policies().0.len());
+    let steps = catalogue.policy_steps(&change).unwrap_or_default();
+    if known >= limits::DATABASES_MAX && steps.iter().any(|step| matches!(step, PolicyStep::Add(..))) {
+        let message = format!("the cluster has {known} databases and retention policies, the limit: drop one");
+        return Err((Failure::new(Code::OverLimit, message), None));
+    }
+    complete(node, &Command::ChangePolicy { change, now: node.hybrid_time() }).await
+}
+
+/// Proposes a command, and waits until every shard has followed. Returns the version of the catalogue then.
+pub(super) async fn complete(node: &Node, command: &Command) -> Result<u64, FailureWithLeader> {
+    let at = deadline_in(&node.env, 0);
+    let databases = match node.command(command, at).await? {
+        Reply::Pending(databases) => databases,
+        Reply::Dropped(database) => vec![database],
+        _ => return Err(unexpected_reply("a change of a database")),
+    };
+    let mut catalogues = node.watch_catalogue();
+    let followed = catalogues.wait_for(|catalogue| !databases.iter().any(|database| catalogue.is_pending(*database)));
+    match deadline(&*node.env.clock, at, followed).await {
+        Ok(Ok(catalogue)) => Ok(catalogue.version()),
+        _ => Err((Failure::new(Code::Unknown, "the change is made, but not every shard has confirmed it yet"), None)),
+    }
+}

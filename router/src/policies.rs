@@ -1,0 +1,65 @@
+//! Changes retention policies. A cluster that still writes the formats of 0.2 has only databases, so there each step is
+//! done with a database named `database.policy`, or the whole change is refused.
+
+use meridian_env::Context;
+use meridian_proto::v1;
+use meridian_types::{ClusterVersion, Code, Failure, POLICY_AUTOGEN, PolicyChange, PolicyStep, policy_database};
+
+use crate::state::RouterState;
+
+/// A call that clusters before 0.3 know.
+enum DatabaseCall {
+    Create(v1::CreateDatabaseRequest),
+    Alter(v1::AlterDatabaseRequest),
+    Drop(String),
+}
+
+impl RouterState {
+    /// Makes a change, and returns once this router knows of it.
+    pub(crate) async fn change_policy(&self, context: &Context, change: PolicyChange) -> Result<(), Failure> {
+        let map = self.cluster.refresh(context).await?;
+        if map.cluster_version() >= ClusterVersion::V0_3 {
+            return self.cluster.change_policy(context, change.into()).await;
+        }
+        let steps = change.steps(map.policies(), &|name| Some(map.databases.get(name)?.retention))?;
+        let mut calls = Vec::new();
+        let like = map.databases.get(&change.database);
+        for step in steps {
+            calls.push(match step {
+                PolicyStep::Add(policy, retention) => {
+                    let name = match like.is_none() && calls.is_empty() {
+                        true => (policy == POLICY_AUTOGEN).then(|| change.database.clone()),
+                        false => policy_database(&change.database, &policy),
+                    };
+                    DatabaseCall::Create(v1::CreateDatabaseRequest {
+                        name: name.ok_or_else(|| needs_upgrade("naming the default retention policy"))?,
+                        retention: retention.nanos(),
+                        if_absent: true,
+                        placement: like.map(|like| like.placement.clone()).unwrap_or_default(),
+                        ..Default::default()
+                    })
+                }
+                PolicyStep::SetRetention(name, retention) => {
+                    let retention = Some(retention.nanos());
+                    DatabaseCall::Alter(v1::AlterDatabaseRequest { name, retention, ..Default::default() })
+                }
+                PolicyStep::Drop(name) if name != change.database => DatabaseCall::Drop(name),
+                PolicyStep::Detach(_) => return Err(needs_upgrade("detaching a retention policy")),
+                _ => return Err(needs_upgrade("a change of the DEFAULT retention policy")),
+            });
+        }
+        for call in calls {
+            match call {
+                DatabaseCall::Create(request) => _ = self.cluster.create_database(context, request).await?,
+                DatabaseCall::Alter(request) => _ = self.cluster.alter_database(context, request).await?,
+                DatabaseCall::Drop(name) => self.cluster.drop_database(context, &name).await?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Refuses something that the formats before 0.3 cannot express.
+pub(crate) fn needs_upgrade(what: &str) -> Failure {
+    Failure::new(Code::WrongVersion, format!("{what} needs the formats of 0.3: run `meridian cluster upgrade`"))
+}
