@@ -152,8 +152,8 @@ class Python(unittest.TestCase):
         self.assertEqual(self.client.get_list_series(), ["other", "weather,city=rome,side=up"])
 
     def test_a_dropped_measurement_has_no_series(self):
-        """Its name and the types of its fields stay, as docs/influxql.md says."""
         self.client.drop_measurement("weather")
+        self.assertEqual(self.client.get_list_measurements(), [])
         self.assertEqual(self.client.get_list_series(), [])
 
 
