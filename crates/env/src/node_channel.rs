@@ -237,12 +237,15 @@ async fn watch(clock: &dyn Clock, settings: ChannelSettings, mut pings: h2::Ping
         }
         // h2 takes no further ping before this one's answer was polled, so a late answer is still awaited.
         let mut pong = pin!(pings.ping(Ping::opaque()));
-        let mut since = clock.now();
+        let mut until = clock.now() + settings.keep_alive_timeout;
         loop {
-            match deadline(clock, since + settings.keep_alive_timeout, &mut pong).await {
+            let answered = deadline(clock, until, &mut pong).await;
+            // A server that keeps sending may be too busy for pings. One that pauses and still owes the answer does not
+            // hear this side any more.
+            until = *last_read.lock() + settings.keep_alive_interval;
+            match answered {
                 Ok(Ok(_)) => break,
-                // Anything that arrives shows that the server is there, even if it is too busy to answer pings.
-                Err(_) if *last_read.lock() > since => since = clock.now(),
+                Err(_) if clock.now() < until => {}
                 _ => return,
             }
         }

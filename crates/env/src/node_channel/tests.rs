@@ -213,10 +213,26 @@ async fn next_pong(io: &mut DuplexStream) -> Vec<u8> {
     }
 }
 
+const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+const WINDOW_UPDATE: [u8; 13] = [0, 0, 4, 8, 0, 0, 0, 0, 0, 0, 0, 0, 1];
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_talks_now_and_then_but_hears_nothing_is_left() {
+    let (channel, state) = channel();
+    *state.silent.lock() = Some(Vec::new());
+    channel.connection().await.expect("connected");
+    let mut io = state.silent.lock().as_mut().and_then(Vec::pop).expect("the server's end");
+    io.write_all(&SETTINGS).await.expect("open");
+    let mut open = Vec::new();
+    for _ in 0..3 {
+        channel.0.clock.sleep(channel.0.settings.keep_alive_timeout * 9 / 10).await;
+        open.push(io.write_all(&WINDOW_UPDATE).await.is_ok());
+    }
+    assert_eq!(open, [true, false, false]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_late_pong_does_not_close_the_connection() {
-    const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
-    const WINDOW_UPDATE: [u8; 13] = [0, 0, 4, 8, 0, 0, 0, 0, 0, 0, 0, 0, 1];
     let (channel, state) = channel();
     *state.silent.lock() = Some(Vec::new());
     channel.connection().await.expect("connected");
