@@ -345,7 +345,3 @@ fn whole_lines(body: &[u8]) -> &str {
         std::str::from_utf8(&valid[..end]).unwrap_or_default()
     })
 }
-
-const _: () =
-    assert!(limits::LINE_BYTES_MAX - " f=1".len() <= limits::NAME_BYTES_MAX, "a name in a line is in its limit");
-const _: () = assert!(limits::LINE_BYTES_MAX <= limits::STRING_VALUE_BYTES_MAX, "a string in a line is in its limit");

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_types::limits::{FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, TAGS_MAX};
 use meridian_types::{
     ClusterVersion, DatabaseId, Duration, Epoch, EpochId, FieldType, Incarnation, Mutant, NodeId, ReplicaId, ShardId,
-    TimeRange, Timestamp, database_name_is_valid, name_is_valid,
+    TimeRange, Timestamp, database_name_is_valid, identifier_is_valid, name_is_valid,
 };
 
 use crate::catalogue::{Catalogue, Database, Dropped, Formation, Placement, Replica, Shard, Versions};
@@ -248,11 +248,14 @@ impl Catalogue {
         if_absent: bool,
     ) -> Result<Reply, Refused> {
         let is_ascii_only = self.versions.written < ClusterVersion::V0_2;
-        if is_ascii_only && !name.is_ascii() && database_name_is_valid(name) {
+        if is_ascii_only && !name.is_ascii() && identifier_is_valid(name) {
             return Err(Refused::NotYet { since: ClusterVersion::V0_2, written: self.versions.written });
         }
         if !database_name_is_valid(name) {
             return Err(Refused::DatabaseName(name.to_owned()));
+        }
+        if self.versions.written < ClusterVersion::V0_3 && !identifier_is_valid(name) {
+            return Err(Refused::NotYet { since: ClusterVersion::V0_3, written: self.versions.written });
         }
         let shard_by = shard_by.map(checked_shard_by).transpose()?;
         check_spans(Some(retention), Some(future))?;

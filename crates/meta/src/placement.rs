@@ -6,7 +6,7 @@ mod removal; // dropping a placement
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_types::limits::{PLACEMENTS_MAX, SHARDS_MAX, VOTERS_MAX};
-use meridian_types::{Epoch, EpochId, NodeId, ReplicaId, ShardId, TimeRange, database_name_is_valid};
+use meridian_types::{Epoch, EpochId, NodeId, ReplicaId, ShardId, TimeRange, identifier_is_valid};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::removal::DroppedShards;
@@ -268,7 +268,7 @@ impl Catalogue {
     /// Makes a placement with new shards, or changes the rules of one.
     pub(crate) fn apply_placement(&mut self, name: &str, shards: Option<u32>, rules: &Rules) -> Result<Reply, Refused> {
         let refused = |why: String| Err(Refused::Placement { name: name.to_owned(), why });
-        if !database_name_is_valid(name) {
+        if !identifier_is_valid(name) {
             return refused("its name must be one that a database could have".into());
         }
         if let Some(why) = rules.mistake() {

@@ -118,6 +118,8 @@ codes! {
         empty directory.";
     /// The router's copy of the catalogue is older than a change of the database.
     StaleCatalogue = 29, Retry, "Retry; routers do so by themselves.";
+    /// Somebody has cancelled the query by `KILL QUERY`.
+    Killed = 30, Fix, "Ask the operator why, and send a query that costs less.";
 }
 
 impl Code {

@@ -31,7 +31,8 @@ pub use policies::{
 };
 pub use request::{RequestId, SessionId, Stamp, Witness};
 pub use series::{
-    DATABASE_NAMES, EncodedTag, KeyError, SeriesKey, database_name_is_valid, name_is_valid, policy_database,
+    DATABASE_NAMES, EncodedTag, IDENTIFIERS, KeyError, SeriesKey, database_name_is_valid, identifier_is_valid,
+    name_is_valid, policy_database,
 };
 pub use time::{Duration, TimeError, TimeRange, Timestamp, parse_duration, parse_time};
 pub use value::{FieldType, Value, ValueRef};

@@ -16,7 +16,7 @@ pub const UNSEEN_NAME_BYTES_MAX: usize = 4 << 20;
 /// Lines or rows that an error lists one by one. The others are only counted.
 pub const REJECTIONS_NAMED_MAX: usize = 100;
 /// One line of line protocol.
-pub const LINE_BYTES_MAX: usize = 64 << 10;
+pub const LINE_BYTES_MAX: usize = 256 << 10;
 /// One measurement, tag or field name.
 pub const NAME_BYTES_MAX: usize = 65_535;
 /// Tags of one series.
@@ -47,6 +47,12 @@ pub const SHARDS_MAX: u32 = 4_096;
 pub const PLACEMENTS_MAX: usize = 32;
 /// Copies of a shard that a placement can ask for.
 pub const VOTERS_MAX: u8 = 15;
+/// Queries that one router runs at a time.
+pub const QUERIES_RUNNING_MAX: usize = 128;
+/// Queries that wait for their turn in one router. One counts again for each 64 KiB of its text.
+pub const QUERIES_QUEUED_MAX: usize = 4_096;
+/// Scans that one query reads side by side, as for a join.
+pub const QUERY_OPEN_SCANS_MAX: usize = 64;
 /// Cells that one shard holds for one raw query: rows times fields, plus one for each 16 bytes of text.
 pub const QUERY_RAW_CELLS_MAX: usize = 20_000_000;
 /// Windows that one shard holds for one aggregate query, counted over all groups.

@@ -239,7 +239,10 @@ fn take_bytes<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 }
 
 /// Describes valid database names, for messages.
-pub const DATABASE_NAMES: &str = "a letter of any script or _, then letters, digits, _ . - (64 characters at most)";
+pub const DATABASE_NAMES: &str =
+    "a letter of any script, a digit or _, then also inner spaces and . - + : @ # & ( ) (64 characters at most)";
+/// Describes valid identifiers, for messages.
+pub const IDENTIFIERS: &str = "a letter of any script or _, then letters, digits, _ . - (64 characters at most)";
 
 /// Returns the name of the database that holds a retention policy of its own, as InfluxDB 1 has them: `metrics.week`.
 /// `None` for the policy that every database has.
@@ -248,20 +251,29 @@ pub fn policy_database(database: &str, policy: &str) -> Option<String> {
 }
 
 /// True if a database may have this name: see [`DATABASE_NAMES`].
-///
+pub fn database_name_is_valid(name: &str) -> bool {
+    name.starts_with(|c: char| is_letter(c) || c.is_ascii_digit())
+        && !name.ends_with(' ')
+        && name.chars().count() <= 64
+        && name.chars().all(|c| is_letter(c) || c.is_ascii_digit() || " .-+:@#&()".contains(c))
+}
+
+/// True for the name of a placement, and of a database before cluster version 0.3: see [`IDENTIFIERS`].
+pub fn identifier_is_valid(name: &str) -> bool {
+    name.starts_with(is_letter)
+        && name.chars().count() <= 64
+        && name.chars().all(|c| is_letter(c) || c.is_ascii_digit() || matches!(c, '.' | '-'))
+}
+
 /// All replicas must decide alike, so the result must never depend on a version of Unicode's tables. Every character
 /// beyond ASCII counts as a letter, except for signs, blanks and invisible characters. Combining accents and single
 /// parts of syllables are excluded too, because one name could then be spelled in two ways.
-pub fn database_name_is_valid(name: &str) -> bool {
-    let is_letter = |c: char| match c {
+fn is_letter(c: char) -> bool {
+    match c {
         '_' => true,
         c if c.is_ascii() => c.is_ascii_alphabetic(),
         c => !NO_LETTERS.iter().any(|range| range.contains(&c)),
-    };
-    let mut chars = name.chars();
-    chars.next().is_some_and(is_letter)
-        && chars.clone().count() < 64
-        && chars.all(|c| is_letter(c) || c.is_ascii_digit() || matches!(c, '.' | '-'))
+    }
 }
 
 /// Ranges of characters beyond ASCII that are not allowed in database names.
@@ -359,9 +371,9 @@ mod tests {
         }
         let bad = [
             "",
-            "1a",
+            " a",
+            "a ",
             "-a",
-            "a b",
             "a/b",
             "a\0",
             "a\u{a0}b",
@@ -373,6 +385,9 @@ mod tests {
         ];
         for name in bad {
             assert!(!database_name_is_valid(name), "{name:?}");
+        }
+        for name in ["Home Assistant", "15m", "3dprinter", "R&D (old)"] {
+            assert!(database_name_is_valid(name) && !identifier_is_valid(name), "{name:?}");
         }
         assert!(!database_name_is_valid(&"날".repeat(65)));
     }

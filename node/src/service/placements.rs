@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_meta::{Apart, Catalogue, Command, PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, Rules, Voters};
 use meridian_proto::v1;
 use meridian_types::limits::{NODES_MAX, VOTERS_MAX};
-use meridian_types::{Code, DATABASE_NAMES, Failure, database_name_is_valid};
+use meridian_types::{Code, Failure, IDENTIFIERS, identifier_is_valid};
 
 use super::{FailureWithLeader, deadline_in};
 use crate::join::address::check_region;
@@ -67,16 +67,16 @@ pub(super) fn command(placement: v1::Placement) -> Result<Command, Failure> {
 
 /// Refuses an invalid name before it reaches the log, where every node would keep it.
 fn check_name(name: &str) -> Result<(), Failure> {
-    if database_name_is_valid(name) {
+    if identifier_is_valid(name) {
         return Ok(());
     }
-    let cause = match name.chars().find(|c| !database_name_is_valid(&format!("a{c}"))) {
+    let cause = match name.chars().find(|c| !identifier_is_valid(&format!("a{c}"))) {
         _ if name.len() > QUOTED_BYTES_MAX => format!("has {} bytes", name.len()),
         Some(' ') => format!("{name:?} contains a blank"),
         Some(other) => format!("{name:?} contains {other:?}"),
         None => name.chars().next().map_or("is empty".to_owned(), |first| format!("{name:?} starts with {first:?}")),
     };
-    Err(Failure::new(Code::BadRequest, format!("the placement name {cause}: use {DATABASE_NAMES}")))
+    Err(Failure::new(Code::BadRequest, format!("the placement name {cause}: use {IDENTIFIERS}")))
 }
 
 /// Returns all placements. That of the catalogue is only there if it has rules.

@@ -23,6 +23,25 @@ pub enum LineError {
         max = limits::LINE_BYTES_MAX
     )]
     TooLong(usize),
+    /// More bytes than a name may have.
+    #[error("name {name:?} has {bytes} bytes, over the limit of {}: shorten it", limits::NAME_BYTES_MAX)]
+    NameTooLong {
+        /// Start of the name.
+        name: String,
+        /// Its size.
+        bytes: usize,
+    },
+    /// More bytes than a string may have.
+    #[error(
+        "field {field:?} has {bytes} bytes, over the limit of {}: split the string",
+        limits::STRING_VALUE_BYTES_MAX
+    )]
+    StringTooLong {
+        /// Name of the field.
+        field: String,
+        /// Size of the string.
+        bytes: usize,
+    },
     /// Bytes that are not UTF-8. Holds the position of the first one in the line, counted from 1 after leading blanks.
     #[error(
         "the line is not UTF-8 at its byte {0}: convert it first, as in `iconv -f CP949 -t UTF-8 FILE` (or from CP1252)"
@@ -110,6 +129,8 @@ impl LineError {
     pub fn code(&self) -> Code {
         match self {
             Self::TooLong(_)
+            | Self::NameTooLong { .. }
+            | Self::StringTooLong { .. }
             | Self::TooManyFields(_)
             | Self::Key(KeyError::TooMany(_) | KeyError::ValueTooLong { .. } | KeyError::KeyTooLong(_)) => {
                 Code::OverLimit

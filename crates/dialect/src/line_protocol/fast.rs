@@ -56,7 +56,8 @@ impl<'a> FastParser<'a> {
             time = Some(found);
             at += 1 + length;
         }
-        if at > limits::LINE_BYTES_MAX {
+        // In a longer line, the full parser checks the lengths of names and strings.
+        if at > limits::NAME_BYTES_MAX.min(limits::STRING_VALUE_BYTES_MAX) {
             return None;
         }
         let end = match &bytes[at..] {

@@ -89,6 +89,9 @@ fn take_unquoted<'a>(rest: &mut &'a str, field: &str) -> Result<(Value<'a>, Opti
 fn take_string<'a>(rest: &mut &'a str, field: &str) -> Result<(Value<'a>, Option<u8>), LineError> {
     let close = split::closing_quote(rest.as_bytes(), 1).ok_or_else(|| LineError::OpenString(clip(field)))?;
     let text = unescape(&rest[1..close], |b| matches!(b, b'"' | b'\\'));
+    if text.len() > limits::STRING_VALUE_BYTES_MAX {
+        return Err(LineError::StringTooLong { field: clip(field), bytes: text.len() });
+    }
     let stop = rest.as_bytes().get(close + 1).copied();
     if !matches!(stop, None | Some(b',' | b' ')) {
         return Err(LineError::AfterString(clip(field)));

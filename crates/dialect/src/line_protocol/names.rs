@@ -32,7 +32,11 @@ pub(super) fn name(raw: &str, is_escapable: impl Fn(u8) -> bool) -> Result<Cow<'
     if memchr(0, raw.as_bytes()).is_some() {
         return Err(LineError::NulInName(clip(raw)));
     }
-    Ok(unescape(raw, is_escapable))
+    let name = unescape(raw, is_escapable);
+    if name.len() > meridian_types::limits::NAME_BYTES_MAX {
+        return Err(LineError::NameTooLong { name: clip(&name), bytes: name.len() });
+    }
+    Ok(name)
 }
 
 /// Removes each backslash that escapes something. Borrows if there is none.
