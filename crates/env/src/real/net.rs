@@ -103,7 +103,12 @@ impl Listener for TcpAcceptor {
     }
 }
 
+/// Silence after which the kernel probes a connection.
+const KEEPALIVE_AFTER: std::time::Duration = std::time::Duration::from_mins(1);
+
 fn conn(stream: TcpStream, peer: std::net::SocketAddr, permit: Option<OwnedSemaphorePermit>) -> io::Result<Conn> {
     stream.set_nodelay(true)?;
+    // Without probes, the socket of a client that has lost its power or its network would stay open for ever.
+    socket2::SockRef::from(&stream).set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(KEEPALIVE_AFTER))?;
     Ok(Conn { io: Box::new(stream), peer: Identity { address: peer.to_string().into() }, permit })
 }
