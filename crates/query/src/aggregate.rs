@@ -34,13 +34,17 @@ pub enum Aggregate {
     FirstGreatest = 12,
     /// Like `last`; of several values at the latest time the greatest.
     LastGreatest = 13,
+    /// Standard deviation of a sample, as a float; NaN for one value. Since 0.3.
+    SampleDeviation = 14,
+    /// Standard deviation of a population, as a float. Since 0.3.
+    PopulationDeviation = 15,
 }
 
 impl Aggregate {
     /// The aggregates that users name in a query, in the order of their numbers.
     pub const ALL: [Self; 7] = [Self::Count, Self::Sum, Self::Min, Self::Max, Self::Mean, Self::First, Self::Last];
     /// All aggregates that a plan may have, in the order of their numbers.
-    pub(crate) const STORED: [Self; 13] = [
+    pub(crate) const STORED: [Self; 15] = [
         Self::Count,
         Self::Sum,
         Self::Min,
@@ -54,6 +58,8 @@ impl Aggregate {
         Self::MaxTime,
         Self::FirstGreatest,
         Self::LastGreatest,
+        Self::SampleDeviation,
+        Self::PopulationDeviation,
     ];
 
     /// Returns the name that users write: `count`, `sum`, …
@@ -72,6 +78,8 @@ impl Aggregate {
             Self::MaxTime => "max_time",
             Self::FirstGreatest => "first_greatest",
             Self::LastGreatest => "last_greatest",
+            Self::SampleDeviation => "stddev",
+            Self::PopulationDeviation => "population_stddev",
         }
     }
 
@@ -81,6 +89,7 @@ impl Aggregate {
             FieldType::F64 | FieldType::I64 | FieldType::U64 => true,
             FieldType::Bool | FieldType::Str => {
                 !matches!(self, Self::Sum | Self::Mean | Self::Min | Self::Max | Self::MinTime | Self::MaxTime)
+                    && !matches!(self, Self::SampleDeviation | Self::PopulationDeviation)
             }
         }
     }

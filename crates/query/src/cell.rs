@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use meridian_types::{FieldType, Mutant, SeriesKey, Value};
 
-use crate::exact_sum::ExactSum;
+use crate::kernels::{ExactSum, Moments, whole_mean};
 use crate::rows::Values;
 use crate::wire::{DecodeError, Reader, put_bytes};
 use crate::{Aggregate, Column, FieldStatistics, RowStatistics, SeriesRows};
@@ -31,6 +31,8 @@ pub(crate) enum Cell {
     IntegerSum { sum: i128, count: u64 },
     /// `sum` and `mean` of floats. The count leaves out NaN.
     FloatSum { sum: ExactSum, count: u64 },
+    /// Standard deviations.
+    Deviation(Box<Moments>),
     /// `min` and `max`.
     Extreme(Option<Value>),
     /// `first` and `last`, and the times of these and of `min` and `max`.
@@ -66,6 +68,16 @@ impl Edge {
 }
 
 impl ValueColumn {
+    /// Returns the type of the column in the answer.
+    pub(crate) fn result_type(&self) -> FieldType {
+        match self.aggregate {
+            _ if self.gives_time() => FieldType::I64,
+            Some(Aggregate::Count) => FieldType::U64,
+            Some(Aggregate::Mean | Aggregate::SampleDeviation | Aggregate::PopulationDeviation) => FieldType::F64,
+            _ => self.field_type,
+        }
+    }
+
     /// True for the time of a value in place of the value.
     pub(crate) fn gives_time(&self) -> bool {
         use Aggregate::{FirstTime, LastTime, MaxTime, MinTime};
@@ -105,6 +117,7 @@ impl Cell {
                 Self::FloatSum { sum: ExactSum::default(), count: 0 }
             }
             Some(Aggregate::Sum | Aggregate::Mean) => Self::IntegerSum { sum: 0, count: 0 },
+            Some(Aggregate::SampleDeviation | Aggregate::PopulationDeviation) => Self::Deviation(Box::default()),
             Some(Aggregate::Min | Aggregate::Max) => Self::Extreme(None),
             Some(Aggregate::First | Aggregate::Last | Aggregate::FirstTime | Aggregate::LastTime) => Self::Edge(None),
             Some(Aggregate::MinTime | Aggregate::MaxTime) => Self::Edge(None),
@@ -161,6 +174,9 @@ impl Cell {
                     }
                 });
             }
+            (Self::Deviation(moments), Column::F64(values)) => add_moments(moments, values, rows, |value| value),
+            (Self::Deviation(moments), Column::I64(values)) => add_moments(moments, values, rows, |value| value as f64),
+            (Self::Deviation(moments), Column::U64(values)) => add_moments(moments, values, rows, |value| value as f64),
             (Self::Extreme(_), column) => self.merge(kind, Self::Extreme(extreme(kind, column, rows))),
             (Self::Edge(_), column) => {
                 let mut rows = rows;
@@ -195,6 +211,7 @@ impl Cell {
                 sum.merge(more);
                 *count = count.saturating_add(other);
             }
+            (Self::Deviation(mine), Self::Deviation(other)) => mine.join(*other),
             (Self::Extreme(mine), Self::Extreme(Some(other))) => {
                 let better = if kind.aggregate == Some(Aggregate::Min) { Ordering::Less } else { Ordering::Greater };
                 if mine.as_ref().is_none_or(|mine| compare(&other, mine) == better) {
@@ -224,6 +241,11 @@ impl Cell {
         let mean = kind.aggregate == Some(Aggregate::Mean);
         Ok(match self {
             Self::Extreme(value) => value,
+            Self::Deviation(moments) if moments.count() == 0 => None,
+            Self::Deviation(moments) if kind.aggregate == Some(Aggregate::SampleDeviation) => {
+                Some(Value::F64(moments.sample_variance().sqrt()))
+            }
+            Self::Deviation(moments) => Some(Value::F64(moments.variance().sqrt())),
             Self::Edge(edge) if kind.gives_time() => edge.map(|edge| Value::I64(edge.time)),
             Self::Edge(edge) => edge.map(|edge| edge.value),
             Self::Count(count) => Some(Value::U64(count)),
@@ -243,6 +265,7 @@ impl Cell {
         match self {
             Self::Extreme(value) => 1 + value.as_ref().map_or(0, value_len),
             Self::Count(_) => 8,
+            Self::Deviation(moments) => moments.encoded_len(),
             Self::IntegerSum { .. } => 24,
             Self::FloatSum { sum, .. } => 8 + sum.encoded_len(),
             Self::Edge(edge) => {
@@ -258,6 +281,7 @@ impl Cell {
                 out.push(value.is_some().into());
                 value.iter().for_each(|value| put_value(out, value));
             }
+            Self::Deviation(moments) => moments.put(out),
             Self::Count(count) => out.extend_from_slice(&count.to_le_bytes()),
             Self::IntegerSum { sum, count } => {
                 out.extend_from_slice(&sum.to_le_bytes());
@@ -287,6 +311,7 @@ impl Cell {
         const WHAT: &str = "an aggregate";
         Ok(match Self::empty(kind) {
             Self::Extreme(_) => Self::Extreme(take_optional(kind.field_type, reader)?),
+            Self::Deviation(_) => Self::Deviation(Box::new(Moments::take(reader)?)),
             Self::Count(_) => Self::Count(reader.u64(WHAT)?),
             Self::IntegerSum { .. } => Self::IntegerSum { sum: reader.i128(WHAT)?, count: reader.u64(WHAT)? },
             Self::FloatSum { .. } => Self::FloatSum { sum: ExactSum::take(reader)?, count: reader.u64(WHAT)? },
@@ -303,6 +328,14 @@ impl Cell {
 fn add_whole<T: Copy + Into<i128>>(sum: &mut i128, count: &mut u64, values: &Values<T>, rows: Range<usize>) {
     *count += values.count(rows.clone()) as u64;
     *sum = values.fold(rows, *sum, |sum, value| sum + (*value).into());
+}
+
+fn add_moments<T: Copy>(moments: &mut Moments, values: &Values<T>, rows: Range<usize>, float: impl Fn(T) -> f64) {
+    values.fold(rows, (), |(), value| {
+        if !float(*value).is_nan() {
+            moments.add(float(*value), true);
+        }
+    });
 }
 
 /// Returns the least or the greatest number in these rows.
@@ -345,21 +378,6 @@ fn compare(a: &Value, b: &Value) -> Ordering {
     }
 }
 
-/// Returns `sum / count`, rounded once, to nearest, ties to even. `count` must not be zero.
-pub(crate) fn whole_mean(sum: i128, count: u64) -> f64 {
-    let magnitude = sum.unsigned_abs();
-    if magnitude == 0 {
-        return 0.0;
-    }
-    // With the top bit set, the quotient has at least 64 bits: more than the 53 of a float and one for rounding. The
-    // remainder only decides ties then, and the last bit does that as well.
-    let shift = magnitude.leading_zeros();
-    let (dividend, divisor) = (magnitude << shift, u128::from(count));
-    let quotient = (dividend / divisor) | u128::from(dividend % divisor != 0);
-    let mean = quotient as f64 / (1_u128 << shift) as f64;
-    if sum < 0 { -mean } else { mean }
-}
-
 pub(crate) fn put_value(out: &mut Vec<u8>, value: &Value) {
     match value {
         Value::F64(v) => out.extend_from_slice(&v.to_le_bytes()),
@@ -385,22 +403,4 @@ pub(crate) fn take_value(field_type: FieldType, reader: &mut Reader<'_>) -> Resu
 #[inline(always)]
 pub(crate) fn take_optional(field_type: FieldType, reader: &mut Reader<'_>) -> Result<Option<Value>, DecodeError> {
     if reader.flag("a value")? { Ok(Some(take_value(field_type, reader)?)) } else { Ok(None) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn means_of_integers_are_rounded_once() {
-        assert_eq!(whole_mean(0, 3), 0.0);
-        assert_eq!(whole_mean(10, 4), 2.5);
-        assert_eq!(whole_mean(-1, 3), -1.0 / 3.0);
-        assert_eq!(whole_mean(1, u64::MAX), 1.0 / u64::MAX as f64);
-        // Summed in f64 this would be 9007199254740992.
-        assert_eq!(whole_mean(2 * ((1 << 53) + 1) + 2, 2), 9_007_199_254_740_994.0);
-        assert_eq!(whole_mean(i128::MAX, 1), i128::MAX as f64);
-        assert_eq!(whole_mean(i128::MIN, 1), i128::MIN as f64);
-        assert_eq!(whole_mean(i128::from(i64::MAX) * 3, 3), i64::MAX as f64);
-    }
 }

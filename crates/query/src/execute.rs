@@ -135,7 +135,11 @@ impl Execution {
     pub fn push(&mut self, series: SeriesRows) -> Result<(), ExecError> {
         match &mut self.kept {
             AnswerRows::Nothing => Ok(()),
-            AnswerRows::Raw(rows) => rows.push(&self.plan, self.filter.apply(series), &self.needed),
+            AnswerRows::Raw(rows) => rows.push(
+                &self.plan,
+                self.plan.hints.prune(self.filter.apply(series), self.plan.descending),
+                &self.needed,
+            ),
             AnswerRows::Windows(windows) => windows.push(&self.plan, &self.filter.apply(series), &self.needed),
         }
     }

@@ -80,6 +80,7 @@ impl StatisticsRule {
                 Some(Aggregate::Count | Aggregate::Min | Aggregate::Max) => true,
                 Some(Aggregate::Sum | Aggregate::Mean) => known.sum.is_some(),
                 Some(Aggregate::MinTime | Aggregate::MaxTime) | None => false,
+                Some(Aggregate::SampleDeviation | Aggregate::PopulationDeviation) => false,
                 Some(_) => known.ends.is_some(),
             })
         })

@@ -16,7 +16,7 @@ use crate::gather::Pick;
 use crate::limits::Limits;
 use crate::place::{Cursor, Cursors, Head, OwnedPlace, Place};
 use crate::plan::columns;
-use crate::{ExecError, Plan};
+use crate::{ExecError, Plan, RowBatch};
 
 pub use raw_rows::RawRows;
 
@@ -158,6 +158,11 @@ impl Merge {
             rows.push(Row { time, tags: tags.clone(), values });
         })?;
         Ok(rows)
+    }
+
+    /// Like [`Merge::take`], column by column.
+    pub fn take_batch(&mut self) -> Result<RowBatch, ExecError> {
+        RowBatch::take(self, &Arc::clone(&self.plan))
     }
 
     /// Like [`Merge::take`], without making a [`Row`] of each: calls `take` with its time, its tags and its values,

@@ -5,10 +5,10 @@
 //! version:u8 measurement:str fields:[name:str type:u8] start:i64 end:i64 matchers:[tag:str op:u8 value:str]
 //! conditions:[field:str type:u8 op:u8 literal_type:u8 literal]
 //! has_window:u8 (every:i64 offset:i64)? aggregates:[u8] group_by:[str] descending:u8 group_limit:limit limit:limit
-//! (without:u8 picks:[field:u32 u8] borders:[i64] has_predicate:u8 predicate?)?
+//! (without:u8 picks:[field:u32 u8] borders:[i64] has_predicate:u8 predicate?)? hints?
 //! ```
-//! The last line is there from version 4 on. A plan that needs nothing of it is sent as version 3, which release 0.1
-//! reads, too.
+//! The last line is there from version 4 on, and its [hints](PlanHints) from 5 on. A plan is sent in the oldest version
+//! that can hold it: release 0.1 reads 3, and 0.2 reads 4.
 //!
 //! Little-endian; `str` is `len:u32` and UTF-8, `[…]` is `count:u32` and the items; flags are 0 or 1. A literal is 8
 //! bytes for numbers, a flag for booleans, and a `str` for strings. A `limit` is a flag and, if it is set, a `u64`.
@@ -17,18 +17,26 @@ use meridian_types::{Duration, FieldType, TimeRange, Timestamp, limits};
 
 use crate::cell::{put_value, take_value};
 use crate::wire::{DecodeError, Reader, put_bytes, put_len};
-use crate::{Aggregate, CompareOp, Condition, Plan, PlanBuilder, PlanError, Predicate, Window};
+use crate::{Aggregate, CompareOp, Condition, Plan, PlanBuilder, PlanError, PlanHints, Predicate, Window};
 use crate::{BORDERS_MAX, CONDITIONS_MAX, MATCHERS_MAX, MatchOp, Matcher};
 
 /// The version that release 0.1 reads.
 const VERSION: u8 = 3;
 const VERSION_WITH_PICKS: u8 = 4;
+const VERSION_WITH_HINTS: u8 = 5;
 
 impl Plan {
     /// Encodes the plan for [`Plan::decode`].
     pub fn encode(&self) -> Vec<u8> {
         let is_plain = !self.without && self.picks.is_empty() && self.borders.is_empty() && self.predicate.is_none();
-        let mut out = vec![if is_plain { VERSION } else { VERSION_WITH_PICKS }];
+        let version = if self.hints != PlanHints::default() {
+            VERSION_WITH_HINTS
+        } else if is_plain {
+            VERSION
+        } else {
+            VERSION_WITH_PICKS
+        };
+        let mut out = vec![version];
         put_bytes(&mut out, self.measurement.as_bytes());
         put_len(&mut out, self.fields.len());
         for (name, field_type) in &self.fields {
@@ -38,11 +46,7 @@ impl Plan {
         put_range(&mut out, self.range);
         put_matchers(&mut out, &self.matchers);
         put_conditions(&mut out, &self.conditions);
-        out.push(self.window.is_some().into());
-        if let Some(window) = self.window {
-            out.extend_from_slice(&window.every.nanos().to_le_bytes());
-            out.extend_from_slice(&window.offset.nanos().to_le_bytes());
-        }
+        put_window(&mut out, self.window);
         put_len(&mut out, self.aggregates.len());
         out.extend(self.aggregates.iter().map(|a| *a as u8));
         put_len(&mut out, self.group_by.len());
@@ -54,8 +58,11 @@ impl Plan {
             out.push(limit.is_some().into());
             out.extend(limit.iter().flat_map(|limit| limit.to_le_bytes()));
         }
-        if !is_plain {
+        if version >= VERSION_WITH_PICKS {
             self.put_newer_parts(&mut out);
+        }
+        if version >= VERSION_WITH_HINTS {
+            self.hints.put(&mut out);
         }
         out
     }
@@ -84,8 +91,8 @@ impl Plan {
     }
 
     fn read(bytes: &[u8], refuses_patterns: bool) -> Result<Self, PlanError> {
-        let has_newer_parts = bytes.first() == Some(&VERSION_WITH_PICKS);
-        let reader = &mut Reader::new(bytes, if has_newer_parts { VERSION_WITH_PICKS } else { VERSION })?;
+        let version = bytes.first().map_or(VERSION, |version| (*version).clamp(VERSION, VERSION_WITH_HINTS));
+        let reader = &mut Reader::new(bytes, version)?;
         reader.refuses_patterns = refuses_patterns;
         let measurement = reader.str("the measurement")?;
         let fields = reader.list("the fields", limits::FIELDS_MAX, read_field)?;
@@ -106,8 +113,11 @@ impl Plan {
         let mut limit =
             || Ok::<_, DecodeError>(if reader.flag("a limit")? { Some(reader.u64("a limit")?) } else { None });
         let mut builder = builder.group_limit(limit()?).limit(limit()?);
-        if has_newer_parts {
+        if version >= VERSION_WITH_PICKS {
             builder = read_newer_parts(reader, builder)?;
+        }
+        if version >= VERSION_WITH_HINTS {
+            builder = builder.hints(PlanHints::take(reader)?);
         }
         reader.end("the plan")?;
         builder.build()
@@ -191,7 +201,15 @@ pub(crate) fn read_condition(reader: &mut Reader<'_>) -> Result<(Condition, Fiel
     Ok((Condition { field, op, value: take_value(literal, reader)? }, field_type))
 }
 
-fn read_window(reader: &mut Reader<'_>) -> Result<Option<Window>, DecodeError> {
+pub(crate) fn put_window(out: &mut Vec<u8>, window: Option<Window>) {
+    out.push(window.is_some().into());
+    if let Some(window) = window {
+        out.extend_from_slice(&window.every.nanos().to_le_bytes());
+        out.extend_from_slice(&window.offset.nanos().to_le_bytes());
+    }
+}
+
+pub(crate) fn read_window(reader: &mut Reader<'_>) -> Result<Option<Window>, DecodeError> {
     if !reader.flag("the window")? {
         return Ok(None);
     }

@@ -13,11 +13,11 @@ mod function; // functions of one series
 mod grid; // steps, and the samples that they see
 mod many; // values that a group keeps one by one
 mod merge; // merge of the answers of all shards
-mod moments; // exact sums
 mod plan; // checked queries
 mod plan_bytes; // encoding of plans
 mod samples; // samples of the series that is being read
-mod state; // state of a function, in parts
+mod state;
+mod trend; // the line through samples // state of a function, in parts
 
 pub use across::Across;
 pub use answer::{StepAnswer, StepBatch};

@@ -1,8 +1,8 @@
 //! Aggregates over the values that the series of a group have at one step.
 
 use super::many::Many;
-use super::moments::Moments;
 use super::state::extreme;
+use crate::kernels::Moments;
 use crate::place::Group;
 use crate::wire::{DecodeError, Reader};
 

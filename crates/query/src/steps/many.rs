@@ -117,16 +117,11 @@ impl Many {
     pub(super) fn quantile(self, share: f64) -> f64 {
         let Self::Values(mut values) = self else { return f64::NAN };
         match share {
-            _ if share.is_nan() || values.is_empty() => return f64::NAN,
-            _ if share < 0.0 => return f64::NEG_INFINITY,
-            _ if share > 1.0 => return f64::INFINITY,
-            _ => {}
+            _ if share.is_nan() || values.is_empty() => f64::NAN,
+            _ if share < 0.0 => f64::NEG_INFINITY,
+            _ if share > 1.0 => f64::INFINITY,
+            _ => crate::kernels::quantile(&mut values, share).unwrap_or(f64::NAN),
         }
-        values.sort_unstable_by_key(|value| rising(*value).wrapping_add(1));
-        let place = share * (values.len() - 1) as f64;
-        let (lower, weight) = (place as usize, place.fract());
-        let upper = (lower + 1).min(values.len() - 1);
-        values[lower] * (1.0 - weight) + values[upper] * weight
     }
 
     /// Returns the best series with their values.

@@ -2,9 +2,10 @@
 //! that a step sees may lie in several shards.
 
 use super::ends::Ends;
-use super::moments::{Moments, Trend};
 use super::samples::Span;
+use super::trend::Trend;
 use super::{Grid, SeriesFunction};
+use crate::kernels::Moments;
 use crate::wire::{DecodeError, Reader};
 
 /// Bits of the NaN by which Prometheus says that a series has ended.

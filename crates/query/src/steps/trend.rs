@@ -1,86 +1,11 @@
-//! Sums of values and of their products. They are exact until the result is made of them, so that no cut of the data
-//! into shards or epochs can change it.
+//! The line that fits some samples best. Its sums are exact until the result is made of them, so that no cut of the
+//! data into shards or epochs can change it.
 
 use super::samples::Sample;
-use crate::exact_sum::ExactSum;
+use crate::kernels::{ExactSum, without_means};
 use crate::wire::{DecodeError, Reader};
 
 const WHAT: &str = "sums of samples";
-
-/// Number, sum and squares of some values.
-#[derive(Clone, Default, Debug)]
-pub(super) struct Moments {
-    count: u64,
-    has_nan: bool,
-    sum: ExactSum,
-    /// Stays at zero if nobody needs it.
-    squares: ExactSum,
-}
-
-impl Moments {
-    /// Adds a value. `squared` must be the same for all values.
-    pub(super) fn add(&mut self, value: f64, squared: bool) {
-        self.count += 1;
-        if value.is_nan() {
-            self.has_nan = true;
-            return;
-        }
-        self.sum.add(value);
-        if squared {
-            self.squares.add_product(value, value);
-        }
-    }
-
-    pub(super) fn join(&mut self, other: Self) {
-        self.count = self.count.saturating_add(other.count);
-        self.has_nan |= other.has_nan;
-        self.sum.merge(other.sum);
-        self.squares.merge(other.squares);
-    }
-
-    pub(super) fn sum(&self) -> f64 {
-        if self.has_nan { f64::NAN } else { self.sum.divided_by(1) }
-    }
-
-    pub(super) fn mean(&self) -> f64 {
-        if self.has_nan { f64::NAN } else { self.sum.divided_by(self.count.max(1)) }
-    }
-
-    /// Returns the variance of the values, of which these are all.
-    pub(super) fn variance(&self) -> f64 {
-        if self.has_nan {
-            return f64::NAN;
-        }
-        let count = self.count.max(1) as f64;
-        let (sum, squares) = (self.sum.halves(), self.squares.halves());
-        let deviations = without_means(squares, sum, sum, count);
-        if deviations.is_nan() { f64::NAN } else { deviations.max(0.0) / count }
-    }
-
-    /// Appends the sums for [`Moments::take`].
-    pub(super) fn put(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(&self.count.to_le_bytes());
-        out.push(self.has_nan.into());
-        self.sum.put(out);
-        self.squares.put(out);
-    }
-
-    /// Reads what [`Moments::put`] wrote.
-    pub(super) fn take(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (count, has_nan) = (reader.u64(WHAT)?, reader.flag(WHAT)?);
-        Ok(Self { count, has_nan, sum: ExactSum::take(reader)?, squares: ExactSum::take(reader)? })
-    }
-}
-
-/// Returns `sum(a * b) - sum(a) * sum(b) / count`. Each sum comes in its two halves, because the difference may be tiny
-/// beside both of its parts.
-fn without_means(products: (f64, f64), a: (f64, f64), b: (f64, f64), count: f64) -> f64 {
-    let high = a.0 * b.0;
-    let low = a.0.mul_add(b.0, -high) + (a.0 * b.1 + a.1 * b.0);
-    let mean = high / count;
-    let rest = ((-mean).mul_add(count, high) + low) / count;
-    (products.0 - mean) + (products.1 - rest)
-}
 
 /// Sums for the line that fits some samples best. Times are in seconds from the step for which it is made.
 #[derive(Clone, Debug)]
