@@ -6,9 +6,9 @@ mod world;
 
 use std::sync::Arc;
 
-use meridian_language::{Answer, Catalogue};
+use meridian_language::{Catalogue, QueryRun};
 use meridian_types::{Failure, Timestamp};
-use world::World;
+use world::{Way, World};
 
 /// Rows of all types, with gaps, and at the ends of time and of numbers.
 const ROWS: &str = r#"
@@ -21,10 +21,10 @@ m,host=b f=2 9214646399
 n,host=a,le=0.5 f=4 1767225600"#;
 
 /// Begins a query on the day after these rows, and takes its whole answer. The database is called `answers`.
-pub fn take_all<A: Answer + 'static>(begin: impl FnOnce(Arc<dyn Catalogue>, Timestamp) -> Result<A, Failure>) {
+pub fn take_all(begin: impl FnOnce(Arc<dyn Catalogue>, Timestamp) -> Result<Box<dyn QueryRun>, Failure>) {
     let world = Arc::new(World::load(ROWS));
     let now = Timestamp::default().saturating_add(1_767_312_000_000_000_000);
     if let Ok(answer) = begin(Arc::clone(&world) as _, now) {
-        drop(world.parts(Box::new(answer), 2, &mut drop));
+        drop(world.parts(answer, Way { shards: 2, batch_rows: 3, is_plain: false }, &mut drop));
     }
 }

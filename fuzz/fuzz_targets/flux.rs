@@ -3,9 +3,9 @@
 
 mod answer;
 
-use meridian_language::{FluxQuery, FluxRun, QueryHandle};
+use meridian_language::{FluxQuery, QueryHandle};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     let query = FluxQuery { text: text.into(), ..Default::default() };
-    answer::take_all(|catalogue, now| FluxRun::new(query, catalogue, now, QueryHandle::default()));
+    answer::take_all(|catalogue, now| query.start(catalogue, now, QueryHandle::default()));
 });

@@ -3,11 +3,11 @@
 
 mod answer;
 
-use meridian_language::{Format, InfluxqlQuery, InfluxqlRun, QueryHandle};
+use meridian_language::{Format, InfluxqlQuery, QueryHandle};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     let format = [Format::Json, Format::Chunks(2), Format::Csv][text.len() % 3];
     let database = "answers".into();
     let query = InfluxqlQuery { text: text.into(), database, format, may_change: true, ..Default::default() };
-    answer::take_all(|catalogue, now| InfluxqlRun::new(query, catalogue, now, QueryHandle::default()));
+    answer::take_all(|catalogue, now| query.start(catalogue, now, QueryHandle::default()));
 });

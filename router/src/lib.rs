@@ -5,15 +5,13 @@
 //! restart would lose. Uses network, clock and threads only through `Env`, so that [`run`] is the same in production
 //! and in simulation.
 
-mod answer_channel; // parts of an answer, its end and its timeout
-mod ask; // queries as text, in a query language
 mod buffers; // buffers of large request bodies
 mod delete; // deletes, in all shards
 mod grpc; // gRPC services
 mod http; // HTTP paths for InfluxDB clients and operators
 mod metrics; // counters and histograms
 mod policies; // changes of retention policies
-mod read; // queries
+mod query; // queries
 mod ready; // readiness check
 mod schema; // measurements, fields and tags
 mod state; // state that all requests share

@@ -1,7 +1,7 @@
 //! State that all requests of a router share: the client of the cluster, request ids, the byte budget, caches and
 //! metrics.
 //!
-//! Decides nothing about a request. `write`, `read` and `delete` do that.
+//! Decides nothing about a request. `write`, `query` and `delete` do that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,17 +10,16 @@ use meridian_client::{Cluster, Database, Map, Sessions};
 use meridian_env::{Context, Env, Rng, Trace};
 use meridian_language::MemoryPool;
 use meridian_types::{Code, DATABASE_NAMES, Failure, PolicyError, RequestId, database_name_is_valid, split_policy};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::Config;
 use crate::buffers::BufferPool;
 use crate::metrics::Metrics;
+use crate::query::QueryAdmission;
 use crate::ready::ReadyCache;
 use crate::tags::KnownTags;
 use crate::write::{Budget, Combiner, SeriesCache};
 
-/// Limit on the queries in progress. Each one buffers a window of bytes for each shard.
-const QUERIES_MAX: usize = 128;
 /// Longest timeout that a client may set for a query.
 pub(crate) const QUERY_TIMEOUT_MAX: Duration = Duration::from_hours(24);
 
@@ -36,7 +35,7 @@ pub(crate) struct RouterState {
     pub(crate) budget: Budget,
     pub(crate) buffers: BufferPool,
     pub(crate) combiner: Combiner,
-    pub(crate) queries: Arc<Semaphore>,
+    pub(crate) queries: QueryAdmission,
     /// Memory of the queries in Flux and InfluxQL.
     pub(crate) query_memory: Arc<MemoryPool>,
     pub(crate) metrics: Metrics,
@@ -57,7 +56,7 @@ impl RouterState {
             budget: Budget::default(),
             buffers: BufferPool::default(),
             combiner: Combiner::default(),
-            queries: Arc::new(Semaphore::new(QUERIES_MAX)),
+            queries: QueryAdmission::new(&env),
             query_memory: Arc::new(MemoryPool::new(usize::try_from(config.query_memory_bytes).unwrap_or(usize::MAX))),
             metrics: Metrics::default(),
             ready: ReadyCache::default(),

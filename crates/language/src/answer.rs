@@ -1,19 +1,18 @@
 //! The way in which every language answers: it says what it needs of the stored data, and makes parts of the answer of
 //! what it gets.
 
-use meridian_query::{Row, Selection};
-use meridian_types::{Failure, PolicyChange};
+use std::sync::Arc;
+
+pub(crate) use crate::query_run::{ANSWER_BYTES_MAX, Change, PART_BYTES_MAX};
+use crate::query_run::{QueryRun, RunRequest};
+use meridian_query::{Row, RowBatch};
+use meridian_types::Failure;
 
 use crate::catalogue::{Leaf, NamesLeaf};
 
-/// Size from which a part of an answer is sent.
-pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// Size at which a part is complete even if rows are left. Few rows can make a large answer, as with empty windows.
-pub(crate) const PART_BYTES_MAX: usize = 1 << 20;
-
 /// The next thing that an answer needs or has.
 #[derive(Debug)]
-pub enum Step {
+pub(crate) enum Step {
     /// Rows of stored data. Their end is told by the next call of [`Answer::next`].
     Scan(Leaf),
     /// Names of stored data, all at once.
@@ -26,26 +25,8 @@ pub enum Step {
     End,
 }
 
-/// All that one statement changes.
-#[derive(Clone, Debug)]
-pub enum Change {
-    /// Creates a database, or changes its retention policies.
-    Policy(PolicyChange),
-    /// Drops a database with all its policies, if it exists.
-    DropDatabase(String),
-    /// Drops a measurement with its field types.
-    DropMeasurement {
-        /// Names of the stored databases.
-        databases: Vec<String>,
-        /// Name of the measurement.
-        measurement: String,
-    },
-    /// Deletes rows. Each selection is checked, and comes with the name of its stored database.
-    Delete(Vec<(String, Selection)>),
-}
-
 /// A query that is being answered. Pure: reads no clock and waits for nothing.
-pub trait Answer: Send {
+pub(crate) trait Answer: Send {
     /// Returns the next step.
     fn next(&mut self) -> Result<Step, Failure>;
 
@@ -71,5 +52,59 @@ pub trait Answer: Send {
     /// Takes the failure of the last step. Returns it if the whole answer has failed.
     fn failed(&mut self, failure: Failure) -> Result<(), Failure> {
         Err(failure)
+    }
+}
+
+/// Runs an [`Answer`] as a [`QueryRun`].
+#[derive(Debug)]
+pub(crate) struct PulledAnswer<A> {
+    answer: A,
+    scan: Option<Arc<Leaf>>,
+    rows: Vec<Row>,
+}
+
+impl<A: Answer + 'static> PulledAnswer<A> {
+    pub(crate) fn boxed(answer: A) -> Box<dyn QueryRun> {
+        Box::new(Self { answer, scan: None, rows: Vec::new() })
+    }
+}
+
+impl<A: Answer> QueryRun for PulledAnswer<A> {
+    fn next(&mut self) -> Result<RunRequest, Failure> {
+        while !self.rows.is_empty() || self.answer.has_rows_left() {
+            if let Some(part) = self.answer.rows(std::mem::take(&mut self.rows))? {
+                return Ok(RunRequest::Part(part));
+            }
+        }
+        self.scan.take_if(|_| !self.answer.wants_rows());
+        if let Some(scan) = &self.scan {
+            return Ok(RunRequest::Rows(Arc::clone(scan)));
+        }
+        Ok(match self.answer.next()? {
+            Step::Scan(leaf) => RunRequest::Rows(Arc::clone(self.scan.insert(Arc::new(leaf)))),
+            Step::Names(leaf) => RunRequest::Names(vec![leaf]),
+            Step::Change(change) => RunRequest::Change(change),
+            Step::Part(part) => RunRequest::Part(part),
+            Step::End => RunRequest::End,
+        })
+    }
+
+    fn rows(&mut self, rows: RowBatch, is_last: bool) -> Result<(), Failure> {
+        self.rows = (0..rows.len()).map(|row| rows.row(row)).collect();
+        self.scan.take_if(|_| is_last);
+        Ok(())
+    }
+
+    fn names(&mut self, names: Vec<Vec<String>>) -> Result<(), Failure> {
+        self.answer.names(names.concat())
+    }
+
+    fn work_for(&self, rows: usize) -> Option<usize> {
+        self.answer.work_for(rows)
+    }
+
+    fn failed(&mut self, failure: Failure) -> Result<(), Failure> {
+        self.scan = None;
+        self.answer.failed(failure)
     }
 }

@@ -36,6 +36,21 @@ impl QueryHandle {
         self.0.is_stopped.store(true, Ordering::Relaxed);
     }
 
+    /// True if the query has failed because others hold the pool.
+    pub fn was_refused(&self) -> bool {
+        self.0.reservation.as_ref().is_some_and(Reservation::was_refused)
+    }
+
+    /// Makes this the query that may overdraw the pool. Returns false while another one is.
+    pub fn take_overdraft(&self) -> bool {
+        self.0.reservation.as_ref().is_none_or(Reservation::take_overdraft)
+    }
+
+    /// True if this is the query that may overdraw the pool.
+    pub fn has_overdraft(&self) -> bool {
+        self.0.reservation.as_ref().is_some_and(Reservation::has_overdraft)
+    }
+
     /// Fails if the query should stop, or may not hold so many bytes in one step.
     fn allow(&self, bytes: usize) -> Result<()> {
         if self.0.is_stopped.load(Ordering::Relaxed) {

@@ -20,6 +20,21 @@ pub struct DatabaseEntry {
     pub retention: Duration,
 }
 
+/// A query that a router is answering.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RunningQuery {
+    /// Number by which it can be killed.
+    pub id: u64,
+    /// Text of the query.
+    pub text: String,
+    /// Database that the request names; may be empty.
+    pub database: String,
+    /// Time since it arrived.
+    pub duration: Duration,
+    /// True while it waits for its turn.
+    pub is_queued: bool,
+}
+
 /// Databases, measurements and fields, which are known without a question to the shards.
 pub trait Catalogue: std::fmt::Debug + Send + Sync {
     /// Returns all databases, by name.
@@ -28,6 +43,16 @@ pub trait Catalogue: std::fmt::Debug + Send + Sync {
     /// Returns the retention policies, by which the names in queries resolve to these databases.
     fn policies(&self) -> Arc<Policies> {
         Arc::new(Policies::of_names(self.databases().iter().map(|entry| entry.name.as_str())))
+    }
+
+    /// True if all shards compute deviations, as those of 0.2 do not.
+    fn has_deviations(&self) -> bool {
+        true
+    }
+
+    /// Returns the queries of this router, by id.
+    fn running_queries(&self) -> Vec<RunningQuery> {
+        Vec::new()
     }
 
     /// Returns the measurements of a database with their fields, by name. `None` if there is no such database.
@@ -58,6 +83,8 @@ pub struct NamesLeaf {
     pub of: NamesOf,
     /// The series whose names are sought: those that a scan by this plan would read.
     pub plan: Plan,
+    /// Number of names that are enough, from the start of the sorted list.
+    pub limit: Option<usize>,
 }
 
 /// Kind of names.

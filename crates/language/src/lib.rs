@@ -1,4 +1,4 @@
-//! Query languages. A text becomes an [`Answer`]: a state machine that says what it needs of the stored data, and makes
+//! Query languages. A text becomes a [`QueryRun`]: a state machine that says what it needs of the stored data, and makes
 //! the answer of it in the form that the language's clients expect.
 //!
 //! Pure: waits for nothing, reads no clock, and holds no more memory than its limit.
@@ -12,15 +12,16 @@ mod influxql;
 mod memory_pool;
 mod moving;
 mod pattern;
+mod query_run;
 mod scalar;
 mod span;
 mod table;
 mod utc_writer; // times as text
 
-pub use answer::{Answer, Change, Step};
 pub use budget::QueryHandle;
-pub use catalogue::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf};
-pub use flux::{Dialect, FluxQuery, FluxRun};
-pub use influxql::{Format, InfluxqlQuery, InfluxqlRun};
+pub use catalogue::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, RunningQuery};
+pub use flux::{Dialect, FluxQuery};
+pub use influxql::{Format, InfluxqlQuery};
 pub use memory_pool::MemoryPool;
+pub use query_run::{Change, QueryRun, RunRequest};
 pub use span::calendar_windows;

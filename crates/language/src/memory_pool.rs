@@ -28,6 +28,7 @@ pub(crate) struct Reservation {
     pool: Arc<MemoryPool>,
     bytes: AtomicUsize,
     has_overdraft: AtomicBool,
+    was_refused: AtomicBool,
 }
 
 impl MemoryPool {
@@ -44,7 +45,12 @@ impl MemoryPool {
 
 impl Reservation {
     pub(crate) fn new(pool: Arc<MemoryPool>) -> Self {
-        Self { pool, bytes: AtomicUsize::new(0), has_overdraft: AtomicBool::new(false) }
+        Self {
+            pool,
+            bytes: AtomicUsize::new(0),
+            has_overdraft: AtomicBool::new(false),
+            was_refused: AtomicBool::new(false),
+        }
     }
 
     /// Grows to `bytes`, unless it is that large already. Fails if other queries leave no room for that.
@@ -56,6 +62,7 @@ impl Reservation {
         }
         let grown = |all: usize| Some(all + more).filter(|grown| *grown <= bytes_max || self.take_overdraft());
         if let Err(all) = self.pool.reserved.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown) {
+            self.was_refused.store(true, Ordering::Relaxed);
             let [wanted, others, limit] = [own + more, all - own, bytes_max].map(|bytes| bytes >> 20);
             let text = format!(
                 "the query needs {wanted} MiB or more, others hold {others} MiB, and this router allows {limit} MiB \
@@ -67,8 +74,16 @@ impl Reservation {
         Ok(())
     }
 
+    pub(crate) fn was_refused(&self) -> bool {
+        self.was_refused.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn has_overdraft(&self) -> bool {
+        self.has_overdraft.load(Ordering::Relaxed)
+    }
+
     /// Takes the overdraft unless a query has it. True if this one has it then.
-    fn take_overdraft(&self) -> bool {
+    pub(crate) fn take_overdraft(&self) -> bool {
         let is_taken = !self.pool.is_overdrawn.swap(true, Ordering::Relaxed);
         self.has_overdraft.fetch_or(is_taken, Ordering::Relaxed) || is_taken
     }

@@ -17,11 +17,11 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use libtest_mimic::{Arguments, Trial};
-use meridian_language::{Answer, FluxQuery, FluxRun, QueryHandle};
+use meridian_language::{FluxQuery, QueryHandle};
 use serde_json::Value as Json;
 
-use crate::script::{Question, Script, Way, flux, influxql, now, tables};
-use crate::world::World;
+use crate::script::{Question, Script, WAYS, flux, influxql, now, tables};
+use crate::world::{Way, World};
 
 fn main() -> ExitCode {
     let tests = vec![
@@ -66,7 +66,7 @@ fn flux_answers_as_influxdb_2_does(text: &str) {
     let mut failed = Vec::new();
     for Question { name, text: question, answer: expected } in &questions {
         for shards in [1, 3] {
-            let answer = flux(&world, question, Way { shards, is_plain: false });
+            let answer = flux(&world, question, Way { shards, batch_rows: 7, is_plain: false });
             let is_same = match &answer {
                 Ok(answer) => tables(answer) == tables(expected),
                 Err(_) => expected == "400",
@@ -105,7 +105,7 @@ fn influxql_answers_as_influxdb_1_does(text: &str) {
     let mut failed = Vec::new();
     for Question { name, text: question, answer: expected } in &questions {
         for shards in [1, 3] {
-            let answer = influxql(&world, question, Way { shards, is_plain: false });
+            let answer = influxql(&world, question, Way { shards, batch_rows: 7, is_plain: false });
             let json = |text: &str| serde_json::from_str::<Json>(text).map(|json| plain(&json)).ok();
             if answer.as_ref().ok().and_then(|answer| json(answer)) != json(expected) {
                 let answer = answer.unwrap_or_else(|failure| format!("{}: {}", failure.code, failure.message));
@@ -200,9 +200,7 @@ fn public_dashboards_are_answered(text: &str) {
         let attempts = ["N.5", "Ni", "\"N\""].map(|value| {
             let query = FluxQuery { text: text.clone(), options: variables(&text), ..Default::default() };
             let world = rows_for(&text, value);
-            let run: Box<dyn Answer> =
-                Box::new(FluxRun::new(query, Arc::new(world.clone()), now(), QueryHandle::default())?);
-            world.answer(run, 2)
+            world.answer(query.start(Arc::new(world.clone()), now(), QueryHandle::default())?, WAYS[1])
         });
         match attempts.iter().find_map(|attempt| attempt.as_ref().ok()) {
             Some(_) => passed += 1,

@@ -4,7 +4,7 @@ use meridian_proto::{ConvertError, v1};
 use meridian_query::{MATCHERS_MAX, Matcher, PlanError, Selection, SelectionError};
 use meridian_types::{Failure, TimeRange};
 
-use crate::read::match_op;
+use crate::query::match_op;
 use crate::state::clip;
 
 /// Limit on the bytes of an error text, which may quote long names.

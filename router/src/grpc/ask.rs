@@ -9,7 +9,7 @@ use meridian_proto::{status_of, v1};
 use meridian_types::{Code, Failure};
 use tonic::Status;
 
-use crate::ask::{Question, Reply};
+use crate::query::{TextQuery, TextReply};
 use crate::state::RouterState;
 
 /// Answers a query. The last message says that the answer is complete.
@@ -18,10 +18,10 @@ pub(super) async fn ask(
     context: Context,
     request: v1::AskRequest,
 ) -> Result<impl Stream<Item = Result<v1::AskReply, Status>> + Send + 'static, Failure> {
-    let question = question(request)?;
-    let (first, parts) = match router.ask(context, question).await? {
-        Reply::Whole(bytes) => (vec![bytes.into()], None),
-        Reply::Parts(first, parts) => (first, Some(parts)),
+    let query = text_query(request)?;
+    let (first, parts) = match router.query_text(context, query).await? {
+        TextReply::Whole(bytes) => (vec![bytes.into()], None),
+        TextReply::Parts(first, parts) => (first, Some(parts)),
     };
     let part = |part| v1::AskReply { part, end: false };
     let rest = stream::select_all(parts).map(move |next| next.map(part).map_err(|failure| status_of(&failure)));
@@ -29,14 +29,14 @@ pub(super) async fn ask(
     Ok(stream::iter(first.into_iter().map(part).map(Ok)).chain(rest).chain(end))
 }
 
-fn question(request: v1::AskRequest) -> Result<Question, Failure> {
+fn text_query(request: v1::AskRequest) -> Result<TextQuery, Failure> {
     let explains = request.explain;
     match request.language() {
         v1::Language::Flux if request.json => {
             Err(Failure::new(Code::BadRequest, "Flux answers as CSV only: ask for it without json"))
         }
         v1::Language::Flux => {
-            Ok(Question::flux(FluxQuery { text: request.text, ..FluxQuery::default() }, None, explains))
+            Ok(TextQuery::flux(FluxQuery { text: request.text, ..FluxQuery::default() }, None, explains))
         }
         v1::Language::Influxql => {
             let format = if request.json { Format::Json } else { Format::Csv };
@@ -49,7 +49,7 @@ fn question(request: v1::AskRequest) -> Result<Question, Failure> {
                 is_strict: request.strict,
                 ..InfluxqlQuery::default()
             };
-            Ok(Question::influxql(query, explains))
+            Ok(TextQuery::influxql(query, explains))
         }
         v1::Language::Unspecified => {
             Err(Failure::new(Code::BadRequest, "the request names no language: flux or influxql"))

@@ -96,7 +96,7 @@ impl v1::data_server::Data for Data {
 
     async fn query(&self, request: Request<v1::Select>) -> Result<Response<Self::QueryStream>, Status> {
         let context = query_context(&self.0, &request);
-        let answer = Arc::clone(&self.0).query(context, request.into_inner()).await;
+        let answer = self.0.select(context, request.into_inner()).await;
         let parts = answer.map_err(|failure| status_of(&failure))?;
         Ok(Response::new(Box::pin(parts.map_err(|failure| status_of(&failure)))))
     }

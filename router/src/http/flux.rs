@@ -18,7 +18,7 @@ use super::answer::failure_response;
 use super::body;
 use super::parameters::{OtherKeys, Parameters, check_keys};
 use super::write::bad_request;
-use crate::ask::{Question, Reply};
+use crate::query::{TextQuery, TextReply};
 use crate::state::{RouterState, clip};
 
 /// The body of a request in JSON.
@@ -100,7 +100,7 @@ async fn answer(router: &Arc<RouterState>, peer: Identity, request: Request) -> 
     let (query, now) = parse(&parts.headers, &body)?;
     let explains = Parameters::of_uri(&parts.uri, &["explain"])?.switch("explain")?;
     let dialect = query.dialect.clone();
-    Ok(body_of(router.ask(context, Question::flux(query, now, explains)).await?, dialect))
+    Ok(body_of(router.query_text(context, TextQuery::flux(query, now, explains)).await?, dialect))
 }
 
 /// Reads the query of a body, which is JSON or the program itself, and the time that it gives for `now()`.
@@ -135,10 +135,10 @@ fn parse_now(text: &str) -> Result<Option<Timestamp>, Failure> {
 }
 
 /// Sends an answer. If it breaks off, ends it with a table that names the error, as InfluxDB does.
-fn body_of(reply: Reply, dialect: Dialect) -> Body {
+fn body_of(reply: TextReply, dialect: Dialect) -> Body {
     let (first, parts) = match reply {
-        Reply::Whole(bytes) => return bytes.into(),
-        Reply::Parts(first, parts) => (first, parts),
+        TextReply::Whole(bytes) => return bytes.into(),
+        TextReply::Parts(first, parts) => (first, parts),
     };
     let rest = parts.map(move |part| part.unwrap_or_else(|failure| dialect.error_table(&failure.message).into()));
     Body::from_stream(stream::iter(first).chain(rest).map(Ok::<_, std::convert::Infallible>))

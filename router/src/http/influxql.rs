@@ -18,7 +18,7 @@ use super::answer::failure_status;
 use super::body;
 use super::parameters::Parameters;
 use super::write::bad_request;
-use crate::ask::{Question, Reply};
+use crate::query::{TextQuery, TextReply};
 use crate::state::RouterState;
 
 /// The last three mean nothing for a query, in InfluxDB too. Some clients send them with every request.
@@ -70,7 +70,11 @@ fn refusal(failure: &Failure) -> Response {
     response
 }
 
-async fn answer(router: &Arc<RouterState>, peer: Identity, request: Request) -> Result<(Reply, Format, bool), Failure> {
+async fn answer(
+    router: &Arc<RouterState>,
+    peer: Identity,
+    request: Request,
+) -> Result<(TextReply, Format, bool), Failure> {
     let (parts, body) = request.into_parts();
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
     let context = router.context(peer.address, router.config.query_timeout, traceparent);
@@ -79,7 +83,11 @@ async fn answer(router: &Arc<RouterState>, peer: Identity, request: Request) -> 
     let query = parse(&parameters, &parts.headers, parts.method == Method::POST)?;
     let format = query.format;
     let is_pretty = parameters.switch("pretty")? && format != Format::Csv;
-    Ok((router.ask(context, Question::influxql(query, parameters.switch("explain")?)).await?, format, is_pretty))
+    Ok((
+        router.query_text(context, TextQuery::influxql(query, parameters.switch("explain")?)).await?,
+        format,
+        is_pretty,
+    ))
 }
 
 fn parse(parameters: &Parameters<'_>, headers: &HeaderMap, may_change: bool) -> Result<InfluxqlQuery, Failure> {
@@ -117,11 +125,11 @@ fn parse(parameters: &Parameters<'_>, headers: &HeaderMap, may_change: bool) -> 
 }
 
 /// Sends an answer. If it breaks off, the reason follows and the connection is cut, which no client takes for an end.
-fn body_of(reply: Reply, format: Format, is_pretty: bool) -> Body {
+fn body_of(reply: TextReply, format: Format, is_pretty: bool) -> Body {
     match reply {
-        Reply::Whole(bytes) if is_pretty => indented(&bytes).into(),
-        Reply::Whole(bytes) => bytes.into(),
-        Reply::Parts(first, parts) => {
+        TextReply::Whole(bytes) if is_pretty => indented(&bytes).into(),
+        TextReply::Whole(bytes) => bytes.into(),
+        TextReply::Parts(first, parts) => {
             let rest = parts.flat_map(move |part| match part {
                 Ok(part) => stream::iter([Ok(part)]).left_stream(),
                 Err(failure) => stream::iter([Ok(format.error_text(&failure.message).into())])

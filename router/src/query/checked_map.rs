@@ -41,6 +41,11 @@ impl CheckedMap {
         Arc::clone(&self.map)
     }
 
+    /// Takes a map that is at least as new.
+    pub(super) fn advance(&mut self, map: Arc<Map>) {
+        self.map = map;
+    }
+
     /// True if nobody has asked for the newest map yet.
     pub(super) fn is_unchecked(&self) -> bool {
         matches!(self.newest, Newest::Unknown)

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use meridian_client::Scan;
-use meridian_env::{Class, Env, run};
+use meridian_env::Env;
 use meridian_query::{ExecError, Merge, Plan, Row};
 use meridian_types::{Failure, Witness};
 use parking_lot::Mutex;
 
-/// More bytes of batches are decoded on the threads for scans.
+use super::compute;
+
+/// More bytes of batches are decoded on another thread.
 pub(super) const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// The rows of several scans by one plan, in its order.
@@ -20,9 +22,7 @@ pub(crate) struct MergedRows {
 }
 
 impl MergedRows {
-    /// The caller bounds the waits for the scans.
-    pub(crate) fn new(plan: Arc<Plan>, mut scans: Vec<Scan>) -> Self {
-        scans.iter_mut().for_each(Scan::lift_deadline);
+    pub(crate) fn new(plan: Arc<Plan>, scans: Vec<Scan>) -> Self {
         Self { merge: Arc::new(Mutex::new(Merge::new(plan, scans.len()))), scans }
     }
 
@@ -68,7 +68,7 @@ impl MergedRows {
             }
             take(&mut merge)
         };
-        let taken = if bytes <= INLINE_BYTES_MAX { job() } else { run(&*env.work, Class::Scan, job).await };
+        let taken = compute(env, bytes <= INLINE_BYTES_MAX, job).await;
         taken.map_err(|error| Failure::new(error.code(), error.to_string()))
     }
 }

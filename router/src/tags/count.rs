@@ -1,31 +1,38 @@
 //! Counts the rows that a delete would remove, and finds the conditions that no series fulfils. Clients ask for this
 //! before a delete, and after a query that has found no rows.
 
-use std::sync::Arc;
-
 use meridian_env::Context;
 use meridian_proto::v1;
-use meridian_types::{Code, Failure};
+use meridian_types::Failure;
+use prost::Message;
 
 use super::TagRequest;
 use crate::delete::{check_measurement, selection};
 use crate::metrics::outcome_of;
+use crate::query::QuerySummary;
 use crate::state::RouterState;
 
 impl RouterState {
-    /// Counts rows. This takes one of the permits for queries.
+    /// Counts rows. This is admitted like a query.
     pub(crate) async fn count(&self, context: &Context, request: v1::CountRequest) -> Result<v1::CountReply, Failure> {
         let mut in_flight = self.metrics.begin("count");
-        let result = self.count_all(context, request).await;
+        let result = self.count_admitted(context, request).await;
         in_flight.done(result.as_ref().map_or_else(outcome_of, |_| "ok"));
         result
     }
 
+    async fn count_admitted(&self, context: &Context, request: v1::CountRequest) -> Result<v1::CountReply, Failure> {
+        let text = format!("Data.Count of {:?}", request.measurement);
+        let summary = QuerySummary::new("count", &request.database, &text, request.encoded_len());
+        let ticket = self.queries.admit(summary, context.deadline).await?;
+        tokio::select! {
+            biased;
+            killed = ticket.killed() => Err(killed),
+            counted = self.count_all(context, request) => counted,
+        }
+    }
+
     async fn count_all(&self, context: &Context, request: v1::CountRequest) -> Result<v1::CountReply, Failure> {
-        let Ok(_permit) = Arc::clone(&self.queries).try_acquire_owned() else {
-            let text = "too many queries are under way in this router: ask again later, or through another";
-            return Err(Failure::new(Code::Overloaded, text));
-        };
         let v1::CountRequest { database, measurement, matchers, range } = request;
         let (map, database) = self.newest_database(context, &database).await?;
         if range.is_some() {

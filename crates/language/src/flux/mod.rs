@@ -21,4 +21,4 @@ mod token; // text to tokens
 mod value; // values of a running program
 
 pub use csv::Dialect;
-pub use run::{FluxQuery, FluxRun};
+pub use run::FluxQuery;

@@ -55,6 +55,7 @@ impl Names {
             known.extend(OTHER_COLUMNS.map(str::to_owned));
         }
         let leaf = |leaf: super::source::SourceLeaf| NamesLeaf {
+            limit: None,
             database: leaf.leaf.database,
             of: of.clone(),
             plan: leaf.leaf.plan,

@@ -45,7 +45,7 @@ pub struct FluxQuery {
 
 /// A Flux query that is being answered.
 #[derive(Debug)]
-pub struct FluxRun {
+struct FluxRun {
     text: String,
     options: Vec<Statement>,
     program: Program,
@@ -97,9 +97,21 @@ enum Input {
     },
 }
 
+impl FluxQuery {
+    /// Parses the query, which begins at `now`.
+    pub fn start(
+        self,
+        catalogue: Arc<dyn Catalogue>,
+        now: Timestamp,
+        handle: QueryHandle,
+    ) -> Result<Box<dyn crate::QueryRun>, Failure> {
+        FluxRun::new(self, catalogue, now, handle).map(crate::answer::PulledAnswer::boxed)
+    }
+}
+
 impl FluxRun {
     /// Parses and plans a query that begins at `now`.
-    pub fn new(
+    fn new(
         query: FluxQuery,
         catalogue: Arc<dyn Catalogue>,
         now: Timestamp,

@@ -21,5 +21,5 @@ mod token; // text to tokens
 mod wildcards; // * and patterns among the columns
 mod write; // JSON and CSV
 
-pub use run::{InfluxqlQuery, InfluxqlRun};
+pub use run::InfluxqlQuery;
 pub use write::Format;

@@ -49,7 +49,7 @@ pub struct InfluxqlQuery {
 
 /// InfluxQL statements that are being answered.
 #[derive(Debug)]
-pub struct InfluxqlRun {
+struct InfluxqlRun {
     text: String,
     context: Arc<Context>,
     may_change: bool,
@@ -86,9 +86,21 @@ impl InfluxqlQuery {
     }
 }
 
+impl InfluxqlQuery {
+    /// Parses the query, which begins at `now`.
+    pub fn start(
+        self,
+        catalogue: Arc<dyn Catalogue>,
+        now: Timestamp,
+        handle: QueryHandle,
+    ) -> Result<Box<dyn crate::QueryRun>, Failure> {
+        InfluxqlRun::new(self, catalogue, now, handle).map(crate::answer::PulledAnswer::boxed)
+    }
+}
+
 impl InfluxqlRun {
     /// Parses the statements of a query that begins at `now`.
-    pub fn new(
+    fn new(
         query: InfluxqlQuery,
         catalogue: Arc<dyn Catalogue>,
         now: Timestamp,

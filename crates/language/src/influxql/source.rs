@@ -60,7 +60,7 @@ impl Measurement {
         let fields = self.fields.iter().map(|(name, field_type)| (name.clone(), *field_type));
         let (matchers, rest) = split(conditions);
         let plan = Plan::builder(&*self.name, range).fields(fields).matchers(matchers).predicate(rest);
-        Ok(NamesLeaf { database: self.database.to_string(), of, plan: plan.build().map_err(failed)? })
+        Ok(NamesLeaf { database: self.database.to_string(), of, limit: None, plan: plan.build().map_err(failed)? })
     }
 }
 

@@ -1,5 +1,5 @@
 //! Golden answers: scripts in `testdata/flux` and `testdata/influxql`, in the form of [`Script`]. Each question is
-//! asked in four ways, which must have the same answer. An answer that begins with `! ` is the message of an error.
+//! asked in six ways, which must have the same answer. An answer that begins with `! ` is the message of an error.
 //!
 //! `MERIDIAN_BLESS=1 cargo test -p meridian-language golden` writes the answers found. Read them before you commit.
 

@@ -4,7 +4,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use meridian_language::{Answer, FluxQuery, FluxRun, InfluxqlQuery, InfluxqlRun, MemoryPool, QueryHandle};
+use meridian_language::{FluxQuery, InfluxqlQuery, MemoryPool, QueryHandle, QueryRun};
 use meridian_types::{Code, Failure};
 
 use super::script::{WAYS, answer_of, begin_flux, begin_influxql, flux, influxql, now};
@@ -106,7 +106,7 @@ fn patterns_and_parameters_are_counted() {
     let text = format!("SELECT f FROM m WHERE {}", repeated("h = $p", 100_000, " OR "));
     let parameters = [("p".to_owned(), "x".repeat(1 << 20).into())].into();
     let query = InfluxqlQuery { text, parameters, ..InfluxqlQuery::default() };
-    let refused = InfluxqlRun::new(query, Arc::new(hosts(1)), now(), QueryHandle::default()).expect_err("too large");
+    let refused = query.start(Arc::new(hosts(1)), now(), QueryHandle::default()).map(drop).expect_err("too large");
     assert_has(&refused.message, MEMORY);
 }
 
@@ -144,27 +144,27 @@ fn a_large_answer_comes_in_small_parts() {
             parts += 1;
             rows += part.windows(row_end.len()).filter(|bytes| *bytes == row_end).count();
         };
-        world.parts(answer.expect("valid"), 1, &mut take).expect("answered");
+        world.parts(answer.expect("valid"), WAYS[0], &mut take).expect("answered");
         assert!(parts > 3, "{parts} parts");
         assert_eq!(rows, 20 * 8_640);
     }
 }
 
 /// Begins a query in Flux or InfluxQL that shares a pool with others.
-fn begin_in(pool: &Arc<MemoryPool>, world: &World, text: &str) -> Result<Box<dyn Answer>, Failure> {
+fn begin_in(pool: &Arc<MemoryPool>, world: &World, text: &str) -> Result<Box<dyn QueryRun>, Failure> {
     let (handle, catalogue) = (QueryHandle::new(Arc::clone(pool)), Arc::new(world.clone()));
     if text.starts_with("SELECT") {
         let query = InfluxqlQuery { text: text.into(), database: "answers".into(), ..InfluxqlQuery::default() };
-        return Ok(Box::new(InfluxqlRun::new(query, catalogue, now(), handle)?));
+        return query.start(catalogue, now(), handle);
     }
-    Ok(Box::new(FluxRun::new(FluxQuery { text: text.into(), ..FluxQuery::default() }, catalogue, now(), handle)?))
+    FluxQuery { text: text.into(), ..FluxQuery::default() }.start(catalogue, now(), handle)
 }
 
 #[test]
 fn large_queries_share_a_pool_and_small_ones_pass_them() {
     let lines: Vec<_> = (0..50_000).map(|second| format!("m f={second} {}", 1_796_083_200 + second)).collect();
     let (world, pool) = (World::load(&lines.join("\n")), Arc::new(MemoryPool::new(0)));
-    let ask = |text: &str| begin_in(&pool, &world, text).and_then(|answer| world.answer(answer, 1));
+    let ask = |text: &str| begin_in(&pool, &world, text).and_then(|answer| world.answer(answer, WAYS[0]));
     let large = [
         FROM.to_owned(),
         format!("{FROM} |> median()"),
@@ -182,7 +182,7 @@ fn large_queries_share_a_pool_and_small_ones_pass_them() {
             assert_has(&ask(&format!("SELECT count(f) FROM m WHERE {DAY}")).expect("small"), "50000");
         }
     };
-    world.parts(begin_in(&pool, &world, FROM).expect("valid"), 1, &mut ask_others).expect("alone at first");
+    world.parts(begin_in(&pool, &world, FROM).expect("valid"), WAYS[0], &mut ask_others).expect("alone at first");
     assert_eq!(others, [Err(Code::Overloaded); 6]);
     for text in &large {
         ask(text).expect("alone");
@@ -195,6 +195,6 @@ fn a_stopped_program_is_not_evaluated() {
     let handle = QueryHandle::default();
     handle.stop();
     let query = FluxQuery { text: FROM.into(), ..FluxQuery::default() };
-    let stopped = FluxRun::new(query, Arc::new(hosts(1)), now(), handle).expect_err("stopped");
+    let stopped = query.start(Arc::new(hosts(1)), now(), handle).map(drop).expect_err("stopped");
     assert_has(&stopped.message, "was stopped");
 }

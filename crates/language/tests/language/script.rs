@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use meridian_language::{Answer, Dialect, FluxQuery, FluxRun, InfluxqlQuery, InfluxqlRun, QueryHandle};
+use meridian_language::{Dialect, FluxQuery, InfluxqlQuery, QueryHandle, QueryRun};
+use meridian_query::BATCH_ROWS_MAX;
 use meridian_types::{Failure, Timestamp, parse_time};
 
-use super::world::World;
+use super::world::{Way, World};
 
 /// The time of every question.
 const NOW: &str = "2026-12-18";
@@ -43,21 +44,14 @@ pub(crate) fn now() -> Timestamp {
     parse_time(NOW, Timestamp::default()).expect("a date")
 }
 
-/// The way in which a question is asked. None of it changes the answer.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Way {
-    /// Number of shards over which the rows are spread.
-    pub(crate) shards: usize,
-    /// True if shards only return rows.
-    pub(crate) is_plain: bool,
-}
-
 /// The ways in which tests ask a question.
-pub(crate) const WAYS: [Way; 4] = [
-    Way { shards: 1, is_plain: false },
-    Way { shards: 3, is_plain: false },
-    Way { shards: 1, is_plain: true },
-    Way { shards: 3, is_plain: true },
+pub(crate) const WAYS: [Way; 6] = [
+    Way { shards: 1, batch_rows: BATCH_ROWS_MAX, is_plain: false },
+    Way { shards: 3, batch_rows: 7, is_plain: false },
+    Way { shards: 1, batch_rows: BATCH_ROWS_MAX, is_plain: true },
+    Way { shards: 3, batch_rows: 7, is_plain: true },
+    Way { shards: 2, batch_rows: 1, is_plain: false },
+    Way { shards: 2, batch_rows: 1, is_plain: true },
 ];
 
 pub(crate) type Ask = fn(&World, &str, Way) -> Result<String, Failure>;
@@ -71,14 +65,14 @@ pub(crate) fn answer_of(ask: Ask, world: &World, question: &str, way: Way) -> St
 }
 
 pub(crate) fn flux(world: &World, text: &str, way: Way) -> Result<String, Failure> {
-    world.answer(begin_flux(world, text, way)?, way.shards)
+    world.answer(begin_flux(world, text, way)?, way)
 }
 
 pub(crate) fn influxql(world: &World, text: &str, way: Way) -> Result<String, Failure> {
-    world.answer(begin_influxql(world, text, way)?, way.shards)
+    world.answer(begin_influxql(world, text, way)?, way)
 }
 
-pub(crate) fn begin_flux(world: &World, text: &str, way: Way) -> Result<Box<dyn Answer>, Failure> {
+pub(crate) fn begin_flux(world: &World, text: &str, way: Way) -> Result<Box<dyn QueryRun>, Failure> {
     let annotations = ["datatype", "group", "default"].map(str::to_owned).to_vec();
     let query = FluxQuery {
         text: text.into(),
@@ -86,10 +80,10 @@ pub(crate) fn begin_flux(world: &World, text: &str, way: Way) -> Result<Box<dyn 
         is_plain: way.is_plain,
         ..FluxQuery::default()
     };
-    Ok(Box::new(FluxRun::new(query, Arc::new(world.clone()), now(), QueryHandle::default())?))
+    query.start(Arc::new(world.clone()), now(), QueryHandle::default())
 }
 
-pub(crate) fn begin_influxql(world: &World, text: &str, way: Way) -> Result<Box<dyn Answer>, Failure> {
+pub(crate) fn begin_influxql(world: &World, text: &str, way: Way) -> Result<Box<dyn QueryRun>, Failure> {
     let query = InfluxqlQuery {
         text: text.into(),
         database: "answers".into(),
@@ -97,7 +91,7 @@ pub(crate) fn begin_influxql(world: &World, text: &str, way: Way) -> Result<Box<
         is_plain: way.is_plain,
         ..InfluxqlQuery::default()
     };
-    Ok(Box::new(InfluxqlRun::new(query, Arc::new(world.clone()), now(), QueryHandle::default())?))
+    query.start(Arc::new(world.clone()), now(), QueryHandle::default())
 }
 
 /// Returns the tables of an answer by their header and key, without their numbers: their order means nothing.

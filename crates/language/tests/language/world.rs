@@ -1,14 +1,25 @@
 //! Stored data in memory, which answers the scans of queries without a cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use meridian_dialect::line_protocol::{Lines, NoHeadCache, Precision};
-use meridian_language::{Answer, Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, Step};
-use meridian_query::{Column, Merge, NeededRange, Plan, Row, SeriesRows, execute};
+use meridian_language::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, QueryRun, RunRequest};
+use meridian_query::{Column, Merge, NeededRange, Plan, RowBatch, SeriesRows, execute};
 use meridian_types::{Duration, Failure, FieldType, SeriesKey, Timestamp, Value};
 
 type Values = BTreeMap<String, Value>;
+
+/// The way in which a question is asked. None of it changes the answer.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Way {
+    /// Number of shards over which the rows are spread.
+    pub(crate) shards: usize,
+    /// Limit on the rows of a batch.
+    pub(crate) batch_rows: usize,
+    /// True if shards only return rows.
+    pub(crate) is_plain: bool,
+}
 
 /// Rows of one database, whose name is `answers`.
 #[derive(Clone, Default, Debug)]
@@ -65,7 +76,7 @@ impl World {
         self.series(plan).into_iter().map(of_series).collect()
     }
 
-    fn scan(&self, leaf: &Leaf, shards: usize) -> Result<Vec<Row>, Failure> {
+    fn scan(&self, leaf: &Leaf, Way { shards, batch_rows, .. }: Way) -> Result<VecDeque<RowBatch>, Failure> {
         let plan = Plan::decode(&leaf.plan.encode()).expect("what was encoded");
         let mut merge = Merge::new(plan.clone(), shards);
         let failed = |error: meridian_query::ExecError| Failure::new(error.code(), error.to_string());
@@ -76,11 +87,15 @@ impl World {
             }
             merge.finish_input(shard);
         }
-        let mut rows = Vec::new();
-        while !merge.done() {
-            rows.extend(merge.take().map_err(failed)?);
+        let all = merge.take_batch().map_err(failed)?;
+        let starts = (0..all.len()).step_by(batch_rows);
+        let mut batches: VecDeque<_> =
+            starts.map(|start| all.slice(start..all.len().min(start + batch_rows))).collect();
+        // The end of a scan may come with its last rows, or after them.
+        if all.len() % batch_rows == 0 {
+            batches.push_back(all.slice(0..0));
         }
-        Ok(rows)
+        Ok(batches)
     }
 
     fn names(&self, leaf: &NamesLeaf) -> Vec<String> {
@@ -93,39 +108,45 @@ impl World {
                 series.map(pairs).collect()
             }
         };
-        names.into_iter().collect()
+        names.into_iter().take(leaf.limit.unwrap_or(usize::MAX)).collect()
     }
 
-    /// Returns the whole answer. Its data is spread over `shards` shards.
-    pub(crate) fn answer(&self, answer: Box<dyn Answer>, shards: usize) -> Result<String, Failure> {
+    /// Returns the whole answer.
+    pub(crate) fn answer(&self, run: Box<dyn QueryRun>, way: Way) -> Result<String, Failure> {
         let mut out = Vec::new();
-        self.parts(answer, shards, &mut |part| out.extend(part))?;
+        self.parts(run, way, &mut |part| out.extend(part))?;
         Ok(String::from_utf8(out).expect("text"))
     }
 
     /// Passes the parts of the answer to `take`. A change is not made, but described in a part.
     pub(crate) fn parts(
         &self,
-        mut answer: Box<dyn Answer>,
-        shards: usize,
+        mut run: Box<dyn QueryRun>,
+        way: Way,
         take: &mut dyn FnMut(Vec<u8>),
     ) -> Result<(), Failure> {
+        let mut scans: Vec<(Arc<Leaf>, VecDeque<RowBatch>)> = Vec::new();
         loop {
-            match answer.next()? {
-                Step::Scan(leaf) => {
-                    // In two parts, as rows come from a cluster.
-                    let mut rows = self.scan(&leaf, shards)?;
-                    let rest = rows.split_off(rows.len() / 2);
-                    for mut rows in [rows, rest] {
-                        while !rows.is_empty() || answer.has_rows_left() {
-                            answer.rows(std::mem::take(&mut rows))?.into_iter().for_each(&mut *take);
+            match run.next()? {
+                RunRequest::Rows(leaf) => {
+                    scans.retain(|(open, _)| Arc::strong_count(open) > 1);
+                    let batches = match scans.iter().position(|(open, _)| Arc::ptr_eq(open, &leaf)) {
+                        Some(open) => Ok(scans.swap_remove(open).1),
+                        None => self.scan(&leaf, way),
+                    };
+                    match batches {
+                        Ok(mut batches) => {
+                            let batch = batches.pop_front().expect("no request behind the end of a scan");
+                            run.rows(batch, batches.is_empty())?;
+                            scans.push((leaf, batches));
                         }
+                        Err(failure) => run.failed(failure)?,
                     }
                 }
-                Step::Names(leaf) => answer.names(self.names(&leaf))?,
-                Step::Change(change) => take(format!("{change:?}").into_bytes()),
-                Step::Part(part) => take(part),
-                Step::End => return Ok(()),
+                RunRequest::Names(leaves) => run.names(leaves.iter().map(|leaf| self.names(leaf)).collect())?,
+                RunRequest::Change(change) => take(format!("{change:?}").into_bytes()),
+                RunRequest::Part(part) => take(part),
+                RunRequest::End => return Ok(()),
             }
         }
     }

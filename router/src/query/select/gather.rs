@@ -8,23 +8,12 @@ use meridian_env::Env;
 use meridian_proto::v1;
 use meridian_query::{Aggregate, Merge, Plan, columns};
 use meridian_types::{Failure, FieldType};
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::empty::EmptyWindows;
-use super::merged::MergedRows;
 use super::rows::Messages;
 use super::step_rows::StepRows;
-use crate::answer_channel::AnswerSender;
-
-/// Merge of the scans of one query, which sends its rows to the client.
-#[derive(Debug)]
-pub(super) struct GatherMerge {
-    plan: Arc<Plan>,
-    header: v1::QueryHeader,
-    merged: QueriedRows,
-    /// Counts the query as one in progress until this is dropped.
-    _permit: OwnedSemaphorePermit,
-}
+use crate::query::QueryDriver;
+use crate::query::merged::MergedRows;
 
 /// Rows of an answer, as they become certain.
 #[derive(Debug)]
@@ -74,41 +63,34 @@ impl QueriedRows {
             Self::Steps(rows) => rows.witnesses().map(|witness| (*witness).into()).collect(),
         }
     }
-}
 
-impl GatherMerge {
-    /// `plan` names the tags of the rows.
-    pub(super) fn new(
+    /// Sends the whole answer. Returns the number of its rows. `plan` names their tags.
+    pub(super) async fn send_all(
+        mut self,
+        driver: &mut QueryDriver<'_, v1::QueryReply>,
         plan: Arc<Plan>,
         header: v1::QueryHeader,
-        merged: QueriedRows,
-        permit: OwnedSemaphorePermit,
-    ) -> Self {
-        Self { plan, header, merged, _permit: permit }
-    }
-
-    /// Sends the whole answer. Returns the number of its rows.
-    pub(super) async fn send_all(&mut self, env: &Env, replies: &AnswerSender<v1::QueryReply>) -> Result<u64, Failure> {
+    ) -> Result<u64, Failure> {
         // The last message is held back until the end is known, so that a short answer is a single message.
-        let mut reply = v1::QueryReply { header: Some(self.header.clone()), ..Default::default() };
-        let (mut messages, mut count) = (Messages::new(Arc::clone(&self.plan)), 0);
-        while !self.merged.is_done() {
-            messages = self.merged.next(env, messages).await?;
-            if self.merged.is_done() {
+        let mut reply = v1::QueryReply { header: Some(header), ..Default::default() };
+        let (mut messages, mut count) = (Messages::new(plan), 0);
+        while !self.is_done() {
+            messages = self.next(&driver.router.env, messages).await?;
+            if self.is_done() {
                 messages.close();
             }
             let mut full = messages.take_full().into_iter().peekable();
             while let Some(rows) = full.next() {
                 count += rows.times.len() as u64;
                 reply.rows = Some(rows);
-                let is_last = full.peek().is_none() && self.merged.is_done();
+                let is_last = full.peek().is_none() && self.is_done();
                 if !is_last {
-                    replies.send(std::mem::take(&mut reply)).await?;
+                    driver.send(std::mem::take(&mut reply)).await?;
                 }
             }
         }
-        reply.end = Some(v1::QueryEnd { witnesses: self.merged.witnesses(), rows: count });
-        replies.send(reply).await.map(|()| count)
+        reply.end = Some(v1::QueryEnd { witnesses: self.witnesses(), rows: count });
+        driver.send(reply).await.map(|()| count)
     }
 }
 

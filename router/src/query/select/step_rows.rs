@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_client::Scan;
-use meridian_env::{Class, Env, run};
+use meridian_env::Env;
 use meridian_proto::v1;
 use meridian_query::{Across, Row, StepBatch, StepMerge, StepPlan, StepSeries, Tags};
 use meridian_types::{Failure, Timestamp, Value, Witness};
 
-use super::merged::INLINE_BYTES_MAX;
+use crate::query::compute;
+use crate::query::merged::INLINE_BYTES_MAX;
 
 /// The rows of several scans by one plan.
 #[derive(Debug)]
@@ -24,8 +25,7 @@ pub(super) struct StepRows {
 }
 
 impl StepRows {
-    pub(super) fn new(plan: StepPlan, select: &v1::Select, mut scans: Vec<Scan>) -> Self {
-        scans.iter_mut().for_each(Scan::lift_deadline);
+    pub(super) fn new(plan: StepPlan, select: &v1::Select, scans: Vec<Scan>) -> Self {
         let plan = Arc::new(plan);
         let merge = StepMerge::new(Arc::clone(&plan), scans.len());
         Self { groups: GroupRows::new(Arc::clone(&plan), select), plan, scans, merge, is_merged: false }
@@ -60,9 +60,7 @@ impl StepRows {
 
     async fn decode(&self, env: &Env, bytes: Bytes) -> Result<StepBatch, Failure> {
         let plan = Arc::clone(&self.plan);
-        let inline = bytes.len() <= INLINE_BYTES_MAX;
-        let job = move || StepBatch::decode(&plan, &bytes);
-        let batch = if inline { job() } else { run(&*env.work, Class::Scan, job).await };
+        let batch = compute(env, bytes.len() <= INLINE_BYTES_MAX, move || StepBatch::decode(&plan, &bytes)).await;
         batch.map_err(|error| Failure::new(error.code(), error.to_string()))
     }
 }

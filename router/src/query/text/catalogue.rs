@@ -3,25 +3,30 @@
 use std::sync::Arc;
 
 use meridian_client::Map;
-use meridian_language::{Catalogue, DatabaseEntry, Fields};
-use meridian_types::Policies;
+use meridian_language::{Catalogue, DatabaseEntry, Fields, RunningQuery};
+use meridian_types::{ClusterVersion, Policies};
 use parking_lot::RwLock;
+
+use crate::state::RouterState;
 
 /// The map that a query goes by. It stays the same until the query itself changes something.
 #[derive(Debug)]
-pub(super) struct MapCatalogue(RwLock<Arc<Map>>);
+pub(super) struct MapCatalogue {
+    router: Arc<RouterState>,
+    map: RwLock<Arc<Map>>,
+}
 
 impl MapCatalogue {
-    pub(super) fn new(map: Arc<Map>) -> Self {
-        Self(RwLock::new(map))
+    pub(super) fn new(router: &Arc<RouterState>, map: Arc<Map>) -> Self {
+        Self { router: Arc::clone(router), map: RwLock::new(map) }
     }
 
     pub(super) fn map(&self) -> Arc<Map> {
-        Arc::clone(&self.0.read())
+        Arc::clone(&self.map.read())
     }
 
     pub(super) fn renew(&self, map: Arc<Map>) {
-        *self.0.write() = map;
+        *self.map.write() = map;
     }
 }
 
@@ -36,7 +41,15 @@ impl Catalogue for MapCatalogue {
     }
 
     fn policies(&self) -> Arc<Policies> {
-        Arc::clone(self.0.read().policies())
+        Arc::clone(self.map.read().policies())
+    }
+
+    fn has_deviations(&self) -> bool {
+        self.map.read().cluster_version() >= ClusterVersion::V0_3
+    }
+
+    fn running_queries(&self) -> Vec<RunningQuery> {
+        self.router.queries.list()
     }
 
     fn measurements(&self, database: &str) -> Option<Vec<(String, Fields)>> {

@@ -22,6 +22,7 @@ impl RouterState {
         let is_upgraded = map.cluster_version() >= ClusterVersion::V0_3;
         match change {
             Change::Policy(change) => self.change_policy(context, change).await,
+            Change::KillQuery(id) => self.queries.kill(id),
             Change::DropDatabase(name) => match self.cluster.drop_database(context, &name).await {
                 Err(failure) if failure.code == Code::NoDatabase => Ok(()),
                 dropped => dropped,

@@ -1,0 +1,73 @@
+//! The way in which every language answers: it asks its driver for one thing at a time, and makes parts of the answer
+//! of what it gets. Nothing is read before it is asked for, which is the back pressure from socket to block.
+
+use std::sync::Arc;
+
+use meridian_query::{RowBatch, Selection};
+use meridian_types::{Failure, PolicyChange};
+
+use crate::catalogue::{Leaf, NamesLeaf};
+
+/// Size from which a part of an answer is sent.
+pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// Size at which a part is complete even if rows are left. Few rows can make a large answer, as with empty windows.
+pub(crate) const PART_BYTES_MAX: usize = 1 << 20;
+
+/// The next thing that a query asks of its driver.
+#[derive(Debug)]
+pub enum RunRequest {
+    /// The next batch of a scan. The first request with an `Arc` starts its scan, and dropping the last clone of it
+    /// cancels the rest. Several scans may be open at once.
+    Rows(Arc<Leaf>),
+    /// Lists of names. Those of one database take one call to each node.
+    Names(Vec<NamesLeaf>),
+    /// A change, which must be made before the next request.
+    Change(Change),
+    /// A part of the answer is to be sent.
+    Part(Vec<u8>),
+    /// Nothing: the answer is complete.
+    End,
+}
+
+/// All that one statement changes.
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// Creates a database, or changes its retention policies.
+    Policy(PolicyChange),
+    /// Drops a database with all its policies, if it exists.
+    DropDatabase(String),
+    /// Drops a measurement with its field types.
+    DropMeasurement {
+        /// Names of the stored databases.
+        databases: Vec<String>,
+        /// Name of the measurement.
+        measurement: String,
+    },
+    /// Cancels the running query with this id.
+    KillQuery(u64),
+    /// Deletes rows. Each selection is checked, and comes with the name of its stored database.
+    Delete(Vec<(String, Selection)>),
+}
+
+/// A query that is being answered. Pure: reads no clock and waits for nothing.
+pub trait QueryRun: Send {
+    /// Computes until there is something to ask for.
+    fn next(&mut self) -> Result<RunRequest, Failure>;
+
+    /// Takes the batch that was asked for. Only the last one of a scan may be empty.
+    fn rows(&mut self, rows: RowBatch, is_last: bool) -> Result<(), Failure>;
+
+    /// Takes the lists that were asked for, in that order. Each is sorted, and has no name twice.
+    fn names(&mut self, names: Vec<Vec<String>>) -> Result<(), Failure>;
+
+    /// Takes the failure of the last request. Returns it if the whole query has failed.
+    fn failed(&mut self, failure: Failure) -> Result<(), Failure> {
+        Err(failure)
+    }
+
+    /// Estimates the work, in rows, of taking so many rows or names and of the call of [`QueryRun::next`] after it.
+    /// `None` if that cannot be told.
+    fn work_for(&self, _rows: usize) -> Option<usize> {
+        None
+    }
+}

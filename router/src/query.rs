@@ -1,0 +1,257 @@
+//! The driver of all queries: admission, the timeout, the map that a query goes by, retries, and scans. A `Select` and
+//! a text in a language differ only in what they do in one [attempt](Query::attempt).
+//!
+//! An answer is complete, or it ends in an error. A shard that cannot answer fails the query, before the first part or
+//! in the middle of the stream.
+
+mod admission; // the queue, and the list of running queries
+mod answer_channel; // parts of an answer, its end and its timeout
+mod checked_map; // the newest map, asked for while the query runs
+mod listing; // lists of tags, values and series
+mod merged; // merge of the batches of all nodes
+mod select; // queries as messages
+mod text; // queries as text, in a language
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::FusedFuture;
+use futures::{FutureExt, StreamExt};
+use meridian_client::{Database, Scan};
+use meridian_env::{Class, Context, Env, deadline, run};
+use meridian_language::QueryHandle;
+use meridian_types::{Code, Failure, Kind, TimeRange};
+use tracing::{Instrument, Span};
+
+use crate::metrics::outcome_of;
+use crate::state::RouterState;
+use admission::QueryTicket;
+use answer_channel::{AnswerSender, answer_channel};
+use checked_map::CheckedMap;
+
+pub(crate) use admission::{QueryAdmission, QuerySummary};
+pub(crate) use answer_channel::AnswerStream;
+pub(crate) use select::match_op;
+pub(crate) use text::{TextQuery, TextReply};
+
+/// Parts that wait for a slow client. The rest of the answer is not computed yet.
+const PARTS_WAITING: usize = 2;
+/// A client that takes nothing for this long counts as stalled, and must give way if others need what it holds.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
+/// Time between two looks at a resource for which queries compete.
+const CONTENTION_CHECK: Duration = Duration::from_millis(100);
+
+/// A query of any kind.
+trait Query: Send + Sync + 'static {
+    /// A part of its answer.
+    type Part: Send + 'static;
+
+    /// Plans the query by the driver's map, and sends its whole answer.
+    fn attempt(&self, driver: &mut QueryDriver<'_, Self::Part>) -> impl Future<Output = Result<(), Failure>> + Send;
+}
+
+impl RouterState {
+    /// Runs a query until `has_enough` parts or all, so that an early failure still has its own status. Returns these
+    /// parts, and the others if there may be any.
+    async fn start_query<Q: Query>(
+        self: &Arc<Self>,
+        context: Context,
+        query: Q,
+        summary: QuerySummary,
+        span: Span,
+        has_enough: fn(&[Q::Part]) -> bool,
+    ) -> Result<(Vec<Q::Part>, Option<AnswerStream<Q::Part>>), Failure> {
+        let (sender, mut parts) = answer_channel(&self.env.clock, context.deadline, PARTS_WAITING);
+        // Only a long answer, which goes on after this call, needs a task of its own.
+        let mut running = Box::pin(Arc::clone(self).run_query(context, query, summary, sender).instrument(span).fuse());
+        let mut first = Vec::new();
+        while !has_enough(&first) {
+            let part = tokio::select! {
+                biased;
+                () = &mut running => continue,
+                part = parts.next() => part,
+            };
+            let Some(part) = part.transpose()? else { return Ok((first, None)) };
+            first.push(part);
+        }
+        if !running.is_terminated() {
+            tokio::spawn(running);
+        }
+        Ok((first, Some(parts)))
+    }
+
+    async fn run_query<Q: Query>(
+        self: Arc<Self>,
+        context: Context,
+        query: Q,
+        summary: QuerySummary,
+        sender: AnswerSender<Q::Part>,
+    ) {
+        let mut in_flight = self.metrics.begin(summary.endpoint);
+        let started = self.env.clock.now();
+        let outcome = match self.queries.admit(summary, context.deadline).await {
+            Ok(ticket) => QueryDriver::new(&self, context, &ticket, &sender).supervise(&query).await,
+            Err(failure) => Err(failure),
+        };
+        match &outcome {
+            Ok(()) => in_flight.done("ok"),
+            Err(_) if sender.is_client_gone() => {}
+            Err(failure) => {
+                in_flight.done(outcome_of(failure));
+                tracing::info!(code = %failure.code, why = failure.message, "refused");
+            }
+        }
+        sender.finish(outcome);
+        self.metrics.query_took(self.env.clock.now() - started);
+    }
+}
+
+/// All that an admitted query may ask of its router.
+struct QueryDriver<'a, T> {
+    router: &'a Arc<RouterState>,
+    context: Context,
+    ticket: &'a QueryTicket<'a>,
+    parts: &'a AnswerSender<T>,
+    map: CheckedMap,
+    /// The memory of the current attempt.
+    handle: QueryHandle,
+    /// False if no newer map could change the answer, so that the catalogue need not be asked.
+    needs_newest_map: bool,
+    /// True if the attempt was stopped because its map was old.
+    was_old: bool,
+    has_sent: bool,
+    /// True once a statement has changed something, and while one is at it.
+    may_have_changed: bool,
+}
+
+impl<'a, T: Send> QueryDriver<'a, T> {
+    fn new(
+        router: &'a Arc<RouterState>,
+        context: Context,
+        ticket: &'a QueryTicket<'a>,
+        parts: &'a AnswerSender<T>,
+    ) -> Self {
+        Self {
+            map: CheckedMap::at_hand(router, &context),
+            handle: QueryHandle::new(Arc::clone(&router.query_memory)),
+            needs_newest_map: true,
+            was_old: false,
+            has_sent: false,
+            may_have_changed: false,
+            router,
+            context,
+            ticket,
+            parts,
+        }
+    }
+
+    /// Runs a query until it ends or is killed, its time is over, or its client has gone.
+    async fn supervise(mut self, query: &impl Query<Part = T>) -> Result<(), Failure> {
+        let outcome = tokio::select! {
+            biased;
+            killed = self.ticket.killed() => Err(killed),
+            outcome = self.parts.supervise(self.attempts(query)) => outcome,
+        };
+        outcome.map_err(|failure| {
+            if self.may_have_changed && matches!(failure.kind(), Kind::Retry | Kind::Overloaded) {
+                return Failure::new(Code::Unknown, format!("some changes may be made: {failure}"));
+            }
+            failure
+        })
+    }
+
+    /// Begins again if the map was old or the memory taken, unless something was sent or changed already.
+    async fn attempts(&mut self, query: &impl Query<Part = T>) -> Result<(), Failure> {
+        let mut may_refresh = true;
+        loop {
+            let outcome = query.attempt(self).await;
+            let lacked_memory = self.handle.was_refused();
+            self.handle = QueryHandle::new(Arc::clone(&self.router.query_memory));
+            // An answer without parts, and a failure, may come of an old map as well.
+            if std::mem::take(&mut self.was_old) || self.needs_newest_map && !self.map.is_newest().await? {
+                continue;
+            }
+            match outcome {
+                outcome if self.has_sent || self.may_have_changed => return outcome,
+                Err(failure) if may_refresh && may_be_outdated(&failure) => {
+                    may_refresh = false;
+                    self.map = CheckedMap::at_hand(self.router, &self.context);
+                    self.map.is_newest().await?;
+                }
+                Err(failure) if lacked_memory => {
+                    let waiting = self.router.queries.wait_for_memory(&self.handle);
+                    deadline(&*self.router.env.clock, self.parts.deadline(), waiting).await.map_err(|_| failure)?;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Returns the context for a call to the nodes.
+    fn context(&self) -> Context {
+        Context { deadline: self.parts.deadline(), ..self.context.clone() }
+    }
+
+    /// Starts the scans of an encoded plan of either kind, on all shards that its range touches.
+    async fn scan(&mut self, database: &Database, range: TimeRange, plan: Vec<u8>) -> Result<Vec<Scan>, Failure> {
+        let shards = database.shards_in(range);
+        if shards.is_empty() {
+            return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
+        }
+        let cluster = &self.router.cluster;
+        let plan = Bytes::from(plan);
+        let mut scans = if self.needs_newest_map && self.map.is_unchecked() {
+            let (scans, version) = cluster.scan_with_version(&self.context(), &shards, database.id, &plan).await?;
+            self.map.note_version(version);
+            scans
+        } else {
+            cluster.scan(&self.context(), &shards, database.id, &plan).await?
+        };
+        scans.iter_mut().for_each(Scan::lift_deadline);
+        Ok(scans)
+    }
+
+    /// Stops the attempt if its map is old. The newest map has every field that was acknowledged before the query.
+    async fn check_map(&mut self) -> Result<(), Failure> {
+        if !self.needs_newest_map || self.map.is_newest().await? {
+            return Ok(());
+        }
+        self.was_old = true;
+        Err(Failure::new(Code::Moved, "the cluster's map has changed: ask again"))
+    }
+
+    /// Sends a part of the answer, and waits while the client is behind.
+    async fn send(&mut self, part: T) -> Result<(), Failure> {
+        self.check_map().await?;
+        self.has_sent = true;
+        let clock = &*self.router.env.clock;
+        let mut sending = pin!(self.parts.send(part));
+        if let Ok(sent) = deadline(clock, clock.now() + STALLED_AFTER, &mut sending).await {
+            return sent;
+        }
+        tokio::select! {
+            biased;
+            sent = sending => sent,
+            evicted = self.router.queries.evicted(&self.handle) => Err(evicted),
+        }
+    }
+}
+
+impl<T> Drop for QueryDriver<'_, T> {
+    fn drop(&mut self) {
+        // A job of the query may still run on another thread.
+        self.handle.stop();
+    }
+}
+
+/// Runs a job of a query: in place if it `is_quick`, else on threads for which no write waits.
+async fn compute<T: Send + 'static>(env: &Env, is_quick: bool, job: impl FnOnce() -> T + Send + 'static) -> T {
+    if is_quick { job() } else { run(&*env.work, Class::LongScan, job).await }
+}
+
+/// True if a shard may have refused a plan because of the map by which it was made.
+fn may_be_outdated(failure: &Failure) -> bool {
+    matches!(failure.code, Code::TypeConflict | Code::StaleCatalogue | Code::NoDatabase)
+}
