@@ -1,50 +1,59 @@
 //! Regular expressions as people write them for programs in Go, compiled under limits.
 
-use std::sync::Arc;
+mod go_syntax;
+
+use std::sync::{Arc, OnceLock};
 
 use meridian_query::{MatchOp, Matcher, PlanError};
-use meridian_types::{Code, limits};
+use meridian_types::Code;
 use regex::{Regex, RegexBuilder};
 
 use crate::budget::Budget;
 use crate::fault::{Fault, Result};
 
-/// Limit on the bytes of a compiled pattern, and on those of the cache that one match of it may fill.
-const COMPILED_BYTES_MAX: usize = 1 << 20;
-/// The same limit for patterns that count as small, as nearly all do.
+/// Limit on the compiled bytes of patterns that count as small, as nearly all do.
 const SMALL_BYTES_MAX: usize = 128 << 10;
-/// Bytes that a large pattern counts as. They are more than it takes, because compiling it takes milliseconds, too.
+/// Least bytes that a large pattern counts as. They are more than it takes, because compiling it takes milliseconds.
 const LARGE_COST: usize = 8 << 20;
 
 /// A pattern that matches any part of a text.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
+    /// In the syntax of the `regex` crate.
     text: String,
-    regex: Regex,
-    is_small: bool,
+    /// The texts of a list between `^` and `$`, as dashboards write it. The index answers it without a pattern.
+    list: Option<Matcher>,
+    /// A list is compiled only if more than a match is wanted of it.
+    regex: OnceLock<Regex>,
+    /// Bytes that it counts as.
+    cost: usize,
 }
 
 impl Pattern {
     pub(crate) fn new(text: &str) -> Result<Self> {
-        if text.len() > limits::TAG_VALUE_BYTES_MAX {
-            let limit = limits::TAG_VALUE_BYTES_MAX;
-            return Err(Fault::limit(format!("a pattern of {} bytes is over the limit of {limit}", text.len())));
+        let text = go_syntax::translate(text);
+        if let Some(list) = anchored_list(&text) {
+            return Ok(Self {
+                list: Some(list),
+                regex: OnceLock::new(),
+                cost: 2 * SMALL_BYTES_MAX + 8 * text.len(),
+                text,
+            });
         }
-        let within = |text: &str, bytes| RegexBuilder::new(text).size_limit(bytes).dfa_size_limit(bytes).build();
-        let build = |text: &str| match within(text, SMALL_BYTES_MAX) {
-            Err(regex::Error::CompiledTooBig(_)) => within(text, COMPILED_BYTES_MAX).map(|regex| (regex, false)),
-            small => small.map(|regex| (regex, true)),
+        if text.len() > Matcher::PATTERN_BYTES_MAX {
+            return Err(Fault::limit(format!(
+                "a pattern of {} bytes is over the limit of {}: only a list such as /^(a|b)$/ may be longer",
+                text.len(),
+                Matcher::PATTERN_BYTES_MAX
+            )));
+        }
+        let bytes_max = Matcher::compiled_bytes_max(&text);
+        let (regex, cost) = match compile(&text, SMALL_BYTES_MAX) {
+            Err(regex::Error::CompiledTooBig(_)) => (compile(&text, bytes_max), LARGE_COST.max(2 * bytes_max)),
+            small => (small, 2 * SMALL_BYTES_MAX),
         };
-        // Go takes braces that count nothing as text.
-        let (text, (regex, is_small)) = match build(text) {
-            Ok(regex) => (text.to_owned(), regex),
-            Err(error) => {
-                let escaped = with_plain_braces(text);
-                let regex = build(&escaped).map_err(|_| Fault::new(format!("the pattern cannot be used: {error}")))?;
-                (escaped, regex)
-            }
-        };
-        Ok(Self { text, regex, is_small })
+        let regex = regex.map_err(|error| Fault::new(format!("the pattern cannot be used: {error}")))?;
+        Ok(Self { text, list: None, regex: regex.into(), cost })
     }
 
     /// Compiles a pattern, and counts it against a budget.
@@ -61,20 +70,27 @@ impl Pattern {
             ),
             _ => fault,
         };
-        budget.hold(if self.is_small { 2 * SMALL_BYTES_MAX } else { LARGE_COST }).map_err(too_many)
+        budget.hold(self.cost).map_err(too_many)
     }
 
     pub(crate) fn is_match(&self, text: &str) -> bool {
-        self.regex.is_match(text)
+        self.list.as_ref().map_or_else(|| self.regex().is_match(text), |list| list.matches_value(text))
     }
 
     pub(crate) fn regex(&self) -> &Regex {
-        &self.regex
+        self.regex.get_or_init(|| {
+            RegexBuilder::new(&self.text).size_limit(usize::MAX).build().expect("a list of texts is a pattern")
+        })
     }
 
     /// Returns the condition that a tag matches, or does not.
     pub(crate) fn matcher(&self, tag: &str, matches: bool) -> Result<Matcher, PlanError> {
-        Matcher::new(tag, if matches { MatchOp::Re } else { MatchOp::NotRe }, whole(&self.text))
+        // A matcher takes the whole text.
+        let whole = self
+            .list
+            .as_ref()
+            .map_or_else(|| format!("(?s:.*)(?:{})(?s:.*)", self.text), |list| list.value().to_owned());
+        Matcher::new(tag, if matches { MatchOp::Re } else { MatchOp::NotRe }, whole)
     }
 }
 
@@ -84,43 +100,23 @@ impl PartialEq for Pattern {
     }
 }
 
-/// Escapes braces that do not hold a count.
-fn with_plain_braces(text: &str) -> String {
-    let (mut out, mut rest) = (String::new(), text);
-    while let Some(at) = rest.find(['{', '}', '\\']) {
-        out.push_str(&rest[..at]);
-        rest = &rest[at..];
-        let is_count = |text: &str| {
-            text.starts_with(|c: char| c.is_ascii_digit()) && text.chars().all(|c| c.is_ascii_digit() || c == ',')
-        };
-        let inner = rest.strip_prefix('{').and_then(|rest| rest.split_once('}'));
-        let count = inner.filter(|(text, _)| is_count(text)).map(|(text, _)| text.len() + 1);
-        let taken = match (count, rest.starts_with('\\')) {
-            (Some(end), _) => end + 1,
-            (None, true) => 1 + rest[1..].chars().next().map_or(0, char::len_utf8),
-            (None, false) => {
-                out.push('\\');
-                1
-            }
-        };
-        out.push_str(&rest[..taken]);
-        rest = &rest[taken..];
-    }
-    out + rest
+fn compile(text: &str, bytes_max: usize) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(text).size_limit(bytes_max).dfa_size_limit(bytes_max).build()
 }
 
-/// Returns a pattern that matches the whole of exactly those texts of which `pattern` matches a part. A list between
-/// `^` and `$`, as dashboards write it, stays a list, which the index answers without a pattern.
-fn whole(pattern: &str) -> String {
-    let anchored =
-        pattern.strip_prefix('^').and_then(|rest| rest.strip_suffix('$')).filter(|rest| !rest.ends_with('\\'));
-    let in_group = anchored.and_then(|rest| rest.strip_prefix('(')?.strip_suffix(')'));
-    let is_plain = |text: &&str| !text.contains(['(', ')', '[', ']', '\\']) && !text.starts_with('?');
-    match (anchored, in_group) {
-        (_, Some(list)) if is_plain(&list) => list.to_owned(),
-        (Some(text), _) if is_plain(&text) && !text.contains('|') => text.to_owned(),
-        _ => format!("(?s:.*)(?:{pattern})(?s:.*)"),
-    }
+/// Reads `^a$`, `^(a|b)$` and `^(?:a|b)$`. A dashboard's variable brings parentheses of its own, so there may be two.
+fn anchored_list(pattern: &str) -> Option<Matcher> {
+    let inner = pattern.strip_prefix('^')?.strip_suffix('$')?;
+    let list = match ungrouped(inner) {
+        Some(list) => ungrouped(list).unwrap_or(list),
+        None if inner.contains('|') => return None,
+        None => inner,
+    };
+    Matcher::is_list(list).then(|| Matcher::new("_", MatchOp::Re, list).ok())?
+}
+
+fn ungrouped(pattern: &str) -> Option<&str> {
+    pattern.strip_prefix("(?:").or_else(|| pattern.strip_prefix('('))?.strip_suffix(')')
 }
 
 #[cfg(test)]
@@ -135,21 +131,54 @@ mod tests {
             assert!(Pattern::new(pattern).expect(pattern).is_match(text), "{pattern}");
         }
         assert!(Pattern::new("(").is_err());
-        assert!(Pattern::new(&"a".repeat(5_000)).is_err());
+        assert!(Pattern::new(&"a".repeat(300_000)).is_err());
     }
 
     #[test]
-    fn lists_stay_lists() {
-        assert_eq!(whole("^(a|b)$"), "a|b");
-        assert_eq!(whole("^web-1$"), "web-1");
-        assert_eq!(whole("^a|b$"), "(?s:.*)(?:^a|b$)(?s:.*)");
+    fn patterns_mean_what_they_do_in_go() {
+        for (pattern, matching, other) in [
+            (r"^*a$", "ba", "ab"),
+            (r"^[\w-.]+$", "a-b.c", "ä"),
+            (r"\Qa.*\E$|\Q(", "a.*", "ab"),
+            (r"^a\<b\>$", "a<b>", "ab"),
+            (r"^[[a]$", "[", "b"),
+            (r"^[]a&&b~~-]+$", "]&~-", "c"),
+            (r"^[+--[:digit:]\pL-]+$", ",1ä-", "."),
+            (r"^\101\x42\x{43}[\x61-\x63]$", "ABCb", "ABC-"),
+            (r"^\p{^Greek}\p{Greek}$", "aβ", "ββ"),
+            (r"\d", "1", "٣"),
+            (r"\ba\B", "äab", "bab"),
+            (r"^a{,2}$", "a{,2}", "aa"),
+            (r"^a\$", "a$b", "a"),
+        ] {
+            let found = Pattern::new(pattern).expect(pattern);
+            let matcher = found.matcher("t", true).expect(pattern);
+            assert_eq!([matching, other].map(|text| found.is_match(text)), [true, false], "{pattern}");
+            assert_eq!([matching, other].map(|text| matcher.matches_value(text)), [true, false], "{pattern}");
+        }
+    }
+
+    #[test]
+    fn a_dashboard_may_list_5000_values() {
+        let list = (0..5_000).map(|host| format!(r"web\-{host:05}\.example\.org")).collect::<Vec<_>>().join("|");
+        for (pattern, texts) in [
+            (format!("^({list})$"), Some(5_000)),
+            (format!("^(?:({list}))$"), Some(5_000)),
+            (format!("({list})"), None),
+            (format!("^({})$", list.replace('\\', "")), None),
+        ] {
+            let matcher = Pattern::new(&pattern).expect("valid").matcher("t", true).expect("valid");
+            assert_eq!(matcher.texts().map(<[_]>::len), texts);
+            assert!(matcher.matches_value("web-04999.example.org") && !matcher.matches_value("web-05000.example.org"));
+        }
     }
 
     proptest! {
         #[test]
-        fn tags_match_as_texts_do(pattern in r"\^?\(?[a-c.|]{1,4}\)?\$?", text in "[a-d]{0,4}") {
+        fn tags_match_as_texts_do(pattern in r"\^?\(?[a-c.|*\\()\[\]{-]{1,4}\)?\$?", text in "[a-d]{0,4}") {
             if let Ok(pattern) = Pattern::new(&pattern) {
                 let matcher = pattern.matcher("t", true).expect("it was compiled");
+                prop_assert_eq!(pattern.regex().is_match(&text), pattern.is_match(&text));
                 prop_assert_eq!(matcher.matches_value(&text), pattern.is_match(&text), "{:?}", pattern);
             }
         }

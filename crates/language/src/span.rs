@@ -1,10 +1,12 @@
 //! Durations that may have months, whose length depends on the calendar, and windows made of them.
 
-use jiff::tz::TimeZone;
-use jiff::{Span as Civil, Timestamp as Instant, Zoned};
-use meridian_types::{Failure, TimeRange};
+mod windows;
 
-use crate::fault::{Fault, Result};
+use jiff::tz::TimeZone;
+use jiff::{Span as Civil, Timestamp as Instant};
+
+pub(crate) use windows::Windows;
+pub use windows::calendar_windows;
 
 const DAY_NANOS: i64 = 86_400_000_000_000;
 
@@ -114,136 +116,6 @@ fn add_months(time: i64, months: i64) -> i64 {
         i64::try_from(zoned.timestamp().as_nanosecond()).ok()
     };
     moved().unwrap_or(end)
-}
-
-/// Windows of equal duration, one after the other, in a time zone.
-#[derive(Clone, Debug)]
-pub(crate) struct Windows {
-    pub(crate) every: Span,
-    pub(crate) offset: Span,
-    pub(crate) zone: TimeZone,
-}
-
-impl Windows {
-    /// Checks the duration of the windows.
-    pub(crate) fn new(every: Span, offset: Span, zone: TimeZone) -> Result<Self> {
-        match every {
-            _ if every.is_zero() || every.is_negative() => Err(Fault::new("windows must be longer than nothing")),
-            Span { months: 1.., nanos: 1.. } => {
-                Err(Fault::new(format!("windows of {every}: use whole months, or no months")))
-            }
-            _ => Ok(Self { every, offset, zone }),
-        }
-    }
-
-    /// Returns the length and the offset in nanoseconds if all windows have the same length, and begin at multiples of
-    /// it.
-    pub(crate) fn fixed(&self) -> Option<(i64, i64)> {
-        let is_utc = self.zone == TimeZone::UTC;
-        (is_utc && self.every.months == 0 && self.offset.months == 0)
-            .then(|| (self.every.nanos, self.offset.nanos.rem_euclid(self.every.nanos)))
-    }
-
-    /// Returns the start of the window that holds a time.
-    pub(crate) fn start_of(&self, time: i64) -> i64 {
-        if let Some((every, offset)) = self.fixed() {
-            return (time.saturating_sub(offset)).div_euclid(every).saturating_mul(every).saturating_add(offset);
-        }
-        let moved = self.offset.negated().after(time);
-        let start = self.offset.after(self.local_start(moved));
-        if start > time { self.offset.after(self.local_start(moved.saturating_sub(DAY_NANOS))) } else { start }
-    }
-
-    /// Returns the start of the next window.
-    pub(crate) fn next(&self, start: i64) -> i64 {
-        if let Some((every, _)) = self.fixed() {
-            return start.saturating_add(every);
-        }
-        let local = self.offset.negated().after(start);
-        let next = |civil: &Zoned| {
-            let moved = match self.every.months {
-                0 => civil.datetime().checked_add(Civil::new().try_nanoseconds(self.every.nanos).ok()?).ok()?,
-                months => civil.datetime().checked_add(Civil::new().try_months(months).ok()?).ok()?,
-            };
-            self.instant(moved)
-        };
-        let next = self.civil(local).as_ref().and_then(next).unwrap_or(i64::MAX);
-        // Clocks that go back may make a window begin where it ended.
-        self.offset.after(next).max(start.saturating_add(1))
-    }
-
-    /// Returns the borders of all windows that touch `[start, end)`, or an error if there are more than `limit`.
-    pub(crate) fn borders(&self, start: i64, end: i64, limit: usize) -> Result<Vec<i64>> {
-        let too_many = || {
-            Fault::limit(format!(
-                "windows of {} make more than {limit} between {} and {}: use longer windows, or a shorter range",
-                self.every,
-                crate::scalar::time(start),
-                crate::scalar::time(end)
-            ))
-        };
-        if let Some((every, _)) = self.fixed()
-            && (i128::from(end) - i128::from(start)) / i128::from(every) > limit as i128
-        {
-            return Err(too_many());
-        }
-        let mut borders = vec![self.start_of(start)];
-        while borders[borders.len() - 1] < end {
-            if borders.len() > limit {
-                return Err(too_many());
-            }
-            borders.push(self.next(borders[borders.len() - 1]));
-        }
-        Ok(borders)
-    }
-
-    fn civil(&self, time: i64) -> Option<Zoned> {
-        Some(Instant::from_nanosecond(time.into()).ok()?.to_zoned(self.zone.clone()))
-    }
-
-    fn instant(&self, civil: jiff::civil::DateTime) -> Option<i64> {
-        i64::try_from(civil.to_zoned(self.zone.clone()).ok()?.timestamp().as_nanosecond()).ok()
-    }
-
-    /// Returns the start of the window in local time: at whole multiples of its duration since 1970.
-    fn local_start(&self, time: i64) -> i64 {
-        let start = || {
-            let civil = self.civil(time)?.datetime();
-            let epoch = jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0);
-            let aligned = if self.every.months > 0 {
-                let months = i64::from(civil.year() - 1970) * 12 + i64::from(civil.month()) - 1;
-                epoch.checked_add(
-                    Civil::new().try_months(months.div_euclid(self.every.months) * self.every.months).ok()?,
-                )
-            } else {
-                let since = i64::try_from(civil.to_zoned(TimeZone::UTC).ok()?.timestamp().as_nanosecond()).ok()?;
-                let aligned = since.div_euclid(self.every.nanos).checked_mul(self.every.nanos)?;
-                epoch.checked_add(Civil::new().try_nanoseconds(aligned).ok()?)
-            };
-            self.instant(aligned.ok()?)
-        };
-        start().unwrap_or(time)
-    }
-}
-
-/// Returns the borders of windows that follow the calendar, in nanoseconds since 1970. Their length is given in months,
-/// or in nanoseconds of local time.
-pub fn calendar_windows(
-    (months, nanos, offset): (u32, i64, i64),
-    zone: &str,
-    range: TimeRange,
-    limit: usize,
-) -> Result<Vec<i64>, Failure> {
-    let every = Span { months: months.into(), nanos };
-    let zone = match zone {
-        "" | "UTC" => Ok(TimeZone::UTC),
-        name => TimeZone::get(name)
-            .map_err(|_| Fault::new(format!("{name:?} is no time zone: use one such as Europe/Berlin"))),
-    };
-    let borders = zone
-        .and_then(|zone| Windows::new(every, Span::nanos(offset), zone))
-        .and_then(|windows| windows.borders(range.start().nanos(), range.end().nanos(), limit));
-    borders.map_err(|fault| fault.in_text(""))
 }
 
 /// Returns the nanoseconds between two times, which need not fit an `i64`.

@@ -6,10 +6,12 @@ use regex::{Regex, RegexBuilder};
 
 use crate::PlanError;
 
-/// Limit on the bytes of a pattern as users write it.
-const PATTERN_BYTES_MAX: usize = limits::TAG_VALUE_BYTES_MAX;
-/// Limit on the bytes of a compiled pattern, and on those of the cache that one match of it may fill.
-const PATTERN_COMPILED_BYTES_MAX: usize = 1 << 20;
+/// Limit on the bytes of a pattern that only lists texts.
+const LIST_BYTES_MAX: usize = 1 << 20;
+/// A longer list takes too long to sort in place.
+const SHORT_LIST_BYTES_MAX: usize = limits::TAG_VALUE_BYTES_MAX;
+/// Characters with a meaning in patterns.
+const SPECIAL: [char; 14] = ['|', '\\', '.', '+', '*', '?', '(', ')', '[', ']', '{', '}', '^', '$'];
 
 /// Comparison of a tag's value. Numbers are sent: never renumber.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -70,8 +72,17 @@ enum Test {
 }
 
 impl Matcher {
+    /// Limit on the bytes of a pattern that must be compiled.
+    pub const PATTERN_BYTES_MAX: usize = 256 << 10;
+
+    /// Returns the limit on the bytes of a compiled pattern, and on those of the cache that one match of it may fill.
+    /// It grows with the text, so that many alternatives fit, but no short pattern can take much.
+    pub fn compiled_bytes_max(pattern: &str) -> usize {
+        (pattern.len() * 192).max(1 << 20)
+    }
+
     /// Makes a condition. Patterns match the whole value, as if written between `^` and `$`. Refuses an invalid tag
-    /// name, and a pattern that is malformed, longer than 4 KiB or larger than 1 MiB once compiled.
+    /// name, and a pattern that is malformed or too large.
     pub fn new(tag: impl Into<String>, op: MatchOp, value: impl Into<String>) -> Result<Self, PlanError> {
         let (tag, value) = (tag.into(), value.into());
         if !name_is_valid(&tag) {
@@ -84,12 +95,15 @@ impl Matcher {
         Ok(Self { tag, op, value, test })
     }
 
-    /// Makes the condition that a tag has one of these texts. `None` if there are so many that they fit no pattern, or
-    /// if one has a character with a meaning in patterns.
+    /// Makes the condition that a tag has one of these texts. `None` if there are so many that they fit no pattern.
     pub fn one_of<'a>(tag: &str, texts: impl Iterator<Item = &'a str>) -> Option<Self> {
-        let texts: Vec<_> = texts.collect();
-        let is_plain = texts.iter().all(|text| is_list(text) && !text.contains('|'));
-        is_plain.then(|| Self::new(tag, MatchOp::Re, texts.join("|")).ok())?
+        let texts = texts.map(|text| if text.contains(SPECIAL) { regex::escape(text) } else { text.to_owned() });
+        Self::new(tag, MatchOp::Re, texts.collect::<Vec<_>>().join("|")).ok()
+    }
+
+    /// True if a pattern only lists texts: `|` is its only character with a special meaning that is not escaped.
+    pub fn is_list(pattern: &str) -> bool {
+        listed_texts(pattern).is_some()
     }
 
     /// Makes the condition that a tag equals one of these texts, whatever their characters. For selections only: plans
@@ -110,9 +124,9 @@ impl Matcher {
         Self { tag: tag.to_owned(), ..self.clone() }
     }
 
-    /// True if making such a condition takes long, because a pattern must be compiled.
+    /// True if making such a condition takes long, because a pattern must be compiled or is long.
     pub fn is_compiled(op: MatchOp, value: &str) -> bool {
-        matches!(op, MatchOp::Re | MatchOp::NotRe) && !is_list(value)
+        matches!(op, MatchOp::Re | MatchOp::NotRe) && (value.len() > SHORT_LIST_BYTES_MAX || !Self::is_list(value))
     }
 
     /// Returns the name of the tag.
@@ -166,29 +180,46 @@ impl Eq for Matcher {}
 
 impl Test {
     fn of(tag: &str, pattern: &str) -> Result<Self, PlanError> {
-        if pattern.len() > PATTERN_BYTES_MAX {
-            let (tag, bytes) = (tag.to_owned(), pattern.len());
-            return Err(PlanError::PatternTooLong { tag, bytes, limit: PATTERN_BYTES_MAX });
-        }
-        if !is_list(pattern) {
-            return compile(tag, pattern).map(Self::Pattern);
-        }
-        let mut texts: Vec<String> = pattern.split('|').map(str::to_owned).collect();
-        texts.sort_unstable();
-        Ok(Self::OneOf(texts))
+        let texts = (pattern.len() <= LIST_BYTES_MAX).then(|| listed_texts(pattern));
+        let limit = match texts {
+            Some(Some(mut texts)) => {
+                texts.sort_unstable();
+                texts.dedup();
+                return Ok(Self::OneOf(texts));
+            }
+            Some(None) if pattern.len() <= Matcher::PATTERN_BYTES_MAX => {
+                return compile(tag, pattern).map(Self::Pattern);
+            }
+            Some(None) => Matcher::PATTERN_BYTES_MAX,
+            None => LIST_BYTES_MAX,
+        };
+        Err(PlanError::PatternTooLong { tag: tag.to_owned(), bytes: pattern.len(), limit })
     }
 }
 
-/// True if a pattern only lists texts: `|` is its only character with a special meaning.
-fn is_list(pattern: &str) -> bool {
-    !pattern.contains(['\\', '.', '+', '*', '?', '(', ')', '[', ']', '{', '}', '^', '$'])
+/// Returns the texts of a pattern, unless it does more than list some.
+fn listed_texts(pattern: &str) -> Option<Vec<String>> {
+    let mut texts = vec![String::new()];
+    let mut characters = pattern.chars();
+    while let Some(character) = characters.next() {
+        match character {
+            '|' => texts.push(String::new()),
+            // `\<` and `\>` are the ends of a word.
+            '\\' => texts
+                .last_mut()?
+                .push(characters.next().filter(|c| c.is_ascii_punctuation() && !matches!(c, '<' | '>'))?),
+            _ if SPECIAL.contains(&character) => return None,
+            _ => texts.last_mut()?.push(character),
+        }
+    }
+    Some(texts)
 }
 
 fn compile(tag: &str, pattern: &str) -> Result<Regex, PlanError> {
     let build = |text: &str| {
         RegexBuilder::new(text)
-            .size_limit(PATTERN_COMPILED_BYTES_MAX)
-            .dfa_size_limit(PATTERN_COMPILED_BYTES_MAX)
+            .size_limit(Matcher::compiled_bytes_max(pattern))
+            .dfa_size_limit(Matcher::compiled_bytes_max(pattern))
             .build()
             .map_err(|reason| PlanError::BadPattern { tag: tag.to_owned(), reason: Box::new(reason) })
     };
@@ -230,8 +261,11 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn a_list_is_what_it_would_be_compiled_to(pattern in "[a-c|#&~ -]{0,8}", value in "[a-c#&~ -]{0,3}") {
-            proptest::prop_assert!(is_list(&pattern));
+        fn a_list_is_what_it_would_be_compiled_to(
+            pattern in r"([a-c|#&~ -]|\\[.|/_-]){0,8}",
+            value in "[a-c#&~ .|-]{0,2}",
+        ) {
+            proptest::prop_assert!(Matcher::is_list(&pattern));
             let (list, regex) = (Matcher::new("host", MatchOp::Re, &*pattern), compile("host", &pattern));
             let (list, regex) = (list.expect("valid"), regex.expect("valid"));
             proptest::prop_assert_eq!(list.matches_value(&value), regex.is_match(&value));
@@ -244,7 +278,7 @@ mod tests {
             let error = Matcher::new("host", MatchOp::Re, bad).expect_err(bad);
             assert_eq!(error.code(), meridian_types::Code::BadQuery, "{error}");
         }
-        let error = Matcher::new("host", MatchOp::Re, "a".repeat(PATTERN_BYTES_MAX + 1)).expect_err("too long");
+        let error = Matcher::new("host", MatchOp::Re, "a".repeat(LIST_BYTES_MAX + 1)).expect_err("too long");
         assert_eq!(error.code(), meridian_types::Code::OverLimit, "{error}");
         // Takes exponential time in a backtracking engine.
         let slow = Matcher::new("host", MatchOp::Re, "(a*)*b").expect("valid");
