@@ -4,6 +4,7 @@
 //! - `soak` writes for long, and reports whether the cluster can go on like that.
 //! - `queries` measures how long a running cluster takes to answer.
 //! - `compare` and `compare-queries` give the same rows and the same queries to Meridian and to its peers.
+//! - `growth` measures how the cost of queries grows with the points.
 //! - `failover` measures how long writes wait when a leader dies.
 //! - `engine` measures the storage engine of one shard alone.
 //! - `bars` reports which performance targets are reached.
@@ -21,6 +22,8 @@ mod failover; // how long writes wait when a leader is killed
 mod engine; // the storage of one shard, without a cluster
 
 mod queries; // the query types of TSBS, with checked answers, and the same for peers
+
+mod growth; // large queries, at two sizes
 
 mod compare; // writes to peers, which get the same bytes in turns
 
@@ -83,6 +86,8 @@ enum What {
     Compare(compare::Args),
     /// Start a cluster and its peers, ask all the query types of TSBS in turns, and report the times, and the ratios.
     CompareQueries(queries::peers::Args),
+    /// Start a cluster, and report the CPU time and memory of large queries, and their growth at ten times the points.
+    Growth(growth::GrowthArgs),
     /// Start a cluster, kill its leader again and again, and report how long writes waited.
     Failover(failover::Args),
     /// Start a cluster, write to it, and report where the CPU time of a point goes: by threads, and by stage alone.
@@ -100,6 +105,7 @@ fn main() -> ExitCode {
         What::Queries(args) => queries::start(&args).map(done).map_err(|error| error.to_string()),
         What::Compare(args) => compare::start(&args).map(done).map_err(|error| error.to_string()),
         What::CompareQueries(args) => queries::peers::start(&args).map(done).map_err(|error| error.to_string()),
+        What::Growth(args) => growth::start(&args).map(done).map_err(|error| error.to_string()),
         What::Failover(args) => failover::start(&args).map(done).map_err(|error| error.to_string()),
         What::Profile(args) => profile::start(&args).map_err(|error| error.to_string()),
         What::Bars(args) => bars::start(&args).map_err(|error| error.to_string()),

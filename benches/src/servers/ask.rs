@@ -66,6 +66,32 @@ impl Talk {
         let end = env.clock.now() + ANSWER_MAX;
         deadline(&*env.clock, end, asking).await.map_err(|_| failed("no answer".into()))?
     }
+
+    /// Posts a body, and passes the answer to `take` as it arrives, as CSV if there is a choice. Any status but a
+    /// success is an error.
+    pub(crate) async fn post(
+        &mut self,
+        env: &Env,
+        path: &str,
+        body: String,
+        mut take: impl FnMut(Bytes),
+    ) -> Result<(), AskError> {
+        self.ready(env).await?;
+        let posting = async {
+            let request = Request::post(path).header("host", &self.address).header("accept", "application/csv");
+            let (head, mut answer) = self.sender.send_request(request.body(body.into())?).await?.into_parts();
+            if !head.status.is_success() {
+                return Err(String::from_utf8_lossy(&answer.collect().await?.to_bytes()).into());
+            }
+            while let Some(frame) = answer.frame().await {
+                frame?.into_data().into_iter().for_each(&mut take);
+            }
+            Ok::<_, Box<dyn std::error::Error>>(())
+        };
+        let posted = deadline(&*env.clock, env.clock.now() + ANSWER_MAX, posting).await;
+        let what = format!("POST http://{}{path}", self.address);
+        posted.unwrap_or_else(|_| Err("no answer".into())).map_err(|why| AskError { what, why: why.to_string() })
+    }
 }
 
 /// Sends one request to the server at `address`, and returns the answer whatever its status.
