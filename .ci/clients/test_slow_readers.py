@@ -1,5 +1,6 @@
 """A streamed answer comes whole to a reader that is slower than the timeout, and ends in an error if it breaks off."""
 
+import contextlib
 import http.client
 import json
 import tempfile
@@ -8,7 +9,7 @@ import unittest
 import urllib.parse
 import urllib.request
 
-from influx_http import add_router, post, small_cluster
+from influx_http import add_router, post, query, small_cluster
 from influxdb_client import InfluxDBClient
 from influxdb_client.client.flux_csv_parser import FluxQueryException
 
@@ -26,6 +27,7 @@ class SlowReaders(unittest.TestCase):
     def setUpClass(cls):
         cluster = small_cluster(cls.enterClassContext(tempfile.TemporaryDirectory()))
         cls.addClassCleanup(cluster.stop)
+        cls.patient = cluster.http
         cls.url = add_router(cluster, f"--query-timeout={TIMEOUT_SECONDS}s")
         for host in range(ROWS // 1_000):
             lines = "\n".join(f'm,h={host} s="{MARK}{row}" {row}' for row in range(1_000))
@@ -53,6 +55,14 @@ class SlowReaders(unittest.TestCase):
         self.assertIn(b',error,reference\r\n,"the client has read nothing', flux.read()[-300:])
         for answer in influxql:
             self.assertRaises(http.client.IncompleteRead, answer.read)
+
+    def test_more_stalled_readers_than_slots_make_no_other_query_fail(self):
+        for _ in range(150):
+            stalled = self.enterContext(contextlib.closing(http.client.HTTPConnection(self.patient, timeout=60)))
+            stalled.request("POST", "/api/v2/query", FLUX.encode())
+        url = f"http://{self.patient}"
+        self.assertEqual(query(url, "SELECT count(s) FROM m", db="d")["series"][0]["values"], [[0, ROWS]])
+        self.assertEqual(post(f"{url}/api/v2/query", FLUX)[1].count(MARK), ROWS)
 
     def test_the_error_table_has_its_annotations(self):
         first = f'{FLUX} |> limit(n: 100) |> yield(name: "a")'

@@ -38,7 +38,7 @@ enum Command {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  meridian db create metrics --retention 30d")]
 struct Create {
-    /// Name: a letter of any script or _, then letters, digits, _ . - (64 at most)
+    /// Name: a letter of any script, a digit or _, then also inner spaces and . - + : @ # & ( ) (64 at most)
     name: String,
     /// Age at which points are removed; 0 is never
     #[arg(long, value_name = "SPAN", default_value = "0", value_parser = parse_duration)]

@@ -59,7 +59,7 @@ impl Program for Router {
             key: "query_memory_bytes",
             shape: Shape::One("SIZE"),
             default: Some("512MiB"),
-            help: "Memory that all queries in Flux and InfluxQL may hold; beyond it large ones are refused",
+            help: "Memory that all queries in Flux and InfluxQL may hold; beyond it large ones take turns",
         },
         Setting {
             key: "insecure_listen",

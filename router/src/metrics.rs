@@ -13,7 +13,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 type Labels = [(&'static str, &'static str); 2];
 
-/// All metrics of the router, and the registry with their names.
+/// All metrics of the router, and the registry with their names. Wide because each metric is a field.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
@@ -23,6 +23,7 @@ pub(crate) struct Metrics {
     pub(crate) lines_refused: Counter,
     pub(crate) body_bytes: Counter,
     pub(crate) rows_read: Counter,
+    pub(crate) queries_queued: Gauge,
     write_seconds: Histogram,
     query_seconds: Histogram,
     in_flight: Gauge,
@@ -49,6 +50,7 @@ impl Default for Metrics {
             lines_refused: Counter::default(),
             body_bytes: Counter::default(),
             rows_read: Counter::default(),
+            queries_queued: Gauge::default(),
             write_seconds: seconds(),
             query_seconds: seconds(),
             in_flight: Gauge::default(),
@@ -78,6 +80,7 @@ impl Metrics {
         registry.register_with_unit("write", "From arrival to answer of a write", Unit::Seconds, write);
         registry.register_with_unit("query", "From arrival to the last row of a query", Unit::Seconds, query);
         registry.register("in_flight", "Requests under way", self.in_flight.clone());
+        registry.register("queries_queued", "Places taken in the queue of queries", self.queries_queued.clone());
         registry.register("map_version", "Version of the catalogue that this router knows", self.map_version.clone());
         let reserved = "Memory that queries in Flux and InfluxQL have reserved";
         registry.register_with_unit("query_memory", reserved, Unit::Bytes, self.query_memory.clone());

@@ -9,7 +9,9 @@ use std::time::Duration;
 use meridian_client::{Cluster, Database, Map, Sessions};
 use meridian_env::{Context, Env, Rng, Trace};
 use meridian_language::MemoryPool;
-use meridian_types::{Code, DATABASE_NAMES, Failure, PolicyError, RequestId, database_name_is_valid, split_policy};
+use meridian_types::{
+    Code, DATABASE_NAMES, Failure, PolicyError, RequestId, database_name_is_valid, identifier_is_valid, split_policy,
+};
 use tokio::sync::watch;
 
 use crate::Config;
@@ -153,7 +155,8 @@ pub(crate) fn database_in(map: &Map, name: &str) -> Result<Arc<Database>, Failur
         Ok(None) | Err(PolicyError::NoDatabase(_)) => split_policy(name).0,
         Err(error) => return Err(error.into()),
     };
-    Err(Failure::new(Code::NoDatabase, format!("database {missing:?} does not exist: meridian db create {missing}")))
+    let argument = if identifier_is_valid(missing) { missing.to_owned() } else { format!("{missing:?}") };
+    Err(Failure::new(Code::NoDatabase, format!("database {missing:?} does not exist: meridian db create {argument}")))
 }
 
 /// Cuts a text to at most `bytes_max` bytes, so that it fits into a message.

@@ -64,9 +64,9 @@ async fn check_writes(env: &Env, http: &str) {
     let (head, body) = post("/api/v2/write?org=o&bucket=d&precision=ns HTTP/1.1", b"cpu v=1 1").await;
     assert!(head.starts_with("http/1.1 503") && !head.contains("retry-after"), "{head}");
     assert!(body.starts_with(r#"{"code":"unavailable","message":"E00"#), "{body}");
-    let (head, body) = post("/write?db=1d HTTP/1.1", b"cpu v=1 1").await;
+    let (head, body) = post("/write?db=-d HTTP/1.1", b"cpu v=1 1").await;
     assert!(head.starts_with("http/1.1 400"), "{head}");
-    assert!(body.starts_with(r#"{"error":"unable to parse: E0001: \"1d\" is no database name"#), "{body}");
+    assert!(body.starts_with(r#"{"error":"unable to parse: E0001: \"-d\" is no database name"#), "{body}");
     let (head, _) = post("/write HTTP/1.1", b"cpu v=1 1").await;
     assert!(head.starts_with("http/1.1 400"), "{head}");
     let (head, body) = post("/api/v2/write?bucket=d HTTP/1.1\r\nIdempotency-Key: mine", b"cpu v=1 1").await;
@@ -147,7 +147,7 @@ async fn check_grpc(env: &Env, grpc: &str) {
     let large = v1::WriteRequest { database: "d".repeat(5 << 20), ..Default::default() };
     let status = data.write(large).await.expect_err("too large");
     assert!(status.message().contains("limit is: 4259840"), "{status}");
-    let select = v1::Select { database: "no name".into(), ..Default::default() };
+    let select = v1::Select { database: "no\tname".into(), ..Default::default() };
     let failure = failure_of(&data.query(select).await.expect_err("no database name"), true);
     assert_eq!(failure.code, Code::BadRequest, "{failure}");
     let frame = v1::FrameRequest { database: "d".into(), ..Default::default() };

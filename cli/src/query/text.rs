@@ -10,7 +10,7 @@ use crate::output;
 use crate::server::{Server, about_database};
 use crate::table;
 
-/// Runs a query. Prints nothing of an answer that breaks off.
+/// Runs a query. CSV and JSON are printed as they arrive, so only the exit code says that they are complete.
 pub(super) async fn run(server: &Server, request: v1::AskRequest, format: Format) -> Result<(), CliError> {
     let (database, explains) = (request.database.clone(), request.explain);
     let mut data = server.data().await?;
@@ -20,14 +20,14 @@ pub(super) async fn run(server: &Server, request: v1::AskRequest, format: Format
     loop {
         let cut = || Failure::new(Code::Unreachable, "the answer broke off before its end");
         let part = server.ask(parts.message()).await.map_err(failed)?.ok_or_else(|| failed(cut()))?;
-        text.extend_from_slice(&part.part);
-        if part.end {
-            break;
+        if format == Format::Table && !explains {
+            text.extend_from_slice(&part.part);
+        } else {
+            output::print(&part.part)?;
         }
-    }
-    match format {
-        Format::Table if !explains => output::print(tables(&text)),
-        _ => output::print(text),
+        if part.end {
+            return output::print(tables(&text));
+        }
     }
 }
 

@@ -7,17 +7,17 @@ use axum::extract::{ConnectInfo, Path, Query, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, body::Bytes};
-use meridian_client::Database;
+use meridian_client::{Database, Map};
 use meridian_env::{Context, Identity};
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, PolicyAction, PolicyChange, Timestamp, split_policy};
+use meridian_types::{Code, Duration, Failure, PolicyAction, PolicyChange, Timestamp, split_policy};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::answer::failure_response;
 use super::parameters::{OtherKeys, Parameters, check_keys};
 use super::write::bad_request;
-use crate::state::RouterState;
+use crate::state::{RouterState, clip};
 
 /// Id of the organisation.
 const ORGANISATION: u64 = 1;
@@ -34,6 +34,9 @@ pub(super) struct BucketFilter {
     limit: Option<usize>,
     offset: Option<usize>,
     after: Option<String>,
+    org: Option<String>,
+    #[serde(rename = "orgID")]
+    org_id: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -77,6 +80,11 @@ fn respond(result: Result<Response, Failure>) -> Response {
 }
 
 fn described(database: &Database) -> Value {
+    described_as(database, &database.name)
+}
+
+/// A bucket has several names, such as `plant` and `plant/autogen`. Clients expect the one that they have used.
+fn described_as(database: &Database, name: &str) -> Value {
     let seconds = database.retention.nanos() / SECOND_NANOS;
     let rules = if seconds == 0 { json!([]) } else { json!([{"type": "expire", "everySeconds": seconds}]) };
     let unknown = Timestamp::default().to_string();
@@ -84,7 +92,7 @@ fn described(database: &Database) -> Value {
         "id": id(database.id.0.into()),
         "orgID": id(ORGANISATION),
         "type": "user",
-        "name": database.name,
+        "name": name,
         "retentionRules": rules,
         "createdAt": unknown,
         "updatedAt": unknown,
@@ -108,6 +116,11 @@ pub(super) async fn list(
     let listed = async {
         Parameters::of_uri(&uri, &["name", "id", "limit", "offset", "after"])?;
         let map = router.cluster.refresh(&context(&router, peer)).await?;
+        // InfluxDB looks a name up within an organisation. Without one it searches, and may find nothing.
+        let is_lookup = asked.org.is_some() || asked.org_id.is_some();
+        if let Some(name) = asked.name.as_ref().filter(|name| is_lookup && map.policies().find(name).is_err()) {
+            return Err(Failure::new(Code::NoDatabase, format!("bucket {:?} not found", clip(name, 100))));
+        }
         let is_asked = |database: &&Arc<Database>| {
             let number = id(database.id.0.into());
             asked.name.as_ref().is_none_or(|name| map.policies().find(name) == Ok(&database.name))
@@ -118,7 +131,8 @@ pub(super) async fn list(
         databases.sort_by_key(|database| database.id);
         let (offset, limit) = (asked.offset.unwrap_or(0), asked.limit.unwrap_or(LIMIT_DEFAULT));
         let page = databases.iter().skip(offset).take(limit);
-        let buckets: Vec<_> = page.map(|database| described(database)).collect();
+        let buckets: Vec<_> =
+            page.map(|database| described_as(database, asked.name.as_ref().unwrap_or(&database.name))).collect();
         let mut links = json!({"self": "/api/v2/buckets"});
         // Clients read on for as long as there is this link.
         if databases.len() > offset.saturating_add(limit) {
@@ -163,9 +177,14 @@ pub(super) async fn create(State(router): Router, ConnectInfo(peer): Peer, uri: 
         let bucket = parse(&body)?;
         let retention = retention(&bucket)?.unwrap_or(0);
         let name = bucket.name.ok_or_else(|| bad_request("the bucket has no name".into()))?;
-        let request = v1::CreateDatabaseRequest { name, retention, ..Default::default() };
-        let database = converted(router.cluster.create_database(&context(&router, peer), request).await?)?;
-        Ok((StatusCode::CREATED, Json(described(&database))).into_response())
+        let context = context(&router, peer);
+        let database = if split_policy(&name).1.is_empty() {
+            let request = v1::CreateDatabaseRequest { name: name.clone(), retention, ..Default::default() };
+            converted(router.cluster.create_database(&context, request).await?)?.into()
+        } else {
+            create_policy(&router, &context, &name, retention).await?
+        };
+        Ok((StatusCode::CREATED, Json(described_as(&database, &name))).into_response())
     };
     let created = created.await;
     let exists = created.as_ref().is_err_and(|failure: &Failure| failure.code == Code::DatabaseExists);
@@ -176,9 +195,50 @@ pub(super) async fn create(State(router): Router, ConnectInfo(peer): Peer, uri: 
     response
 }
 
+/// Creates the bucket `database/policy`. The first policy of a database is its default.
+async fn create_policy(
+    router: &RouterState,
+    context: &Context,
+    name: &str,
+    retention: i64,
+) -> Result<Arc<Database>, Failure> {
+    let map = router.cluster.refresh(context).await?;
+    if map.policies().find(name).is_ok() {
+        return Err(Failure::new(Code::DatabaseExists, format!("bucket with name {name} already exists")));
+    }
+    let (database, policy) = split_policy(name);
+    let action =
+        if map.policies().0.contains_key(database) { PolicyAction::Create } else { PolicyAction::CreateDatabase };
+    let change =
+        PolicyChange { retention: Duration::from_nanos(retention), ..PolicyChange::new(action, database, policy) };
+    router.change_policy(context, change).await?;
+    router.database(context, name).await
+}
+
+/// Returns the name of a bucket that a client gives by name or by id. An unknown id never becomes a new name.
+pub(super) async fn name_of(router: &RouterState, context: &Context, bucket: String) -> Result<String, Failure> {
+    let is_id = u32::from_str_radix(&bucket, 16).is_ok_and(|number| id(number.into()) == bucket);
+    if !is_id || router.cluster.map().policies().find(&bucket).is_ok() {
+        return Ok(bucket);
+    }
+    name_of_id(router, context, &bucket).await
+}
+
+/// Returns `database/policy` for an id. Unlike the stored name, this means the same if the default policy changes.
+pub(super) async fn name_of_id(router: &RouterState, context: &Context, wanted: &str) -> Result<String, Failure> {
+    let map = router.cluster.refresh(context).await?;
+    let stored = find_in(&map, wanted)?;
+    let (database, policy) = split_policy(&stored.name);
+    let (owner, policy) = map.policies().locate(database, policy)?;
+    Ok(format!("{owner}/{}", policy.name))
+}
+
 /// Returns the database with an id, as a client of InfluxDB knows it.
 async fn find(router: &RouterState, context: &Context, wanted: &str) -> Result<Arc<Database>, Failure> {
-    let map = router.cluster.refresh(context).await?;
+    find_in(&*router.cluster.refresh(context).await?, wanted)
+}
+
+fn find_in(map: &Map, wanted: &str) -> Result<Arc<Database>, Failure> {
     let found = map.databases.values().find(|database| id(database.id.0.into()) == wanted).map(Arc::clone);
     found.ok_or_else(|| Failure::new(Code::NoDatabase, format!("no bucket has the id {wanted:?}")))
 }
@@ -223,7 +283,7 @@ pub(super) async fn change(
     let changed = async {
         Parameters::of_uri(&uri, &[])?;
         let (bucket, database) = (parse(&body)?, find(&router, &context, &wanted).await?);
-        if bucket.name.as_ref().is_some_and(|name| *name != database.name) {
+        if bucket.name.as_ref().is_some_and(|name| router.cluster.map().policies().find(name) != Ok(&database.name)) {
             return Err(bad_request("a bucket keeps its name: create another one".into()));
         }
         let request = v1::AlterDatabaseRequest {

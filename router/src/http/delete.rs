@@ -7,12 +7,13 @@ use axum::extract::{ConnectInfo, Query, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use meridian_dialect::delete_predicate;
-use meridian_env::Identity;
+use meridian_env::{Context, Identity};
 use meridian_query::{MATCHERS_MAX, MatchOp, Matcher, Selection, SelectionError};
 use meridian_types::{Code, Failure, TimeError, TimeRange, Timestamp, parse_time};
 use serde::Deserialize;
 
 use super::answer;
+use super::buckets;
 use super::parameters::Parameters;
 use super::write::ids;
 use super::{body, write};
@@ -28,6 +29,26 @@ const TEXT_BYTES_MAX: usize = 1_024;
 #[derive(Default, Debug, Deserialize)]
 pub(super) struct Params {
     bucket: Option<String>,
+    #[serde(rename = "bucketID")]
+    bucket_id: Option<String>,
+}
+
+impl Params {
+    /// Returns the name of the bucket, which is given by name, by id, or by both.
+    async fn database(self, router: &RouterState, context: &Context) -> Result<String, Failure> {
+        match [self.bucket, self.bucket_id].map(|given| given.filter(|text| !text.is_empty())) {
+            [None, None] => Err(write::bad_request("the query names no database: add bucket=NAME".into())),
+            [Some(bucket), None] => buckets::name_of(router, context, bucket).await,
+            [bucket, Some(id)] => {
+                let name = buckets::name_of_id(router, context, &id).await?;
+                let map = router.cluster.map();
+                if bucket.is_some_and(|bucket| map.policies().find(&bucket) != map.policies().find(&name)) {
+                    return Err(write::bad_request("bucket and bucketID name different buckets: give one".into()));
+                }
+                Ok(name)
+            }
+        }
+    }
 }
 
 /// JSON body of the request.
@@ -91,13 +112,12 @@ async fn delete(
     request: Request,
 ) -> Result<(), Failure> {
     let Query(params) = params.map_err(|error| write::bad_request(error.body_text()))?;
-    Parameters::of_uri(request.uri(), &["bucket"])?;
-    let database = params.bucket.filter(|name| !name.is_empty());
-    let database = database.ok_or_else(|| write::bad_request("the query names no database: add bucket=NAME".into()))?;
+    Parameters::of_uri(request.uri(), &["bucket", "bucketID"])?;
     let (parts, body) = request.into_parts();
     let ids = ids(&parts.headers)?;
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
     let context = router.context(peer.address, router.config.request_timeout, traceparent);
+    let database = params.database(router, &context).await?;
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
     let selection = selection(&body)?;
     match router.delete("delete_v2", &context, &database, selection, ids).await {

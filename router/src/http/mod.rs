@@ -6,6 +6,7 @@ mod body; // request bodies, bounded and decompressed
 mod buckets; // /api/v2/buckets and /api/v2/orgs
 mod delete; // POST /api/v2/delete
 mod flux; // POST /api/v2/query
+mod idle; // connections on which nothing moves
 mod influxql; // /query
 mod key; // Idempotency-Key
 mod parameters; // names of parameters and JSON keys
@@ -13,6 +14,7 @@ mod unread_body; // bodies that a handler has not read
 mod write; // POST /api/v2/write and /write
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
@@ -31,10 +33,15 @@ use crate::state::{RouterState, clip};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Version of InfluxDB that this server reports to clients of InfluxDB 1. They choose what they send by it.
 const INFLUXDB_VERSION: &str = "1.8.10";
+/// Time for which a silent connection stays open beyond the longest that a request may take.
+const IDLE_GRACE: Duration = Duration::from_mins(2);
 
 /// Serves HTTP until the router stops and all requests are answered.
 pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>) -> Result<(), RunError> {
     let stopped = router.stopped();
+    let idle_max = router.config.query_timeout.max(router.config.request_timeout) + IDLE_GRACE;
+    let listener =
+        Box::new(idle::IdleTimeoutListener { inner: listener, clock: Arc::clone(&router.env.clock), idle_max });
     let paths = paths(router).into_make_service_with_connect_info::<Identity>();
     let serving = axum::serve(HttpListener::new(listener), paths).with_graceful_shutdown(stopped);
     serving.await.map_err(RunError::Http)
@@ -115,6 +122,7 @@ async fn ready(State(router): State<Arc<RouterState>>) -> Response {
 async fn metrics(State(router): State<Arc<RouterState>>, headers: HeaderMap) -> Response {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let (map_version, query_memory) = (router.cluster.map().version, router.query_memory.reserved());
+    router.metrics.queries_queued.set(i64::try_from(router.queries.queued()).unwrap_or(i64::MAX));
     let page = router.metrics.page(map_version, query_memory, (router.env.usage)(), accept);
     ([(header::CONTENT_TYPE, page.content_type)], page.text).into_response()
 }

@@ -100,6 +100,7 @@ async fn write(
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
     let context = router.context(peer.address, router.config.request_timeout, traceparent);
     tracing::Span::current().record("trace", context.trace.as_ref().map(tracing::field::display));
+    let database = super::buckets::name_of(router, &context, database).await?;
     tracing::Span::current().record("database", &database);
     // The bytes are held in the budget until the result is known, because the frames made from the body live as long.
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;

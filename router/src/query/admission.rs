@@ -185,3 +185,72 @@ fn overloaded(why: &str) -> Failure {
     let text = format!("this router runs {running} queries, and {why}: send again later, or through another");
     Failure::new(Code::Overloaded, text).retry_after_ms(RETRY_AFTER_MS)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures::FutureExt;
+    use futures::future::{join_all, select_all};
+    use meridian_language::MemoryPool;
+
+    use super::*;
+
+    fn admission() -> QueryAdmission {
+        QueryAdmission::new(&meridian_env::real::env().expect("threads start"))
+    }
+
+    async fn admit(admission: &QueryAdmission, bytes: usize) -> Result<QueryTicket<'_>, Failure> {
+        admission.admit(QuerySummary::new("flux", "", "text", bytes), admission.clock.now() + STALLED_AFTER).await
+    }
+
+    async fn fill(admission: &QueryAdmission) -> Vec<Result<QueryTicket<'_>, Failure>> {
+        join_all((0..limits::QUERIES_RUNNING_MAX).map(|_| admit(admission, 0))).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_queue_is_fair_and_bounded_in_bytes_and_time() {
+        let admission = admission();
+        let mut running = fill(&admission).await;
+        let half = PLACE_BYTES * (limits::QUERIES_QUEUED_MAX / 2 - 1);
+        let (first, second, third) = tokio::join!(admit(&admission, half), admit(&admission, half), async {
+            let third = admit(&admission, 0).await;
+            running.pop();
+            third
+        });
+        assert!(first.is_ok());
+        assert!(second.expect_err("no slot").message.contains("all of its timeout"));
+        assert!(third.expect_err("no place").message.contains("queue of 4096 is full"));
+        assert_eq!((admission.queued(), admission.list().len()), (0, limits::QUERIES_RUNNING_MAX));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_queued_query_is_listed_and_can_be_killed() {
+        let admission = admission();
+        let _running = fill(&admission).await;
+        let mut queued = pin!(admit(&admission, 0));
+        assert!(queued.as_mut().now_or_never().is_none());
+        let listed = admission.list().into_iter().find(|query| query.is_queued).expect("listed");
+        admission.kill(listed.id).expect("known");
+        assert_eq!(queued.await.expect_err("killed").code, Code::Killed);
+        assert!(admission.kill(listed.id).is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_queries_give_way_only_to_those_that_they_hold_up() {
+        let admission = admission();
+        let pool = Arc::new(MemoryPool::new(0));
+        let handles: Vec<_> = (0..=STALLED_MAX).map(|_| QueryHandle::new(Arc::clone(&pool))).collect();
+        assert!(handles[3].take_overdraft());
+        let _running = fill(&admission).await;
+        let mut stalled = select_all(handles.iter().map(|handle| admission.evicted(handle).boxed()));
+        assert!(deadline(&*admission.clock, admission.clock.now() + STALLED_AFTER, &mut stalled).await.is_err());
+        let ((_, evicted, others), _) = tokio::join!(stalled, admit(&admission, 0));
+        assert_eq!(evicted, STALLED_MAX);
+        tokio::select! {
+            biased;
+            () = admission.wait_for_memory(&handles[0]) => panic!("the overdraft is taken"),
+            (_, evicted, _) = select_all(others) => assert_eq!(evicted, 3),
+        }
+    }
+}

@@ -367,7 +367,7 @@ fn bad_settings_are_refused() {
     };
     let negative = negative_duration();
     for (command, says) in [
-        (create("1a", true), "is no database name"),
+        (create("-a", true), "is no database name"),
         (with(Some(vec![]), span(0)), "`shard_by` needs"),
         (with(Some(vec!["a\0".into()]), span(0)), "`shard_by` needs"),
         (with(None, negative), "retention is -1 ns"),
