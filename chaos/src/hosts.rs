@@ -46,6 +46,11 @@ async fn initialize(env: &Env, address: &str, request: v1::InitClusterRequest) {
     }
 }
 
+/// Draws a node's budget for scans. It is often so small that a few hundred rows take several slices.
+pub(crate) fn scan_memory_bytes(rng: &meridian_env::Rng) -> u64 {
+    if rng.chance(0.5) { 4 << 10 << rng.below(5) } else { StorageSettings::default().scan_memory_bytes }
+}
+
 /// Returns the settings of a node.
 pub(crate) fn config(node: NodeId, newest: ClusterVersion, shape: &Shape) -> meridian_node::Config {
     let at = |host: &str| {

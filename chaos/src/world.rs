@@ -14,7 +14,7 @@ use meridian_types::{ClusterVersion, Code, NodeId};
 use parking_lot::Mutex;
 
 use crate::cities::City;
-use crate::hosts::{begin, config};
+use crate::hosts::{begin, config, scan_memory_bytes};
 use crate::processes::{EndedNodes, Killed, Starts, Terminated};
 use crate::releases::Releases;
 use crate::shape::{Mixed, NEAR, Shape};
@@ -128,6 +128,7 @@ impl World {
         let (host, shape, ended) = (self.host(&node.to_string()), self.shape.clone(), Arc::clone(&self.ended));
         let (releases, killed, terminated) = (self.releases.clone(), self.killed.clone(), self.terminated.clone());
         let lent = Arc::clone(&self.lent);
+        let scan_memory_bytes = scan_memory_bytes(&self.rng.child(&format!("scan memory of {node}")));
         self.sim.host(node.to_string(), move || {
             let lives = !killed.has(&node.to_string());
             let (releases, ended) = (releases.clone(), Arc::clone(&ended));
@@ -135,6 +136,7 @@ impl World {
             let started = lives.then(|| {
                 let newest = releases.start(node);
                 let mut config = config(node, newest, &shape);
+                config.storage.scan_memory_bytes = scan_memory_bytes;
                 if lent.lock().contains(&node) {
                     config.data = "/other".into();
                     config.join.clear();

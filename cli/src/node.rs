@@ -91,6 +91,12 @@ Example, on each of three machines, then once on any of them:
             help: "Memory of points that are in no file yet; near it, writes are refused",
         },
         Setting {
+            key: "scan_memory_bytes",
+            shape: Shape::One("SIZE"),
+            default: Some("256MiB"),
+            help: "Memory of the answers of all queries; near it, they are computed in smaller slices",
+        },
+        Setting {
             key: "log_bytes",
             shape: Shape::One("SIZE"),
             default: Some("1GiB"),
@@ -169,6 +175,7 @@ fn storage(values: &mut Values) -> StorageSettings {
     let compare_every: Duration = values.take("compare_every", settings::span);
     StorageSettings {
         memory_bytes: values.take("memory_bytes", settings::bytes),
+        scan_memory_bytes: values.take("scan_memory_bytes", settings::bytes),
         log_bytes: values.take("log_bytes", settings::bytes),
         flush_after,
         snapshot_bytes_per_second: values.take("snapshot_bytes_per_second", settings::bytes),

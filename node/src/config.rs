@@ -22,6 +22,8 @@ pub struct Addresses {
 pub struct StorageSettings {
     /// Memory for points that are in no block yet.
     pub memory_bytes: u64,
+    /// Memory for the rows and windows that scans have computed and not sent yet.
+    pub scan_memory_bytes: u64,
     /// Size of the log on disk, for all groups together.
     pub log_bytes: u64,
     /// Bytes of entries that each group keeps in the log after they are in blocks, for followers that are behind.
@@ -40,6 +42,7 @@ impl Default for StorageSettings {
     fn default() -> Self {
         Self {
             memory_bytes: 1 << 30,
+            scan_memory_bytes: 256 << 20,
             log_bytes: 1 << 30,
             log_keep_bytes: 16 << 20,
             flush_after: Duration::from_secs(600),

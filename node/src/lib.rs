@@ -21,6 +21,7 @@ mod replicas; // replicas of shards on this node
 mod retention;
 mod retired; // replicas that have moved away
 mod run;
+mod scan_memory;
 mod serve;
 mod service;
 mod shard;

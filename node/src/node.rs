@@ -17,11 +17,13 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Semaphore;
 use tokio::sync::watch::{Receiver, Sender};
 
+use crate::StorageSettings;
 use crate::control::reports::{Silence, UsageReports};
 use crate::damage::Damage;
 use crate::disk::DiskStatus;
 use crate::meta::Meta;
 use crate::metrics::{Metrics, NodeCollector, ScanMetrics};
+use crate::scan_memory::ScanMemory;
 use crate::service::Batcher;
 use crate::shard::{Shard, ShardVersions};
 use crate::storage::MemoryPressure;
@@ -56,6 +58,7 @@ pub(crate) struct NodeParts {
     pub(crate) metrics: Arc<Metrics>,
     /// Memory that the node's rows use, and its limit.
     pub(crate) pressure: Arc<MemoryPressure>,
+    pub(crate) scan_memory: Arc<ScanMemory>,
     pub(crate) disk: Arc<DiskStatus>,
     /// Replicas that left service because their files are damaged.
     pub(crate) damages: Arc<Mutex<BTreeMap<ShardId, Damage>>>,
@@ -81,8 +84,7 @@ pub(crate) struct NodeParts {
 pub(crate) struct Storage<'a> {
     /// Data directory, with the files of the replicas.
     pub(crate) dir: &'a Path,
-    /// Memory for rows that are in no file yet.
-    pub(crate) memory_bytes: u64,
+    pub(crate) settings: &'a StorageSettings,
     /// Raft groups and their log.
     pub(crate) groups: &'a Groups,
     pub(crate) disk: Arc<DiskStatus>,
@@ -100,6 +102,7 @@ impl Node {
         let published = meta.machine().read().published();
         let (shards, damages) = (Arc::default(), Arc::default());
         let budget = Arc::new(Semaphore::new(limits::NODE_PROPOSAL_BYTES_MAX));
+        let scan_memory = Arc::new(ScanMemory::new(storage.settings.scan_memory_bytes));
         let collector = NodeCollector {
             groups: storage.groups.clone(),
             meta: meta.clone(),
@@ -107,6 +110,7 @@ impl Node {
             damages: Arc::clone(&damages),
             budget: Arc::clone(&budget),
             scans: ScanMetrics::default(),
+            scan_memory: Arc::clone(&scan_memory),
             clock: Arc::clone(&env.clock),
         };
         Self(Arc::new(NodeParts {
@@ -121,7 +125,8 @@ impl Node {
             budget,
             batcher: Batcher::default(),
             metrics: Arc::new(Metrics::new(collector)),
-            pressure: Arc::new(MemoryPressure::new(storage.memory_bytes)),
+            pressure: Arc::new(MemoryPressure::new(storage.settings.memory_bytes)),
+            scan_memory,
             disk: storage.disk,
             damages,
             dir: storage.dir.into(),

@@ -228,8 +228,7 @@ async fn open_node(
     let seeds = std::iter::once(listening.to_owned()).chain(others.map(|node| node.data_address.clone())).collect();
     let whose = (identity.cluster.as_str().into(), id, config.newest);
     let client = Cluster::connect_to(env, &identity.cluster, seeds);
-    let memory_bytes = config.storage.memory_bytes;
-    let storage = Storage { dir: data_dir.path(), memory_bytes, groups, disk: Arc::clone(&service.disk) };
+    let storage = Storage { dir: data_dir.path(), settings: &config.storage, groups, disk: Arc::clone(&service.disk) };
     let node = Node::new(env.clone(), whose, storage, meta, client, closing);
     for other in &data_dir.nodes {
         groups.set_address(NodeId(other.id), &other.raft_address);

@@ -8,6 +8,7 @@ use futures::stream::FuturesUnordered;
 use meridian_env::{Listener, deadline, incoming};
 use meridian_proto::{DESCRIPTORS, HEALTH_DISK};
 use meridian_raft::Groups;
+use meridian_types::limits;
 use tokio::sync::watch;
 use tonic::service::InterceptorLayer;
 use tonic::transport::Server;
@@ -20,8 +21,9 @@ use crate::service::{NodeService, Phase};
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Longest wait for the first call on a connection that is turned away.
 const FIRST_CALL_MAX: Duration = Duration::from_millis(500);
-/// Most open calls on one connection. After a pause of this node, its callers may have cancelled as many.
-const STREAMS_MAX: u32 = 1_024;
+/// Most open calls on one connection. After a pause of this node, its callers may have cancelled as many. All scans
+/// that a router can have open take half of them, so those that wait for a slow client keep no other call out.
+const STREAMS_MAX: u32 = (2 * limits::QUERIES_RUNNING_MAX * limits::QUERY_OPEN_SCANS_MAX) as u32;
 
 /// Serves peers until the node is gone, and then tells every peer to close its connection. An open connection would
 /// answer for replicas that no longer run.

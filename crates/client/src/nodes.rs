@@ -30,10 +30,15 @@ enum Traffic {
     Scans,
 }
 
-/// Flow-control windows of scans. Each stream has its own. The connection's is the largest that HTTP/2 allows, so that
-/// no stream can use it up.
-const SCAN_STREAM_WINDOW: u32 = 1 << 20;
+/// Flow-control windows of scans. The connection's is the largest that HTTP/2 allows. That of a stream bounds what a
+/// router buffers for one scan, and is so small that all scans of a router cannot use up the connection's.
+const SCAN_STREAM_WINDOW: u32 = 255 << 10;
 const SCAN_CONNECTION_WINDOW: u32 = (1 << 31) - 1;
+
+const _: () = assert!(
+    limits::QUERIES_RUNNING_MAX * limits::QUERY_OPEN_SCANS_MAX < (SCAN_CONNECTION_WINDOW / SCAN_STREAM_WINDOW) as usize,
+    "stalled scans leave room in the window of their connection"
+);
 
 /// One channel for each address and kind of traffic.
 #[derive(Debug)]

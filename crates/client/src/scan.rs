@@ -22,7 +22,7 @@ use crate::votes::Votes;
 
 /// Interval at which a node reports that it is at work on a scan. Several reports fit into the time after which it
 /// would count as silent.
-const SIGN_EVERY_MS: u32 = 100;
+pub(crate) const SIGN_EVERY_MS: u32 = 100;
 /// Time for which the version of the catalogue is asked for by a call of its own, once scans could not confirm it.
 const APART_FOR: Duration = Duration::from_mins(1);
 

@@ -21,6 +21,7 @@
 //! - `read::view` takes the series that a query reads, and `parts` splits the time of long ones.
 //! - `read` finds the chunks of a series. `pushdown` applies `conditions` and aggregates to single chunks.
 //! - `merge` merges all chunks of a series into one sequence of rows.
+//! - `shard_slices` computes the answer of a view in slices of bounded size, and `sliced_answer` merges those of views.
 //!
 //! `content` hashes everything, to compare replicas. `tags` lists the names of tags, `names` those of the series that a
 //! query reads, and `count` counts the rows that a delete would remove. `manifest` is the list of files, `store` has
@@ -72,8 +73,10 @@ pub use engine::Engine;
 pub use error::StoreError;
 pub use flush::FlushPoint;
 pub use inspect::{BlockInspection, Inspection, inspect};
-pub use names::NamesOf;
+pub use names::{NamesOf, PendingNames};
 pub use open::{SnapshotContent, SnapshotFile};
+pub use read::shard_slices::{ShardSlices, SliceError};
+pub use read::sliced_answer::SlicedAnswer;
 pub use read::view::{Reading, Step, View};
 pub use stats::Stats;
 pub use store::MANIFEST;

@@ -6,18 +6,21 @@
 pub(crate) mod conditions;
 pub(crate) mod parts;
 pub(crate) mod pushdown;
+pub(crate) mod shard_slices;
+pub(crate) mod sliced_answer;
 pub(crate) mod view;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_query::RowStatistics;
 use meridian_types::{DatabaseId, TimeRange, Timestamp};
 
-use self::parts::Extent;
+use self::parts::{Extent, timestamp};
 use self::pushdown::{ChunkAnswer, Pushdown};
 use crate::Engine;
-use crate::block::{ChunkLocation, Cursor, FoundChunk, OpenChunk, Projection};
-use crate::chunk::contains;
+use crate::block::{ChunkLocation, Corruption, Cursor, FoundChunk, OpenChunk, Projection};
+use crate::chunk::{Chunk, contains};
 use crate::error::StoreError;
 use crate::index::series_list::ViewedSeries;
 use crate::memtable::frozen::FrozenMemtable;
@@ -91,6 +94,20 @@ impl Sources {
         self.blocks.len()
     }
 
+    /// Returns a copy without the blocks that have no rows inside `range`.
+    fn within(&self, range: TimeRange) -> Self {
+        let mut sources = self.clone();
+        sources.blocks.retain(|stored| stored.overlaps(range));
+        sources
+    }
+
+    /// True if the engine still uses all of these blocks.
+    fn are_used_by(&self, engine: &Engine) -> bool {
+        let used = engine.store.iter().flat_map(|store| &store.blocks);
+        let used: BTreeSet<_> = used.map(|stored| Arc::as_ptr(&stored.block)).collect();
+        self.blocks.iter().all(|stored| used.contains(&Arc::as_ptr(&stored.block)))
+    }
+
     /// Begins to read. Series must be read in increasing order of their numbers.
     pub(crate) fn reader(self) -> SeriesReader {
         let cursors = self.blocks.iter().map(|stored| stored.block.cursor()).collect();
@@ -128,6 +145,27 @@ pub(crate) struct SeriesChunks {
     pub(crate) rows: Vec<VisibleChunk>,
     /// Statistics of further rows, which were not decoded.
     pub(crate) statistics: Vec<RowStatistics>,
+    /// If the read has stopped at its limit: the time that divides the range that was read from the rest.
+    stopped_at: Option<Timestamp>,
+}
+
+/// Bound on the rows that one read decodes.
+#[derive(Clone, Copy)]
+struct ReadLimit<'a> {
+    bytes_max: usize,
+    /// True if the read begins at the end of its range.
+    newest_first: bool,
+    /// The numbers of the columns with text.
+    texts: &'a [u16],
+}
+
+impl ReadLimit<'_> {
+    /// Returns the memory of a chunk's rows. A text counts for each row that has it.
+    fn bytes_of(self, chunk: &Chunk) -> usize {
+        let cells = self.texts.iter().filter_map(|number| chunk.column(*number)).flat_map(|column| column.cells());
+        let text: usize = cells.map(|cell| chunk.string(*cell).len()).sum();
+        8 * chunk.times().len() * (1 + chunk.columns().len()) + text.max(chunk.text().len())
+    }
 }
 
 impl SeriesReader {
@@ -146,31 +184,73 @@ impl SeriesReader {
         projection: Projection<'_>,
         pushdown: &Pushdown,
     ) -> Result<SeriesChunks, StoreError> {
+        let limit = ReadLimit { bytes_max: usize::MAX, newest_first: false, texts: &[] };
+        self.read_up_to(limit, series, range, projection, pushdown)
+    }
+
+    /// Like [`SeriesReader::read`], and stops before a chunk once the limit is reached. Always covers some time.
+    fn read_up_to(
+        &mut self,
+        limit: ReadLimit<'_>,
+        series: &ViewedSeries,
+        range: TimeRange,
+        projection: Projection<'_>,
+        pushdown: &Pushdown,
+    ) -> Result<SeriesChunks, StoreError> {
         let chunks = self.chunks(series, range, projection)?;
         let (mut parts, none) = (SeriesChunks::default(), Pushdown::default());
-        let alone = if pushdown.is_empty() { vec![false; chunks.len()] } else { without_overlap(&chunks) };
-        for (chunk, is_alone) in chunks.into_iter().zip(alone) {
-            let (pushdown, is_whole) = (if is_alone { pushdown } else { &none }, chunk.is_whole(range));
-            let apply = |open: &OpenChunk<'_>| pushdown.apply(open, projection, is_whole);
-            let answer = match chunk.source {
-                ChunkSource::Memory(SealedChunk::Columns(columns)) => {
-                    parts.rows.push(VisibleChunk { chunk: columns, hidden: chunk.hidden });
-                    continue;
-                }
-                ChunkSource::Memory(SealedChunk::Encoded(encoded)) => {
-                    encoded.open(projection).and_then(|open| apply(&open)).map_err(sealed_chunk::damaged)?
-                }
-                ChunkSource::Block(index, location) => self.cursors[index].open(&location, projection, apply)?,
-            };
-            match answer {
-                ChunkAnswer::Rows(rows) => {
-                    parts.rows.push(VisibleChunk { chunk: Arc::new(rows), hidden: chunk.hidden })
-                }
-                ChunkAnswer::Statistics(statistics) => parts.statistics.push(statistics),
-                ChunkAnswer::Nothing => {}
+        let alone = if pushdown.is_empty() { Vec::new() } else { without_overlap(&chunks) };
+        let mut chunks: Vec<_> = chunks.into_iter().enumerate().collect();
+        chunks.sort_by_key(|(_, chunk)| if limit.newest_first { !chunk.span.1 } else { chunk.span.0 });
+        let mut decoded = Vec::new();
+        // Chunks that began before the range earn as much room again. Otherwise each of many overlapping chunks would
+        // take a read of its own, which decodes all before it once more.
+        let mut room = limit.bytes_max;
+        for (position, chunk) in chunks {
+            let edge = timestamp(if limit.newest_first { chunk.span.1.saturating_add(1) } else { chunk.span.0 });
+            if room == 0 && !decoded.is_empty() && range.start() < edge && edge < range.end() {
+                parts.stopped_at = Some(edge);
+                break;
             }
+            let pushdown = if alone.get(position) == Some(&true) { pushdown } else { &none };
+            let is_whole = chunk.is_whole(range);
+            let Some(rows) = self.decode(chunk.source, projection, &mut parts.statistics, |open| {
+                pushdown.apply(open, projection, is_whole)
+            })?
+            else {
+                continue;
+            };
+            let began_before = edge < range.start() || range.end() < edge;
+            let bytes = limit.bytes_of(&rows);
+            room = if began_before { room.saturating_add(bytes) } else { room.saturating_sub(bytes) };
+            decoded.push((position, VisibleChunk { chunk: rows, hidden: chunk.hidden }));
         }
+        decoded.sort_by_key(|(position, _)| *position);
+        parts.rows = decoded.into_iter().map(|(_, rows)| rows).collect();
         Ok(parts)
+    }
+
+    /// Returns the rows that `apply` leaves of a chunk, or adds the statistics that it gives instead.
+    fn decode(
+        &mut self,
+        source: ChunkSource,
+        projection: Projection<'_>,
+        statistics: &mut Vec<RowStatistics>,
+        apply: impl FnOnce(&OpenChunk<'_>) -> Result<ChunkAnswer, Corruption>,
+    ) -> Result<Option<Arc<Chunk>>, StoreError> {
+        let answer = match source {
+            ChunkSource::Memory(SealedChunk::Columns(columns)) => return Ok(Some(columns)),
+            ChunkSource::Memory(SealedChunk::Encoded(encoded)) => {
+                encoded.open(projection).and_then(|open| apply(&open)).map_err(sealed_chunk::damaged)?
+            }
+            ChunkSource::Block(index, location) => self.cursors[index].open(&location, projection, apply)?,
+        };
+        match answer {
+            ChunkAnswer::Rows(rows) => return Ok(Some(Arc::new(rows))),
+            ChunkAnswer::Statistics(known) => statistics.push(known),
+            ChunkAnswer::Nothing => {}
+        }
+        Ok(None)
     }
 
     /// Finds the chunks of a series that may have rows inside `range`, in log order.

@@ -24,6 +24,7 @@ mod write; // writes a batch row by row
 use bytes::Bytes;
 use meridian_types::limits;
 
+pub(crate) use columns::column_of;
 pub(crate) use raw::RawBatch;
 pub(crate) use read::BatchReader;
 pub(crate) use write::BatchWriter;

@@ -1,5 +1,5 @@
 //! The answer of one shard, or of several, as batches. A batch is only made when it is asked for, by merging the series
-//! or the windows of all these shards.
+//! or the windows of all these shards. Shards add their rows slice by slice.
 
 use std::collections::binary_heap::PeekMut;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::cell::{Cell, ValueColumn};
 use crate::execute::{SeriesMerge, WindowCursor};
 use crate::limits::Limits;
 use crate::place::{Cursor, Cursors, Head, OwnedPlace};
-use crate::{Batch, Plan};
+use crate::{Batch, Plan, SliceBound};
 
 /// The batches of an answer, in its order. A plan has series or windows, never both.
 #[derive(Debug)]
@@ -26,11 +26,15 @@ pub struct Batches {
     rows: usize,
     rows_max: usize,
     by_columns: bool,
+    /// Rows from here on are held back, because some shard has not added its own yet.
+    end: Option<SliceBound>,
+    /// Raw rows before this one were sent before a release, and come a second time.
+    resumed_at: Option<OwnedPlace>,
 }
 
 impl Batches {
     /// Makes an answer without rows.
-    pub(crate) fn empty(plan: Arc<Plan>) -> Self {
+    pub fn empty(plan: Arc<Plan>) -> Self {
         Self {
             series: SeriesMerge::default(),
             windows: Cursors::new(),
@@ -40,6 +44,8 @@ impl Batches {
             rows: 0,
             rows_max: BATCH_ROWS_MAX,
             by_columns: false,
+            end: None,
+            resumed_at: None,
             plan,
         }
     }
@@ -54,16 +60,54 @@ impl Batches {
         Self { windows: [Head(Box::new(windows))].into(), rows, ..Self::empty(plan) }
     }
 
-    /// Merges the answers of several shards to one plan, of which no batch is taken yet. Rows of the same window are
-    /// merged into one.
-    pub fn merged(plan: &Arc<Plan>, answers: Vec<Self>) -> Self {
-        let unite = |mut all: Self, mut other: Self| {
-            all.series.append(other.series);
-            all.windows.append(&mut other.windows);
-            all.rows += other.rows;
-            all
-        };
-        answers.into_iter().reduce(unite).unwrap_or_else(|| Self::empty(Arc::clone(plan)))
+    /// Adds a slice of one shard, of which no batch is taken yet. Rows of the same window are merged into one. `end` is
+    /// the bound up to which all shards have added their rows, or `None` if they have added all.
+    pub fn append(&mut self, mut slice: Self, end: Option<SliceBound>) {
+        self.series.append(slice.series);
+        self.windows.append(&mut slice.windows);
+        self.rows += slice.rows;
+        self.end = end;
+    }
+
+    /// Returns the bound from which shards must add rows before there is another batch, if they must.
+    pub fn wanted(&mut self) -> Option<SliceBound> {
+        let end = self.end.clone()?;
+        if self.next_place().is_some() {
+            return None;
+        }
+        let wanted = self.limits.next_needed(end);
+        if wanted.is_none() {
+            self.clear(None);
+        }
+        wanted
+    }
+
+    /// Frees all rows. Returns the bound from which all shards must add them again, unless the answer is complete.
+    pub fn release(&mut self) -> Option<SliceBound> {
+        let next = self.next_place();
+        let bound = next.clone().map(|OwnedPlace { group, order, .. }| SliceBound { group, order }).or(self.end.take());
+        self.resumed_at = self.resumed_at.take().max(next);
+        self.clear(bound.clone());
+        bound
+    }
+
+    fn clear(&mut self, end: Option<SliceBound>) {
+        self.series = SeriesMerge::default();
+        self.windows.clear();
+        self.window = None;
+        self.rows = 0;
+        self.end = end;
+    }
+
+    /// Returns the position of the next row that is not held back.
+    fn next_place(&mut self) -> Option<OwnedPlace> {
+        let row = self.series.first(self.end.as_ref()).map(|series| series.place().to_owned());
+        row.or_else(|| self.window.clone()).or_else(|| self.first_window())
+    }
+
+    fn first_window(&self) -> Option<OwnedPlace> {
+        let first = self.windows.peek()?.0.place();
+        self.end.as_ref().is_none_or(|end| first.order < end.order_in(first.group)).then(|| first.to_owned())
     }
 
     /// Returns an upper bound on the number of rows that are still looked at.
@@ -73,7 +117,8 @@ impl Batches {
 
     /// True if all batches have been taken. With a limit for each group, there may be none left even if this is false.
     pub fn is_done(&self) -> bool {
-        self.limits.is_reached() || self.series.is_empty() && self.windows.is_empty() && self.window.is_none()
+        let is_empty = self.series.is_empty() && self.windows.is_empty() && self.window.is_none();
+        self.limits.is_reached() || is_empty && self.end.is_none()
     }
 
     /// Chooses whether raw rows are sent column by column. Routers of 0.1 cannot read that.
@@ -83,20 +128,21 @@ impl Batches {
     }
 
     /// Limits the rows of a batch, so that tests get many batches.
-    #[cfg(test)]
-    pub(crate) fn rows_max(self, rows_max: usize) -> Self {
-        Self { rows_max, ..self }
+    #[must_use]
+    pub fn rows_max(self, rows_max: usize) -> Self {
+        Self { rows_max: rows_max.clamp(1, BATCH_ROWS_MAX), ..self }
     }
 
     /// Writes the next raw row, unless a limit leaves it out. Returns false if there is none, or no room.
     fn write_row(&mut self, batch: &mut BatchWriter) -> bool {
-        let Some(series) = self.series.first() else { return false };
-        if self.limits.admits(series.place().group) {
+        let Some(series) = self.series.first(self.end.as_ref()) else { return false };
+        self.resumed_at.take_if(|next| series.place() >= next.as_place());
+        if self.resumed_at.is_none() && self.limits.admits(series.place().group) {
             if !batch.reserve(series.encoded_len()) {
                 return false;
             }
             series.write(batch);
-            self.limits.count();
+            self.limits.count(1);
         }
         self.rows -= 1;
         self.series.advance();
@@ -113,14 +159,14 @@ impl Batches {
                 return false;
             }
             batch.push_cells(window.as_place(), &self.cells);
-            self.limits.count();
+            self.limits.count(1);
         }
         true
     }
 
     /// Takes the first window from all shards that have it, and returns its position.
     fn merge_window(&mut self, kinds: &[ValueColumn]) -> Option<OwnedPlace> {
-        let first = self.windows.peek()?.0.place().to_owned();
+        let first = self.first_window()?;
         self.cells.clear();
         while self.windows.peek().is_some_and(|head| head.0.place().cmp(&first.as_place()).is_eq()) {
             let mut head = self.windows.peek_mut()?;

@@ -1,8 +1,8 @@
 //! Runs a plan over the series of one shard. Takes one series at a time, in any order, and keeps only data that the
 //! answer can still need: states of the windows, or raw rows up to the limit.
 //!
-//! Memory is bounded by a constant. A query that needs more states or raw cells is refused while its series are
-//! collected.
+//! A run computes one [`Slice`] of the answer. If that outgrows its memory, the run moves the end of the slice forward
+//! and drops what lies behind. A run that cannot shrink below constant limits is refused.
 
 mod group_windows; // the windows of one group
 mod raw; // raw rows
@@ -15,12 +15,15 @@ use meridian_types::{Code, SeriesKey, limits};
 
 use crate::batch::ROW_BYTES_MAX;
 use crate::condition::Filter;
-use crate::{Batches, DecodeError, NeededRange, Plan, SeriesRows};
+use crate::{Batches, DecodeError, NeededRange, Plan, SeriesRows, Slice, SliceBound};
 use raw::{KeptRows, SeriesCursor, TEXT_CELL_BYTES};
 use windows::Windows;
 
 pub(crate) use series_merge::SeriesMerge;
 pub(crate) use windows::WindowCursor;
+
+/// Limit on the memory of a slice. It keeps a slice below the limits on windows and cells.
+const SLICE_BYTES_MAX: usize = 48 << 20;
 
 /// Reason why a plan could not be run to its end.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -53,8 +56,8 @@ pub enum ExecError {
     },
     /// More raw values than a shard may hold for one query.
     #[error(
-        "the query asks one shard to hold more than {limit} cells (rows times fields, and one for each \
-         {TEXT_CELL_BYTES} bytes of text): ask for a shorter range or fewer fields, or set a limit, or a lower one"
+        "the query asks one shard to hold more than {limit} cells at once (rows times fields, and one for each \
+         {TEXT_CELL_BYTES} bytes of text): ask for fewer series or fewer fields, group by tags, or set a limit"
     )]
     TooManyCells {
         /// Limit on the cells.
@@ -101,6 +104,8 @@ pub struct Execution {
     filter: Filter,
     needed: NeededRange,
     kept: AnswerRows,
+    slice: Slice,
+    bytes_max: usize,
 }
 
 /// Data of the series so far that the answer can need.
@@ -114,13 +119,58 @@ enum AnswerRows {
 
 impl Execution {
     /// Starts a run that has seen no series yet.
-    pub fn new(plan: Arc<Plan>) -> Self {
+    pub fn new(plan: Arc<Plan>, slice: Slice) -> Self {
         let kept = match plan.limit.into_iter().chain(plan.group_limit).min() {
             Some(0) => AnswerRows::Nothing,
             _ if plan.is_raw() => AnswerRows::Raw(KeptRows::new(&plan, limits::QUERY_RAW_CELLS_MAX)),
             _ => AnswerRows::Windows(Windows::new(&plan, windows::groups_max(&plan))),
         };
-        Self { filter: Filter::new(&plan), needed: NeededRange::of(&plan), plan, kept }
+        Self { filter: Filter::new(&plan), needed: NeededRange::of(&plan), plan, kept, slice, bytes_max: usize::MAX }
+    }
+
+    /// Lets the slice end earlier from now on, whenever it takes more memory than this.
+    pub fn limit_bytes(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max.min(SLICE_BYTES_MAX);
+    }
+
+    /// Returns about how much memory the rows so far take.
+    pub fn bytes(&self) -> usize {
+        match &self.kept {
+            AnswerRows::Nothing => 0,
+            AnswerRows::Raw(rows) => rows.bytes(),
+            AnswerRows::Windows(windows) => windows.bytes(),
+        }
+    }
+
+    /// Returns the share of the allowed memory that the rows so far take.
+    pub fn fill(&self) -> f64 {
+        self.bytes() as f64 / self.bytes_max.max(1) as f64
+    }
+
+    /// Returns the slice, as far as it reaches by now.
+    pub fn slice(&self) -> &Slice {
+        &self.slice
+    }
+
+    /// For a slice inside one group, returns its length in nanoseconds and the share of their room that its rows take.
+    pub fn span_and_fill(&self) -> Option<(u64, f64)> {
+        let end = self.slice.end.as_ref().filter(|end| end.divides_group())?;
+        let (first, fill) = match &self.kept {
+            AnswerRows::Nothing => return None,
+            AnswerRows::Raw(rows) => (rows.start(), rows.fill(self.bytes_max)),
+            AnswerRows::Windows(windows) => (windows.start(), self.fill()),
+        };
+        let start = self.slice.start.clone().filter(SliceBound::divides_group).or(first)?;
+        (start.group == end.group).then(|| (end.order.abs_diff(start.order), fill))
+    }
+
+    /// Returns the needed times of a series that belong to the slice. No other rows of it may be pushed next.
+    pub fn needed_of(&self, key: impl FnOnce() -> SeriesKey) -> NeededRange {
+        if self.slice.start.is_none() && self.slice.end.is_none() {
+            return self.needed.restricted_to(Some(self.plan.range));
+        }
+        let group = if self.plan.is_grouped() { self.plan.group_of(&key()) } else { Arc::default() };
+        self.needed.restricted_to(self.slice.range_of(&self.plan, &group))
     }
 
     /// Returns the times at which rows can still change the answer. Rows of other times may be left out.
@@ -133,15 +183,17 @@ impl Execution {
     ///
     /// Panics if the rows break the contract of [`SeriesRows`] about the plan's fields.
     pub fn push(&mut self, series: SeriesRows) -> Result<(), ExecError> {
-        match &mut self.kept {
-            AnswerRows::Nothing => Ok(()),
-            AnswerRows::Raw(rows) => rows.push(
-                &self.plan,
-                self.plan.hints.prune(self.filter.apply(series), self.plan.descending),
-                &self.needed,
-            ),
-            AnswerRows::Windows(windows) => windows.push(&self.plan, &self.filter.apply(series), &self.needed),
-        }
+        let series = self.filter.apply(series);
+        let end: Option<SliceBound> = match &mut self.kept {
+            AnswerRows::Nothing => None,
+            AnswerRows::Raw(rows) => {
+                rows.push(&self.plan, self.plan.hints.prune(series, self.plan.descending), &self.needed)?;
+                rows.shrink(self.bytes_max)
+            }
+            AnswerRows::Windows(windows) => windows.push(&self.plan, &series, &self.needed, self.bytes_max)?,
+        };
+        self.slice.end = end.or(self.slice.end.take());
+        Ok(())
     }
 
     /// Returns the answer as batches in the plan's order, with no more rows than the limit.
@@ -164,7 +216,7 @@ pub fn execute(
     series: impl Iterator<Item = SeriesRows>,
     needed: &NeededRange,
 ) -> Result<Batches, ExecError> {
-    let mut execution = Execution::new(Arc::new(plan.clone()));
+    let mut execution = Execution::new(Arc::new(plan.clone()), Slice::default());
     for rows in series {
         execution.push(rows)?;
         needed.narrow_to(execution.needed());
@@ -185,6 +237,9 @@ fn share(last: &mut Option<Arc<SeriesKey>>, key: &SeriesKey) -> Arc<SeriesKey> {
 /// Returns the number of rows, from the start of the answer's order, that make up the whole answer. Unknown if groups
 /// have a limit, because rows beyond it do not count.
 fn whole_limit(plan: &Plan) -> Option<u64> {
+    if !plan.is_grouped() {
+        return plan.limit.into_iter().chain(plan.group_limit).min();
+    }
     plan.limit.filter(|_| plan.group_limit.is_none())
 }
 

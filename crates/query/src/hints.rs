@@ -6,10 +6,11 @@
 //! ```
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap};
+use std::collections::BinaryHeap;
+use std::hash::Hash;
 use std::ops::Range;
 
-use meridian_types::limits;
+use meridian_types::{Map, limits};
 
 use crate::plan::between;
 use crate::plan_bytes::{put_window, read_window};
@@ -92,6 +93,8 @@ impl PlanHints {
         match self.window {
             Some(window) => window.around(time).1,
             None if self.borders.is_empty() => i64::MAX,
+            // Rows behind the last border belong to the last window.
+            None if time >= self.borders[self.borders.len() - 2] => i64::MAX,
             None => between(&self.borders, time).1,
         }
     }
@@ -159,22 +162,37 @@ struct CandidateWindow<'a> {
 
 impl CandidateWindow<'_> {
     /// Marks the rows that a rule selects. Values without a `key` are marked if they could be selected.
-    fn mark<'v, T, K: Ord>(&mut self, rule: CandidateRule, values: &'v Values<T>, key: impl Fn(&'v T) -> Option<K>) {
+    fn mark<'v, T, K: Ord + Hash>(
+        &mut self,
+        rule: CandidateRule,
+        values: &'v Values<T>,
+        key: impl Fn(&'v T) -> Option<K>,
+    ) {
         let mut keys = self.rows.clone().filter_map(|row| {
             let key = key(values.get(row)?);
-            self.kept[row] |= key.is_none();
+            if key.is_none() {
+                self.kept[row] = true;
+            }
             Some((key?, row))
         });
         let selected = match rule {
-            CandidateRule::First => keys.next().map(|(_, row)| row).into_iter().collect(),
-            CandidateRule::Last => keys.next_back().map(|(_, row)| row).into_iter().collect(),
-            CandidateRule::Greatest(count) => least(keys.map(|(key, row)| (Reverse(key), row)), count),
-            CandidateRule::Least(count) => least(keys, count),
-            CandidateRule::Distinct if self.descending => distinct(keys.rev()),
-            CandidateRule::Distinct => distinct(keys),
+            CandidateRule::First => keys.next(),
+            CandidateRule::Last => keys.next_back(),
+            CandidateRule::Greatest(1) => keys.reduce(|best, next| if next.0 > best.0 { next } else { best }),
+            CandidateRule::Least(1) => keys.reduce(|best, next| if next.0 < best.0 { next } else { best }),
+            CandidateRule::Greatest(count) => {
+                return mark_all(least(keys.map(|(key, row)| (Reverse(key), row)), count), self.kept);
+            }
+            CandidateRule::Least(count) => return mark_all(least(keys, count), self.kept),
+            CandidateRule::Distinct if self.descending => return mark_all(distinct(keys.rev()), self.kept),
+            CandidateRule::Distinct => return mark_all(distinct(keys), self.kept),
         };
-        selected.into_iter().for_each(|row| self.kept[row] = true);
+        mark_all(selected.map(|(_, row)| row), self.kept);
     }
+}
+
+fn mark_all(rows: impl IntoIterator<Item = usize>, kept: &mut [bool]) {
+    rows.into_iter().for_each(|row| kept[row] = true);
 }
 
 fn least<K: Ord>(mut keys: impl Iterator<Item = (K, usize)>, count: u32) -> Vec<usize> {
@@ -187,7 +205,10 @@ fn least<K: Ord>(mut keys: impl Iterator<Item = (K, usize)>, count: u32) -> Vec<
     best.into_iter().map(|(_, row)| row).collect()
 }
 
-fn distinct<K: Ord>(keys: impl Iterator<Item = (K, usize)>) -> Vec<usize> {
-    let mut seen = BTreeSet::new();
-    keys.filter_map(|(key, row)| seen.insert(key).then_some(row)).collect()
+fn distinct<K: Eq + Hash>(keys: impl Iterator<Item = (K, usize)>) -> Vec<usize> {
+    let mut seen = Map::default();
+    keys.filter_map(|(key, row)| seen.insert(key, ()).is_none().then_some(row)).collect()
 }
+
+#[cfg(test)]
+mod tests;

@@ -43,9 +43,11 @@ mod plan_bytes;
 mod plan_error;
 mod plan_text;
 mod predicate;
+mod quota;
 mod row_batch;
 mod rows;
 mod selection;
+mod slice;
 mod steps;
 mod wire;
 
@@ -59,12 +61,14 @@ pub use known::{FieldStatistics, RowStatistics, StatisticsRule};
 pub use matcher::{MatchOp, Matcher};
 pub use merge::{Merge, RawRows, Row, Tags};
 pub use needed::NeededRange;
-pub use plan::{BORDERS_MAX, Borders, CONDITIONS_MAX, MATCHERS_MAX, Plan, PlanBuilder, SeriesTail, Window, columns};
+pub use plan::{BORDERS_MAX, Borders, CONDITIONS_MAX, MATCHERS_MAX, Plan, PlanBuilder, Window, columns};
 pub use plan_error::PlanError;
 pub use predicate::{PREDICATE_DEPTH_MAX, PREDICATE_NODES_MAX, Predicate};
+pub use quota::SeriesQuota;
 pub use row_batch::RowBatch;
 pub use rows::{Column, SeriesRows, Values};
 pub use selection::{SELECTION_BYTES_MAX, Selection, SelectionBuilder, SelectionError};
+pub use slice::{Slice, SliceBound};
 pub use steps::{
     Across, Grid, SeriesFunction, StepAnswer, StepBatch, StepExecution, StepMerge, StepPlan, StepQuery, StepSeries,
 };

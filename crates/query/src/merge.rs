@@ -193,7 +193,7 @@ impl Merge {
         let mut rows = RawRows { plan: Arc::clone(&self.plan), batches: Vec::new(), picks: Vec::new() };
         let (mut sources, is_raw) = (vec![None; self.inputs.len()], self.plan.is_raw());
         while is_raw && self.has_certain_row() {
-            self.failed = self.take_row(&mut rows, &mut sources).err();
+            self.failed = self.take_run(&mut rows, &mut sources).err();
         }
         self.failed.clone().map_or(Ok(rows), Err)
     }
@@ -208,20 +208,31 @@ impl Merge {
         self.failed.is_none() && (self.limits.is_reached() || self.waiting.is_empty() && self.heads.is_empty())
     }
 
-    /// Takes the first raw row. `sources` has the index in `rows` of each input's open batch, once it is there.
-    fn take_row(&mut self, rows: &mut RawRows, sources: &mut [Option<u32>]) -> Result<(), ExecError> {
-        let Some(head) = self.heads.peek_mut() else { return Ok(()) };
+    /// Takes the first raw row, and those that follow it in its batch if they are likely many. `sources` has the index
+    /// in `rows` of each input's open batch, once it is there.
+    fn take_run(&mut self, rows: &mut RawRows, sources: &mut [Option<u32>]) -> Result<(), ExecError> {
+        let Some(Head(first)) = self.heads.peek() else { return Ok(()) };
+        let length = if self.heads.len() == 1 || first.reader.stays_in_series() {
+            let others = self.heads.iter().filter(|other| other.0.input != first.input);
+            first.reader.run_before(others.map(|other| other.0.place()).min())
+        } else {
+            1
+        };
+        let Some(mut head) = self.heads.peek_mut() else { return Ok(()) };
         let OpenBatch { reader, input } = &*head.0;
         if let Some((batch, row)) = reader.raw_row()
             && self.limits.admits(reader.place().group)
         {
-            self.limits.count();
+            let taken = self.limits.room().min(length as u64);
+            self.limits.count(taken);
             let source = *sources[*input].get_or_insert_with(|| {
                 rows.batches.push(Arc::clone(batch));
                 rows.batches.len() as u32 - 1
             });
-            rows.picks.push(Pick { source, row: row as u32 }); // below BATCH_ROWS_MAX
+            let picked = row as u32..row as u32 + taken as u32; // up to BATCH_ROWS_MAX
+            rows.picks.extend(picked.map(|row| Pick { source, row }));
         }
+        head.0.reader.skip(length - 1);
         let Some(ended) = advance(head)? else { return Ok(()) };
         sources[ended.input] = None;
         self.replace(&ended)
@@ -245,7 +256,7 @@ impl Merge {
             }
         }
         if self.limits.admits(&first.group) {
-            self.limits.count();
+            self.limits.count(1);
             for (index, (cell, kind)) in cells.drain(..).zip(&self.kinds).enumerate() {
                 let overflow = |_| ExecError::SumOverflow { column: columns(&self.plan).swap_remove(index) };
                 values.push(cell.finish(*kind).map_err(overflow)?);

@@ -25,6 +25,11 @@ impl NeededRange {
         TimeRange::new(range.start().max(needed.start()), range.end().min(needed.end())).ok()
     }
 
+    /// Returns a copy that needs nothing outside of `range`.
+    pub(crate) fn restricted_to(&self, range: Option<TimeRange>) -> Self {
+        Self(Cell::new(range.and_then(|range| self.within(range))))
+    }
+
     /// Excludes everything that `other` excludes.
     pub(crate) fn narrow_to(&self, other: &Self) {
         self.0.set(other.0.get().and_then(|range| self.within(range)));
@@ -34,7 +39,7 @@ impl NeededRange {
     /// `time` is the last row's own time or the label of its window. Has no effect with `group_by`: groups come one
     /// after the other, so all times are needed for the next ones.
     pub(crate) fn up_to(&self, plan: &Plan, time: i64) {
-        if !plan.group_by.is_empty() || plan.without {
+        if plan.is_grouped() {
             return;
         }
         let (start, end) = if plan.is_raw() { (time, time.saturating_add(1)) } else { plan.window_around(time) };

@@ -107,6 +107,15 @@ impl<C: Cursor> PartialEq for Head<C> {
 impl<C: Cursor> Eq for Head<C> {}
 
 impl Plan {
+    /// Returns a text by which series sort as their groups do. No tag has a NUL, so that can end each part.
+    pub fn group_sort_key(&self, key: &SeriesKey) -> String {
+        if !self.without {
+            return self.group_by.iter().flat_map(|tag| [key.tag(tag), "\0"]).collect();
+        }
+        let tags = key.tags().filter(|(tag, _)| !self.group_by.iter().any(|left_out| left_out == tag));
+        tags.flat_map(|(tag, value)| [tag, "\0", value, "\0"]).collect()
+    }
+
     /// Returns the group of a series.
     pub(crate) fn group_of(&self, key: &SeriesKey) -> Group {
         if !self.without {
@@ -114,6 +123,11 @@ impl Plan {
         }
         pairs_of(key, |tag| !self.group_by.iter().any(|left_out| left_out == tag))
     }
+}
+
+/// Returns about how much memory a group takes.
+pub(crate) fn group_bytes(group: &Group) -> usize {
+    16 + group.iter().map(|text| size_of::<String>() + text.len()).sum::<usize>()
 }
 
 /// Returns names and values, in turn, of some tags of a series.

@@ -89,15 +89,6 @@ pub struct Plan {
     pub hints: PlanHints,
 }
 
-/// Part of the end of a series that is enough for an answer.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SeriesTail {
-    /// The newest value of each field.
-    Values,
-    /// This number of the newest rows.
-    Rows(usize),
-}
-
 impl Plan {
     /// Starts a plan that asks for all raw rows of a measurement in a range; fields must be named before it is built.
     pub fn builder(measurement: impl Into<String>, range: TimeRange) -> PlanBuilder {
@@ -136,19 +127,9 @@ impl Plan {
         !self.conditions.is_empty() || self.predicate.is_some()
     }
 
-    /// Returns the part of each series' end that is enough. `None` under conditions: an older row may be the first to
-    /// fulfil them.
-    pub fn newest(&self) -> Option<SeriesTail> {
-        if self.tests_rows() {
-            return None;
-        }
-        if self.is_raw() {
-            let rows = self.limit.into_iter().chain(self.group_limit).min().filter(|_| self.descending);
-            return rows.and_then(|rows| usize::try_from(rows).ok()).map(SeriesTail::Rows);
-        }
-        let mut aggregates = self.aggregates.iter().chain(self.picks.iter().map(|(_, aggregate)| aggregate));
-        let is_last = aggregates.all(|a| matches!(a, Aggregate::Last | Aggregate::LastTime | Aggregate::LastGreatest));
-        (!self.has_windows() && is_last).then_some(SeriesTail::Values)
+    /// True if the answer may have more than one group.
+    pub fn is_grouped(&self) -> bool {
+        self.without || !self.group_by.is_empty()
     }
 
     /// Returns the test for rows whose statistics are enough, or `None` if this plan needs single rows.
@@ -168,7 +149,7 @@ impl Plan {
         fields.into_iter()
     }
 
-    fn has_windows(&self) -> bool {
+    pub(crate) fn has_windows(&self) -> bool {
         self.window.is_some() || !self.borders.is_empty()
     }
 

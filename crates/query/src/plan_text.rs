@@ -5,15 +5,16 @@ use std::fmt::{Display, Formatter, Result};
 use meridian_types::Value;
 
 use crate::plan::columns;
-use crate::{Plan, Predicate};
+use crate::{CandidateRule, Plan, Predicate, Window};
 
 impl Display for Plan {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         write!(f, "{:?}: {}", self.measurement, some(&columns(self)))?;
-        match (self.window, &*self.borders) {
-            (Some(window), _) => write!(f, " of windows of {}", window.every)?,
-            (None, []) => {}
-            (None, borders) => write!(f, " of {} windows", borders.len() - 1)?,
+        write_windows(f, self.window, &self.borders)?;
+        if !self.hints.candidates.is_empty() {
+            let rules = self.hints.candidates.iter().map(|(field, rule)| candidate(&self.fields[*field].0, *rule));
+            write!(f, ", of each series only the rows with {}", some(&rules.collect::<Vec<_>>()))?;
+            write_windows(f, self.hints.window, &self.hints.borders)?;
         }
         match (self.without, &*self.group_by) {
             (true, []) => write!(f, ", by series")?,
@@ -37,7 +38,25 @@ impl Display for Plan {
                 write!(f, ", at most {limit} rows {of}")?;
             }
         }
-        Ok(())
+        self.hints.groups_max.map_or(Ok(()), |groups| write!(f, ", at most {groups} groups"))
+    }
+}
+
+fn write_windows(f: &mut Formatter<'_>, window: Option<Window>, borders: &[i64]) -> Result {
+    match (window, borders) {
+        (Some(window), _) => write!(f, " of windows of {}", window.every),
+        (None, []) => Ok(()),
+        (None, borders) => write!(f, " of {} windows", borders.len() - 1),
+    }
+}
+
+fn candidate(field: &str, rule: CandidateRule) -> String {
+    match rule {
+        CandidateRule::First => format!("first({field})"),
+        CandidateRule::Last => format!("last({field})"),
+        CandidateRule::Greatest(count) => format!("top({field}, {count})"),
+        CandidateRule::Least(count) => format!("bottom({field}, {count})"),
+        CandidateRule::Distinct => format!("distinct({field})"),
     }
 }
 

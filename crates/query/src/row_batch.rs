@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
-use meridian_types::{Map, Timestamp, Value};
+use meridian_types::{Map, Timestamp};
 
-use crate::rows::column_of_type;
+use crate::batch::column_of;
+use crate::gather::{Pick, gather};
 use crate::{Column, ExecError, Merge, Plan, Row, Tags};
-use meridian_types::FieldType;
 
 /// Rows in the answer's order. `times`, `series` and each column have one item a row.
 #[derive(Clone, Default, PartialEq, Debug)]
@@ -49,8 +49,9 @@ impl RowBatch {
     /// Copies some rows.
     #[must_use]
     pub fn slice(&self, rows: Range<usize>) -> Self {
-        let mut batch = Self { columns: self.columns.clone(), ..Self::default() };
-        batch.columns.iter_mut().for_each(|column| column.retain(rows.clone()));
+        let picks: Vec<_> = rows.clone().map(|row| Pick { source: 0, row: row as u32 }).collect();
+        let columns = self.columns.iter().map(|column| gather(column.field_type(), [Some(column)].into_iter(), &picks));
+        let mut batch = Self { columns: columns.collect(), ..Self::default() };
         let mut numbers = Map::default();
         rows.for_each(|row| batch.push_head(&mut numbers, self.times[row], self.tags_of(row)));
         batch
@@ -68,35 +69,18 @@ impl RowBatch {
 
     /// Takes the rows that are certain from the merge of a plan.
     pub(crate) fn take(merge: &mut Merge, plan: &Plan) -> Result<Self, ExecError> {
+        if plan.is_raw() {
+            return Ok(merge.take_raw()?.to_batch());
+        }
         let mut batch = Self::default();
         let mut numbers = Map::default();
-        if plan.is_raw() {
-            let rows = merge.take_raw()?;
-            for (time, tags) in (0..rows.len()).map(|row| rows.head(row)) {
-                batch.push_head(&mut numbers, time.nanos(), tags);
-            }
-            batch.columns = rows.columns(0..rows.len()).collect();
-            return Ok(batch);
-        }
         let kinds = plan.value_columns();
         let mut columns = vec![Vec::new(); kinds.len()];
         merge.take_each(|time, tags, values| {
             batch.push_head(&mut numbers, time.nanos(), tags);
             columns.iter_mut().zip(values.drain(..)).for_each(|(column, value)| column.push(value));
         })?;
-        batch.columns = kinds.iter().zip(columns).map(|(kind, values)| typed(kind.result_type(), values)).collect();
+        batch.columns = kinds.iter().zip(columns).map(|(kind, values)| column_of(kind.result_type(), values)).collect();
         Ok(batch)
     }
-}
-
-fn typed(field_type: FieldType, cells: Vec<Option<Value>>) -> Column {
-    macro_rules! values {
-        ($variant:ident) => {
-            cells
-                .into_iter()
-                .map(|cell| if let Value::$variant(value) = cell? { Some(value.into()) } else { None })
-                .collect()
-        };
-    }
-    column_of_type!(field_type, values)
 }

@@ -238,9 +238,8 @@ impl<T> Values<T> {
 
     fn retain(&mut self, rows: Range<usize>) {
         fn cut<T>(values: &mut Vec<T>, rows: Range<usize>) {
-            values.truncate(rows.end);
-            values.drain(..rows.start);
-            values.shrink_to_fit();
+            // An allocator may keep the whole block of a vector that shrinks in place.
+            *values = values.drain(rows).collect();
         }
         cut(&mut self.values, rows.clone());
         self.present.iter_mut().for_each(|present| cut(present, rows.clone()));

@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use super::ScanMetrics;
 use crate::damage::Damage;
 use crate::meta::Meta;
+use crate::scan_memory::ScanMemory;
 use crate::shard::Shard;
 
 /// Sources of the figures.
@@ -30,6 +31,7 @@ pub(crate) struct NodeCollector {
     /// Semaphore over the bytes of proposals, from their arrival to the reply.
     pub(crate) budget: Arc<Semaphore>,
     pub(crate) scans: ScanMetrics,
+    pub(crate) scan_memory: Arc<ScanMemory>,
     pub(crate) clock: Arc<dyn Clock>,
 }
 
@@ -72,6 +74,8 @@ impl Collector for NodeCollector {
         gauge(&mut encoder, "meridian_node_proposal_bytes", help, held as u64)?;
         let help = "Replicas that left service because of their files";
         gauge(&mut encoder, "meridian_node_damaged_replicas", help, self.damages.lock().len() as u64)?;
+        let help = "Memory of answers that scans have computed and not sent yet";
+        gauge(&mut encoder, "meridian_node_scan_memory_bytes", help, self.scan_memory.held() as u64)?;
         let (scans, oldest) = self.scans.under_way(self.clock.now());
         gauge(&mut encoder, "meridian_node_scans_under_way", "Reads of a shard that are under way", scans)?;
         let help = "How long the oldest of them has been";

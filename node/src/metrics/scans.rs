@@ -27,6 +27,11 @@ impl ScanMetrics {
     /// Counts a read as begun.
     pub(crate) fn begin(&self, now: Instant) -> ScanGuard {
         self.begun.inc();
+        self.resume(now)
+    }
+
+    /// Counts a read as under way, for a further slice or for a part of a listing.
+    pub(crate) fn resume(&self, now: Instant) -> ScanGuard {
         *self.under_way.lock().entry(now).or_default() += 1;
         ScanGuard { scans: self.clone(), since: now }
     }

@@ -19,6 +19,8 @@ mod raise;
 mod scan;
 mod scan_plan;
 mod scan_shard;
+mod scan_stream;
+mod scan_turns;
 mod states; // state of the replicas
 mod tags;
 mod transfer;

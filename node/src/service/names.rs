@@ -1,72 +1,229 @@
-//! Names of the series that a plan reads: their tags, the values of one tag, or the series themselves.
+//! Lists names of the series that plans read: their tags, the values of one tag, or the series themselves.
+//!
+//! A listing takes turns as a scan does, and only while the caller takes its parts. It holds one part at a time, and a
+//! shard's lock only to find the series of one list.
 
-use futures::StreamExt;
-use futures::future::join;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use meridian_engine::NamesOf;
-use meridian_env::{Class, run};
+use futures::{FutureExt, StreamExt};
+use meridian_engine::{NamesOf, PendingNames};
+use meridian_env::{Class, Instant, deadline, run};
 use meridian_proto::v1;
 use meridian_query::Plan;
 use meridian_raft::Group;
 use meridian_types::{Code, DatabaseId, Failure};
 use tonic::Status;
 
-use super::deadline_in;
 use super::proposal::FailureWithLeader;
 use super::scan::{groups_of, refused};
+use super::scan_turns::{TURN_MAX, check_time};
+use super::{deadline_in, status};
 use crate::node::Node;
+use crate::scan_memory::SliceMemory;
+use crate::shard::Shard;
 
-/// Limit on the bytes of the names in one part, unless one name alone is larger.
-const PART_BYTES_MAX: usize = 1 << 20;
+/// Memory of names from which they are sent as a part.
+const PART_BYTES: usize = 1 << 20;
+/// Memory of a name besides its text.
+const NAME_BYTES: usize = 32;
+
+/// A part, and the listing unless that was its last.
+type ListedPart = Result<(v1::NamesReply, Option<Box<Listing>>), Failure>;
 
 /// Answers from everything that was acknowledged before the call.
 pub(super) async fn serve(
     node: &Node,
     request: v1::NamesRequest,
 ) -> Result<BoxStream<'static, Result<v1::NamesReply, Status>>, FailureWithLeader> {
-    let plain = |failure: Failure| (failure, None);
-    let one = [v1::ShardRef { shard: request.shard, incarnation: request.incarnation }];
-    let groups = groups_of(node, if request.shards.is_empty() { &one } else { &request.shards }).map_err(plain)?;
-    let (_, reads) =
-        Group::prepare_read(&groups, deadline_in(&node.env, request.deadline_ms)).await.map_err(refused)?;
-    let job = move || {
-        let plan = Plan::decode(&request.plan).map_err(|error| Failure::new(error.code(), error.to_string()))?;
-        let of = match request.of() {
+    let every = Duration::from_millis(request.sign_every_ms.into());
+    let listing = Box::new(Listing::new(node, request));
+    let until = listing.deadline;
+    let groups = groups_of(node, &listing.shards).map_err(|failure| (failure, None))?;
+    let (_, reads) = Group::prepare_read(&groups, until).await.map_err(refused)?;
+    reads.confirm().await.map_err(refused)?;
+    let first = (node.clone(), listing.next_part(Class::Scan).boxed());
+    let parts = futures::stream::unfold(Some(first), move |left: Option<(Node, BoxFuture<'static, _>)>| async move {
+        let (node, mut part) = left?;
+        let clock = &*node.env.clock;
+        let listed =
+            if every.is_zero() { Ok((&mut part).await) } else { deadline(clock, clock.now() + every, &mut part).await };
+        Some(match listed {
+            Ok(Ok((part, left))) => {
+                (Ok(part), left.map(|left| (node, Listing::next_part(left, Class::LongScan).boxed())))
+            }
+            Ok(Err(failure)) => (Err(status((failure, None))), None),
+            Err(_) => (Ok(v1::NamesReply::default()), Some((node, part))),
+        })
+    });
+    Ok(parts.boxed())
+}
+
+/// The lists of one request that are not sent yet.
+struct Listing {
+    node: Node,
+    database: DatabaseId,
+    shards: Vec<v1::ShardRef>,
+    deadline: Instant,
+    waiting: std::iter::Enumerate<std::vec::IntoIter<v1::NameList>>,
+    open: Option<OpenList>,
+    found: FoundNames,
+    memory: SliceMemory,
+}
+
+/// The list that is being made.
+struct OpenList {
+    plan: Plan,
+    of: NamesOf,
+    /// Number of shards that are begun.
+    shards: usize,
+    pending: PendingNames,
+}
+
+impl Listing {
+    fn new(node: &Node, request: v1::NamesRequest) -> Self {
+        let v1::NamesRequest { mut shards, mut lists, plan, of, tag, shard, incarnation, .. } = request;
+        if shards.is_empty() {
+            shards.push(v1::ShardRef { shard, incarnation });
+        }
+        if lists.is_empty() {
+            lists.push(v1::NameList { plan, of, tag, ..Default::default() });
+        }
+        Self {
+            node: node.clone(),
+            database: DatabaseId(request.database),
+            shards,
+            deadline: deadline_in(&node.env, request.deadline_ms),
+            waiting: lists.into_iter().enumerate(),
+            open: None,
+            found: FoundNames::default(),
+            memory: SliceMemory::new(&node.scan_memory, 1),
+        }
+    }
+
+    /// Takes turns until a part is full or the last one. The first turn is in `class`.
+    async fn next_part(mut self: Box<Self>, mut class: Class) -> ListedPart {
+        let node = self.node.clone();
+        let _under_way = node.metrics.scans.resume(node.env.clock.now());
+        loop {
+            check_time(&node, self.deadline)?;
+            let (outcome, mut left) = run(&*node.env.work, class, move || (self.run_turn(), self)).await;
+            left.memory.hold(left.found.bytes);
+            if let Some(part) = outcome? {
+                let left = (!part.end).then_some(left);
+                return Ok((part, left));
+            }
+            self = left;
+            class = Class::LongScan;
+        }
+    }
+
+    fn run_turn(&mut self) -> Result<Option<v1::NamesReply>, Failure> {
+        let began = self.node.env.clock.now();
+        // A replica that has left this node since the last turn fails the listing.
+        let groups = groups_of(&self.node, &self.shards)?;
+        for _ in 0..self.node.env.work.steps_max() {
+            if self.found.bytes >= PART_BYTES {
+                return Ok(Some(self.found.take_part()));
+            }
+            if !self.step(&groups)? {
+                return Ok(Some(v1::NamesReply { end: true, ..self.found.take_part() }));
+            }
+            if self.node.env.clock.now() - began >= TURN_MAX {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Does a short piece of work. Returns false if none was left.
+    fn step(&mut self, groups: &[Group<Shard>]) -> Result<bool, Failure> {
+        let open = self.open.as_mut().filter(|open| open.shards < groups.len() || !open.pending.is_done());
+        let Some(open) = open else { return self.open_next() };
+        if open.pending.is_done() {
+            let machine = groups[open.shards].machine().read();
+            if machine.engine().is_dropped(self.database) {
+                return Err(Failure::new(Code::NoDatabase, "the database was dropped"));
+            }
+            open.pending = machine.engine().names(self.database, &open.plan, &open.of);
+            open.shards += 1;
+        }
+        open.pending.step(&open.plan, &open.of, |name| self.found.add(name));
+        Ok(true)
+    }
+
+    fn open_next(&mut self) -> Result<bool, Failure> {
+        let Some((number, list)) = self.waiting.next() else { return Ok(false) };
+        let mut plan = Plan::decode(&list.plan).map_err(|error| Failure::new(error.code(), error.to_string()))?;
+        if list.same_conditions {
+            let before = self.open.take();
+            let before = before.ok_or_else(|| Failure::new(Code::BadRequest, "the first list refers to one before"))?;
+            plan.matchers = before.plan.matchers;
+            plan.predicate = before.plan.predicate;
+        }
+        let of = match list.of() {
             v1::NamesOf::Tags => NamesOf::Tags,
-            v1::NamesOf::Values => NamesOf::Values(&request.tag),
+            v1::NamesOf::Values => NamesOf::Values(list.tag),
             v1::NamesOf::Series => NamesOf::Series,
             v1::NamesOf::Unspecified => return Err(Failure::new(Code::BadRequest, "the names asked for have no kind")),
         };
-        let (mut names, database) = (Vec::new(), DatabaseId(request.database));
-        for group in groups {
-            let machine = group.machine().read();
-            if machine.engine().is_dropped(database) {
-                return Err(Failure::new(Code::NoDatabase, "the database was dropped"));
-            }
-            names.extend(machine.engine().names(database, &plan, of));
-        }
-        Ok(parts(names))
-    };
-    let (parts, confirmed) = join(run(&*node.env.work, Class::Scan, job), reads.confirm()).await;
-    confirmed.map_err(refused)?;
-    let parts = parts.map_err(plain)?;
-    Ok(futures::stream::iter(parts.into_iter().map(Ok)).boxed())
+        self.found.begin_list(number as u32, list.limit.unwrap_or(u64::MAX)); // a message has fewer lists
+        self.open = Some(OpenList { plan, of, shards: 0, pending: PendingNames::default() });
+        Ok(true)
+    }
 }
 
-/// Splits names into messages. There is always a last one.
-fn parts(names: Vec<String>) -> Vec<v1::NamesReply> {
-    let (mut parts, mut part, mut bytes) = (Vec::new(), v1::NamesReply::default(), 0);
-    for name in names {
-        if bytes + name.len() > PART_BYTES_MAX && !part.names.is_empty() {
-            parts.push(std::mem::take(&mut part));
-            bytes = 0;
-        }
-        bytes += name.len() + 8;
-        part.names.push(name);
+/// Names that are not sent yet.
+#[derive(Default)]
+struct FoundNames {
+    /// Names of earlier lists, each with the number of its list.
+    closed: Vec<(String, u32)>,
+    /// The first names of the current list, up to its limit.
+    names: BTreeSet<String>,
+    list: u32,
+    limit: u64,
+    bytes: usize,
+}
+
+impl FoundNames {
+    fn begin_list(&mut self, list: u32, limit: u64) {
+        self.close();
+        self.list = list;
+        self.limit = limit;
     }
-    part.end = true;
-    parts.push(part);
-    parts
+
+    fn add(&mut self, name: &str) {
+        let is_full = self.names.len() as u64 >= self.limit;
+        if is_full && self.names.last().is_none_or(|last| **last < *name) || self.names.contains(name) {
+            return;
+        }
+        if is_full && let Some(last) = self.names.pop_last() {
+            self.bytes -= NAME_BYTES + last.len();
+        }
+        self.bytes += NAME_BYTES + name.len();
+        self.names.insert(name.to_owned());
+    }
+
+    /// Removes names until they fill a part.
+    fn take_part(&mut self) -> v1::NamesReply {
+        self.close();
+        let mut part = v1::NamesReply::default();
+        let left = self.bytes.saturating_sub(PART_BYTES);
+        while self.bytes > left
+            && let Some((name, list)) = self.closed.pop()
+        {
+            self.bytes -= NAME_BYTES + name.len();
+            part.names.push(name);
+            part.lists.push(list);
+        }
+        part
+    }
+
+    fn close(&mut self) {
+        self.closed.extend(std::mem::take(&mut self.names).into_iter().map(|name| (name, self.list)));
+    }
 }
 
 #[cfg(test)]
@@ -74,11 +231,21 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_the_first_names_of_each_list_are_kept() {
+        let mut found = FoundNames::default();
+        for (list, limit) in [(0, 2), (1, 0), (2, 1)] {
+            found.begin_list(list, limit);
+            ["d", "b", "b", "e", "a", "b", "c"].into_iter().for_each(|name| found.add(name));
+        }
+        let part = found.take_part();
+        assert_eq!((part.names.concat(), part.lists, found.bytes), ("aba".to_owned(), vec![2, 0, 0], 0));
+    }
+
+    #[test]
     fn names_are_split_by_their_bytes() {
-        let sizes =
-            |names: Vec<String>| parts(names).iter().map(|part| (part.names.len(), part.end)).collect::<Vec<_>>();
-        assert_eq!(sizes(Vec::new()), [(0, true)]);
-        let long = || "x".repeat(PART_BYTES_MAX / 2);
-        assert_eq!(sizes(vec![long(), long(), long()]), [(1, false), (1, false), (1, true)]);
+        let mut found = FoundNames::default();
+        found.begin_list(0, u64::MAX);
+        ["x", "y", "z"].into_iter().for_each(|letter| found.add(&letter.repeat(PART_BYTES / 2)));
+        assert_eq!([(); 3].map(|()| found.take_part().names.len()), [2, 1, 0]);
     }
 }

@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all, try_join3};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
-use meridian_env::{Class, Clock, Instant, Trace, Work, deadline, run};
+use meridian_env::{Clock, Instant, Trace, deadline};
 use meridian_proto::v1;
 use meridian_raft::{FailedRead, Group, ReadError, UnconfirmedReads};
 use meridian_types::{Code, DatabaseId, Failure, ShardId, Witness};
@@ -19,14 +18,13 @@ use tonic::{Status, Streaming};
 use tracing::Instrument;
 
 use super::proposal::FailureWithLeader;
-use super::scan_plan::{ScanAnswer, ScanPlan};
+use super::scan_plan::ScanPlan;
 use super::scan_shard::{ScannedDatabase, ShardReader};
+use super::scan_stream::stream;
+use super::scan_turns::ShardScan;
 use super::{not_leader, status};
 use crate::node::Node;
 use crate::shard::Shard;
-
-/// Batches of up to so many rows are encoded in place, because passing them to the threads for scans would cost more.
-const INLINE_ROWS_MAX: usize = 1_024;
 
 /// Limit on the bytes of the tags that a scan lists.
 const TAGS_BYTES_MAX: usize = 64 << 10;
@@ -101,7 +99,7 @@ async fn answer(
     let mut votes: Vec<_> = request.others.iter().filter_map(held).collect();
     let catalogue = if request.catalogue { read_catalogue(&node, until).await } else { None };
     votes.extend(node.meta.held_vote().filter(|_| request.catalogue));
-    let reader = ShardReader::new(&node, database, &plan, until);
+    let reader = ShardReader::new(&node, database, &plan, groups.len(), until);
     is_reading.store(true, Ordering::Relaxed);
     let scans = read(&reader, groups, request.tags_only).inspect(|_| is_reading.store(false, Ordering::Relaxed));
     let confirmed =
@@ -130,13 +128,13 @@ async fn answer(
     }
     let witnesses = witnesses.into_iter().map(Into::into).collect();
     let start = v1::ScanStart { witnesses, claims, votes, catalogue_version, tags };
-    Ok(stream(Arc::clone(&node.env.work), start, plan.merged(answers, request.by_columns)))
+    Ok(stream(node.clone(), start, plan.merged(answers, request.by_columns)))
 }
 
 /// The results of all shards of a scan.
 struct ShardResults {
     witnesses: Vec<Witness>,
-    answers: Vec<ScanAnswer>,
+    answers: Vec<ShardScan>,
     tags: Option<v1::MeasurementTags>,
 }
 
@@ -190,31 +188,6 @@ async fn read_catalogue(node: &Node, until: Instant) -> Option<(u64, Unconfirmed
     }
     let (_, reads) = Group::prepare_read(std::slice::from_ref(&node.meta), until).await.ok()?;
     Some((node.catalogue().version(), reads))
-}
-
-/// Streams the witnesses, and the batches as the caller takes them.
-fn stream(work: Arc<dyn Work>, start: v1::ScanStart, answer: ScanAnswer) -> ReplyStream {
-    let parts = futures::stream::unfold(Some((Some(start), answer)), move |left| {
-        let work = Arc::clone(&work);
-        async move {
-            let (start, answer) = left?;
-            let is_small = answer.rows_at_most().is_some_and(|rows| rows <= INLINE_ROWS_MAX);
-            let (batch, left) = match is_small {
-                true => take_batch(answer),
-                false => run(&*work, Class::Scan, || take_batch(answer)).await,
-            };
-            let part = v1::ScanReply { start, batch, end: left.is_none(), at_work: false };
-            Some((Ok(part), left.map(|left| (None, left))))
-        }
-    });
-    parts.boxed()
-}
-
-/// Returns the next batch, which is empty if there is none, and the rest behind it.
-fn take_batch(mut answer: ScanAnswer) -> (Bytes, Option<ScanAnswer>) {
-    let batch = answer.next_batch();
-    let is_done = answer.is_done();
-    (batch, (!is_done).then_some(answer))
 }
 
 #[cfg(test)]

@@ -1,13 +1,16 @@
 //! Both kinds of plans that a scan can have: for rows and windows, or for functions of series at steps in time.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use meridian_engine::{Reading, ShardSlices, SliceError, SlicedAnswer, Step, StoreError, View};
 use meridian_env::{Class, Work, run};
-use meridian_query::{
-    Batches, ExecError, Execution, NeededRange, Plan, SeriesRows, StepAnswer, StepExecution, StepPlan,
-};
-use meridian_types::Failure;
+use meridian_query::{Batches, Plan, StepAnswer, StepExecution, StepPlan};
+use meridian_types::{Failure, ShardId};
+
+use super::scan_turns::ShardScan;
+use crate::scan_memory::SliceMemory;
 
 /// A plan of either kind.
 #[derive(Clone, Debug)]
@@ -19,15 +22,25 @@ pub(super) enum ScanPlan {
 /// The run of a plan over one shard.
 #[derive(Debug)]
 pub(super) enum ScanRun {
-    Rows(Box<Execution>),
-    Steps(Box<StepExecution>),
+    Rows(Box<ShardSlices>),
+    Steps(Box<StepRun>),
 }
 
-/// The answer of one shard, or of several.
+/// The run of a plan with steps. Its answer is one slice, which the limit on steps bounds.
+#[derive(Debug)]
+pub(super) struct StepRun {
+    /// Unread series, by the number of the plan that asks for them.
+    readings: VecDeque<(usize, Reading)>,
+    /// `None` once there is an answer.
+    execution: Option<StepExecution>,
+    answer: Option<StepAnswer>,
+}
+
+/// The answer of all shards of a scan.
 #[derive(Debug)]
 pub(super) enum ScanAnswer {
-    Rows(Box<Batches>),
-    Steps(StepAnswer),
+    Rows(Box<SlicedAnswer<(ShardId, SliceMemory)>>),
+    Steps { answer: StepAnswer, _memory: Vec<SliceMemory> },
 }
 
 impl ScanPlan {
@@ -53,71 +66,135 @@ impl ScanPlan {
         }
     }
 
-    /// Starts a run that has seen no rows yet.
-    pub(super) fn run(&self) -> ScanRun {
+    /// Starts a run over one view for each source.
+    pub(super) fn run(&self, mut views: Vec<View>) -> ScanRun {
         match self {
-            Self::Rows(plan) => ScanRun::Rows(Box::new(Execution::new(Arc::clone(plan)))),
-            Self::Steps(plan) => ScanRun::Steps(Box::new(StepExecution::new(Arc::clone(plan)))),
+            Self::Rows(plan) => {
+                ScanRun::Rows(Box::new(ShardSlices::new(Arc::clone(plan), views.pop().unwrap_or_default())))
+            }
+            Self::Steps(plan) => ScanRun::Steps(Box::new(StepRun {
+                readings: views.into_iter().map(View::read).enumerate().collect(),
+                execution: Some(StepExecution::new(Arc::clone(plan))),
+                answer: None,
+            })),
         }
     }
 
-    /// Merges the answers of several shards to this plan. `by_columns` chooses the layout of raw rows.
-    pub(super) fn merged(&self, answers: Vec<ScanAnswer>, by_columns: bool) -> ScanAnswer {
-        let (mut rows, mut steps) = (Vec::new(), Vec::new());
-        for answer in answers {
-            match answer {
-                ScanAnswer::Rows(batches) => rows.push(*batches),
-                ScanAnswer::Steps(answer) => steps.push(answer),
-            }
-        }
+    /// Merges the first slices of all shards. `by_columns` chooses the layout of raw rows.
+    pub(super) fn merged(&self, scans: Vec<ShardScan>, by_columns: bool) -> ScanAnswer {
         match self {
-            Self::Rows(plan) => ScanAnswer::Rows(Box::new(Batches::merged(plan, rows).by_columns(by_columns))),
-            Self::Steps(plan) => ScanAnswer::Steps(StepAnswer::merged(plan, steps)),
+            Self::Rows(plan) => {
+                let batches = Batches::empty(Arc::clone(plan)).by_columns(by_columns);
+                let mut answer = ScanAnswer::Rows(Box::new(SlicedAnswer::new(batches)));
+                answer.add(scans);
+                answer
+            }
+            Self::Steps(plan) => {
+                let finished = scans.into_iter().filter_map(|scan| match scan.run {
+                    ScanRun::Steps(run) => Some((run.answer?, scan.memory)),
+                    ScanRun::Rows(_) => None,
+                });
+                let (answers, _memory) = finished.unzip();
+                ScanAnswer::Steps { answer: StepAnswer::merged(plan, answers), _memory }
+            }
         }
     }
 }
 
 impl ScanRun {
-    /// Returns the times at which rows can still change the answer.
-    pub(super) fn needed(&self) -> &NeededRange {
+    /// Does a short piece of work on a slice of about `bytes_max` at most. Returns true once the slice is finished.
+    pub(super) fn step(&mut self, bytes_max: usize) -> Result<bool, SliceError> {
         match self {
-            Self::Rows(run) => run.needed(),
-            Self::Steps(run) => run.needed(),
+            Self::Rows(slices) => slices.step(bytes_max),
+            Self::Steps(run) => run.step(),
         }
     }
 
-    /// Adds rows that were read by the plan with this number.
-    pub(super) fn push(&mut self, source: usize, rows: SeriesRows) -> Result<(), ExecError> {
+    /// Returns the number of series that slices divide among them.
+    pub(super) fn series(&self) -> usize {
+        if let Self::Rows(slices) = self { slices.series() } else { 0 }
+    }
+
+    /// Returns about how much memory the slice takes.
+    pub(super) fn bytes(&self) -> usize {
         match self {
-            Self::Rows(run) => run.push(rows),
-            Self::Steps(run) => run.push(source, rows),
+            Self::Rows(slices) => slices.bytes(),
+            Self::Steps(run) => {
+                run.execution.iter().map(StepExecution::bytes).chain(run.answer.iter().map(StepAnswer::bytes)).sum()
+            }
         }
     }
 
-    /// Returns the answer of the shard.
-    pub(super) fn finish(self) -> Result<ScanAnswer, ExecError> {
-        Ok(match self {
-            Self::Rows(run) => ScanAnswer::Rows(Box::new(run.finish()?)),
-            Self::Steps(run) => ScanAnswer::Steps(run.finish()?),
-        })
+    /// Returns the reads that are under way.
+    pub(super) fn readings(&mut self) -> Vec<&mut Reading> {
+        match self {
+            Self::Rows(slices) => slices.reading().into_iter().collect(),
+            Self::Steps(run) => run.readings.iter_mut().map(|(_, reading)| reading).collect(),
+        }
+    }
+
+    /// True if the rest of the slice will take long to read.
+    pub(super) fn is_long(&mut self) -> Result<bool, StoreError> {
+        self.readings().into_iter().try_fold(false, |is_long, reading| Ok(is_long || reading.is_long()?))
+    }
+}
+
+impl StepRun {
+    fn step(&mut self) -> Result<bool, SliceError> {
+        if let (Some((source, reading)), Some(execution)) = (self.readings.front_mut(), &mut self.execution) {
+            match reading.step(execution.needed())? {
+                Step::Rows(rows) => execution.push(*source, rows)?,
+                Step::Nothing => {}
+                Step::End => drop(self.readings.pop_front()),
+            }
+        }
+        if let Some(execution) = self.execution.take_if(|_| self.readings.is_empty()) {
+            self.answer = Some(execution.finish()?);
+        }
+        Ok(self.answer.is_some())
     }
 }
 
 impl ScanAnswer {
+    /// Removes the shards whose next slices are needed for another batch.
+    pub(super) fn take_due(&mut self) -> Vec<ShardScan> {
+        let Self::Rows(answer) = self else { return Vec::new() };
+        let due = answer.take_due().into_iter();
+        due.map(|((shard, memory), slices)| ShardScan { shard, memory, run: ScanRun::Rows(slices) }).collect()
+    }
+
+    /// Adds the shards that were due, with their finished slices.
+    pub(super) fn add(&mut self, scans: Vec<ShardScan>) {
+        let Self::Rows(answer) = self else { return };
+        answer.add(scans.into_iter().filter_map(|scan| match scan.run {
+            ScanRun::Rows(slices) => Some(((scan.shard, scan.memory), slices)),
+            ScanRun::Steps(_) => None,
+        }));
+    }
+
+    /// Frees the slices, if their bytes pass a test and they can be computed again.
+    pub(super) fn release_if(&mut self, is_wanted: impl FnOnce(usize) -> bool) {
+        let Self::Rows(answer) = self else { return };
+        if is_wanted(answer.attachments().map(|(_, memory)| memory.bytes()).sum()) {
+            answer.release();
+            answer.attachments().for_each(|(_, memory)| memory.release());
+        }
+    }
+
     /// Returns an upper bound on the number of rows that are still looked at, if one is known.
     pub(super) fn rows_at_most(&self) -> Option<usize> {
         match self {
             Self::Rows(batches) => Some(batches.rows_at_most()),
-            Self::Steps(answer) => answer.is_done().then_some(0),
+            Self::Steps { answer, .. } => answer.is_done().then_some(0),
         }
     }
 
     /// Removes the next batch, and encodes it. It is empty if there is none.
     pub(super) fn next_batch(&mut self) -> Bytes {
         match self {
-            Self::Rows(batches) => batches.next().map(|batch| batch.bytes).unwrap_or_default(),
-            Self::Steps(answer) if answer.is_done() => Bytes::new(),
-            Self::Steps(answer) => answer.next_batch().into(),
+            Self::Rows(batches) => batches.next_batch().map(|batch| batch.bytes).unwrap_or_default(),
+            Self::Steps { answer, .. } if answer.is_done() => Bytes::new(),
+            Self::Steps { answer, .. } => answer.next_batch().into(),
         }
     }
 
@@ -125,7 +202,7 @@ impl ScanAnswer {
     pub(super) fn is_done(&self) -> bool {
         match self {
             Self::Rows(batches) => batches.is_done(),
-            Self::Steps(answer) => answer.is_done(),
+            Self::Steps { answer, .. } => answer.is_done(),
         }
     }
 }

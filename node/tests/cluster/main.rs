@@ -5,6 +5,7 @@ mod damage;
 mod joining;
 mod nodes;
 mod outages;
+mod streams;
 
 use std::path::Path;
 use std::time::Duration;

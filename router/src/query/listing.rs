@@ -1,43 +1,137 @@
 //! Lists tags, their values and series for a query.
 
-use bytes::Bytes;
+use std::collections::BTreeMap;
+
 use meridian_client::Map;
 use meridian_language::{NamesLeaf, NamesOf};
 use meridian_proto::v1;
-use meridian_types::Failure;
+use meridian_types::{ClusterVersion, Code, Failure};
 
-use super::QueryDriver;
+use super::{QueryDriver, compute};
 use crate::state::database_in;
+
+/// More leaves are encoded on another thread.
+const INLINE_LEAVES_MAX: usize = 64;
+/// Size of the lists in one call, from which a further call is made.
+const CALL_BYTES: usize = 8 << 20;
+/// Bytes of a list in a call, besides its plan and its tag.
+const LIST_BYTES: usize = 32;
+/// Limit on the memory of all lists of one request.
+const HELD_BYTES_MAX: usize = 256 << 20;
 
 impl<T: Send> QueryDriver<'_, T> {
     /// Returns a sorted list for each leaf.
     pub(super) async fn names(&mut self, map: &Map, leaves: Vec<NamesLeaf>) -> Result<Vec<Vec<String>>, Failure> {
-        let mut lists = Vec::new();
-        for leaf in leaves {
-            let limit = leaf.limit.unwrap_or(usize::MAX);
-            lists.push(self.list(map, leaf).await?.into_iter().take(limit).collect());
+        if let [leaf] = &leaves[..]
+            && let Some(tags) = self.all_tags(map, leaf).await?
+        {
+            return Ok(vec![tags]);
+        }
+        self.map.ask();
+        let mut lists = vec![Vec::new(); leaves.len()];
+        let mut by_shards: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut sources = BTreeMap::new();
+        for (number, leaf) in leaves.into_iter().enumerate() {
+            let database = database_in(map, &leaf.database)?;
+            let range = leaf.plan.range;
+            let shards =
+                sources.entry((database.id, range.start(), range.end())).or_insert_with(|| database.shards_in(range));
+            by_shards.entry((database.id, shards.clone())).or_default().push((number, leaf));
+        }
+        // Nodes of 0.2 take one list a call.
+        let call_bytes = if map.cluster_version() < ClusterVersion::V0_3 { 0 } else { CALL_BYTES };
+        let context = self.context();
+        let mut held = 0;
+        for ((database, shards), leaves) in by_shards {
+            let is_quick = leaves.len() <= INLINE_LEAVES_MAX;
+            for call in compute(&self.router.env, is_quick, move || calls(leaves, call_bytes)).await {
+                let (numbers, asked): (Vec<_>, Vec<_>) = call.into_iter().unzip();
+                let (found, bytes) = self
+                    .router
+                    .cluster
+                    .name_lists(&context, &shards, database, asked, &|more| hold(held + more))
+                    .await?;
+                held += bytes;
+                numbers.into_iter().zip(found).for_each(|(number, names)| lists[number] = Vec::from_iter(names));
+            }
         }
         Ok(lists)
     }
 
-    async fn list(&mut self, map: &Map, leaf: NamesLeaf) -> Result<Vec<String>, Failure> {
-        let context = &self.context();
-        let database = database_in(map, &leaf.database)?;
-        let (bytes, shards) = (Bytes::from(leaf.plan.encode()), database.shards_in(leaf.plan.range));
-        let is_of_all_series = leaf.plan.matchers.is_empty() && leaf.plan.predicate.is_none();
-        if matches!(leaf.of, NamesOf::Tags)
-            && is_of_all_series
-            && let Some(tags) = self.router.cluster.scan_tags(context, &shards, database.id, &bytes).await?
-        {
-            return Ok(tags.into_iter().collect());
+    /// Lists the tags of a whole measurement at the cost of a short scan. Returns `None` if that is not possible.
+    async fn all_tags(&mut self, map: &Map, leaf: &NamesLeaf) -> Result<Option<Vec<String>>, Failure> {
+        if leaf.of != NamesOf::Tags || !leaf.plan.matchers.is_empty() || leaf.plan.predicate.is_some() {
+            return Ok(None);
         }
-        self.map.ask();
-        let of = match &leaf.of {
-            NamesOf::Tags => (v1::NamesOf::Tags, ""),
-            NamesOf::Values(tag) => (v1::NamesOf::Values, tag.as_str()),
-            NamesOf::Series => (v1::NamesOf::Series, ""),
+        let database = database_in(map, &leaf.database)?;
+        let shards = database.shards_in(leaf.plan.range);
+        let tags =
+            self.router.cluster.scan_tags(&self.context(), &shards, database.id, &leaf.plan.encode().into()).await?;
+        Ok(tags.map(|tags| tags.into_iter().take(leaf.limit.unwrap_or(usize::MAX)).collect()))
+    }
+}
+
+fn hold(bytes: usize) -> Result<(), Failure> {
+    if bytes <= HELD_BYTES_MAX {
+        return Ok(());
+    }
+    let text = format!("the list takes more than {} MiB: set a limit, or ask for fewer series", HELD_BYTES_MAX >> 20);
+    Err(Failure::new(Code::OverLimit, text))
+}
+
+/// Encodes numbered leaves as calls of about `call_bytes`. Conditions that repeat are sent, and compiled, once a call.
+fn calls(leaves: Vec<(usize, NamesLeaf)>, call_bytes: usize) -> Vec<Vec<(usize, v1::NameList)>> {
+    let mut calls = Vec::new();
+    let mut call = Vec::new();
+    let mut bytes = 0;
+    let mut conditions = (Vec::new(), None);
+    for (number, NamesLeaf { of, mut plan, limit, .. }) in leaves {
+        let same_conditions = !call.is_empty() && conditions.0 == plan.matchers && conditions.1 == plan.predicate;
+        if same_conditions {
+            plan.matchers.clear();
+            plan.predicate = None;
+        } else {
+            conditions = (plan.matchers.clone(), plan.predicate.clone());
+        }
+        let (of, tag) = match of {
+            NamesOf::Tags => (v1::NamesOf::Tags, String::new()),
+            NamesOf::Values(tag) => (v1::NamesOf::Values, tag),
+            NamesOf::Series => (v1::NamesOf::Series, String::new()),
         };
-        let names = self.router.cluster.names(context, &shards, database.id, &bytes, of).await?;
-        Ok(names.into_iter().collect())
+        let limit = limit.map(|limit| limit as u64);
+        let list = v1::NameList { plan: plan.encode().into(), of: of.into(), tag, limit, same_conditions };
+        bytes += LIST_BYTES + list.plan.len() + list.tag.len();
+        call.push((number, list));
+        if bytes >= call_bytes {
+            calls.push(std::mem::take(&mut call));
+            bytes = 0;
+        }
+    }
+    calls.extend((!call.is_empty()).then_some(call));
+    calls
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_query::{MatchOp, Matcher, Plan};
+    use meridian_types::{FieldType, TimeRange};
+
+    use super::*;
+
+    fn leaf(host: &str) -> NamesLeaf {
+        let plan = Plan::builder("m", TimeRange::ALL).fields([("v".to_owned(), FieldType::F64)]);
+        let plan = plan.matchers([Matcher::new("host", MatchOp::Eq, host).expect("valid")]).build().expect("valid");
+        NamesLeaf { database: "d".into(), of: NamesOf::Series, plan, limit: None }
+    }
+
+    fn shared(call_bytes: usize) -> Vec<Vec<bool>> {
+        let calls = calls(["a", "a", "a", "b", "b"].into_iter().map(leaf).enumerate().collect(), call_bytes);
+        calls.iter().map(|call| call.iter().map(|(_, list)| list.same_conditions).collect()).collect()
+    }
+
+    #[test]
+    fn conditions_are_shared_within_a_call_only() {
+        assert_eq!(shared(CALL_BYTES), [[false, true, true, false, true]]);
+        assert_eq!(shared(0), [[false]; 5]);
     }
 }

@@ -132,16 +132,16 @@ impl Postings {
         self.tags.keys().map(|name| &**name)
     }
 
-    /// Returns the values of a tag, in no order.
-    pub(crate) fn values<'p, 'k: 'p>(
-        &'p self,
-        tag: &str,
-        value_of: impl Fn(SeriesNumber, &str) -> &'k str,
-    ) -> Vec<&'p str> {
-        let Some(values) = self.tags.get_key_value(tag) else { return Vec::new() };
-        let (tag, values) = values;
-        let text_of = |first| value_of(SeriesNumber(first), tag);
-        values.table.iter().map(|value| value.text(&values.lists, text_of)).collect()
+    /// Returns the first series with each value of a tag, by number.
+    pub(crate) fn one_series_per_value(&self, tag: &str) -> Vec<SeriesNumber> {
+        let Some(values) = self.tags.get(tag) else { return Vec::new() };
+        let firsts = values.table.iter().filter_map(|value| match value.numbers(&values.lists) {
+            PostingsRef::Numbers(numbers) => numbers.first().copied(),
+            PostingsRef::Bitmap(numbers) => numbers.min(),
+        });
+        let mut numbers: Vec<_> = firsts.map(SeriesNumber).collect();
+        numbers.sort_unstable();
+        numbers
     }
 
     /// Returns all series, by number.

@@ -64,11 +64,8 @@ pub(crate) fn split_newest_first(range: TimeRange, extents: Vec<Extent>, rows_ma
     let mut parts = split(range, extents, rows_max);
     parts.reverse();
     let (Some(newest), Some(whole)) = (newest, parts.first().copied()) else { return parts };
-    let between =
-        newest.last.saturating_sub(newest.first) / newest.rows.saturating_sub(1).clamp(1, 1 << 62).cast_signed();
-    let length = between.saturating_mul(i64::try_from(rows).unwrap_or(i64::MAX).max(1)).max(NEWEST_NANOS);
     let (mut small, mut end) = (Vec::new(), whole.end());
-    for length in std::iter::successors(Some(length), |length| length.checked_mul(NEWEST_GROWTH)) {
+    for length in growing_lengths(newest, rows) {
         let start = whole.end().saturating_add(-length);
         if start <= whole.start() {
             break;
@@ -81,8 +78,29 @@ pub(crate) fn split_newest_first(range: TimeRange, extents: Vec<Extent>, rows_ma
     parts
 }
 
+/// Like [`split_newest_first`], for answers that mostly need no more than the first `rows` rows.
+pub(crate) fn split_oldest_first(range: TimeRange, extents: Vec<Extent>, rows_max: u64, rows: u64) -> Vec<TimeRange> {
+    let inside = extents.iter().filter(|extent| extent.last >= range.start().nanos());
+    let oldest = inside.min_by_key(|extent| extent.first).copied();
+    let mut parts = split(range, extents, rows_max);
+    let (Some(oldest), Some(whole)) = (oldest, parts.first().copied()) else { return parts };
+    let ends = growing_lengths(oldest, rows).map(|length| whole.start().saturating_add(length));
+    let ends = ends.take_while(|end| *end < whole.end()).chain([whole.end()]);
+    let mut start = whole.start();
+    parts.splice(..1, ends.filter_map(|end| TimeRange::new(std::mem::replace(&mut start, end), end).ok()));
+    parts
+}
+
+/// Returns the time that so many rows of an extent take, and then ever greater multiples of it.
+fn growing_lengths(extent: Extent, rows: u64) -> impl Iterator<Item = i64> {
+    let between =
+        extent.last.saturating_sub(extent.first) / extent.rows.saturating_sub(1).clamp(1, 1 << 62).cast_signed();
+    let length = between.saturating_mul(i64::try_from(rows).unwrap_or(i64::MAX).max(1)).max(NEWEST_NANOS);
+    std::iter::successors(Some(length), |length| length.checked_mul(NEWEST_GROWTH))
+}
+
 /// Makes a timestamp of the time of a row, or of the time right after one.
-fn timestamp(nanos: i64) -> Timestamp {
+pub(super) fn timestamp(nanos: i64) -> Timestamp {
     Timestamp::default().saturating_add(nanos)
 }
 
@@ -118,7 +136,7 @@ mod tests {
                 let forwards = split(range, extents.clone(), rows_max);
                 let mut backwards = split_newest_first(range, extents.clone(), rows_max, rows);
                 backwards.reverse();
-                for parts in [forwards, backwards] {
+                for parts in [forwards, backwards, split_oldest_first(range, extents.clone(), rows_max, rows)] {
                     prop_assert_eq!((parts[0].start(), parts[parts.len() - 1].end()), (range.start(), range.end()));
                     prop_assert!(parts.windows(2).all(|two| two[0].end() == two[1].start()), "{:?}", parts);
                 }

@@ -1,28 +1,35 @@
 //! The series that a query reads, as they were at one moment. They are shared with the engine, not copied.
 //!
 //! A view never sees a write that came after it was taken. While it lives, a write to one of its series first copies
-//! the open rows of that series, and the files that it may read stay. So each series is released as soon as it has been
-//! read.
+//! the open rows of that series, and the files that it may read stay.
 
-use meridian_query::{Column, NeededRange, Plan, SeriesRows, SeriesTail};
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use meridian_query::{NeededRange, Plan, SeriesQuota, SeriesRows};
 use meridian_types::{DatabaseId, FieldType, TimeRange};
 
 use crate::Engine;
 use crate::block::Projection;
 use crate::error::StoreError;
 use crate::field_column::FieldColumn;
-use crate::identity::SeriesIdentity;
 use crate::index::series_list::ViewedSeries;
 use crate::merge::MergedRows;
 use crate::read::conditions::Conditions;
-use crate::read::parts::{occupied_range, split, split_newest_first};
+use crate::read::parts::{occupied_range, split, split_newest_first, split_oldest_first};
 use crate::read::pushdown::Pushdown;
-use crate::read::{SeriesChunks, SeriesReader, Sources};
+use crate::read::{ReadLimit, SeriesChunks, SeriesReader, Sources, after_cutoff};
 
 /// Values that are read of one series at a time, about. Their rows are in memory together.
 const PART_CELLS: u64 = if cfg!(test) { 64 } else { 1 << 19 };
 /// Rows that are read of one series at a time, at least.
 const PART_ROWS_MIN: u64 = if cfg!(test) { 16 } else { 4_096 };
+/// Bytes after which a step leaves the rest of its part to the next one. Texts and bursts of rows make parts so large.
+const STEP_BYTES_MAX: usize = 8 << 20;
+/// The same for the first step of a series of which one end may be enough. It doubles with each step.
+const END_BYTES: usize = 64 << 10;
+/// Rows of such an end that are worth a part of their own.
+const END_ROWS: u64 = if cfg!(test) { 2 } else { 512 };
 
 /// Reading more rows than this takes milliseconds.
 const LONG_ROWS: u64 = 1 << 16;
@@ -40,12 +47,12 @@ pub struct View {
     fields: Vec<Option<FieldColumn>>,
     /// Has only conditions on columns that exist. The query tests the others.
     pushdown: Pushdown,
-    /// The newest rows or values of each series, if these are enough.
-    newest: Option<SeriesTail>,
+    /// The end of each series that is enough, if one is.
+    quota: Option<SeriesQuota>,
     /// True if the answer begins with the newest rows.
     descending: bool,
-    /// In order of their numbers.
-    series: Vec<ViewedSeries>,
+    /// In order of their numbers, unless only subsets are read.
+    pub(crate) series: Vec<ViewedSeries>,
     sources: Sources,
 }
 
@@ -72,6 +79,15 @@ impl Engine {
     /// the engine is held for a short time only. A field of integers may be asked for as one of floats. A field that
     /// has another type here than in the plan has no values.
     pub fn view(&self, database: DatabaseId, plan: &Plan) -> View {
+        let mut view = self.view_by_matchers(database, plan);
+        if plan.predicate.is_some() {
+            view.series.retain(|series| plan.may_hold(&series.identity().key()));
+        }
+        view
+    }
+
+    /// Like [`Engine::view`], and keeps the series that only the plan's predicate excludes.
+    pub(crate) fn view_by_matchers(&self, database: DatabaseId, plan: &Plan) -> View {
         let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&plan.measurement));
         let matching =
             measurement.map(|measurement| measurement.postings().matching(&plan.matchers, &self.series.tag_values()));
@@ -96,11 +112,10 @@ impl Engine {
             .into_iter()
             .filter(|_| has_values)
             .map(|number| self.series.view(number))
-            .filter(|series| {
-                may_have_rows(series) && (plan.predicate.is_none() || plan.may_hold(&series.identity().key()))
-            })
+            .filter(may_have_rows)
             .collect();
-        View { range, fields, pushdown, newest: plan.newest(), descending: plan.descending, series, sources }
+        let quota = SeriesQuota::of(plan, |field| fields[field].is_some());
+        View { range, fields, pushdown, quota, descending: plan.descending, series, sources }
     }
 }
 
@@ -110,9 +125,20 @@ impl View {
         self.series.is_empty()
     }
 
-    /// Returns the identities of all series.
-    pub(crate) fn identities(&self) -> impl Iterator<Item = SeriesIdentity<'_>> {
-        self.series.iter().map(ViewedSeries::identity)
+    /// Returns a view of the series at some positions, for reading rows inside `range` only.
+    pub(super) fn subset(&self, positions: Range<usize>, range: Option<TimeRange>) -> Self {
+        let Some(range) = range else { return Self::default() };
+        let mut series = self.series[positions].to_vec();
+        series.sort_by_key(|series| series.number);
+        Self {
+            range: self.range.and_then(|all| after_cutoff(Some(all.start()), range)),
+            fields: self.fields.clone(),
+            pushdown: self.pushdown.clone(),
+            quota: self.quota.clone(),
+            descending: self.descending,
+            series,
+            sources: self.sources.within(range),
+        }
     }
 
     /// Returns the rows of each series, as [`Reading::step`] gives them.
@@ -154,7 +180,7 @@ impl View {
             };
             // The estimate takes rows to be evenly spread over time, so the real cost is counted too.
             let count = rows.as_ref().map_or(0, |rows| rows.times.len() as u64);
-            let count = if reading.open.is_some() { reading.rows_max } else { count };
+            let count = if reading.open.is_some() { count.max(PART_ROWS_MIN) } else { count };
             *values = std::mem::take(values).checked_sub(count * width)?;
             all.extend(rows);
         }
@@ -162,14 +188,18 @@ impl View {
 
     /// Begins to read.
     pub fn read(self) -> Reading {
-        let Self { range, fields, pushdown, newest, descending, series, sources } = self;
+        let Self { range, fields, pushdown, quota, descending, series, sources } = self;
         let columns = fields.iter().flatten().flat_map(|column| column.columns());
         let mut numbers: Vec<u16> = columns.map(|(number, _)| number).collect();
         numbers.sort_unstable();
         let rows_max = (PART_CELLS / (numbers.len() as u64).max(1)).max(PART_ROWS_MIN);
         let are_short = sources.rows() <= rows_max;
-        let reader = FieldReader { reader: sources.reader(), fields, numbers, pushdown };
-        Reading { reader, range, newest, descending, rows_max, are_short, series: series.into_iter(), open: None }
+        let texts = fields.iter().flatten().filter(|column| column.field_type == FieldType::Str);
+        let texts = texts.map(|column| column.number).collect();
+        let newest_first = quota.as_ref().map_or(descending, |quota| quota.newest_first);
+        let reader = FieldReader { reader: sources.reader(), fields, numbers, texts, pushdown, newest_first };
+        let series = series.into_iter();
+        Reading { reader, range, quota, rows_max, bytes_max: STEP_BYTES_MAX, are_short, series, open: None }
     }
 }
 
@@ -177,8 +207,9 @@ impl View {
 pub struct Reading {
     reader: FieldReader,
     range: Option<TimeRange>,
-    newest: Option<SeriesTail>,
-    descending: bool,
+    quota: Option<SeriesQuota>,
+    /// Bytes of one step, about.
+    bytes_max: usize,
     /// Rows of one part, about.
     rows_max: u64,
     /// True if no series has more rows in files than `rows_max`.
@@ -191,16 +222,10 @@ pub struct Reading {
 /// A series of which some parts are not read yet.
 struct OpenSeries {
     series: ViewedSeries,
-    parts: std::vec::IntoIter<TimeRange>,
-    missing: Option<MissingNewest>,
-}
-
-/// The newest rows or values of a series that the answer still lacks.
-enum MissingNewest {
-    /// The number of missing rows.
-    Rows(usize),
-    /// By field, true if no value was found yet.
-    Values(Vec<bool>),
+    parts: VecDeque<TimeRange>,
+    missing: Option<SeriesQuota>,
+    /// Bytes of the next step, about.
+    bytes_max: usize,
 }
 
 /// The result of one step of reading.
@@ -220,14 +245,29 @@ impl Reading {
         Ok(self.rows_left()? > LONG_ROWS)
     }
 
+    /// True if the engine still uses all files of the view.
+    pub fn has_only_files_of(&self, engine: &Engine) -> bool {
+        self.reader.reader.sources.are_used_by(engine)
+    }
+
+    /// Makes further steps read about so many bytes at most.
+    pub(super) fn limit_bytes(&mut self, bytes_max: usize) {
+        self.bytes_max = bytes_max.min(STEP_BYTES_MAX);
+    }
+
+    /// Returns the series that the next step reads, or `None` at the end.
+    pub(super) fn next_series(&self) -> Option<&ViewedSeries> {
+        self.open.as_ref().map(|open| &open.series).or(self.series.as_slice().first())
+    }
+
     /// Estimates the cost of the rest, in rows.
     fn rows_left(&mut self) -> Result<u64, StoreError> {
         let Some(range) = self.range else { return Ok(0) };
         let (series, reader) = (self.series.as_slice(), &mut self.reader.reader);
         let mut rows = SERIES_ROWS * series.len() as u64;
-        if self.newest.is_none() {
+        if self.quota.as_ref().and_then(SeriesQuota::rows).is_none_or(|rows| rows > END_ROWS) {
             rows += reader.estimate_rows(series, range)?;
-            let open = self.open.iter().flat_map(|open| open.parts.as_slice().iter().map(|part| (&open.series, *part)));
+            let open = self.open.iter().flat_map(|open| open.parts.iter().map(|part| (&open.series, *part)));
             for (series, part) in open {
                 rows += reader.estimate_rows(std::slice::from_ref(series), part)?;
             }
@@ -243,7 +283,7 @@ impl Reading {
     ///
     /// - rows that have none of the fields,
     /// - rows of times that are not `needed` any more,
-    /// - older rows, if the plan wants the newest rows or values only.
+    /// - rows beyond the end of the series that is enough for the plan.
     ///
     /// Most rows that fail a condition are left out, too; the caller tests all others again. Rows may come as
     /// statistics only if the aggregates need no more. After an error there is no answer, and the rows that came before
@@ -257,16 +297,16 @@ impl Reading {
                 open
             }
         };
-        let step = match open.parts.next().and_then(|part| needed.within(part)) {
-            Some(part) => self.reader.read(&open.series, part)?,
+        let step = match std::iter::from_fn(|| open.parts.pop_front()).find_map(|part| needed.within(part)) {
+            Some(part) => self.reader.read(&mut open, part, self.bytes_max)?,
             None => Step::Nothing,
         };
-        let is_enough = match (&mut open.missing, &step) {
+        let is_done = match (&mut open.missing, &step) {
+            _ if open.parts.is_empty() => true,
             (Some(missing), Step::Rows(rows)) => missing.subtract(rows),
             _ => false,
         };
-        // Releases the series as soon as all of it is read, because until then writes to it copy its open rows.
-        if !is_enough && !open.parts.as_slice().is_empty() {
+        if !is_done {
             self.open = Some(open);
         }
         Ok(step)
@@ -275,49 +315,34 @@ impl Reading {
     /// Splits the time of a series into parts. Returns `None` if nothing of the series is needed.
     fn begin(&mut self, series: ViewedSeries, needed: &NeededRange) -> Result<Option<OpenSeries>, StoreError> {
         let Some(range) = self.range.and_then(|range| needed.within(range)) else { return Ok(None) };
-        let newest = match self.newest {
-            Some(SeriesTail::Rows(rows)) => Some((rows as u64, MissingNewest::Rows(rows))),
-            Some(SeriesTail::Values) => {
-                Some((1, MissingNewest::Values(self.reader.fields.iter().map(Option::is_some).collect())))
-            }
-            None => None,
-        };
-        let (parts, missing) = match newest {
-            Some((rows, missing)) => {
-                let extents = self.reader.reader.extents(&series, true)?;
+        let FieldReader { reader, newest_first, .. } = &mut self.reader;
+        let parts = match self.quota.as_ref().map(SeriesQuota::rows) {
+            Some(rows) => {
+                let newest_rows = rows.filter(|_| *newest_first);
+                let extents = reader.extents(&series, newest_rows.is_some())?;
                 let Some(range) = occupied_range(range, &extents) else { return Ok(None) };
-                (split_newest_first(range, extents, self.rows_max, rows), Some(missing))
+                let rows = newest_rows.unwrap_or(END_ROWS.max(rows.unwrap_or(0)));
+                if newest_rows.is_none()
+                    && extents.iter().map(|one| one.rows_inside(range)).sum::<u64>() <= 2 * END_ROWS
+                {
+                    vec![range]
+                } else if *newest_first {
+                    split_newest_first(range, extents, self.rows_max, rows)
+                } else {
+                    split_oldest_first(range, extents, self.rows_max, rows)
+                }
             }
-            None if self.are_short && series.rows.len() <= self.rows_max => (vec![range], None),
+            None if self.are_short && series.rows.len() <= self.rows_max => vec![range],
             None => {
-                let mut parts = split(range, self.reader.reader.extents(&series, false)?, self.rows_max);
-                if self.descending {
+                let mut parts = split(range, reader.extents(&series, false)?, self.rows_max);
+                if *newest_first {
                     parts.reverse();
                 }
-                (parts, None)
+                parts
             }
         };
-        Ok(Some(OpenSeries { series, parts: parts.into_iter(), missing }))
-    }
-}
-
-impl MissingNewest {
-    /// Subtracts what these rows have. They must be older than all rows before. Returns true if nothing is missing any
-    /// more.
-    fn subtract(&mut self, rows: &SeriesRows) -> bool {
-        match self {
-            Self::Rows(count) => {
-                *count = count.saturating_sub(rows.times.len());
-                *count == 0
-            }
-            Self::Values(fields) => {
-                for (index, missing) in fields.iter_mut().enumerate() {
-                    let is_known = || rows.known.iter().any(|rows| rows.columns[index].is_some());
-                    *missing &= !(rows.columns[index].as_ref().is_some_and(Column::has_numbers) || is_known());
-                }
-                !fields.contains(&true)
-            }
-        }
+        let bytes_max = if self.quota.is_some() { END_BYTES } else { STEP_BYTES_MAX };
+        Ok(Some(OpenSeries { series, parts: parts.into(), missing: self.quota.clone(), bytes_max }))
     }
 }
 
@@ -327,13 +352,27 @@ struct FieldReader {
     fields: Vec<Option<FieldColumn>>,
     /// The numbers of the columns of these fields, in order.
     numbers: Vec<u16>,
+    /// Those of them that have text.
+    texts: Vec<u16>,
     pushdown: Pushdown,
+    newest_first: bool,
 }
 
 impl FieldReader {
-    fn read(&mut self, series: &ViewedSeries, range: TimeRange) -> Result<Step, StoreError> {
-        let SeriesChunks { rows, statistics } =
-            self.reader.read(series, range, Projection::Only(&self.numbers), &self.pushdown)?;
+    /// Reads a part of a series. Whatever is beyond the limit on bytes becomes its next part.
+    fn read(&mut self, open: &mut OpenSeries, mut range: TimeRange, bytes_max: usize) -> Result<Step, StoreError> {
+        let series = &open.series;
+        let limit =
+            ReadLimit { bytes_max: bytes_max.min(open.bytes_max), newest_first: self.newest_first, texts: &self.texts };
+        open.bytes_max = open.bytes_max.saturating_mul(2);
+        let SeriesChunks { rows, statistics, stopped_at } =
+            self.reader.read_up_to(limit, series, range, Projection::Only(&self.numbers), &self.pushdown)?;
+        if let Some(time) = stopped_at {
+            let older = TimeRange::new(range.start(), time).expect("a read stops inside its range");
+            let newer = TimeRange::new(time, range.end()).expect("a read stops inside its range");
+            range = if self.newest_first { newer } else { older };
+            open.parts.push_front(if self.newest_first { older } else { newer });
+        }
         let merged = MergedRows::new(rows, range, &self.numbers);
         let times = merged.times();
         if times.is_empty() && statistics.is_empty() {

@@ -60,6 +60,15 @@ fn tags_that_many_series_share_take_their_memory_once() {
     let plan = ask("cpu", TimeRange::ALL, &[("load", FieldType::F64)], in_rack);
     let keys: Vec<SeriesKey> = points(&plan, engine.view(D1, &plan)).into_keys().map(|(_, key, ..)| key).collect();
     assert_eq!(keys, (0..500).map(key).collect::<Vec<_>>());
-    assert_eq!(engine.names(D1, &plan, crate::NamesOf::Values("rack")), [&*rack]);
-    assert_eq!(engine.names(D1, &plan, crate::NamesOf::Series)[499], format!(",host=h499,rack={rack}"));
+    assert_eq!(names(&engine, &plan, crate::NamesOf::Values("rack".into())), [&*rack]);
+    assert_eq!(names(&engine, &plan, crate::NamesOf::Series)[499], format!(",host=h499,rack={rack}"));
+}
+
+fn names(engine: &Engine, plan: &Plan, of: crate::NamesOf) -> Vec<String> {
+    let mut pending = engine.names(D1, plan, &of);
+    let mut names = std::collections::BTreeSet::new();
+    while !pending.is_done() {
+        pending.step(plan, &of, |name| names.extend([name.to_owned()]));
+    }
+    names.into_iter().collect()
 }

@@ -45,7 +45,7 @@ fn merged(shards: &Shards, plan: &Plan) -> Result<Vec<Row>, ExecError> {
     Ok(rows)
 }
 
-fn plan(question: &Question) -> Plan {
+pub(crate) fn plan(question: &Question) -> Plan {
     let matcher = |test: &meridian_model::TagTest| {
         let op = MatchOp::ALL.into_iter().find(|op| op.sign() == test.sign()).expect("a sign that users write");
         Matcher::new(&test.tag, op, test.operand()).expect("a valid pattern")

@@ -4,6 +4,7 @@
 
 mod ask;
 mod shards;
+mod slices;
 mod work;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -132,7 +132,7 @@ pub(super) fn put_cell(out: &mut Vec<u8>, column: &Column, row: usize) {
 }
 
 /// Makes a column of cells that were read one by one.
-pub(super) fn column_of(field_type: FieldType, cells: Vec<Option<Value>>) -> Column {
+pub(crate) fn column_of(field_type: FieldType, cells: Vec<Option<Value>>) -> Column {
     macro_rules! values {
         ($variant:ident) => {{
             let typed = |cell| if let Some(Value::$variant(value)) = cell { Some(From::from(value)) } else { None };

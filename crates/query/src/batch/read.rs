@@ -1,5 +1,5 @@
 //! Reads one batch, row by row. Bytes that do not follow the layout for this plan are an error, and so are rows out of
-//! order. Raw rows are decoded at once. Other errors come when the reader gets there.
+//! order. Raw rows are decoded and checked at once. Other errors come when the reader gets there.
 
 use std::sync::Arc;
 
@@ -11,6 +11,8 @@ use crate::cell::{Cell, ValueColumn};
 use crate::place::{Cursor, Group, Place};
 use crate::wire::{DecodeError, Reader};
 use crate::{Plan, Tags};
+
+const ORDER: &str = "the order of a batch's rows";
 
 /// A batch that is being read. It stands before the cells of a row.
 #[derive(Debug)]
@@ -59,7 +61,48 @@ impl BatchReader {
             plan.is_raw().then(|| RawBatch::take(reader, plan, kind, rows, series()).map(Arc::new)).transpose()?;
         let row =
             raw.as_ref().and_then(|raw| raw.position(0)).map_or_else(|| read_position(reader, owners.len()), Ok)?;
-        Ok(Some(Self { at: reader.position(), bytes, raw, keys, owners, row, left }))
+        let batch = Self { at: reader.position(), bytes: bytes.clone(), raw, keys, owners, row, left };
+        reader.check(batch.is_in_order().then_some(batch), ORDER).map(Some)
+    }
+
+    /// True unless raw rows are out of order.
+    fn is_in_order(&self) -> bool {
+        let Some(raw) = &self.raw else { return true };
+        let rows = raw.orders.iter().zip(&raw.numbers).map(|(order, number)| (*order, *number as usize));
+        rows.is_sorted_by(|a, b| if a.1 == b.1 { a.0 <= b.0 } else { self.place_of(*b).follows(self.place_of(*a)) })
+    }
+
+    /// True if the next raw row is of the same series as the current one.
+    pub(crate) fn stays_in_series(&self) -> bool {
+        self.raw_row().and_then(|(raw, row)| raw.position(row + 1)).is_some_and(|next| next.1 == self.row.1)
+    }
+
+    /// Returns the number of raw rows, from the current one on, that are in its group and before `end`. The current one
+    /// always counts.
+    pub(crate) fn run_before(&self, end: Option<Place<'_>>) -> usize {
+        let Some((raw, row)) = self.raw_row() else { return 1 };
+        let mut length = 1;
+        let mut stride = 1;
+        // The stride doubles while it stays inside the run, so short runs are as cheap as long ones.
+        while stride > 0 {
+            let place = raw.position(row + length + stride - 1).map(|position| self.place_of(position));
+            if place.is_some_and(|place| place.group == self.place().group && end.is_none_or(|end| place < end)) {
+                length += stride;
+                stride *= 2;
+            } else {
+                stride /= 2;
+            }
+        }
+        length
+    }
+
+    /// Goes on by so many raw rows. Returns false, and stays, if there is no such row.
+    #[inline]
+    pub(crate) fn skip(&mut self, rows: usize) -> bool {
+        let Some(row) = self.raw_row().and_then(|(raw, row)| raw.position(row + rows)) else { return false };
+        self.row = row;
+        self.left -= rows;
+        true
     }
 
     /// Returns the rows of a raw batch, and the index of the current one.
@@ -88,11 +131,13 @@ impl BatchReader {
 
     /// Goes to the next row, once the cells of the current window are read. Returns false if there is none.
     pub(crate) fn advance(&mut self) -> Result<bool, DecodeError> {
+        if self.skip(1) {
+            return Ok(true);
+        }
         let reader = &mut Reader::at(&self.bytes, self.at);
         let Some(left) = self.left.checked_sub(1) else { return reader.end("a batch").map(|()| false) };
-        let raw = self.raw_row().and_then(|(raw, row)| raw.position(row + 1));
-        let row = raw.map_or_else(|| read_position(reader, self.owners.len()), Ok)?;
-        reader.check(self.place_of(row).follows(self.place()).then_some(()), "the order of a batch's rows")?;
+        let row = read_position(reader, self.owners.len())?;
+        reader.check(self.place_of(row).follows(self.place()).then_some(()), ORDER)?;
         (self.at, self.row, self.left) = (reader.position(), row, left);
         Ok(true)
     }

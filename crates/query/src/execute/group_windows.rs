@@ -18,6 +18,11 @@ pub(super) struct GroupWindows {
 }
 
 impl GroupWindows {
+    /// Returns all windows, in no order.
+    pub(super) fn iter(&self) -> impl Iterator<Item = WindowCells> {
+        self.appended.iter().copied().chain(self.inserted.iter().map(|(order, first)| (*order, *first)))
+    }
+
     /// Returns the sort time of the last window.
     pub(super) fn last(&self) -> Option<i64> {
         self.appended.last().map(|(order, _)| *order).max(self.inserted.last_key_value().map(|(order, _)| *order))

@@ -1,11 +1,14 @@
 //! Raw rows that the answer may need, of the series seen so far.
 
+mod shrink; // memory of the rows, and the cut that bounds it
+
 use std::collections::BinaryHeap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_types::{SeriesKey, limits};
+use meridian_types::SeriesKey;
 
+use self::shrink::RawSize;
 use super::{ExecError, SeriesMerge, check_row, share, whole_limit};
 use crate::batch::BatchWriter;
 use crate::place::{Cursor, Group, OwnedPlace, Place};
@@ -13,6 +16,8 @@ use crate::{Batches, Column, NeededRange, Plan, SeriesRows};
 
 /// Bytes of text that count as one more cell: the size of a cell without text.
 pub(super) const TEXT_CELL_BYTES: usize = 16;
+/// Greatest limit for which the first positions are tracked. Beyond it, the end of the slice bounds the rows.
+const FIRST_PLACES_MAX: usize = 1 << 14;
 
 /// Rows that a raw answer may need. Without a limit they never have more than `cells_max` cells. With one they may have
 /// twice as many for a while, because rows that better ones have replaced are dropped only now and then.
@@ -21,6 +26,9 @@ pub(super) struct KeptRows {
     sources: Vec<Source>,
     cells: usize,
     cells_max: usize,
+    size: RawSize,
+    /// Memory that was left after the last attempt to shrink.
+    shrunk_bytes: usize,
     first: Option<FirstPlaces>,
     last_key: Option<Arc<SeriesKey>>,
 }
@@ -29,7 +37,15 @@ impl KeptRows {
     /// Starts without rows.
     pub(super) fn new(plan: &Plan, cells_max: usize) -> Self {
         let first = whole_limit(plan).and_then(FirstPlaces::new);
-        Self { sources: Vec::new(), cells: 0, cells_max, first, last_key: None }
+        Self {
+            sources: Vec::new(),
+            cells: 0,
+            cells_max,
+            size: RawSize::default(),
+            shrunk_bytes: 0,
+            first,
+            last_key: None,
+        }
     }
 
     /// Adds the rows of a series.
@@ -49,25 +65,35 @@ impl KeptRows {
         }
         source.check_rows()?;
         self.cells += source.cells();
+        self.size = self.size.with(&source);
         self.sources.push(source);
         let room = if self.first.is_some() { self.cells_max.saturating_mul(2) } else { self.cells_max };
-        if self.cells > room { self.cut_again() } else { Ok(()) }
+        if self.cells > room { self.check_cells() } else { Ok(()) }
+    }
+
+    fn check_cells(&mut self) -> Result<(), ExecError> {
+        self.cut_again();
+        if self.cells > self.cells_max { Err(ExecError::TooManyCells { limit: self.cells_max }) } else { Ok(()) }
     }
 
     /// Drops the rows that are no longer among the first.
-    fn cut_again(&mut self) -> Result<(), ExecError> {
+    fn cut_again(&mut self) {
         if let Some(first) = &self.first {
             self.sources.iter_mut().for_each(|source| first.cut_again(source));
-            self.sources.retain(|source| !source.left.is_empty());
+            self.recount();
         }
+    }
+
+    fn recount(&mut self) {
+        self.sources.retain(|source| !source.left.is_empty());
         self.cells = self.sources.iter().map(Source::cells).sum();
-        if self.cells > self.cells_max { Err(ExecError::TooManyCells { limit: self.cells_max }) } else { Ok(()) }
+        self.size = self.sources.iter().fold(RawSize::default(), RawSize::with);
     }
 
     /// Returns all rows in the answer's order.
     pub(super) fn finish(mut self, plan: Arc<Plan>) -> Result<Batches, ExecError> {
         if self.cells > self.cells_max {
-            self.cut_again()?;
+            self.check_cells()?;
         }
         let series: Vec<_> = self.sources.into_iter().filter_map(SeriesCursor::new).collect();
         let rows = series.iter().map(SeriesCursor::rows).sum();
@@ -227,7 +253,7 @@ pub(super) struct FirstPlaces {
 impl FirstPlaces {
     /// Returns `None` for limits so large that keeping the positions would cost more than it saves.
     fn new(limit: u64) -> Option<Self> {
-        let limit = usize::try_from(limit).ok().filter(|limit| *limit <= limits::QUERY_WINDOWS_MAX)?;
+        let limit = usize::try_from(limit).ok().filter(|limit| *limit <= FIRST_PLACES_MAX)?;
         Some(Self { places: BinaryHeap::new(), limit })
     }
 

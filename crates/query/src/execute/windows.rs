@@ -4,16 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::vec;
 
-use meridian_types::{SeriesKey, limits};
+use meridian_types::{FieldType, SeriesKey, limits};
 
 use super::group_windows::{GroupWindows, WindowCells};
 use super::{ExecError, check_row, share, whole_limit};
 use crate::cell::{Cell, ValueColumn, WindowRows};
-use crate::place::{Cursor, Group, Place};
-use crate::{Batches, NeededRange, Plan, SeriesRows};
+use crate::kernels::Moments;
+use crate::place::{Cursor, Group, Place, group_bytes};
+use crate::{Batches, NeededRange, Plan, SeriesRows, SliceBound};
 
 /// Limit on the states that one shard holds for a query: windows of all groups, times value columns.
 const STATES_MAX: usize = 4 * limits::QUERY_WINDOWS_MAX;
+/// Memory of a group besides its tags and its windows, about.
+const GROUP_BYTES: usize = 192;
+/// Memory of the digits of an exact sum, about.
+const DIGITS_BYTES: usize = 32;
 
 /// Returns the limit on the windows that one shard holds for a plan.
 pub(super) fn groups_max(plan: &Plan) -> usize {
@@ -34,6 +39,11 @@ pub(super) struct Windows {
     groups_max: usize,
     kinds: Vec<ValueColumn>,
     last_key: Option<Arc<SeriesKey>>,
+    /// Memory of one window without its texts.
+    window_bytes: usize,
+    has_text: bool,
+    /// Memory of all groups and texts. Those that a limit has dropped count until the next cut.
+    other_bytes: usize,
 }
 
 impl Windows {
@@ -41,31 +51,117 @@ impl Windows {
     pub(super) fn new(plan: &Plan, groups_max: usize) -> Self {
         let keep = whole_limit(plan).unwrap_or(u64::MAX);
         let (groups, cells, kinds) = (BTreeMap::new(), Vec::new(), plan.value_columns());
-        Self { groups, cells, count: 0, keep, groups_max, kinds, last_key: None }
+        let window_bytes = size_of::<WindowCells>() + kinds.iter().map(cell_bytes).sum::<usize>();
+        let has_text = kinds.iter().any(|kind| kind.field_type == FieldType::Str);
+        Self {
+            groups,
+            cells,
+            count: 0,
+            keep,
+            groups_max,
+            kinds,
+            last_key: None,
+            window_bytes,
+            has_text,
+            other_bytes: 0,
+        }
     }
 
-    /// Adds the rows of a series.
-    pub(super) fn push(&mut self, plan: &Plan, series: &SeriesRows, needed: &NeededRange) -> Result<(), ExecError> {
+    /// Returns about how much memory all windows take.
+    pub(super) fn bytes(&self) -> usize {
+        self.count * self.window_bytes + self.other_bytes
+    }
+
+    /// Returns the bound right before the first window.
+    pub(super) fn start(&self) -> Option<SliceBound> {
+        let (group, windows) = self.groups.first_key_value()?;
+        Some(SliceBound { group: Group::clone(group), order: windows.iter().min()?.0 })
+    }
+
+    /// Adds the rows of a series. Returns the new end of the slice, if windows were dropped to stay within `bytes_max`.
+    pub(super) fn push(
+        &mut self,
+        plan: &Plan,
+        series: &SeriesRows,
+        needed: &NeededRange,
+        bytes_max: usize,
+    ) -> Result<Option<SliceBound>, ExecError> {
         let (group, key) = (plan.group_of(&series.key), share(&mut self.last_key, &series.key));
         // The group's windows are taken out meanwhile, so that it is looked up once and not for each window.
-        let (group, mut windows) = self.groups.remove_entry(&group).unwrap_or((group, GroupWindows::default()));
+        let mut windows = self.take_group(&group);
+        let mut end = None;
+        let mut order_end = i64::MAX;
         for (label, run) in runs(plan, series).filter(|(_, run)| run.has_value()) {
-            let Some(first) = self.window(&group, &mut windows, plan.flip(label)) else { continue };
+            let order = Some(plan.flip(label)).filter(|order| *order < order_end);
+            let Some(first) = order.and_then(|order| self.window(&group, &mut windows, order)) else { continue };
             if self.count > self.groups_max {
                 return Err(ExecError::TooManyGroups { limit: self.groups_max, columns: self.kinds.len() });
             }
+            let text_before = self.text_bytes(&self.cells[first..]);
             let cells = self.cells[first..].iter_mut().zip(&self.kinds);
             cells.for_each(|(cell, kind)| cell.absorb(*kind, &key, &run));
+            self.other_bytes = (self.other_bytes + self.text_bytes(&self.cells[first..])).saturating_sub(text_before);
+            if self.bytes() > bytes_max && self.count > 1 {
+                self.put_group(&group, windows);
+                end = self.cut(bytes_max / 2).or(end);
+                order_end = end.as_ref().map_or(i64::MAX, |end| end.order_in(&group));
+                windows = self.take_group(&group);
+            }
         }
-        if windows.last().is_some() {
-            self.groups.insert(group, windows);
-        }
+        self.put_group(&group, windows);
         if self.count as u64 >= self.keep
             && let Some(last) = self.groups.last_key_value().and_then(|(_, windows)| windows.last())
         {
             needed.up_to(plan, plan.flip(last));
         }
-        Ok(())
+        Ok(end)
+    }
+
+    fn take_group(&mut self, group: &Group) -> GroupWindows {
+        let Some(windows) = self.groups.remove(group) else { return GroupWindows::default() };
+        self.other_bytes = self.other_bytes.saturating_sub(GROUP_BYTES + group_bytes(group));
+        windows
+    }
+
+    fn put_group(&mut self, group: &Group, windows: GroupWindows) {
+        if windows.last().is_some() {
+            self.other_bytes += GROUP_BYTES + group_bytes(group);
+            self.groups.insert(Group::clone(group), windows);
+        }
+    }
+
+    /// Returns about how many bytes of text the window has with which `cells` begin.
+    fn text_bytes(&self, cells: &[Cell]) -> usize {
+        if self.has_text { cells[..self.kinds.len()].iter().map(Cell::encoded_len).sum() } else { 0 }
+    }
+
+    /// Keeps as many of the first groups as fit into `bytes_max`, or else of the first windows, but at least one.
+    /// Returns the bound behind them, unless all are kept.
+    fn cut(&mut self, bytes_max: usize) -> Option<SliceBound> {
+        let mut cells = std::mem::take(&mut self.cells);
+        self.count = 0;
+        self.other_bytes = 0;
+        for (group, windows) in std::mem::take(&mut self.groups) {
+            let sizes = windows.iter().map(|(_, first)| self.window_bytes + self.text_bytes(&cells[first..]));
+            let bytes: usize = sizes.sum();
+            if self.count > 0 && self.bytes() + bytes > bytes_max {
+                return Some(SliceBound { group, order: i64::MIN });
+            }
+            let mut kept = GroupWindows::default();
+            for (order, first) in windows.into_sorted() {
+                if self.count > 0 && self.bytes() > bytes_max {
+                    self.put_group(&group, kept);
+                    return Some(SliceBound { group, order });
+                }
+                self.count += 1;
+                self.other_bytes += self.text_bytes(&cells[first..]);
+                kept.add(order, self.cells.len());
+                let moved = cells[first..][..self.kinds.len()].iter_mut();
+                self.cells.extend(moved.map(|cell| std::mem::replace(cell, Cell::Count(0))));
+            }
+            self.put_group(&group, kept);
+        }
+        None
     }
 
     /// Returns the position of the cells of a window, which is created if it does not exist. `windows` are those of its
@@ -115,6 +211,15 @@ impl Windows {
         let window = windows.next().expect("no group is without windows");
         let cursor = WindowCursor { group, window, windows, groups, cells: self.cells, width };
         Ok(Batches::of_windows(plan, cursor, self.count))
+    }
+}
+
+/// Returns about how much memory a state takes, without text.
+fn cell_bytes(kind: &ValueColumn) -> usize {
+    match Cell::empty(*kind) {
+        Cell::FloatSum { .. } => size_of::<Cell>() + DIGITS_BYTES,
+        Cell::Deviation(_) => size_of::<Cell>() + size_of::<Moments>() + 3 * DIGITS_BYTES,
+        _ => size_of::<Cell>(),
     }
 }
 
@@ -185,7 +290,7 @@ mod tests {
     fn too_many_windows_are_refused_unless_a_limit_bounds_them() {
         let run = |plan: &Plan, series: Vec<SeriesRows>| {
             let (mut windows, needed) = (Windows::new(plan, 10), NeededRange::of(plan));
-            series.iter().try_for_each(|series| windows.push(plan, series, &needed))?;
+            series.iter().try_for_each(|series| windows.push(plan, series, &needed, usize::MAX).map(drop))?;
             windows.finish(Arc::new(plan.clone())).map(|batches| batches.map(|batch| batch.rows).sum::<usize>())
         };
         let all = second_windows(plan(&[FieldType::I64], None));

@@ -8,7 +8,7 @@ use meridian_types::{Timestamp, Value};
 use super::{Tags, time_of};
 use crate::batch::RawBatch;
 use crate::gather::{Pick, gather};
-use crate::{Column, Plan};
+use crate::{Column, Plan, RowBatch};
 
 /// Raw rows in the answer's order. Methods take the index of a row, which must be below [`RawRows::len`].
 #[derive(Debug)]
@@ -47,6 +47,23 @@ impl RawRows {
         self.plan.fields.iter().enumerate().map(move |(field, (_, field_type))| {
             gather(*field_type, self.batches.iter().map(|batch| Some(&batch.columns[field])), &self.picks[rows.clone()])
         })
+    }
+
+    /// Copies all rows.
+    pub(crate) fn to_batch(&self) -> RowBatch {
+        let mut tags = Vec::new();
+        let mut numbers: Vec<_> = self.batches.iter().map(|batch| vec![None; batch.series.len()]).collect();
+        let series = self.picks.iter().map(|pick| {
+            let batch = &self.batches[pick.source as usize];
+            let number = batch.numbers[pick.row as usize] as usize;
+            *numbers[pick.source as usize][number].get_or_insert_with(|| {
+                tags.push(batch.series[number].clone());
+                tags.len() as u32 - 1
+            })
+        });
+        let series = series.collect();
+        let times = (0..self.len()).map(|row| self.head(row).0.nanos()).collect();
+        RowBatch { times, series, tags, columns: self.columns(0..self.len()).collect() }
     }
 
     /// Returns the values of a row.

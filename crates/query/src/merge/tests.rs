@@ -171,7 +171,8 @@ fn answer(
     }
     // Some nodes send raw rows as those of 0.1 do.
     let node = |(number, parts): (usize, Vec<Batches>)| {
-        let merged = Batches::merged(&Arc::new(plan.clone()), parts).rows_max(rows_max);
+        let mut merged = Batches::empty(Arc::new(plan.clone())).rows_max(rows_max);
+        parts.into_iter().for_each(|part| merged.append(part, None));
         let merged = merged.by_columns((number + rows_max).is_multiple_of(2));
         let mut left = merged.rows_at_most();
         let counted = merged.inspect(move |batch| left = left.checked_sub(batch.rows).expect("no more than said"));

@@ -91,6 +91,11 @@ impl StepAnswer {
         self.check_count()
     }
 
+    /// Returns about how much memory the answer of one shard takes.
+    pub fn bytes(&self) -> usize {
+        self.count * size_of::<Option<GroupState>>()
+    }
+
     fn check_count(&self) -> Result<(), ExecError> {
         if self.count <= VALUES_MAX { Ok(()) } else { Err(ExecError::TooManySteps { limit: VALUES_MAX }) }
     }

@@ -49,6 +49,11 @@ impl StepExecution {
         &self.needed
     }
 
+    /// Returns about how much memory the answer so far takes.
+    pub fn bytes(&self) -> usize {
+        self.answer.bytes()
+    }
+
     /// Adds the rows of a series of this source, or a part of them. The parts of one series follow each other, in the
     /// order of time.
     ///

@@ -45,7 +45,7 @@ fn a_raw_query_holds_no_more_than_its_bound() {
     let error = run_raw(&all, endless).expect_err("it has no end");
     assert_eq!((taken, error.code()), (4, Code::OverLimit), "no series is read after the one too many");
     let text = error.to_string();
-    for remedy in ["more than 10 cells", "shorter range", "fewer fields", "set a limit"] {
+    for remedy in ["more than 10 cells", "fewer series", "fewer fields", "set a limit"] {
         assert!(text.contains(remedy), "{text}");
     }
 }

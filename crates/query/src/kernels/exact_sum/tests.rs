@@ -93,7 +93,7 @@ proptest! {
         prop_assume!(values.iter().all(|v| v.is_finite()));
         // An integer as float is rounded once; scaling is exact, because it never makes a normal number subnormal.
         prop_assert_eq!(rounded(&values), wide as f64 * power(scale));
-        let mean = crate::cell::whole_mean(wide, count);
+        let mean = crate::kernels::whole_mean(wide, count);
         let unscaled: Vec<f64> = terms.iter().map(|(m, shift)| *m as f64 * power(*shift as i32)).collect();
         prop_assert_eq!(sum_of(&unscaled).divided_by(count), mean);
     }

@@ -1,0 +1,103 @@
+//! Sends the answer of a scan as fast as the caller takes it, and computes further slices when they are due.
+//!
+//! The deadline of the request ends with the first part. From then on the caller decides how long it reads, and closes
+//! the stream to stop the work.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use futures::{StreamExt, stream};
+use meridian_env::{Class, deadline, run};
+use meridian_proto::v1;
+use meridian_types::Failure;
+use tokio::sync::mpsc;
+use tonic::Status;
+
+use super::scan::ReplyStream;
+use super::scan_plan::ScanAnswer;
+use super::scan_turns::ShardScan;
+use super::status;
+use crate::node::Node;
+
+/// Batches of up to so many rows are encoded in place, because passing them to the threads for scans would cost more.
+const INLINE_ROWS_MAX: usize = 1_024;
+/// A reader counts as slow once a slice has waited for it this much longer than it took to compute.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+type PartSender = mpsc::Sender<Result<v1::ScanReply, Status>>;
+
+/// Streams the witnesses and the batches.
+pub(super) fn stream(node: Node, start: v1::ScanStart, answer: ScanAnswer) -> ReplyStream {
+    let parts = async move {
+        let (batch, left) = next_batch(&node, answer).await;
+        let first =
+            stream::iter([Ok(v1::ScanReply { start: Some(start), batch, end: left.is_none(), at_work: false })]);
+        let Some(answer) = left else { return first.left_stream() };
+        // Nobody polls a stream whose reader stalls, so only a task of its own can free its memory then.
+        let (sender, mut receiver) = mpsc::channel(1);
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = sender.closed() => {}
+                () = send_rest(&node, answer, &sender) => {}
+            }
+        });
+        first.chain(stream::poll_fn(move |context| receiver.poll_recv(context))).right_stream()
+    };
+    stream::once(parts).flatten().boxed()
+}
+
+async fn send_rest(node: &Node, mut answer: ScanAnswer, sender: &PartSender) {
+    let clock = &*node.env.clock;
+    let mut patience = PATIENCE;
+    loop {
+        let mut room = pin!(sender.reserve());
+        let permit = loop {
+            let until = clock.now() + patience;
+            if let Ok(permit) = deadline(clock, until, &mut room).await {
+                patience = until.saturating_duration_since(clock.now());
+                break permit;
+            }
+            answer.release_if(|bytes| node.scan_memory.wants_back(bytes));
+            patience = PATIENCE;
+        };
+        let Ok(permit) = permit else { return };
+        let due = answer.take_due();
+        if !due.is_empty() {
+            let began = clock.now();
+            match try_join_all(due.into_iter().map(|scan| next_slice(node, scan))).await {
+                Ok(scans) => answer.add(scans),
+                Err(failure) => return permit.send(Err(status((failure, None)))),
+            }
+            patience = PATIENCE + (clock.now() - began);
+        }
+        let (batch, left) = next_batch(node, answer).await;
+        if !batch.is_empty() || left.is_none() {
+            permit.send(Ok(v1::ScanReply { batch, end: left.is_none(), ..Default::default() }));
+        }
+        let Some(left) = left else { return };
+        answer = left;
+    }
+}
+
+async fn next_slice(node: &Node, mut scan: ShardScan) -> Result<ShardScan, Failure> {
+    let _under_way = node.metrics.scans.resume(node.env.clock.now());
+    scan.memory.renew();
+    scan.take_turn(node, Class::Scan).await?.finish(node, None).await
+}
+
+/// Returns the next batch, which is empty if there is none yet, and the rest behind it.
+async fn next_batch(node: &Node, answer: ScanAnswer) -> (Bytes, Option<ScanAnswer>) {
+    if answer.rows_at_most().is_some_and(|rows| rows <= INLINE_ROWS_MAX) {
+        return take_batch(answer);
+    }
+    run(&*node.env.work, Class::Scan, || take_batch(answer)).await
+}
+
+fn take_batch(mut answer: ScanAnswer) -> (Bytes, Option<ScanAnswer>) {
+    let batch = answer.next_batch();
+    let is_done = answer.is_done();
+    (batch, (!is_done).then_some(answer))
+}

@@ -1,0 +1,116 @@
+//! Computes one slice of one shard on the threads for scans. It takes turns, so that other queries are served in
+//! between, and the work ends if the caller has gone.
+
+use std::time::Duration;
+
+use meridian_engine::{SliceError, StoreError};
+use meridian_env::{Class, Instant, run};
+use meridian_raft::JobError;
+use meridian_types::{Code, Failure, ShardId};
+
+use super::scan_plan::ScanRun;
+use crate::node::Node;
+use crate::scan_memory::SliceMemory;
+
+/// Longest turn of one query on a shard while others wait.
+pub(super) const TURN_MAX: Duration = Duration::from_millis(5);
+/// Longest turn while no other query waits. After it, the query counts as long, and ends if its caller has gone.
+const ALONE_MAX: Duration = Duration::from_millis(25);
+
+/// One shard's part in a scan.
+#[derive(Debug)]
+pub(super) struct ShardScan {
+    pub(super) shard: ShardId,
+    pub(super) memory: SliceMemory,
+    pub(super) run: ScanRun,
+}
+
+/// Result of one turn.
+pub(super) enum ScanTurn {
+    Done(ShardScan),
+    Paused(ShardScan),
+}
+
+impl ScanTurn {
+    /// Takes further turns until the slice is finished.
+    pub(super) async fn finish(mut self, node: &Node, deadline: Option<Instant>) -> Result<ShardScan, Failure> {
+        loop {
+            let scan = match self {
+                Self::Done(scan) => return Ok(scan),
+                Self::Paused(scan) => scan,
+            };
+            deadline.map_or(Ok(()), |deadline| check_time(node, deadline))?;
+            self = scan.take_turn(node, Class::LongScan).await?;
+        }
+    }
+}
+
+impl ShardScan {
+    /// Waits for a thread of `class`, and has one turn on it.
+    pub(super) async fn take_turn(self, node: &Node, class: Class) -> Result<ScanTurn, Failure> {
+        let own = node.clone();
+        run(&*node.env.work, class, move || self.run_turn(&own, class)).await
+    }
+
+    /// Has one turn, in a job of `class`.
+    pub(super) fn run_turn(mut self, node: &Node, class: Class) -> Result<ScanTurn, Failure> {
+        let outcome = self.steps(node, class);
+        self.memory.hold(self.run.bytes());
+        match outcome {
+            Ok(is_done) => Ok(if is_done { ScanTurn::Done(self) } else { ScanTurn::Paused(self) }),
+            Err(SliceError::Plan(error)) => Err(Failure::new(error.code(), error.to_string())),
+            Err(SliceError::Files(error)) => Err(self.files_failed(node, error)),
+        }
+    }
+
+    /// Reads until the slice is finished, which returns true, or until others should have their turn. Long reads leave
+    /// the class `Scan` to the short ones. Short reads stay in it to their end, because behind long ones they would
+    /// wait for many turns.
+    fn steps(&mut self, node: &Node, class: Class) -> Result<bool, SliceError> {
+        let env = &node.env;
+        let began = env.clock.now();
+        let bytes_max = self.memory.allowance(self.run.series());
+        let mut is_long = None;
+        for _ in 0..env.work.steps_max() {
+            if self.run.step(bytes_max)? {
+                return Ok(true);
+            }
+            let took = env.clock.now() - began;
+            let gives_way = env.work.has_waiting(class)
+                && match (class, is_long) {
+                    (Class::Scan, Some(is_long)) => is_long,
+                    (Class::Scan, None) => *is_long.insert(self.run.is_long()?),
+                    _ => took >= TURN_MAX,
+                };
+            if gives_way || took >= ALONE_MAX {
+                break;
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the failure for the caller. Takes a replica with damaged files out of service, and halts the node if its
+    /// disk fails. A view may outlive its replica, so files that the shard no longer uses prove neither.
+    fn files_failed(&mut self, node: &Node, error: StoreError) -> Failure {
+        let error = crate::shard::failed(error);
+        let message = format!("{} cannot read its replica of {}: {error}", node.id, self.shard);
+        let group = node.shards.read().get(&self.shard).cloned();
+        let are_in_use = group.is_some_and(|group| {
+            self.run.readings().iter().all(|reading| reading.has_only_files_of(group.machine().read().engine()))
+        });
+        match error {
+            _ if !are_in_use => {}
+            JobError::Halt(halt) => node.halt(halt),
+            error => node.report_damage(self.shard, &error.to_string()),
+        }
+        Failure::new(Code::Moved, message).retry_after_ms(100)
+    }
+}
+
+/// Fails once the deadline of a query has passed.
+pub(super) fn check_time(node: &Node, deadline: Instant) -> Result<(), Failure> {
+    if node.env.clock.now() < deadline {
+        return Ok(());
+    }
+    Err(Failure::new(Code::Unreachable, "the query took longer than its timeout"))
+}
