@@ -16,6 +16,9 @@ use crate::{Batches, Column, NeededRange, Plan, SeriesRows};
 
 /// Bytes of text that count as one more cell: the size of a cell without text.
 pub(super) const TEXT_CELL_BYTES: usize = 16;
+/// Text counts so many times towards the size of a batch. The bound for the rest of a row is about as generous, and a
+/// stream whose reader stalls holds several batches.
+const BATCH_TEXT_WEIGHT: usize = 4;
 /// Greatest limit for which the first positions are tracked. Beyond it, the end of the slice bounds the rows.
 const FIRST_PLACES_MAX: usize = 1 << 14;
 
@@ -128,7 +131,7 @@ impl SeriesCursor {
 
     /// Returns an upper bound on the bytes that the next row takes in a batch.
     pub(crate) fn encoded_len(&self) -> usize {
-        self.fixed_len + if self.has_text { self.source.text_bytes(self.row) } else { 0 }
+        self.fixed_len + if self.has_text { BATCH_TEXT_WEIGHT * self.source.text_bytes(self.row) } else { 0 }
     }
 
     /// Appends the next row to a batch.

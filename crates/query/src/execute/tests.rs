@@ -37,7 +37,7 @@ fn batches_are_cut_by_rows_and_by_bytes() {
             .expect("runs");
     assert_eq!(batches.map(|b| b.rows).collect::<Vec<_>>(), [4_096, 4_096, 1_808]);
 
-    let text: Arc<str> = "x".repeat(300 << 10).into();
+    let text: Arc<str> = "x".repeat(75 << 10).into();
     let strings = SeriesRows {
         key: key(0),
         times: (0..7).collect(),
@@ -47,7 +47,7 @@ fn batches_are_cut_by_rows_and_by_bytes() {
     let plan = plan(&[FieldType::Str], None).build().expect("valid");
     let batches: Vec<Batch> = execute(&plan, [strings].into_iter(), &NeededRange::of(&plan)).expect("runs").collect();
     assert_eq!(batches.iter().map(|batch| batch.rows).collect::<Vec<_>>(), [3, 3, 1]);
-    assert!(batches.iter().all(|b| b.bytes.len() <= BATCH_BYTES_MAX));
+    assert!(batches.iter().all(|b| b.bytes.len() <= BATCH_BYTES_MAX / 4));
 }
 
 #[test]
