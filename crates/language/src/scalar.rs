@@ -56,6 +56,22 @@ impl Scalar {
         matches!(self, Self::Null)
     }
 
+    pub(crate) fn is_true(&self) -> bool {
+        matches!(self, Self::Bool(true))
+    }
+
+    pub(crate) fn as_time(&self) -> Option<i64> {
+        if let Self::Time(time) = self { Some(*time) } else { None }
+    }
+
+    pub(crate) fn as_integer(&self) -> Option<i128> {
+        match self {
+            Self::Int(v) => Some((*v).into()),
+            Self::UInt(v) => Some((*v).into()),
+            _ => None,
+        }
+    }
+
     /// Returns a number as a float.
     pub(crate) fn as_float(&self) -> Option<f64> {
         match self {
@@ -85,6 +101,8 @@ impl Scalar {
     pub(crate) fn total_cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Float(a), Self::Float(b)) => a.total_cmp(b),
+            (Self::Time(a), Self::Time(b)) => a.cmp(b),
+            (Self::Text(a), Self::Text(b)) if Arc::ptr_eq(a, b) => Ordering::Equal,
             (a, b) if a.kind() == b.kind() => a.compare(b).unwrap_or(Ordering::Equal),
             (a, b) => a.kind().cmp(&b.kind()),
         }

@@ -53,6 +53,27 @@ impl Column {
         Self { name: name.into(), kind, is_key: false, cells: Cells::Each(values) }
     }
 
+    /// A column without values.
+    pub(crate) fn nulls(name: &Name, kind: Kind) -> Self {
+        Self { name: Arc::clone(name), kind, is_key: false, cells: Cells::Same(Scalar::Null) }
+    }
+
+    /// Returns the column as a table without rows has it.
+    fn without_rows(&self) -> Self {
+        if self.is_key { self.clone() } else { Self::nulls(&self.name, self.kind) }
+    }
+
+    /// Takes the type of further values. Fails if the column has another one.
+    fn unify(&mut self, kind: Kind) -> Result<()> {
+        if self.kind == Kind::Null {
+            self.kind = kind;
+        }
+        if kind == self.kind || kind == Kind::Null {
+            return Ok(());
+        }
+        Err(Fault::new(format!("column {:?} has values of two types in one table: filter one of them out", self.name)))
+    }
+
     pub(crate) fn get(&self, row: usize) -> &Scalar {
         match &self.cells {
             Cells::Same(value) => value,
@@ -132,6 +153,107 @@ impl Table {
         if rows == (0..self.rows) { self.clone() } else { self.take(&rows.collect::<Vec<_>>()) }
     }
 
+    /// Like [`Self::take`]. `None` makes a row that has only the key.
+    pub(crate) fn take_or_null(&self, rows: &[Option<usize>]) -> Self {
+        let taken = self.columns.iter().map(|column| {
+            if column.is_key {
+                return column.clone();
+            }
+            let values = rows.iter().map(|row| row.map_or(Scalar::Null, |row| column.get(row).clone()));
+            column.with(column.kind, values.collect())
+        });
+        Self::new(taken.collect(), rows.len())
+    }
+
+    /// Returns the table with the rows for which `is_kept` holds.
+    pub(crate) fn filter(self, mut is_kept: impl FnMut(usize) -> bool) -> Self {
+        let rows: Vec<_> = (0..self.rows).filter(|row| is_kept(*row)).collect();
+        if rows.len() == self.rows { self } else { self.take(&rows) }
+    }
+
+    /// Returns the table without its first rows.
+    pub(crate) fn skip(self, rows: usize) -> Self {
+        if rows == 0 { self } else { self.slice(rows.min(self.rows)..self.rows) }
+    }
+
+    pub(crate) fn without_rows(&self) -> Self {
+        Self::new(self.columns.iter().map(Column::without_rows).collect(), 0)
+    }
+
+    /// Returns the table if it has rows.
+    pub(crate) fn non_empty(self) -> Option<Self> {
+        (self.rows > 0).then_some(self)
+    }
+
+    /// True if both have the same names of columns, in the same order.
+    pub(crate) fn has_columns_of(&self, other: &Self) -> bool {
+        self.columns.iter().map(|column| &column.name).eq(other.columns.iter().map(|column| &column.name))
+    }
+
+    /// Adds the columns that only another table with the same key has. Fails if one has another type there.
+    pub(crate) fn widen(&mut self, other: &Self) -> Result<()> {
+        if self.columns.is_empty() {
+            self.columns = other.without_rows().columns;
+            return Ok(());
+        }
+        if self.has_columns_of(other) {
+            return self.columns.iter_mut().zip(&other.columns).try_for_each(|(own, other)| own.unify(other.kind));
+        }
+        for column in &other.columns {
+            match self.column_mut(&column.name) {
+                Some(own) => own.unify(column.kind)?,
+                None => self.columns.push(column.without_rows()),
+            }
+        }
+        check_width(self.columns.len())
+    }
+
+    /// Returns the rows with the columns of a table that was [widened](Self::widen) by them.
+    pub(crate) fn aligned(mut self, schema: &Self) -> Self {
+        if !self.has_columns_of(schema) {
+            let mut own: BTreeMap<_, _> =
+                self.columns.into_iter().map(|column| (Arc::clone(&column.name), column)).collect();
+            self.columns = schema
+                .columns
+                .iter()
+                .map(|column| own.remove(&column.name).unwrap_or_else(|| column.without_rows()))
+                .collect();
+        }
+        self.columns.iter_mut().zip(&schema.columns).for_each(|(own, wanted)| own.kind = wanted.kind);
+        self
+    }
+
+    /// Cuts rows whose key columns may vary into one table for each key. These are made as they are asked for.
+    pub(crate) fn split_by_key(self) -> Box<dyn Iterator<Item = Self>> {
+        let varying: Vec<_> =
+            self.columns.iter().filter(|column| column.is_key && matches!(column.cells, Cells::Each(_))).collect();
+        if varying.is_empty() {
+            return Box::new(std::iter::once(self));
+        }
+        let key = |row: usize| varying.iter().map(move |column| column.get(row));
+        let mut rows: Vec<_> = (0..self.rows).collect();
+        rows.sort_by(|a, b| key(*a).cmp(key(*b)));
+        let runs: Vec<_> = rows.chunk_by(|a, b| key(*a).eq(key(*b))).map(<[usize]>::to_vec).collect();
+        Box::new(runs.into_iter().map(move |rows| {
+            let mut part = self.take(&rows);
+            for column in part.columns.iter_mut().filter(|column| column.is_key) {
+                column.cells = Cells::Same(column.get(0).clone());
+            }
+            part
+        }))
+    }
+
+    /// Returns the length of the texts outside of the key.
+    pub(crate) fn text_bytes(&self) -> usize {
+        let texts = self.columns.iter().filter(|column| column.kind == Kind::Text && !column.is_key);
+        texts
+            .map(|column| match &column.cells {
+                Cells::Same(value) => value.text_bytes(),
+                Cells::Each(values) => values.iter().map(Scalar::text_bytes).sum(),
+            })
+            .sum()
+    }
+
     /// Returns the key columns only, without rows.
     pub(crate) fn key_columns(&self) -> Vec<Column> {
         self.columns.iter().filter(|column| column.is_key).cloned().collect()
@@ -151,18 +273,7 @@ impl Table {
         let rows = self.rows;
         for column in &mut self.columns {
             let same = other.column(&column.name);
-            if let Some(same) = same {
-                match (column.kind, same.kind) {
-                    (Kind::Null, kind) => column.kind = kind,
-                    (kind, other) if kind != other && other != Kind::Null => {
-                        return Err(Fault::new(format!(
-                            "column {:?} has values of two types in one table: filter one of them out",
-                            column.name
-                        )));
-                    }
-                    _ => {}
-                }
-            }
+            column.unify(same.map_or(Kind::Null, |same| same.kind))?;
             if let (Cells::Same(value), Some(Column { cells: Cells::Same(other), .. })) = (&column.cells, same)
                 && (value == other || column.is_key)
             {
@@ -255,11 +366,12 @@ impl ColumnsBuilder {
         Ok(())
     }
 
-    /// Returns the columns in the order of their names. Those for which `is_key` holds keep a value only once if all
-    /// rows have it.
-    pub(crate) fn finish(self, rows: usize, is_key: impl Fn(&str) -> bool, budget: &mut Budget) -> Result<Vec<Column>> {
+    /// Returns the columns in the order of their names. A value that all rows have is kept only once.
+    pub(crate) fn finish(self, rows: usize, budget: &mut Budget) -> Result<Vec<Column>> {
         let finish = |(name, mut column): (Name, PartialColumn)| match column {
-            PartialColumn::Same(value, count) if count == rows && is_key(&name) => Ok(Column::key(name, value)),
+            PartialColumn::Same(value, count) if count == rows => {
+                Ok(Column { is_key: false, ..Column::key(name, value) })
+            }
             _ => column.take_values(rows, budget).map(|values| Column::each(name, kind_of(&values), values)),
         };
         self.0.into_iter().map(finish).collect()

@@ -1,8 +1,9 @@
 //! Conditions of `filter` that the shards can test. A function that says more than these is called for each row.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_query::{CompareOp, Condition, MatchOp, Matcher, Predicate};
+use meridian_query::{CompareOp, Condition, MatchOp, Matcher, PREDICATE_NODES_MAX, Predicate};
 use meridian_types::{FieldType, Value as Stored};
 
 use super::evaluate::Machine;
@@ -45,7 +46,23 @@ impl Test {
         let count = parts.len();
         let tests: Vec<_> = parts.into_iter().filter_map(|part| reader.test(part)).collect();
         let is_all = tests.len() == count;
+        let mut tests = with_lists(tests, MatchOp::NotEq);
+        // The router tests what a plan has no room for.
+        let mut room = PREDICATE_NODES_MAX - 1;
+        let count = tests.len();
+        tests.retain(|test| room.checked_sub(test.nodes()).map(|left| room = left).is_some());
+        let is_all = is_all && tests.len() == count;
         (tests, is_all)
+    }
+
+    /// Returns the most nodes that the condition takes in a plan.
+    fn nodes(&self) -> usize {
+        match self {
+            Self::All(tests) | Self::Any(tests) => 1 + tests.iter().map(Self::nodes).sum::<usize>(),
+            Self::Not(test) => 1 + test.nodes(),
+            Self::Text(matcher) if matches!(matcher.tag(), "_measurement" | "_field") => 0,
+            _ => 1,
+        }
     }
 
     /// Returns the condition that a column has this text.
@@ -88,14 +105,15 @@ impl Test {
         Ok(match self {
             Self::Constant(holds) => always(*holds),
             Self::All(tests) => {
-                let parts: Option<Vec<_>> = list(tests)?.into_iter().collect();
+                let parts = tests.iter().map(|test| test.of_field(measurement, field, field_type));
+                let parts = parts.collect::<Result<Option<Vec<_>>>>()?;
                 parts.map(|parts| joined(parts.into_iter().filter(|part| !is_always(part)).collect(), Predicate::All))
             }
             Self::Any(tests) => {
                 let parts: Vec<_> = list(tests)?.into_iter().flatten().collect();
                 match parts.iter().any(is_always) {
                     true => always(true),
-                    false => (!parts.is_empty()).then(|| any_of(parts)),
+                    false => (!parts.is_empty()).then(|| joined(parts, Predicate::Any)),
                 }
             }
             Self::Not(test) => match test.of_field(measurement, field, field_type)? {
@@ -147,24 +165,30 @@ fn joined(mut parts: Vec<Predicate>, join: fn(Vec<Predicate>) -> Predicate) -> P
     if parts.len() == 1 { parts.remove(0) } else { join(parts) }
 }
 
-/// Joins conditions of which one must hold. Equal texts of one tag become a list, which the index answers.
-fn any_of(parts: Vec<Predicate>) -> Predicate {
-    let equal = |part: &Predicate| match part {
-        Predicate::Tag(matcher) if matcher.op() == MatchOp::Eq => {
-            Some((matcher.tag().to_owned(), matcher.value().to_owned()))
+/// Turns comparisons of one column with several texts into one with a list, which the index answers. `op` is `==`
+/// for conditions of which one must hold, and `!=` if all must.
+fn with_lists(tests: Vec<Test>, op: MatchOp) -> Vec<Test> {
+    let mut lists: BTreeMap<String, Vec<Matcher>> = BTreeMap::new();
+    let mut others = Vec::new();
+    for test in tests {
+        match test {
+            Test::Text(matcher) if matcher.op() == op => {
+                lists.entry(matcher.tag().to_owned()).or_default().push(matcher)
+            }
+            other => others.push(other),
         }
-        _ => None,
-    };
-    let texts: Option<Vec<_>> = parts.iter().map(equal).collect();
-    if let Some(texts) = texts.filter(|texts| texts.len() > 1 && texts.iter().all(|(tag, _)| *tag == texts[0].0))
-        && let Some(matcher) = Matcher::one_of(&texts[0].0, texts.iter().map(|(_, text)| text.as_str()))
-    {
-        return Predicate::Tag(matcher);
     }
-    joined(parts, Predicate::Any)
+    for (column, list) in lists {
+        match (list.len() > 1).then(|| Matcher::one_of(&column, list.iter().map(Matcher::value))).flatten() {
+            Some(any) if op == MatchOp::Eq => others.push(Test::Text(any)),
+            Some(any) => others.push(Test::Not(Box::new(Test::Text(any)))),
+            None => others.extend(list.into_iter().map(Test::Text)),
+        }
+    }
+    others
 }
 
-fn matcher(column: &str, op: MatchOp, text: &str) -> Result<Matcher> {
+pub(crate) fn matcher(column: &str, op: MatchOp, text: &str) -> Result<Matcher> {
     Matcher::new(column, op, text).map_err(|error| crate::fault::Fault::new(error.to_string()))
 }
 
@@ -201,8 +225,8 @@ impl Reader<'_, '_> {
                 let parts = std::iter::once(&**first).chain(others.iter().map(|(_, other)| other));
                 let tests: Option<Vec<_>> = parts.map(|part| self.test(part)).collect();
                 match (is_all(Operator::And), is_all(Operator::Or)) {
-                    (true, _) => tests.map(Test::All),
-                    (_, true) => tests.map(Test::Any),
+                    (true, _) => tests.map(|tests| Test::All(with_lists(tests, MatchOp::NotEq))),
+                    (_, true) => tests.map(|tests| Test::Any(with_lists(tests, MatchOp::Eq))),
                     _ => None,
                 }
             }
@@ -230,7 +254,7 @@ impl Reader<'_, '_> {
             Value::Scalar(literal) => self.held(compare(&column, CompareOp::Eq, literal.clone())?),
             _ => None,
         };
-        items.iter().map(equal).collect::<Option<Vec<_>>>().map(Test::Any)
+        items.iter().map(equal).collect::<Option<Vec<_>>>().map(|tests| Test::Any(with_lists(tests, MatchOp::Eq)))
     }
 
     fn comparison(&mut self, left: &Expression, operator: Operator, right: &Expression) -> Option<Test> {
@@ -268,13 +292,8 @@ impl Reader<'_, '_> {
 
     /// Returns the column of `r.column`.
     fn column(&self, expression: &Expression) -> Option<Name> {
-        let Form::Chain(base, steps) = &expression.form else { return None };
-        match (&base.form, &steps[..]) {
-            (Form::Name(name), [Step::Member(column)]) if **name == *self.row => {
-                (!NOT_STORED.contains(&&**column)).then(|| Arc::clone(column))
-            }
-            _ => None,
-        }
+        let (row, column) = expression.as_member()?;
+        (row == self.row && !NOT_STORED.contains(&&**column)).then(|| Arc::clone(column))
     }
 }
 
@@ -292,7 +311,7 @@ fn compare(column: &Name, op: CompareOp, literal: Scalar) -> Option<Test> {
 }
 
 /// True if an expression may use a name.
-fn mentions(expression: &Expression, name: &str) -> bool {
+pub(crate) fn mentions(expression: &Expression, name: &str) -> bool {
     let any = |list: &[(Name, Expression)]| list.iter().any(|(_, value)| mentions(value, name));
     match &expression.form {
         Form::Literal(_) | Form::Pattern(_) => false,

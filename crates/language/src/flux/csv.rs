@@ -1,11 +1,14 @@
 //! Annotated CSV, in which InfluxDB 2 answers. Tables of the same columns share a header.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::io::Write;
 
-use crate::answer::PART_BYTES_MAX;
-use crate::scalar::Kind;
-use crate::table::{Column, Name, Table};
+use meridian_types::Timestamp;
+
+use super::stream::Chunk;
+use crate::query_run::PART_BYTES_MAX;
+use crate::scalar::{Kind, Scalar};
+use crate::table::{Cells, Column, Name, Table};
+use crate::utc_writer::UtcWriter;
 
 /// Form of the CSV that a client asks for.
 #[derive(Clone, Debug)]
@@ -46,7 +49,7 @@ impl Dialect {
 }
 
 /// Name of a result, and the columns of its tables: name, type, and whether it is part of the group key.
-type Header = (String, Vec<(String, Kind, bool)>);
+type Header = (Name, Vec<(Name, Kind, bool)>);
 
 /// Writes tables, in parts of a bounded size.
 #[derive(Debug)]
@@ -57,70 +60,87 @@ pub(crate) struct Writer {
     header: Option<Header>,
     is_empty: bool,
     /// Name of the last result, and the number of tables in it.
-    result: (String, usize),
-    /// Tables that are not written whole, with the names of their results.
-    waiting: VecDeque<(Name, Arc<Table>)>,
-    /// Number of rows of the first of them that are written.
+    result: (Name, usize),
+    /// True if a table has begun that has more chunks.
+    is_in_table: bool,
+    /// The current chunk, and the number of its rows that are written.
+    rows: Table,
     written: usize,
+    times: UtcWriter,
 }
 
 impl Writer {
     pub(crate) fn new(dialect: Dialect) -> Self {
-        let (out, result, waiting) = (Vec::new(), (String::new(), 0), VecDeque::new());
-        Self { dialect, out, header: None, is_empty: true, result, waiting, written: 0 }
-    }
-
-    /// Adds a table of a result to those that wait.
-    pub(crate) fn push(&mut self, result: &Name, table: &Arc<Table>) {
-        self.waiting.push_back((Arc::clone(result), Arc::clone(table)));
-    }
-
-    /// Writes the tables that wait. Returns false if the part is complete, whether or not some are left.
-    pub(crate) fn write_waiting(&mut self) -> bool {
-        while self.out.len() < PART_BYTES_MAX {
-            let Some((result, table)) = self.waiting.pop_front() else { return true };
-            let columns: Vec<_> = table.columns.iter().filter(|column| !column.name.starts_with('\0')).collect();
-            if self.written == 0 {
-                self.begin_table(&result, &columns, table.rows == 0);
-            }
-            self.write_rows(&result, &columns, table.rows);
-            match self.written < table.rows {
-                true => self.waiting.push_front((result, table)),
-                false => self.written = 0,
-            }
-        }
-        false
-    }
-
-    fn begin_table(&mut self, result: &str, columns: &[&Column], is_empty: bool) {
-        if self.result.0 != result {
-            self.result = (result.to_owned(), 0);
-        }
-        let number = self.result.1;
-        self.result.1 += 1;
-        let kinds = columns.iter().map(|column| (column.name.to_string(), column.kind, column.is_key)).collect();
-        let header = Some((result.to_owned(), kinds));
-        if self.header != header || is_empty {
-            self.write_header(result, columns, is_empty.then_some(number));
-            self.header = header.filter(|_| !is_empty);
+        Self {
+            dialect,
+            out: Vec::new(),
+            header: None,
+            is_empty: true,
+            result: Default::default(),
+            is_in_table: false,
+            rows: Table::default(),
+            written: 0,
+            times: UtcWriter::default(),
         }
     }
 
-    /// Writes at least one of the rows that are left, and more until the part is complete.
-    fn write_rows(&mut self, result: &str, columns: &[&Column], rows: usize) {
+    /// Begins a chunk, once the one before is written. The chunks of a table follow each other.
+    pub(crate) fn begin(&mut self, result: &Name, Chunk { mut table, is_last, .. }: Chunk) {
+        if table.rows == 0 && (self.is_in_table || !is_last) {
+            self.is_in_table &= !is_last;
+            return;
+        }
+        if self.result.0 != *result {
+            self.result = (Name::clone(result), 0);
+        }
+        self.result.1 += usize::from(!self.is_in_table);
+        self.is_in_table = !is_last;
+        // A column without a type, as `map` makes of one that is not there, does not exist in Flux.
+        table.columns.retain(|column| column.is_key || column.kind != Kind::Null);
+        let kinds = table.columns.iter().map(|column| (Name::clone(&column.name), column.kind, column.is_key));
+        let header = Some((Name::clone(result), kinds.collect()));
+        if self.header != header || table.rows == 0 {
+            self.write_header(result, &table.columns, (table.rows == 0).then_some(self.result.1 - 1));
+            self.header = header.filter(|_| table.rows > 0);
+        }
+        self.rows = table;
+        self.written = 0;
+    }
+
+    /// Writes the rows of the chunk. Returns false if the part is complete before that.
+    pub(crate) fn write_rest(&mut self) -> bool {
+        if self.written == self.rows.rows {
+            return true;
+        }
+        let delimiter = self.dialect.delimiter;
         let has_default = self.dialect.annotations.iter().any(|name| name == "default");
-        let (result, number) = (if has_default { "" } else { result }, self.result.1 - 1);
-        for row in self.written..rows {
-            let values = columns.iter().map(|column| column.get(row).to_string());
-            self.row("", [result.to_owned(), number.to_string()].into_iter().chain(values));
-            self.written += 1;
-            if self.out.len() >= PART_BYTES_MAX {
-                break;
+        let result = if has_default { Scalar::Null } else { Scalar::Text(Name::clone(&self.result.0)) };
+        // All that the rows share is printed once. Each other column has a place in that text.
+        let mut shared = Vec::with_capacity(256);
+        let mut places = Vec::new();
+        write_cell(&mut shared, delimiter, &mut self.times, &result);
+        write_cell(&mut shared, delimiter, &mut self.times, &Scalar::UInt(self.result.1 as u64 - 1));
+        for column in &self.rows.columns {
+            match &column.cells {
+                Cells::Same(value) => write_cell(&mut shared, delimiter, &mut self.times, value),
+                Cells::Each(values) => places.push((shared.len(), values, UtcWriter::default())),
             }
         }
+        shared.extend_from_slice(b"\r\n");
+        while self.written < self.rows.rows && self.out.len() < PART_BYTES_MAX {
+            let mut start = 0;
+            for (place, values, times) in &mut places {
+                self.out.extend_from_slice(&shared[start..*place]);
+                write_cell(&mut self.out, delimiter, times, &values[self.written]);
+                start = *place;
+            }
+            self.out.extend_from_slice(&shared[start..]);
+            self.written += 1;
+        }
+        self.written == self.rows.rows
     }
 
-    fn write_header(&mut self, result: &str, columns: &[&Column], empty: Option<usize>) {
+    fn write_header(&mut self, result: &str, columns: &[Column], empty: Option<usize>) {
         if !std::mem::take(&mut self.is_empty) {
             self.out.extend_from_slice(b"\r\n");
         }
@@ -136,8 +156,8 @@ impl Writer {
                 ),
                 "default" => {
                     // The key of a table without rows stands here.
-                    let key = |column: &&Column| match &column.cells {
-                        crate::table::Cells::Same(value) if empty.is_some() && column.is_key => value.to_string(),
+                    let key = |column: &Column| match &column.cells {
+                        Cells::Same(value) if empty.is_some() && column.is_key => value.to_string(),
                         _ => String::new(),
                     };
                     let number = empty.map(|number| number.to_string()).unwrap_or_default();
@@ -155,23 +175,43 @@ impl Writer {
 
     fn row(&mut self, first: &str, values: impl Iterator<Item = String>) {
         self.out.extend_from_slice(first.as_bytes());
-        let mut delimiter = [0; 4];
-        let delimiter = self.dialect.delimiter.encode_utf8(&mut delimiter).as_bytes();
-        for value in values {
-            self.out.extend_from_slice(delimiter);
-            let starts_blank = value.starts_with(char::is_whitespace);
-            if starts_blank || value.contains(['"', '\r', '\n', self.dialect.delimiter]) {
-                self.out.extend_from_slice(format!("\"{}\"", value.replace('"', "\"\"")).as_bytes());
-            } else {
-                self.out.extend_from_slice(value.as_bytes());
-            }
-        }
+        values.for_each(|value| write_text(&mut self.out, self.dialect.delimiter, &value));
         self.out.extend_from_slice(b"\r\n");
     }
 
     /// Ends the answer.
     pub(crate) fn finish(&mut self) {
         self.out.extend_from_slice(b"\r\n");
+    }
+}
+
+/// Appends a delimiter and a value.
+fn write_cell(out: &mut Vec<u8>, delimiter: char, times: &mut UtcWriter, value: &Scalar) {
+    if let Scalar::Text(text) = value {
+        return write_text(out, delimiter, text);
+    }
+    // Other delimiters may be part of a number or a time.
+    if !matches!(delimiter, ',' | ';' | '\t' | '|') {
+        return write_text(out, delimiter, &value.to_string());
+    }
+    out.push(delimiter as u8);
+    let written = match value {
+        Scalar::Time(time) => return times.write(out, Timestamp::default().saturating_add(*time)),
+        Scalar::Float(value) if value.abs() < 1e15 && (*value as i64 as f64).to_bits() == value.to_bits() => {
+            write!(out, "{}", *value as i64)
+        }
+        Scalar::Float(value) if value.is_finite() => write!(out, "{value}"),
+        other => write!(out, "{other}"),
+    };
+    written.expect("a vector takes all that is written");
+}
+
+fn write_text(out: &mut Vec<u8>, delimiter: char, text: &str) {
+    out.extend_from_slice(delimiter.encode_utf8(&mut [0; 4]).as_bytes());
+    if text.starts_with(char::is_whitespace) || text.contains(['"', '\r', '\n', delimiter]) {
+        out.extend_from_slice(format!("\"{}\"", text.replace('"', "\"\"")).as_bytes());
+    } else {
+        out.extend_from_slice(text.as_bytes());
     }
 }
 

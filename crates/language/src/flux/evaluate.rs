@@ -24,7 +24,7 @@ const DEPTH_MAX: usize = 256;
 /// A program, or a function for the rows of a table, while it is evaluated.
 #[derive(Debug)]
 pub(crate) struct Machine<'g> {
-    /// The tables of the program. None while a function runs for single rows.
+    /// The tables of the program. None in functions that cannot use tables.
     graph: Option<&'g mut Graph>,
     /// Time at which the query began, in nanoseconds since 1970.
     pub(crate) now: i64,
@@ -64,7 +64,8 @@ impl<'g> Machine<'g> {
 
     /// Returns the graph to which tables are added.
     pub(crate) fn graph(&mut self) -> Result<&mut Graph> {
-        let no_tables = || Fault::new("functions for single rows cannot use tables: join them before");
+        let no_tables =
+            || Fault::new("this function cannot use tables: look into them before, or in map() or filter()");
         self.graph.as_deref_mut().ok_or_else(no_tables)
     }
 
@@ -201,7 +202,7 @@ impl<'g> Machine<'g> {
                 Value::Scalar(Scalar::Null) => {
                     return Err(Fault::at(part.at, "this has no value, so it cannot be part of a string"));
                 }
-                Value::Scalar(value) => text.push_str(&value.to_string()),
+                Value::Scalar(value) => text.push_str(&library::text_of(&value)),
                 other => return Err(Fault::at(part.at, format!("a {} is no text", other.type_name()))),
             }
             check_string(text.len())?;
@@ -366,16 +367,21 @@ pub(crate) struct RowFunction {
 impl RowFunction {
     /// Calls the function with these arguments.
     pub(crate) fn call(&self, arguments: Vec<(Name, Value)>) -> Result<Value> {
-        let mut machine = Machine::without_tables(self.now, self.zone.clone(), self.handle.clone());
+        self.machine().call(&self.function, CallArguments { values: arguments, piped: None })
+    }
+
+    /// Like [`Self::call`], for a function that may use tables.
+    pub(crate) fn call_in(&self, graph: &mut Graph, arguments: Vec<(Name, Value)>) -> Result<Value> {
+        let mut machine = Machine { graph: Some(graph), ..self.machine() };
         machine.call(&self.function, CallArguments { values: arguments, piped: None })
     }
 
-    /// Calls the function with a record by the name `r`. True if it returns true.
-    pub(crate) fn holds(&self, record: Record) -> Result<bool> {
-        match self.call(vec![("r".into(), Value::Record(record))])? {
-            Value::Scalar(Scalar::Bool(value)) => Ok(value),
-            Value::Scalar(Scalar::Null) => Ok(false),
-            other => Err(Fault::new(format!("the function must return a bool, and returns a {}", other.type_name()))),
-        }
+    pub(crate) fn machine(&self) -> Machine<'static> {
+        Machine::without_tables(self.now, self.zone.clone(), self.handle.clone())
+    }
+
+    /// Returns the function, unless it is built in.
+    pub(crate) fn closure(&self) -> Option<&Closure> {
+        if let Value::Function(closure) = &self.function { Some(closure) } else { None }
     }
 }

@@ -1,17 +1,19 @@
 //! Functions that make one row of the rows of a table: aggregates compute a new value, selectors take one of the rows.
 
+mod accumulator; // the state of one table or window
+
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use meridian_query::ExecError;
 
+use super::steps::{TableProgress, TableStep};
+use super::stream::HeldBytes;
 use crate::fault::{Fault, Result};
 use crate::scalar::{Kind, Scalar};
-use crate::table::{Column, Table};
-
-use super::source::WindowShape;
-
-/// Limit on the windows of one table.
-const WINDOWS_MAX: usize = 1_000_000;
+use crate::span::Windows;
+use crate::table::{Column, Name, Table};
+use accumulator::Accumulator;
 
 /// A function over the values of a column.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -56,125 +58,140 @@ impl Fold {
         if self == Self::Mode { "_value" } else { column }
     }
 
-    /// Computes the value of an aggregate. There are several if several values are the commonest ones.
-    fn value(self, of: &ErrorContext<'_>, values: &[&Scalar]) -> Result<Vec<Scalar>> {
+    /// True if it takes values of a type. Texts and booleans have no least and no greatest one, as in InfluxDB.
+    fn takes(self, kind: Kind) -> bool {
         match self {
-            Self::Count => return Ok(vec![Scalar::Int(values.len() as i64)]),
-            Self::Mode => return Ok(mode(values)),
-            _ => {}
+            Self::Count | Self::Mode | Self::First | Self::Last | Self::QuantileRow(_) => true,
+            Self::Min | Self::Max => !matches!(kind, Kind::Text | Kind::Bool),
+            _ => matches!(kind, Kind::Null | Kind::Int | Kind::UInt | Kind::Float),
         }
-        let present: Vec<_> = values.iter().copied().filter(|value| !value.is_null()).collect();
-        let number = |value: &&Scalar| value.as_float().ok_or_else(|| of.no_number(value.kind()));
-        let floats = present.iter().map(number).collect::<Result<Vec<f64>>>()?;
-        if floats.is_empty() {
-            return Ok(vec![Scalar::Null]);
+    }
+}
+
+/// A fold as a program calls it.
+#[derive(Clone, Debug)]
+pub(crate) struct FoldCall {
+    pub(crate) name: &'static str,
+    pub(crate) fold: Fold,
+    pub(crate) column: Name,
+}
+
+/// A table that is being folded.
+#[derive(Default, Debug)]
+struct FoldedTable {
+    /// The columns so far, with the first row, which errors name.
+    first: Table,
+    /// States and their sizes, by the starts of their windows.
+    windows: BTreeMap<i64, (Accumulator, usize)>,
+}
+
+/// Bytes that a window takes besides what its state points to.
+const WINDOW_BYTES: usize = size_of::<(i64, Accumulator, usize)>();
+
+impl FoldCall {
+    /// Returns the step that folds each table, or each of its windows that has rows. The rows of windows have their
+    /// starts as `_time`. If the input `is_by_time`, only one window is held.
+    pub(crate) fn step(self, windows: Option<Windows>, is_by_time: bool) -> TableStep {
+        TableStep::stateful(self.name, move |state: &mut FoldedTable, table, progress| {
+            self.add(state, table, windows.as_ref(), &mut progress.held)?;
+            if !progress.is_last && (!is_by_time || state.windows.len() < 2) {
+                return Ok(None);
+            }
+            self.finish(state, windows.is_some(), progress).map(Some)
+        })
+    }
+
+    fn add(
+        &self,
+        state: &mut FoldedTable,
+        table: Table,
+        windows: Option<&Windows>,
+        held: &mut HeldBytes,
+    ) -> Result<()> {
+        state.first.widen(&table)?;
+        let table = table.aligned(&state.first);
+        if state.first.rows == 0 && table.rows > 0 {
+            state.first = table.take(&[0]);
         }
-        let count = floats.len() as f64;
-        let mean = || mean(&present, &floats);
-        let moment = |power| {
-            let mean = mean();
-            floats.iter().map(|value| (value - mean).powi(power)).sum::<f64>()
+        let missing = Column::nulls(&self.column, Kind::Null);
+        let column = table.column(&self.column).unwrap_or(&missing);
+        if table.rows > 0 && !self.fold.takes(column.kind) {
+            return Err(ErrorContext { name: self.name, column: &self.column, table: &table }.no_number(column.kind));
+        }
+        let runs = match windows {
+            Some(windows) => window_runs(windows, &times(self.name, "_time", &table)?),
+            None => vec![(0, 0..table.rows)],
         };
-        Ok(vec![match self {
-            Self::Sum => sum(&present, &floats).ok_or_else(|| of.overflow())?,
-            Self::Mean => Scalar::Float(mean()),
-            Self::Spread => match (present.iter().max(), present.iter().min()) {
-                (Some(Scalar::UInt(most)), Some(Scalar::UInt(least))) => Scalar::UInt(most - least),
-                (Some(most), Some(least)) => exact_difference(most, least).ok_or_else(|| of.overflow())?,
-                _ => Scalar::Null,
-            },
-            Self::Skew => Scalar::Float(count.sqrt() * moment(3) / moment(2).powf(1.5)),
-            Self::Deviation { is_sample } => {
-                Scalar::Float((moment(2) / if is_sample { count - 1.0 } else { count }).sqrt())
+        let mut freed = state.windows.len() * WINDOW_BYTES;
+        let mut taken = 0;
+        for (start, rows) in runs {
+            let (accumulator, bytes) = state.windows.entry(start).or_insert_with(|| (Accumulator::new(self.fold), 0));
+            freed += *bytes;
+            accumulator.add(self.fold, &table, column, rows, bytes);
+            taken += *bytes;
+        }
+        held.set(held.get() + taken + state.windows.len() * WINDOW_BYTES - freed)
+    }
+
+    /// Returns the rows of the windows that are complete.
+    fn finish(&self, state: &mut FoldedTable, has_windows: bool, progress: &mut TableProgress) -> Result<Table> {
+        let first = &state.first;
+        let mut complete = std::mem::take(&mut state.windows);
+        if !progress.is_last {
+            state.windows.extend(complete.pop_last());
+        }
+        progress.held.release(complete.values().map(|(_, bytes)| WINDOW_BYTES + bytes).sum());
+        let kind = match first.column(&self.column) {
+            Some(column) => column.kind,
+            None if first.rows == 0 => Kind::Float,
+            None => return Err(no_column(self.name, &self.column, first)),
+        };
+        let mut starts = Vec::new();
+        let mut columns;
+        if self.fold.is_selector() {
+            let mut rows = Vec::new();
+            for (start, (accumulator, _)) in complete {
+                rows.extend(accumulator.into_row(self.fold, &self.column).map(Vec::into_iter));
+                starts.resize(rows.len(), Scalar::Time(start));
             }
-            Self::Quantile(share) => Scalar::Float(quantile(floats, share)),
-            _ => Scalar::Null,
-        }])
-    }
-
-    /// Returns the row that a selector takes.
-    fn row(self, values: &[&Scalar]) -> Option<usize> {
-        let mut present = (0..values.len()).filter(|row| !values[*row].is_null());
-        match self {
-            Self::First => present.next(),
-            Self::Last => present.next_back(),
-            Self::Min => present.min_by(|a, b| values[*a].cmp(values[*b])),
-            Self::Max => present.rev().max_by(|a, b| values[*a].cmp(values[*b])),
-            Self::QuantileRow(share) => {
-                let mut rows: Vec<_> = present.collect();
-                rows.sort_by(|a, b| values[*a].cmp(values[*b]));
-                let at = (share * rows.len() as f64).ceil() as usize;
-                rows.get(at.saturating_sub(1)).copied()
+            columns = first.without_rows().columns;
+            for column in columns.iter_mut().filter(|column| !column.is_key) {
+                *column =
+                    column.with(column.kind, rows.iter_mut().map(|row| row.next().unwrap_or(Scalar::Null)).collect());
             }
-            _ => None,
-        }
-    }
-
-    /// Returns the values of a column. Texts and booleans have no least and no greatest one, as in InfluxDB.
-    fn values<'t>(self, of: &ErrorContext<'t>) -> Result<Vec<&'t Scalar>> {
-        let kind = of.table.column(of.column).map_or(Kind::Null, |column| column.kind);
-        match self {
-            Self::Min | Self::Max if matches!(kind, Kind::Text | Kind::Bool) => Err(of.no_number(kind)),
-            _ => values(of.name, of.column, of.table),
-        }
-    }
-
-    /// Makes one row of a table. Nothing is left if a selector finds no row.
-    pub(crate) fn table(self, name: &str, column: &str, table: &Table) -> Result<Option<Table>> {
-        let values = self.values(&ErrorContext { name, column, table })?;
-        if self.is_selector() {
-            return Ok(self.row(&values).map(|row| table.take(&[row])));
-        }
-        let made = self.value(&ErrorContext { name, column, table }, &values)?;
-        let (rows, kind) = (made.len(), self.kind(table.column(column).map_or(Kind::Float, |c| c.kind)));
-        let column = self.made_column(column);
-        let mut columns = keys_beside(name, column, table)?;
-        columns.push(Column::each(column, kind, made));
-        Ok(Some(Table::new(columns, rows)))
-    }
-
-    /// Makes one row of each window of a table.
-    pub(crate) fn windows(self, name: &str, column: &str, table: &Table, shape: &WindowShape) -> Result<Option<Table>> {
-        let times = times(name, "_time", table)?;
-        let mut rows: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
-        for (row, time) in times.iter().enumerate() {
-            rows.entry(shape.windows.start_of(*time)).or_default().push(row);
-        }
-        let start = bound("_start", table).or(times.iter().min().copied()).unwrap_or_default();
-        let end = bound("_stop", table).or(times.iter().max().copied()).unwrap_or_default();
-        if shape.keeps_empty && !self.is_selector() {
-            let borders = shape.windows.borders(start, end, WINDOWS_MAX)?;
-            borders[..borders.len() - 1].iter().for_each(|border| _ = rows.entry(*border).or_default());
-        }
-        let all = self.values(&ErrorContext { name, column, table })?;
-        let (mut labels, mut taken, mut made) = (Vec::new(), Vec::new(), Vec::new());
-        for (from, rows) in rows {
-            let values: Vec<_> = rows.iter().map(|row| all[*row]).collect();
-            if self.is_selector() {
-                let Some(row) = self.row(&values) else { continue };
-                taken.push(rows[row]);
-            } else {
-                made.extend(self.value(&ErrorContext { name, column, table }, &values)?);
+        } else {
+            let mut values = Vec::new();
+            for (start, (accumulator, _)) in complete {
+                let finished = accumulator.finish(self.fold, kind, &mut values);
+                finished
+                    .ok_or_else(|| ErrorContext { name: self.name, column: &self.column, table: first }.overflow())?;
+                starts.resize(values.len(), Scalar::Time(start));
             }
-            let label = if shape.at_start { from.max(start) } else { shape.windows.next(from).min(end) };
-            labels.resize(taken.len() + made.len(), Scalar::Time(label));
+            let name = self.fold.made_column(&self.column);
+            columns = keys_beside(self.name, name, first)?;
+            columns.retain(|column| !has_windows || &*column.name != "_time");
+            columns.push(Column::each(Arc::from(name), self.fold.kind(kind), values));
         }
-        if labels.is_empty() {
-            return Ok(None);
+        let mut made = Table::new(columns, starts.len());
+        if has_windows {
+            made.set(Column::each("_time", Kind::Time, starts));
         }
-        let (count, time) = (labels.len(), Column::each("_time", Kind::Time, labels));
-        if self.is_selector() {
-            let mut table = table.take(&taken);
-            table.set(time);
-            return Ok(Some(table));
-        }
-        let kind = self.kind(table.column(column).map_or(Kind::Float, |column| column.kind));
-        let column = self.made_column(column);
-        let mut columns = keys_beside(name, column, table)?;
-        columns.retain(|column| &*column.name != "_time");
-        columns.extend([Column::each(column, kind, made), time]);
-        Ok(Some(Table::new(columns, count)))
+        Ok(made)
     }
+}
+
+/// Cuts rows into runs that lie in one window, and returns them with its start.
+fn window_runs(windows: &Windows, times: &[i64]) -> Vec<(i64, std::ops::Range<usize>)> {
+    let mut runs = Vec::new();
+    let mut row = 0;
+    while let Some(time) = times.get(row) {
+        let start = windows.start_of(*time);
+        let window = start..windows.next(start);
+        let end = row + 1 + times[row + 1..].iter().take_while(|time| window.contains(time)).count();
+        runs.push((start, row..end));
+        row = end;
+    }
+    runs
 }
 
 /// Returns the values of a column, or an error that names the columns there are.
@@ -184,6 +201,15 @@ pub(crate) fn values<'t>(name: &str, column: &str, table: &'t Table) -> Result<V
         None if table.rows == 0 => Ok(Vec::new()),
         None => Err(no_column(name, column, table)),
     }
+}
+
+/// Returns the numbers of a column as floats.
+pub(crate) fn floats(name: &str, column: &str, table: &Table) -> Result<Vec<Option<f64>>> {
+    let floats = values(name, column, table)?.into_iter().map(|value| match value.as_float() {
+        None if !value.is_null() => Err(ErrorContext { name, column, table }.no_number(value.kind())),
+        float => Ok(float),
+    });
+    floats.collect()
 }
 
 /// Returns the error for a column that is not there.
@@ -199,16 +225,6 @@ pub(crate) fn times(name: &str, column: &str, table: &Table) -> Result<Vec<i64>>
         other => Err(Fault::new(format!("{name}() needs times in {column:?}, and there is a {}", other.kind()))),
     };
     values(name, column, table)?.into_iter().map(time).collect()
-}
-
-/// Returns the start or the end of a table's range. After `group` it is no part of the key, but still there.
-pub(crate) fn bound(name: &str, table: &Table) -> Option<i64> {
-    let time = |value: &Scalar| if let Scalar::Time(time) = value { Some(*time) } else { None };
-    if let Some(bound) = table.key_value(name).and_then(time) {
-        return Some(bound);
-    }
-    let times = table.column(name)?.values(table.rows).filter_map(time);
-    if name == "_start" { times.min() } else { times.max() }
 }
 
 /// Returns the key columns of a table, to which a function adds a column. That one cannot be part of the key.
@@ -253,43 +269,6 @@ impl ErrorContext<'_> {
     }
 }
 
-fn whole_sum(values: &[&Scalar]) -> i128 {
-    let whole = |value: &&Scalar| match value {
-        Scalar::Int(value) => i128::from(*value),
-        Scalar::UInt(value) => i128::from(*value),
-        _ => 0,
-    };
-    values.iter().map(whole).sum()
-}
-
-/// Returns the sum of values, none of which is absent. `None` if it does not fit their type.
-fn sum(values: &[&Scalar], floats: &[f64]) -> Option<Scalar> {
-    match values.first() {
-        Some(Scalar::Int(_)) => i64::try_from(whole_sum(values)).ok().map(Scalar::Int),
-        Some(Scalar::UInt(_)) => u64::try_from(whole_sum(values)).ok().map(Scalar::UInt),
-        _ => Some(Scalar::Float(float_sum(floats))),
-    }
-}
-
-fn mean(values: &[&Scalar], floats: &[f64]) -> f64 {
-    let sum = match values.first() {
-        Some(Scalar::Int(_) | Scalar::UInt(_)) => whole_sum(values) as f64,
-        _ => float_sum(floats),
-    };
-    sum / floats.len() as f64
-}
-
-/// Adds floats. What each step rounds off is added at the end, so that the order hardly matters.
-fn float_sum(floats: &[f64]) -> f64 {
-    let (mut sum, mut lost) = (0.0_f64, 0.0_f64);
-    for value in floats {
-        let next = sum + value;
-        lost += if sum.abs() >= value.abs() { (sum - next) + value } else { (value - next) + sum };
-        sum = next;
-    }
-    if sum.is_finite() { sum + lost } else { sum }
-}
-
 /// Returns `a - b` in their own type, or as a number of their common type. Absent if one of them is; `None` if the
 /// result does not fit its type.
 pub(crate) fn exact_difference(a: &Scalar, b: &Scalar) -> Option<Scalar> {
@@ -298,27 +277,5 @@ pub(crate) fn exact_difference(a: &Scalar, b: &Scalar) -> Option<Scalar> {
         (Scalar::UInt(a), Scalar::UInt(b)) => i64::try_from(i128::from(*a) - i128::from(*b)).ok().map(Scalar::Int),
         (Scalar::Null, _) | (_, Scalar::Null) => Some(Scalar::Null),
         (a, b) => Some(a.as_float().zip(b.as_float()).map_or(Scalar::Null, |(a, b)| Scalar::Float(a - b))),
-    }
-}
-
-/// Returns a quantile. Between two values it is in proportion to their distance.
-pub(crate) fn quantile(mut values: Vec<f64>, share: f64) -> f64 {
-    values.sort_by(f64::total_cmp);
-    let place = share.clamp(0.0, 1.0) * (values.len() - 1) as f64;
-    let (low, high) = (place.floor(), place.ceil());
-    if low == high {
-        return values[low as usize];
-    }
-    values[low as usize] * (high - place) + values[high as usize] * (place - low)
-}
-
-/// Returns the commonest values in their order. An absent one if all are equally common, as in InfluxDB.
-fn mode(values: &[&Scalar]) -> Vec<Scalar> {
-    let mut counts: BTreeMap<&Scalar, usize> = BTreeMap::new();
-    values.iter().filter(|value| !value.is_null()).for_each(|value| *counts.entry(value).or_default() += 1);
-    let most = counts.values().copied().max().unwrap_or_default();
-    match counts.values().all(|count| *count == most) {
-        true => vec![Scalar::Null],
-        false => counts.into_iter().filter(|(_, count)| *count == most).map(|(value, _)| value.clone()).collect(),
     }
 }

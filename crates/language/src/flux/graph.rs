@@ -4,9 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::join::JoinSpec;
 use super::names::Names;
-use super::source::Source;
-use super::value::{Origin, Tables};
+use super::source::{Shape, Source};
+use super::steps::TableStep;
+use super::value::{Origin, TableFacts, Tables};
 use crate::budget::{Budget, QueryHandle};
 use crate::catalogue::Catalogue;
 use crate::fault::{Fault, Result};
@@ -14,16 +16,15 @@ use crate::table::{Name, Table};
 
 /// Limit on the nodes of a program.
 const NODES_MAX: usize = 10_000;
+/// Limit on the nodes that one result runs. A node runs once for each use.
+const NODE_RUNS_MAX: usize = 100_000;
 /// Limit on the results of a program.
 const RESULTS_MAX: usize = 1_000;
-
-/// Makes tables of one table.
-pub(crate) type EachTable = Arc<dyn Fn(Table) -> Result<Vec<Table>> + Send + Sync>;
-/// Makes tables of all tables of some nodes. The budget has counted what the query holds besides them.
-pub(crate) type AllTables = Arc<dyn Fn(Vec<Vec<Table>>, &Budget) -> Result<Vec<Table>> + Send + Sync>;
+/// Times that a program, or a function for one row, may look into tables.
+const LOOKS_MAX: usize = 100;
 
 /// Description of some tables.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) enum Node {
     /// Stored data.
     Source(Arc<Source>),
@@ -31,14 +32,16 @@ pub(crate) enum Node {
     Names(Arc<Names>),
     /// Tables that the program itself contains.
     Tables(Arc<Vec<Table>>),
-    /// Tables that a function makes of each table of another node.
-    Each(usize, EachTable),
-    /// Tables that a function makes of all tables of some nodes.
-    All(Vec<usize>, AllTables),
+    /// Tables that a step makes of those of another node.
+    Step(usize, TableStep),
+    /// The tables of some nodes, one node after the other. Keys may repeat.
+    Union(Arc<[usize]>),
+    /// Matching rows of two nodes. Keys may repeat.
+    Join([usize; 2], Arc<JoinSpec>),
 }
 
 /// All tables of a program.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Graph {
     /// Time at which the query began, in nanoseconds since 1970.
     pub(crate) now: i64,
@@ -50,8 +53,8 @@ pub(crate) struct Graph {
     /// Options that the client has set.
     pub(crate) options: BTreeSet<Name>,
     pub(crate) catalogue: Arc<dyn Catalogue>,
-    /// Each node uses earlier ones only.
-    pub(crate) nodes: Vec<Node>,
+    /// Each node uses earlier ones only. It comes with the number of nodes that run for it.
+    nodes: Vec<(Node, usize)>,
     /// Names and nodes of the results.
     pub(crate) results: Vec<(Name, usize)>,
     /// Tables that the program itself looks into, in the order in which it asks for them.
@@ -62,75 +65,95 @@ pub(crate) struct Graph {
 }
 
 impl Graph {
-    pub(crate) fn new(
-        catalogue: Arc<dyn Catalogue>,
-        (now, handle): (i64, QueryHandle),
-        looked_into: Vec<Arc<Vec<Table>>>,
-    ) -> Self {
+    pub(crate) fn new(catalogue: Arc<dyn Catalogue>, now: i64, handle: QueryHandle, is_plain: bool) -> Self {
         Self {
             now,
             budget: Budget::new(&handle),
             handle,
-            is_plain: false,
+            is_plain,
             options: BTreeSet::new(),
             catalogue,
             nodes: Vec::new(),
             results: Vec::new(),
-            looked_into,
+            looked_into: Vec::new(),
             asked: 0,
             wanted: None,
         }
+    }
+
+    /// Returns a copy to which a function for one row may add nodes.
+    pub(crate) fn fork(&self, looked_into: Vec<Arc<Vec<Table>>>) -> Self {
+        Self { looked_into, asked: 0, wanted: None, results: Vec::new(), ..self.clone() }
+    }
+
+    /// True if this fork of a graph has been used.
+    pub(crate) fn differs_from(&self, base: &Self) -> bool {
+        self.asked > 0 || self.nodes.len() > base.nodes.len()
+    }
+
+    pub(crate) fn get(&self, node: usize) -> &Node {
+        &self.nodes[node].0
     }
 
     fn add(&mut self, node: Node) -> Result<usize> {
         if self.nodes.len() >= NODES_MAX {
             return Err(Fault::limit(format!("the query has more than {NODES_MAX} steps: split it")));
         }
-        match &node {
-            Node::Tables(tables) => self.budget.hold(tables.iter().map(Table::bytes).sum())?,
-            Node::Source(source) => self.budget.hold(source.bytes())?,
-            Node::Names(_) | Node::Each(..) | Node::All(..) => {}
+        let (bytes, inputs): (usize, &[usize]) = match &node {
+            Node::Tables(tables) => (tables.iter().map(Table::bytes).sum(), &[]),
+            Node::Source(source) => (source.bytes(), &[]),
+            Node::Names(_) => (0, &[]),
+            Node::Step(input, _) => (0, std::slice::from_ref(input)),
+            Node::Union(inputs) => (size_of_val(&**inputs), inputs),
+            Node::Join(inputs, _) => (0, inputs),
+        };
+        self.budget.hold(bytes)?;
+        let runs = 1 + inputs.iter().map(|input| self.nodes[*input].1).sum::<usize>();
+        if runs > NODE_RUNS_MAX {
+            return Err(Fault::limit(format!(
+                "these tables take {runs} steps, over the limit of {NODE_RUNS_MAX}: use the same tables less often"
+            )));
         }
-        self.nodes.push(node);
+        self.nodes.push((node, runs));
         Ok(self.nodes.len() - 1)
     }
 
     /// Adds a node and returns its tables.
     pub(crate) fn tables(&mut self, node: Node) -> Result<Tables> {
-        Ok(Tables { from: Origin::Node(self.add(node)?), is_yielded: false })
+        Ok(Tables::new(Origin::Node(self.add(node)?), TableFacts::default()))
+    }
+
+    /// Adds a node with several inputs. Its range covers all of theirs.
+    pub(crate) fn combined(&mut self, node: Node, inputs: &[Tables]) -> Result<Tables> {
+        let ranges = inputs.iter().filter_map(|input| input.facts.range);
+        let range = ranges.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+        Ok(Tables::new(Origin::Node(self.add(node)?), TableFacts { range, ..TableFacts::default() }))
     }
 
     /// Returns the node of some tables. What is stored is read as it is described by now.
     pub(crate) fn node(&mut self, tables: &Tables) -> Result<usize> {
-        match &tables.from {
-            Origin::Node(node) | Origin::Plain(node) | Origin::Timed(node) => Ok(*node),
-            Origin::Source(source) => {
-                source.check()?;
-                let (source, regroup) = Source::split(source);
-                let node = self.add(Node::Source(source))?;
-                regroup.map_or(Ok(node), |regroup| self.add(Node::All(vec![node], regroup)))
-            }
-        }
+        let source = match &tables.from {
+            Origin::Node(node) => return Ok(*node),
+            Origin::Source(source) => source,
+        };
+        source.check()?;
+        let (Some(columns), Shape::Rows) = (&source.group, &source.shape) else {
+            return self.add(Node::Source(Arc::clone(source)));
+        };
+        let series = self.add(Node::Source(Arc::new(Source { group: None, ..(**source).clone() })))?;
+        self.add(Node::Step(series, super::library::group_stored(columns.clone())?))
     }
 
-    /// Applies a function to each table.
-    pub(crate) fn each(
-        &mut self,
-        tables: &Tables,
-        function: impl Fn(Table) -> Result<Vec<Table>> + Send + Sync + 'static,
-    ) -> Result<Tables> {
-        let node = self.node(tables)?;
-        self.tables(Node::Each(node, Arc::new(function)))
-    }
-
-    /// Applies a function to all tables together.
-    pub(crate) fn all(
-        &mut self,
-        inputs: &[Tables],
-        function: impl Fn(Vec<Vec<Table>>, &Budget) -> Result<Vec<Table>> + Send + Sync + 'static,
-    ) -> Result<Tables> {
-        let nodes = inputs.iter().map(|tables| self.node(tables)).collect::<Result<_>>()?;
-        self.tables(Node::All(nodes, Arc::new(function)))
+    /// Passes tables through a step.
+    pub(crate) fn step(&mut self, tables: &Tables, step: TableStep) -> Result<Tables> {
+        let facts = TableFacts {
+            range: tables.facts.range,
+            is_by_time: tables.facts.is_by_time && step.keeps_order,
+            has_range_key: tables.facts.has_range_key && (step.preserves)("_start") && (step.preserves)("_stop"),
+            is_stored: false,
+        };
+        let input = self.node(tables)?;
+        Ok(Tables::new(Origin::Node(self.add(Node::Step(input, step))?), facts))
     }
 
     /// Makes some tables a result.
@@ -153,19 +176,10 @@ impl Graph {
         if let Some(known) = self.looked_into.get(self.asked - 1) {
             return Ok(Arc::clone(known));
         }
+        if self.asked > LOOKS_MAX {
+            return Err(Fault::limit(format!("the query looks into its tables more than {LOOKS_MAX} times")));
+        }
         self.wanted = Some(self.node(tables)?);
         Err(Fault::new("these tables are not computed yet"))
-    }
-}
-
-impl std::fmt::Debug for Node {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Source(source) => f.debug_tuple("Source").field(source).finish(),
-            Self::Names(names) => f.debug_tuple("Names").field(names).finish(),
-            Self::Tables(tables) => f.debug_tuple("Tables").field(tables).finish(),
-            Self::Each(node, _) => f.debug_tuple("Each").field(node).finish(),
-            Self::All(nodes, _) => f.debug_tuple("All").field(nodes).finish(),
-        }
     }
 }

@@ -20,13 +20,22 @@ pub(crate) fn apply(operator: Operator, left: &Value, right: &Value) -> Result<V
         },
         _ => return Err(unsuited(operator, &left.type_name(), &right.type_name())),
     };
+    on_scalars(operator, left, right).map(Value::Scalar)
+}
+
+/// Applies an operator to two values of the types that columns have.
+#[inline]
+pub(crate) fn on_scalars(operator: Operator, left: &Scalar, right: &Scalar) -> Result<Scalar> {
     match operator {
         Operator::And | Operator::Or => logic(operator, left, right),
-        _ if left.is_null() || right.is_null() => Ok(Value::NULL),
+        _ if left.is_null() || right.is_null() => Ok(Scalar::Null),
         Operator::Eq | Operator::NotEq | Operator::Lt | Operator::Le | Operator::Gt | Operator::Ge => {
-            comparison(operator, left, right).map(bool)
+            comparison(operator, left, right).map(Scalar::Bool)
         }
-        _ => arithmetic(operator, left, right).map(Value::Scalar),
+        Operator::Matches | Operator::MatchesNot => {
+            Err(unsuited(operator, &left.kind().to_string(), &right.kind().to_string()))
+        }
+        _ => arithmetic(operator, left, right),
     }
 }
 
@@ -43,7 +52,7 @@ fn unsuited(operator: Operator, left: &str, right: &str) -> Fault {
     Fault::new(format!("{left} {} {right} is not possible{hint}", operator.sign()))
 }
 
-fn logic(operator: Operator, left: &Scalar, right: &Scalar) -> Result<Value> {
+fn logic(operator: Operator, left: &Scalar, right: &Scalar) -> Result<Scalar> {
     let truth = |value: &Scalar| match value {
         Scalar::Bool(value) => Ok(Some(*value)),
         Scalar::Null => Ok(None),
@@ -51,9 +60,9 @@ fn logic(operator: Operator, left: &Scalar, right: &Scalar) -> Result<Value> {
     };
     let decided = operator == Operator::Or;
     Ok(match (truth(left)?, truth(right)?) {
-        (Some(one), _) | (_, Some(one)) if one == decided => bool(decided),
-        (Some(_), Some(_)) => bool(!decided),
-        _ => Value::NULL,
+        (Some(one), _) | (_, Some(one)) if one == decided => Scalar::Bool(decided),
+        (Some(_), Some(_)) => Scalar::Bool(!decided),
+        _ => Scalar::Null,
     })
 }
 

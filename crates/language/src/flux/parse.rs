@@ -379,7 +379,8 @@ impl<'a> Parser<'a> {
             } else {
                 items.push(item);
             }
-            if !self.takes(",") {
+            // Dashboards have lists of strings that lack a comma, and InfluxDB lets them pass.
+            if !self.takes(",") && !matches!(self.peek(), Token::Text(_)) {
                 self.expect("]")?;
                 break;
             }

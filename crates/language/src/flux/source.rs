@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_query::{Aggregate, BORDERS_MAX, MATCHERS_MAX, Plan, PlanBuilder, Predicate, Window};
+use meridian_query::{
+    Aggregate, BORDERS_MAX, Borders, CandidateRule, MATCHERS_MAX, MatchOp, Plan, PlanBuilder, PlanHints, Predicate,
+    Window,
+};
 use meridian_types::{Duration, FieldType, TimeRange, Timestamp};
 
-use super::condition::{Test, predicate_bytes};
-use super::graph::AllTables;
-use super::library::regroup;
-use super::value::{Origin, Tables};
+use super::condition::{Test, matcher, predicate_bytes};
 use crate::budget::{Budget, COLUMNS_MAX};
-use crate::catalogue::{Catalogue, Leaf};
+use crate::catalogue::{Catalogue, Leaf, NamesLeaf, NamesOf};
 use crate::fault::{Fault, Result};
-use crate::scalar::{Kind, Scalar};
+use crate::scalar::Kind;
 use crate::span::Windows;
-use crate::table::{Column, Name, Table, check_width};
+use crate::table::Name;
 
 /// Stored data.
 #[derive(Clone, Debug)]
@@ -36,34 +36,62 @@ pub(crate) struct Source {
     pub(crate) is_sorted: bool,
     /// True if nothing is pushed down behind the range.
     pub(crate) is_plain: bool,
+    /// The rows of each series, or of each of its windows, that are enough.
+    pub(crate) candidates: Option<(CandidateRule, Option<Windows>)>,
+    /// All tags of the key, if the tables are to ascend by them in this order.
+    pub(crate) tag_order: Option<Vec<Name>>,
 }
 
 /// Form in which the shards return the data.
 #[derive(Clone, Debug)]
 pub(crate) enum Shape {
     Rows,
+    /// Times and values of all series of a group, merged by time.
+    Merged,
+    /// One table a series, with a column for each field.
+    Pivoted,
     /// One row a table.
     One(Aggregate),
-    /// One row a window.
-    Windows(Aggregate, Arc<WindowShape>),
+    /// One row for each window with values, at its start.
+    Windows(Aggregate, Windows),
 }
 
-/// Parameters of `aggregateWindow`.
-#[derive(Clone, Debug)]
-pub(crate) struct WindowShape {
-    pub(crate) windows: Windows,
-    /// True if windows without rows have a row as well.
-    pub(crate) keeps_empty: bool,
-    /// True if rows have the time at which their window begins, not that at which it ends.
-    pub(crate) at_start: bool,
+impl Shape {
+    pub(crate) fn aggregate(&self) -> Option<Aggregate> {
+        match self {
+            Self::One(aggregate) | Self::Windows(aggregate, _) => Some(*aggregate),
+            Self::Rows | Self::Merged | Self::Pivoted => None,
+        }
+    }
 }
 
 /// Fields of a measurement, which one plan reads together.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SourceLeaf {
     pub(crate) measurement: Name,
     pub(crate) fields: Vec<(Name, FieldType)>,
-    pub(crate) leaf: Leaf,
+    range: TimeRange,
+    /// All of these hold.
+    conditions: Arc<Vec<Predicate>>,
+}
+
+impl SourceLeaf {
+    pub(crate) fn of_field(&self, field: usize) -> Self {
+        Self {
+            measurement: Arc::clone(&self.measurement),
+            fields: vec![self.fields[field].clone()],
+            range: self.range,
+            conditions: Arc::clone(&self.conditions),
+        }
+    }
+
+    /// Narrows the leaf to the series that have these tags.
+    pub(crate) fn with_tags(mut self, tags: &[(Name, Name)]) -> Result<Self> {
+        for (name, value) in tags {
+            Arc::make_mut(&mut self.conditions).push(Predicate::Tag(matcher(name, MatchOp::Eq, value)?));
+        }
+        Ok(self)
+    }
 }
 
 /// A field that can fulfil the conditions, with what is left of them.
@@ -86,6 +114,8 @@ impl Source {
             descending: false,
             is_sorted: false,
             is_plain: false,
+            candidates: None,
+            tag_order: None,
         }
     }
 
@@ -112,33 +142,29 @@ impl Source {
         matches!(self.shape, Shape::Rows) && self.range.is_some() && is_fresh
     }
 
-    /// Returns the source as the shards can read it, and what is left to do with all its tables.
-    pub(crate) fn split(source: &Arc<Self>) -> (Arc<Self>, Option<AllTables>) {
-        match (&source.group, &source.shape) {
-            (Some(columns), Shape::Rows) => {
-                let columns = columns.clone();
-                let plain = Self { group: None, ..(**source).clone() };
-                let all: AllTables =
-                    Arc::new(move |tables, budget| grouped(tables.into_iter().flatten(), &columns, budget));
-                (Arc::new(plain), Some(all))
-            }
-            _ => (Arc::clone(source), None),
-        }
+    /// True if a column of the key of a series is in that of the tables.
+    pub(crate) fn has_key(&self, column: &str) -> bool {
+        self.group.as_ref().is_none_or(|group| group.contains(column))
     }
 
-    /// Returns the source with an aggregate, if the shards can compute it.
-    pub(crate) fn aggregated(&self, shape: Shape, catalogue: &dyn Catalogue, budget: &Budget) -> Result<Option<Self>> {
-        let (Shape::One(aggregate) | Shape::Windows(aggregate, _)) = &shape else { return Ok(None) };
-        if !self.is_open()
-            || self.group.is_some() && (is_selector(*aggregate) || !self.is_told_apart(catalogue, budget)?)
-        {
-            return Ok(None);
-        }
-        Ok(Some(Self { shape, ..self.clone() }))
+    /// Returns the tags of `group`.
+    pub(crate) fn group_tags(&self) -> impl Iterator<Item = &Name> {
+        self.group.iter().flatten().filter(|name| is_tag(name))
+    }
+
+    /// Returns windows as plans have them. Fails if they need too many borders.
+    pub(crate) fn plan_windows(&self, windows: Option<&Windows>) -> Result<(Option<Window>, Borders)> {
+        let Some(windows) = windows else { return Ok(Default::default()) };
+        let (start, end) = self.range.unwrap_or_default();
+        let span = |nanos| Duration::from_nanos(nanos).unwrap_or_default();
+        Ok(match windows.fixed() {
+            Some((every, offset)) => (Some(Window { every: span(every), offset: span(offset) }), Borders::default()),
+            None => (None, windows.borders(start, end, BORDERS_MAX - 1)?.into()),
+        })
     }
 
     /// True if no table has rows of several fields.
-    fn is_told_apart(&self, catalogue: &dyn Catalogue, budget: &Budget) -> Result<bool> {
+    pub(crate) fn is_told_apart(&self, catalogue: &dyn Catalogue, budget: &Budget) -> Result<bool> {
         let Some(group) = &self.group else { return Ok(true) };
         if group.contains("_measurement") && group.contains("_field") {
             return Ok(true);
@@ -198,12 +224,9 @@ impl Source {
                 }
             }
             for (left, fields) in together {
-                let builder = self.plan(Plan::builder(&measurement, range), left, &fields)?;
-                let plan =
-                    builder.build().map_err(|error| Fault { code: error.code(), ..Fault::new(error.to_string()) })?;
                 let fields = fields.into_iter().map(|(name, field_type)| (name.into(), field_type)).collect();
-                let leaf = Leaf { database: self.database.to_string(), plan };
-                leaves.push(SourceLeaf { measurement: measurement.as_str().into(), fields, leaf });
+                let conditions = Arc::new(if let Predicate::All(parts) = left { parts } else { vec![left] });
+                leaves.push(SourceLeaf { measurement: measurement.as_str().into(), fields, range, conditions });
             }
         }
         Ok(leaves)
@@ -212,6 +235,7 @@ impl Source {
     fn check_type(&self, measurement: &str, field: &str, field_type: FieldType) -> Result<()> {
         match &self.shape {
             Shape::One(aggregate) | Shape::Windows(aggregate, _) if !aggregate.supports(field_type) => {
+                let aggregate = if *aggregate == Aggregate::PopulationDeviation { "stddev" } else { aggregate.name() };
                 Err(Fault::new(format!(
                     "{aggregate}() takes numbers, and field {field:?} of {measurement:?} has values of type \
                      {}: filter by _field",
@@ -222,33 +246,45 @@ impl Source {
         }
     }
 
-    fn plan(&self, builder: PlanBuilder, left: Predicate, fields: &[(String, FieldType)]) -> Result<PlanBuilder> {
+    /// Returns the scan of a leaf.
+    pub(crate) fn scan(&self, leaf: &SourceLeaf) -> Result<Leaf> {
+        let plan = self.plan(leaf)?.build().map_err(|error| Fault::with_code(error.code(), &error))?;
+        Ok(Leaf { database: self.database.to_string(), plan })
+    }
+
+    /// Returns the request for names of the series of a leaf.
+    pub(crate) fn names(&self, leaf: &SourceLeaf, of: NamesOf) -> Result<NamesLeaf> {
+        let Leaf { database, plan } = Self::new(Arc::clone(&self.database)).scan(leaf)?;
+        Ok(NamesLeaf { database, of, plan, limit: None })
+    }
+
+    fn hints(&self, fields: usize) -> Result<PlanHints> {
+        let Some((rule, windows)) = &self.candidates else { return Ok(PlanHints::default()) };
+        let (window, borders) = self.plan_windows(windows.as_ref())?;
+        let candidates = (0..fields).map(|field| (field, *rule)).collect();
+        Ok(PlanHints { candidates, window, borders, ..PlanHints::default() })
+    }
+
+    fn plan(&self, leaf: &SourceLeaf) -> Result<PlanBuilder> {
+        let fields = &leaf.fields;
         let (mut matchers, mut others) = (Vec::new(), Vec::new());
-        let parts = if let Predicate::All(parts) = left { parts } else { vec![left] };
-        for part in parts {
+        for part in leaf.conditions.iter().cloned() {
             match part {
                 Predicate::Tag(matcher) if matchers.len() < MATCHERS_MAX => matchers.push(matcher),
                 other => others.push(other),
             }
         }
-        let tags: Vec<String> = match &self.group {
-            None => Vec::new(),
-            Some(columns) => {
-                let tags =
-                    columns.iter().filter(|name| !is_bound(name) && !matches!(&***name, "_measurement" | "_field"));
-                tags.map(|name| name.to_string()).collect()
-            }
-        };
-        let builder = builder
-            .fields(fields.iter().cloned())
+        let tags = self.tag_order.clone().unwrap_or_else(|| self.group_tags().cloned().collect());
+        let builder = Plan::builder(&*leaf.measurement, leaf.range)
+            .fields(fields.iter().map(|(name, field_type)| (name.to_string(), *field_type)))
             .matchers(matchers)
             .predicate((!others.is_empty()).then_some(Predicate::All(others)))
-            .without(self.group.is_none())
-            .group_by(tags)
+            .without(self.group.is_none() && self.tag_order.is_none())
+            .group_by(tags.iter().map(ToString::to_string))
             .descending(self.descending)
             .group_limit(self.rows_max.map(|rows| rows as u64));
         let (aggregate, window) = match &self.shape {
-            Shape::Rows => return Ok(builder),
+            Shape::Rows | Shape::Merged | Shape::Pivoted => return Ok(builder.hints(self.hints(fields.len())?)),
             Shape::One(aggregate) => (*aggregate, None),
             Shape::Windows(aggregate, window) => (*aggregate, Some(window)),
         };
@@ -262,40 +298,14 @@ impl Source {
         let time = time.filter(|_| window.is_none());
         let of_field = |field| std::iter::once(aggregate).chain(time).map(move |aggregate| (field, aggregate));
         let builder = builder.picks((0..fields.len()).flat_map(of_field));
-        let Some(window) = window else { return Ok(builder) };
-        let (start, end) = self.range.unwrap_or_default();
-        let span = |nanos| Duration::from_nanos(nanos).unwrap_or_default();
-        Ok(match window.windows.fixed() {
-            Some((every, offset)) => builder.window(Some(Window { every: span(every), offset: span(offset) })),
-            None => builder.borders(window.windows.borders(start, end, BORDERS_MAX - 1)?.into()),
-        })
+        let (window, borders) = self.plan_windows(window)?;
+        Ok(builder.window(window).borders(borders))
     }
 }
 
-/// True for stored data to which a function is applied here that the shards could apply as well.
-pub(crate) fn is_plain(tables: &Tables) -> bool {
-    match &tables.from {
-        Origin::Source(source) => source.is_plain && source.range.is_some(),
-        Origin::Plain(_) => true,
-        Origin::Node(_) | Origin::Timed(_) => false,
-    }
-}
-
-/// Puts rows of stored data into other tables. As in InfluxDB their key keeps the range, and has an empty text for a
-/// tag that a series lacks.
-pub(crate) fn grouped(
-    tables: impl Iterator<Item = Table>,
-    columns: &BTreeSet<Name>,
-    budget: &Budget,
-) -> Result<Vec<Table>> {
-    check_width(columns.len())?;
-    let with_all = tables.map(|mut table| {
-        let missing = columns.iter().filter(|name| table.column(name).is_none());
-        let missing: Vec<_> = missing.map(|name| Column::key(Arc::clone(name), Scalar::text(""))).collect();
-        table.columns.extend(missing);
-        table
-    });
-    regroup(with_all, |name| columns.contains(name) || is_bound(name), budget)
+/// True for the columns of stored data that are tags.
+pub(crate) fn is_tag(name: &str) -> bool {
+    !is_bound(name) && !matches!(name, "_measurement" | "_field" | "_time" | "_value")
 }
 
 /// True for the columns that hold the range. They belong to each key.

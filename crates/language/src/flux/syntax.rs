@@ -40,6 +40,17 @@ pub(crate) struct Expression {
     pub(crate) form: Form,
 }
 
+impl Expression {
+    /// Returns both names of `record.field`.
+    pub(crate) fn as_member(&self) -> Option<(&str, &Name)> {
+        let Form::Chain(base, steps) = &self.form else { return None };
+        match (&base.form, &steps[..]) {
+            (Form::Name(record), [Step::Member(field)]) => Some((record, field)),
+            _ => None,
+        }
+    }
+}
+
 /// A form of expression.
 #[derive(Clone, Debug)]
 pub(crate) enum Form {

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::library::Builtin;
-use super::source::Source;
+use super::fold::FoldCall;
+use super::library::{Builtin, SortOrder};
+use super::source::{Shape, Source};
 use super::syntax::Function;
 use crate::budget::Budget;
 use crate::fault::{Fault, Result};
@@ -21,6 +22,8 @@ const NESTED_MAX: usize = 128;
 #[derive(Clone, Debug)]
 pub(crate) enum Value {
     Scalar(Scalar),
+    /// The bytes of a text.
+    Bytes(Name),
     Pattern(Arc<Pattern>),
     List(Arc<Vec<Value>>),
     Dict(Arc<BTreeMap<Scalar, Value>>),
@@ -46,13 +49,54 @@ pub(crate) struct Tables {
     pub(crate) from: Origin,
     /// True if they are a result already.
     pub(crate) is_yielded: bool,
+    pub(crate) facts: TableFacts,
+    /// The call that has made them, if a later one can take its place.
+    pub(crate) made_by: Option<Arc<TablesCall>>,
+}
+
+/// Properties of tables that are known before they are computed.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct TableFacts {
+    /// The bounds of `range`. Windows keep to them, whatever became of `_start` and `_stop`.
+    pub(crate) range: Option<(i64, i64)>,
+    /// True if the rows of each table ascend by `_time`.
+    pub(crate) is_by_time: bool,
+    /// True if no two tables differ only in `_start`, `_stop` or `_time`.
+    pub(crate) has_range_key: bool,
+    /// True for stored data that was filtered here, although the shards could have done it.
+    pub(crate) is_stored: bool,
+}
+
+/// A call that a later one can do in one step with its own work.
+#[derive(Debug)]
+pub(crate) enum TablesCall {
+    /// `sort` of these tables.
+    Sort(Tables, SortOrder),
+    /// An aggregate or a selector of this node.
+    Fold(usize, FoldCall),
 }
 
 impl Tables {
-    /// Returns the same tables as stored data that was changed here.
-    pub(crate) fn plain(self) -> Self {
-        let Origin::Node(node) = self.from else { return self };
-        Self { from: Origin::Plain(node), ..self }
+    pub(crate) fn new(from: Origin, facts: TableFacts) -> Self {
+        Self { from, is_yielded: false, facts, made_by: None }
+    }
+
+    pub(crate) fn stored(source: Source) -> Self {
+        let facts = TableFacts {
+            range: source.range,
+            is_by_time: !source.descending && (source.group.is_none() || !matches!(source.shape, Shape::Rows)),
+            has_range_key: true,
+            is_stored: source.is_plain && source.range.is_some(),
+        };
+        Self::new(Origin::Source(Arc::new(source)), facts)
+    }
+
+    /// Returns the stored data, if more can be pushed down to it.
+    pub(crate) fn open_source(&self) -> Option<&Source> {
+        match &self.from {
+            Origin::Source(source) if source.is_open() => Some(source),
+            _ => None,
+        }
     }
 }
 
@@ -63,10 +107,6 @@ pub(crate) enum Origin {
     Source(Arc<Source>),
     /// A node of the graph.
     Node(usize),
-    /// A node of the graph with stored data that was filtered here, although the shards could have done it.
-    Plain(usize),
-    /// A node of the graph whose tables were told apart by their times.
-    Timed(usize),
 }
 
 /// A function of the program, with the names that it sees.
@@ -183,6 +223,7 @@ impl Value {
     pub(crate) fn type_name(&self) -> String {
         match self {
             Self::Scalar(value) => value.kind().to_string(),
+            Self::Bytes(_) => "bytes".into(),
             Self::Pattern(_) => "regexp".into(),
             Self::List(_) => "array".into(),
             Self::Dict(_) => "dictionary".into(),
@@ -196,6 +237,7 @@ impl Value {
     pub(crate) fn scalar(self) -> Result<Scalar> {
         match self {
             Self::Scalar(value) => Ok(value),
+            Self::Bytes(text) => Ok(Scalar::Text(text)),
             other => Err(Fault::new(format!("a {} cannot stand here", other.type_name()))),
         }
     }
@@ -224,7 +266,9 @@ impl Value {
             Self::Record(Record::Fields(fields)) => {
                 fields.iter().try_for_each(|(name, value)| named(name.len(), value))
             }
-            Self::Scalar(Scalar::Text(text)) => check_string(text.len()).and_then(|()| budget.hold(text.len())),
+            Self::Scalar(Scalar::Text(text)) | Self::Bytes(text) => {
+                check_string(text.len()).and_then(|()| budget.hold(text.len()))
+            }
             Self::Tables(Tables { from: Origin::Source(source), .. }) => budget.hold(source.bytes()),
             _ => Ok(()),
         }

@@ -1,19 +1,19 @@
-//! Functions that make one row of each table, and `aggregateWindow`, which makes one of each window.
+//! Functions that make one row of each table, and the part of their work that shards can do.
 
 use std::sync::Arc;
 
-use meridian_query::Aggregate;
+use meridian_query::{Aggregate, CandidateRule};
 
-use super::groups::merged;
-use super::{Arguments, Builtin, dates, prelude};
-use crate::budget::Budget;
+use super::running::check_ascending;
+use super::{Arguments, Builtin, group_stored, piped};
 use crate::fault::{Fault, Result};
 use crate::flux::evaluate::Machine;
-use crate::flux::fold::{Fold, keys_beside, times, values};
-use crate::flux::source::{Shape, WindowShape, is_bound};
-use crate::flux::value::{Origin, Tables, Value};
+use crate::flux::fold::{Fold, FoldCall, floats, keys_beside, times};
+use crate::flux::source::{Shape, Source};
+use crate::flux::steps::TableStep;
+use crate::flux::value::{Origin, Tables, TablesCall, Value};
 use crate::scalar::{Kind, Scalar};
-use crate::span::{Span, Windows, nanos_between};
+use crate::span::{Windows, nanos_between};
 use crate::table::{Column, Table};
 
 /// A function that only names a column.
@@ -44,33 +44,18 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     Builtin {
         name: "integral",
         parameters: &["<tables", "unit?", "column?", "timeColumn?", "interpolate?"],
-        run: integral,
+        run: |machine, arguments| integral(machine, arguments, false),
     },
-    Builtin {
-        name: "histogramQuantile",
-        parameters: &["<tables", "quantile", "countColumn?", "upperBoundColumn?", "valueColumn?", "minValue?"],
-        run: histogram_quantile,
-    },
-    Builtin {
-        name: "aggregateWindow",
-        parameters: &[
-            "<tables",
-            "every",
-            "fn",
-            "period?",
-            "offset?",
-            "column?",
-            "timeSrc?",
-            "timeDst?",
-            "createEmpty?",
-            "location?",
-        ],
-        run: aggregate_window,
-    },
+    Builtin { name: "timeWeightedAvg", parameters: &["<tables", "unit"], run: |m, a| integral(m, a, true) },
 ];
 
+/// True for the name of one of these functions.
+pub(super) fn has(name: &str) -> bool {
+    FUNCTIONS.iter().any(|builtin| builtin.name == name)
+}
+
 /// Returns the aggregate with which shards answer a function.
-fn pushed(fold: Fold) -> Option<Aggregate> {
+fn pushed(fold: Fold, has_deviations: bool) -> Option<Aggregate> {
     Some(match fold {
         Fold::Count => Aggregate::Count,
         Fold::Sum => Aggregate::Sum,
@@ -79,28 +64,69 @@ fn pushed(fold: Fold) -> Option<Aggregate> {
         Fold::Max => Aggregate::Max,
         Fold::First => Aggregate::First,
         Fold::Last => Aggregate::Last,
+        Fold::Deviation { is_sample: true } if has_deviations => Aggregate::SampleDeviation,
+        Fold::Deviation { is_sample: false } if has_deviations => Aggregate::PopulationDeviation,
         _ => return None,
     })
 }
 
 fn fold(machine: &mut Machine<'_>, arguments: &Arguments, name: &'static str, fold: Fold) -> Result<Value> {
-    let (tables, column) = (arguments.tables()?, arguments.text_or("column", "_value")?);
-    if &*column == "_value"
-        && let Some(aggregate) = pushed(fold)
-        && let Some(tables) = push_down(machine, tables, Shape::One(aggregate))?
-    {
-        return Ok(Value::Tables(tables));
+    let call = FoldCall { name, fold, column: arguments.text_or("column", "_value")? };
+    let tables = arguments.tables()?;
+    let mut made = folded(machine, tables, call.clone(), None)?;
+    made.facts.is_by_time = false;
+    if let Origin::Node(input) = tables.from {
+        made.made_by = Some(Arc::new(TablesCall::Fold(input, call)));
     }
-    let one = move |table: Table| Ok(fold.table(name, &column, &table)?.into_iter().collect());
-    machine.graph()?.each(tables, one).map(Value::Tables)
+    Ok(Value::Tables(made))
 }
 
-/// Returns the same tables as the shards make them, if they can.
-fn push_down(machine: &mut Machine<'_>, tables: &Tables, shape: Shape) -> Result<Option<Tables>> {
-    let Origin::Source(source) = &tables.from else { return Ok(None) };
-    let catalogue = Arc::clone(&machine.graph()?.catalogue);
-    let pushed = source.aggregated(shape, &*catalogue, &machine.budget)?;
-    Ok(pushed.map(|source| Tables { from: Origin::Source(Arc::new(source)), is_yielded: false }))
+/// Folds each table, or each of its windows, as [`FoldCall::step`] does.
+pub(super) fn folded(
+    machine: &mut Machine<'_>,
+    tables: &Tables,
+    call: FoldCall,
+    windows: Option<&Windows>,
+) -> Result<Tables> {
+    let budget = machine.budget.clone();
+    let graph = machine.graph()?;
+    let mut input = tables.clone();
+    if let Some(source) =
+        tables.open_source().filter(|source| &*call.column == "_value" && source.plan_windows(windows).is_ok())
+    {
+        let shape = pushed(call.fold, graph.catalogue.has_deviations()).map(|aggregate| {
+            windows.map_or(Shape::One(aggregate), |windows| Shape::Windows(aggregate, windows.clone()))
+        });
+        let is_one_scan = !call.fold.is_selector() && source.is_told_apart(&*graph.catalogue, &budget)?;
+        match (shape, &source.group) {
+            (Some(shape), group) if group.is_none() || is_one_scan => {
+                return Ok(Tables::stored(Source { shape, ..source.clone() }));
+            }
+            // The row that is selected in a group is the one that is selected in its series, and keeps its tags.
+            (Some(shape @ Shape::One(_)), Some(group)) if call.fold.is_selector() => {
+                let series = Tables::stored(Source { shape, group: None, ..source.clone() });
+                input = graph.step(&series, group_stored(group.clone())?)?;
+            }
+            (None, Some(_)) if is_one_scan && windows.is_some() => {
+                input = Tables::stored(Source { shape: Shape::Merged, ..source.clone() });
+            }
+            _ => {
+                let candidates = candidate_rule(call.fold).map(|rule| (rule, windows.cloned()));
+                input = Tables::stored(Source { candidates, ..source.clone() });
+            }
+        }
+    }
+    graph.step(&input, call.step(windows.cloned(), input.facts.is_by_time))
+}
+
+fn candidate_rule(fold: Fold) -> Option<CandidateRule> {
+    Some(match fold {
+        Fold::First => CandidateRule::First,
+        Fold::Last => CandidateRule::Last,
+        Fold::Min => CandidateRule::Least(1),
+        Fold::Max => CandidateRule::Greatest(1),
+        _ => return None,
+    })
 }
 
 /// True if a quantile is one of the rows. The other methods give the exact value, which needs no compression.
@@ -130,100 +156,81 @@ fn stddev(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     fold(machine, arguments, "stddev", Fold::Deviation { is_sample })
 }
 
-fn integral(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let unit = arguments.span_or("unit", Span::nanos(3_600_000_000_000))?.nanos.max(1) as f64;
-    let (column, time_column) = (arguments.text_or("column", "_value")?, arguments.text_or("timeColumn", "_time")?);
-    if !arguments.text_or("interpolate", "")?.is_empty() {
-        return Err(Fault::new("integral() does not interpolate: leave \"interpolate\" out"));
-    }
-    let one = move |table: Table| {
-        let (times, values) = (times("integral", &time_column, &table)?, values("integral", &column, &table)?);
-        let points: Vec<_> = times.iter().zip(values).filter_map(|(t, v)| Some((*t, v.as_float()?))).collect();
-        let area =
-            |pair: &[(i64, f64)]| nanos_between(pair[0].0, pair[1].0) as f64 / unit * (pair[0].1 + pair[1].1) / 2.0;
-        let value = Scalar::Float(points.windows(2).map(area).sum());
-        let mut columns = keys_beside("integral", &column, &table)?;
-        columns.push(Column::each(Arc::clone(&column), value.kind(), vec![value]));
-        Ok(vec![Table::new(columns, 1)])
-    };
-    machine.graph()?.each(arguments.tables()?, one).map(Value::Tables)
-}
-
-fn histogram_quantile(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    const NAME: &str = "histogramQuantile";
-    let share = arguments.float("quantile")?;
-    let (count, bound) = (arguments.text_or("countColumn", "_value")?, arguments.text_or("upperBoundColumn", "le")?);
-    let column = arguments.text_or("valueColumn", "_value")?;
-    let least = if arguments.get("minValue").is_some() { arguments.float("minValue")? } else { 0.0 };
-    let one = move |table: Table| {
-        let (counts, bounds) = (values(NAME, &count, &table)?, values(NAME, &bound, &table)?);
-        let pairs = bounds.iter().zip(counts).filter_map(|(bound, count)| Some((bound.as_float()?, count.as_float()?)));
-        let mut columns = keys_beside(NAME, &column, &table)?;
-        let value = bucket_quantile(pairs.collect(), share, least).map_or(Scalar::Null, Scalar::Float);
-        columns.push(Column::each(Arc::clone(&column), Kind::Float, vec![value]));
-        Ok(vec![Table::new(columns, 1)])
-    };
-    machine.graph()?.each(arguments.tables()?, one).map(Value::Tables)
-}
-
-/// Returns a quantile of buckets, each given by its upper bound and the count of all values up to it.
-fn bucket_quantile(mut buckets: Vec<(f64, f64)>, share: f64, least: f64) -> Option<f64> {
-    buckets.sort_by(|a, b| a.0.total_cmp(&b.0));
-    let rank = buckets.last().filter(|(_, total)| *total > 0.0)?.1 * share;
-    let at = buckets.iter().position(|(_, count)| *count >= rank)?;
-    let (low, before) = if at == 0 { (least, 0.0) } else { buckets[at - 1] };
-    let (high, count) = buckets[at];
-    let is_open = high.is_infinite() || count == before;
-    Some(if is_open { low } else { low + (high - low) * (rank - before) / (count - before) })
-}
-
-/// Returns the fold of a function that is named without arguments.
-fn fold_of(function: &Value) -> Option<(&'static str, Fold)> {
-    let Value::Builtin(builtin) = function else { return None };
-    let fold = match builtin.name {
-        "count" => Fold::Count,
-        "sum" => Fold::Sum,
-        "mean" => Fold::Mean,
-        "min" => Fold::Min,
-        "max" => Fold::Max,
-        "first" => Fold::First,
-        "last" => Fold::Last,
-        "spread" => Fold::Spread,
-        "skew" => Fold::Skew,
-        "mode" => Fold::Mode,
-        "median" => Fold::Quantile(0.5),
-        "stddev" => Fold::Deviation { is_sample: true },
-        _ => return None,
-    };
-    Some((builtin.name, fold))
-}
-
-fn aggregate_window(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let every = arguments.span("every")?;
-    let zone = dates::zone_of(machine, arguments)?;
-    let (time_from, time_to) = (arguments.text_or("timeSrc", "_stop")?, arguments.text_or("timeDst", "_time")?);
-    let is_usual = arguments.get("period").is_none() && &*time_to == "_time" && is_bound(&time_from);
-    let Some((name, fold)) = fold_of(&arguments.function("fn")?).filter(|_| is_usual) else {
-        return prelude::aggregate_window(machine, arguments);
-    };
-    let shape = Arc::new(WindowShape {
-        windows: Windows::new(every, arguments.span_or("offset", Span::default())?, zone)?,
-        keeps_empty: arguments.bool_or("createEmpty", true)?,
-        at_start: &*time_from == "_start",
+/// With `is_mean`, the area is divided by the length of the range.
+fn integral(machine: &mut Machine<'_>, arguments: &Arguments, is_mean: bool) -> Result<Value> {
+    let name = arguments.builtin.name;
+    let unit = arguments.unit("unit")? as f64;
+    let column = arguments.text_or("column", "_value")?;
+    let time_column = arguments.text_or("timeColumn", "_time")?;
+    let extends = is_mean || arguments.choice("interpolate", &["", "linear"])? == "linear";
+    let step = TableStep::stateful(name, move |curve: &mut Curve, table, progress| {
+        for (time, value) in times(name, &time_column, &table)?.into_iter().zip(floats(name, &column, &table)?) {
+            check_ascending(name, curve.last.map(|[_, last]| last.0), time)?;
+            if let Some(value) = value {
+                curve.add((time, value), unit);
+            }
+        }
+        if !progress.is_last {
+            return Ok(None);
+        }
+        if extends {
+            let [Some(start), Some(stop)] = ["_start", "_stop"].map(|bound| table.key_value(bound)?.as_time()) else {
+                return Err(Fault::new(format!(
+                    "{name}() needs _start and _stop in the group key: add range() before it"
+                )));
+            };
+            curve.extend(start, stop, unit);
+            if is_mean {
+                curve.area = curve.area * unit / nanos_between(start, stop) as f64;
+            }
+        }
+        let mut columns = keys_beside(name, &column, &table)?;
+        columns.push(Column::each(Arc::clone(&column), Kind::Float, vec![Scalar::Float(curve.area)]));
+        Ok(Some(Table::new(columns, 1)))
     });
-    let (tables, column) = (arguments.tables()?, arguments.text_or("column", "_value")?);
-    if &*column == "_value"
-        && let Some(aggregate) = pushed(fold)
-        && let Some(tables) = push_down(machine, tables, Shape::Windows(aggregate, Arc::clone(&shape)))?
-    {
-        return Ok(Value::Tables(tables));
+    piped(machine, arguments, step)
+}
+
+/// Two points in time with their values.
+type Segment = [(i64, f64); 2];
+
+/// The area under a line through points. A single point makes a segment with itself.
+#[derive(Default)]
+struct Curve {
+    first: Option<Segment>,
+    last: Option<Segment>,
+    area: f64,
+}
+
+impl Curve {
+    /// Adds a point, unless it repeats a time.
+    fn add(&mut self, point: (i64, f64), unit: f64) {
+        let segment = match self.last {
+            Some([_, last]) if last.0 == point.0 => return,
+            Some([_, last]) => {
+                self.area += area_under([last, point], unit);
+                self.first.get_or_insert([last, point]);
+                [last, point]
+            }
+            None => [point, point],
+        };
+        self.last = Some(segment);
     }
-    let windows = move |table: Table| Ok(fold.windows(name, &column, &table, &shape)?.into_iter().collect());
-    let made = machine.graph()?.each(tables, windows)?;
-    if !matches!(tables.from, Origin::Timed(_)) {
-        return Ok(Value::Tables(made));
+
+    /// Continues the first and the last segment to the ends of a range.
+    fn extend(&mut self, start: i64, stop: i64, unit: f64) {
+        let Some(last) = self.last else { return };
+        let first = self.first.unwrap_or(last);
+        self.area += area_under([point_on(first, start.min(first[0].0)), first[0]], unit);
+        self.area += area_under([last[1], point_on(last, stop)], unit);
     }
-    // Windows have times of their own, so tables that only their times told apart become one.
-    let all = |inputs: Vec<Vec<Table>>, budget: &Budget| merged(inputs.into_iter().flatten().map(Ok), budget);
-    machine.graph()?.all(&[made], all).map(Value::Tables)
+}
+
+fn area_under([from, to]: Segment, unit: f64) -> f64 {
+    0.5 * (from.1 + to.1) * nanos_between(from.0, to.0) as f64 / unit
+}
+
+fn point_on([from, to]: Segment, time: i64) -> (i64, f64) {
+    let slope = (to.1 - from.1) / nanos_between(from.0, to.0).max(1) as f64;
+    (time, from.1 + slope * nanos_between(from.0, time) as f64)
 }

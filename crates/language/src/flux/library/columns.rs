@@ -3,15 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::groups::{merged, merged_parts, regroup};
-use super::{Arguments, Builtin, convert};
-use crate::budget::{Budget, check_held};
+use meridian_query::CandidateRule;
+
+use super::rows::with_candidates;
+use super::{Arguments, Builtin, all_but, convert, piped};
+use crate::budget::check_held;
 use crate::fault::{Fault, Result};
-use crate::flux::evaluate::{Machine, RowFunction};
-use crate::flux::fold::{keys_beside, no_column};
+use crate::flux::evaluate::Machine;
+use crate::flux::fold::no_column;
+use crate::flux::row_calls::{RowCalls, row_argument, truth};
+use crate::flux::steps::{ColumnTest, TableStep};
 use crate::flux::value::{Record, Value};
+use crate::flux::vector::passes_through;
 use crate::scalar::{Kind, Scalar};
-use crate::table::{Cells, Column, ColumnsBuilder, Name, Table};
+use crate::span::{Span, Windows};
+use crate::table::{Cells, Column, Name, Table};
 
 /// A conversion of the column `_value`.
 macro_rules! conversion {
@@ -34,6 +40,8 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     Builtin { name: "reduce", parameters: &["<tables", "fn", "identity"], run: reduce },
     Builtin { name: "keys", parameters: &["<tables", "column?"], run: |m, a| listed(m, a, true) },
     Builtin { name: "columns", parameters: &["<tables", "column?"], run: |m, a| listed(m, a, false) },
+    Builtin { name: "timeShift", parameters: &["<tables", "duration", "columns?"], run: time_shift },
+    Builtin { name: "truncateTimeColumn", parameters: &["<tables", "unit", "timeColumn?"], run: truncate_times },
     conversion!("toFloat", Kind::Float),
     conversion!("toInt", Kind::Int),
     conversion!("toUInt", Kind::UInt),
@@ -42,34 +50,36 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     conversion!("toTime", Kind::Time),
 ];
 
-/// Changes each table, and joins those that have the same key then.
+/// Changes each chunk, and joins the tables that have the same key then.
 fn changed(
     machine: &mut Machine<'_>,
     arguments: &Arguments,
+    preserves: ColumnTest,
     change: impl Fn(Table) -> Result<Table> + Send + Sync + 'static,
 ) -> Result<Value> {
-    let all = move |inputs: Vec<Vec<Table>>, budget: &Budget| merged(inputs.into_iter().flatten().map(&change), budget);
-    machine.graph()?.all(std::slice::from_ref(arguments.tables()?), all).map(Value::Tables)
+    piped(
+        machine,
+        arguments,
+        TableStep::regroup(arguments.builtin.name, preserves, move |chunk, _| Ok(vec![change(chunk.table)?])),
+    )
 }
 
-type NameTest = Box<dyn Fn(&str) -> Result<bool> + Send + Sync>;
+type NameTest = Arc<dyn Fn(&str) -> Result<bool> + Send + Sync>;
 
 /// Returns a test of column names: those in a list, or those for which a function holds.
 fn names_of(machine: &Machine<'_>, arguments: &Arguments) -> Result<NameTest> {
     if arguments.get("columns").is_some() {
         let columns: BTreeSet<_> = arguments.texts("columns")?.into_iter().collect();
-        return Ok(Box::new(move |name| Ok(columns.contains(name))));
+        return Ok(Arc::new(move |name| Ok(columns.contains(name))));
     }
     let function = machine.for_rows(arguments.function("fn")?);
-    Ok(Box::new(move |name| match function.call(vec![("column".into(), Value::text(name))])? {
-        Value::Scalar(Scalar::Bool(holds)) => Ok(holds),
-        other => Err(Fault::new(format!("the function must return a bool, and returns a {}", other.type_name()))),
-    }))
+    Ok(Arc::new(move |name| truth(&function.call(vec![("column".into(), Value::text(name))])?)))
 }
 
 fn chosen(machine: &mut Machine<'_>, arguments: &Arguments, keeps: bool) -> Result<Value> {
     let is_named = names_of(machine, arguments)?;
-    changed(machine, arguments, move |mut table| {
+    let test = Arc::clone(&is_named);
+    changed(machine, arguments, Arc::new(move |name| test(name) == Ok(keeps)), move |mut table| {
         let mut kept = Vec::new();
         for column in table.columns {
             if is_named(&column.name)? == keeps {
@@ -77,6 +87,9 @@ fn chosen(machine: &mut Machine<'_>, arguments: &Arguments, keeps: bool) -> Resu
             }
         }
         table.columns = kept;
+        if table.columns.is_empty() {
+            table.rows = 0;
+        }
         Ok(table)
     })
 }
@@ -97,7 +110,19 @@ fn rename(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         Some(_) => None,
         None => Some(machine.for_rows(arguments.function("fn")?)),
     };
-    changed(machine, arguments, move |mut table| {
+    let preserves: ColumnTest = match function.clone() {
+        None => all_but(names.iter().flatten().flat_map(|(old, new)| [old, new]).cloned()),
+        Some(function) => Arc::new(move |name| {
+            let new = function.call(vec![("column".into(), Value::text(name))]);
+            matches!(new, Ok(Value::Scalar(Scalar::Text(new))) if *new == *name)
+        }),
+    };
+    let is_one_to_one = names.is_some();
+    let step = TableStep::stateful("rename", move |(): &mut (), mut table, progress| {
+        let missing = names.iter().flat_map(BTreeMap::keys).find(|old| table.column(old).is_none());
+        if let Some(missing) = missing.filter(|_| progress.is_last) {
+            return Err(no_column("rename", missing, &table));
+        }
         let mut bytes = 0;
         for column in &mut table.columns {
             let new = match (&names, &function) {
@@ -116,23 +141,32 @@ fn rename(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
             bytes += column.name.len();
             check_held(bytes)?;
         }
-        Ok(table)
-    })
+        Ok(Some(table))
+    });
+    let mut made = machine.graph()?.step(arguments.tables()?, TableStep { preserves, ..step })?;
+    made.facts.has_range_key = false;
+    if !is_one_to_one {
+        made = machine.graph()?.step(&made, TableStep::merge("rename", all_but([])))?;
+    }
+    Ok(Value::Tables(made))
 }
 
 fn duplicate(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     let (from, to) = (arguments.text("column")?, arguments.text("as")?);
-    changed(machine, arguments, move |mut table| {
-        let Some(column) = table.column(&from) else { return Err(no_column("duplicate", &from, &table)) };
-        let copy = Column { name: Arc::clone(&to), is_key: false, ..column.clone() };
-        table.set(copy);
-        Ok(table)
-    })
+    changed(machine, arguments, all_but([Arc::clone(&to)]), move |table| duplicated(table, &from, &to))
+}
+
+/// Copies a column. The copy is in the key if both it and the column that it replaces were.
+pub(super) fn duplicated(mut table: Table, from: &str, to: &Name) -> Result<Table> {
+    let Some(column) = table.column(from) else { return Err(no_column("duplicate", from, &table)) };
+    let is_key = column.is_key && table.key_value(to).is_some();
+    table.set(Column { name: Arc::clone(to), is_key, ..column.clone() });
+    Ok(table)
 }
 
 fn set(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     let (key, value) = (arguments.text("key")?, arguments.text("value")?);
-    changed(machine, arguments, move |mut table| {
+    changed(machine, arguments, all_but([Arc::clone(&key)]), move |mut table| {
         let is_key = table.column(&key).is_some_and(|column| column.is_key);
         table.set(Column { is_key, ..Column::key(Arc::clone(&key), Scalar::Text(Arc::clone(&value))) });
         Ok(table)
@@ -140,56 +174,54 @@ fn set(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
 }
 
 fn map(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let (function, merges_key) = (machine.for_rows(arguments.function("fn")?), arguments.bool_or("mergeKey", false)?);
-    let all = move |inputs: Vec<Vec<Table>>, budget: &Budget| {
-        merged_parts(inputs.into_iter().flatten().map(|table| mapped(table, &function, merges_key, budget)), budget)
-    };
-    machine.graph()?.all(std::slice::from_ref(arguments.tables()?), all).map(Value::Tables)
+    let function = machine.for_rows(arguments.function("fn")?);
+    let merges_key = arguments.bool_or("mergeKey", false)?;
+    let finish = Box::new(move |input, columns| Ok(mapped(&input, columns, merges_key)));
+    let calls = RowCalls { function: function.clone(), is_predicate: false, arguments: row_argument, finish };
+    let rows = machine.graph()?.step(arguments.tables()?, calls.step("map"))?;
+    let preserves = Arc::new(move |name: &str| passes_through(&function, name, merges_key));
+    let step = TableStep::regroup("map", preserves, |chunk, _| Ok(chunk.table.non_empty().into_iter().collect()));
+    machine.graph()?.step(&rows, step).map(Value::Tables)
 }
 
-/// Returns the tables of the records that a function makes of the rows of one.
-fn mapped(table: Table, function: &RowFunction, merges_key: bool, budget: &Budget) -> Result<Vec<Table>> {
-    let (table, mut columns, mut held) = (Arc::new(table), ColumnsBuilder::default(), budget.clone());
-    for row in 0..table.rows {
-        let record = Value::Record(Record::Row(Arc::clone(&table), row));
-        let Value::Record(made) = function.call(vec![("r".into(), record)])? else {
-            return Err(Fault::new("map() needs a function that returns a record: write ({r with …})"));
-        };
-        for (name, value) in made.fields() {
-            columns.set(&name, row, value.scalar()?, &mut held)?;
+/// Returns the rows that `map` has made of a chunk. Columns of its key stay in the key, whatever their new values.
+fn mapped(input: &Table, columns: Vec<Column>, merges_key: bool) -> Table {
+    let mut made = Table::new(columns, input.rows);
+    for key in input.key_columns() {
+        match made.column_mut(&key.name) {
+            Some(column) => column.is_key = true,
+            None if merges_key => made.columns.push(key),
+            None => {}
         }
     }
-    let keys: BTreeSet<_> = table.columns.iter().filter(|column| column.is_key).map(|c| Arc::clone(&c.name)).collect();
-    let mut made = Table::new(columns.finish(table.rows, |name| keys.contains(name), &mut held)?, table.rows);
-    if merges_key {
-        let missing = table.key_columns().into_iter().filter(|column| made.column(&column.name).is_none());
-        let missing: Vec<_> = missing.collect();
-        made.columns.extend(missing);
-    }
-    regroup([made], |name| keys.contains(name), budget)
+    made
 }
 
 fn reduce(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     let function = machine.for_rows(arguments.function("fn")?);
     let identity = arguments.value("identity")?.clone();
-    changed(machine, arguments, move |table| {
-        let (table, mut value) = (Arc::new(table), identity.clone());
+    let names = ["r", "accumulator"].map(Name::from);
+    let step = TableStep::stateful("reduce", move |state: &mut Option<Value>, table, progress| {
+        let table = Arc::new(table);
+        let mut value = state.take().unwrap_or_else(|| identity.clone());
         for row in 0..table.rows {
             let record = Value::Record(Record::Row(Arc::clone(&table), row));
-            value = function.call(vec![("r".into(), record), ("accumulator".into(), value)])?;
+            value = function.call(names.iter().cloned().zip([record, value]).collect())?;
             // Arrays and functions could keep a little more with each row.
             accumulated(&value)?;
         }
+        let fields = accumulated(state.insert(value))?;
+        progress.held.set(fields.iter().map(|(_, value)| value.bytes()).sum())?;
         let mut made = Table::new(table.key_columns(), 1);
-        for (name, value) in accumulated(&value)? {
-            match made.key_value(&name) {
-                Some(key) if *key == value => {}
-                Some(_) => _ = keys_beside("reduce", &name, &table)?,
-                None => made.set(Column::each(name, value.kind(), vec![value])),
-            }
+        for (name, value) in fields {
+            let kind = if value.is_null() { Kind::Text } else { value.kind() };
+            made.set(Column { is_key: table.key_value(&name).is_some(), kind, ..Column::key(name, value) });
         }
-        Ok(made)
-    })
+        Ok(progress.is_last.then_some(made))
+    });
+    let reduced = machine.graph()?.step(arguments.tables()?, step)?;
+    let changed = accumulated(arguments.value("identity")?)?.into_iter().map(|(name, _)| name);
+    machine.graph()?.step(&reduced, TableStep::merge("reduce", all_but(changed))).map(Value::Tables)
 }
 
 /// Returns the columns of an accumulator.
@@ -202,22 +234,68 @@ fn accumulated(value: &Value) -> Result<Vec<(Name, Scalar)>> {
 
 fn listed(machine: &mut Machine<'_>, arguments: &Arguments, only_keys: bool) -> Result<Value> {
     let name = arguments.text_or("column", "_value")?;
-    changed(machine, arguments, move |table| {
-        let shown = table.columns.iter().filter(|column| !column.name.starts_with('\0'));
+    let step = TableStep::stateful(arguments.builtin.name, move |(): &mut (), table, progress| {
+        if !progress.is_last {
+            return Ok(None);
+        }
+        let shown = table.columns.iter().filter(|column| column.is_key || column.kind != Kind::Null);
         let listed = shown.filter(|column| column.is_key || !only_keys);
         let names: Vec<_> = listed.map(|column| Scalar::Text(Arc::clone(&column.name))).collect();
         let (rows, mut columns) = (names.len(), table.key_columns());
         columns.push(Column::each(Arc::clone(&name), Kind::Text, names));
-        Ok(Table::new(columns, rows))
-    })
+        Ok(Some(Table::new(columns, rows)))
+    });
+    machine.graph()?.step(&with_candidates(arguments.tables()?, CandidateRule::First), step).map(Value::Tables)
+}
+
+/// Replaces each value of a column.
+fn change_values(column: &mut Column, change: impl Fn(&Scalar) -> Result<Scalar>) -> Result<()> {
+    let values = match &mut column.cells {
+        Cells::Same(value) => std::slice::from_mut(value),
+        Cells::Each(values) => values,
+    };
+    values.iter_mut().try_for_each(|value| change(value).map(|new| *value = new))
+}
+
+fn change_times(column: &mut Column, change: impl Fn(i64) -> i64) -> Result<()> {
+    change_values(column, |value| Ok(value.as_time().map_or_else(|| value.clone(), |time| Scalar::Time(change(time)))))
 }
 
 fn converted(machine: &mut Machine<'_>, arguments: &Arguments, kind: Kind) -> Result<Value> {
-    changed(machine, arguments, move |mut table| {
-        let Some(column) = table.column("_value") else { return Err(no_column("the conversion", "_value", &table)) };
-        let values = column.values(table.rows).map(|value| convert::to(kind, value)).collect::<Result<Vec<_>>>()?;
-        let column = Column { cells: Cells::Each(values), kind, is_key: false, name: Arc::clone(&column.name) };
-        table.set(column);
+    let name = arguments.builtin.name;
+    changed(machine, arguments, all_but(["_value".into()]), move |mut table| {
+        let Some(column) = table.column_mut("_value") else { return Err(no_column(name, "_value", &table)) };
+        column.kind = kind;
+        change_values(column, |value| convert::to(kind, value))?;
+        Ok(table)
+    })
+}
+
+fn time_shift(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
+    let by = arguments.span("duration")?;
+    let stays = all_but(arguments.texts_or("columns", &["_start", "_stop", "_time"])?);
+    let moves_rows = !stays("_time");
+    let step = TableStep::each("timeShift", move |mut table| {
+        for column in table.columns.iter_mut().filter(|column| !stays(&column.name)) {
+            change_times(column, |time| by.after(time))?;
+        }
+        Ok(Some(table))
+    });
+    let mut made = machine.graph()?.step(arguments.tables()?, TableStep { keeps_order: by.months == 0, ..step })?;
+    if moves_rows {
+        made.facts.range = made.facts.range.map(|(start, stop)| (by.after(start), by.after(stop)));
+    }
+    Ok(Value::Tables(made))
+}
+
+fn truncate_times(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
+    let name = arguments.text_or("timeColumn", "_time")?;
+    let windows = Windows::new(arguments.span("unit")?, Span::default(), machine.zone.clone())?.with_flux_rules();
+    changed(machine, arguments, all_but([Arc::clone(&name)]), move |mut table| {
+        if let Some(column) = table.column_mut(&name) {
+            change_times(column, |time| windows.start_of(time))?;
+        }
+        table.columns.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(table)
     })
 }

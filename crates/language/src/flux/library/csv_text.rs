@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::groups::regroup;
 use super::{Arguments, Builtin, convert};
 use crate::budget::Budget;
 use crate::fault::{Fault, Result};
@@ -99,11 +98,14 @@ struct Section {
 
 fn annotated(records: Vec<Record>, mut budget: Budget) -> Result<Vec<Table>> {
     let (mut tables, mut section) = (Vec::new(), Section::default());
+    let mut is_behind_blank = false;
     for record in records {
         let name = record[0].strip_prefix('#');
-        let is_new = is_blank(&record) || name.is_some();
-        if is_new && !section.header.is_empty() {
-            tables.extend(section.take_tables(&budget)?);
+        // Behind an empty line a header may come again without annotations. Rows may also just go on.
+        let is_header = is_behind_blank && record.get(1..3).is_some_and(|names| names == ["result", "table"]);
+        is_behind_blank = is_blank(&record);
+        if (is_header || name.is_some()) && !section.header.is_empty() {
+            tables.extend(section.take_tables(&mut budget)?);
         }
         match name {
             _ if is_blank(&record) => {}
@@ -124,7 +126,7 @@ fn annotated(records: Vec<Record>, mut budget: Budget) -> Result<Vec<Table>> {
             None => section.push(record, &mut budget)?,
         }
     }
-    tables.extend(section.take_tables(&budget)?);
+    tables.extend(section.take_tables(&mut budget)?);
     Ok(tables)
 }
 
@@ -164,7 +166,7 @@ impl Section {
     }
 
     /// Returns the tables, and makes room for another header.
-    fn take_tables(&mut self, budget: &Budget) -> Result<Vec<Table>> {
+    fn take_tables(&mut self, budget: &mut Budget) -> Result<Vec<Table>> {
         let mut made = Vec::new();
         for rows in &self.tables {
             let mut columns = Vec::new();
@@ -177,13 +179,13 @@ impl Section {
                     cell if cell.is_empty() => Ok(Scalar::Null),
                     cell => convert::to(kind, &Scalar::text(&cell)),
                 };
-                columns.push(Column::each(name.as_str(), kind, rows.iter().map(value).collect::<Result<_>>()?));
+                let column = Column::each(name.as_str(), kind, rows.iter().map(value).collect::<Result<_>>()?);
+                columns.push(Column { is_key: self.groups.get(at).is_some_and(|group| group == "true"), ..column });
             }
-            let is_key = |name: &str| {
-                let at = self.header.iter().position(|column| column == name);
-                at.and_then(|at| self.groups.get(at)).is_some_and(|group| group == "true")
-            };
-            made.extend(regroup(std::iter::once(Table::new(columns, rows.len())), is_key, budget)?);
+            for table in Table::new(columns, rows.len()).split_by_key() {
+                budget.hold(table.bytes())?;
+                made.push(table);
+            }
         }
         self.header.clear();
         self.tables.clear();

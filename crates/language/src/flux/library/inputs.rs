@@ -6,15 +6,17 @@ use super::{Arguments, Builtin};
 use crate::fault::{Fault, Result};
 use crate::flux::condition::Test;
 use crate::flux::evaluate::Machine;
-use crate::flux::fold::times;
+use crate::flux::fold::values;
 use crate::flux::graph::Node;
 use crate::flux::names::{Kind as NamesKind, Names};
-use crate::flux::source::{Source, is_plain};
-use crate::flux::value::{Origin, Record, Tables, Value};
+use crate::flux::row_calls::{RowCalls, row_argument};
+use crate::flux::source::Source;
+use crate::flux::steps::TableStep;
+use crate::flux::value::{Origin, Tables, Value};
 use crate::scalar::{Kind, Scalar};
 use crate::span::Span;
 use crate::table::{Column, Name, Table};
-use meridian_types::PolicyError;
+use meridian_types::{Code, PolicyError};
 
 const DAY_NANOS: i64 = 86_400_000_000_000;
 
@@ -65,18 +67,30 @@ fn from(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     if arguments.get("host").is_some() {
         return Err(Fault::new("from() reads this cluster only: leave host out"));
     }
-    if arguments.get("bucketID").is_some() {
-        return Err(Fault::new("from() finds buckets by name: use from(bucket: \"…\")"));
-    }
     arguments.accept(&["org", "orgID", "token"]);
     let database = stored_database(machine, arguments)?;
     let graph = machine.graph()?;
     let source = Source { is_plain: graph.is_plain, ..Source::new(database) };
-    Ok(Value::Tables(Tables { from: Origin::Source(Arc::new(source)), is_yielded: false }))
+    Ok(stored(source))
 }
 
-/// Returns the stored database of the argument `bucket`, which may name a retention policy as `database/policy`.
+/// Returns the stored database of `bucketID`, or of `bucket`, which may name a retention policy as `database/policy`.
 fn stored_database(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Name> {
+    if arguments.get("bucketID").is_some() {
+        let id = arguments.text("bucketID")?;
+        let found = machine
+            .graph()?
+            .catalogue
+            .databases()
+            .into_iter()
+            .find(|entry| bucket_id(entry.id).eq_ignore_ascii_case(&id));
+        return found.map(|entry| entry.name.into()).ok_or_else(|| {
+            Fault::with_code(
+                Code::NoDatabase,
+                &format!("could not find a bucket with the id {id:?}: buckets() lists them"),
+            )
+        });
+    }
     let bucket = arguments.text("bucket")?;
     match machine.graph()?.catalogue.policies().find(&bucket) {
         Ok(stored) => Ok(stored.into()),
@@ -87,7 +101,7 @@ fn stored_database(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<N
 }
 
 fn stored(source: Source) -> Value {
-    Value::Tables(Tables { from: Origin::Source(Arc::new(source)), is_yielded: false })
+    Value::Tables(Tables::stored(source))
 }
 
 fn range(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
@@ -110,23 +124,35 @@ fn range(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         let range = Some((start.max(first), stop.min(last).max(start.max(first))));
         return Ok(stored(Source { range, ..(**source).clone() }));
     }
-    let bounded = move |table: Table| {
-        let times = times("range", "_time", &table)?;
-        let bound =
-            |name: &str, other| if let Some(Scalar::Time(time)) = table.key_value(name) { *time } else { other };
-        let (start, stop) = (start.max(bound("_start", start)), stop.min(bound("_stop", stop)));
-        let rows: Vec<_> = (0..table.rows).filter(|row| (start..stop).contains(&times[*row])).collect();
-        if rows.is_empty() {
-            return Ok(Vec::new());
-        }
-        let mut table = table.take(&rows);
-        for (name, time) in [("_start", start), ("_stop", stop)] {
-            table.set(Column::key(name, Scalar::Time(time)));
-        }
-        Ok(vec![table])
+    let mut made =
+        machine.graph()?.step(tables, TableStep::each("range", move |table| within(table, start, stop)).in_order())?;
+    let (first, last) = tables.facts.range.unwrap_or((start, stop));
+    made.facts.range = Some((start.max(first), stop.min(last).max(start.max(first))));
+    made.facts.is_stored = tables.facts.is_stored;
+    Ok(Value::Tables(made))
+}
+
+/// Returns the rows of a range, with its bounds in the key as far as they are narrower.
+fn within(table: Table, start: i64, stop: i64) -> Result<Option<Table>> {
+    let is_inside = values("range", "_time", &table)?.into_iter().map(|time| match time {
+        Scalar::Time(time) => Ok((start..stop).contains(time)),
+        Scalar::Null => Ok(false),
+        other => Err(Fault::new(format!("range() needs times in \"_time\", and there is a {}", other.kind()))),
+    });
+    let is_inside = is_inside.collect::<Result<Vec<_>>>()?;
+    let (start, stop) = match ["_start", "_stop"].map(|name| table.key_value(name)?.as_time()) {
+        [Some(first), Some(last)] if first < stop && start < last => (start.max(first), stop.min(last)),
+        _ => (start, stop),
     };
-    let bounded = machine.graph()?.each(tables, bounded)?;
-    Ok(Value::Tables(if is_plain(tables) { bounded.plain() } else { bounded }))
+    let mut table = table.filter(|row| is_inside[row]);
+    for (name, time) in [("_stop", stop), ("_start", start)] {
+        let bound = Column::key(name, Scalar::Time(time));
+        match table.column_mut(name) {
+            Some(old) => *old = bound,
+            None => table.columns.insert(0, bound),
+        }
+    }
+    Ok(table.non_empty())
 }
 
 fn filter(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
@@ -134,7 +160,7 @@ fn filter(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         (arguments.function("fn")?, arguments.choice("onEmpty", &["drop", "keep"])? == "keep");
     let mut tables = arguments.tables()?.clone();
     let is_stored = match &function {
-        Value::Function(closure) => is_plain(&tables) && !keeps_empty && Test::of(closure, machine).1,
+        Value::Function(closure) => tables.facts.is_stored && !keeps_empty && Test::of(closure, machine).1,
         _ => false,
     };
     if let (Origin::Source(source), Value::Function(closure)) = (&tables.from, &function)
@@ -153,18 +179,14 @@ fn filter(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         }
     }
     let function = machine.for_rows(function);
-    let filtered = move |table: Table| {
-        let table = Arc::new(table);
-        let mut rows = Vec::new();
-        for row in 0..table.rows {
-            if function.holds(Record::Row(Arc::clone(&table), row))? {
-                rows.push(row);
-            }
-        }
-        Ok(if rows.is_empty() && !keeps_empty { Vec::new() } else { vec![table.take(&rows)] })
-    };
-    let filtered = machine.graph()?.each(&tables, filtered)?;
-    Ok(Value::Tables(if is_stored { filtered.plain() } else { filtered }))
+    let finish = Box::new(|table: Table, holds: Vec<Column>| Ok(table.filter(|row| holds[0].get(row).is_true())));
+    let calls = RowCalls { function, is_predicate: true, arguments: row_argument, finish };
+    let mut made = machine.graph()?.step(&tables, calls.step("filter").in_order())?;
+    if !keeps_empty {
+        made = machine.graph()?.step(&made, TableStep::each("filter", |table| Ok(table.non_empty())).in_order())?;
+    }
+    made.facts.is_stored = is_stored;
+    Ok(Value::Tables(made))
 }
 
 fn add_result(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {

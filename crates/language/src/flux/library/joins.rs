@@ -1,167 +1,231 @@
 //! Functions that put values of several rows side by side: joins and pivots.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use super::groups::merged;
-use super::{Arguments, Builtin};
+use super::{Arguments, Builtin, all_but, piped, text_of};
 use crate::budget::Budget;
 use crate::fault::{Fault, Result};
 use crate::flux::evaluate::Machine;
 use crate::flux::fold::no_column;
-use crate::flux::value::{Value, check_string};
-use crate::scalar::Scalar;
-use crate::table::{Cells, Column, ColumnsBuilder, GroupKey, Name, Table, kind_of};
+use crate::flux::graph::Node;
+use crate::flux::join::{JoinKind, JoinSpec, sides_of};
+use crate::flux::row_calls::RowCalls;
+use crate::flux::row_order::RowOrder;
+use crate::flux::source::{Shape, Source};
+use crate::flux::steps::TableStep;
+use crate::flux::syntax::{Expression, Form, Operator, Statement};
+use crate::flux::value::{Tables, Value, check_string};
+use crate::scalar::{Kind, Scalar};
+use crate::table::{Cells, Column, GroupKey, Name, Table, check_width};
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
-    Builtin { name: "join", parameters: &["tables", "on", "method?"], run: join },
+    Builtin { name: "join", parameters: &["<tables", "on", "method?"], run: join },
     Builtin { name: "pivot", parameters: &["<tables", "rowKey", "columnKey", "valueColumn"], run: pivot },
+];
+
+const METHODS: &[&str] = &["inner", "left", "right", "full"];
+const SIDES: &[&str] = &["<left", "right", "on", "as"];
+
+pub(super) const JOIN: &[Builtin] = &[
+    Builtin {
+        name: "tables",
+        parameters: &["<left", "right", "on", "as", "method"],
+        run: |m, a| join_by_key(m, a, a.choice("method", METHODS)?),
+    },
+    Builtin {
+        name: "time",
+        parameters: &["<left", "right", "as", "method?"],
+        run: |m, a| join_by_key(m, a, a.choice("method", METHODS)?),
+    },
+    Builtin { name: "inner", parameters: SIDES, run: |m, a| join_by_key(m, a, "inner") },
+    Builtin { name: "left", parameters: SIDES, run: |m, a| join_by_key(m, a, "left") },
+    Builtin { name: "right", parameters: SIDES, run: |m, a| join_by_key(m, a, "right") },
+    Builtin { name: "full", parameters: SIDES, run: |m, a| join_by_key(m, a, "full") },
 ];
 
 fn join(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     let Value::Record(record) = arguments.value("tables")? else {
         return Err(Fault::new("join() takes a record of two streams: join(tables: {a: a, b: b}, on: [\"_time\"])"));
     };
-    let on = arguments.texts("on")?;
+    let mut on = arguments.texts("on")?;
+    on.sort();
+    on.dedup();
     arguments.choice("method", &["inner"])?;
-    let (mut names, mut inputs) = (Vec::new(), Vec::new());
-    for (name, value) in record.fields() {
-        let Value::Tables(tables) = value else { return Err(Fault::new("join() takes streams of tables")) };
-        names.push(name);
-        inputs.push(tables);
-    }
-    let [left, right] = <[Name; 2]>::try_from(names)
-        .map_err(|names| Fault::new(format!("join() joins two streams, and these are {}", names.len())))?;
-    let all = move |mut inputs: Vec<Vec<Table>>, budget: &Budget| {
-        let (others, first) = (inputs.pop().unwrap_or_default(), inputs.pop().unwrap_or_default());
-        joined((&left, first), (&right, others), &on, budget)
+    let fields = <[_; 2]>::try_from(record.fields())
+        .map_err(|fields| Fault::new(format!("join() joins two streams, and these are {}", fields.len())))?;
+    let [(left_name, Value::Tables(left)), (right_name, Value::Tables(right))] = fields else {
+        return Err(Fault::new("join() takes streams of tables"));
     };
-    machine.graph()?.all(&inputs, all).map(Value::Tables)
+    let spec = JoinSpec { on: [on.clone(), on], kind: JoinKind::AnyTables([left_name, right_name]) };
+    add_join(machine, [left, right], spec, None)
 }
 
-/// Joins the rows that have the same values in the columns `on`.
-fn joined(
-    (left, first): (&str, Vec<Table>),
-    (right, others): (&str, Vec<Table>),
-    on: &[Name],
-    budget: &Budget,
-) -> Result<Vec<Table>> {
-    let values = |table: &Table, row: usize| -> Vec<Scalar> {
-        on.iter().map(|name| table.column(name).map_or(Scalar::Null, |column| column.get(row).clone())).collect()
-    };
-    let (mut rows, mut index) = (BTreeMap::<Vec<Scalar>, Vec<(usize, usize)>>::new(), budget.clone());
-    for (number, table) in others.iter().enumerate() {
-        for row in 0..table.rows {
-            let same = rows.entry(values(table, row)).or_default();
-            index.hold_values(if same.is_empty() { on.len() } else { 0 })?;
-            same.push((number, row));
-        }
-    }
-    let (mut tables, mut made) = (Vec::new(), budget.clone());
-    for table in &first {
-        // Rows that match each other, by the table of the second stream.
-        let (mut matches, mut pairs) = (BTreeMap::<usize, (Vec<usize>, Vec<usize>)>::new(), made.clone());
-        for row in 0..table.rows {
-            let same = rows.get(&values(table, row)).map_or(&[][..], Vec::as_slice);
-            pairs.hold(size_of_val(same))?;
-            for (number, other) in same {
-                let (mine, others) = matches.entry(*number).or_default();
-                mine.push(row);
-                others.push(*other);
-            }
-        }
-        for (number, (mine, theirs)) in matches {
-            let other = &others[number];
-            made.clone().hold_values(mine.len() * (table.varying_columns() + other.varying_columns()))?;
-            let both = side_by_side((left, table.take(&mine)), (right, other.take(&theirs)), on);
-            made.hold(both.bytes())?;
-            tables.push(both);
-        }
-    }
-    merged(tables.into_iter().map(Ok), budget)
+fn add_join(machine: &mut Machine<'_>, inputs: [Tables; 2], spec: JoinSpec, rows: Option<TableStep>) -> Result<Value> {
+    check_compared("join", spec.on[0].len())?;
+    let graph = machine.graph()?;
+    let nodes = [graph.node(&inputs[0])?, graph.node(&inputs[1])?];
+    let pairs = graph.combined(Node::Join(nodes, Arc::new(spec)), &inputs)?;
+    let mut steps = rows.into_iter().chain([TableStep::merge("join", all_but([]))]);
+    steps.try_fold(pairs, |tables, step| graph.step(&tables, step)).map(Value::Tables)
 }
 
-/// Puts the columns of two tables side by side. One that both have, and that is not in `on`, gets the name of its side.
-fn side_by_side((left, a): (&str, Table), (right, b): (&str, Table), on: &[Name]) -> Table {
-    let names = a.columns.iter().map(|column| Arc::clone(&column.name));
-    let shared: Vec<_> = names.filter(|name| b.column(name).is_some() && !on.contains(name)).collect();
-    let named = |column: Column, side: &str| match shared.contains(&column.name) {
-        true => Column { name: format!("{}_{side}", column.name).into(), ..column },
-        false => column,
+/// Bounds the time and the memory that comparing two rows takes.
+fn check_compared(name: &str, columns: usize) -> Result<()> {
+    const COLUMNS_MAX: usize = 256;
+    if columns <= COLUMNS_MAX {
+        return Ok(());
+    }
+    Err(Fault::limit(format!("{name}() compares {columns} columns, over the limit of {COLUMNS_MAX}: name fewer")))
+}
+
+fn join_by_key(machine: &mut Machine<'_>, arguments: &Arguments, method: &str) -> Result<Value> {
+    let on = match arguments.get("on") {
+        None => [vec!["_time".into()], vec!["_time".into()]],
+        Some(function) => compared_columns(function).ok_or_else(|| {
+            Fault::new("a join compares columns by == and and: write on: (l, r) => l.a == r.a and l.b == r.b")
+        })?,
     };
-    let mut columns: Vec<_> = a.columns.into_iter().map(|column| named(column, left)).collect();
-    columns.extend(b.columns.into_iter().filter(|column| !on.contains(&column.name)).map(|c| named(c, right)));
-    columns.sort_by(|a, b| a.name.cmp(&b.name));
-    Table::new(columns, a.rows)
+    let kind = JoinKind::SameKey(["left", "right"].map(|side| method == side || method == "full"));
+    let function = machine.for_rows(arguments.function("as")?);
+    let calls = RowCalls { function, is_predicate: false, arguments: sides_of, finish: Box::new(with_same_key) };
+    let inputs = [arguments.tables_in("left")?.clone(), arguments.tables_in("right")?.clone()];
+    add_join(machine, inputs, JoinSpec { on, kind }, Some(calls.step("join")))
+}
+
+fn compared_columns(function: &Value) -> Option<[Vec<Name>; 2]> {
+    let Value::Function(closure) = function else { return None };
+    let [Statement::Return(body)] = &closure.function.body[..] else { return None };
+    let mut on = [Vec::new(), Vec::new()];
+    add_compared(body, &mut on).map(|()| on)
+}
+
+fn add_compared(condition: &Expression, on: &mut [Vec<Name>; 2]) -> Option<()> {
+    let Form::Binary(first, others) = &condition.form else { return None };
+    if let [(Operator::Eq, second)] = &others[..] {
+        let mut both = [first.as_member()?, second.as_member()?];
+        both.sort_unstable();
+        let [("l", left), ("r", right)] = both else { return None };
+        on[0].push(Arc::clone(left));
+        on[1].push(Arc::clone(right));
+        return Some(());
+    }
+    add_compared(first, on)?;
+    others.iter().try_for_each(|(operator, other)| add_compared(other, on).filter(|()| *operator == Operator::And))
+}
+
+fn with_same_key(input: Table, columns: Vec<Column>) -> Result<Table> {
+    let mut made = Table::new(columns, input.rows);
+    for key in input.key_columns() {
+        if !made.column(&key.name).is_some_and(|column| column.values(made.rows).all(|value| value == key.get(0))) {
+            return Err(Fault::new(format!("a join keeps the group key: let \"as\" return {:?} unchanged", key.name)));
+        }
+        made.set(key);
+    }
+    Ok(made)
+}
+
+/// Parameters of `pivot`.
+struct PivotSpec {
+    row_key: Vec<Name>,
+    column_key: Vec<Name>,
+    value_column: Name,
 }
 
 fn pivot(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let (row_key, column_key) = (arguments.texts("rowKey")?, arguments.texts("columnKey")?);
-    let value_column = arguments.text("valueColumn")?;
-    let all = move |inputs: Vec<Vec<Table>>, budget: &Budget| {
-        pivoted(inputs.into_iter().flatten(), &row_key, &column_key, &value_column, budget.clone())
+    let spec = PivotSpec {
+        row_key: arguments.texts("rowKey")?,
+        column_key: arguments.texts("columnKey")?,
+        value_column: arguments.text("valueColumn")?,
     };
-    machine.graph()?.all(std::slice::from_ref(arguments.tables()?), all).map(Value::Tables)
+    check_compared("pivot", spec.row_key.len().max(spec.column_key.len()))?;
+    let is_of_fields =
+        spec.row_key == ["_time".into()] && spec.column_key == ["_field".into()] && &*spec.value_column == "_value";
+    if let Some(source) = arguments.tables()?.open_source().filter(|source| is_of_fields && source.group.is_none()) {
+        // A scan has its fields side by side already.
+        let leaves = source.leaves(&*Arc::clone(&machine.graph()?.catalogue), &machine.budget);
+        if leaves.is_ok_and(|leaves| leaves.is_sorted_by(|a, b| a.measurement != b.measurement)) {
+            return Ok(Value::Tables(Tables::stored(Source { shape: Shape::Pivoted, ..source.clone() })));
+        }
+    }
+    let stays = all_but(spec.column_key.iter().chain([&spec.value_column]).cloned());
+    let step = TableStep::gather("pivot", Arc::clone(&stays), move |chunks, mut budget| {
+        let mut groups: BTreeMap<GroupKey, Vec<Table>> = BTreeMap::new();
+        for mut table in chunks.into_iter().filter(|table| table.rows > 0) {
+            table.columns.iter_mut().for_each(|column| column.is_key &= stays(&column.name));
+            groups.entry(table.key()).or_default().push(table);
+        }
+        groups.into_values().map(|chunks| spec.pivoted(&chunks, &mut budget)).collect()
+    });
+    piped(machine, arguments, step)
 }
 
-/// One pivoted table, while it is made.
-#[derive(Default)]
-struct Pivoted {
-    keys: Vec<Column>,
-    /// Numbers of the rows by their row keys, in the order in which they first came.
-    rows: BTreeMap<Vec<Scalar>, usize>,
-    values: ColumnsBuilder,
-}
+impl PivotSpec {
+    /// Makes one table of chunks with the same key, in the order of its row keys.
+    fn pivoted(&self, chunks: &[Table], budget: &mut Budget) -> Result<Table> {
+        let order = RowOrder::new(chunks, &self.row_key);
+        let mut targets: Vec<_> = chunks.iter().map(|table| vec![0; table.rows]).collect();
+        let mut row_keys = vec![Vec::new(); self.row_key.len()];
+        let mut rows = 0;
+        for run in order.runs(&order.sorted_rows()) {
+            budget.hold_values(row_keys.len())?;
+            row_keys.iter_mut().zip(order.values(run[0])).for_each(|(values, value)| values.push(value.clone()));
+            run.iter().for_each(|place| targets[place.table][place.row] = rows);
+            rows += 1;
+        }
+        let mut made = Table::new(Vec::new(), rows);
+        for (name, values) in self.row_key.iter().zip(row_keys) {
+            let kinds = chunks.iter().map(|table| Ok(find(table, name)?.kind)).collect::<Result<Vec<_>>>()?;
+            made.columns.push(Column::each(Arc::clone(name), kinds.into_iter().fold(Kind::Null, Kind::max), values));
+        }
+        chunks.iter().take(1).flat_map(Table::key_columns).for_each(|key| made.set(key));
+        let mut columns = BTreeMap::new();
+        for (table, targets) in chunks.iter().zip(targets) {
+            self.spread(table, &targets, rows, &mut columns, budget)?;
+        }
+        made.columns.extend(columns.into_iter().map(|(name, (kind, values))| Column::each(name, kind, values)));
+        Ok(made)
+    }
 
-fn pivoted(
-    tables: impl Iterator<Item = Table>,
-    row_key: &[Name],
-    column_key: &[Name],
-    value_column: &str,
-    mut budget: Budget,
-) -> Result<Vec<Table>> {
-    let mut groups: BTreeMap<GroupKey, Pivoted> = BTreeMap::new();
-    for table in tables.filter(|table| table.rows > 0) {
-        let find = |name: &str| table.column(name).ok_or_else(|| no_column("pivot", name, &table));
-        let rows = row_key.iter().map(|name| find(name)).collect::<Result<Vec<_>>>()?;
-        let names = column_key.iter().map(|name| find(name)).collect::<Result<Vec<_>>>()?;
-        let values = find(value_column)?;
-        let is_other = |name: &Name| !row_key.contains(name) && !column_key.contains(name) && **name != *value_column;
-        let mut keys = table.key_columns();
-        keys.retain(|column| is_other(&column.name));
-        let key = Table::new(keys.clone(), 0).key();
-        let pivoted = groups.entry(key).or_insert_with(|| Pivoted { keys, ..Pivoted::default() });
-        let (has_one_name, mut name) =
-            (names.iter().all(|column| matches!(column.cells, Cells::Same(_))), Name::default());
-        for row in 0..table.rows {
-            if row == 0 || !has_one_name {
-                check_string(names.iter().map(|column| column.get(row).text_bytes()).sum())?;
-                name = names.iter().map(|column| column.get(row).to_string()).collect::<Vec<_>>().join("_").into();
+    /// Puts the values of a chunk into their columns, at the rows `targets`.
+    fn spread(
+        &self,
+        table: &Table,
+        targets: &[usize],
+        rows: usize,
+        columns: &mut BTreeMap<String, (Kind, Vec<Scalar>)>,
+        budget: &mut Budget,
+    ) -> Result<()> {
+        let labels = self.column_key.iter().map(|name| find(table, name)).collect::<Result<Vec<_>>>()?;
+        let values = find(table, &self.value_column)?;
+        let run = if labels.iter().all(|column| matches!(column.cells, Cells::Same(_))) { table.rows } else { 1 };
+        for first in (0..table.rows).step_by(run) {
+            check_string(labels.iter().map(|column| column.get(first).text_bytes()).sum())?;
+            let parts = labels.iter().map(|column| column.get(first));
+            let parts: Vec<_> =
+                parts.map(|part| if part.is_null() { "null".to_owned() } else { text_of(part) }).collect();
+            check_width(columns.len())?;
+            let (kind, cells) = match columns.entry(parts.join("_")) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => {
+                    budget.hold(entry.key().len() + rows * size_of::<Scalar>())?;
+                    entry.insert((values.kind, vec![Scalar::Null; rows]))
+                }
+            };
+            if *kind != values.kind && values.kind.min(*kind) != Kind::Null {
+                let name = parts.join("_");
+                return Err(Fault::new(format!(
+                    "pivot() finds values of two types for {name:?}: filter one of them out"
+                )));
             }
-            let next = pivoted.rows.len();
-            let number =
-                *pivoted.rows.entry(rows.iter().map(|column| column.get(row).clone()).collect()).or_insert(next);
-            budget.hold_values(if number == next { rows.len() } else { 0 })?;
-            pivoted.values.set(&name, number, values.get(row).clone(), &mut budget)?;
+            *kind = values.kind.max(*kind);
+            (first..first + run).for_each(|row| cells[targets[row]] = values.get(row).clone());
         }
+        Ok(())
     }
-    groups.into_values().map(|pivoted| pivoted.table(row_key, &mut budget)).collect()
 }
 
-impl Pivoted {
-    /// Returns the table, in the order of its row keys.
-    fn table(self, row_key: &[Name], budget: &mut Budget) -> Result<Table> {
-        let mut columns = Vec::new();
-        for (number, name) in row_key.iter().enumerate() {
-            let values: Vec<_> = self.rows.keys().map(|key| key[number].clone()).collect();
-            columns.push(Column::each(Arc::clone(name), kind_of(&values), values));
-        }
-        columns.extend(self.keys);
-        let order: Vec<usize> = self.rows.into_values().collect();
-        for column in self.values.finish(order.len(), |_| false, budget)? {
-            let values: Vec<_> = order.iter().map(|row| column.get(*row).clone()).collect();
-            columns.push(column.with(kind_of(&values), values));
-        }
-        Ok(Table::new(columns, order.len()))
-    }
+fn find<'t>(table: &'t Table, name: &str) -> Result<&'t Column> {
+    table.column(name).ok_or_else(|| no_column("pivot", name, table))
 }

@@ -5,28 +5,35 @@ mod columns; // keep, rename, map, …
 mod convert; // string(), int(), …
 mod csv_text; // package csv
 mod dates; // package date
-mod groups; // group, window, union, …
+mod groups; // group and union
+mod histograms; // histogram and its kin
 mod inputs; // from, range, filter, buckets, …
 mod joins; // join and pivot
 mod json_text; // package experimental/json
 mod numbers; // package math
 mod prelude; // functions that are written in Flux
 mod records; // findRecord, array.from, …
-mod rows; // limit, sort, derivative, fill, …
-mod texts; // packages strings and regexp
+mod rows; // limit, sort, distinct, …
+mod running; // derivative, fill, stateCount, …
+mod texts;
+mod windows; // window and aggregateWindow // packages strings and regexp
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::evaluate::{CallArguments, Machine};
+use super::steps::{ColumnTest, TableStep};
 use super::value::{Tables, Value};
 use crate::fault::{Fault, Result};
 use crate::scalar::Scalar;
 use crate::span::Span;
 use crate::table::Name;
 
+pub(crate) use convert::{conversion_of, text_of, to as convert_to};
 pub(crate) use dates::zone;
-pub(crate) use groups::regroup;
+pub(crate) use groups::group_stored;
+pub(crate) use rows::SortOrder;
 
 /// A function that is not written in Flux.
 #[derive(Debug)]
@@ -48,6 +55,10 @@ const PACKAGES: &[(&str, &[&[Builtin]])] = &[
             inputs::FUNCTIONS,
             aggregates::FUNCTIONS,
             rows::FUNCTIONS,
+            running::FUNCTIONS,
+            windows::FUNCTIONS,
+            histograms::FUNCTIONS,
+            dates::UNIVERSE,
             columns::FUNCTIONS,
             groups::FUNCTIONS,
             joins::FUNCTIONS,
@@ -62,13 +73,20 @@ const PACKAGES: &[(&str, &[&[Builtin]])] = &[
     ("experimental", &[groups::EXPERIMENTAL, dates::EXPERIMENTAL]),
     ("experimental/aggregate", &[prelude::RATE]),
     ("experimental/prometheus", &[prelude::PROMETHEUS]),
-    ("experimental/array", &[records::ARRAY]),
+    ("experimental/array", &[records::ARRAY, records::CONVERSIONS]),
+    ("experimental/date/boundaries", &[dates::BOUNDARIES]),
+    ("experimental/table", &[windows::TABLE]),
     ("experimental/json", &[json_text::FUNCTIONS]),
     ("experimental/query", &[prelude::QUERY]),
     ("array", &[records::ARRAY]),
     ("dict", &[records::DICT]),
     ("csv", &[csv_text::FUNCTIONS]),
     ("date", &[dates::FUNCTIONS]),
+    ("date/boundaries", &[dates::BOUNDARIES]),
+    ("internal/influxql", &[]),
+    ("interpolate", &[running::INTERPOLATE]),
+    ("join", &[joins::JOIN]),
+    ("types", &[convert::TYPES]),
     ("math", &[numbers::FUNCTIONS]),
     ("strings", &[texts::STRINGS]),
     ("regexp", &[texts::REGEXP]),
@@ -92,6 +110,14 @@ pub(crate) fn member(package: &str, name: &str) -> Option<Value> {
     let package = if package == "universe" { "" } else { package };
     let constant = match (package, name) {
         ("", "inf") => Some(Scalar::Span(Span::nanos(i64::MAX))),
+        ("timezone", "utc") => return Some(dates::location("UTC", Span::default())),
+        ("date", name) => dates::constant(name).map(Scalar::Int),
+        ("internal/influxql", "epoch") => Some(Scalar::Time(0)),
+        ("internal/influxql", "minTime") => Some(Scalar::Time(i64::MIN + 2)),
+        ("internal/influxql", "maxTime") => Some(Scalar::Time(i64::MAX - 1)),
+        ("math", "maxint") => Some(Scalar::Int(i64::MAX)),
+        ("math", "minint") => Some(Scalar::Int(i64::MIN)),
+        ("math", "maxuint") => Some(Scalar::UInt(u64::MAX)),
         ("math", name) => numbers::constant(name).map(Scalar::Float),
         _ => None,
     };
@@ -101,6 +127,17 @@ pub(crate) fn member(package: &str, name: &str) -> Option<Value> {
 fn builtin(package: &str, name: &str) -> Option<&'static Builtin> {
     let (_, lists) = PACKAGES.iter().find(|(path, _)| *path == package)?;
     lists.iter().copied().flatten().find(|builtin| builtin.name == name)
+}
+
+/// Passes the tables of a call through a step.
+fn piped(machine: &mut Machine<'_>, arguments: &Arguments, step: TableStep) -> Result<Value> {
+    machine.graph()?.step(arguments.tables()?, step).map(Value::Tables)
+}
+
+/// Returns the test that holds for all other columns.
+fn all_but(columns: impl IntoIterator<Item = Name>) -> ColumnTest {
+    let columns: BTreeSet<_> = columns.into_iter().collect();
+    Arc::new(move |name| !columns.contains(name))
 }
 
 /// The arguments of a call, all of which the function has.
@@ -224,6 +261,24 @@ impl Arguments {
         usize::try_from(value).map_err(|_| Fault::new(format!("{}() takes no negative {name:?}", self.builtin.name)))
     }
 
+    pub(crate) fn count_or(&self, name: &str, default: usize) -> Result<usize> {
+        if self.get(name).is_some() { self.count(name) } else { Ok(default) }
+    }
+
+    pub(crate) fn items(&self, name: &str) -> Result<&[Value]> {
+        match self.value(name)? {
+            Value::List(items) => Ok(items),
+            other => Err(self.unsuited(name, "list", other)),
+        }
+    }
+
+    /// Returns a unit of time in nanoseconds. The default is a second.
+    pub(crate) fn unit(&self, name: &str) -> Result<i64> {
+        let unit = self.span_or(name, Span::nanos(1_000_000_000))?;
+        let nanos = Some(dates::mean_nanos(unit)).filter(|nanos| *nanos > 0);
+        nanos.ok_or_else(|| Fault::new(format!("{}() takes a {name:?} above zero, not {unit}", self.builtin.name)))
+    }
+
     pub(crate) fn float(&self, name: &str) -> Result<f64> {
         match self.value(name)? {
             Value::Scalar(Scalar::Float(value)) => Ok(*value),
@@ -241,7 +296,7 @@ impl Arguments {
 
     pub(crate) fn text(&self, name: &str) -> Result<Name> {
         match self.value(name)? {
-            Value::Scalar(Scalar::Text(value)) => Ok(Arc::clone(value)),
+            Value::Scalar(Scalar::Text(value)) | Value::Bytes(value) => Ok(Arc::clone(value)),
             other => Err(self.unsuited(name, "string", other)),
         }
     }
@@ -311,7 +366,6 @@ impl Arguments {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
 
     use super::*;
 
@@ -328,7 +382,7 @@ mod tests {
             let rows: Vec<_> = rows.map(words).collect();
             let is_inherited = |builtin: &&Builtin| !package.is_empty() && builtin_in_prelude(builtin);
             let shown = lists.iter().copied().flatten().filter(|builtin| !is_inherited(builtin));
-            for builtin in shown.filter(|builtin| !builtin.name.starts_with('_') && builtin.name != "to") {
+            for builtin in shown.filter(|builtin| builtin.name != "to") {
                 let plain = builtin.parameters.iter().map(|parameter| parameter.trim_matches(['<', '?']));
                 let wanted = plain.filter(|parameter| !["tables", "table"].contains(parameter));
                 let wanted: BTreeSet<_> = wanted.chain([builtin.name]).collect();

@@ -15,7 +15,7 @@ macro_rules! of_one {
 /// A function of two floats.
 macro_rules! of_two {
     ($name:literal, $function:expr) => {
-        Builtin { name: $name, parameters: &["x", "y"], run: |_, arguments| two(arguments, $function) }
+        Builtin { name: $name, parameters: &["x", "y"], run: |_, arguments| two(arguments, ["x", "y"], $function) }
     };
 }
 
@@ -48,7 +48,28 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     of_two!("mod", |x, y| x % y),
     of_two!("mMax", f64::max),
     of_two!("mMin", f64::min),
-    of_two!("hypot", f64::hypot),
+    of_two!("copysign", f64::copysign),
+    of_two!("dim", |x, y| if x - y <= 0.0 { 0.0 } else { x - y }),
+    Builtin {
+        name: "hypot",
+        parameters: &["p?", "q?", "x?", "y?"],
+        run: |_, a| two(a, if a.get("x").is_some() { ["x", "y"] } else { ["p", "q"] }, f64::hypot),
+    },
+    Builtin { name: "NaN", parameters: &[], run: |_, _| Ok(Value::Scalar(Scalar::Float(f64::NAN))) },
+    Builtin {
+        name: "mInf",
+        parameters: &["sign"],
+        run: |_, a| Ok(Value::Scalar(Scalar::Float(f64::INFINITY.copysign(a.int("sign")? as f64)))),
+    },
+    Builtin {
+        name: "isInf",
+        parameters: &["f", "sign"],
+        run: |_, arguments| {
+            let value = arguments.float("f")?;
+            let has_sign = value.signum() * arguments.int("sign")? as f64 >= 0.0;
+            Ok(Value::Scalar(Scalar::Bool(value.is_infinite() && has_sign)))
+        },
+    },
     Builtin {
         name: "isNaN",
         parameters: &["f"],
@@ -76,9 +97,9 @@ fn one(arguments: &Arguments, function: fn(f64) -> f64) -> Result<Value> {
     }
 }
 
-fn two(arguments: &Arguments, function: fn(f64, f64) -> f64) -> Result<Value> {
-    if arguments.value("x")?.is_null() || arguments.value("y")?.is_null() {
+fn two(arguments: &Arguments, [x, y]: [&str; 2], function: fn(f64, f64) -> f64) -> Result<Value> {
+    if [arguments.value(x)?, arguments.value(y)?].into_iter().any(Value::is_null) {
         return Ok(Value::NULL);
     }
-    Ok(Value::Scalar(Scalar::Float(function(arguments.float("x")?, arguments.float("y")?))))
+    Ok(Value::Scalar(Scalar::Float(function(arguments.float(x)?, arguments.float(y)?))))
 }

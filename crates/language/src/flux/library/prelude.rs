@@ -1,6 +1,6 @@
 //! Functions that are written in Flux.
 
-use super::{Arguments, Builtin};
+use super::Builtin;
 use crate::fault::{Fault, Result};
 use crate::flux::evaluate::{CallArguments, Machine};
 use crate::flux::parse::parse;
@@ -19,17 +19,55 @@ macro_rules! in_flux {
     };
 }
 
-pub(super) const FUNCTIONS: &[Builtin] = &[in_flux!(
-    "timedMovingAverage",
-    ["<tables", "every", "period", "column?"],
-    r#"
+/// A function that keeps the groups whose aggregate or selector is greatest, or least.
+macro_rules! ranking {
+    ($name:literal, $fold:literal, $end:literal) => {
+        in_flux!(
+            $name,
+            ["<tables", "n", "column?", "groupColumns?"],
+            concat!(
+                r#"(tables=<-, n, column="_value", groupColumns=[]) => tables |> group(columns: groupColumns) |> "#,
+                $fold,
+                "(column) |> group() |> ",
+                $end,
+                "(n, columns: [column])"
+            )
+        )
+    };
+}
+
+pub(super) const FUNCTIONS: &[Builtin] = &[
+    ranking!("highestMax", "max", "top"),
+    ranking!("highestAverage", "mean", "top"),
+    ranking!("highestCurrent", "last", "top"),
+    ranking!("lowestMin", "min", "bottom"),
+    ranking!("lowestAverage", "mean", "bottom"),
+    ranking!("lowestCurrent", "last", "bottom"),
+    in_flux!(
+        "stateCount",
+        ["<tables", "fn", "column?"],
+        r#"(tables=<-, fn, column="stateCount") => stateTracking(tables, fn, countColumn: column)"#
+    ),
+    in_flux!(
+        "stateDuration",
+        ["<tables", "fn", "column?", "timeColumn?", "unit?"],
+        r#"
+    (tables=<-, fn, column="stateDuration", timeColumn="_time", unit=1s) =>
+        stateTracking(tables, fn, timeColumn, durationColumn: column, durationUnit: unit)
+    "#
+    ),
+    in_flux!(
+        "timedMovingAverage",
+        ["<tables", "every", "period", "column?"],
+        r#"
         (tables=<-, every, period, column="_value") => tables
             |> window(every: every, period: period)
             |> mean(column: column)
             |> duplicate(column: "_stop", as: "_time")
             |> window(every: inf)
     "#
-)];
+    ),
+];
 
 pub(super) const SCHEMA: &[Builtin] = &[in_flux!(
     "fieldsAsCols",
@@ -95,7 +133,7 @@ pub(super) const RATE: &[Builtin] = &[in_flux!(
             every: every,
             fn: (tables=<-, column) => tables
                 |> mean(column: column)
-                |> _groupWith(columns: groupColumns)
+                |> group(columns: array.concat(arr: groupColumns, v: ["_start", "_stop"]))
                 |> sum(column: column)
         )
 "#
@@ -115,46 +153,11 @@ pub(super) const PROMETHEUS: &[Builtin] = &[in_flux!(
 "#
 )];
 
-/// The general form of `aggregateWindow`, for any function of tables.
-const AGGREGATE_WINDOW: &str = r#"
-    (
-        tables=<-,
-        every,
-        fn,
-        period=0s,
-        offset=0s,
-        column="_value",
-        timeSrc="_stop",
-        timeDst="_time",
-        createEmpty=true,
-        location,
-    ) =>
-        tables
-            |> window(
-                every: every,
-                period: if period == 0s then every else period,
-                offset: offset,
-                createEmpty: createEmpty,
-                location: location,
-            )
-            |> fn(column: column)
-            |> duplicate(column: timeSrc, as: timeDst)
-            |> window(every: inf)
-"#;
-
-pub(super) fn aggregate_window(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let mut values = arguments.all();
-    if arguments.get("location").is_none() {
-        values.push(("location".into(), Value::NULL));
-    }
-    call(machine, "aggregateWindow", values, AGGREGATE_WINDOW)
-}
-
 fn call(machine: &mut Machine<'_>, name: &str, values: Vec<(Name, Value)>, text: &str) -> Result<Value> {
     let broken = |fault: Fault| Fault::new(format!("{name}() is broken, report it: {}", fault.in_text(text)));
     let program = parse(text).map_err(broken)?;
     let [Statement::Value(function)] = &program.statements[..] else { return Ok(Value::NULL) };
-    let function = machine.value(function, &Scope::default())?;
+    let function = machine.value(function, &Scope::default().with(&"array".into(), Value::Package("array")))?;
     let called = CallArguments { values, piped: None };
     // Places in this text mean nothing to the user.
     machine.call(&function, called).map_err(|fault| Fault { at: None, ..fault })

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Arguments, Builtin};
+use super::{Arguments, Builtin, convert};
 use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
+use crate::flux::evaluate::{CallArguments, Machine};
 use crate::flux::fold::no_column;
 use crate::flux::graph::Node;
+use crate::flux::row_calls::truth;
 use crate::flux::value::{Record, Value};
-use crate::scalar::Scalar;
+use crate::scalar::{Kind, Scalar};
 use crate::table::{ColumnsBuilder, Name, Table};
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
@@ -22,17 +23,38 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
 
 pub(super) const ARRAY: &[Builtin] = &[
     Builtin { name: "from", parameters: &["<rows"], run: array_from },
+    Builtin { name: "map", parameters: &["<arr", "fn"], run: |m, a| each_item(m, a, false) },
+    Builtin { name: "filter", parameters: &["<arr", "fn"], run: |m, a| each_item(m, a, true) },
     Builtin {
         name: "concat",
         parameters: &["<arr", "v"],
         run: |_, arguments| {
-            let items = [items(arguments, "arr")?, items(arguments, "v")?].concat();
+            let items = [arguments.items("arr")?, arguments.items("v")?].concat();
             Ok(Value::list(items))
         },
     },
 ];
 
+pub(super) const CONVERSIONS: &[Builtin] = &[
+    Builtin { name: "toBool", parameters: &["<arr"], run: |_, arguments| converted(arguments, Kind::Bool) },
+    Builtin { name: "toDuration", parameters: &["<arr"], run: |_, arguments| converted(arguments, Kind::Span) },
+    Builtin { name: "toFloat", parameters: &["<arr"], run: |_, arguments| converted(arguments, Kind::Float) },
+    Builtin { name: "toInt", parameters: &["<arr"], run: |_, arguments| converted(arguments, Kind::Int) },
+    Builtin { name: "toString", parameters: &["<arr"], run: |_, arguments| converted(arguments, Kind::Text) },
+    Builtin { name: "toTime", parameters: &["<arr"], run: |_, arguments| converted(arguments, Kind::Time) },
+    Builtin { name: "toUInt", parameters: &["<arr"], run: |_, arguments| converted(arguments, Kind::UInt) },
+];
+
 pub(super) const DICT: &[Builtin] = &[
+    Builtin {
+        name: "remove",
+        parameters: &["dict", "key"],
+        run: |_, arguments| {
+            let mut dict = dict(arguments)?.clone();
+            dict.remove(&arguments.value("key")?.clone().scalar()?);
+            Ok(Value::Dict(Arc::new(dict)))
+        },
+    },
     Builtin { name: "fromList", parameters: &["pairs"], run: dict_from_list },
     Builtin {
         name: "get",
@@ -57,7 +79,7 @@ pub(super) const DICT: &[Builtin] = &[
 fn record_of(table: &Arc<Table>, row: i64) -> Value {
     let row = usize::try_from(row).ok().filter(|row| *row < table.rows);
     let fields = row.map(|row| Record::Row(Arc::clone(table), row).fields());
-    Value::record(fields.unwrap_or_default().into_iter().filter(|(name, _)| !name.starts_with('\0')))
+    Value::record(fields.unwrap_or_default())
 }
 
 fn column_of(table: &Table, column: &Name) -> Result<Value> {
@@ -108,15 +130,26 @@ fn get_column(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value>
     column_of(&*found(machine, arguments)?, &arguments.text("column")?)
 }
 
-fn items(arguments: &Arguments, name: &str) -> Result<Vec<Value>> {
-    match arguments.value(name)? {
-        Value::List(items) => Ok(items.to_vec()),
-        other => Err(Fault::new(format!("an array is needed as {name:?}, and this is a {}", other.type_name()))),
+/// Calls `fn` for each item. Returns the results, or with `filters` the items for which it holds.
+fn each_item(machine: &mut Machine<'_>, arguments: &Arguments, filters: bool) -> Result<Value> {
+    let function = arguments.function("fn")?;
+    let mut made = Vec::new();
+    for item in arguments.items("arr")? {
+        let result =
+            machine.call(&function, CallArguments { values: vec![("x".into(), item.clone())], piped: None })?;
+        made.extend(if filters { truth(&result)?.then(|| item.clone()) } else { Some(result) });
     }
+    Ok(Value::list(made))
+}
+
+fn converted(arguments: &Arguments, kind: Kind) -> Result<Value> {
+    let items =
+        arguments.items("arr")?.iter().map(|item| convert::to(kind, &item.clone().scalar()?).map(Value::Scalar));
+    items.collect::<Result<Vec<_>>>().map(Value::list)
 }
 
 fn array_from(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let rows = items(arguments, "rows")?;
+    let rows = arguments.items("rows")?;
     let (mut columns, mut budget) = (ColumnsBuilder::default(), machine.budget.clone());
     for (number, row) in rows.iter().enumerate() {
         let Value::Record(record) = row else { return Err(Fault::new("array.from() takes a list of records")) };
@@ -124,7 +157,7 @@ fn array_from(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value>
             columns.set(&name, number, value.scalar()?, &mut budget)?;
         }
     }
-    let table = Table::new(columns.finish(rows.len(), |_| false, &mut budget)?, rows.len());
+    let table = Table::new(columns.finish(rows.len(), &mut budget)?, rows.len());
     machine.graph()?.tables(Node::Tables(Arc::new(vec![table]))).map(Value::Tables)
 }
 
@@ -141,6 +174,6 @@ fn dict_from_list(_: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         let part = |name| record.get(name).ok_or_else(|| Fault::new(format!("a pair has no {name:?}")));
         Ok((part("key")?.scalar()?, part("value")?))
     };
-    let pairs = items(arguments, "pairs")?.into_iter().map(pair).collect::<Result<_>>()?;
+    let pairs = arguments.items("pairs")?.iter().cloned().map(pair).collect::<Result<_>>()?;
     Ok(Value::Dict(Arc::new(pairs)))
 }

@@ -1,381 +1,282 @@
-//! Functions that choose, order or change the rows of each table.
+//! Functions that choose or order the rows of each table.
 
-use std::collections::BTreeSet;
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Arguments, Builtin};
-use crate::budget::{Budget, check_held};
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
-use crate::flux::fold::{ErrorContext, exact_difference as minus, keys_beside, no_column, times, values};
-use crate::flux::source::{Shape, Source};
-use crate::flux::value::{Origin, Tables, Value};
-use crate::moving::moving_means;
-use crate::scalar::{Kind, Scalar};
-use crate::span::{Span, nanos_between};
-use crate::table::{Column, Name, Table, kind_of};
+use meridian_query::CandidateRule;
 
-const SECOND: Span = Span::nanos(1_000_000_000);
+use super::{Arguments, Builtin, dates, piped};
+use crate::fault::{Fault, Result};
+use crate::flux::buffer::append;
+use crate::flux::evaluate::Machine;
+use crate::flux::fold::{no_column, values};
+use crate::flux::source::{Shape, Source};
+use crate::flux::steps::TableStep;
+use crate::flux::stream::HeldBytes;
+use crate::flux::value::{Origin, Tables, TablesCall, Value};
+use crate::scalar::{Kind, Scalar};
+use crate::table::{Cells, Column, Name, Table};
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     Builtin { name: "limit", parameters: &["<tables", "n", "offset?"], run: limit },
     Builtin { name: "tail", parameters: &["<tables", "n", "offset?"], run: tail },
+    Builtin { name: "sample", parameters: &["<tables", "n", "pos?", "column?"], run: sample },
     Builtin { name: "sort", parameters: &["<tables", "columns?", "desc?"], run: sort },
+    Builtin { name: "top", parameters: &["<tables", "n", "columns?"], run: |m, a| extremes(m, a, true) },
+    Builtin { name: "bottom", parameters: &["<tables", "n", "columns?"], run: |m, a| extremes(m, a, false) },
+    Builtin { name: "unique", parameters: &["<tables", "column?"], run: |m, a| distinct(m, a, true) },
+    Builtin { name: "distinct", parameters: &["<tables", "column?"], run: |m, a| distinct(m, a, false) },
+    Builtin { name: "keyValues", parameters: &["<tables", "keyColumns"], run: key_values },
     Builtin {
-        name: "top",
-        parameters: &["<tables", "n", "columns?"],
-        run: |machine, arguments| sorted(machine, arguments, true),
+        name: "hourSelection",
+        parameters: &["<tables", "start", "stop", "location?", "timeColumn?"],
+        run: hour_selection,
     },
-    Builtin {
-        name: "bottom",
-        parameters: &["<tables", "n", "columns?"],
-        run: |machine, arguments| sorted(machine, arguments, false),
-    },
-    Builtin { name: "unique", parameters: &["<tables", "column?"], run: unique },
-    Builtin { name: "distinct", parameters: &["<tables", "column?"], run: distinct },
-    Builtin {
-        name: "derivative",
-        parameters: &["<tables", "unit?", "nonNegative?", "columns?", "timeColumn?", "initialZero?"],
-        run: derivative,
-    },
-    Builtin {
-        name: "difference",
-        parameters: &["<tables", "nonNegative?", "columns?", "keepFirst?", "initialZero?"],
-        run: difference,
-    },
-    Builtin { name: "increase", parameters: &["<tables", "columns?"], run: increase },
-    Builtin { name: "cumulativeSum", parameters: &["<tables", "columns?"], run: cumulative_sum },
-    Builtin { name: "elapsed", parameters: &["<tables", "unit?", "timeColumn?", "columnName?"], run: elapsed },
-    Builtin { name: "movingAverage", parameters: &["<tables", "n"], run: moving_average },
-    Builtin { name: "fill", parameters: &["<tables", "column?", "value?", "usePrevious?"], run: fill },
-    Builtin { name: "timeShift", parameters: &["<tables", "duration", "columns?"], run: time_shift },
-    Builtin { name: "truncateTimeColumn", parameters: &["<tables", "unit", "timeColumn?"], run: truncate_times },
 ];
 
-/// Applies a function to each table of a call.
-fn each(
-    machine: &mut Machine<'_>,
-    arguments: &Arguments,
-    function: impl Fn(Table) -> Result<Table> + Send + Sync + 'static,
-) -> Result<Value> {
-    machine.graph()?.each(arguments.tables()?, move |table| Ok(vec![function(table)?])).map(Value::Tables)
+/// Returns the same tables, of whose series the shards need only send the rows that a rule selects.
+pub(super) fn with_candidates(tables: &Tables, rule: CandidateRule) -> Tables {
+    let hinted = tables.open_source().map(|source| Source { candidates: Some((rule, None)), ..source.clone() });
+    hinted.map_or_else(|| tables.clone(), Tables::stored)
 }
 
 fn limit(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let count = arguments.count("n")?;
-    let offset = if arguments.get("offset").is_some() { arguments.count("offset")? } else { 0 };
-    let mut tables = arguments.tables()?.clone();
-    if let Origin::Source(source) = &tables.from
-        && source.group.is_none()
-        && matches!(source.shape, Shape::Rows)
-        && source.rows_max.is_none()
-        && !source.is_plain
-        && source.range.is_some()
-    {
-        let rows_max = Some(count.saturating_add(offset));
-        tables.from = Origin::Source(Arc::new(Source { rows_max, ..(**source).clone() }));
-    }
-    let first = move |table: Table| {
-        let end = offset.saturating_add(count).min(table.rows);
-        Ok(vec![table.slice(offset.min(end)..end)])
+    let offset = arguments.count_or("offset", 0)?;
+    let end = offset.saturating_add(arguments.count("n")?);
+    let tables = arguments.tables()?;
+    let enough = match (tables.made_by.as_deref(), &tables.from) {
+        (Some(TablesCall::Sort(input, order)), _) => order.clone().first_rows(machine, input, end)?,
+        (_, Origin::Source(source)) if matches!(source.shape, Shape::Rows) && !source.is_plain => {
+            Tables::stored(Source { rows_max: Some(end.max(1)), ..(**source).clone() })
+        }
+        _ => tables.clone(),
     };
-    machine.graph()?.each(&tables, first).map(Value::Tables)
+    let step = TableStep::stateful("limit", move |(): &mut (), table, progress| {
+        let [first, end] = [offset, end].map(|row| row.saturating_sub(progress.rows_before).min(table.rows));
+        Ok((first < end || progress.is_last).then(|| table.slice(first..end)))
+    });
+    machine.graph()?.step(&enough, step.in_order()).map(Value::Tables)
 }
 
 fn tail(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let count = arguments.count("n")?;
-    let offset = if arguments.get("offset").is_some() { arguments.count("offset")? } else { 0 };
-    each(machine, arguments, move |table| {
-        let end = table.rows.saturating_sub(offset);
-        Ok(table.slice(end.saturating_sub(count)..end))
-    })
+    let offset = arguments.count_or("offset", 0)?;
+    let needed = offset.saturating_add(arguments.count("n")?);
+    let step = TableStep::stateful("tail", move |kept: &mut Table, table, progress| {
+        let surplus = table.rows.saturating_sub(needed);
+        append(kept, table.skip(surplus), &mut progress.held)?;
+        if kept.rows / 2 > needed {
+            *kept = kept.slice(kept.rows - needed..kept.rows);
+            progress.held.set(kept.bytes())?;
+        }
+        Ok(progress.is_last.then(|| kept.slice(kept.rows.saturating_sub(needed)..kept.rows.saturating_sub(offset))))
+    });
+    piped(machine, arguments, step.in_order())
 }
 
-/// Returns the rows in the order of some columns. Rows that are equal there keep their order.
-fn order(name: &str, table: &Table, columns: &[Name], is_descending: bool) -> Result<Vec<usize>> {
-    let missing = columns.first().filter(|_| table.rows > 0);
-    let columns: Vec<_> = columns.iter().filter_map(|column| table.column(column)).collect();
-    if let Some(missing) = missing.filter(|_| columns.is_empty()) {
-        return Err(no_column(name, missing, table));
+fn sample(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
+    let every = arguments.count("n")?;
+    let first = if arguments.get("pos").is_some() { arguments.int("pos")?.max(0) as usize } else { 0 };
+    if first >= every {
+        return Err(Fault::new(format!("sample() needs an n above pos, and {every} is not above {first}")));
     }
-    // Each comparison may look at every column, so their number bounds the time.
-    check_held(columns.len().saturating_mul(table.rows))?;
-    let mut rows: Vec<_> = (0..table.rows).collect();
-    rows.sort_by(|a, b| {
-        let order = columns.iter().map(|column| column.get(*a).total_cmp(column.get(*b)));
-        let order = order.fold(std::cmp::Ordering::Equal, std::cmp::Ordering::then);
-        if is_descending { order.reverse() } else { order }
+    let column = arguments.text_or("column", "_value")?;
+    let step = TableStep::stateful("sample", move |(): &mut (), table, progress| {
+        values("sample", &column, &table)?;
+        Ok(Some(table.filter(|row| (progress.rows_before + row) % every == first)))
     });
-    Ok(rows)
+    piped(machine, arguments, step.in_order())
+}
+
+/// An order of rows. Those that are equal in it keep theirs.
+#[derive(Clone, Debug)]
+pub(crate) struct SortOrder {
+    name: &'static str,
+    columns: Vec<Name>,
+    is_descending: bool,
+}
+
+impl SortOrder {
+    fn new(arguments: &Arguments, is_descending: bool) -> Result<Self> {
+        let mut columns = arguments.texts_or("columns", &["_value"])?;
+        let mut seen = BTreeSet::new();
+        columns.retain(|column| seen.insert(Arc::clone(column)));
+        Ok(Self { name: arguments.builtin.name, columns, is_descending })
+    }
+
+    fn is_by(&self, column: &str) -> bool {
+        matches!(&self.columns[..], [only] if **only == *column)
+    }
+
+    /// Nulls come first in both directions.
+    fn compare(&self, a: &Scalar, b: &Scalar) -> Ordering {
+        match (a, b) {
+            (Scalar::Float(a), Scalar::Float(b)) if a == b => Ordering::Equal,
+            _ if self.is_descending && !a.is_null() && !b.is_null() => b.cmp(a),
+            _ => a.cmp(b),
+        }
+    }
+
+    /// Returns the first rows of a table in this order.
+    fn sorted(&self, table: &Table, count: usize) -> Table {
+        let columns: Vec<_> = self.columns.iter().filter_map(|column| table.column(column)).collect();
+        let order = |a: &usize, b: &usize| {
+            let mut orders = columns.iter().map(|column| self.compare(column.get(*a), column.get(*b)));
+            orders.find(|order| order.is_ne()).unwrap_or(a.cmp(b))
+        };
+        let mut rows: Vec<_> = (0..table.rows).collect();
+        if count < rows.len() {
+            rows.select_nth_unstable_by(count, order);
+            rows.truncate(count);
+        }
+        rows.sort_by(order);
+        table.take(&rows)
+    }
+
+    /// Returns the step that keeps the first rows of each table. It holds a small multiple of them.
+    fn step(self, count: usize) -> TableStep {
+        TableStep::stateful(self.name, move |kept: &mut Table, table, progress| {
+            append(kept, if table.rows > count { self.sorted(&table, count) } else { table }, &mut progress.held)?;
+            if kept.rows / 2 > count {
+                *kept = self.sorted(kept, count);
+                progress.held.set(kept.bytes())?;
+            }
+            if !progress.is_last {
+                return Ok(None);
+            }
+            match self.columns.first() {
+                Some(first) if kept.rows > 0 && self.columns.iter().all(|name| kept.column(name).is_none()) => {
+                    Err(no_column(self.name, first, kept))
+                }
+                _ => Ok(Some(self.sorted(kept, count))),
+            }
+        })
+    }
+
+    /// The first rows of a group are among the first rows of its series, which the shards can find.
+    fn first_rows(self, machine: &mut Machine<'_>, tables: &Tables, count: usize) -> Result<Tables> {
+        let enough = match (tables.open_source(), u32::try_from(count.max(1))) {
+            (Some(source), _) if self.is_by("_time") => Tables::stored(Source {
+                descending: self.is_descending,
+                rows_max: Some(count.max(1)),
+                ..source.clone()
+            }),
+            (Some(_), Ok(count)) if self.is_by("_value") => {
+                let rule = if self.is_descending { CandidateRule::Greatest } else { CandidateRule::Least };
+                with_candidates(tables, rule(count))
+            }
+            _ => tables.clone(),
+        };
+        machine.graph()?.step(&enough, self.step(count))
+    }
 }
 
 fn sort(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let columns = arguments.texts_or("columns", &["_value"])?;
-    let is_descending = arguments.bool_or("desc", false)?;
+    let order = SortOrder::new(arguments, arguments.bool_or("desc", false)?)?;
     let tables = arguments.tables()?;
-    if let Origin::Source(source) = &tables.from
-        && source.is_open()
-        && source.group.is_none()
-        && matches!(&columns[..], [column] if &**column == "_time")
-    {
-        let source = Source { descending: is_descending, is_sorted: true, ..(**source).clone() };
-        return Ok(Value::Tables(Tables { from: Origin::Source(Arc::new(source)), is_yielded: false }));
+    if let Some(source) = tables.open_source().filter(|source| source.group.is_none() && order.is_by("_time")) {
+        return Ok(Value::Tables(Tables::stored(Source {
+            descending: order.is_descending,
+            is_sorted: true,
+            ..source.clone()
+        })));
     }
-    each(machine, arguments, move |table| Ok(table.take(&order("sort", &table, &columns, is_descending)?)))
+    if tables.facts.is_by_time && order.is_by("_time") && !order.is_descending {
+        return piped(machine, arguments, TableStep::each("sort", |table| Ok(Some(table))).in_order());
+    }
+    let sorted = machine.graph()?.step(tables, order.clone().step(usize::MAX))?;
+    let call = TablesCall::Sort(Tables { made_by: None, ..tables.clone() }, order);
+    Ok(Value::Tables(Tables { made_by: Some(Arc::new(call)), ..sorted }))
 }
 
-fn sorted(machine: &mut Machine<'_>, arguments: &Arguments, is_descending: bool) -> Result<Value> {
-    let (count, columns) = (arguments.count("n")?, arguments.texts_or("columns", &["_value"])?);
-    let name = if is_descending { "top" } else { "bottom" };
-    each(machine, arguments, move |table| {
-        let mut rows = order(name, &table, &columns, is_descending)?;
-        rows.truncate(count);
-        Ok(table.take(&rows))
-    })
+fn extremes(machine: &mut Machine<'_>, arguments: &Arguments, is_descending: bool) -> Result<Value> {
+    let order = SortOrder::new(arguments, is_descending)?;
+    order.first_rows(machine, arguments.tables()?, arguments.count("n")?).map(Value::Tables)
 }
 
-fn unique(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let column = arguments.text_or("column", "_value")?;
-    each(machine, arguments, move |table| {
-        let (values, mut seen) = (values("unique", &column, &table)?, BTreeSet::new());
-        let rows: Vec<_> = (0..table.rows).filter(|row| seen.insert(values[*row])).collect();
-        Ok(table.take(&rows))
-    })
+/// Returns the rows whose values have not been seen before.
+fn unseen(seen: &mut BTreeSet<Scalar>, column: &Column, rows: usize, held: &mut HeldBytes) -> Result<Vec<usize>> {
+    let rows = if matches!(column.cells, Cells::Same(_)) { rows.min(1) } else { rows };
+    let new: Vec<_> = (0..rows).filter(|row| seen.insert(column.get(*row).clone())).collect();
+    // The nodes of the set are about two thirds full.
+    held.add(new.iter().map(|row| column.get(*row).bytes() + size_of::<Scalar>() / 2).sum())?;
+    Ok(new)
 }
 
-fn distinct(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let column = arguments.text_or("column", "_value")?;
-    each(machine, arguments, move |table| {
-        let mut seen = BTreeSet::new();
-        let found = values("distinct", &column, &table)?.into_iter().filter(|value| seen.insert(*value)).cloned();
-        let found: Vec<_> = found.collect();
-        let (rows, mut columns) = (found.len(), table.key_columns());
+/// Returns the same tables, of which only the first row with each value of some columns is needed.
+fn for_distinct(tables: &Tables, columns: &[Name]) -> Tables {
+    if columns.contains(&"_time".into()) {
+        return tables.clone();
+    }
+    with_candidates(
+        tables,
+        if columns.contains(&"_value".into()) { CandidateRule::Distinct } else { CandidateRule::First },
+    )
+}
+
+fn distinct(machine: &mut Machine<'_>, arguments: &Arguments, keeps_rows: bool) -> Result<Value> {
+    let name = arguments.text_or("column", "_value")?;
+    let enough = for_distinct(arguments.tables()?, std::slice::from_ref(&name));
+    let step = TableStep::stateful(arguments.builtin.name, move |seen, table, progress| {
+        let missing = Column::nulls(&name, if progress.is_last { Kind::Text } else { Kind::Null });
+        let column = match table.column(&name) {
+            None if keeps_rows && table.rows > 0 && progress.is_last => return Err(no_column("unique", &name, &table)),
+            found => found.unwrap_or(&missing),
+        };
+        let rows = unseen(seen, column, table.rows, &mut progress.held)?;
+        if keeps_rows {
+            return Ok(Some(table.take(&rows)));
+        }
+        let mut columns = table.key_columns();
         columns.retain(|column| &*column.name != "_value");
-        columns.push(Column::each("_value", kind_of(&found), found));
-        Ok(Table::new(columns, rows))
-    })
+        columns.push(Column::each("_value", column.kind, rows.iter().map(|row| column.get(*row).clone()).collect()));
+        Ok(Some(Table::new(columns, rows.len())))
+    });
+    machine.graph()?.step(&enough, step).map(Value::Tables)
 }
 
-/// Changes the values of some columns. `change` gets them, and returns `None` if a result does not fit its type.
-/// Nothing happens to columns that a table does not have.
-fn change(
-    name: &str,
-    table: &mut Table,
-    columns: &[Name],
-    change: impl Fn(&[Scalar]) -> Option<Vec<Scalar>>,
-) -> Result<()> {
-    let mut budget = Budget::default();
-    for column in columns {
-        let Some(old) = table.column(column) else { continue };
-        budget.hold_values(table.rows)?;
-        let values: Vec<_> = old.values(table.rows).cloned().collect();
-        let changed = change(&values).ok_or_else(|| ErrorContext { name, column, table }.overflow())?;
-        let kind = match kind_of(&changed) {
-            Kind::Null => old.kind,
-            kind => kind,
-        };
-        let new = match changed.first() {
-            // A column of the key keeps having one value.
-            Some(first) if old.is_key && changed.iter().all(|value| value == first) => {
-                Column::key(Arc::clone(column), first.clone())
+fn key_values(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
+    let names = arguments.texts("keyColumns")?;
+    let enough = for_distinct(arguments.tables()?, &names);
+    let step = TableStep::stateful("keyValues", move |seen: &mut BTreeMap<Name, _>, table, progress| {
+        let columns: Vec<_> = names.iter().filter_map(|name| table.column(name)).collect();
+        let Some(first) = columns.first() else { return Err(no_column("keyValues", &names.join(", "), &table)) };
+        let mut found = Vec::new();
+        for column in &columns {
+            if column.kind != first.kind {
+                let text =
+                    format!("keyValues() takes columns of one type: convert {:?} or {:?}", first.name, column.name);
+                return Err(Fault::new(text));
             }
-            Some(_) if old.is_key => keys_beside(name, column, table).and(Ok(old.clone()))?,
-            None if old.is_key => continue,
-            _ => old.with(kind, changed),
-        };
-        table.set(new);
+            let rows =
+                unseen(seen.entry(Arc::clone(&column.name)).or_default(), column, table.rows, &mut progress.held)?;
+            found.extend(rows.into_iter().map(|row| (row, column)));
+        }
+        found.sort_by_key(|(row, _)| *row);
+        let pairs =
+            found.iter().map(|(row, column)| (Scalar::Text(Arc::clone(&column.name)), column.get(*row).clone()));
+        let (keys, values) = pairs.unzip();
+        let mut made = table.key_columns();
+        made.extend([Column::each("_key", Kind::Text, keys), Column::each("_value", first.kind, values)]);
+        Ok(Some(Table::new(made, found.len())))
+    });
+    machine.graph()?.step(&enough, step).map(Value::Tables)
+}
+
+fn hour_selection(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
+    let first = arguments.int("start")?;
+    let last = arguments.int("stop")?;
+    if let Some(hour) = [first, last].into_iter().find(|hour| !(0..24).contains(hour)) {
+        return Err(Fault::new(format!("hourSelection() takes hours from 0 to 23, not {hour}")));
     }
-    Ok(())
-}
-
-/// Difference of two values. `None` if it does not fit its type.
-type Minus = fn(&Scalar, &Scalar) -> Option<Scalar>;
-
-/// Returns the change from the value before, for each value.
-fn changes(values: &[Scalar], is_rising: bool, initial_zero: bool, minus: Minus) -> Option<Vec<Scalar>> {
-    let mut before = &Scalar::Null;
-    let change = |value| {
-        let step = minus(value, before)?;
-        if !value.is_null() {
-            before = value;
-        }
-        let falls = step.as_float().is_some_and(|step| step < 0.0);
-        Some(match (is_rising && falls, initial_zero) {
-            (true, true) => value.clone(),
-            (true, false) => Scalar::Null,
-            _ => step,
-        })
-    };
-    values.iter().map(change).collect()
-}
-
-/// Returns `a - b`, as a float if it does not fit the type of `a`.
-fn wide_minus(a: &Scalar, b: &Scalar) -> Option<Scalar> {
-    minus(a, b).or_else(|| Some(Scalar::Float(a.as_float()? - b.as_float()?)))
-}
-
-fn derivative(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let unit = arguments.span_or("unit", SECOND)?.nanos.max(1) as f64;
-    let (is_rising, initial_zero) =
-        (arguments.bool_or("nonNegative", false)?, arguments.bool_or("initialZero", false)?);
-    let (columns, time) = (arguments.texts_or("columns", &["_value"])?, arguments.text_or("timeColumn", "_time")?);
-    each(machine, arguments, move |mut table| {
-        let times = times("derivative", &time, &table)?;
-        change("derivative", &mut table, &columns, |values| {
-            // The time of the last value that is there, which the next one is compared with.
-            let mut before = None;
-            let rates = changes(values, is_rising, initial_zero, wide_minus)?.into_iter().zip(values).zip(&times);
-            let rate = |((step, value), time): ((Scalar, &Scalar), &i64)| {
-                let elapsed = before.map_or(0, |before: i64| nanos_between(before, *time)) as f64 / unit;
-                if !value.is_null() {
-                    before = Some(*time);
-                }
-                step.as_float().map_or(Scalar::Null, |step| Scalar::Float(step / elapsed))
-            };
-            Some(rates.map(rate).collect())
-        })?;
-        Ok(table.slice(1.min(table.rows)..table.rows))
-    })
-}
-
-fn difference(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let (is_rising, initial_zero) =
-        (arguments.bool_or("nonNegative", false)?, arguments.bool_or("initialZero", false)?);
-    let keeps_first = arguments.bool_or("keepFirst", false)?;
-    let columns = arguments.texts_or("columns", &["_value"])?;
-    each(machine, arguments, move |mut table| {
-        change("difference", &mut table, &columns, |values| changes(values, is_rising, initial_zero, minus))?;
-        let first = if keeps_first { 0 } else { 1.min(table.rows) };
-        Ok(table.slice(first..table.rows))
-    })
-}
-
-/// Returns the sums of all values so far. `None` if one does not fit its type.
-fn sums(values: &[Scalar]) -> Option<Vec<Scalar>> {
-    let mut sum = Scalar::Null;
-    let add = |value: &Scalar| {
-        sum = match (&sum, value) {
-            (Scalar::Null, value) => value.clone(),
-            (sum, Scalar::Null) => sum.clone(),
-            (Scalar::Int(sum), Scalar::Int(value)) => Scalar::Int(sum.checked_add(*value)?),
-            (Scalar::UInt(sum), Scalar::UInt(value)) => Scalar::UInt(sum.checked_add(*value)?),
-            (sum, value) => sum.as_float().zip(value.as_float()).map_or(Scalar::Null, |(a, b)| Scalar::Float(a + b)),
-        };
-        Some(sum.clone())
-    };
-    values.iter().map(add).collect()
-}
-
-fn increase(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let columns = arguments.texts_or("columns", &["_value"])?;
-    each(machine, arguments, move |mut table| {
-        change("increase", &mut table, &columns, |values| {
-            let mut steps = changes(values, true, true, minus)?;
-            if let (Some(first), Some(value)) = (steps.first_mut(), values.first()) {
-                *first = minus(value, value)?;
-            }
-            sums(&steps)
-        })?;
-        Ok(table)
-    })
-}
-
-fn cumulative_sum(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let columns = arguments.texts_or("columns", &["_value"])?;
-    each(machine, arguments, move |mut table| {
-        change("cumulativeSum", &mut table, &columns, sums)?;
-        Ok(table)
-    })
-}
-
-fn elapsed(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let (unit, name) = (arguments.span_or("unit", SECOND)?.nanos.max(1), arguments.text_or("columnName", "elapsed")?);
-    let time = arguments.text_or("timeColumn", "_time")?;
-    each(machine, arguments, move |table| {
-        let times = times("elapsed", &time, &table)?;
-        let steps = times.windows(2).map(|pair| Scalar::Int(pair[1].saturating_sub(pair[0]) / unit)).collect();
-        keys_beside("elapsed", &name, &table)?;
-        let mut table = table.slice(1.min(table.rows)..table.rows);
-        table.set(Column::each(Arc::clone(&name), Kind::Int, steps));
-        Ok(table)
-    })
-}
-
-fn moving_average(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let count = arguments.count("n")?.max(1);
-    each(machine, arguments, move |mut table| {
-        let first = (count - 1).min(table.rows.saturating_sub(1));
-        change("movingAverage", &mut table, &["_value".into()], |values| {
-            let numbers: Vec<_> = values.iter().map(Scalar::as_float).collect();
-            let means = moving_means(&numbers, count).into_iter();
-            let means = means.map(|mean| mean.map_or(Scalar::Null, Scalar::Float));
-            // The rows before the first whole window are cut off below.
-            Some(std::iter::repeat_n(Scalar::Null, first).chain(means).collect())
-        })?;
-        Ok(table.slice(first..table.rows))
-    })
-}
-
-fn fill(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let column = arguments.text_or("column", "_value")?;
-    let value = arguments.get("value").cloned().map(Value::scalar).transpose()?;
-    if value.is_some() == arguments.bool_or("usePrevious", false)? {
-        return Err(Fault::new("fill() needs either value or usePrevious: true"));
-    }
-    each(machine, arguments, move |mut table| {
-        let known = table.column(&column).map_or(Kind::Null, |column| column.kind);
-        if let Some(value) = value.as_ref().filter(|value| ![Kind::Null, value.kind()].contains(&known)) {
-            return Err(Fault::new(format!("fill() puts a {} into a column of type {known}", value.kind())));
-        }
-        change("fill", &mut table, std::slice::from_ref(&column), |values| {
-            let mut last = value.clone().unwrap_or(Scalar::Null);
-            let filled = |cell: &Scalar| {
-                if cell.is_null() {
-                    return last.clone();
-                }
-                if value.is_none() {
-                    last = cell.clone();
-                }
-                cell.clone()
-            };
-            Some(values.iter().map(filled).collect())
-        })?;
-        Ok(table)
-    })
-}
-
-fn time_shift(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let (by, columns) = (arguments.span("duration")?, arguments.texts_or("columns", &["_start", "_stop", "_time"])?);
-    each(machine, arguments, move |mut table| {
-        let rows = table.rows;
-        for column in table.columns.iter_mut().filter(|column| columns.contains(&column.name)) {
-            let moved = |value: &Scalar| {
-                if let Scalar::Time(time) = value { Scalar::Time(by.after(*time)) } else { value.clone() }
-            };
-            match &column.cells {
-                crate::table::Cells::Same(value) => column.cells = crate::table::Cells::Same(moved(value)),
-                crate::table::Cells::Each(_) => {
-                    let moved = column.values(rows).map(moved).collect();
-                    *column = column.with(column.kind, moved);
-                }
-            }
-        }
-        Ok(table)
-    })
-}
-
-fn truncate_times(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
-    let (unit, column) = (arguments.span("unit")?, arguments.text_or("timeColumn", "_time")?);
-    let windows = crate::span::Windows::new(unit, Span::default(), machine.zone.clone())?;
-    each(machine, arguments, move |mut table| {
-        change("truncateTimeColumn", &mut table, std::slice::from_ref(&column), |values| {
-            let start = |value: &Scalar| match value {
-                Scalar::Time(time) => Scalar::Time(windows.start_of(*time)),
-                other => other.clone(),
-            };
-            Some(values.iter().map(start).collect())
-        })?;
-        table.columns.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(table)
-    })
+    let zone = dates::zone_of(machine, arguments)?;
+    let column = arguments.text_or("timeColumn", "_time")?;
+    let step = TableStep::each("hourSelection", move |table| {
+        let times: Vec<_> = values("hourSelection", &column, &table)?.into_iter().map(Scalar::as_time).collect();
+        Ok(Some(table.filter(|row| {
+            let hour = times[row].map(|time| dates::clock_time(time, &zone).div_euclid(3_600_000_000_000));
+            hour.is_some_and(|hour| (hour - first).rem_euclid(24) <= (last - first).rem_euclid(24))
+        })))
+    });
+    piped(machine, arguments, step.in_order())
 }

@@ -49,13 +49,15 @@ pub(super) const STRINGS: &[Builtin] = &[
     text!("trimRight", ["v", "cutset"], |texts| texts[0].trim_end_matches(one_of(texts[1])).to_owned()),
     text!("trimPrefix", ["v", "prefix"], |texts| texts[0].strip_prefix(texts[1]).unwrap_or(texts[0]).to_owned()),
     text!("trimSuffix", ["v", "suffix"], |texts| texts[0].strip_suffix(texts[1]).unwrap_or(texts[0]).to_owned()),
+    Builtin { name: "replaceAll", parameters: &["v", "t", "u"], run: |_, a| replace(a) },
+    Builtin { name: "replace", parameters: &["v", "t", "u", "i"], run: |_, a| replace(a) },
     Builtin {
-        name: "replaceAll",
-        parameters: &["v", "t", "u"],
+        name: "repeat",
+        parameters: &["v", "i"],
         run: |_, a| {
-            let (text, old, new) = (a.text("v")?, a.text("t")?, a.text("u")?);
-            check_string(text.matches(&*old).count().saturating_mul(new.len()))?;
-            Ok(Value::text(&text.replace(&*old, &new)))
+            let text = a.text("v")?;
+            check_string(text.len().saturating_mul(a.count("i")?))?;
+            Ok(Value::text(&text.repeat(a.count("i")?)))
         },
     },
     text!("title", ["v"], |texts| {
@@ -67,6 +69,7 @@ pub(super) const STRINGS: &[Builtin] = &[
         texts[0].chars().map(letter).collect()
     }),
     test!("containsStr", "substr", |text, part| text.contains(part)),
+    test!("containsAny", "chars", |text, characters| text.contains(one_of(characters))),
     test!("hasPrefix", "prefix", |text, part| text.starts_with(part)),
     test!("hasSuffix", "suffix", |text, part| text.ends_with(part)),
     test!("equalFold", "t", |text, other| text.to_lowercase() == other.to_lowercase()),
@@ -82,10 +85,12 @@ pub(super) const STRINGS: &[Builtin] = &[
         run: |_, a| Ok(a.text("v")?.find(&*a.text("substr")?).map_or(Value::Scalar(Scalar::Int(-1)), int)),
     },
     Builtin {
-        name: "split",
-        parameters: &["v", "t"],
-        run: |_, a| Ok(Value::list(a.text("v")?.split(&*a.text("t")?).map(Value::text))),
+        name: "lastIndex",
+        parameters: &["v", "substr"],
+        run: |_, a| Ok(a.text("v")?.rfind(&*a.text("substr")?).map_or(Value::Scalar(Scalar::Int(-1)), int)),
     },
+    Builtin { name: "split", parameters: &["v", "t"], run: |_, a| split(a) },
+    Builtin { name: "splitN", parameters: &["v", "t", "i"], run: |_, a| split(a) },
     Builtin {
         name: "joinStr",
         parameters: &["arr", "v"],
@@ -145,6 +150,30 @@ pub(super) const REGEXP: &[Builtin] = &[
         },
     },
 ];
+
+/// Returns the argument `i`. There is no limit if it is negative or missing.
+fn count_max(arguments: &Arguments) -> Result<usize> {
+    let count = if arguments.get("i").is_some() { arguments.int("i")? } else { -1 };
+    Ok(usize::try_from(count).unwrap_or(usize::MAX))
+}
+
+fn replace(arguments: &Arguments) -> Result<Value> {
+    let text = arguments.text("v")?;
+    let old = arguments.text("t")?;
+    let new = arguments.text("u")?;
+    let count = text.matches(&*old).count().min(count_max(arguments)?);
+    check_string(count.saturating_mul(new.len()))?;
+    Ok(Value::text(&text.replacen(&*old, &new, count)))
+}
+
+/// An empty separator stands between characters, and not at the ends.
+fn split(arguments: &Arguments) -> Result<Value> {
+    let text = arguments.text("v")?;
+    let separator = arguments.text("t")?;
+    let count = count_max(arguments)?.saturating_add(separator.is_empty().into());
+    let parts = text.splitn(count, &*separator).skip(separator.is_empty().into());
+    Ok(Value::list(parts.filter(|part| !part.is_empty() || !separator.is_empty()).map(Value::text)))
+}
 
 /// Returns the test whether a character is one of these.
 fn one_of(characters: &str) -> impl Fn(char) -> bool {
