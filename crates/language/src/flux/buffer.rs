@@ -58,7 +58,7 @@ pub(crate) struct TableSequencer {
     complete: VecDeque<TableBuffer>,
     /// The open table that has begun to leave.
     current: Option<usize>,
-    held: HeldBytes,
+    pub(crate) held: HeldBytes,
     out: ChunkQueue,
 }
 

@@ -87,29 +87,33 @@ pub(crate) struct Pipeline {
     preserved: Vec<ColumnTest>,
     input: Option<Box<dyn TableStream>>,
     steps: Vec<RunningStep>,
+    /// The count of each step, and of a join.
+    holders: Vec<Arc<HeldBytes>>,
 }
 
 impl Pipeline {
     pub(crate) fn new(setup: PipelineSetup, node: usize, preserved: Vec<ColumnTest>) -> Self {
-        Self { setup, node, preserved, input: None, steps: Vec::new() }
+        Self { setup, node, preserved, input: None, steps: Vec::new(), holders: Vec::new() }
     }
 
     /// Starts the steps, and returns their input.
     fn start(&mut self) -> Result<Box<dyn TableStream>> {
-        let setup = &self.setup;
+        let setup = &self.setup.clone();
         let mut preserved = std::mem::take(&mut self.preserved);
         let mut node = self.node;
         let input: Box<dyn TableStream> = loop {
             match setup.graph.get(node) {
                 Node::Step(input, step) => {
-                    let operator = (step.start)(setup);
+                    let operator = (step.start)(&self.setup_for(step.name));
                     self.steps.push(RunningStep { step: step.clone(), operator, partition: None, waiting: None });
                     preserved.push(Arc::clone(&step.preserves));
                     node = *input;
                 }
                 Node::Source(source) => break Box::new(SourceStream::new(source, setup, preserved)?),
                 Node::Names(names) => break Box::new(NamesStream::new(names, setup)?),
-                Node::Join(inputs, spec) => break Box::new(JoinStream::new(*inputs, spec, setup, preserved)),
+                Node::Join(inputs, spec) => {
+                    break Box::new(JoinStream::new(*inputs, spec, &self.setup_for("join"), preserved));
+                }
                 Node::Union(nodes) => {
                     let inputs = nodes.iter().rev().map(|node| Self::new(setup.clone(), *node, Vec::new()));
                     break Box::new(UnionStream(inputs.collect()));
@@ -123,6 +127,12 @@ impl Pipeline {
         };
         self.steps.reverse();
         Ok(input)
+    }
+
+    fn setup_for(&mut self, step: &'static str) -> PipelineSetup {
+        let held = Arc::new(self.setup.held.for_step(step));
+        self.holders.push(Arc::clone(&held));
+        PipelineSetup { held, ..self.setup.clone() }
     }
 
     /// Goes back to the last step that has output, and forward with that. A loop needs no stack for each step.
@@ -159,7 +169,7 @@ impl TableStream for Pipeline {
         context.depth += 1;
         let event = self.next_event(context);
         context.depth -= 1;
-        event
+        event.map_err(|why| self.holders.iter().fold(why, |why, held| held.blame(why)))
     }
 }
 

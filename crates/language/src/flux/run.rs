@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use meridian_query::RowBatch;
-use meridian_types::{Failure, Timestamp};
+use meridian_types::{Code, Failure, Timestamp};
 use serde_json::Value as Json;
 
 use super::buffer::TableSequencer;
@@ -71,7 +71,7 @@ impl FluxQuery {
             options,
             program,
             base: Graph::new(catalogue, now.nanos(), handle, self.is_plain),
-            sequencer: TableSequencer::new(&held),
+            sequencer: TableSequencer::new(&held.for_step("yield")),
             held,
             collector: None,
             results: VecDeque::new(),
@@ -152,10 +152,15 @@ impl QueryRun for FluxRun {
         if self.is_done {
             return Ok(RunRequest::End);
         }
-        match self.next_part() {
+        match self.next_part().map_err(|why| self.sequencer.held.blame(why)) {
             Ok(part) => Ok(RunRequest::Part(part)),
             Err(Interrupt::Request(request)) => Ok(request),
-            Err(Interrupt::Failed(fault)) => Err(fault.in_text(&self.text)),
+            Err(Interrupt::Failed(mut fault, step)) => {
+                if let Some(name) = step.filter(|_| fault.code == Code::OverLimit) {
+                    fault.message = format!("{name}(): {}", fault.message);
+                }
+                Err(fault.in_text(&self.text))
+            }
             Err(Interrupt::NeedsPartitions) => unreachable!("each result begins again by itself"),
         }
     }

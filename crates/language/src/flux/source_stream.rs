@@ -18,7 +18,7 @@ use crate::scalar::Scalar;
 use crate::table::{Name, Table};
 
 /// Limit on the scans that one source merges. More are read one after the other.
-pub(crate) const MERGED_SCANS_MAX: usize = 8;
+const MERGED_SCANS_MAX: usize = 8;
 
 /// See the module.
 pub(crate) struct SourceStream {

@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use meridian_query::{BATCH_ROWS_MAX, RowBatch};
-use meridian_types::Code;
 
-use crate::budget::{Budget, QueryHandle};
+use crate::budget::{Budget, QueryHandle, check_held};
 use crate::fault::{Fault, Result};
 use crate::query_run::RunRequest;
 use crate::scalar::Scalar;
@@ -43,7 +42,8 @@ pub(crate) enum StreamEvent {
 /// Reason why a stream has no event now.
 #[derive(Debug)]
 pub(crate) enum Interrupt {
-    Failed(Fault),
+    /// An error, and the function that has met it.
+    Failed(Fault, Option<&'static str>),
     /// The stream goes on once the reply is in the [`RunContext`].
     Request(RunRequest),
     /// The input is too large to be collected. The result must begin again, in partitions.
@@ -83,17 +83,15 @@ pub(crate) trait StreamOperator: Send {
 
 impl From<Fault> for Interrupt {
     fn from(fault: Fault) -> Self {
-        Self::Failed(fault)
+        Self::Failed(fault, None)
     }
 }
 
 impl Interrupt {
-    /// Names the step that has exceeded a limit.
-    pub(crate) fn in_step(self, name: &str) -> Self {
+    /// Notes the step that has failed.
+    pub(crate) fn in_step(self, name: &'static str) -> Self {
         match self {
-            Self::Failed(fault) if fault.code == Code::OverLimit && !fault.message.starts_with(name) => {
-                Self::Failed(Fault { message: format!("{name}(): {}", fault.message), ..fault })
-            }
+            Self::Failed(fault, None) => Self::Failed(fault, Some(name)),
             other => other,
         }
     }
@@ -105,17 +103,37 @@ pub(crate) struct HeldBytes {
     budget: Budget,
     /// Sum over all holders of the query.
     total: Arc<AtomicUsize>,
+    /// Name of the step that this holder belongs to, and the sum over its holders.
+    step: Arc<(&'static str, AtomicUsize)>,
     own: usize,
 }
 
 impl HeldBytes {
     pub(crate) fn new(handle: &QueryHandle) -> Self {
-        Self { budget: Budget::new(handle), total: Arc::default(), own: 0 }
+        Self { budget: Budget::new(handle), total: Arc::default(), step: Arc::default(), own: 0 }
     }
 
-    /// Returns a count for another holder of the same query.
+    /// Returns a count for another holder of the same step.
     pub(crate) fn sibling(&self) -> Self {
-        Self { budget: self.budget.clone(), total: Arc::clone(&self.total), own: 0 }
+        Self { budget: self.budget.clone(), total: Arc::clone(&self.total), step: Arc::clone(&self.step), own: 0 }
+    }
+
+    /// Returns a count for a holder of a new step.
+    pub(crate) fn for_step(&self, name: &'static str) -> Self {
+        let mut held = self.sibling();
+        held.step = Arc::new((name, AtomicUsize::new(0)));
+        held
+    }
+
+    /// Blames this step if it holds over half of the budget. Another one may be the first to find no room.
+    pub(crate) fn blame(&self, why: Interrupt) -> Interrupt {
+        let (name, bytes) = &*self.step;
+        match why {
+            Interrupt::Failed(fault, _) if check_held(2 * bytes.load(Ordering::Relaxed)).is_err() => {
+                Interrupt::Failed(fault, Some(name))
+            }
+            other => other,
+        }
     }
 
     pub(crate) fn get(&self) -> usize {
@@ -126,6 +144,7 @@ impl HeldBytes {
         self.check_with(bytes)?;
         self.own += bytes;
         self.total.fetch_add(bytes, Ordering::Relaxed);
+        self.step.1.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }
 
@@ -133,6 +152,7 @@ impl HeldBytes {
         let bytes = bytes.min(self.own);
         self.own -= bytes;
         self.total.fetch_sub(bytes, Ordering::Relaxed);
+        self.step.1.fetch_sub(bytes, Ordering::Relaxed);
     }
 
     pub(crate) fn set(&mut self, bytes: usize) -> Result<()> {

@@ -1,19 +1,21 @@
 //! Random Flux pipelines: the answer must not depend on what the shards do themselves, nor on their number.
 
+mod large;
+
 use proptest::prelude::*;
 
 use super::script::{WAYS, answer_of, flux, tables};
 use super::world::World;
 
-/// Rows with series of unequal length, missing fields and all types.
+/// Rows with series of unequal length, missing fields and all types. The floats do not add exactly.
 const ROWS: &str = "
-m,host=a,dc=x f=1.5,n=3i,s=\"p\",b=true 1767225600
-m,host=a,dc=x f=2.5 1767225660
-m,host=a,dc=x f=-1,n=7i,s=\"q\" 1767225725
-m,host=b,dc=x f=4,n=1i,b=false 1767225600
-m,host=b,dc=x f=4.25,u=9u 1767225790
-m,host=c f=8,n=2i 1767225661
-k,host=a f=16,n=5i 1767225600
+m,host=a,dc=x f=1e16,n=3i,s=\"p\",b=true 1767225600
+m,host=a,dc=x f=2.1 1767225660
+m,host=a,dc=x f=-1e16,n=7i,s=\"q\" 1767225725
+m,host=b,dc=x f=0.1,n=1i,b=false 1767225600
+m,host=b,dc=x f=4.7,u=9u 1767225790
+m,host=c f=4.7,n=2i 1767225661
+k,host=a f=16.3,n=5i 1767225600
 k,host=a f=32 1767225840
 ";
 
@@ -45,6 +47,11 @@ const STEPS: &[&str] = &[
     r#"first()"#,
     r#"last()"#,
     r#"spread()"#,
+    r#"stddev()"#,
+    r#"top(n: 2)"#,
+    r#"distinct()"#,
+    r#"aggregateWindow(every: 2m, fn: median)"#,
+    r#"pivot(rowKey: ["_time"], columnKey: ["_field"], valueColumn: "_value")"#,
     r#"range(start: 2026-01-01T00:01:00Z, stop: 2026-01-01T00:03:00Z)"#,
     r#"aggregateWindow(every: 1m, fn: sum)"#,
     r#"aggregateWindow(every: 1m, fn: count)"#,

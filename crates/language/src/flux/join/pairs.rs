@@ -1,6 +1,6 @@
 //! Finds the matching rows of tables in memory by sorting and merging them, and puts them side by side.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::{JoinKind, JoinSide, JoinSpec};
@@ -22,7 +22,7 @@ pub(super) fn joined(spec: &JoinSpec, sides: &[JoinSide; 2], tables: [&[Table]; 
         for (numbers, rows) in matches_by_table(spec, tables, budget.clone())? {
             let both = [0, 1].map(|at| &tables[at][numbers[at]]);
             budget.hold_values(rows[0].len() * (both[0].varying_columns() + both[1].varying_columns()))?;
-            made.push(side_by_side(spec, sides, suffixes, [0, 1].map(|at| both[at].take(&rows[at]))));
+            made.push(side_by_side(spec, suffixes, [0, 1].map(|at| both[at].take(&rows[at]))));
         }
         return Ok(made);
     }
@@ -91,16 +91,18 @@ fn matches_by_table(
     Ok(matches)
 }
 
-/// A column that both inputs have gets the suffix of its side, unless it is compared. The key is that of both.
-fn side_by_side(spec: &JoinSpec, sides: &[JoinSide; 2], suffixes: &[Name; 2], both: [Table; 2]) -> Table {
+/// A column that both tables have gets the suffix of its side, unless it is compared. The key is that of both.
+fn side_by_side(spec: &JoinSpec, suffixes: &[Name; 2], both: [Table; 2]) -> Table {
     let mut made = Table::new(Vec::new(), both[0].rows);
+    let names: [BTreeSet<_>; 2] =
+        both.each_ref().map(|table| table.columns.iter().map(|column| Arc::clone(&column.name)).collect());
     for (at, table) in both.into_iter().enumerate() {
         for column in table.columns {
             if spec.compares(&column.name) {
                 if at == 0 || column.is_key {
                     made.set(column);
                 }
-            } else if sides[1 - at].columns.contains_key(&column.name) {
+            } else if names[1 - at].contains(&column.name) {
                 made.columns.push(Column { name: format!("{}_{}", column.name, suffixes[at]).into(), ..column });
             } else {
                 made.columns.push(column);

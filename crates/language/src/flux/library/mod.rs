@@ -373,7 +373,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_each_function_with_its_parameters() {
-        let words = |row: &'static str| row.split(|c: char| !c.is_alphanumeric()).collect::<BTreeSet<_>>();
+        let words = |row: &'static str| row.split(|c: char| !c.is_alphanumeric() && c != '_').collect::<BTreeSet<_>>();
         let mut missing = Vec::new();
         for (package, lists) in PACKAGES {
             let title = format!("`{package}`");

@@ -141,15 +141,7 @@ impl SortOrder {
                 *kept = self.sorted(kept, count);
                 progress.held.set(kept.bytes())?;
             }
-            if !progress.is_last {
-                return Ok(None);
-            }
-            match self.columns.first() {
-                Some(first) if kept.rows > 0 && self.columns.iter().all(|name| kept.column(name).is_none()) => {
-                    Err(no_column(self.name, first, kept))
-                }
-                _ => Ok(Some(self.sorted(kept, count))),
-            }
+            Ok(progress.is_last.then(|| self.sorted(kept, count)))
         })
     }
 

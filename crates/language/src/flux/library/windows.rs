@@ -17,7 +17,7 @@ use crate::scalar::{Kind, Scalar};
 use crate::span::{Span, Windows};
 use crate::table::{Cells, Column, Name, Table};
 
-/// Limit on the windows of a table, if `aggregateWindow` makes rows for empty ones.
+/// Limit on the windows that `aggregateWindow` fills at once.
 const EMPTY_ROWS_MAX: usize = 1_000_000;
 /// Limit on the windows of a table, if `window` makes tables for empty ones.
 const EMPTY_TABLES_MAX: usize = 100_000;
