@@ -15,11 +15,14 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-START = 1_767_225_600
+# 2025-10-25T22:00:00Z. Three hours later, clocks in Europe go back.
+START = 1_761_429_600
 HOURS = 6
 HOSTS = ["a", "b", "c"]
 NUMBERS = ["busy", "idle", "n"]
 DATABASE = "random"
+STEADY_ZONES = ["Asia/Kathmandu", "America/St_Johns", "Pacific/Auckland"]
+CHANGING_ZONES = ["Europe/Berlin", "Europe/London"]
 
 
 def post(url: str, body: bytes) -> None:
@@ -103,6 +106,8 @@ class Statements:
                 "busy > idle",
                 "nothing = ''",
                 "busy + n > 10",
+                f"{draw.choice(['abs', 'round', 'floor', 'ceil'])}({self.number()}) > {draw.randrange(0, 20)}",
+                f"{draw.choice(['sqrt(idle)', 'pow(busy, 2)', 'ln(idle) * 2', 'abs(busy - idle)'])} < 2 * 3",
             ]
         )
 
@@ -123,7 +128,7 @@ class Statements:
         """Groups, fill, order and limits."""
         draw, groups = self.draw, []
         if is_windowed:
-            window = draw.choice(["5m", "10m", "17m", "1h", "90s", "10m, 3m"])
+            window = draw.choice(["5m", "10m", "17m", "1h", "90s", "10m, 3m", "1d"])
             groups.append(f"time({window})")
         groups += draw.choice([[], [], ["host"], ["region"], ["region", "host"], ["*"]])
         text = f" GROUP BY {', '.join(groups)}" if groups else ""
@@ -152,8 +157,47 @@ class Statements:
             ]
         )
 
+    def subquery(self) -> str:
+        """A statement over subqueries, whose column is x."""
+        draw = self.draw
+        tags = draw.choice(["", ", host", ", region, host"])
+        call = f"{draw.choice(['max', 'mean', 'sum', 'count', 'last', 'median'])}({self.number()})"
+        column = draw.choice(["busy", "busy * 2", "abs(busy)"])
+        rows = f"(SELECT {column} AS x FROM cpu{self.where(False)}{tags.replace(',', ' GROUP BY', 1)})"
+        windows = f"(SELECT {call} AS x FROM cpu{self.where(False)} GROUP BY time(10m){tags})"
+        first = START + 1800 * draw.randrange(HOURS)
+        where = f" WHERE time >= {first}s AND time < {first + 1800 * draw.randrange(1, 8)}s"
+        where += draw.choice(["", "", " AND x > 9", " AND x * 2 < 70"])
+        order = draw.choice(["", " ORDER BY time DESC"])
+        by_host = draw.choice(["", " GROUP BY host"]) if tags else ""
+        if draw.random() < 0.3:
+            # InfluxDB 1.6 merges the groups of a subquery by time only for functions.
+            by_all = " GROUP BY host" if tags else ""
+            outer = draw.choice(["x", "x + 1", self.transformed("x")])
+            limit = draw.choice(["", " LIMIT 5", " LIMIT 3 OFFSET 2"])
+            return f"SELECT {outer} FROM {draw.choice([rows, windows])}{where}{by_all}{order}{limit}"
+        other = f"(SELECT idle AS x FROM cpu{tags.replace(',', ' GROUP BY', 1)})"
+        inherited = f"(SELECT {call} AS x FROM cpu{tags.replace(',', ' GROUP BY', 1)})"
+        nested = f"(SELECT sum(x) AS x FROM {windows} GROUP BY time(30m){tags})"
+        source = draw.choice([rows, windows, windows, inherited, nested, f"{rows}, {other}"])
+        names = draw.sample(["mean", "max", "min", "sum", "count", "spread", "median"], draw.choice([1, 2]))
+        fill = draw.choice(["null", "none", "previous", "0"])
+        groups = draw.choice([by_host, f" GROUP BY time(30m){by_host.replace(' GROUP BY', ',')} fill({fill})"])
+        return f"SELECT {', '.join(f'{name}(x)' for name in names)} FROM {source}{where}{groups}{order}"
+
     def statement(self) -> str:
-        """Any statement."""
+        """Any statement, at times in a time zone."""
+        if self.draw.random() < 0.2:
+            return self.subquery()
+        text = self.plain_statement()
+        if text.startswith("SHOW") or self.draw.random() < 0.75:
+            return text
+        # Where clocks change, InfluxDB's windows overlap unless they divide the hour or the day.
+        is_even = "17m" not in text and "3m)" not in text
+        return f"{text} tz('{self.draw.choice(STEADY_ZONES + CHANGING_ZONES if is_even else STEADY_ZONES)}')"
+
+    def plain_statement(self) -> str:
+        """A statement in UTC."""
         draw, kind = self.draw, self.draw.random()
         if kind < 0.2:
             columns = draw.choice(
@@ -191,6 +235,8 @@ class Statements:
         return draw.choice(
             [
                 "SHOW MEASUREMENTS",
+                "SHOW MEASUREMENTS WHERE region != 'north'",
+                "SHOW SERIES EXACT CARDINALITY WHERE host != 'a'",
                 "SHOW TAG KEYS",
                 "SHOW TAG VALUES WITH KEY = host",
                 "SHOW FIELD KEYS",

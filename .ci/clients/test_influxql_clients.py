@@ -1,7 +1,7 @@
 """Clients of InfluxDB 1, unchanged: Python's `influxdb`, and `influx`; and the requests of Telegraf and Grafana.
 
 Needs INFLUXDB_URL (the router's HTTP address). An InfluxDB 1.6 passes, too, but for the test of Flux, which it does not
-know, and for that of chunks, which it sends in a form that `influxdb` cannot read.
+know, for that of chunks, which it sends in a form that `influxdb` cannot read, and for those of `Requests`.
 """
 
 import csv
@@ -17,6 +17,8 @@ import urllib.error
 import urllib.parse
 import urllib.request
 
+import msgpack
+import requests
 from influxdb import InfluxDBClient
 from influxdb.exceptions import InfluxDBClientError
 
@@ -107,6 +109,20 @@ class Python(unittest.TestCase):
         chunks = list(self.client.query("SELECT n FROM weather GROUP BY city", chunked=True, chunk_size=2, epoch="s"))
         self.assertEqual([[row["n"] for row in chunk.get_points()] for chunk in chunks], [[0, 1], [2], [0, 1], [2]])
 
+    def test_values_keep_their_types(self):
+        numbers = [sign * 2**bits + more for bits in (5, 7, 8, 15, 31, 62) for sign in (1, -1) for more in (-1, 0)]
+        fields = {f"n{at}": number for at, number in enumerate(numbers)}
+        fields |= {"whole": 2.0, "yes": True, **{f"s{length}": "x" * length for length in (31, 32, 255, 256)}}
+        self.client.write_points([{"measurement": "types", "time": BASE, "fields": fields}], time_precision="s")
+        [row] = self.rows("SELECT * FROM types")
+        self.assertEqual(row, {"time": BASE, **fields})
+        self.assertIsInstance(row["whole"], float)
+
+    def test_a_change_by_get(self):
+        [message] = self.client.query("DELETE FROM weather").raw["messages"]
+        self.assertIn("deprecated use of 'DELETE FROM weather' in a read only context", message["text"])
+        self.assertEqual(self.rows("SELECT n FROM weather"), [])
+
     def test_bound_parameters(self):
         query = "SELECT n FROM weather WHERE city = $city AND celsius > $least AND is_wet = $wet"
         bound = {"city": "oslo", "least": 0.7, "wet": True}
@@ -155,6 +171,65 @@ class Python(unittest.TestCase):
         self.client.drop_measurement("weather")
         self.assertEqual(self.client.get_list_measurements(), [])
         self.assertEqual(self.client.get_list_series(), [])
+
+
+class Requests(unittest.TestCase):
+    """Methods, forms and formats of /query."""
+
+    WINDOWS = f"SELECT last(v) FROM m WHERE time >= {BASE}s AND time < {BASE}s + 2d GROUP BY time(1s) fill(previous)"
+
+    def setUp(self):
+        ask("CREATE DATABASE requests")
+        self.addCleanup(ask, "DROP DATABASE requests")
+        post("/write", f'm v=2,s="{"x" * 10_000}" {BASE}'.encode(), db="requests", precision="s")
+
+    def send(self, query, method="GET", params=None, **more):
+        parameters = {"db": "requests", "q": query, **(params or {})}
+        return requests.request(method, f"{URL}/query", params=parameters, timeout=60, **more)
+
+    def test_browsers_and_readers_change_nothing(self):
+        signs = {"Sec-Fetch-Site": "none", "Origin": URL, "Referer": URL, "User-Agent": "Mozilla/5.0"}
+        ways = [{"headers": {name: value}} for name, value in signs.items()]
+        reader = {"params": {"read_only": "true"}}
+        ways += [reader, {"method": "POST", **reader}, {"method": "POST", "data": {"read_only": "false"}, **reader}]
+        self.send("DELETE FROM m", "HEAD")
+        for way in ways:
+            self.assertIn("changes something", self.send("DELETE FROM m", **way).text, way)
+            self.assertIn("values", self.send("SELECT v FROM m", **way).text, way)
+        answer = self.send("DELETE FROM m", "POST", headers=signs)
+        self.assertEqual(answer.json(), {"results": [{"statement_id": 0}]})
+
+    def test_node_is_no_browser(self):
+        script = f"fetch('{URL}/query?db=requests&q=DELETE+FROM+m').then(r => r.text()).then(console.log)"
+        [result] = json.loads(subprocess.check_output(["node", "-e", script], timeout=60))["results"]
+        self.assertEqual(result["messages"][0]["level"], "warning")
+        self.assertNotIn("series", ask("SELECT v FROM m", db="requests"))
+
+    def test_statements_from_a_file(self):
+        with tempfile.NamedTemporaryFile("w") as file:
+            file.write("-- two statements\nSHOW MEASUREMENTS;\nSELECT v + 1 FROM m\n")
+            file.flush()
+            command = ["curl", "-sS", f"{URL}/query?epoch=s", "-F", f"q=@{file.name}", "-F", "db=requests"]
+            results = json.loads(subprocess.check_output(command, timeout=60))["results"]
+        self.assertEqual([one["series"][0]["values"] for one in results], [[["m"]], [[BASE, 3]]])
+
+    def test_long_message_pack_says_what_json_does(self):
+        for chunked in ("false", "true"):
+            params = {"epoch": "s", "chunked": chunked}
+            packed = self.send(self.WINDOWS, params=params, headers={"Accept": "application/x-msgpack"})
+            self.assertGreater(len(packed.content), 2 << 20)
+            lines = self.send(self.WINDOWS, params=params).text.splitlines()
+            self.assertTrue(list(msgpack.Unpacker(io.BytesIO(packed.content))) == [json.loads(one) for one in lines])
+
+    def test_a_query_is_listed_and_killed(self):
+        query = self.WINDOWS.replace("(v)", "(s)")
+        with self.send(query, stream=True) as unread:
+            [row] = [row for row in ask("SHOW QUERIES")["series"][0]["values"] if row[1] == query]
+            self.assertEqual((row[2], row[4]), ("requests", "running"))
+            self.assertEqual(ask(f"KILL QUERY {row[0]}"), {"statement_id": 0})
+            with self.assertRaises(requests.exceptions.ChunkedEncodingError):
+                sum(len(part) for part in unread.iter_content(1 << 20))
+        self.assertIn("error", ask(f"KILL QUERY {row[0]}"))
 
 
 class Telegraf(unittest.TestCase):

@@ -6,7 +6,8 @@ mod answer;
 use meridian_language::{Format, InfluxqlQuery, QueryHandle};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
-    let format = [Format::Json, Format::Chunks(2), Format::Csv][text.len() % 3];
+    let formats = [Format::Json, Format::Chunks(2), Format::Csv, Format::MessagePack, Format::MessagePackChunks(2)];
+    let format = formats[text.len() % formats.len()];
     let database = "answers".into();
     let query = InfluxqlQuery { text: text.into(), database, format, may_change: true, ..Default::default() };
     answer::take_all(|catalogue, now| query.start(catalogue, now, QueryHandle::default()));

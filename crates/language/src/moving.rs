@@ -2,44 +2,66 @@
 
 /// Returns the mean of each `count` values that follow each other, or one mean of all if there are fewer. `None` stands
 /// for a value that is no number; it does not count.
+pub(crate) fn moving_means(values: &[Option<f64>], count: usize) -> Vec<Option<f64>> {
+    let mut moving = MovingMean::new(count.min(values.len()));
+    let mut means = Vec::new();
+    for value in values {
+        if moving.push(*value) {
+            means.push(moving.mean());
+        }
+    }
+    means
+}
+
+/// The mean of the last `count` values.
 ///
 /// The values are cut into blocks of `count`. Each window is the end of one block and the beginning of the next, whose
 /// sums are known. Nothing is subtracted, so an infinite value leaves no trace behind its last window.
-pub(crate) fn moving_means(values: &[Option<f64>], count: usize) -> Vec<Option<f64>> {
-    if values.is_empty() {
-        return Vec::new();
+#[derive(Debug)]
+pub(crate) struct MovingMean {
+    count: usize,
+    block: Vec<Option<f64>>,
+    /// Sum and count of the numbers in `block`.
+    from_start: (f64, usize),
+    /// The same for the ends of the block before that are in the window, the longest last.
+    to_end: Vec<(f64, usize)>,
+}
+
+impl MovingMean {
+    pub(crate) fn new(count: usize) -> Self {
+        Self { count: count.max(1), block: Vec::new(), from_start: (0.0, 0), to_end: Vec::new() }
     }
-    let count = count.clamp(1, values.len());
-    let add = |(sum, numbers): (f64, usize), value: &Option<f64>| match value {
-        Some(value) => (sum + value, numbers + 1),
-        None => (sum, numbers),
-    };
-    let running = |block: &[Option<f64>], is_reversed: bool| {
-        let mut sum = (0.0, 0);
-        let mut next = |value| {
-            sum = add(sum, value);
-            sum
-        };
-        if is_reversed {
-            let mut sums: Vec<_> = block.iter().rev().map(next).collect();
-            sums.reverse();
-            sums
-        } else {
-            block.iter().map(&mut next).collect()
+
+    /// Adds a value. True if the window is full.
+    pub(crate) fn push(&mut self, value: Option<f64>) -> bool {
+        if self.block.len() == self.count {
+            let mut sum = (0.0, 0);
+            for value in self.block.drain(..).rev() {
+                sum = with(sum, value);
+                self.to_end.push(sum);
+            }
+            self.from_start = (0.0, 0);
         }
-    };
-    let from_start: Vec<(f64, usize)> = values.chunks(count).flat_map(|block| running(block, false)).collect();
-    let to_end: Vec<(f64, usize)> = values.chunks(count).flat_map(|block| running(block, true)).collect();
-    let mean = |last: usize| {
-        let first = last + 1 - count;
-        let (mut sum, mut numbers) = from_start[last];
-        if !first.is_multiple_of(count) {
-            sum += to_end[first].0;
-            numbers += to_end[first].1;
-        }
-        (numbers > 0).then(|| sum / numbers as f64)
-    };
-    (count - 1..values.len()).map(mean).collect()
+        self.to_end.pop();
+        self.block.push(value);
+        self.from_start = with(self.from_start, value);
+        self.block.len() + self.to_end.len() == self.count
+    }
+
+    /// Returns the mean of the numbers in the window, if it has any.
+    pub(crate) fn mean(&self) -> Option<f64> {
+        let before = self.to_end.last().copied().unwrap_or_default();
+        let numbers = self.from_start.1 + before.1;
+        (numbers > 0).then(|| (self.from_start.0 + before.0) / numbers as f64)
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        (self.block.capacity() + self.to_end.capacity()) * size_of::<(f64, usize)>()
+    }
+}
+
+fn with((sum, numbers): (f64, usize), value: Option<f64>) -> (f64, usize) {
+    value.map_or((sum, numbers), |value| (sum + value, numbers + 1))
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! `GET` and `POST /query`: InfluxQL, answered as JSON or CSV. Parameters come in the URL, in a form, or in both.
-//! Statements that change something come by `POST` only.
+//! `GET` and `POST /query`: InfluxQL, answered as JSON, CSV or MessagePack. Parameters come in the URL, in a form, or in
+//! both. A browser changes nothing by `GET`, because any link or image could make it send one.
+
+mod multipart; // forms with files
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +23,11 @@ use super::write::bad_request;
 use crate::query::{TextQuery, TextReply};
 use crate::state::RouterState;
 
+const JSON: &str = "application/json";
+const MESSAGE_PACK: &str = "application/x-msgpack";
+
 /// The last three mean nothing for a query, in InfluxDB too. Some clients send them with every request.
-const PARAMETERS: [&str; 12] = [
+const PARAMETERS: [&str; 13] = [
     "q",
     "db",
     "rp",
@@ -32,6 +37,7 @@ const PARAMETERS: [&str; 12] = [
     "chunk_size",
     "pretty",
     "explain",
+    "read_only",
     "precision",
     "time_precision",
     "node_id",
@@ -42,24 +48,33 @@ pub(super) async fn query(
     ConnectInfo(peer): ConnectInfo<Identity>,
     request: Request,
 ) -> Response {
+    let accepted = accepted_format(request.headers());
     match answer(&router, peer, request).await {
         Ok((reply, format, is_pretty)) => {
-            let kind = if format == Format::Csv { "text/csv" } else { "application/json" };
+            let kind = match format {
+                Format::Json | Format::Chunks(_) => JSON,
+                Format::Csv => "text/csv",
+                Format::MessagePack | Format::MessagePackChunks(_) => MESSAGE_PACK,
+            };
             ([(header::CONTENT_TYPE, kind)], body_of(reply, format, is_pretty)).into_response()
         }
-        Err(failure) => refusal(&failure),
+        Err(failure) => refusal(&failure, accepted),
     }
 }
 
 /// Returns the response to a request of which nothing was run.
-fn refusal(failure: &Failure) -> Response {
+fn refusal(failure: &Failure, accepted: Format) -> Response {
     // Clients look for these words.
     let text = match failure.kind() {
         Kind::Fix if !failure.message.starts_with("missing") => format!("error parsing query: {}", failure.message),
         _ => failure.message.clone(),
     };
     let status = failure_status(failure.code);
-    let mut response = (status, axum::Json(json!({"error": text}))).into_response();
+    let mut response = if accepted == Format::MessagePack {
+        (status, [(header::CONTENT_TYPE, MESSAGE_PACK)], accepted.error_text(&text)).into_response()
+    } else {
+        (status, axum::Json(json!({"error": text}))).into_response()
+    };
     let line: String = text.chars().map(|c| if c.is_ascii_graphic() { c } else { ' ' }).take(1_000).collect();
     if let Ok(value) = HeaderValue::from_str(&line) {
         response.headers_mut().insert(HeaderName::from_static("x-influxdb-error"), value);
@@ -79,10 +94,17 @@ async fn answer(
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
     let context = router.context(peer.address, router.config.query_timeout, traceparent);
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
-    let parameters = Parameters::of_uri(&parts.uri, &PARAMETERS)?.with_form(&body, &PARAMETERS)?;
-    let query = parse(&parameters, &parts.headers, parts.method == Method::POST)?;
+    let parameters = Parameters::of_uri(&parts.uri, &PARAMETERS)?;
+    // A proxy may add this to the URL, so the form cannot take it back.
+    let is_read_only = parameters.switch("read_only")?;
+    let parameters = match multipart::boundary(header_text(&parts.headers, header::CONTENT_TYPE)) {
+        Some(boundary) => parameters.with_pairs(multipart::fields(&body, boundary)?, &PARAMETERS)?,
+        None => parameters.with_form(&body, &PARAMETERS)?,
+    };
+    let mut query = parse(&parameters, &parts.headers, &parts.method)?;
+    query.may_change &= !is_read_only;
     let format = query.format;
-    let is_pretty = parameters.switch("pretty")? && format != Format::Csv;
+    let is_pretty = parameters.switch("pretty")? && matches!(format, Format::Json | Format::Chunks(_));
     Ok((
         router.query_text(context, TextQuery::influxql(query, parameters.switch("explain")?)).await?,
         format,
@@ -90,7 +112,7 @@ async fn answer(
     ))
 }
 
-fn parse(parameters: &Parameters<'_>, headers: &HeaderMap, may_change: bool) -> Result<InfluxqlQuery, Failure> {
+fn parse(parameters: &Parameters<'_>, headers: &HeaderMap, method: &Method) -> Result<InfluxqlQuery, Failure> {
     let given = |name: &str| parameters.text(name).to_owned();
     let text = Some(given("q")).filter(|text| !text.is_empty());
     let text = text.ok_or_else(|| bad_request("missing required parameter \"q\"".into()))?;
@@ -110,18 +132,59 @@ fn parse(parameters: &Parameters<'_>, headers: &HeaderMap, may_change: bool) -> 
             serde_json::from_str(text).map_err(|error| bad_request(format!("params are no JSON object: {error}")))?
         }
     };
-    let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let chunk_size = match parameters.text("chunk_size") {
         "" => 0,
         text => text.parse().map_err(|_| bad_request("chunk_size is no number of rows, such as 10000".into()))?,
     };
-    let format = match parameters.switch("chunked")? {
-        _ if accept.contains("csv") => Format::Csv,
-        true => Format::Chunks(chunk_size),
-        false => Format::Json,
+    let format = match (accepted_format(headers), parameters.switch("chunked")?) {
+        (Format::MessagePack, true) if !is_python_client(headers) => Format::MessagePackChunks(chunk_size),
+        (Format::MessagePack | Format::Json, true) => Format::Chunks(chunk_size),
+        (whole, _) => whole,
     };
-    let (database, policy) = (given("db"), given("rp"));
-    Ok(InfluxqlQuery { text, database, policy, parameters: values, epoch, format, may_change, ..Default::default() })
+    let is_deliberate = method == Method::POST || method == Method::GET && !is_browser(headers);
+    Ok(InfluxqlQuery {
+        text,
+        database: given("db"),
+        policy: given("rp"),
+        parameters: values,
+        epoch,
+        format,
+        may_change: !parameters.switch("read_only")? && is_deliberate,
+        warns_of_changes: method != Method::POST,
+        ..Default::default()
+    })
+}
+
+fn header_text(headers: &HeaderMap, name: HeaderName) -> &str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+/// Returns the known format with the highest weight in `Accept`; of several, the first.
+fn accepted_format(headers: &HeaderMap) -> Format {
+    let offers = header_text(headers, header::ACCEPT).rsplit(',').filter_map(|offer| {
+        let mut parts = offer.split(';').map(str::trim);
+        let format = match parts.next()? {
+            JSON => Format::Json,
+            MESSAGE_PACK => Format::MessagePack,
+            other if other.contains("csv") => Format::Csv,
+            _ => return None,
+        };
+        let weight = parts.find_map(|part| part.strip_prefix("q=")?.parse().ok()).unwrap_or(1.0_f32);
+        (weight > 0.0).then_some((format, weight))
+    });
+    offers.max_by(|a, b| a.1.total_cmp(&b.1)).map_or(Format::Json, |(format, _)| format)
+}
+
+/// True for Python's `influxdb`. It always asks for MessagePack, but can read chunks only as JSON.
+fn is_python_client(headers: &HeaderMap) -> bool {
+    header_text(headers, header::USER_AGENT).starts_with("python-requests/")
+        && header_text(headers, header::CONTENT_TYPE) == JSON
+}
+
+/// `Sec-Fetch-Mode` is no sign of a browser: Node's `fetch` sends it too.
+fn is_browser(headers: &HeaderMap) -> bool {
+    ["sec-fetch-site", "origin", "referer"].into_iter().any(|name| headers.contains_key(name))
+        || headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
 }
 
 /// Sends an answer. If it breaks off, the reason follows and the connection is cut, which no client takes for an end.
@@ -194,7 +257,7 @@ mod tests {
     #[test]
     fn parameters_come_from_both_places() {
         let parsed = |text: &str| {
-            parse(&Parameters::default().with_form(text.as_bytes(), &PARAMETERS)?, &HeaderMap::new(), false)
+            parse(&Parameters::default().with_form(text.as_bytes(), &PARAMETERS)?, &HeaderMap::new(), &Method::GET)
         };
         let query =
             parsed("q=SHOW+DATABASES&db=d&epoch=ms&chunked=true&chunk_size=5&params=%7B%22a%22%3A1%7D").expect("valid");

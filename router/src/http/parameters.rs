@@ -28,9 +28,18 @@ impl<'a> Parameters<'a> {
     }
 
     /// Adds parameters in the encoding of forms. They take the place of those before, as in InfluxDB.
-    pub(super) fn with_form(mut self, form: &'a [u8], known: &[&str]) -> Result<Self, Failure> {
+    pub(super) fn with_form(self, form: &'a [u8], known: &[&str]) -> Result<Self, Failure> {
         let pairs: Vec<(Cow<'a, str>, Cow<'a, str>)> = serde_urlencoded::from_bytes(form)
             .map_err(|error| bad_request(format!("the form is malformed: {error}")))?;
+        self.with_pairs(pairs, known)
+    }
+
+    /// Adds names and values, likewise.
+    pub(super) fn with_pairs(
+        mut self,
+        pairs: Vec<(Cow<'a, str>, Cow<'a, str>)>,
+        known: &[&str],
+    ) -> Result<Self, Failure> {
         let mut added = BTreeMap::new();
         for (name, value) in pairs.into_iter().filter(|(name, value)| !value.is_empty() && !INERT.contains(&&**name)) {
             if !known.contains(&&*name) {

@@ -1,12 +1,14 @@
 //! Conditions of `WHERE`, without those on time. Shards test all that compare a column with a literal; any other is
-//! tested here, row by row.
+//! tested by `row_test.rs`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_query::{CompareOp, Condition, MatchOp, Matcher, Predicate};
+use meridian_query::{CompareOp, Condition, MATCHERS_MAX, MatchOp, Matcher, Predicate};
 use meridian_types::{FieldType, Value as Stored};
 
-use super::math;
+use super::math::{self, MathFunction};
+use super::row_test::RowFilter;
 use super::syntax::{ColumnKind, Expression, Operator};
 use crate::catalogue::Fields;
 use crate::fault::{Fault, Result};
@@ -14,6 +16,8 @@ use crate::scalar::Scalar;
 
 /// Stands for the name of the measurement in conditions of listings and deletes.
 pub(crate) const MEASUREMENT_NAME: &str = "_name";
+/// Stands for the listed value in conditions of `SHOW TAG VALUES`, unless a tag has this name.
+pub(crate) const LISTED_VALUE: &str = "value";
 
 /// Conditions on the rows of a measurement.
 #[derive(Clone, Default, Debug)]
@@ -29,19 +33,25 @@ impl Conditions {
     pub(crate) fn of(condition: Option<&Expression>, fields: &Fields) -> Result<Self> {
         let mut conditions = Self::default();
         let Some(condition) = condition else { return Ok(conditions) };
-        let parts = match condition {
-            Expression::Binary(first, others) if others.iter().all(|(operator, _)| *operator == Operator::And) => {
-                std::iter::once(&**first).chain(others.iter().map(|(_, other)| other)).collect()
-            }
-            _ => vec![condition],
-        };
-        for part in parts {
+        for part in joined_by(Operator::And, condition) {
             match predicate(part, fields)? {
                 Some(predicate) => conditions.pushed.push(predicate),
                 None => conditions.rest.push(part.clone()),
             }
         }
+        conditions.pushed = with_lists(conditions.pushed, MatchOp::NotEq);
         Ok(conditions)
+    }
+}
+
+/// Returns the conditions that `AND` or `OR` joins, whatever their brackets.
+fn joined_by(operator: Operator, expression: &Expression) -> Vec<&Expression> {
+    match expression {
+        Expression::Binary(first, others) if others.iter().all(|(other, _)| *other == operator) => {
+            let parts = std::iter::once(&**first).chain(others.iter().map(|(_, other)| other));
+            parts.flat_map(|part| joined_by(operator, part)).collect()
+        }
+        _ => vec![expression],
     }
 }
 
@@ -54,12 +64,15 @@ fn predicate(expression: &Expression, fields: &Fields) -> Result<Option<Predicat
             _ => Err(Fault::new("invalid condition expression: compare it with a value, as in a = 1")),
         };
     };
-    let is_all = |wanted| others.iter().all(|(operator, _)| *operator == wanted);
-    if is_all(Operator::And) || is_all(Operator::Or) {
-        let parts = std::iter::once(&**first).chain(others.iter().map(|(_, other)| other));
-        let parts: Option<Vec<_>> =
-            parts.map(|part| predicate(part, fields)).collect::<Result<Vec<_>>>()?.into_iter().collect();
-        return Ok(parts.map(|parts| if is_all(Operator::And) { Predicate::All(parts) } else { any_of(parts) }));
+    if let [(operator @ (Operator::And | Operator::Or), _), ..] = others[..] {
+        let parts = joined_by(operator, expression).into_iter().map(|part| predicate(part, fields));
+        let parts: Option<Vec<_>> = parts.collect::<Result<Vec<_>>>()?.into_iter().collect();
+        let Some(parts) = parts else { return Ok(None) };
+        if operator == Operator::And {
+            return Ok(Some(Predicate::All(with_lists(parts, MatchOp::NotEq))));
+        }
+        let mut parts = with_lists(parts, MatchOp::Eq);
+        return Ok(if parts.len() == 1 { parts.pop() } else { Some(Predicate::Any(parts)) });
     }
     let [(operator, other)] = &others[..] else {
         return Err(Fault::new("invalid condition expression: join comparisons by AND or OR"));
@@ -74,19 +87,29 @@ fn predicate(expression: &Expression, fields: &Fields) -> Result<Option<Predicat
     }
 }
 
-/// Joins conditions of which one must hold. Equal texts of one tag become a list, which the index answers.
-fn any_of(parts: Vec<Predicate>) -> Predicate {
-    let texts = parts.iter().map(|part| match part {
-        Predicate::Tag(matcher) if matcher.op() == MatchOp::Eq => Some((matcher.tag(), matcher.value())),
-        _ => None,
-    });
-    if let Some(texts) = texts.collect::<Option<Vec<_>>>()
-        && texts.iter().all(|(tag, _)| *tag == texts[0].0)
-        && let Some(matcher) = Matcher::one_of(texts[0].0, texts.iter().map(|(_, text)| *text))
-    {
-        return Predicate::Tag(matcher);
+/// Joins the comparisons of each tag into one with a list: `=` among alternatives, or `!=` where all must hold.
+fn with_lists(parts: Vec<Predicate>, op: MatchOp) -> Vec<Predicate> {
+    let mut by_tag: BTreeMap<String, Vec<Matcher>> = BTreeMap::new();
+    let mut joined = Vec::new();
+    for part in parts {
+        match part {
+            Predicate::Tag(matcher) if matcher.op() == op => {
+                by_tag.entry(matcher.tag().to_owned()).or_default().push(matcher);
+            }
+            other => joined.push(other),
+        }
     }
-    Predicate::Any(parts)
+    // Single matchers are faster than a negated list, for which shards test rows.
+    let singles_max = if op == MatchOp::Eq { 1 } else { MATCHERS_MAX };
+    for (tag, matchers) in by_tag {
+        let list = (matchers.len() > singles_max).then(|| Matcher::one_of(&tag, matchers.iter().map(Matcher::value)));
+        match list.flatten().map(Predicate::Tag) {
+            Some(list) if op == MatchOp::Eq => joined.push(list),
+            Some(list) => joined.push(Predicate::Not(Box::new(list))),
+            None => joined.extend(matchers.into_iter().map(Predicate::Tag)),
+        }
+    }
+    joined
 }
 
 fn turned(operator: Operator) -> Operator {
@@ -181,7 +204,7 @@ pub(crate) fn check_calls(expression: &Expression) -> Result<()> {
             others.iter().try_for_each(|(_, other)| check_calls(other))
         }
         Expression::Call(at, name, arguments) => {
-            match (math::function(name), math::function_of_two(name), arguments.len()) {
+            match (MathFunction::named(name), math::function_of_two(name), arguments.len()) {
                 (Some(_), _, 1) | (_, Some(_), 2) => arguments.iter().try_for_each(check_calls),
                 _ => Err(Fault::at(*at, format!("invalid function call in condition: {name}(): use a subquery"))),
             }
@@ -190,49 +213,25 @@ pub(crate) fn check_calls(expression: &Expression) -> Result<()> {
     }
 }
 
-/// Returns a condition with its comparisons of `_name` decided for one measurement.
-pub(crate) fn for_measurement(condition: &Expression, measurement: &str) -> Expression {
+/// Returns the condition of a listing for one measurement, with its comparisons of `_name` decided. Comparisons of
+/// `value` with a text become those of the tag `listed`, if there is one.
+pub(crate) fn for_listing(condition: &Expression, measurement: &str, listed: Option<&str>) -> Expression {
     let Expression::Binary(first, others) = condition else { return condition.clone() };
-    if matches!(&**first, Expression::Column(name, None) if &**name == MEASUREMENT_NAME) {
-        return Expression::Literal(Scalar::Bool(holds(condition, &|_| Scalar::text(measurement))));
-    }
-    let others = others.iter().map(|(operator, other)| (*operator, for_measurement(other, measurement)));
-    Expression::Binary(Box::new(for_measurement(first, measurement)), others.collect())
-}
-
-/// True if a row fulfils a condition. `value` returns the value of a column.
-pub(crate) fn holds(expression: &Expression, value: &dyn Fn(&str) -> Scalar) -> bool {
-    let Expression::Binary(first, others) = expression else {
-        return computed(expression, value) == Scalar::Bool(true);
-    };
-    match &others[..] {
-        [(Operator::And, _), ..] => holds(first, value) && others.iter().all(|(_, other)| holds(other, value)),
-        [(Operator::Or, _), ..] => holds(first, value) || others.iter().any(|(_, other)| holds(other, value)),
-        [(Operator::Matches | Operator::MatchesNot, Expression::Pattern(pattern))] => match computed(first, value) {
-            Scalar::Text(text) => pattern.is_match(&text) == matches!(others[0].0, Operator::Matches),
-            _ => false,
-        },
-        [(operator, other)] => math::holds(*operator, &computed(first, value), &computed(other, value)),
-        _ => false,
-    }
-}
-
-fn computed(expression: &Expression, value: &dyn Fn(&str) -> Scalar) -> Scalar {
-    match expression {
-        Expression::Literal(literal) => literal.clone(),
-        Expression::Column(name, _) => value(name),
-        Expression::Binary(first, others) => others.iter().fold(computed(first, value), |left, (operator, other)| {
-            math::apply(*operator, &left, &computed(other, value))
-        }),
-        Expression::Call(_, name, arguments) => {
-            match (math::function(name), math::function_of_two(name), &arguments[..]) {
-                (Some(function), _, [one]) => math::of_one(name, function, &computed(one, value)),
-                (_, Some(operator), [left, right]) => {
-                    math::apply(operator, &computed(left, value), &computed(right, value))
-                }
-                _ => Scalar::Null,
-            }
+    match (&**first, &others[..], listed) {
+        (Expression::Column(name, None), ..) if &**name == MEASUREMENT_NAME => {
+            let holds = RowFilter::new([condition]).is_ok_and(|filter| filter.holds(&|_| Scalar::text(measurement)));
+            Expression::Literal(Scalar::Bool(holds))
         }
-        _ => Scalar::Null,
+        (
+            Expression::Column(name, None),
+            [(_, Expression::Literal(Scalar::Text(_)) | Expression::Pattern(_))],
+            Some(tag),
+        ) if &**name == LISTED_VALUE => {
+            Expression::Binary(Box::new(Expression::Column(tag.into(), Some(ColumnKind::Tags))), others.clone())
+        }
+        _ => {
+            let others = others.iter().map(|(operator, other)| (*operator, for_listing(other, measurement, listed)));
+            Expression::Binary(Box::new(for_listing(first, measurement, listed)), others.collect())
+        }
     }
 }

@@ -17,10 +17,10 @@ use super::select::Context;
 use super::source::{Measurement, failed};
 use super::syntax::{ColumnKind, Expression, MeasurementSource};
 use super::times;
-use crate::answer::Change;
 use crate::budget::Budget;
 use crate::catalogue::{NamesLeaf, NamesOf};
 use crate::fault::{Fault, Result};
+use crate::query_run::Change;
 use crate::table::Name;
 
 /// Bytes of the lists of values in one selection. More values are deleted by several.
@@ -33,7 +33,7 @@ pub(super) struct DeletePlanner {
     /// `None` if no time fulfils the condition.
     range: Option<TimeRange>,
     targets: Vec<DeleteTarget>,
-    /// Names that the shards have yet to list, each for a target by its index. The last are asked for first.
+    /// Names that the shards have yet to list, each for a target by its index.
     wanted: Vec<(usize, NamesOf)>,
     budget: Budget,
 }
@@ -71,15 +71,19 @@ impl DeletePlanner {
         Ok(Self { clauses, range: times.range().ok(), targets: targets.collect(), wanted, budget })
     }
 
-    /// Returns the next names that the shards must list.
-    pub(super) fn next(&self) -> Result<Option<NamesLeaf>> {
-        let Some((index, of)) = self.wanted.last() else { return Ok(None) };
-        self.targets[*index].measurement.names_leaf(of.clone(), Vec::new(), TimeRange::ALL).map(Some)
+    /// Returns the names that the shards must list next.
+    pub(super) fn wanted(&self) -> Result<Vec<NamesLeaf>> {
+        let wanted = self.wanted.iter().map(|(index, of)| (&self.targets[*index].measurement, of.clone()));
+        wanted.map(|(measurement, of)| measurement.names_leaf(of, Vec::new(), TimeRange::ALL)).collect()
     }
 
-    /// Takes the names that were asked for.
-    pub(super) fn names(&mut self, names: Vec<String>) -> Result<()> {
-        let Some((index, of)) = self.wanted.pop() else { return Ok(()) };
+    /// Takes the lists that were asked for.
+    pub(super) fn names(&mut self, lists: Vec<Vec<String>>) -> Result<()> {
+        let asked = std::mem::take(&mut self.wanted);
+        asked.into_iter().zip(lists).try_for_each(|((index, of), names)| self.take_list(index, of, names))
+    }
+
+    fn take_list(&mut self, index: usize, of: NamesOf, names: Vec<String>) -> Result<()> {
         self.budget.hold(names.iter().map(|name| size_of::<String>() + name.len()).sum())?;
         let target = &mut self.targets[index];
         if let NamesOf::Values(tag) = of {

@@ -3,7 +3,10 @@
 
 use std::cmp::Ordering;
 
+use meridian_types::Code;
+
 use super::syntax::Operator;
+use crate::fault::Fault;
 use crate::scalar::{Kind, Scalar};
 
 /// Computes a number of two.
@@ -18,6 +21,10 @@ pub(crate) fn apply(operator: Operator, left: &Scalar, right: &Scalar) -> Scalar
         (Scalar::Int(a), Scalar::Int(b)) if operator.keeps_type() => {
             let result = whole(operator, i128::from(*a), i128::from(*b));
             result.try_into().map_or(Scalar::Float(result as f64), Scalar::Int)
+        }
+        // The product may not fit an `i128`.
+        (Scalar::UInt(a), Scalar::UInt(b)) if operator == Operator::Multiply => {
+            a.checked_mul(*b).map_or(Scalar::Float(*a as f64 * *b as f64), Scalar::UInt)
         }
         (Scalar::UInt(a), Scalar::UInt(b)) if operator.keeps_type() => {
             let result = whole(operator, i128::from(*a), i128::from(*b));
@@ -78,7 +85,7 @@ pub(crate) fn holds(operator: Operator, left: &Scalar, right: &Scalar) -> bool {
 }
 
 /// Returns a function of one number, if there is one of this name.
-pub(crate) fn function(name: &str) -> Option<fn(f64) -> f64> {
+fn function(name: &str) -> Option<fn(f64) -> f64> {
     Some(match name {
         "abs" => f64::abs,
         "ceil" => f64::ceil,
@@ -121,11 +128,54 @@ pub(crate) fn converted(value: &Scalar, kind: Kind) -> Scalar {
     }
 }
 
-/// Applies a function of one number. Whole numbers stay whole where the function leaves them so.
-pub(crate) fn of_one(name: &str, function: fn(f64) -> f64, value: &Scalar) -> Scalar {
-    match (name, value) {
-        ("abs", Scalar::Int(value)) => value.checked_abs().map_or(Scalar::Float(-(i64::MIN as f64)), Scalar::Int),
-        ("abs" | "ceil" | "floor" | "round", Scalar::Int(_) | Scalar::UInt(_)) => value.clone(),
-        _ => value.as_float().map_or(Scalar::Null, |value| Scalar::Float(function(value))),
+/// A function of one number.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MathFunction {
+    of_float: fn(f64) -> f64,
+    /// `None` unless whole numbers stay whole.
+    of_integer: Option<fn(i64) -> Option<i64>>,
+}
+
+impl MathFunction {
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        let of_integer: Option<fn(i64) -> Option<i64>> = match name {
+            "abs" => Some(i64::checked_abs),
+            "ceil" | "floor" | "round" => Some(Some),
+            _ => None,
+        };
+        Some(Self { of_float: function(name)?, of_integer })
     }
+
+    pub(crate) fn keeps_type(self) -> bool {
+        self.of_integer.is_some()
+    }
+
+    pub(crate) fn apply(self, value: &Scalar) -> Scalar {
+        let whole = match (self.of_integer, value) {
+            (Some(function), Scalar::Int(value)) => function(*value).map(Scalar::Int),
+            (Some(_), Scalar::UInt(_)) => Some(value.clone()),
+            _ => None,
+        };
+        whole.or_else(|| value.as_float().map(self.of_float).map(Scalar::Float)).unwrap_or(Scalar::Null)
+    }
+}
+
+/// Orders all values. Numbers of different types, which merged sources may have, are ordered by their size.
+#[inline]
+pub(crate) fn order(a: &Scalar, b: &Scalar) -> Ordering {
+    let by_size = a.as_float().zip(b.as_float()).map_or(Ordering::Equal, |(a, b)| a.total_cmp(&b));
+    by_size.then_with(|| a.total_cmp(b))
+}
+
+pub(crate) fn is_number(kind: Kind) -> bool {
+    matches!(kind, Kind::Float | Kind::Int | Kind::UInt)
+}
+
+pub(crate) fn is_nan(value: &Scalar) -> bool {
+    matches!(value, Scalar::Float(value) if value.is_nan())
+}
+
+pub(crate) fn sum_out_of_range() -> Fault {
+    let text = "the sum is out of range for its type: ask for a shorter range, smaller windows, or the mean";
+    Fault { code: Code::SumOverflow, ..Fault::new(text) }
 }

@@ -1,25 +1,35 @@
-//! InfluxQL, the language of InfluxDB 1. Shards compute filters, groups, windows and the common functions; the rest,
-//! and all that needs the whole answer, is computed here.
+//! InfluxQL, the language of InfluxDB 1. Shards compute filters, groups, windows and the common functions; the rest
+//! is computed here, batch by batch.
 
 mod condition; // WHERE
 mod delete; // DELETE and DROP SERIES
-mod functions; // functions over rows and series
+mod fill; // windows without rows
+mod fold; // functions over rows, window by window
+mod frame; // range, windows and order
+mod functions; // the functions over rows
+mod held; // memory of the steps
 mod math; // operators on single values
+mod merge; // several sources as one
+mod node; // compiled expressions
 mod parse; // text to tree: SELECT
 mod parse_other; // the other statements
 mod policies; // the retention policies that a statement covers
 mod prepare; // columns of an answer
+mod row_test; // conditions that shards cannot test
+mod rows; // rows between the steps
 mod run; // statements, one after the other
-mod select; // SELECT, source after source
+mod scan; // measurements as sources
+mod select; // the steps of a SELECT
 mod series; // rows of one group of an answer
 mod show; // SHOW
-mod source; // measurements as sources
+mod source; // measurements by name
 mod subquery; // subqueries as sources
 mod syntax; // the tree
 mod times; // conditions on time
 mod token; // text to tokens
+mod transformation; // functions over series
 mod wildcards; // * and patterns among the columns
-mod write; // JSON and CSV
+mod write; // JSON, CSV and MessagePack
 
 pub use run::InfluxqlQuery;
 pub use write::Format;

@@ -4,6 +4,7 @@ mod expression; // operators, calls and literals
 mod policy; // databases and retention policies
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
@@ -16,6 +17,7 @@ use super::token::{Token, tokens};
 use crate::budget::Budget;
 use crate::fault::{Fault, Result};
 use crate::pattern::Pattern;
+use crate::scalar::Scalar;
 use crate::span::Span;
 use crate::table::Name;
 
@@ -57,8 +59,8 @@ const KEYWORDS: [&str; 24] = [
 /// Length and offset of the windows, and the tags of `GROUP BY`.
 type Grouping = (Option<(Span, Span)>, Vec<Dimension>);
 
-/// Parses statements, which are separated by semicolons.
-pub(crate) fn parse(text: &str, parameters: &BTreeMap<String, Json>) -> Result<Vec<Statement>> {
+/// Parses statements, which are separated by semicolons. Each comes with its place in the text.
+pub(crate) fn parse(text: &str, parameters: &BTreeMap<String, Json>) -> Result<Vec<(Range<usize>, Statement)>> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(Fault::limit(format!("the query has {} bytes, over the limit of {TEXT_BYTES_MAX}", text.len())));
     }
@@ -71,7 +73,9 @@ pub(crate) fn parse(text: &str, parameters: &BTreeMap<String, Json>) -> Result<V
             return Ok(statements);
         }
         parser.subqueries = 0;
-        statements.push(parser.statement()?);
+        let start = parser.at();
+        let statement = parser.statement()?;
+        statements.push((start..parser.at(), statement));
         if *parser.peek() != Token::End && !parser.takes_sign(";") {
             return Err(parser.unexpected(";"));
         }
@@ -225,6 +229,7 @@ impl Parser {
             sources,
             condition,
             every,
+            inherits_windows: false,
             dimensions,
             fill,
             descending,
@@ -239,13 +244,7 @@ impl Parser {
     fn fields(&mut self) -> Result<Vec<Field>> {
         let mut fields = Vec::new();
         loop {
-            let at = self.at();
-            // `SELECT DISTINCT a` means `SELECT distinct(a)`.
-            let is_distinct = self.is_word("distinct") && !matches!(self.tokens[self.next + 1].1, Token::Sign(_));
-            let expression = match is_distinct && self.takes(&["distinct"]) {
-                true => Expression::Call(at, "distinct".into(), vec![self.expression()?]),
-                false => self.expression()?,
-            };
+            let expression = self.argument()?;
             let alias = if self.takes(&["as"]) { Some(self.name()?) } else { None };
             fields.push(Field { expression, alias });
             if !self.takes_sign(",") {
@@ -319,8 +318,8 @@ impl Parser {
                     return Err(Fault::at(self.at(), "multiple time dimensions not allowed"));
                 }
                 self.next += 2;
-                let length = self.span()?;
-                let offset = if self.takes_sign(",") { self.offset()? } else { Span::default() };
+                let length = self.computed_span()?;
+                let offset = if self.takes_sign(",") { self.computed_span()? } else { Span::default() };
                 self.expect_sign(")")?;
                 every = Some((length, offset));
             } else {
@@ -337,12 +336,13 @@ impl Parser {
         }
     }
 
-    /// Parses the offset of windows, which may be `now()`.
-    fn offset(&mut self) -> Result<Span> {
-        if self.is_word("now") {
-            return Err(Fault::at(self.at(), "an offset is a duration, such as time(1h, 15m)"));
+    /// Parses the length or the offset of windows, such as `1h` or `2 * 5m`.
+    fn computed_span(&mut self) -> Result<Span> {
+        let at = self.at();
+        match self.expression()? {
+            Expression::Literal(Scalar::Span(span)) => Ok(span),
+            _ => Err(Fault::at(at, "length and offset of windows are durations, such as time(1h, 15m)")),
         }
-        self.span()
     }
 
     fn fill(&mut self) -> Result<Fill> {
@@ -366,14 +366,14 @@ impl Parser {
     }
 
     /// Parses the order. True if it is descending.
-    fn order(&mut self) -> Result<bool> {
+    fn order(&mut self) -> Result<Option<bool>> {
         if !self.takes(&["order", "by"]) {
-            return Ok(false);
+            return Ok(None);
         }
         if !self.takes(&["time"]) && !self.is_word("asc") && !self.is_word("desc") {
             return Err(Fault::at(self.at(), "only ORDER BY time supported at this time"));
         }
-        Ok(!self.takes(&["asc"]) && self.takes(&["desc"]))
+        Ok(Some(!self.takes(&["asc"]) && self.takes(&["desc"])))
     }
 
     fn zone(&mut self) -> Result<TimeZone> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use meridian_types::PolicyAction;
 
 use super::parse::Parser;
-use super::syntax::{MeasurementSource, Names, Show, ShowKind, Source, Statement};
+use super::syntax::{Cardinality, MeasurementSource, Names, Show, ShowKind, Source, Statement};
 use super::token::Token;
 use crate::fault::{Fault, Result};
 use crate::pattern::Pattern;
@@ -45,7 +45,12 @@ impl Parser {
             }
         }
         if self.takes(&["kill", "query"]) {
-            return self.refused("queries end with the connection of their client, or at their timeout");
+            let Token::Int(id @ 0..) = *self.peek() else { return Err(self.unexpected("a qid of SHOW QUERIES")) };
+            self.advance();
+            if self.is_word("on") {
+                return self.refused("KILL QUERY takes no ON: send it to the router that runs the query");
+            }
+            return Ok(Statement::KillQuery(id.cast_unsigned()));
         }
         Err(self.unexpected("SELECT, DELETE, SHOW, CREATE, DROP, EXPLAIN, GRANT, REVOKE, ALTER, SET, KILL"))
     }
@@ -118,22 +123,29 @@ impl Parser {
 
     fn show(&mut self) -> Result<Statement> {
         let at = self.at();
+        for (words, what) in [
+            (&["measurement"][..], ShowKind::Measurements),
+            (&["series"], ShowKind::Series),
+            (&["tag", "key"], ShowKind::TagKeys),
+            (&["tag", "values"], ShowKind::TagValues(Vec::new(), true)),
+            (&["field", "key"], ShowKind::FieldKeys),
+        ] {
+            let is_exact = self.takes(&[words, &["exact", "cardinality"]].concat());
+            if is_exact || self.takes(&[words, &["cardinality"]].concat()) {
+                let is_estimated = !is_exact && matches!(what, ShowKind::Measurements | ShowKind::Series);
+                return self.shown(what, Some(if is_estimated { Cardinality::Estimated } else { Cardinality::Exact }));
+            }
+        }
         let what = if self.takes(&["databases"]) {
             ShowKind::Databases
         } else if self.takes(&["measurements"]) {
             ShowKind::Measurements
-        } else if self.takes(&["measurement", "exact", "cardinality"]) || self.takes(&["measurement", "cardinality"]) {
-            ShowKind::MeasurementCount
         } else if self.takes(&["tag", "keys"]) {
             ShowKind::TagKeys
         } else if self.takes(&["tag", "values"]) {
             ShowKind::TagValues(Vec::new(), true)
         } else if self.takes(&["field", "keys"]) {
             ShowKind::FieldKeys
-        } else if self.takes(&["series", "exact", "cardinality"]) {
-            ShowKind::SeriesCount { is_exact: true }
-        } else if self.takes(&["series", "cardinality"]) {
-            ShowKind::SeriesCount { is_exact: false }
         } else if self.takes(&["series"]) {
             ShowKind::Series
         } else if self.takes(&["retention", "policies"]) {
@@ -141,7 +153,7 @@ impl Parser {
         } else if self.takes(&["users"]) {
             ShowKind::Nothing(&["user", "admin"])
         } else if self.takes(&["queries"]) {
-            ShowKind::Nothing(&["qid", "query", "database", "duration", "status"])
+            ShowKind::Queries
         } else if self.takes(&["continuous", "queries"]) {
             ShowKind::Nothing(&["name", "query"])
         } else if self.takes(&["subscriptions"]) {
@@ -149,7 +161,7 @@ impl Parser {
         } else if self.takes(&["shards"]) || self.takes(&["shard", "groups"]) {
             return self.refused(NO_SHARDS);
         } else if self.takes(&["stats"]) || self.takes(&["diagnostics"]) {
-            return self.refused("figures of this server are at /metrics");
+            return self.refused("SHOW STATS and DIAGNOSTICS are not supported: read /metrics");
         } else if self.takes(&["grants"]) {
             return self.refused(NO_USERS);
         } else {
@@ -158,12 +170,12 @@ impl Parser {
                 "SHOW lists DATABASES, MEASUREMENTS, TAG KEYS, TAG VALUES, FIELD KEYS, SERIES or RETENTION POLICIES",
             ));
         };
-        self.shown(what)
+        self.shown(what, None)
     }
 
-    fn shown(&mut self, mut what: ShowKind) -> Result<Statement> {
+    fn shown(&mut self, mut what: ShowKind, mut cardinality: Option<Cardinality>) -> Result<Statement> {
         let not_taken: &[&str] = match what {
-            ShowKind::Databases => &["ON", "FROM", "WITH", "WHERE"],
+            ShowKind::Databases | ShowKind::Queries => &["ON", "FROM", "WITH", "WHERE"],
             ShowKind::RetentionPolicies => &["FROM", "WITH", "WHERE"],
             ShowKind::FieldKeys => &["WHERE"],
             _ => &[],
@@ -194,8 +206,12 @@ impl Parser {
             }
         }
         let condition = self.condition()?;
+        self.refuse_clauses(&["GROUP"])?;
         let (limit, offset) = (self.count("limit")?, self.count("offset")?);
-        Ok(Statement::Show(Show { what, database, sources, measurements, condition, limit, offset }))
+        if !sources.is_empty() || condition.is_some() || limit > 0 || offset > 0 {
+            cardinality = cardinality.and(Some(Cardinality::Exact));
+        }
+        Ok(Statement::Show(Show { what, cardinality, database, sources, measurements, condition, limit, offset }))
     }
 
     fn refuse_clauses(&self, clauses: &[&str]) -> Result<()> {

@@ -3,9 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::functions::{Function, Transformation};
-use super::math;
-use super::syntax::{ColumnKind, Expression, Field, Operator, Select};
+use super::frame::nominal_nanos;
+use super::functions::Function;
+use super::math::{self, MathFunction};
+use super::node::{ColumnName, Node, Operand};
+use super::syntax::{ColumnKind, Expression, Field, Select};
+use super::transformation::Transformation;
 use super::wildcards::{expand, is_wildcard};
 use crate::budget::{Budget, COLUMNS_MAX};
 use crate::fault::{Fault, Result};
@@ -13,78 +16,85 @@ use crate::scalar::{Kind, Scalar};
 use crate::table::Name;
 
 const SECOND: i64 = 1_000_000_000;
+/// Values of the rows that one step passes to the next at a time.
+const PART_VALUES: usize = 1 << 13;
 
 /// Columns that the sources of a `SELECT` have.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Schema {
-    pub(crate) fields: BTreeMap<Name, Kind>,
-    pub(crate) tags: BTreeSet<Name>,
+pub(super) struct Schema {
+    pub(super) fields: BTreeMap<Name, Kind>,
+    pub(super) tags: BTreeSet<Name>,
+}
+
+impl Schema {
+    /// Adds a field. Of its types in several sources, floats count before integers, and those before the rest.
+    pub(super) fn add_field(&mut self, name: &str, kind: Kind) {
+        const PRECEDENCE: [Kind; 5] = [Kind::Float, Kind::Int, Kind::UInt, Kind::Text, Kind::Bool];
+        match self.fields.get_mut(name) {
+            Some(known) => *known = PRECEDENCE.into_iter().find(|one| one == known || *one == kind).unwrap_or(kind),
+            None => _ = self.fields.insert(name.into(), kind),
+        }
+    }
+
+    fn kind_of(&self, (name, only): &ColumnName) -> Kind {
+        match (only, self.fields.get(name)) {
+            (Some(ColumnKind::Type(kind)), _) | (None | Some(ColumnKind::Fields), Some(kind)) => *kind,
+            _ if self.tags.contains(name) => Kind::Text,
+            _ => Kind::Null,
+        }
+    }
 }
 
 /// The columns of an answer, ready to be computed.
-#[derive(Clone, Debug)]
-pub(crate) struct Prepared {
+#[derive(Default, Debug)]
+pub(super) struct Prepared {
     /// Name of the column with the time.
-    pub(crate) time_name: Name,
+    pub(super) time_name: Name,
     /// Names of the columns, without that of the time.
-    pub(crate) names: Vec<Name>,
-    pub(crate) columns: Vec<Node>,
+    pub(super) names: Vec<Name>,
+    pub(super) columns: Vec<Node>,
+    /// The operands of the columns, sorted, with their types.
+    pub(super) outputs: Vec<(Operand, Kind)>,
     /// Columns of the source that are used.
-    pub(crate) inputs: Vec<(Name, Option<ColumnKind>)>,
-    pub(crate) calls: Vec<Call>,
-}
-
-/// The expression of a column.
-#[derive(Clone, Debug)]
-pub(crate) enum Node {
-    Literal(Scalar),
-    /// A column of the source, by its number.
-    Input(usize),
-    /// A function over rows, by its number.
-    Call(usize),
-    Transformed(Transformation, Box<Node>),
-    Math(Box<Node>, Vec<(Operator, Node)>),
-    OfOne(String, Box<Node>),
+    pub(super) inputs: Vec<ColumnName>,
+    input_kinds: Vec<Kind>,
+    pub(super) calls: Vec<Call>,
+    /// Each with its argument. Inner ones come first.
+    pub(super) transformations: Vec<(Transformation, Node)>,
+    /// The greatest [`Call::ahead`].
+    pub(super) ahead_max: usize,
 }
 
 /// A function over the rows of a group, or of a window.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Call {
-    pub(crate) function: Function,
-    pub(crate) input: usize,
+pub(super) struct Call {
+    pub(super) function: Function,
+    pub(super) input: usize,
     /// Tags of which `top` and `bottom` take one value each.
-    pub(crate) tags: Vec<usize>,
+    pub(super) tags: Vec<usize>,
     /// Windows before the range that a transformation of the result needs.
-    pub(crate) ahead: usize,
-    /// Type of the field, as far as it is known.
-    pub(crate) kind: Kind,
+    pub(super) ahead: usize,
+    /// True if no source has the input.
+    pub(super) is_absent: bool,
 }
 
 impl Prepared {
-    pub(crate) fn new(select: &Select, schema: &Schema, dimensions: &[Name], budget: &Budget) -> Result<Self> {
+    pub(super) fn new(select: &Select, schema: &Schema, dimensions: &[Name], budget: &Budget) -> Result<Self> {
         let fields = expand(select, schema, dimensions, budget.clone())?;
-        let mut prepared = Self {
-            time_name: "time".into(),
-            names: Vec::new(),
-            columns: Vec::new(),
-            inputs: Vec::new(),
-            calls: Vec::new(),
-        };
-        let mut names = UniqueNames::default();
-        let every = select.every.map(|(every, _)| every.nanos);
+        let mut prepared = Self { time_name: "time".into(), ..Self::default() };
+        // Aliases stay as they are, and other names give way to them.
+        let mut names = UniqueNames(fields.iter().filter_map(|field| Some((field.alias.clone()?, 0))).collect());
         for Field { expression, alias } in fields {
             if matches!(&expression, Expression::Column(name, None) if &**name == "time") {
                 prepared.time_name = alias.unwrap_or(prepared.time_name);
                 continue;
             }
-            let name = alias.unwrap_or_else(|| name_of(&expression).into());
-            let mut compiler = Compiler { prepared: &mut prepared, schema, every, ahead: 0, budget };
+            let mut compiler = Compiler { prepared: &mut prepared, schema, select, ahead: None, budget };
             let more = compiler.tags_of_extremes(&expression)?;
-            let node = compiler.node(&expression)?;
-            if !uses_source(&node) {
-                return Err(Fault::new("field must contain at least one variable"));
-            }
-            for (name, node) in std::iter::once((name, node)).chain(more) {
+            let node = compiler.variable(&expression)?;
+            prepared.names.push(alias.unwrap_or_else(|| names.add(name_of(&expression).into())));
+            prepared.columns.push(node);
+            for (name, node) in more {
                 prepared.names.push(names.add(name));
                 prepared.columns.push(node);
             }
@@ -93,30 +103,81 @@ impl Prepared {
         if prepared.columns.is_empty() && !select.fields.iter().any(|field| is_wildcard(&field.expression)) {
             return Err(Fault::new("at least 1 non-time field must be queried"));
         }
+        prepared.input_kinds = prepared.inputs.iter().map(|input| schema.kind_of(input)).collect();
+        let outputs: BTreeSet<_> = prepared.columns.iter().flat_map(Node::operands).collect();
+        prepared.outputs = outputs.into_iter().map(|one| (one, prepared.kind_of(&Node::Operand(one)))).collect();
+        prepared.ahead_max = prepared.calls.iter().map(|call| call.ahead).max().unwrap_or(0);
         prepared.check(select)?;
         Ok(prepared)
     }
 
     /// True if each row of the source makes one row of the answer.
-    pub(crate) fn is_raw(&self) -> bool {
-        self.calls.is_empty() && !self.columns.iter().any(is_transformed)
+    pub(super) fn is_raw(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    /// True if the columns are the inputs.
+    pub(super) fn is_as_read(&self) -> bool {
+        let mut columns = self.columns.iter().enumerate();
+        columns.all(|(at, column)| matches!(column, Node::Operand(Operand::Input(input)) if *input == at))
     }
 
     /// True if columns of the source stand beside the one selector whose row they come from.
-    pub(crate) fn has_companions(&self) -> bool {
-        !self.calls.is_empty() && self.columns.iter().any(uses_input)
+    pub(super) fn has_companions(&self) -> bool {
+        !self.is_raw() && matches!(self.outputs.first(), Some((Operand::Input(_), _)))
+    }
+
+    pub(super) fn is_one_selector(&self) -> bool {
+        matches!(&self.calls[..], [call] if call.function.is_selector())
+    }
+
+    /// True if the rows of a group must come in the order of the answer.
+    pub(super) fn needs_time_order(&self) -> bool {
+        self.is_raw() || self.calls.iter().any(|call| matches!(call.function, Function::Values | Function::Integral(_)))
+    }
+
+    /// Returns the number of rows that a step takes up at a time.
+    pub(super) fn part_rows(&self) -> usize {
+        PART_VALUES.div_ceil(self.columns.len().max(self.inputs.len()).max(self.calls.len()).max(1))
+    }
+
+    /// Returns the place of an operand in a list of all inputs, calls and transformations.
+    pub(super) fn slot(&self, operand: Operand) -> usize {
+        match operand {
+            Operand::Input(number) => number,
+            Operand::Call(number) => self.inputs.len() + number,
+            Operand::Transformed(number) => self.inputs.len() + self.calls.len() + number,
+        }
+    }
+
+    /// Returns the type of an expression; `Kind::Null` if it is not known.
+    pub(super) fn kind_of(&self, node: &Node) -> Kind {
+        match node {
+            Node::Literal(literal) => literal.kind(),
+            Node::Operand(Operand::Input(number)) => self.input_kinds[*number],
+            Node::Operand(Operand::Call(number)) => {
+                let call = &self.calls[*number];
+                call.function.result_kind(self.input_kinds[call.input])
+            }
+            Node::Operand(Operand::Transformed(number)) => {
+                let (transformation, inner) = &self.transformations[*number];
+                transformation.result_kind(self.kind_of(inner))
+            }
+            Node::OfOne(function, inner) if function.keeps_type() => self.kind_of(inner),
+            Node::OfOne(..) => Kind::Float,
+            Node::Math(first, others) => others.iter().fold(self.kind_of(first), |left, (operator, other)| {
+                if operator.keeps_type() && self.kind_of(other) == left { left } else { Kind::Float }
+            }),
+        }
     }
 
     fn check(&self, select: &Select) -> Result<()> {
-        if self.is_raw() {
-            return match select.every {
-                Some(_) => Err(Fault::new("GROUP BY requires at least one aggregate function")),
-                None => Ok(()),
-            };
+        if self.is_raw() && !self.columns.is_empty() && select.every.is_some() && !select.inherits_windows {
+            return Err(Fault::new("GROUP BY requires at least one aggregate function"));
         }
         let selectors = self.calls.iter().filter(|call| call.function.is_selector()).count();
-        let has_inputs = self.columns.iter().any(uses_input);
-        if has_inputs && (self.calls.is_empty() || selectors < self.calls.len()) {
+        let has_inputs = self.has_companions();
+        if has_inputs && selectors < self.calls.len() {
             return Err(Fault::new("mixing aggregate and non-aggregate queries is not supported"));
         }
         if has_inputs && selectors > 1 {
@@ -161,34 +222,6 @@ pub(super) fn check_columns(count: usize) -> Result<()> {
     }
 }
 
-fn is_transformed(node: &Node) -> bool {
-    match node {
-        Node::Transformed(..) => true,
-        Node::Math(first, others) => is_transformed(first) || others.iter().any(|(_, other)| is_transformed(other)),
-        Node::OfOne(_, inner) => is_transformed(inner),
-        Node::Literal(_) | Node::Input(_) | Node::Call(_) => false,
-    }
-}
-
-/// True if a column of the source is used outside of functions.
-fn uses_input(node: &Node) -> bool {
-    match node {
-        Node::Input(_) => true,
-        Node::Math(first, others) => uses_input(first) || others.iter().any(|(_, other)| uses_input(other)),
-        Node::OfOne(_, inner) => uses_input(inner),
-        Node::Literal(_) | Node::Call(_) | Node::Transformed(..) => false,
-    }
-}
-
-fn uses_source(node: &Node) -> bool {
-    match node {
-        Node::Literal(_) => false,
-        Node::Math(first, others) => uses_source(first) || others.iter().any(|(_, other)| uses_source(other)),
-        Node::OfOne(_, inner) => uses_source(inner),
-        Node::Input(_) | Node::Call(_) | Node::Transformed(..) => true,
-    }
-}
-
 /// Returns the name of a column that has no alias.
 fn name_of(expression: &Expression) -> String {
     match expression {
@@ -205,10 +238,9 @@ fn name_of(expression: &Expression) -> String {
 struct Compiler<'p> {
     prepared: &'p mut Prepared,
     schema: &'p Schema,
-    /// Length of the windows.
-    every: Option<i64>,
-    /// Windows before the range that the function around needs.
-    ahead: usize,
+    select: &'p Select,
+    /// Inside of transformations, the windows before the range that these need.
+    ahead: Option<usize>,
     budget: &'p Budget,
 }
 
@@ -225,16 +257,27 @@ impl Compiler<'_> {
             return Ok(Vec::new());
         }
         let tag = |argument: &Expression| match argument {
-            Expression::Column(name, only) => Ok((Arc::clone(name), Node::Input(self.input(name, *only)?))),
+            Expression::Column(name, only) => {
+                Ok((Arc::clone(name), Node::Operand(Operand::Input(self.input(name, *only)?))))
+            }
             _ => Err(Fault::new(format!("only fields or tags are allowed in {function}()"))),
         };
         arguments[1..arguments.len() - 1].iter().map(tag).collect()
     }
 
+    /// Compiles an expression that must depend on the source.
+    fn variable(&mut self, expression: &Expression) -> Result<Node> {
+        let node = self.node(expression)?;
+        if node.operands().is_empty() { Err(Fault::new("field must contain at least one variable")) } else { Ok(node) }
+    }
+
     fn node(&mut self, expression: &Expression) -> Result<Node> {
         Ok(match expression {
             Expression::Literal(literal) => Node::Literal(literal.clone()),
-            Expression::Column(name, only) => Node::Input(self.input(name, *only)?),
+            Expression::Column(name, _) if self.ahead.is_some() => {
+                self.call(name, Function::Values, expression, &[])?
+            }
+            Expression::Column(name, only) => Node::Operand(Operand::Input(self.input(name, *only)?)),
             Expression::Binary(first, others) => {
                 if others.iter().any(|(operator, _)| !operator.is_arithmetic()) {
                     return Err(Fault::new("a column is computed by + - * / % & | ^ only"));
@@ -255,9 +298,9 @@ impl Compiler<'_> {
     }
 
     fn function(&mut self, name: &str, arguments: &[Expression]) -> Result<Node> {
-        if math::function(name).is_some() {
+        if let Some(function) = MathFunction::named(name) {
             check_count(name, arguments, 1..=1)?;
-            return Ok(Node::OfOne(name.to_owned(), Box::new(self.node(&arguments[0])?)));
+            return Ok(Node::OfOne(function, Box::new(self.node(&arguments[0])?)));
         }
         if let Some(operator) = math::function_of_two(name) {
             check_count(name, arguments, 2..=2)?;
@@ -288,23 +331,24 @@ impl Compiler<'_> {
             _ => Err(Fault::new(format!("only fields or tags are allowed in {name}()"))),
         };
         let tags = tags.iter().map(tag).collect::<Result<_>>()?;
-        let kind = self.schema.fields.get(column).copied().unwrap_or(Kind::Null);
-        let call = Call { function, input, tags, ahead: self.ahead, kind };
-        number_in(&mut self.prepared.calls, call).map(Node::Call)
+        let is_absent = !self.schema.fields.contains_key(column) && !self.schema.tags.contains(column);
+        let call = Call { function, input, tags, ahead: self.ahead.unwrap_or(0), is_absent };
+        Ok(Node::Operand(Operand::Call(number_in(&mut self.prepared.calls, call)?)))
     }
 
     fn transformed(&mut self, name: &str, transformation: Transformation, inner: &Expression) -> Result<Node> {
         let is_of_rows = matches!(inner, Expression::Column(..));
-        if is_of_rows && self.every.is_some() {
+        if is_of_rows && self.select.every.is_some() && !self.select.inherits_windows {
             return Err(Fault::new(format!("aggregate function required inside the call to {name}")));
         }
-        if !is_of_rows && self.every.is_none() {
+        if !is_of_rows && self.select.every.is_none() {
             return Err(Fault::new(format!("{name} aggregate requires a GROUP BY interval")));
         }
-        self.ahead += transformation.windows_ahead();
-        let inner = self.node(inner);
-        self.ahead -= transformation.windows_ahead();
-        Ok(Node::Transformed(transformation, Box::new(inner?)))
+        let around = self.ahead.replace(self.ahead.unwrap_or(0) + transformation.windows_ahead());
+        let inner = self.variable(inner)?;
+        self.ahead = around;
+        self.prepared.transformations.push((transformation, inner));
+        Ok(Node::Operand(Operand::Transformed(self.prepared.transformations.len() - 1)))
     }
 
     fn transformation(&self, name: &str, arguments: &[Expression]) -> Result<Option<Transformation>> {
@@ -313,12 +357,11 @@ impl Compiler<'_> {
             Some(Expression::Literal(Scalar::Span(span))) if span.nanos > 0 => Ok(span.nanos),
             Some(_) => Err(Fault::new(format!("second argument to {name} must be a duration above zero"))),
         };
+        let window = self.select.every.map_or(SECOND, |(every, _)| nominal_nanos(every));
         let only_rising = name.starts_with("non_negative_");
         let transformation = match name {
             "difference" | "non_negative_difference" => Transformation::Difference { only_rising },
-            "derivative" | "non_negative_derivative" => {
-                Transformation::Derivative { unit: unit(self.every.unwrap_or(SECOND))?, only_rising }
-            }
+            "derivative" | "non_negative_derivative" => Transformation::Derivative { unit: unit(window)?, only_rising },
             "elapsed" => Transformation::Elapsed(unit(1)?),
             "cumulative_sum" => Transformation::CumulativeSum,
             "moving_average" => match arguments.get(1) {
@@ -336,7 +379,7 @@ impl Compiler<'_> {
 }
 
 /// Returns the place of an input or a call in its list, and adds it if it is new.
-fn number_in<T: PartialEq>(list: &mut Vec<T>, item: T) -> Result<usize> {
+pub(super) fn number_in<T: PartialEq>(list: &mut Vec<T>, item: T) -> Result<usize> {
     if let Some(number) = list.iter().position(|known| *known == item) {
         return Ok(number);
     }
@@ -398,7 +441,11 @@ fn function(name: &str, arguments: &[Expression]) -> Result<Function> {
             let count = count as usize;
             (if name == "top" { Function::Top(count) } else { Function::Bottom(count) }, 2..=usize::MAX)
         }
-        "holt_winters" | "holt_winters_with_fit" | "sample" => {
+        "sample" => match arguments.get(1) {
+            Some(Expression::Literal(Scalar::Int(count @ 1..))) => (Function::Sample(*count as usize), 2..=2),
+            _ => return Err(Fault::new("sample takes a count of at least 1: sample(field, 3)")),
+        },
+        "holt_winters" | "holt_winters_with_fit" => {
             return Err(Fault::new(format!("{name}() is not supported: functions are listed in docs/influxql.md")));
         }
         _ => return Err(Fault::new(format!("undefined function {name}()"))),

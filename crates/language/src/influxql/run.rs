@@ -1,28 +1,32 @@
 //! Answers InfluxQL statements, one after the other. If one fails, those behind it do not run.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
+use std::iter::Enumerate;
+use std::ops::Range;
 use std::sync::Arc;
 
-use jiff::tz::TimeZone;
-use meridian_query::Row;
+use meridian_query::RowBatch;
 use meridian_types::{Code, Duration, Failure, Kind, Timestamp, split_policy};
 use serde_json::Value as Json;
 
 use super::delete::DeletePlanner;
+use super::held::HeldBytes;
 use super::parse::parse;
 use super::policies::{PolicyScope, stored_databases};
-use super::select::{Context, SelectRun, SelectStep};
+use super::rows::{Pulled, RowSource, ScannedBatch};
+use super::select::{Context, SelectStream, SelectTree};
 use super::show::ShowRun;
 use super::syntax::{Source, Statement};
-use super::times::Times;
-use super::write::{Format, Writer};
-use crate::answer::{ANSWER_BYTES_MAX, Answer, Change, Step};
+use super::write::{AnswerWriter, Format, ResultEnd, SeriesLayout};
 use crate::budget::{Budget, QueryHandle};
-use crate::catalogue::Catalogue;
+use crate::catalogue::{Catalogue, Leaf, NamesLeaf};
 use crate::fault::{Fault, Result};
+use crate::query_run::{ANSWER_BYTES_MAX, Change, PART_BYTES_MAX, QueryRun, RunRequest};
 
 /// Shortest retention of a policy, as in InfluxDB. It keeps `6m`, meant as months, from deleting nearly everything.
 const RETENTION_NANOS_MIN: i64 = 3_600 * 1_000_000_000;
+/// Held bytes whose last pass, such as that of a median, costs about as much as one row.
+const ROW_WORK_BYTES: usize = 64;
 
 /// An InfluxQL query, as a client sends it.
 #[derive(Clone, Default, Debug)]
@@ -41,6 +45,8 @@ pub struct InfluxqlQuery {
     pub format: Format,
     /// True if statements may change something.
     pub may_change: bool,
+    /// True if the answer to a change warns that it should have come by `POST`.
+    pub warns_of_changes: bool,
     /// True if a failed statement fails the whole query, instead of having an error in the answer.
     pub is_strict: bool,
     /// True if shards only return rows, and everything is computed here. The answer is the same.
@@ -50,24 +56,28 @@ pub struct InfluxqlQuery {
 /// InfluxQL statements that are being answered.
 #[derive(Debug)]
 struct InfluxqlRun {
-    text: String,
+    query: InfluxqlQuery,
     context: Arc<Context>,
-    may_change: bool,
-    is_strict: bool,
-    statements: VecDeque<(usize, Statement)>,
+    statements: Enumerate<std::vec::IntoIter<(Range<usize>, Statement)>>,
     current: StatementRun,
-    /// Rows of the shards that the statement has not taken yet.
-    rows: VecDeque<Row>,
-    writer: Writer,
+    warning: Option<String>,
+    /// The scan whose batch is on its way.
+    asked: Option<Arc<Leaf>>,
+    arrived: Option<ScannedBatch>,
+    writer: AnswerWriter,
     /// True if the query is short, and one `SELECT` without subqueries.
     is_simple: bool,
+    /// True if the last part was full before all rows at hand were used.
+    has_rows_left: bool,
     is_done: bool,
 }
 
 #[derive(Debug)]
 enum StatementRun {
     None,
-    Select(Box<SelectRun>),
+    /// A `SELECT` whose columns are not known yet.
+    Unresolved(Box<SelectTree>),
+    Select(Box<SelectStream>),
     Show(Box<ShowRun>),
     Delete(Box<DeletePlanner>),
     /// A change, until it is handed out.
@@ -84,17 +94,15 @@ impl InfluxqlQuery {
             && !self.text.contains('/')
             && (!self.text.contains('$') || self.parameters.is_empty())
     }
-}
 
-impl InfluxqlQuery {
     /// Parses the query, which begins at `now`.
     pub fn start(
         self,
         catalogue: Arc<dyn Catalogue>,
         now: Timestamp,
         handle: QueryHandle,
-    ) -> Result<Box<dyn crate::QueryRun>, Failure> {
-        InfluxqlRun::new(self, catalogue, now, handle).map(crate::answer::PulledAnswer::boxed)
+    ) -> Result<Box<dyn QueryRun>, Failure> {
+        Ok(Box::new(InfluxqlRun::new(self, catalogue, now, handle)?))
     }
 }
 
@@ -115,45 +123,54 @@ impl InfluxqlRun {
             catalogue,
             now: now.nanos(),
             budget: Budget::new(&handle),
+            held: HeldBytes::new(&Budget::new(&handle)),
             database: database.into(),
             policy: policy.into(),
             is_plain: query.is_plain,
         };
         let is_measurement = |source: &Source| matches!(source, Source::MeasurementSource(_));
         let is_one =
-            matches!(&statements[..], [Statement::Select(select)] if select.sources.iter().all(is_measurement));
+            matches!(&statements[..], [(_, Statement::Select(select))] if select.sources.iter().all(is_measurement));
         Ok(Self {
             is_simple: query.is_short() && is_one,
-            rows: VecDeque::new(),
-            text: query.text,
+            writer: AnswerWriter::new(query.format, query.epoch, context.held.sibling()),
+            query,
             context: Arc::new(context),
-            may_change: query.may_change,
-            is_strict: query.is_strict,
-            statements: statements.into_iter().enumerate().collect(),
+            statements: statements.into_iter().enumerate(),
             current: StatementRun::None,
-            writer: Writer::new(query.format, query.epoch),
+            warning: None,
+            asked: None,
+            arrived: None,
+            has_rows_left: false,
             is_done: false,
         })
     }
 
-    fn begin(&mut self, statement: Statement) -> Result<StatementRun> {
+    fn begin(&mut self, place: Range<usize>, statement: Statement) -> Result<StatementRun> {
         let is_change = !matches!(statement, Statement::Select(_) | Statement::Show(_) | Statement::Refused(_));
-        if is_change && !self.may_change {
-            return Err(Fault::new("this statement changes something: send it by POST, and without explain"));
+        if is_change && !self.query.may_change {
+            return Err(Fault::new(
+                "this statement changes something: send it by POST, and without read_only or explain",
+            ));
         }
+        self.warning = (is_change && self.query.warns_of_changes).then(|| {
+            let text = self.query.text[place].trim_end();
+            format!("deprecated use of '{text}' in a read only context, please use a POST request instead")
+        });
         let mut budget = self.context.budget.clone();
         budget.check()?;
         let change = |change| Ok(StatementRun::Change(Some(change)));
         match statement {
             Statement::Select(select) => {
-                let select = SelectRun::new(&self.context, *select, Times::default(), &mut budget)?;
-                Ok(StatementRun::Select(Box::new(select)))
+                self.writer.layout.zone = Some(select.zone.clone());
+                Ok(StatementRun::Unresolved(Box::new(SelectTree::new(&self.context, *select, &mut budget)?)))
             }
             Statement::Show(show) => Ok(StatementRun::Show(Box::new(ShowRun::new(&self.context, show)?))),
             Statement::Policy(policy) => {
                 policy.retention.map_or(Ok(()), check_retention)?;
                 change(Change::Policy(policy))
             }
+            Statement::KillQuery(id) => change(Change::KillQuery(id)),
             Statement::DropDatabase(name) => change(Change::DropDatabase(name.to_string())),
             Statement::DropMeasurement(name) => {
                 let stored = stored_databases(&self.context, &self.context.database, None, PolicyScope::Delete)?;
@@ -167,63 +184,71 @@ impl InfluxqlRun {
         }
     }
 
-    /// Goes on until something is needed, or the statement ends.
-    fn advance(&mut self) -> Result<Option<Step>> {
+    /// Does a bounded piece of work. Returns what is needed to go on, if anything.
+    fn advance(&mut self) -> Result<Option<RunRequest>> {
+        if self.writer.write_waiting()? {
+            return Ok(None);
+        }
+        let wanted = self.wanted_names()?;
+        if !wanted.is_empty() {
+            return Ok(Some(RunRequest::Names(wanted)));
+        }
         match &mut self.current {
-            StatementRun::None => {
-                let Some((number, statement)) = self.statements.pop_front() else { return Ok(None) };
-                let zone = if let Statement::Select(select) = &statement { select.zone.clone() } else { TimeZone::UTC };
-                self.writer.begin(number, zone);
-                self.current = self.begin(statement)?;
-            }
-            StatementRun::Select(select) => match select.next()? {
-                SelectStep::Scan(leaf) => return Ok(Some(Step::Scan(leaf))),
-                SelectStep::Names(leaf) => return Ok(Some(Step::Names(leaf))),
-                SelectStep::Parts(parts) => self.writer.add(parts),
-                SelectStep::End => self.end(None),
-            },
-            StatementRun::Show(show) => match show.next()? {
-                Some(leaf) => return Ok(Some(Step::Names(leaf))),
+            StatementRun::None => match self.statements.next() {
+                Some((number, (place, statement))) => {
+                    self.writer.begin(number);
+                    self.current = self.begin(place, statement)?;
+                }
                 None => {
-                    self.writer.add(show.parts());
-                    self.current = StatementRun::Written;
+                    self.writer.finish();
+                    self.is_done = true;
                 }
             },
-            StatementRun::Delete(planner) => match planner.next()? {
-                Some(leaf) => return Ok(Some(Step::Names(leaf))),
-                None => self.current = StatementRun::Change(Some(planner.finish()?)),
+            StatementRun::Unresolved(_) => self.start_select(Vec::new())?,
+            StatementRun::Select(select) => match select.pull(&mut self.arrived)? {
+                Pulled::Part(part) => self.writer.add(part),
+                Pulled::Scan(_) if self.writer.ready_bytes() >= ANSWER_BYTES_MAX => {
+                    return Ok(Some(RunRequest::Part(self.writer.take())));
+                }
+                Pulled::Scan(leaf) => return Ok(Some(RunRequest::Rows(Arc::clone(self.asked.insert(leaf))))),
+                Pulled::End => self.end(),
             },
-            StatementRun::Change(change) => match change.take() {
-                Some(change) => return Ok(Some(Step::Change(change))),
-                None => self.end(None),
-            },
-            StatementRun::Written => self.end(None),
+            StatementRun::Show(show) => {
+                let columns = show.columns().iter().map(|column| (*column).into()).collect();
+                self.writer.layout = SeriesLayout { columns, ..SeriesLayout::default() };
+                show.finish().into_iter().for_each(|part| self.writer.add(part));
+                self.current = StatementRun::Written;
+            }
+            StatementRun::Delete(planner) => self.current = StatementRun::Change(Some(planner.finish()?)),
+            StatementRun::Change(change @ Some(_)) => return Ok(change.take().map(RunRequest::Change)),
+            StatementRun::Change(None) | StatementRun::Written => self.end(),
         }
-        Ok(Some(Step::Part(Vec::new())))
+        Ok(None)
     }
 
-    /// Takes up the rows that wait. Returns false if the part of the answer is complete before that.
-    fn drain(&mut self) -> Result<bool, Failure> {
-        while self.writer.write_waiting() {
-            let StatementRun::Select(select) = &mut self.current else { return Ok(true) };
-            if self.rows.is_empty() {
-                return Ok(true);
-            }
-            match select.rows(&mut self.rows) {
-                Ok(parts) => self.writer.add(parts),
-                Err(fault) => self.failed(fault.in_text(&self.text))?,
-            }
+    fn wanted_names(&mut self) -> Result<Vec<NamesLeaf>> {
+        match &mut self.current {
+            StatementRun::Unresolved(tree) => tree.wanted_tags(),
+            StatementRun::Show(show) => show.wanted(),
+            StatementRun::Delete(planner) => planner.wanted(),
+            _ => Ok(Vec::new()),
         }
-        Ok(false)
     }
 
-    fn end(&mut self, error: Option<&str>) {
-        self.rows.clear();
-        self.writer.end(error);
+    fn start_select(&mut self, tags: Vec<Vec<String>>) -> Result<()> {
+        if let StatementRun::Unresolved(tree) = std::mem::replace(&mut self.current, StatementRun::Written) {
+            let select = tree.start(&self.context, tags)?;
+            let prepared = &select.plan.prepared;
+            self.writer.layout.columns = std::iter::once(&prepared.time_name).chain(&prepared.names).cloned().collect();
+            self.writer.layout.tags.clone_from(&select.plan.dimensions);
+            self.current = StatementRun::Select(Box::new(select));
+        }
+        Ok(())
+    }
+
+    fn end(&mut self) {
+        self.writer.end(self.warning.as_deref().map_or(ResultEnd::Complete, ResultEnd::Warning));
         self.current = StatementRun::None;
-        if error.is_some() {
-            self.statements.clear();
-        }
     }
 }
 
@@ -237,59 +262,45 @@ fn check_retention(retention: Duration) -> Result<()> {
     }
 }
 
-impl Answer for InfluxqlRun {
-    fn next(&mut self) -> Result<Step, Failure> {
+impl QueryRun for InfluxqlRun {
+    fn next(&mut self) -> Result<RunRequest, Failure> {
         loop {
-            let is_full = !self.drain()? || self.writer.out.len() >= ANSWER_BYTES_MAX;
-            if is_full || self.is_done {
-                let part = std::mem::take(&mut self.writer.out);
-                return Ok(if part.is_empty() { Step::End } else { Step::Part(part) });
+            self.has_rows_left = self.writer.ready_bytes() >= PART_BYTES_MAX;
+            if self.has_rows_left || self.is_done {
+                let part = self.writer.take();
+                return Ok(if part.is_empty() { RunRequest::End } else { RunRequest::Part(part) });
             }
             match self.advance() {
-                Ok(Some(Step::Part(_))) => {}
-                Ok(Some(step)) => return Ok(step),
-                Ok(None) => {
-                    self.writer.finish();
-                    self.is_done = true;
-                }
-                Err(fault) => self.failed(fault.in_text(&self.text))?,
+                Ok(Some(request)) => return Ok(request),
+                Ok(None) => {}
+                Err(fault) => self.failed(fault.in_text(&self.query.text))?,
             }
         }
     }
 
-    fn rows(&mut self, rows: Vec<Row>) -> Result<Option<Vec<u8>>, Failure> {
-        if self.wants_rows() {
-            self.rows.extend(rows);
-        }
-        self.drain()?;
-        let is_full = self.writer.out.len() >= ANSWER_BYTES_MAX;
-        Ok(is_full.then(|| std::mem::take(&mut self.writer.out)))
+    fn rows(&mut self, rows: RowBatch, is_last: bool) -> Result<(), Failure> {
+        self.arrived = self.asked.take().map(|leaf| ScannedBatch { leaf, rows, is_last });
+        Ok(())
     }
 
-    fn has_rows_left(&self) -> bool {
-        !self.rows.is_empty()
-    }
-
-    fn wants_rows(&self) -> bool {
-        matches!(self.current, StatementRun::Select(_))
-    }
-
-    fn names(&mut self, names: Vec<String>) -> Result<(), Failure> {
+    fn names(&mut self, names: Vec<Vec<String>>) -> Result<(), Failure> {
         let taken = match &mut self.current {
-            StatementRun::Select(select) => select.names(&names),
+            StatementRun::Unresolved(_) => self.start_select(names),
             StatementRun::Show(show) => show.names(names),
             StatementRun::Delete(planner) => planner.names(names),
-            StatementRun::None | StatementRun::Change(_) | StatementRun::Written => Ok(()),
+            _ => Ok(()),
         };
-        taken.or_else(|fault| self.failed(fault.in_text(&self.text)))
+        taken.or_else(|fault| self.failed(fault.in_text(&self.query.text)))
     }
 
     fn work_for(&self, rows: usize) -> Option<usize> {
         match &self.current {
-            _ if !self.is_simple || self.writer.has_waiting() => None,
-            StatementRun::Select(select) => {
+            _ if self.is_done => Some(0),
+            _ if !self.is_simple || self.has_rows_left => None,
+            StatementRun::Select(select) if self.asked.is_some() => {
+                let rows = select.plan.work_for(rows)?.saturating_add(self.context.held.total() / ROW_WORK_BYTES);
                 // A longer text has more to compute for each row.
-                Some(select.work_for(rows + self.rows.len())?.saturating_mul(self.text.len().div_ceil(1 << 10)))
+                Some(rows.saturating_mul(self.query.text.len().div_ceil(1 << 10)))
             }
             _ => Some(rows),
         }
@@ -300,10 +311,13 @@ impl Answer for InfluxqlRun {
     fn failed(&mut self, failure: Failure) -> Result<(), Failure> {
         let needs_upgrade = failure.code == Code::WrongVersion && matches!(self.current, StatementRun::Change(_));
         let is_final = needs_upgrade || matches!(failure.kind(), Kind::Fix | Kind::NotFound | Kind::Exists);
-        if self.is_strict || !is_final || failure.code == Code::TypeConflict {
+        if self.query.is_strict || !is_final || failure.code == Code::TypeConflict {
             return Err(failure);
         }
-        self.end(Some(&failure.message));
+        self.writer.end(ResultEnd::Error(&failure.message));
+        self.current = StatementRun::None;
+        self.asked = None;
+        self.statements = Enumerate::default();
         Ok(())
     }
 }

@@ -1,251 +1,325 @@
-//! Answers `SHOW` statements, from the catalogue and from the names that shards list.
+//! Answers `SHOW` statements, from the catalogue and from the names that shards list. All measurements are asked for at
+//! once: first for their tags, if the statement needs these, and then for what it lists.
+
+mod measurement_test; // conditions of SHOW MEASUREMENTS
+mod server; // databases, policies and queries
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
 use meridian_query::Predicate;
-use meridian_types::{DatabasePolicies, TimeRange};
+use meridian_types::TimeRange;
 
-use super::condition::{self, Conditions};
+use self::measurement_test::MeasurementTest;
+use super::condition::{self, Conditions, LISTED_VALUE, MEASUREMENT_NAME};
+use super::held::HeldBytes;
 use super::policies::{PolicyScope, measurements_in};
-use super::select::{Context, Head, Part, no_database};
+use super::rows::{GroupKey, SeriesPart, bytes_of};
+use super::select::{Context, taken};
 use super::source::Measurement;
-use super::syntax::{Expression, Show, ShowKind};
+use super::syntax::{Cardinality, ColumnKind, Expression, Names, Show, ShowKind};
 use super::times;
-use crate::budget::Budget;
 use crate::catalogue::{Fields, NamesLeaf, NamesOf};
 use crate::fault::{Fault, Result};
-use crate::scalar::{Scalar, float};
+use crate::scalar::Scalar;
 use crate::table::Name;
 
-/// Size of a row with one name, without its text.
-const ROW_BYTES: usize = size_of::<Vec<Scalar>>() + size_of::<Scalar>();
+/// Terms of conditions in one request. Each list has a copy of them, so very long ones take several requests.
+const REQUEST_TERMS_MAX: usize = 1 << 20;
+const STEP: &str = "SHOW";
 
 /// A `SHOW` statement that is being answered.
 #[derive(Debug)]
 pub(super) struct ShowRun {
+    /// Without time in its condition.
     show: Show,
-    conditions: Vec<Predicate>,
-    /// The condition, if it depends on the name of the measurement.
-    by_name: Option<Expression>,
-    /// Series so far of the measurement that is being counted. Several policies may have the same.
-    counted: (Name, BTreeSet<String>),
     range: TimeRange,
-    /// Questions that are left, with the measurement and, for values, the tag.
-    left: VecDeque<(Measurement, NamesOf)>,
-    asked: Option<(Measurement, NamesOf)>,
-    /// Rows by measurement.
+    /// The condition for the shards, unless it differs from list to list.
+    shared: Option<Vec<Predicate>>,
+    /// Measurements that are not asked for yet, with their tags if the statement needs these.
+    left: VecDeque<(Measurement, Vec<String>)>,
+    wants_tags: bool,
+    asked: Vec<(Name, ListPurpose)>,
+    /// Rows by the name of their series.
     found: BTreeMap<Name, Vec<Vec<Scalar>>>,
-    columns: &'static [&'static str],
-    budget: Budget,
+    /// Things that are counted, by measurement. Several policies may have the same.
+    counted: BTreeMap<Name, Vec<String>>,
+    held: HeldBytes,
 }
 
-fn text(text: &str) -> Vec<Scalar> {
-    vec![Scalar::text(text)]
+#[derive(Debug)]
+enum ListPurpose {
+    /// One list of tags or series.
+    Names,
+    /// One list with the values of a tag.
+    Values(Name),
+    /// The lists that decide if a measurement is shown.
+    Test(MeasurementTest),
 }
 
 impl ShowRun {
     pub(super) fn new(context: &Context, mut show: Show) -> Result<Self> {
-        let (times, rest) = match show.condition.take() {
-            Some(condition) => times::split(condition, context.now, &TimeZone::UTC)?,
-            None => Default::default(),
-        };
-        let conditions = Conditions::of(rest.as_ref(), &Fields::default())?;
+        let mut times = times::Times::default();
+        if let Some(condition) = show.condition.take() {
+            (times, show.condition) = times::split(condition, context.now, &TimeZone::UTC)?;
+        }
+        let conditions = Conditions::of(show.condition.as_ref(), &Fields::default())?;
         if !conditions.rest.is_empty() {
             return Err(Fault::new("SHOW takes conditions that compare tags with texts"));
         }
-        let mut columns = Vec::new();
-        rest.iter().for_each(|rest| condition::columns(rest, &mut columns));
-        let has_name = columns.iter().any(|(name, _)| &***name == condition::MEASUREMENT_NAME);
+        let tested = untyped_columns(show.condition.as_ref());
+        let is_shared = !tested.contains(MEASUREMENT_NAME) && !tested.contains(LISTED_VALUE);
         let mut run = Self {
             show,
-            conditions: conditions.pushed,
-            by_name: rest.filter(|_| has_name),
-            counted: Default::default(),
             range: times.range().map_err(|error| Fault::new(error.to_string()))?,
+            shared: is_shared.then_some(conditions.pushed),
             left: VecDeque::new(),
-            asked: None,
+            wants_tags: false,
+            asked: Vec::new(),
             found: BTreeMap::new(),
-            columns: &[],
-            budget: context.budget.clone(),
+            counted: BTreeMap::new(),
+            held: context.held.sibling(),
         };
-        run.begin(context)?;
+        match server::rows(&run.show, context)? {
+            Some(rows) => _ = run.found.insert(run.series_name(&Name::default()), rows),
+            None => run.find_measurements(context)?,
+        }
+        run.wants_tags = !run.left.is_empty()
+            && (matches!(run.show.what, ShowKind::TagValues(..))
+                && (run.only_key().is_none() || tested.contains(LISTED_VALUE))
+                || run.fields_among(&tested).next().is_some());
         Ok(run)
     }
 
-    fn begin(&mut self, context: &Context) -> Result<()> {
-        let all = "".into();
-        self.columns = match &self.show.what {
-            ShowKind::Databases => {
-                let names = context.catalogue.policies().0.keys().map(|name| text(name)).collect();
-                self.found.insert("databases".into(), names);
-                &["name"]
-            }
-            ShowKind::RetentionPolicies => {
-                self.found.insert(all, self.policies(context)?);
-                &["name", "duration", "shardGroupDuration", "replicaN", "default"]
-            }
-            ShowKind::Nothing(columns) => {
-                self.found.insert(all, Vec::new());
-                columns
-            }
-            ShowKind::Measurements => &["name"],
-            ShowKind::MeasurementCount => &["count"],
-            ShowKind::FieldKeys => &["fieldKey", "fieldType"],
-            ShowKind::TagKeys => &["tagKey"],
-            ShowKind::TagValues(..) => &["key", "value"],
-            ShowKind::Series => &["key"],
-            ShowKind::SeriesCount { is_exact: true } => &["count"],
-            ShowKind::SeriesCount { is_exact: false } => &["cardinality estimation"],
-        };
-        if self.found.is_empty() {
-            self.measurements(context)?;
-        }
-        Ok(())
-    }
-
-    fn measurements(&mut self, context: &Context) -> Result<()> {
+    fn find_measurements(&mut self, context: &Context) -> Result<()> {
         let Show { database, sources, .. } = &self.show;
         let mut measurements =
-            measurements_in(context, database.as_ref(), sources, PolicyScope::Show, &mut self.budget)?;
+            measurements_in(context, database.as_ref(), sources, PolicyScope::Show, &mut context.budget.clone())?;
         if let Some((names, is_among)) = &self.show.measurements {
             measurements.retain(|measurement| names.has(&measurement.name) == *is_among);
         }
-        let is_unfiltered = self.conditions.is_empty() && self.range == TimeRange::ALL;
         for measurement in measurements {
-            self.budget.check()?;
-            let name = Arc::clone(&measurement.name);
-            let of = match &self.show.what {
-                ShowKind::Measurements | ShowKind::MeasurementCount if is_unfiltered => {
-                    self.found.entry("measurements".into()).or_default().push(text(&name));
-                    continue;
+            let Measurement { name, fields, .. } = &measurement;
+            match self.show.what {
+                ShowKind::Measurements if self.show.condition.is_none() && self.range == TimeRange::ALL => {
+                    self.add(name, vec![name.to_string()], |name| vec![Scalar::text(name)])?;
                 }
-                ShowKind::FieldKeys => {
-                    let row = |(field, kind): (&String, &meridian_types::FieldType)| {
-                        [text(field), text(kind.name())].concat()
-                    };
-                    self.found.entry(name).or_default().extend(measurement.fields.iter().map(row));
-                    continue;
-                }
-                ShowKind::TagKeys | ShowKind::TagValues(..) => NamesOf::Tags,
-                _ => NamesOf::Series,
-            };
-            self.left.push_back((measurement, of));
+                ShowKind::FieldKeys => self.add(name, fields.keys().cloned().collect(), |field| {
+                    vec![Scalar::text(field), Scalar::text(fields[field].name())]
+                })?,
+                _ if fields.is_empty() => {}
+                _ => self.left.push_back((measurement, Vec::new())),
+            }
         }
         Ok(())
     }
 
-    /// Returns the retention policies of a database, oldest first.
-    fn policies(&self, context: &Context) -> Result<Vec<Vec<Scalar>>> {
-        let database = self.show.database.as_ref().unwrap_or(&context.database);
-        let policies = context.catalogue.policies();
-        let known = match policies.0.get(&**database) {
-            Some(known) => known.clone(),
-            None => DatabasePolicies::autogen(policies.find(database).map_err(|_| no_database(database))?),
-        };
-        let stored = context.catalogue.databases().into_iter();
-        let retentions: BTreeMap<_, _> = stored.map(|entry| (entry.name, entry.retention.nanos())).collect();
-        let rows = known.all.iter().map(|policy| {
-            let duration = Scalar::text(&hours(retentions.get(&policy.stored_as).copied().unwrap_or(0)));
-            let is_default = Scalar::Bool(policy.name == known.default);
-            vec![Scalar::text(&policy.name), duration, Scalar::text("168h0m0s"), Scalar::Int(1), is_default]
-        });
-        Ok(rows.collect())
+    /// Returns the tag of `WITH KEY = tag`.
+    fn only_key(&self) -> Option<&str> {
+        let ShowKind::TagValues(keys, true) = &self.show.what else { return None };
+        if let [Names::One(key)] = &keys[..] { Some(key) } else { None }
     }
 
-    /// Returns the next question for the shards.
-    pub(super) fn next(&mut self) -> Result<Option<NamesLeaf>> {
-        self.asked = self.left.pop_front();
-        let Some((measurement, of)) = &self.asked else { return Ok(None) };
-        let conditions = match self.by_name.as_ref().map(|all| condition::for_measurement(all, &measurement.name)) {
-            Some(own) => Conditions::of(Some(&own), &Fields::default())?.pushed,
-            None => self.conditions.clone(),
-        };
-        measurement.names_leaf(of.clone(), conditions, self.range).map(Some)
+    fn fields_among(&self, names: &BTreeSet<Name>) -> impl Iterator<Item = &String> {
+        let fields = self.left.iter().flat_map(|(measurement, _)| measurement.fields.keys());
+        fields.filter(|field| names.contains(field.as_str()))
     }
 
-    /// Takes the answer to the last question.
-    pub(super) fn names(&mut self, names: Vec<String>) -> Result<()> {
-        let Some((measurement, of)) = self.asked.take() else { return Ok(()) };
-        if !matches!(self.show.what, ShowKind::Measurements | ShowKind::MeasurementCount | ShowKind::SeriesCount { .. })
+    /// Returns the lists that are needed next; none once the answer is complete.
+    pub(super) fn wanted(&mut self) -> Result<Vec<NamesLeaf>> {
+        if self.wants_tags {
+            return self.left.iter().map(|(measurement, _)| measurement.tags_leaf()).collect();
+        }
+        let terms = self.show.condition.as_ref().map_or(1, weight);
+        let mut leaves = Vec::new();
+        while leaves.len() * terms < REQUEST_TERMS_MAX
+            && let Some((measurement, tags)) = self.left.pop_front()
         {
-            self.budget.hold(names.iter().map(|name| ROW_BYTES + name.len()).sum())?;
+            self.held.add(size_of::<NamesLeaf>(), STEP)?;
+            for purpose in self.ask(&measurement, &tags, &mut leaves)? {
+                self.asked.push((Arc::clone(&measurement.name), purpose));
+            }
         }
-        let name = Arc::clone(&measurement.name);
-        match (&self.show.what, of) {
-            (ShowKind::TagValues(keys, is_one_of), NamesOf::Tags) => {
-                let is_wanted = |tag: &String| keys.iter().any(|key| key.has(tag)) == *is_one_of;
-                let wanted: Vec<_> = names.into_iter().filter(is_wanted).collect();
-                for tag in wanted.into_iter().rev() {
-                    self.left.push_front((measurement.clone(), NamesOf::Values(tag)));
+        Ok(leaves)
+    }
+
+    /// Adds the lists that are needed of a measurement to `leaves`.
+    fn ask(&self, measurement: &Measurement, tags: &[String], leaves: &mut Vec<NamesLeaf>) -> Result<Vec<ListPurpose>> {
+        let mut purposes = Vec::new();
+        let mut lists = Vec::new();
+        let mut limit = self.show.limit.saturating_add(self.show.offset);
+        if self.show.limit == 0 || self.show.cardinality.is_some() {
+            limit = usize::MAX;
+        }
+        match &self.show.what {
+            ShowKind::TagValues(keys, is_one_of) => {
+                let is_value_a_tag = tags.iter().any(|tag| tag == LISTED_VALUE);
+                let known = tags.iter().map(String::as_str).chain(self.only_key().filter(|_| tags.is_empty()));
+                for tag in known.filter(|tag| keys.iter().any(|key| key.has(tag)) == *is_one_of) {
+                    let conditions = self.conditions(measurement, Some(tag).filter(|_| !is_value_a_tag))?;
+                    lists.push((NamesOf::Values(tag.to_owned()), conditions));
+                    purposes.push(ListPurpose::Values(tag.into()));
                 }
             }
-            (_, NamesOf::Values(tag)) => {
-                let rows = names.iter().map(|value| [text(&tag), text(value)].concat());
-                self.found.entry(name).or_default().extend(rows);
+            ShowKind::Measurements => {
+                let conditions = self.conditions(measurement, None)?;
+                let (test, searches) = MeasurementTest::new(conditions, self.show.cardinality.is_some())?;
+                lists.extend(searches.into_iter().map(|conditions| (NamesOf::Series, conditions)));
+                purposes.push(ListPurpose::Test(test));
+                limit = 1;
             }
-            (ShowKind::TagKeys, _) => self.found.entry(name).or_default().extend(names.iter().map(|name| text(name))),
-            (ShowKind::Measurements | ShowKind::MeasurementCount, _) if !names.is_empty() => {
-                self.found.entry("measurements".into()).or_default().push(text(&name));
+            what => {
+                let of = if matches!(what, ShowKind::TagKeys) { NamesOf::Tags } else { NamesOf::Series };
+                lists.push((of, self.conditions(measurement, None)?));
+                purposes.push(ListPurpose::Names);
             }
-            (ShowKind::Series, _) => {
-                let rows = names.iter().map(|tags| text(&format!("{}{tags}", escaped(&name))));
-                self.found.entry("".into()).or_default().extend(rows);
-            }
-            (ShowKind::SeriesCount { is_exact }, _) => {
-                if self.counted.0 != name {
-                    self.counted = (Arc::clone(&name), BTreeSet::new());
-                }
-                let before = self.counted.1.len();
-                self.counted.1.append(&mut names.into_iter().collect());
-                let place = if *is_exact { name } else { "".into() };
-                let rows = self.found.entry(place).or_insert_with(|| vec![vec![Scalar::Int(0)]]);
-                if let Some(Scalar::Int(count)) = rows[0].first_mut() {
-                    *count += (self.counted.1.len() - before) as i64;
-                }
-            }
-            _ => {}
+        }
+        for (of, conditions) in lists {
+            let limit = (limit < usize::MAX).then_some(limit);
+            leaves.push(NamesLeaf { limit, ..measurement.names_leaf(of, conditions, self.range)? });
+        }
+        Ok(purposes)
+    }
+
+    fn conditions(&self, measurement: &Measurement, listed: Option<&str>) -> Result<Vec<Predicate>> {
+        if let Some(shared) = &self.shared {
+            return Ok(shared.clone());
+        }
+        let own = self.show.condition.as_ref().map(|all| condition::for_listing(all, &measurement.name, listed));
+        Ok(Conditions::of(own.as_ref(), &Fields::default())?.pushed)
+    }
+
+    /// Takes the lists that were asked for.
+    pub(super) fn names(&mut self, lists: Vec<Vec<String>>) -> Result<()> {
+        if std::mem::take(&mut self.wants_tags) {
+            self.held.add(lists.iter().map(|list| list_bytes(list)).sum(), STEP)?;
+            self.left.iter_mut().zip(lists).for_each(|((_, tags), list)| *tags = list);
+            return self.check_no_fields();
+        }
+        let mut lists = lists.into_iter();
+        for (name, purpose) in std::mem::take(&mut self.asked) {
+            let list = match &purpose {
+                ListPurpose::Test(test) => test.holds(&mut lists).then(|| vec![name.to_string()]),
+                _ => lists.next(),
+            };
+            let prefix = if matches!(self.show.what, ShowKind::Series) { escaped(&name) } else { String::new() };
+            self.add(&name, list.unwrap_or_default(), |listed| match &purpose {
+                ListPurpose::Values(tag) => vec![Scalar::Text(Arc::clone(tag)), Scalar::text(listed)],
+                _ => vec![Scalar::text(&[&prefix, listed].concat())],
+            })?;
         }
         Ok(())
     }
 
-    /// Returns the whole answer.
-    pub(super) fn parts(&mut self) -> Vec<Part> {
-        let (offset, limit) = (self.show.offset, if self.show.limit == 0 { usize::MAX } else { self.show.limit });
-        let always = matches!(self.show.what, ShowKind::Databases | ShowKind::Nothing(_) | ShowKind::RetentionPolicies);
-        let mut parts = Vec::new();
-        if let ShowKind::MeasurementCount = self.show.what {
-            let mut names = self.found.remove("measurements").unwrap_or_default();
-            names.dedup();
-            self.found.insert("".into(), vec![vec![Scalar::Int(names.len() as i64)]]);
+    /// Refuses a condition on a field, unless some measurement has a tag of that name.
+    fn check_no_fields(&self) -> Result<()> {
+        let listed = matches!(self.show.what, ShowKind::TagValues(..)).then_some(LISTED_VALUE);
+        let condition = self.show.condition.as_ref().map(|all| condition::for_listing(all, "", listed));
+        let mut tested = untyped_columns(condition.as_ref());
+        for tag in self.left.iter().flat_map(|(_, tags)| tags) {
+            tested.remove(tag.as_str());
         }
+        let Some(field) = self.fields_among(&tested).next() else { return Ok(()) };
+        Err(Fault::new(format!("SHOW takes no condition on a field, and {field:?} is one: use SELECT with GROUP BY")))
+    }
+
+    /// Adds things of a measurement. `row` makes the row that lists one.
+    fn add(&mut self, measurement: &Name, mut list: Vec<String>, row: impl Fn(&str) -> Vec<Scalar>) -> Result<()> {
+        if list.is_empty() {
+            return Ok(());
+        }
+        if self.show.cardinality.is_some() {
+            self.held.add(list_bytes(&list), STEP)?;
+            self.counted.entry(Arc::clone(measurement)).or_default().append(&mut list);
+            return Ok(());
+        }
+        let rows = self.found.entry(self.series_name(measurement)).or_default();
+        for row in list.into_iter().map(|name| row(&name)) {
+            self.held.add(size_of_val(&row) + bytes_of(&row), STEP)?;
+            rows.push(row);
+        }
+        Ok(())
+    }
+
+    /// Returns the name of the series of the answer that has the things of a measurement.
+    fn series_name(&self, measurement: &Name) -> Name {
+        match (&self.show.what, self.show.cardinality) {
+            (ShowKind::Databases, _) => "databases".into(),
+            (ShowKind::Measurements, None) => "measurements".into(),
+            (ShowKind::Measurements, _) | (ShowKind::Series, None | Some(Cardinality::Estimated)) => Name::default(),
+            _ => Arc::clone(measurement),
+        }
+    }
+
+    pub(super) fn columns(&self) -> &'static [&'static str] {
+        match (&self.show.what, self.show.cardinality) {
+            (_, Some(Cardinality::Estimated)) => &["cardinality estimation"],
+            (_, Some(Cardinality::Exact)) => &["count"],
+            (ShowKind::Databases | ShowKind::Measurements, _) => &["name"],
+            (ShowKind::RetentionPolicies, _) => &["name", "duration", "shardGroupDuration", "replicaN", "default"],
+            (ShowKind::Queries, _) => &["qid", "query", "database", "duration", "status"],
+            (ShowKind::Nothing(columns), _) => columns,
+            (ShowKind::FieldKeys, _) => &["fieldKey", "fieldType"],
+            (ShowKind::TagKeys, _) => &["tagKey"],
+            (ShowKind::TagValues(..), _) => &["key", "value"],
+            (ShowKind::Series, _) => &["key"],
+        }
+    }
+
+    /// Returns the whole answer. Its times mean nothing.
+    pub(super) fn finish(&mut self) -> Vec<SeriesPart> {
+        let mut counts: BTreeMap<Name, i64> = BTreeMap::new();
+        if self.show.cardinality == Some(Cardinality::Estimated) {
+            counts.insert(Name::default(), 0);
+        }
+        for (measurement, mut names) in std::mem::take(&mut self.counted) {
+            names.sort();
+            names.dedup();
+            *counts.entry(self.series_name(&measurement)).or_default() += names.len() as i64;
+        }
+        self.found.extend(counts.into_iter().map(|(name, count)| (name, vec![vec![Scalar::Int(count)]])));
+        let taken = taken(self.show.offset, self.show.limit);
+        let mut parts = Vec::new();
         for (name, mut rows) in std::mem::take(&mut self.found) {
             if !matches!(self.show.what, ShowKind::RetentionPolicies) {
                 rows.sort();
                 rows.dedup();
             }
-            let rows: Vec<_> = rows.into_iter().skip(offset).take(limit).collect();
-            if rows.is_empty() && !always {
-                continue;
+            // Only lists of the server can be empty, and they still show their columns.
+            if rows.is_empty() || rows.len() > taken.start {
+                let mut part = SeriesPart::new(&Arc::new(GroupKey { name, tags: Vec::new() }), self.columns().len());
+                rows.into_iter().take(taken.end).skip(taken.start).for_each(|row| part.push(0, row));
+                parts.push(part);
             }
-            let columns = self.columns.iter().map(|column| Name::from(*column)).collect();
-            parts.push(Part { head: Arc::new(Head { name, tags: Vec::new(), columns }), rows });
         }
         parts
     }
 }
 
+/// Returns the names in a condition that are not marked as tags.
+fn untyped_columns(condition: Option<&Expression>) -> BTreeSet<Name> {
+    let mut columns = Vec::new();
+    condition.iter().for_each(|condition| condition::columns(condition, &mut columns));
+    columns.into_iter().filter(|(_, kind)| *kind != Some(ColumnKind::Tags)).map(|(name, _)| Arc::clone(name)).collect()
+}
+
+/// Returns the terms of a condition. Long texts and patterns count as several.
+fn weight(condition: &Expression) -> usize {
+    const TERM_BYTES: usize = 16;
+    1 + match condition {
+        Expression::Binary(first, others) => weight(first) + others.iter().map(|(_, one)| weight(one)).sum::<usize>(),
+        Expression::Literal(literal) => literal.text_bytes() / TERM_BYTES,
+        Expression::Pattern(pattern) => pattern.matcher("tag", true).map_or(0, |one| one.value().len() / TERM_BYTES),
+        _ => 0,
+    }
+}
+
+fn list_bytes(list: &[String]) -> usize {
+    size_of_val(list) + list.iter().map(String::len).sum::<usize>()
+}
+
 /// Returns a measurement's name as line protocol has it.
 fn escaped(name: &str) -> String {
     name.replace(',', "\\,").replace(' ', "\\ ")
-}
-
-/// Prints a duration in hours, minutes and seconds, as InfluxDB does.
-fn hours(nanos: i64) -> String {
-    let seconds = nanos / 1_000_000_000;
-    match seconds {
-        0 => "0s".into(),
-        _ => format!("{}h{}m{}s", seconds / 3_600, seconds / 60 % 60, float((seconds % 60) as f64)),
-    }
 }

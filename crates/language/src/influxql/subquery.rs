@@ -1,69 +1,140 @@
-//! Collects the answer of a subquery as the source of the query around it.
+//! Turns the answer of a subquery into rows for the query around it, part by part.
 
-use std::collections::{BTreeMap, btree_map};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::condition;
-use super::prepare::Prepared;
-use super::select::Part;
-use super::series::Row;
-use super::syntax::Expression;
-use crate::budget::Budget;
+use super::math::{converted, is_number};
+use super::node::ColumnName;
+use super::row_test::RowFilter;
+use super::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
+use super::select::{SelectPlan, SelectStream};
+use super::syntax::ColumnKind;
 use crate::fault::Result;
-use crate::scalar::Scalar;
+use crate::scalar::{Kind, Scalar};
 use crate::table::Name;
 
-/// Name and tags of a group of the outer query.
-type GroupName = (Name, Vec<Name>);
-
-/// Groups that the outer query has not answered yet.
-pub(super) type GroupsLeft = btree_map::IntoIter<GroupName, Vec<Row>>;
-
-/// The rows of a subquery, in the groups of the outer query.
+/// A subquery as a source.
 #[derive(Debug)]
-pub(super) struct SubqueryRows {
-    outer: Arc<Prepared>,
-    dimensions: Vec<Name>,
-    groups: BTreeMap<GroupName, Vec<Row>>,
-    budget: Budget,
+pub(super) struct SubquerySource {
+    outer: Arc<SelectPlan>,
+    inner: SelectStream,
+    /// Places of the outer tags among the inner ones.
+    tags: Vec<usize>,
+    inputs: Vec<InnerColumn>,
+    filter: Arc<RowFilter>,
+    tested: Vec<InnerColumn>,
+    /// A part with rows left, and the first of these.
+    rest: Option<(SeriesPart, usize)>,
 }
 
-impl SubqueryRows {
-    pub(super) fn new(outer: Arc<Prepared>, dimensions: Vec<Name>, budget: &Budget) -> Self {
-        Self { outer, dimensions, groups: BTreeMap::new(), budget: budget.clone() }
+/// Origin of a value in the answer of a subquery.
+#[derive(Debug)]
+enum InnerColumn {
+    Column(usize),
+    Converted(usize, Kind),
+    Tag(usize),
+    Constant(Scalar),
+}
+
+/// Places of the columns and tags of a subquery, by name.
+struct InnerNames<'a> {
+    columns: BTreeMap<&'a Name, usize>,
+    tags: BTreeMap<&'a Name, usize>,
+}
+
+impl SubquerySource {
+    pub(super) fn new(outer: &Arc<SelectPlan>, inner: SelectStream, filter: &Arc<RowFilter>) -> Result<Self> {
+        let prepared = &inner.plan.prepared;
+        let names = InnerNames { columns: places(&prepared.names), tags: places(&inner.plan.dimensions) };
+        let inputs: Vec<_> = outer.prepared.inputs.iter().map(|column| names.bind(column, Scalar::Null)).collect();
+        for call in &outer.prepared.calls {
+            let kind = match inputs[call.input] {
+                InnerColumn::Column(at) => prepared.kind_of(&prepared.columns[at]),
+                InnerColumn::Tag(_) => Kind::Text,
+                InnerColumn::Converted(..) | InnerColumn::Constant(_) => continue,
+            };
+            call.function.check_type(&outer.prepared.inputs[call.input].0, kind)?;
+        }
+        Ok(Self {
+            outer: Arc::clone(outer),
+            tags: outer.dimensions.iter().filter_map(|tag| names.tags.get(tag).copied()).collect(),
+            // In a condition, an unknown name is a missing tag.
+            tested: filter.columns.iter().map(|column| names.bind(column, Scalar::text(""))).collect(),
+            filter: Arc::clone(filter),
+            inputs,
+            inner,
+            rest: None,
+        })
     }
 
-    /// Adds the rows that fulfil the condition of the outer query.
-    pub(super) fn collect(&mut self, parts: Vec<Part>, condition: Option<&Expression>) -> Result<()> {
-        for Part { head, rows } in parts {
-            let tags: BTreeMap<&str, &Name> = head.tags.iter().map(|(tag, value)| (&**tag, value)).collect();
-            // Of two columns with one name, the first counts.
-            let columns: BTreeMap<&str, usize> =
-                head.columns.iter().enumerate().map(|(at, name)| (&**name, at)).rev().collect();
-            let tag = |name: &str| tags.get(name).map(|value| Arc::clone(value));
-            let key: Vec<_> = self.dimensions.iter().map(|name| tag(name).unwrap_or_default()).collect();
-            let key_bytes = size_of_val(&key[..]);
-            let group = self.groups.entry((Arc::clone(&head.name), key)).or_default();
-            self.budget.hold(if group.is_empty() { key_bytes } else { 0 })?;
-            for row in rows {
-                self.budget.check()?;
-                let value = |name: &str| match columns.get(name) {
-                    Some(at) => row[*at].clone(),
-                    None => tag(name).map_or(Scalar::Null, Scalar::Text),
-                };
-                let Scalar::Time(time) = row[0] else { continue };
-                if condition.is_none_or(|condition| condition::holds(condition, &value)) {
-                    let values: Vec<_> = self.outer.inputs.iter().map(|(name, _)| value(name)).collect();
-                    self.budget.hold(size_of::<Row>() + values.iter().map(Scalar::bytes).sum::<usize>())?;
-                    group.push((time, values));
-                }
+    fn convert(&mut self, from: SeriesPart, start: usize) -> SeriesPart {
+        let tags = self.tags.iter().map(|at| Arc::clone(&from.key.tags[*at])).collect();
+        let key = Arc::new(GroupKey { name: Arc::clone(&from.key.name), tags });
+        let mut part = SeriesPart::new(&key, self.inputs.len());
+        let end = from.len().min(start + self.outer.prepared.part_rows());
+        for row in start..end {
+            if self.filter.holds(&|column| self.tested[column].value(&from, row)) {
+                part.push(from.times[row], self.inputs.iter().map(|input| input.value(&from, row)));
             }
         }
-        Ok(())
+        self.rest = (end < from.len()).then_some((from, end));
+        part
+    }
+}
+
+impl RowSource for SubquerySource {
+    fn pull(&mut self, arrived: &mut Option<ScannedBatch>) -> Result<Pulled> {
+        if self.inputs.iter().all(|input| matches!(input, InnerColumn::Constant(_))) {
+            return Ok(Pulled::End);
+        }
+        loop {
+            let (from, start) = match self.rest.take() {
+                Some(rest) => rest,
+                None => match self.inner.pull(arrived)? {
+                    Pulled::Part(part) => (part, 0),
+                    other => return Ok(other),
+                },
+            };
+            let part = self.convert(from, start);
+            if !part.is_empty() {
+                return Ok(Pulled::Part(part));
+            }
+        }
     }
 
-    /// Returns the groups in the order of their names and tags.
-    pub(super) fn finish(self) -> GroupsLeft {
-        self.groups.into_iter()
+    fn skip(&mut self, name: &Name) {
+        self.inner.skip(name);
+    }
+}
+
+/// Of two equal names, the first counts.
+fn places(names: &[Name]) -> BTreeMap<&Name, usize> {
+    names.iter().enumerate().rev().map(|(at, name)| (name, at)).collect()
+}
+
+impl InnerNames<'_> {
+    fn bind(&self, (name, only): &ColumnName, missing: Scalar) -> InnerColumn {
+        match (self.columns.get(name), self.tags.get(name), only) {
+            (_, Some(at), Some(ColumnKind::Tags)) | (None, Some(at), _) => InnerColumn::Tag(*at),
+            (Some(at), _, Some(ColumnKind::Type(kind))) => InnerColumn::Converted(*at, *kind),
+            (Some(at), ..) => InnerColumn::Column(*at),
+            (None, None, _) => InnerColumn::Constant(missing),
+        }
+    }
+}
+
+impl InnerColumn {
+    fn value(&self, part: &SeriesPart, row: usize) -> Scalar {
+        match self {
+            Self::Column(at) => part.row(row)[*at].clone(),
+            Self::Converted(at, kind) => match &part.row(row)[*at] {
+                value if value.kind() == *kind || is_number(value.kind()) && is_number(*kind) => {
+                    converted(value, *kind)
+                }
+                _ => Scalar::Null,
+            },
+            Self::Tag(at) => Scalar::Text(Arc::clone(&part.key.tags[*at])),
+            Self::Constant(value) => value.clone(),
+        }
     }
 }

@@ -19,6 +19,7 @@ pub(crate) enum Statement {
     Policy(PolicyChange),
     DropDatabase(Name),
     DropMeasurement(Name),
+    KillQuery(u64),
     /// `DELETE` and `DROP SERIES`.
     Delete {
         sources: Vec<MeasurementSource>,
@@ -36,9 +37,12 @@ pub(crate) struct Select {
     pub(crate) condition: Option<Expression>,
     /// Length and offset of windows.
     pub(crate) every: Option<(Span, Span)>,
+    /// True for a subquery whose windows are those of the query around it.
+    pub(crate) inherits_windows: bool,
     pub(crate) dimensions: Vec<Dimension>,
     pub(crate) fill: Fill,
-    pub(crate) descending: bool,
+    /// `None` without `ORDER BY`.
+    pub(crate) descending: Option<bool>,
     /// Limits, of which 0 is none.
     pub(crate) limit: usize,
     pub(crate) offset: usize,
@@ -206,6 +210,8 @@ impl Operator {
 #[derive(Clone, Debug)]
 pub(crate) struct Show {
     pub(crate) what: ShowKind,
+    /// Set if the things are counted instead of listed.
+    pub(crate) cardinality: Option<Cardinality>,
     pub(crate) database: Option<Name>,
     pub(crate) sources: Vec<MeasurementSource>,
     /// The names of `WITH MEASUREMENT`, with true if a measurement must be among them.
@@ -227,11 +233,15 @@ pub(crate) enum ShowKind {
     FieldKeys,
     Series,
     RetentionPolicies,
-    /// Number of series of each measurement, or of all.
-    SeriesCount {
-        is_exact: bool,
-    },
-    MeasurementCount,
+    Queries,
     /// A list that is always empty here, with its columns.
     Nothing(&'static [&'static str]),
+}
+
+/// The form of a count. Both are exact here.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Cardinality {
+    /// One number for the database, where InfluxDB estimates.
+    Estimated,
+    Exact,
 }

@@ -121,7 +121,7 @@ impl Reader<'_> {
                     match operator {
                         Operator::Add => Ok(span.after(time)),
                         Operator::Subtract => Ok(span.negated().after(time)),
-                        _ => Err(Fault::new("times are moved by + and - only")),
+                        _ => Err(Fault::new("times are moved by + and -, by durations below 292 years")),
                     }
                 })
             }

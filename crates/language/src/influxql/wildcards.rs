@@ -30,7 +30,7 @@ pub(super) fn expand(select: &Select, schema: &Schema, dimensions: &[Name], mut 
         match &field.expression {
             Expression::Call(_, name, _) => {
                 let takes = innermost(&field.expression);
-                for (column, kind) in &schema.fields {
+                for (column, kind) in schema.fields.iter().filter(|(name, _)| &***name != "time") {
                     let pattern = wildcard_of(&field.expression);
                     if accepts(takes, *kind) && pattern.is_none_or(|names| names.has(column)) {
                         let prefix = field.alias.as_deref().unwrap_or(name);
@@ -51,6 +51,7 @@ pub(super) fn expand(select: &Select, schema: &Schema, dimensions: &[Name], mut 
                     .filter(|_| only != Some(ColumnKind::Tags))
                     .map(|name| (name, ColumnKind::Fields));
                 let mut all: Vec<_> = columns.chain(tags.map(|name| (name, ColumnKind::Tags))).collect();
+                all.retain(|(name, _)| &***name != "time");
                 all.sort_by_key(|(name, _)| *name);
                 let all = all.into_iter().filter(|(name, _)| pattern.as_ref().is_none_or(|names| names.has(name)));
                 fields.extend(all.map(|(name, only)| Field {
@@ -87,6 +88,7 @@ fn innermost(expression: &Expression) -> &str {
 fn accepts(function: &str, kind: Kind) -> bool {
     match kind {
         Kind::Int | Kind::UInt | Kind::Float | Kind::Null => true,
+        _ if function == "sample" => true,
         Kind::Bool => matches!(function, "count" | "first" | "last" | "distinct" | "mode" | "min" | "max" | "elapsed"),
         _ => matches!(function, "count" | "first" | "last" | "distinct" | "mode" | "elapsed"),
     }

@@ -2,9 +2,11 @@
 
 use super::{DEPTH_MAX, Parser};
 use crate::fault::{Fault, Result};
+use crate::influxql::math;
 use crate::influxql::syntax::{ColumnKind, Expression, Operator};
 use crate::influxql::token::Token;
 use crate::scalar::{Kind, Scalar};
+use crate::span::Span;
 
 impl Parser {
     /// Parses `::tag`, `::field` or a type.
@@ -56,7 +58,10 @@ impl Parser {
                 self.advance();
                 others.push((operator, self.binary(rank + 1)?));
             }
-            left = Expression::Binary(Box::new(left), others);
+            left = match constant(&left, &others) {
+                Some(value) => Expression::Literal(value),
+                None => Expression::Binary(Box::new(left), others),
+            };
         }
         Ok(left)
     }
@@ -112,10 +117,20 @@ impl Parser {
         Ok(Expression::Literal(literal))
     }
 
+    /// Parses a column or an argument, where `DISTINCT a` means `distinct(a)`.
+    pub(super) fn argument(&mut self) -> Result<Expression> {
+        let at = self.at();
+        if self.is_word("distinct") && !matches!(self.tokens[self.next + 1].1, Token::Sign(_)) {
+            self.advance();
+            return Ok(Expression::Call(at, "distinct".into(), vec![self.expression()?]));
+        }
+        self.expression()
+    }
+
     fn arguments(&mut self) -> Result<Vec<Expression>> {
         let mut arguments = Vec::new();
         while !self.takes_sign(")") {
-            arguments.push(self.expression()?);
+            arguments.push(self.argument()?);
             if !self.takes_sign(",") {
                 self.expect_sign(")")?;
                 break;
@@ -123,4 +138,37 @@ impl Parser {
         }
         Ok(arguments)
     }
+}
+
+/// Computes arithmetic of numbers and durations, so that the result can stand wherever a literal can.
+fn constant(first: &Expression, others: &[(Operator, Expression)]) -> Option<Scalar> {
+    let Expression::Literal(first) = first else { return None };
+    others.iter().try_fold(first.clone(), |left, (operator, other)| {
+        let Expression::Literal(right) = other else { return None };
+        let span = match (&left, operator, right) {
+            (Scalar::Span(span), Operator::Multiply | Operator::Divide, number)
+            | (number, Operator::Multiply, Scalar::Span(span)) => scaled(*span, *operator, number)?,
+            (Scalar::Span(a @ Span { months: 0, .. }), _, Scalar::Span(b @ Span { months: 0, .. })) => match operator {
+                Operator::Add => Span::nanos(a.nanos.checked_add(b.nanos)?),
+                Operator::Subtract => Span::nanos(a.nanos.checked_sub(b.nanos)?),
+                _ => return None,
+            },
+            _ => return Some(math::apply(*operator, &left, right)).filter(|value| !value.is_null()),
+        };
+        Some(Scalar::Span(span))
+    })
+}
+
+/// Multiplies or divides a duration. Months can only be multiplied by whole numbers.
+fn scaled(span: Span, operator: Operator, number: &Scalar) -> Option<Span> {
+    let nanos = match (operator, number) {
+        (Operator::Multiply, Scalar::Int(by)) => {
+            return Some(Span { months: span.months.checked_mul(*by)?, nanos: span.nanos.checked_mul(*by)? });
+        }
+        _ if span.months != 0 => return None,
+        (_, Scalar::Int(by)) => return span.nanos.checked_div(*by).map(Span::nanos),
+        (Operator::Multiply, _) => span.nanos as f64 * number.as_float()?,
+        _ => span.nanos as f64 / number.as_float()?,
+    };
+    (nanos.abs() < i64::MAX as f64).then_some(Span::nanos(nanos.round() as i64))
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn of(text: &str) -> Result<Vec<Statement>> {
+fn of(text: &str) -> Result<Vec<(Range<usize>, Statement)>> {
     parse(text, &BTreeMap::new())
 }
 

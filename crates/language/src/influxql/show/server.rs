@@ -1,0 +1,62 @@
+//! Lists what belongs to no measurement: databases, retention policies and running queries.
+
+use std::collections::BTreeMap;
+
+use meridian_types::DatabasePolicies;
+
+use crate::catalogue::RunningQuery;
+use crate::fault::Result;
+use crate::influxql::select::{Context, no_database};
+use crate::influxql::syntax::{Show, ShowKind};
+use crate::scalar::Scalar;
+
+/// Returns the rows of a statement, unless it is about measurements.
+pub(super) fn rows(show: &Show, context: &Context) -> Result<Option<Vec<Vec<Scalar>>>> {
+    Ok(Some(match show.what {
+        ShowKind::Databases => context.catalogue.policies().0.keys().map(|name| vec![Scalar::text(name)]).collect(),
+        ShowKind::RetentionPolicies => policies(show.database.as_ref().unwrap_or(&context.database), context)?,
+        ShowKind::Queries => context.catalogue.running_queries().iter().map(query_row).collect(),
+        ShowKind::Nothing(_) => Vec::new(),
+        _ => return Ok(None),
+    }))
+}
+
+/// Returns the retention policies of a database, oldest first.
+fn policies(database: &str, context: &Context) -> Result<Vec<Vec<Scalar>>> {
+    let policies = context.catalogue.policies();
+    let known = match policies.0.get(database) {
+        Some(known) => known.clone(),
+        None => DatabasePolicies::autogen(policies.find(database).map_err(|_| no_database(database))?),
+    };
+    let stored = context.catalogue.databases().into_iter();
+    let retentions: BTreeMap<_, _> = stored.map(|entry| (entry.name, entry.retention.nanos())).collect();
+    let rows = known.all.iter().map(|policy| {
+        let duration = go_duration(retentions.get(&policy.stored_as).copied().unwrap_or(0));
+        let is_default = Scalar::Bool(policy.name == known.default);
+        vec![Scalar::text(&policy.name), duration, Scalar::text("168h0m0s"), Scalar::Int(1), is_default]
+    });
+    Ok(rows.collect())
+}
+
+fn query_row(query: &RunningQuery) -> Vec<Scalar> {
+    vec![
+        Scalar::UInt(query.id),
+        Scalar::text(&query.text),
+        Scalar::text(&query.database),
+        go_duration(query.duration.nanos()),
+        Scalar::text(if query.is_queued { "queued" } else { "running" }),
+    ]
+}
+
+/// Prints a duration as Go does, without fractions.
+fn go_duration(nanos: i64) -> Scalar {
+    let seconds = nanos / 1_000_000_000;
+    Scalar::text(&match (nanos, seconds) {
+        (1..1_000, _) => format!("{nanos}ns"),
+        (1_000..1_000_000, _) => format!("{}µs", nanos / 1_000),
+        (1_000_000..1_000_000_000, _) => format!("{}ms", nanos / 1_000_000),
+        (_, ..60) => format!("{seconds}s"),
+        (_, 60..3_600) => format!("{}m{}s", seconds / 60, seconds % 60),
+        _ => format!("{}h{}m{}s", seconds / 3_600, seconds / 60 % 60, seconds % 60),
+    })
+}
