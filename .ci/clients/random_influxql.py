@@ -106,8 +106,9 @@ class Statements:
                 "busy > idle",
                 "nothing = ''",
                 "busy + n > 10",
-                f"{draw.choice(['abs', 'round', 'floor', 'ceil'])}({self.number()}) > {draw.randrange(0, 20)}",
-                f"{draw.choice(['sqrt(idle)', 'pow(busy, 2)', 'ln(idle) * 2', 'abs(busy - idle)'])} < 2 * 3",
+                # InfluxDB 1.6 keeps the sign in abs() of an integer, and finds no row if an argument has arithmetic.
+                f"{draw.choice(['round', 'floor', 'ceil'])}({self.number()}) > {draw.randrange(0, 20)}",
+                f"{draw.choice(['sqrt(idle)', 'pow(busy, 2)', 'ln(idle) * 2', 'abs(busy)'])} < 2 * 3",
             ]
         )
 
@@ -171,7 +172,7 @@ class Statements:
         order = draw.choice(["", " ORDER BY time DESC"])
         by_host = draw.choice(["", " GROUP BY host"]) if tags else ""
         if draw.random() < 0.3:
-            # InfluxDB 1.6 merges the groups of a subquery by time only for functions.
+            # InfluxDB 1.6 does not always merge the groups of a subquery by time.
             by_all = " GROUP BY host" if tags else ""
             outer = draw.choice(["x", "x + 1", self.transformed("x")])
             limit = draw.choice(["", " LIMIT 5", " LIMIT 3 OFFSET 2"])
@@ -192,7 +193,7 @@ class Statements:
         text = self.plain_statement()
         if text.startswith("SHOW") or self.draw.random() < 0.75:
             return text
-        # Where clocks change, InfluxDB's windows overlap unless they divide the hour or the day.
+        # Where clocks change, InfluxDB has other windows unless they divide the hour or the day.
         is_even = "17m" not in text and "3m)" not in text
         return f"{text} tz('{self.draw.choice(STEADY_ZONES + CHANGING_ZONES if is_even else STEADY_ZONES)}')"
 
@@ -227,7 +228,9 @@ class Statements:
             return f"SELECT {self.transformed(self.number())} FROM cpu{self.where(False)}{by_host}"
         if kind < 0.95:
             inner = f"{draw.choice(['mean', 'max', 'sum', 'last'])}({self.number()})"
-            return f"SELECT {self.transformed(inner)} FROM cpu{self.where(True)}{self.ending(True)}"
+            ending = self.ending(True)
+            beside = "" if "LIMIT" in ending else draw.choice(["", ", mean(busy)"])
+            return f"SELECT {self.transformed(inner)}{beside} FROM cpu{self.where(True)}{ending}"
         if kind < 0.98:
             inner = f"SELECT {draw.choice(['max', 'mean', 'sum'])}({self.number()}) AS x FROM cpu{self.where(True)}"
             outer = draw.choice(["mean(x)", "max(x)", "sum(x)", "count(x)"])

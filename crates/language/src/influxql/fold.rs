@@ -161,13 +161,6 @@ fn rows_of<'a>(
     rows: Range<usize>,
     plan: &SelectPlan,
 ) -> impl Iterator<Item = InputRow<'a>> {
-    let mut range = i64::MIN..i64::MAX;
-    // The source has the range of the call that looks furthest ahead.
-    if call.ahead < plan.prepared.ahead_max && plan.frame.windows.is_some() {
-        let times = plan.frame.with_ahead(call.ahead);
-        let start = times.start.map(|start| if plan.reads_windows { plan.frame.label(start) } else { start });
-        range = start.unwrap_or(range.start)..times.end.unwrap_or(range.end);
-    }
     let has_companions = plan.prepared.has_companions() || !call.tags.is_empty();
     let takes_nan = matches!(call.function, Function::Count | Function::Values);
     rows.map(move |row| {
@@ -175,7 +168,7 @@ fn rows_of<'a>(
         let companions = if has_companions { inputs } else { &[] };
         InputRow { time: part.times[row], value: &inputs[call.input], companions }
     })
-    .filter(move |row| !row.value.is_null() && (takes_nan || !is_nan(row.value)) && range.contains(&row.time))
+    .filter(move |row| !row.value.is_null() && (takes_nan || !is_nan(row.value)))
 }
 
 /// Returns an empty accumulator that suits the first row.

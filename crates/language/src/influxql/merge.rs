@@ -43,7 +43,7 @@ impl MergedSources {
     fn merge(&mut self, key: &Arc<GroupKey>) -> SeriesPart {
         let rests = self.open.iter_mut().filter_map(|input| input.rest.as_mut());
         let mut rests: Vec<_> = rests.filter(|(part, _)| part.key == *key).collect();
-        let mut merged = SeriesPart::new(key, self.plan.prepared.inputs.len());
+        let mut merged = rests[0].0.empty_like();
         if let [(whole, 0)] = &mut rests[..] {
             return std::mem::replace(whole, merged);
         }
@@ -121,8 +121,7 @@ impl SortedSource {
 
     fn hold(&mut self, mut part: SeriesPart) -> Result<()> {
         let group = self.groups.entry(Arc::clone(&part.key));
-        let (rows, held) =
-            group.or_insert_with(|| (SeriesPart::new(&part.key, part.width), self.plan.context.held.sibling()));
+        let (rows, held) = group.or_insert_with(|| (part.empty_like(), self.plan.context.held.sibling()));
         if rows.is_empty() {
             let tags = part.key.tags.iter().map(|tag| size_of::<Name>() + tag.len());
             held.add(2 * size_of::<SeriesPart>() + tags.sum::<usize>(), SORTING)?;
@@ -151,7 +150,7 @@ impl RowSource for SortedSource {
             order.sort_by_key(|row| self.plan.frame.flip(rows.times[*row]));
             self.order = order.into_iter();
         }
-        let mut part = SeriesPart::new(&rows.key, rows.width);
+        let mut part = rows.empty_like();
         self.order.by_ref().take(self.plan.prepared.part_rows()).for_each(|row| part.copy_row(rows, row));
         if self.order.len() == 0 {
             self.groups.pop_first();

@@ -26,7 +26,7 @@ const TEXT_BYTES_MAX: usize = 1 << 20;
 /// Limit on nested brackets and subqueries.
 const DEPTH_MAX: usize = 100;
 /// Limit on the subqueries of a statement.
-const SUBQUERIES_MAX: usize = 256;
+pub(super) const SUBQUERIES_MAX: usize = 256;
 
 /// Words that end an expression or a list, and are no names without quotes.
 const KEYWORDS: [&str; 24] = [

@@ -61,8 +61,8 @@ pub(super) struct Prepared {
     pub(super) calls: Vec<Call>,
     /// Each with its argument. Inner ones come first.
     pub(super) transformations: Vec<(Transformation, Node)>,
-    /// The greatest [`Call::ahead`].
-    pub(super) ahead_max: usize,
+    /// The values of [`Call::ahead`]. The sources are read once for each, and its calls have inputs of their own.
+    pub(super) aheads: BTreeSet<usize>,
 }
 
 /// A function over the rows of a group, or of a window.
@@ -84,12 +84,14 @@ impl Prepared {
         let mut prepared = Self { time_name: "time".into(), ..Self::default() };
         // Aliases stay as they are, and other names give way to them.
         let mut names = UniqueNames(fields.iter().filter_map(|field| Some((field.alias.clone()?, 0))).collect());
+        let mut inputs = Vec::new();
         for Field { expression, alias } in fields {
             if matches!(&expression, Expression::Column(name, None) if &**name == "time") {
                 prepared.time_name = alias.unwrap_or(prepared.time_name);
                 continue;
             }
-            let mut compiler = Compiler { prepared: &mut prepared, schema, select, ahead: None, budget };
+            let mut compiler =
+                Compiler { prepared: &mut prepared, inputs: &mut inputs, schema, select, ahead: None, budget };
             let more = compiler.tags_of_extremes(&expression)?;
             let node = compiler.variable(&expression)?;
             prepared.names.push(alias.unwrap_or_else(|| names.add(name_of(&expression).into())));
@@ -103,10 +105,11 @@ impl Prepared {
         if prepared.columns.is_empty() && !select.fields.iter().any(|field| is_wildcard(&field.expression)) {
             return Err(Fault::new("at least 1 non-time field must be queried"));
         }
+        prepared.inputs = inputs.into_iter().map(|(input, _)| input).collect();
         prepared.input_kinds = prepared.inputs.iter().map(|input| schema.kind_of(input)).collect();
         let outputs: BTreeSet<_> = prepared.columns.iter().flat_map(Node::operands).collect();
         prepared.outputs = outputs.into_iter().map(|one| (one, prepared.kind_of(&Node::Operand(one)))).collect();
-        prepared.ahead_max = prepared.calls.iter().map(|call| call.ahead).max().unwrap_or(0);
+        prepared.aheads = prepared.calls.iter().map(|call| call.ahead).chain(prepared.is_raw().then_some(0)).collect();
         prepared.check(select)?;
         Ok(prepared)
     }
@@ -237,6 +240,8 @@ fn name_of(expression: &Expression) -> String {
 
 struct Compiler<'p> {
     prepared: &'p mut Prepared,
+    /// Each with the windows ahead that it is read with.
+    inputs: &'p mut Vec<(ColumnName, usize)>,
     schema: &'p Schema,
     select: &'p Select,
     /// Inside of transformations, the windows before the range that these need.
@@ -247,7 +252,7 @@ struct Compiler<'p> {
 impl Compiler<'_> {
     fn input(&mut self, name: &Name, only: Option<ColumnKind>) -> Result<usize> {
         self.budget.check()?;
-        number_in(&mut self.prepared.inputs, (Arc::clone(name), only))
+        number_in(self.inputs, ((Arc::clone(name), only), self.ahead.unwrap_or(0)))
     }
 
     /// Returns the columns that `top(field, tag, n)` has besides its own.
@@ -344,7 +349,8 @@ impl Compiler<'_> {
         if !is_of_rows && self.select.every.is_none() {
             return Err(Fault::new(format!("{name} aggregate requires a GROUP BY interval")));
         }
-        let around = self.ahead.replace(self.ahead.unwrap_or(0) + transformation.windows_ahead());
+        let more = self.select.every.map_or(0, |_| transformation.windows_ahead());
+        let around = self.ahead.replace(self.ahead.unwrap_or(0) + more);
         let inner = self.variable(inner)?;
         self.ahead = around;
         self.prepared.transformations.push((transformation, inner));

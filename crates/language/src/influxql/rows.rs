@@ -60,6 +60,11 @@ impl SeriesPart {
         Self { key: Arc::clone(key), times: Vec::new(), values: Vec::new(), width, is_folded: false }
     }
 
+    /// Returns a part of the same series and form, without rows.
+    pub(super) fn empty_like(&self) -> Self {
+        Self { is_folded: self.is_folded, ..Self::new(&self.key, self.width) }
+    }
+
     pub(super) fn len(&self) -> usize {
         self.times.len()
     }

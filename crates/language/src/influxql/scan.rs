@@ -27,6 +27,8 @@ pub(super) struct MeasurementScan {
     measurement: Measurement,
     /// True if no other source can add rows to its series.
     is_alone: bool,
+    /// Only the calls that look so many windows ahead get values.
+    ahead: usize,
     stage: ScanStage,
 }
 
@@ -50,8 +52,8 @@ struct BatchReader {
 }
 
 impl MeasurementScan {
-    pub(super) fn new(plan: &Arc<SelectPlan>, measurement: Measurement, is_alone: bool) -> Self {
-        Self { plan: Arc::clone(plan), measurement, is_alone, stage: ScanStage::Unplanned }
+    pub(super) fn new(plan: &Arc<SelectPlan>, measurement: Measurement, is_alone: bool, ahead: usize) -> Self {
+        Self { plan: Arc::clone(plan), measurement, is_alone, ahead, stage: ScanStage::Unplanned }
     }
 }
 
@@ -59,7 +61,7 @@ impl RowSource for MeasurementScan {
     fn pull(&mut self, arrived: &mut Option<ScannedBatch>) -> Result<Pulled> {
         if let ScanStage::Unplanned = self.stage {
             self.plan.context.budget.check()?;
-            self.stage = match push_down::plan_scan(&self.plan, &self.measurement, self.is_alone)? {
+            self.stage = match push_down::plan_scan(&self.plan, &self.measurement, self.is_alone, self.ahead)? {
                 Some((layout, leaf)) => ScanStage::Reading(Box::new(BatchReader::new(layout, leaf))),
                 None => ScanStage::Ended,
             };

@@ -14,6 +14,7 @@ use super::condition;
 use super::frame::TimeFrame;
 use super::held::HeldBytes;
 use super::merge::{MergedSources, SortScope, SortedSource};
+use super::parse::SUBQUERIES_MAX;
 use super::policies::{PolicyScope, measurements_in};
 use super::prepare::{Prepared, Schema};
 use super::row_test::RowFilter;
@@ -49,8 +50,10 @@ pub(super) struct Context {
 /// A `SELECT` whose sources are found.
 #[derive(Debug)]
 pub(super) struct SelectTree {
-    /// Without its sources, and without time in its condition.
+    /// Without its sources and its condition.
     select: Select,
+    /// Without time.
+    condition: Option<Arc<Expression>>,
     times: Times,
     /// In the order of their names.
     measurements: Vec<Measurement>,
@@ -58,24 +61,24 @@ pub(super) struct SelectTree {
     /// Tags of its own `GROUP BY`, once they are resolved.
     dimensions: Vec<Name>,
     /// Columns, once they are resolved.
-    prepared: Prepared,
+    prepared: Arc<Prepared>,
 }
 
 /// All that the steps of a `SELECT` go by.
 #[derive(Debug)]
 pub(super) struct SelectPlan {
     pub(super) context: Arc<Context>,
-    pub(super) prepared: Prepared,
+    pub(super) prepared: Arc<Prepared>,
     pub(super) frame: TimeFrame,
-    pub(super) condition: Option<Expression>,
+    pub(super) condition: Option<Arc<Expression>>,
     /// Tags of the groups, in the order by which these are sorted.
     pub(super) dimensions: Vec<Name>,
     /// Numbers of the rows of a series that `OFFSET` and `LIMIT` take.
     pub(super) rows: Range<usize>,
     /// Numbers of the series of a measurement that `SOFFSET` and `SLIMIT` take.
     pub(super) series: Range<usize>,
-    /// True if the rows of a source are windows, whose time may be before the range.
-    pub(super) reads_windows: bool,
+    /// The range that the outermost query reads. As in InfluxDB, no subquery looks ahead of it.
+    pub(super) bounds: Times,
 }
 
 impl SelectTree {
@@ -86,6 +89,7 @@ impl SelectTree {
             (times, select.condition) = times::split(condition, context.now, &select.zone)?;
         }
         select.condition.iter().try_for_each(condition::check_calls)?;
+        let condition = select.condition.take().map(Arc::new);
         let mut measurements = Vec::new();
         let mut subqueries = Vec::new();
         for source in std::mem::take(&mut select.sources) {
@@ -105,7 +109,15 @@ impl SelectTree {
             }
         }
         measurements.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(Self { select, times, measurements, subqueries, dimensions: Vec::new(), prepared: Prepared::default() })
+        Ok(Self {
+            condition,
+            select,
+            times,
+            measurements,
+            subqueries,
+            dimensions: Vec::new(),
+            prepared: Arc::default(),
+        })
     }
 
     /// Returns the lists of tags that wildcards need.
@@ -127,7 +139,12 @@ impl SelectTree {
     /// Makes the steps, with the lists of [`SelectTree::wanted_tags`].
     pub(super) fn start(mut self, context: &Arc<Context>, tags: Vec<Vec<String>>) -> Result<SelectStream> {
         self.resolve(&mut tags.into_iter(), &mut context.budget.clone())?;
-        self.open(context, Times::default(), &[])
+        if self.subquery_runs() > SUBQUERIES_MAX {
+            return Err(Fault::limit(format!(
+                "the statement runs more than {SUBQUERIES_MAX} subqueries, since transformations run them again: split it"
+            )));
+        }
+        self.open(context, Times::default(), None)
     }
 
     fn resolve(&mut self, tags: &mut std::vec::IntoIter<Vec<String>>, budget: &mut Budget) -> Result<()> {
@@ -155,7 +172,7 @@ impl SelectTree {
         }
         super::prepare::check_columns(dimensions.len())?;
         self.dimensions = dimensions.into_iter().cloned().collect();
-        self.prepared = Prepared::new(&self.select, &schema, &self.dimensions, budget)?;
+        self.prepared = Prepared::new(&self.select, &schema, &self.dimensions, budget)?.into();
         budget.hold(size_of_val(&self.prepared.columns[..]) + size_of_val(&self.prepared.calls[..]))
     }
 
@@ -168,64 +185,71 @@ impl SelectTree {
     /// Returns the most scans that a merge of the sources has open.
     fn open_scans(&self) -> usize {
         let namesakes = self.measurements.chunk_by(|a, b| a.name == b.name).map(<[_]>::len).max();
-        namesakes.unwrap_or(0) + self.subqueries.iter().map(Self::open_scans).sum::<usize>()
+        let once = namesakes.unwrap_or(0) + self.subqueries.iter().map(Self::open_scans).sum::<usize>();
+        once * self.prepared.aheads.len()
     }
 
-    fn has_windows(&self) -> bool {
-        self.select.every.is_some() && !self.prepared.is_raw() || self.subqueries.iter().any(Self::has_windows)
+    fn subquery_runs(&self) -> usize {
+        let once = self.subqueries.iter().map(Self::subquery_runs).fold(self.subqueries.len(), usize::saturating_add);
+        once.saturating_mul(self.prepared.aheads.len())
     }
 
-    fn open(self, context: &Arc<Context>, outer_times: Times, outer_tags: &[Name]) -> Result<SelectStream> {
+    fn open(&self, context: &Arc<Context>, outer_times: Times, outer: Option<&SelectPlan>) -> Result<SelectStream> {
         // Sources that are too many to be read side by side are read one after the other, and held.
         let is_crowded = self.open_scans() > limits::QUERY_OPEN_SCANS_MAX;
-        let Self { select, times, measurements, subqueries, dimensions, prepared } = self;
+        let Self { condition, select, times, measurements, subqueries, dimensions, prepared } = self;
         let series = taken(select.series_offset, select.series_limit);
         // With the outer tags first, each outer group comes in one piece. SLIMIT counts in the usual order.
-        let outer: BTreeSet<&Name> = outer_tags.iter().collect();
-        let own = dimensions.into_iter().filter(|tag| !outer.contains(tag));
-        let mut dimensions: Vec<Name> = outer_tags.iter().cloned().chain(own).collect();
+        let outer_tags = outer.map_or(&[][..], |outer| &outer.dimensions);
+        let inherited: BTreeSet<&Name> = outer_tags.iter().collect();
+        let own = dimensions.iter().filter(|tag| !inherited.contains(tag));
+        let mut dimensions: Vec<Name> = outer_tags.iter().chain(own).cloned().collect();
         if series != taken(0, 0) {
             dimensions.sort();
         }
+        let frame = TimeFrame::new(select, times.within(outer_times), context.now)?;
+        let widest = frame.with_ahead(prepared.aheads.last().copied().unwrap_or(0));
         let plan = Arc::new(SelectPlan {
             context: Arc::clone(context),
-            frame: TimeFrame::new(&select, times.within(outer_times), context.now)?,
+
             rows: taken(select.offset, select.limit),
-            condition: select.condition,
-            reads_windows: subqueries.iter().any(Self::has_windows),
-            prepared,
+            condition: condition.clone(),
+            bounds: outer.map_or(widest, |outer| outer.bounds),
+            frame,
+            prepared: Arc::clone(prepared),
             dimensions,
             series,
         });
         let mut sources = Vec::new();
         for namesakes in measurements.chunk_by(|a, b| a.name == b.name) {
             let is_alone = namesakes.len() == 1 && subqueries.is_empty();
-            for measurement in namesakes {
-                let scan = Box::new(MeasurementScan::new(&plan, measurement.clone(), is_alone));
-                let scope = (is_crowded && !is_alone).then_some(SortScope::All);
+            for (measurement, ahead) in plan.readings(namesakes) {
+                let scan = Box::new(MeasurementScan::new(&plan, measurement.clone(), is_alone, ahead));
+                let scope = is_crowded.then_some(SortScope::All);
                 sources.push((Arc::clone(&measurement.name), sorted(scan, scope, &plan)));
             }
         }
         let mut is_by_time = true;
-        let filter = Arc::new(RowFilter::new(plan.condition.iter().filter(|_| !subqueries.is_empty()))?);
-        for inner in subqueries {
+        let filter = Arc::new(RowFilter::new(plan.condition.as_deref().filter(|_| !subqueries.is_empty()))?);
+        for (inner, ahead) in plan.readings(subqueries) {
             let first_name = inner.first_name().unwrap_or_default();
-            let inner = inner.open(context, plan.read_times(), &plan.dimensions)?;
+            let inner = inner.open(context, plan.frame.with_ahead(ahead), Some(&plan))?;
             let mut scope = if is_crowded { Some(SortScope::All) } else { plan.disorder_of(&inner.plan) };
             if scope == Some(SortScope::Group) && !plan.prepared.needs_time_order() {
                 scope = None;
                 is_by_time = false;
             }
-            sources.push((first_name, sorted(Box::new(SubquerySource::new(&plan, inner, &filter)?), scope, &plan)));
+            sources
+                .push((first_name, sorted(Box::new(SubquerySource::new(&plan, ahead, inner, &filter)?), scope, &plan)));
         }
         Ok(SelectStream::new(MergedSources::boxed(sources, &plan), plan, is_by_time))
     }
 }
 
 impl SelectPlan {
-    /// Returns the range that is read, with the windows that transformations need besides.
-    pub(super) fn read_times(&self) -> Times {
-        self.frame.with_ahead(self.prepared.ahead_max)
+    /// Returns each source once for each number of windows that calls look ahead.
+    fn readings<'a, T>(&'a self, sources: &'a [T]) -> impl Iterator<Item = (&'a T, usize)> {
+        sources.iter().flat_map(|source| self.prepared.aheads.iter().map(move |ahead| (source, *ahead)))
     }
 
     /// Returns the rows of a subquery that must be sorted to be in the order of this query.

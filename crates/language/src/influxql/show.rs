@@ -11,7 +11,7 @@ use jiff::tz::TimeZone;
 use meridian_query::Predicate;
 use meridian_types::TimeRange;
 
-use self::measurement_test::MeasurementTest;
+use self::measurement_test::{MeasurementTest, only_with_tags};
 use super::condition::{self, Conditions, LISTED_VALUE, MEASUREMENT_NAME};
 use super::held::HeldBytes;
 use super::policies::{PolicyScope, measurements_in};
@@ -63,6 +63,9 @@ impl ShowRun {
         let mut times = times::Times::default();
         if let Some(condition) = show.condition.take() {
             (times, show.condition) = times::split(condition, context.now, &TimeZone::UTC)?;
+        }
+        if matches!(show.what, ShowKind::TagKeys) && show.cardinality.is_some() && times != times::Times::default() {
+            return Err(Fault::new("SHOW TAG KEY CARDINALITY doesn't support time in WHERE clause: leave it out"));
         }
         let conditions = Conditions::of(show.condition.as_ref(), &Fields::default())?;
         if !conditions.rest.is_empty() {
@@ -157,7 +160,10 @@ impl ShowRun {
                 let is_value_a_tag = tags.iter().any(|tag| tag == LISTED_VALUE);
                 let known = tags.iter().map(String::as_str).chain(self.only_key().filter(|_| tags.is_empty()));
                 for tag in known.filter(|tag| keys.iter().any(|key| key.has(tag)) == *is_one_of) {
-                    let conditions = self.conditions(measurement, Some(tag).filter(|_| !is_value_a_tag))?;
+                    let mut conditions = self.conditions(measurement, Some(tag).filter(|_| !is_value_a_tag))?;
+                    if self.show.cardinality.is_some() {
+                        conditions = only_with_tags(conditions)?;
+                    }
                     lists.push((NamesOf::Values(tag.to_owned()), conditions));
                     purposes.push(ListPurpose::Values(tag.into()));
                 }

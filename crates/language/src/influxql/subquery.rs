@@ -43,11 +43,20 @@ struct InnerNames<'a> {
 }
 
 impl SubquerySource {
-    pub(super) fn new(outer: &Arc<SelectPlan>, inner: SelectStream, filter: &Arc<RowFilter>) -> Result<Self> {
+    /// Gives values only to the calls that look so many windows `ahead`.
+    pub(super) fn new(
+        outer: &Arc<SelectPlan>,
+        ahead: usize,
+        inner: SelectStream,
+        filter: &Arc<RowFilter>,
+    ) -> Result<Self> {
         let prepared = &inner.plan.prepared;
         let names = InnerNames { columns: places(&prepared.names), tags: places(&inner.plan.dimensions) };
-        let inputs: Vec<_> = outer.prepared.inputs.iter().map(|column| names.bind(column, Scalar::Null)).collect();
+        let mut inputs: Vec<_> = outer.prepared.inputs.iter().map(|column| names.bind(column, Scalar::Null)).collect();
         for call in &outer.prepared.calls {
+            if call.ahead != ahead {
+                inputs[call.input] = InnerColumn::Constant(Scalar::Null);
+            }
             let kind = match inputs[call.input] {
                 InnerColumn::Column(at) => prepared.kind_of(&prepared.columns[at]),
                 InnerColumn::Tag(_) => Kind::Text,

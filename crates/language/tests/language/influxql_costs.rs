@@ -6,7 +6,7 @@ use meridian_language::{InfluxqlQuery, Leaf, MemoryPool, QueryHandle, QueryRun, 
 use meridian_query::RowBatch;
 use meridian_types::{Failure, limits};
 
-use super::script::{WAYS, now};
+use super::script::{WAYS, answer_of, influxql, now};
 use super::world::{Way, World};
 
 #[derive(Clone, Copy, Default, Debug)]
@@ -149,5 +149,15 @@ fn listings_ask_for_all_measurements_at_once() {
     ] {
         let cost = cost(&world, text, WAYS[0]);
         assert_eq!([cost.listings, cost.names], [listings, names], "{text}");
+    }
+}
+
+#[test]
+fn nested_subqueries_do_not_multiply() {
+    for (columns, expected) in [("sum(a) AS a", "[[0,6]]"), ("sum(a) AS a, difference(sum(a))", "256 subqueries")] {
+        let nested = (0..95).fold("m".to_owned(), |source, _| format!("(SELECT {columns} FROM {source})"));
+        let text = format!("SELECT sum(a) FROM {nested} WHERE time < 1m GROUP BY time(1m)");
+        let answer = answer_of(influxql, &hosts(4), &text, WAYS[0]);
+        assert!(answer.contains(expected), "{answer}");
     }
 }

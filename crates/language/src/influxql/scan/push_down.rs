@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use meridian_query::{Aggregate, BORDERS_MAX, Borders, CandidateRule, Plan, PlanHints, Window};
-use meridian_types::{Duration, FieldType, TimeRange};
+use meridian_types::{Duration, FieldType};
 
 use crate::catalogue::Leaf;
 use crate::fault::Result;
 use crate::influxql::condition::Conditions;
-use crate::influxql::frame::{TimeFrame, nominal_nanos};
+use crate::influxql::frame::nominal_nanos;
 use crate::influxql::functions::Function;
 use crate::influxql::math::is_number;
 use crate::influxql::node::ColumnName;
@@ -54,15 +54,16 @@ pub(super) struct ScanLayout {
 }
 
 /// Returns `None` if the measurement can have no rows for the query. `is_alone` is true if no other source can add rows
-/// to its series.
+/// to its series. Only the calls that look so many windows `ahead` get values.
 pub(super) fn plan_scan(
     select: &SelectPlan,
     measurement: &Measurement,
     is_alone: bool,
+    ahead: usize,
 ) -> Result<Option<(ScanLayout, Leaf)>> {
     let SelectPlan { prepared, frame, .. } = select;
-    let Ok(range) = select.read_times().range() else { return Ok(None) };
-    let conditions = Conditions::of(select.condition.as_ref(), &measurement.fields)?;
+    let Ok(range) = frame.with_ahead(ahead).within(select.bounds).range() else { return Ok(None) };
+    let conditions = Conditions::of(select.condition.as_deref(), &measurement.fields)?;
     let Some(mut layout) = ScanLayout::new(select, measurement, RowFilter::new(&conditions.rest)?)? else {
         return Ok(None);
     };
@@ -78,9 +79,7 @@ pub(super) fn plan_scan(
         let mut hints = PlanHints { groups_max, ..PlanHints::default() };
         if prepared.is_raw() {
             builder = builder.group_limit(limit_at(select.rows.end));
-        } else if prepared.calls.iter().all(|call| call.ahead == prepared.ahead_max)
-            && let Some((window, borders)) = shard_windows(frame, range)
-        {
+        } else if let Some((window, borders)) = shard_windows(select) {
             if is_alone && let Some(picks) = layout.fold_on_shards(select) {
                 builder = builder.picks(picks).window(window).borders(borders);
             } else if let Some(candidates) = layout.candidates(select) {
@@ -88,6 +87,9 @@ pub(super) fn plan_scan(
             }
         }
         builder = builder.hints(hints);
+    }
+    for (number, call) in prepared.calls.iter().enumerate().filter(|(_, call)| call.ahead != ahead) {
+        layout.columns[if layout.is_folded { number } else { call.input }] = BatchColumn::Missing;
     }
     Ok(Some((layout, Leaf { database: measurement.database.to_string(), plan: builder.build().map_err(failed)? })))
 }
@@ -97,12 +99,15 @@ fn limit_at(end: usize) -> Option<u64> {
 }
 
 /// Returns the windows as a plan has them, unless they follow a calendar and are too many to list.
-fn shard_windows(frame: &TimeFrame, range: TimeRange) -> Option<(Option<Window>, Borders)> {
+fn shard_windows(select: &SelectPlan) -> Option<(Option<Window>, Borders)> {
+    let frame = &select.frame;
     let Some(windows) = &frame.windows else { return Some(Default::default()) };
     if let Some((every, offset)) = windows.fixed() {
         let window = Window { every: Duration::from_nanos(every)?, offset: Duration::from_nanos(offset)? };
         return Some((Some(window), Borders::default()));
     }
+    // By the widest range, so that either all scans of a measurement fold or none does.
+    let range = frame.with_ahead(*select.prepared.aheads.last()?).range().ok()?;
     let count = range.end().nanos().checked_sub(frame.times.start?)? / nominal_nanos(windows.every);
     if count >= BORDERS_MAX as i64 {
         return None;

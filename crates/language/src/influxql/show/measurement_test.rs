@@ -31,17 +31,13 @@ impl MeasurementTest {
     }
 
     fn of(condition: Predicate, searches: &mut Vec<SeriesSearch>) -> Result<Self> {
-        let (matcher, is_negative) = match condition {
+        let is_negative = match condition {
             Predicate::All(parts) => return Self::of_each(parts, searches).map(Self::All),
             Predicate::Any(parts) => return Self::of_each(parts, searches).map(Self::Any),
-            Predicate::Tag(ref matcher) => (matcher, matches!(matcher.op(), MatchOp::NotEq | MatchOp::NotRe)),
-            Predicate::Not(ref inner) => match &**inner {
-                Predicate::Tag(list) => (list, true),
-                _ => unreachable!("only lists of tag values are negated"),
-            },
-            Predicate::Field(..) | Predicate::Text(_) => unreachable!("listings know no fields"),
+            Predicate::Tag(ref matcher) => matches!(matcher.op(), MatchOp::NotEq | MatchOp::NotRe),
+            _ => matches!(condition, Predicate::Not(_)),
         };
-        let has_tag = Predicate::Tag(Matcher::new(matcher.tag(), MatchOp::NotEq, "").map_err(failed)?);
+        let has_tag = has_tag_of(&condition)?;
         if is_negative {
             searches.extend([vec![has_tag.clone()], vec![has_tag, Predicate::Not(Box::new(condition))]]);
             return Ok(Self::All(vec![Self::Found, Self::NotFound]));
@@ -62,5 +58,24 @@ impl MeasurementTest {
             Self::Found => found.next().is_some_and(|series| !series.is_empty()),
             Self::NotFound => found.next().is_none_or(|series| series.is_empty()),
         }
+    }
+}
+
+/// Makes each comparison fail for series that lack its tag, as InfluxDB does when it counts tag values.
+pub(super) fn only_with_tags(conditions: Vec<Predicate>) -> Result<Vec<Predicate>> {
+    let strict = conditions.into_iter().map(|condition| match condition {
+        Predicate::All(parts) => only_with_tags(parts).map(Predicate::All),
+        Predicate::Any(parts) => only_with_tags(parts).map(Predicate::Any),
+        comparison => Ok(Predicate::All(vec![has_tag_of(&comparison)?, comparison])),
+    });
+    strict.collect()
+}
+
+/// Returns the condition that a series has the tag of a comparison.
+fn has_tag_of(comparison: &Predicate) -> Result<Predicate> {
+    match comparison {
+        Predicate::Tag(matcher) => Matcher::new(matcher.tag(), MatchOp::NotEq, "").map(Predicate::Tag).map_err(failed),
+        Predicate::Not(inner) => has_tag_of(inner),
+        _ => Ok(Predicate::All(Vec::new())),
     }
 }
