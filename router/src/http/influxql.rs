@@ -1,5 +1,5 @@
-//! `GET` and `POST /query`: InfluxQL, answered as JSON, CSV or MessagePack. Parameters come in the URL, in a form, or in
-//! both. A browser changes nothing by `GET`, because any link or image could make it send one.
+//! `GET` and `POST /query`: InfluxQL, answered as JSON, CSV or MessagePack. Parameters come in the URL, in a form, or
+//! in both. A browser changes nothing by `GET`, because any link or image could make it send one.
 
 mod multipart; // forms with files
 

@@ -67,7 +67,7 @@ impl CallResults {
         Ok(())
     }
 
-    /// Returns the [flipped](TimeFrame::flip) time of the next value. It is certain if a result waits or none will come.
+    /// Returns the [flipped](TimeFrame::flip) time of the next value. It is certain if a result waits or none comes.
     pub(super) fn next_place(&self, frame: &TimeFrame) -> Option<i64> {
         let window = self.next_window.map(|start| frame.flip(start));
         match self.waiting.front() {

@@ -150,7 +150,7 @@ impl InfluxqlRun {
         let is_change = !matches!(statement, Statement::Select(_) | Statement::Show(_) | Statement::Refused(_));
         if is_change && !self.query.may_change {
             return Err(Fault::new(
-                "this statement changes something: send it by POST, and without read_only or explain",
+                "this statement changes something: send it by POST, and without explain or read_only",
             ));
         }
         self.warning = (is_change && self.query.warns_of_changes).then(|| {

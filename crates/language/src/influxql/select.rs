@@ -141,7 +141,7 @@ impl SelectTree {
         self.resolve(&mut tags.into_iter(), &mut context.budget.clone())?;
         if self.subquery_runs() > SUBQUERIES_MAX {
             return Err(Fault::limit(format!(
-                "the statement runs more than {SUBQUERIES_MAX} subqueries, since transformations run them again: split it"
+                "the statement runs over {SUBQUERIES_MAX} subqueries, since transformations run them again: split it"
             )));
         }
         self.open(context, Times::default(), None)

@@ -72,7 +72,7 @@ impl TransformationState {
         self.moving.as_ref().map_or(0, MovingMean::bytes)
     }
 
-    /// Returns the change since the value before, and the nanoseconds between. Of several at one time, the first counts.
+    /// Returns the change since the value before, and its nanoseconds. Of several at one time, the first counts.
     fn step(&mut self, time: i64, value: Scalar, only_rising: bool) -> Option<(Scalar, u64)> {
         if self.previous.as_ref().is_some_and(|(before, _)| *before == time) {
             return None;

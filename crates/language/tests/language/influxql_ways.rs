@@ -1,4 +1,4 @@
-//! Random InfluxQL: the answer must not depend on what the shards do themselves, nor on their number, nor on the size of
+//! Random InfluxQL: the answer must not depend on what the shards do themselves, on their number, or on the size of
 //! batches. The floats do not add exactly, and values and times have ties.
 
 use proptest::prelude::*;
