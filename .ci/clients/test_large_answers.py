@@ -46,8 +46,9 @@ class LargeAnswers(unittest.TestCase):
         self.assertEqual(status, 413, text)
         self.assertIn("256 MiB", text)
         columns = ", ".join(["max(f)"] * 5_000)
-        refused = ask(f"SELECT {columns} FROM m WHERE {DAY} GROUP BY time(10s), host", db="sparse")
-        self.assertIn("256 MiB", refused["error"])
+        inner = f"SELECT {columns} FROM m WHERE {DAY} GROUP BY time(10s), host fill(0)"
+        refused = ask(f"SELECT * FROM ({inner}) LIMIT 1", db="sparse")
+        self.assertRegex(refused["error"], "sorting the rows of a subquery.*256 MiB")
         self.assertEqual(ask("SELECT count(f) FROM m", db="sparse")["series"][0]["values"][0][1], HOSTS)
 
 
