@@ -7,7 +7,7 @@
 //! has_window:u8 (every:i64 offset:i64)? aggregates:[u8] group_by:[str] descending:u8 group_limit:limit limit:limit
 //! (without:u8 picks:[field:u32 u8] borders:[i64] has_predicate:u8 predicate?)? hints?
 //! ```
-//! The last line is there from version 4 on, and its [hints](PlanHints) from 5 on. A plan is sent in the oldest version
+//! The last line is there from version 4 on, and its [hints](PlanHints) from 6 on. A plan is sent in the oldest version
 //! that can hold it: release 0.1 reads 3, and 0.2 reads 4.
 //!
 //! Little-endian; `str` is `len:u32` and UTF-8, `[…]` is `count:u32` and the items; flags are 0 or 1. A literal is 8
@@ -23,7 +23,8 @@ use crate::{BORDERS_MAX, CONDITIONS_MAX, MATCHERS_MAX, MatchOp, Matcher};
 /// The version that release 0.1 reads.
 const VERSION: u8 = 3;
 const VERSION_WITH_PICKS: u8 = 4;
-const VERSION_WITH_HINTS: u8 = 5;
+/// Version 5 is that of a [`crate::StepPlan`].
+const VERSION_WITH_HINTS: u8 = 6;
 
 impl Plan {
     /// Encodes the plan for [`Plan::decode`].
@@ -91,7 +92,11 @@ impl Plan {
     }
 
     fn read(bytes: &[u8], refuses_patterns: bool) -> Result<Self, PlanError> {
-        let version = bytes.first().map_or(VERSION, |version| (*version).clamp(VERSION, VERSION_WITH_HINTS));
+        let version = match bytes.first() {
+            None | Some(..=VERSION) => VERSION,
+            Some(&VERSION_WITH_PICKS) => VERSION_WITH_PICKS,
+            Some(_) => VERSION_WITH_HINTS,
+        };
         let reader = &mut Reader::new(bytes, version)?;
         reader.refuses_patterns = refuses_patterns;
         let measurement = reader.str("the measurement")?;

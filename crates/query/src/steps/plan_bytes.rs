@@ -17,9 +17,9 @@ use crate::{Plan, PlanError};
 const VERSION: u8 = 5;
 
 impl StepPlan {
-    /// True if these bytes are a plan with steps, of this or a later version.
+    /// True if these bytes are a plan with steps.
     pub fn is_encoded(bytes: &[u8]) -> bool {
-        bytes.first().is_some_and(|version| *version >= VERSION)
+        bytes.first() == Some(&VERSION)
     }
 
     /// Encodes the plan for [`StepPlan::decode`].
