@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use meridian_types::Code;
+use meridian_types::{Code, Failure};
 
 use crate::fault::{Fault, Result};
 use crate::memory_pool::{MemoryPool, Reservation};
@@ -34,6 +34,11 @@ impl QueryHandle {
     /// Makes the query fail soon, because nobody waits for its answer any more.
     pub fn stop(&self) {
         self.0.is_stopped.store(true, Ordering::Relaxed);
+    }
+
+    /// Reserves memory that the driver holds for the query.
+    pub fn reserve(&self, bytes: usize) -> Result<(), Failure> {
+        self.allow(bytes).map_err(|fault| fault.in_text(""))
     }
 
     /// True if the query has failed because others hold the pool.

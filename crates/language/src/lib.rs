@@ -1,9 +1,8 @@
-//! Query languages. A text becomes a [`QueryRun`]: a state machine that says what it needs of the stored data, and makes
-//! the answer of it in the form that the language's clients expect.
+//! Query languages. A text becomes a [`QueryRun`]: a state machine that says what it needs of the stored data, and
+//! makes the answer of it in the form that the language's clients expect.
 //!
 //! Pure: waits for nothing, reads no clock, and holds no more memory than its limit.
 
-mod answer;
 mod budget;
 mod catalogue;
 mod fault;

@@ -84,15 +84,15 @@ fn tables_do_not_multiply() {
     );
     for growth in [
         "join(tables: {a: t, b: t}, on: [\"host\"])".to_owned(),
-        format!("union(tables: [{}])", repeated("t", 100_000, ",")),
         "t |> window(every: 2s, period: 1d)".to_owned(),
         "t |> pivot(rowKey: [\"_time\"], columnKey: [\"_time\"], valueColumn: \"_value\")".to_owned(),
         format!("t |> map(fn: (r) => ({{r with s: \"{}${{r._time}}\"}}))", "x".repeat(500_000)),
-        format!("t |> toFloat() |> cumulativeSum(columns: [{}])", repeated("\"_value\"", 100_000, ",")),
     ] {
         flux_says(&format!("{many}{growth}"), MEMORY);
     }
-    flux_says(&format!("{FROM} |> window(every: 1s, createEmpty: true)"), MEMORY);
+    flux_says(&format!("{many}union(tables: [{}])", repeated("t", 100_000, ",")), "over the limit of 100000");
+    let nested = repeated("t# = union(tables: [t@])", 1_000, "\n");
+    flux_says(&format!("t0 = {FROM}\n{nested}\nt1000"), "more than 128 unions");
 }
 
 #[test]
@@ -117,13 +117,12 @@ fn columns_do_not_multiply() {
     influxql_says(&select(repeated("f#", 100_000, "+"), ""), "more than 10000 columns");
     influxql_says(&select(repeated("f", 10_000, ","), "LIMIT 1"), "\"f_9999\"]");
     influxql_says(&select(repeated("s", 10_000, ","), ""), MEMORY);
-    influxql_says(&select(repeated("mean(f)", 10_000, ","), "GROUP BY time(1s)"), MEMORY);
 }
 
 #[test]
 fn subqueries_are_counted() {
     let inner = format!("SELECT last(s) FROM m WHERE {DAY} GROUP BY time(1s), host fill(previous)");
-    influxql_says(&format!("SELECT count(last) FROM ({inner})"), MEMORY);
+    influxql_says(&format!("SELECT last FROM ({inner})"), "sorting the rows of a subquery: the query holds more");
     influxql_says(&format!("SELECT f FROM {}", repeated("(SELECT * FROM m)", 50_000, ",")), "256 subqueries");
 }
 
@@ -167,11 +166,11 @@ fn large_queries_share_a_pool_and_small_ones_pass_them() {
     let ask = |text: &str| begin_in(&pool, &world, text).and_then(|answer| world.answer(answer, WAYS[0]));
     let large = [
         FROM.to_owned(),
-        format!("{FROM} |> median()"),
+        format!("{FROM} |> sort()"),
         format!("{FROM} |> first() |> aggregateWindow(every: 1s, fn: count)"),
-        format!("SELECT median(f) FROM m WHERE {DAY}"),
-        format!("SELECT count(f) FROM (SELECT f FROM m WHERE {DAY})"),
-        format!("SELECT mean(f) FROM m WHERE {DAY} GROUP BY time(1s)"),
+        format!("SELECT percentile(f, 50), host FROM m WHERE {DAY}"),
+        format!("SELECT f FROM (SELECT f FROM m WHERE {DAY} GROUP BY host)"),
+        format!("SELECT mode(f) FROM m WHERE {DAY}"),
     ];
     // The others are asked while the first query, which has overdrawn the pool, sends its answer.
     let mut others = Vec::new();

@@ -3,6 +3,8 @@
 
 mod extremes; // questions with extreme times and numbers
 mod golden; // answers that were checked once, and stay
+mod influxql_costs; // memory, rows and requests of InfluxQL
+mod influxql_ways; // random InfluxQL, whose answer must not depend on push-down
 mod limits; // short questions that ask for very much
 mod script; // questions and answers as text
 mod ways; // random questions, whose answer must not depend on push-down
