@@ -46,7 +46,7 @@ pub(crate) struct GrowthArgs {
     json: bool,
 }
 
-/// What one query costs a server.
+/// Cost of one query to a server.
 #[derive(Clone, Copy, Debug)]
 struct QueryCost {
     cpu_seconds: f64,

@@ -1,6 +1,8 @@
 //! Plans: queries on one measurement. A plan is checked once, and code that gets a [`Plan`] may rely on everything that
 //! [`PlanBuilder::build`] checks.
 
+mod downgrade; // plans for older nodes
+
 use std::sync::Arc;
 
 use meridian_types::{Duration, FieldType, SeriesKey, TimeRange, Timestamp, limits, name_is_valid};

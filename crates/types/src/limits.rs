@@ -53,9 +53,9 @@ pub const QUERIES_RUNNING_MAX: usize = 128;
 pub const QUERIES_QUEUED_MAX: usize = 4_096;
 /// Scans that one query reads side by side, as for a join.
 pub const QUERY_OPEN_SCANS_MAX: usize = 64;
-/// Cells that one shard holds for one raw query: rows times fields, plus one for each 16 bytes of text.
+/// Cells that one shard holds at a time for a raw query: rows times fields, plus one for each 16 bytes of text.
 pub const QUERY_RAW_CELLS_MAX: usize = 20_000_000;
-/// Windows that one shard holds for one aggregate query, counted over all groups.
+/// Windows that one shard holds at a time for an aggregate query, counted over all groups.
 pub const QUERY_WINDOWS_MAX: usize = 1_000_000;
 /// Steps in time at which one query asks for functions of series. Prometheus has the same limit.
 pub const QUERY_STEPS_MAX: usize = 11_000;

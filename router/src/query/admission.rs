@@ -35,7 +35,7 @@ pub(crate) struct QueryAdmission {
     listed: Mutex<BTreeMap<u64, ListedQuery>>,
 }
 
-/// What admission knows of a query.
+/// Description of a query, for the queue and the list.
 #[derive(Debug)]
 pub(crate) struct QuerySummary {
     /// Label in metrics.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use meridian_client::Map;
-use meridian_language::{NamesLeaf, NamesOf};
+use meridian_language::{NamesLeaf, NamesOf, QueryHandle};
 use meridian_proto::v1;
 use meridian_types::{ClusterVersion, Code, Failure};
 
@@ -31,7 +31,11 @@ impl<T: Send> QueryDriver<'_, T> {
         let mut lists = vec![Vec::new(); leaves.len()];
         let mut by_shards: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut sources = BTreeMap::new();
-        for (number, leaf) in leaves.into_iter().enumerate() {
+        let is_upgraded = map.cluster_version() >= ClusterVersion::V0_3;
+        for (number, mut leaf) in leaves.into_iter().enumerate() {
+            if !is_upgraded {
+                leaf.plan.downgrade();
+            }
             let database = database_in(map, &leaf.database)?;
             let range = leaf.plan.range;
             let shards =
@@ -39,7 +43,7 @@ impl<T: Send> QueryDriver<'_, T> {
             by_shards.entry((database.id, shards.clone())).or_default().push((number, leaf));
         }
         // Nodes of 0.2 take one list a call.
-        let call_bytes = if map.cluster_version() < ClusterVersion::V0_3 { 0 } else { CALL_BYTES };
+        let call_bytes = if is_upgraded { CALL_BYTES } else { 0 };
         let context = self.context();
         let mut held = 0;
         for ((database, shards), leaves) in by_shards {
@@ -49,7 +53,7 @@ impl<T: Send> QueryDriver<'_, T> {
                 let (found, bytes) = self
                     .router
                     .cluster
-                    .name_lists(&context, &shards, database, asked, &|more| hold(held + more))
+                    .name_lists(&context, &shards, database, asked, &|more| hold(&self.handle, held + more))
                     .await?;
                 held += bytes;
                 numbers.into_iter().zip(found).for_each(|(number, names)| lists[number] = Vec::from_iter(names));
@@ -71,9 +75,9 @@ impl<T: Send> QueryDriver<'_, T> {
     }
 }
 
-fn hold(bytes: usize) -> Result<(), Failure> {
+fn hold(handle: &QueryHandle, bytes: usize) -> Result<(), Failure> {
     if bytes <= HELD_BYTES_MAX {
-        return Ok(());
+        return handle.reserve(bytes);
     }
     let text = format!("the list takes more than {} MiB: set a limit, or ask for fewer series", HELD_BYTES_MAX >> 20);
     Err(Failure::new(Code::OverLimit, text))

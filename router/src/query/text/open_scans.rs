@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meridian_client::Map;
 use meridian_language::Leaf;
-use meridian_query::{Merge, PlanHints};
+use meridian_query::Merge;
 use meridian_types::{ClusterVersion, Code, Failure, limits};
 
 use super::RunInput;
@@ -92,7 +92,7 @@ impl OpenScan {
         let database = database_in(map, &leaf.database)?;
         let mut plan = leaf.plan.clone();
         if map.cluster_version() < ClusterVersion::V0_3 {
-            plan.hints = PlanHints::default();
+            plan.downgrade();
         }
         let scans = driver.scan(&database, plan.range, plan.encode()).await?;
         let shards = scans.iter().map(|scan| scan.witnesses.len()).sum();
