@@ -237,14 +237,17 @@ class Operating(unittest.TestCase):
         for line, flag in [
             ("query --db a --influxql 'DELETE FROM m' --where host=a", "--where"),
             ("query --flux 'buckets()' --limit 1", "--limit"),
-            ("query --flux 'from(bucket: \"a\")' --db b", "--db b"),
-            ("query --flux 'buckets()' --explain --format csv", "--format"),
             ("query m --db a --start -1h --every 1m --function rate --ahead 1h", "--ahead"),
             ("router --timeout 5s", "--timeout"),
             (f"--server {self.address(1)} node", "--server"),
         ]:
             with self.subTest(line):
                 self.expect(line, flag, code=2)
+
+    def test_flags_that_cannot_change_the_answer_get_a_warning(self):
+        # No router runs here, so each command goes on to exit code 6.
+        self.expect("query --flux 'buckets()' --db b", "warning: --db b has no effect", code=6)
+        self.expect("query --flux 'buckets()' --explain --format csv", "warning: --explain", code=6)
 
 
 if __name__ == "__main__":
