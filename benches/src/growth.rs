@@ -90,6 +90,8 @@ async fn run(args: &GrowthArgs) -> GrowthResult<Vec<CaseCosts>> {
         }
     }
     if !args.quick {
+        // The largest answers have gigabytes. The smaller size runs with the default settings.
+        server.place.flags.push("--query-timeout=10m");
         load(env, &mut server, args.rows..10 * args.rows).await?;
         for costs in all.iter_mut().filter(|costs| costs.case.streams) {
             costs.tenfold = Some(measure(env, &mut server, costs.case, 10 * args.rows).await?);

@@ -128,7 +128,7 @@ impl Server {
         let prefix = format!("meridian-benches-{}-", product.program());
         let dir = tempfile::Builder::new().prefix(&prefix).tempdir_in(parent).map_err(failed)?;
         let [http, other] = free_addresses(env).await.map_err(|e| ServerError::Start("free ports".into(), e))?;
-        let place = Place { data: dir.path().join("data"), http, other, nodes };
+        let place = Place { data: dir.path().join("data"), http, other, nodes, flags: Vec::new() };
         let process = spawn(product, program, &place, dir.path())?;
         let mut server =
             Self { process, product, program: program.to_owned(), place, idle_cores: 0.0, dir, env: env.clone() };

@@ -32,6 +32,8 @@ pub(crate) struct Place {
     pub(crate) other: String,
     /// Nodes that run already. If there are any, Meridian is only a router in front of them.
     pub(crate) nodes: Vec<String>,
+    /// Further flags for Meridian.
+    pub(crate) flags: Vec<&'static str>,
 }
 
 impl Product {
@@ -109,6 +111,7 @@ impl Product {
                     false => command.arg("router").arg(format!("--nodes={}", place.nodes.join(","))),
                 };
                 command.arg(format!("--http={}", place.http)).arg(format!("--grpc={}", place.other));
+                command.args(&place.flags);
             }
             Self::VictoriaMetrics => {
                 command.arg(format!("-storageDataPath={data}")).arg(format!("-httpListenAddr={}", place.http));
@@ -176,7 +179,7 @@ mod tests {
     #[test]
     fn every_address_of_a_server_is_the_one_that_was_handed_in() {
         let (http, other) = ("127.0.0.1:1".into(), "127.0.0.1:2".into());
-        let place = Place { data: "/d".into(), http, other, nodes: Vec::new() };
+        let place = Place { data: "/d".into(), http, other, nodes: Vec::new(), flags: Vec::new() };
         for product in [Product::Meridian, Product::VictoriaMetrics, Product::InfluxDb] {
             let command = format!("{:?}", product.serves(Path::new("/p"), &place));
             assert!(command.contains("127.0.0.1:1"), "{command}");
