@@ -30,7 +30,7 @@ class Dashboards(unittest.TestCase):
         return [row for series in result.get("series", []) for row in series["values"]]
 
     def flux(self, source, rest=""):
-        status, text = post(f"{self.url}/api/v2/query", f"from({source}) |> range(start: 0) {rest}")
+        status, text = post(f"{self.url}/api/v2/query", f"from({source}) |> range(start: 0, stop: 9) {rest}")
         self.assertEqual(status, 200, text)
         return text
 
@@ -63,7 +63,8 @@ class Dashboards(unittest.TestCase):
         self.assertEqual(len(self.rows("pods", f"SHOW TAG VALUES WITH KEY = host WHERE host =~ {pattern}")), 5_000)
         either = " or ".join(f'r.host == "{host}"' for host in chosen)
         for test in [f"r.host =~ {pattern}", f"contains(value: r.host, set: {json.dumps(chosen)})", either]:
-            self.assertIn(",5000\r\n", self.flux('bucket: "pods"', f"|> filter(fn: (r) => {test}) |> group() |> count()"))
+            counted = self.flux('bucket: "pods"', f"|> filter(fn: (r) => {test}) |> group() |> count()")
+            self.assertIn(",5000\r\n", counted)
 
     def test_buckets_keep_their_names(self):
         for name in ["Home Assistant", "15m", "3dprinter", "tg/autogen", "tg/1 year", "lab/week"]:

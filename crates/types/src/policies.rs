@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn a_policy_never_takes_the_name_of_a_database() {
         let policies = Policies::of_names(["a", "a.autogen"].into_iter());
-        let names = ["week", "autogen", "one year"].map(|policy| policies.storage_name("a", policy));
-        assert_eq!(names, ["a.week", "a/autogen", "a/one year"]);
+        let names = ["week", "autogen", "1 year?"].map(|policy| policies.storage_name("a", policy));
+        assert_eq!(names, ["a.week", "a/autogen", "a/1 year?"]);
     }
 }
