@@ -28,7 +28,7 @@ pub enum LineError {
     NameTooLong {
         /// Start of the name.
         name: String,
-        /// Its size.
+        /// Size of the whole name.
         bytes: usize,
     },
     /// More bytes than a string may have.

@@ -17,7 +17,7 @@ pub(crate) struct SelectStream {
     is_by_time: bool,
     /// The group of the last rows.
     key: Option<Arc<GroupKey>>,
-    /// Its series, unless that is complete or left out.
+    /// Series of the current group, unless it is complete or left out.
     series: Option<SeriesBuilder>,
     /// Number of the group among those of its name.
     number: usize,
