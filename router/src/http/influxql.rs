@@ -105,11 +105,9 @@ async fn answer(
     query.may_change &= !is_read_only;
     let format = query.format;
     let is_pretty = parameters.switch("pretty")? && matches!(format, Format::Json | Format::Chunks(_));
-    Ok((
-        router.query_text(context, TextQuery::influxql(query, parameters.switch("explain")?)).await?,
-        format,
-        is_pretty,
-    ))
+    let reply = router.query_text(context, TextQuery::influxql(query, parameters.switch("explain")?)).await?;
+    let format = format.of_answer(reply.start());
+    Ok((reply, format, is_pretty))
 }
 
 fn parse(parameters: &Parameters<'_>, headers: &HeaderMap, method: &Method) -> Result<InfluxqlQuery, Failure> {
@@ -149,6 +147,7 @@ fn parse(parameters: &Parameters<'_>, headers: &HeaderMap, method: &Method) -> R
         parameters: values,
         epoch,
         format,
+        reads_json: format == Format::MessagePack && is_python_client(headers),
         may_change: !parameters.switch("read_only")? && is_deliberate,
         warns_of_changes: method != Method::POST,
         ..Default::default()

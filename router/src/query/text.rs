@@ -69,6 +69,16 @@ impl TextQuery {
     }
 }
 
+impl TextReply {
+    /// Returns the first bytes.
+    pub(crate) fn start(&self) -> &[u8] {
+        match self {
+            Self::Whole(bytes) => bytes,
+            Self::Parts(first, _) => first.first().map_or(&[], |part| part),
+        }
+    }
+}
+
 impl QueryProgram {
     fn summary(&self) -> QuerySummary {
         match self {

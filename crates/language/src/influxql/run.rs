@@ -27,6 +27,8 @@ use crate::query_run::{ANSWER_BYTES_MAX, Change, PART_BYTES_MAX, QueryRun, RunRe
 const RETENTION_NANOS_MIN: i64 = 3_600 * 1_000_000_000;
 /// Held bytes whose last pass, such as that of a median, costs about as much as one row.
 const ROW_WORK_BYTES: usize = 64;
+/// Size from which an answer in MessagePack begins again as JSON, if its client reads both.
+const MESSAGE_PACK_BYTES_MAX: usize = 128 << 20;
 
 /// An InfluxQL query, as a client sends it.
 #[derive(Clone, Default, Debug)]
@@ -43,6 +45,8 @@ pub struct InfluxqlQuery {
     pub epoch: Option<i64>,
     /// Format of the answer.
     pub format: Format,
+    /// True if the client also reads JSON, which streams. It gets that in place of a very large MessagePack document.
+    pub reads_json: bool,
     /// True if statements may change something.
     pub may_change: bool,
     /// True if the answer to a change warns that it should have come by `POST`.
@@ -57,6 +61,8 @@ pub struct InfluxqlQuery {
 #[derive(Debug)]
 struct InfluxqlRun {
     query: InfluxqlQuery,
+    now: Timestamp,
+    handle: QueryHandle,
     context: Arc<Context>,
     statements: Enumerate<std::vec::IntoIter<(Range<usize>, Statement)>>,
     current: StatementRun,
@@ -135,6 +141,8 @@ impl InfluxqlRun {
             is_simple: query.is_short() && is_one,
             writer: AnswerWriter::new(query.format, query.epoch, context.held.sibling()),
             query,
+            now,
+            handle,
             context: Arc::new(context),
             statements: statements.into_iter().enumerate(),
             current: StatementRun::None,
@@ -153,6 +161,8 @@ impl InfluxqlRun {
                 "this statement changes something: send it by POST, and without explain or read_only",
             ));
         }
+        // Beginning again would repeat the change.
+        self.query.reads_json &= !is_change;
         self.warning = (is_change && self.query.warns_of_changes).then(|| {
             let text = self.query.text[place].trim_end();
             format!("deprecated use of '{text}' in a read only context, please use a POST request instead")
@@ -269,6 +279,10 @@ impl QueryRun for InfluxqlRun {
             if self.has_rows_left || self.is_done {
                 let part = self.writer.take();
                 return Ok(if part.is_empty() { RunRequest::End } else { RunRequest::Part(part) });
+            }
+            if self.query.reads_json && self.writer.held_bytes() > MESSAGE_PACK_BYTES_MAX {
+                let query = InfluxqlQuery { format: Format::Json, ..self.query.clone() };
+                *self = Self::new(query, Arc::clone(&self.context.catalogue), self.now, self.handle.clone())?;
             }
             match self.advance() {
                 Ok(Some(request)) => return Ok(request),

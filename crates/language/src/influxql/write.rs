@@ -37,6 +37,11 @@ pub enum Format {
 }
 
 impl Format {
+    /// Returns the format of an answer that was asked for in this one, and begins with these bytes.
+    pub fn of_answer(self, start: &[u8]) -> Self {
+        if self == Self::MessagePack && start.starts_with(b"{") { Self::Json } else { self }
+    }
+
     /// Returns the text that ends an answer which has broken off. No client takes what is before it for complete.
     pub fn error_text(self, message: &str) -> Vec<u8> {
         match self {
@@ -207,6 +212,11 @@ impl AnswerWriter {
         if self.chunk_rows.is_none() {
             self.encoder.end_document(&mut self.out);
         }
+    }
+
+    /// Returns the bytes that wait for the end of their document.
+    pub(super) fn held_bytes(&self) -> usize {
+        self.encoder.held_bytes()
     }
 
     pub(super) fn ready_bytes(&self) -> usize {

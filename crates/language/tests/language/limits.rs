@@ -4,7 +4,7 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
-use meridian_language::{FluxQuery, InfluxqlQuery, MemoryPool, QueryHandle, QueryRun};
+use meridian_language::{FluxQuery, Format, InfluxqlQuery, MemoryPool, QueryHandle, QueryRun};
 use meridian_types::{Code, Failure};
 
 use super::script::{WAYS, answer_of, begin_flux, begin_influxql, flux, influxql, now};
@@ -91,8 +91,41 @@ fn tables_do_not_multiply() {
         flux_says(&format!("{many}{growth}"), MEMORY);
     }
     flux_says(&format!("{many}union(tables: [{}])", repeated("t", 100_000, ",")), "over the limit of 100000");
-    let nested = repeated("t# = union(tables: [t@])", 1_000, "\n");
+    let nested = repeated("t# = union(tables: [t@]) |> limit(n: 1)", 1_000, "\n");
     flux_says(&format!("t0 = {FROM}\n{nested}\nt1000"), "more than 128 unions");
+}
+
+#[test]
+fn a_long_chain_of_unions_is_one_union() {
+    let first = format!("t0 = {FROM} |> filter(fn: (r) => r._field == \"f\" and r.host == \"1\")");
+    let chain = repeated("t# = union(tables: [t@, t0])", 776, "\n");
+    flux_says(&format!("{first}\n{chain}\nt776 |> count()"), ",777");
+}
+
+#[test]
+fn a_document_that_is_too_large_for_message_pack_comes_as_json_to_clients_that_read_it() {
+    let world = hosts(1);
+    let large = "SELECT last(s) FROM m WHERE time >= '2026-12-01' AND time < '2026-12-01T01:20:00Z' \
+                 GROUP BY time(1s) fill(previous)";
+    let answer = |text: &str, reads_json| {
+        let query = InfluxqlQuery {
+            text: text.into(),
+            database: "answers".into(),
+            format: Format::MessagePack,
+            reads_json,
+            may_change: true,
+            ..InfluxqlQuery::default()
+        };
+        let run = query.start(Arc::new(world.clone()), now(), QueryHandle::default()).expect("valid");
+        let mut parts = Vec::new();
+        let mut take = |part: Vec<u8>| parts.push((Format::MessagePack.of_answer(&part), part.len()));
+        world.parts(run, WAYS[0], &mut take).expect("answered");
+        (parts[0].0, parts.iter().map(|(_, bytes)| bytes).sum::<usize>() / 60_000)
+    };
+    assert_eq!(answer("SELECT s FROM m", true), (Format::MessagePack, 1));
+    assert_eq!(answer(large, true), (Format::Json, 4_802));
+    assert_eq!(answer(large, false), (Format::MessagePack, 0), "refused");
+    assert_eq!(answer(&format!("DROP DATABASE other; {large}"), true).1, 0, "a change is not repeated");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Arguments, Builtin, all_but};
 use crate::fault::{Fault, Result};
 use crate::flux::evaluate::Machine;
-use crate::flux::graph::Node;
+use crate::flux::graph::{Graph, Node};
 use crate::flux::source::{Source, is_bound};
 use crate::flux::steps::{ColumnTest, TableStep};
 use crate::flux::stream::Chunk;
@@ -80,7 +80,18 @@ fn union(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     });
     let inputs: Vec<_> = inputs.collect::<Result<_>>()?;
     let graph = machine.graph()?;
-    let nodes = inputs.iter().map(|tables| graph.node(tables)).collect::<Result<_>>()?;
-    let all = graph.combined(Node::Union(nodes), &inputs)?;
+    let mut nodes = Vec::new();
+    for tables in &inputs {
+        let node = graph.node(tables)?;
+        nodes.extend_from_slice(united_nodes(graph, node).unwrap_or(&[node]));
+    }
+    let all = graph.combined(Node::Union(nodes.into()), &inputs)?;
     graph.step(&all, TableStep::merge("union", all_but([]))).map(Value::Tables)
+}
+
+/// Returns the inputs of a node that is a union. A union of unions reads these itself, so that long chains do not nest.
+fn united_nodes(graph: &Graph, node: usize) -> Option<&[usize]> {
+    let Node::Step(input, _) = graph.get(node) else { return None };
+    let Node::Union(nodes) = graph.get(*input) else { return None };
+    Some(nodes)
 }
