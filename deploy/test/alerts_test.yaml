@@ -223,6 +223,27 @@ tests:
         exp_samples:
           - {labels: '{alertname="MeridianFewFilesLeft", severity="warning", job="routers", instance="r"}', value: 1}
 
+  # The clock of a test begins at 0.
+  - name: certificates end in 15 days, in 13 days and in 12 hours, and an expired one is renewed
+    interval: 1m
+    input_series:
+      - {series: 'meridian_certificate_expiry_timestamp_seconds{instance="a"}', values: '1296000x60'}
+      - {series: 'meridian_certificate_expiry_timestamp_seconds{instance="b"}', values: '1123200x60'}
+      - {series: 'meridian_certificate_expiry_timestamp_seconds{instance="c"}', values: '43200x60'}
+      - {series: 'meridian_certificate_expiry_timestamp_seconds{instance="d"}', values: '60x12 7776000x47'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="MeridianCertificateLastDay", severity="critical", instance="c"}', value: 1}
+          - {labels: '{alertname="MeridianCertificateLastDay", severity="critical", instance="d"}', value: 1}
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="MeridianCertificateExpiresSoon", severity="warning", instance="b"}', value: 1}
+          - {labels: '{alertname="MeridianCertificateExpiresSoon", severity="warning", instance="c"}', value: 1}
+          - {labels: '{alertname="MeridianCertificateLastDay", severity="critical", instance="c"}', value: 1}
+
   - name: one node was forgotten in an upgrade
     interval: 5m
     input_series:

@@ -30,6 +30,8 @@ VARIABLES = {"$cluster": ".*", "$group": "s1", "$__rate_interval": "1m"}
 ROWS_MAX = 36
 # Alerts that the machine of the test may set off: its disk is nearly full, or slow.
 OF_THE_MACHINE = {"MeridianDiskFullSoon", "MeridianDiskNearlyFull", "MeridianWritesSlow"}
+# Metrics that have samples only with TLS, which the cluster of this test lacks.
+OF_TLS = {"meridian_certificate_expiry_timestamp_seconds"}
 
 
 @contextmanager
@@ -159,7 +161,7 @@ def check_names(prometheus: Prometheus) -> list[str]:
     """Returns the metrics that dashboards or alerts name, and that neither routers nor nodes serve."""
     text = "\n".join([(FILES / "alerts.yaml").read_text(), *(expression for _, expression in expressions())])
     named = set(re.findall(r"\b(?:meridian|process)_\w+", text))
-    return sorted(named - set(prometheus.get("label/__name__/values")))
+    return sorted(named - OF_TLS - set(prometheus.get("label/__name__/values")))
 
 
 def check_alerts(prometheus: Prometheus) -> list[str]:

@@ -36,7 +36,8 @@ nodes:
   storageClass: ""
   # False: a node stays pending if every host has one already.
   shareHosts: true
-  # DNS name of the nodes' Service as all other nodes and routers resolve it. Empty: its name within the namespace.
+  # DNS name of the nodes' Service as all other nodes and routers resolve it. Empty: its name within the namespace,
+  # and with TLS that name followed by .NAMESPACE.svc.
   domain: ""
   # An upgrade leaves pods with a lower number as they are.
   partition: 0
@@ -64,12 +65,45 @@ routers:
   service:
     type: ClusterIP
     annotations: {}
+  # Sites whose pages may send changes without a token, such as https://app.example.org.
+  allowedOrigins: []
   # Other settings of docs/config.md, such as auto_create_databases: true.
   settings: {}
   nodeSelector: {}
   tolerations: []
   priorityClassName: ""
   podAnnotations: {}
+
+# Either `secrets` or `issuer.name` turns TLS on. The chart never generates a CA.
+tls:
+  # Names of Secrets with ca.crt, tls.crt and tls.key, one for each role. The chart's README lists their hosts.
+  secrets:
+    node: ""
+    router: ""
+    admin: ""
+  # Issuer from which cert-manager gets the three certificates. It must fill ca.crt, and serve this cluster alone.
+  issuer:
+    name: ""
+    # Empty: Issuer.
+    kind: ""
+    # Empty: cert-manager.io.
+    group: ""
+  # With `issuer`: more names and IP addresses for the routers' certificate, such as those of a load balancer.
+  routerHosts: []
+  # Another certificate that routers show to clients. Set all three values or none.
+  public:
+    # Secret with tls.crt and tls.key.
+    secret: ""
+    # Secret whose ca.crt the smoke test trusts, since the image has no CAs. It may be the same one.
+    caSecret: ""
+    # Name in that certificate at which pods reach port 7171 of the routers.
+    host: ""
+  # Traffic that may go without TLS: `cluster`, `clients` or both. For a migration, or a proxy that terminates TLS.
+  plaintext: []
+
+auth:
+  # Secret whose key `token` holds an admin token. A new cluster begins with it, and with authentication on.
+  adminTokenSecret: ""
 
 # The init job and the pods of the smoke test.
 jobs:

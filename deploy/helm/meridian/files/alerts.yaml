@@ -80,6 +80,27 @@ groups:
           description: Once it is full, the node refuses writes, and deletes too.
           runbook_url: docs/runbook.md#meridiandiskfullsoon
 
+      - alert: MeridianCertificateLastDay
+        expr: meridian_certificate_expiry_timestamp_seconds - time() < 86400
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: A certificate of {{ $labels.instance }} expires within a day, or has expired
+          description: Once it has expired, new connections to and from the process fail.
+          runbook_url: docs/runbook.md#meridiancertificatelastday
+
+      # cert-manager renews 30 days before the end by default. Lower the number if certificates are renewed later.
+      - alert: MeridianCertificateExpiresSoon
+        expr: meridian_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left
+          description: Renew its certificate, its public certificate or its CA. That needs no restart.
+          runbook_url: docs/runbook.md#meridiancertificateexpiressoon
+
       # No metric has the size of the disk: what the node uses and what is free are all that it can ever have.
       - alert: MeridianDiskNearlyFull
         expr: |

@@ -1,10 +1,11 @@
 {{- /*
 State of the release in Kubernetes, as JSON. It is empty where Helm renders without a cluster.
-  count     number of nodes
-  bound     ordinals whose volumes exist
-  ready     ordinals whose pods are ready
-  removed   ordinals whose nodes have exited with code 5, as they do after `meridian cluster remove`
-  fixed     values with which the cluster was initialized
+  count        number of nodes
+  bound        ordinals whose volumes exist
+  ready        ordinals whose pods are ready
+  transports   "meridian.transport" of each ready pod
+  removed      ordinals whose nodes have exited with code 5, as they do after `meridian cluster remove`
+  fixed        values with which the cluster was initialized
 */}}
 {{- define "meridian.installed" -}}
 {{- $name := include "meridian.name" . }}
@@ -18,22 +19,26 @@ State of the release in Kubernetes, as JSON. It is empty where Helm renders with
 {{- $count := max (dig "spec" "replicas" 0 $set) ($fixed.count | default 0) | int }}
 {{- $bound := list }}
 {{- $ready := list }}
+{{- $transports := list }}
 {{- $removed := list }}
 {{- range $ordinal := until $count }}
   {{- $pod := printf "%s-node-%d" $name $ordinal }}
   {{- if lookup "v1" "PersistentVolumeClaim" $namespace (print "data-" $pod) | dig "spec" "volumeName" "" }}
     {{- $bound = append $bound (toString $ordinal) }}
   {{- end }}
-  {{- range lookup "v1" "Pod" $namespace $pod | dig "status" "containerStatuses" list }}
+  {{- $found := lookup "v1" "Pod" $namespace $pod }}
+  {{- range dig "status" "containerStatuses" list $found }}
     {{- $code := dig "state" "terminated" "exitCode" (dig "lastState" "terminated" "exitCode" 0 .) . }}
     {{- if and (eq .name "node") .ready }}
       {{- $ready = append $ready (toString $ordinal) }}
+      {{- $transports = append $transports (include "meridian.transport" $found) }}
     {{- else if and (eq .name "node") (eq (int $code) 5) (not (hasKey .state "running")) }}
       {{- $removed = append $removed (toString $ordinal) }}
     {{- end }}
   {{- end }}
 {{- end }}
-{{- dict "statefulSet" $set "count" $count "bound" $bound "ready" $ready "removed" $removed "fixed" $fixed | toJson }}
+{{- dict "statefulSet" $set "count" $count "bound" $bound "ready" $ready "transports" $transports
+  "removed" $removed "fixed" $fixed | toJson }}
 {{- end }}
 
 {{- /* Fixed values of a release of chart 0.2, which has no ConfigMap, as JSON. Takes a list: root, StatefulSet. */}}
@@ -130,6 +135,9 @@ State of the release in Kubernetes, as JSON. It is empty where Helm renders with
 {{- end }}
 {{- if and (not .cluster.init) (ne (cat .cluster.shards .cluster.copies) "8 3") }}
 - cluster.shards and cluster.copies, because cluster.init is false
+{{- end }}
+{{- if and (not .cluster.init) (.auth).adminTokenSecret (include "meridian.security" $ | fromJson).enabled }}
+- auth.adminTokenSecret, because cluster.init is false and the tests have the admin certificate
 {{- end }}
 {{- if and (not .networkPolicy.enabled) .networkPolicy.peers }}
 - networkPolicy.peers, because networkPolicy.enabled is false

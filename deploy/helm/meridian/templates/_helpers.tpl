@@ -24,9 +24,10 @@ app.kubernetes.io/managed-by: {{ $root.Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_" }}
 {{- end }}
 
-{{- /* DNS name under which the nodes' names are. */}}
+{{- /* DNS name under which the nodes' names are. A certificate's wildcard needs two labels or more after the star. */}}
 {{- define "meridian.domain" -}}
-{{- .Values.nodes.domain | default (printf "%s-nodes" (include "meridian.name" .)) }}
+{{- $suffix := (include "meridian.security" . | fromJson).enabled | ternary (printf ".%s.svc" .Release.Namespace) "" }}
+{{- .Values.nodes.domain | default (printf "%s-nodes%s" (include "meridian.name" .) $suffix) }}
 {{- end }}
 
 {{- /* gRPC addresses of all nodes of the cluster. */}}
@@ -133,18 +134,36 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
-{{- /* Spec of a pod that runs the smoke test. Takes a list: root, image. */}}
+{{- /*
+Spec of a pod that runs the smoke test. Takes a list: root, image, JSON of "meridian.access". The admin certificate is
+preferred to the token, which may have been revoked.
+*/}}
 {{- define "meridian.smoke" -}}
 {{- $root := first . }}
+{{- $access := last . | fromJson }}
+{{- $token := empty $access.certs | ternary (include "meridian.security" $root | fromJson).token "" }}
 {{- include "meridian.pod" (list $root "jobs") }}
 restartPolicy: Never
 containers:
   - name: smoke
-    image: {{ last . | quote }}
+    image: {{ index . 1 | quote }}
     {{- include "meridian.container" (list $root "jobs") | nindent 4 }}
     args:
       - smoke
-      - --server={{ include "meridian.name" $root }}:7171
+      - --server={{ $access.host }}:7171
+      {{- if $access.certs }}
+      - --certs=/secrets/certs
+      {{- end }}
+      {{- if $access.ca }}
+      - --ca-cert=/secrets/public-ca/ca.crt
+      {{- end }}
+    {{- if $token }}
+    # The image may be of an older release, which would refuse the flag.
+    env:
+      - name: MERIDIAN_TOKEN_FILE
+        value: /secrets/admin-token/token
+    {{- end }}
+{{- include "meridian.secrets" (dict "certs" $access.certs "public-ca" $access.ca "admin-token" $token) }}
 {{- end }}
 
 {{- /* Variable with the addresses of all nodes. */}}

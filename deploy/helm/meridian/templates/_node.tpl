@@ -52,7 +52,7 @@ spec:
         - --listen-data={{ include "meridian.listen" . }}:7172
         - --listen-raft={{ include "meridian.listen" . }}:7173
         - --listen-http={{ include "meridian.listen" . }}:7174
-        - --insecure-listen
+        {{- include "meridian.tlsArguments" (list . "node") | trim | nindent 8 }}
         {{- include "meridian.log" . | nindent 8 }}
       env:
         {{- include "meridian.seeds" . | nindent 8 }}
@@ -105,4 +105,9 @@ spec:
       volumeMounts:
         - name: data
           mountPath: /data
+  {{- with (include "meridian.security" . | fromJson).secrets.node }}
+        {{- include "meridian.secretMounts" (dict "certs" .) | trim | nindent 8 }}
+  volumes:
+    {{- include "meridian.secretVolumes" (dict "certs" .) | trim | nindent 4 }}
+  {{- end }}
 {{- end }}

@@ -1,4 +1,6 @@
 {{- $installed := include "meridian.installed" . | fromJson }}
+{{- include "meridian.checkSecurity" . }}
+{{- include "meridian.checkMigration" (list . $installed) }}
 {{- include "meridian.checkChanges" (list . $installed) }}
 {{- include "meridian.checkCount" (list . $installed) }}
 {{- if and .Values.cluster.init .Release.IsInstall }}

@@ -13,6 +13,7 @@ spec:
 {{- end }}
 
 {{- define "meridian.init" -}}
+{{- $security := include "meridian.security" . | fromJson }}
 {{- $nodes := add .Values.nodes.count (len .Values.cluster.peers) -}}
 # It goes on until the last node has come, which may be that of another release.
 backoffLimit: 1000
@@ -40,4 +41,13 @@ template:
           - --replication={{ min .Values.cluster.copies $nodes }}
           - --if-absent
           - --wait=5m
+          {{- if $security.enabled }}
+          - --certs=/secrets/certs
+          {{- end }}
+          {{- if $security.token }}
+          - --admin-token-file=/secrets/admin-token/token
+          {{- end }}
+    {{- with include "meridian.secrets" (dict "certs" $security.secrets.admin "admin-token" $security.token) }}
+    {{- trimPrefix "\n" . | nindent 4 }}
+    {{- end }}
 {{- end }}

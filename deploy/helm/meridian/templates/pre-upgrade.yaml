@@ -12,10 +12,15 @@ quorum to lose.
   (lt (int .Values.nodes.partition) (int $partition))
   (lt (int .Values.nodes.count) (int $installed.count)) }}
 {{- if and $installed.ready $stopsNodes }}
-{{- /* The test runs the routers' present image, because a newer client may not work with them. */}}
+{{- /*
+The test runs the routers' present image, because a newer client may not work with them. It also connects as they expect
+now: they may have no TLS yet, and the Secrets of this upgrade may not exist yet.
+*/}}
+{{- $access := dict "host" $name | toJson }}
 {{- $image := include "meridian.routerImage" . }}
 {{- with lookup "apps/v1" "Deployment" .Release.Namespace (printf "%s-router" $name) }}
 {{- $image = (first .spec.template.spec.containers).image }}
+{{- $access = dig "metadata" "annotations" "meridian/access" $access . }}
 {{- end }}
 apiVersion: v1
 kind: Pod
@@ -30,5 +35,5 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- include "meridian.smoke" (list . $image) | nindent 2 }}
+  {{- include "meridian.smoke" (list . $image $access) | nindent 2 }}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- $name := include "meridian.name" . }}
+{{- $security := include "meridian.security" . | fromJson }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -27,6 +28,11 @@ metadata:
   name: {{ $name }}-router
   labels:
     {{- include "meridian.labels" (list . "router") | nindent 4 }}
+  {{- if $security.enabled }}
+  annotations:
+    # The test before the next upgrade connects in this way.
+    meridian/access: {{ include "meridian.access" . | quote }}
+  {{- end }}
 spec:
   {{- if not .Values.routers.autoscale.enabled }}
   replicas: {{ .Values.routers.count }}
@@ -64,7 +70,10 @@ spec:
             - --nodes=$(SEEDS)
             - --http={{ include "meridian.listen" . }}:8086
             - --grpc={{ include "meridian.listen" . }}:7171
-            - --insecure-listen
+            {{- include "meridian.tlsArguments" (list . "router") | trim | nindent 12 }}
+            {{- with .Values.routers.allowedOrigins }}
+            - {{ printf "--allowed-origins=%s" (join "," .) | quote }}
+            {{- end }}
             {{- include "meridian.log" . | nindent 12 }}
           env:
             {{- include "meridian.seeds" . | nindent 12 }}
@@ -96,6 +105,9 @@ spec:
               port: http
             periodSeconds: 2
             timeoutSeconds: 2
+      {{- with include "meridian.secrets" (dict "certs" $security.secrets.router "public-certs" $security.public.secret) }}
+      {{- trimPrefix "\n" . | nindent 6 }}
+      {{- end }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

@@ -12,4 +12,4 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- include "meridian.smoke" (list . (include "meridian.routerImage" .)) | nindent 2 }}
+  {{- include "meridian.smoke" (list . (include "meridian.routerImage" .) (include "meridian.access" .)) | nindent 2 }}
