@@ -49,7 +49,10 @@ pub(crate) fn files() -> Vec<File> {
             let name = entry.file_name().into_string().expect("committed names are UTF-8");
             let path = if folder.is_empty() { name.clone() } else { format!("{folder}/{name}") };
             let kind = entry.file_type().unwrap_or_else(|e| panic!("{path}: {e}"));
-            if kind.is_dir() && !NOT_COMMITTED.contains(&name.as_str()) {
+            if NOT_COMMITTED.contains(&name.as_str()) {
+                continue;
+            }
+            if kind.is_dir() {
                 folders.push(path);
             } else if kind.is_file()
                 && let Ok(text) = std::fs::read_to_string(entry.path())
