@@ -1,7 +1,8 @@
 //! Generates the wire types from `meridian/v1/*.proto` without an installed protoc.
 
-const FILES: [&str; 5] = [
+const FILES: [&str; 6] = [
     "meridian/v1/types.proto",
+    "meridian/v1/access.proto",
     "meridian/v1/data.proto",
     "meridian/v1/shards.proto",
     "meridian/v1/admin.proto",

@@ -1,6 +1,9 @@
 //! `meridian db`: creates, alters, lists and drops databases. Drops nothing without a confirmation or `--yes`.
 
+mod limits; // series, points and queries
 mod loss; // rows that a command discards
+
+use std::collections::BTreeMap;
 
 use meridian_proto::{policies_from_wire, v1};
 use meridian_types::{
@@ -9,6 +12,7 @@ use meridian_types::{
 };
 use serde::Serialize;
 
+use self::limits::LimitArgs;
 use crate::confirm::Confirmation;
 use crate::failure::CliError;
 use crate::server::Server;
@@ -63,7 +67,7 @@ struct Create {
     json: bool,
 }
 
-/// Change how long a database keeps its points, how far ahead of the clock they may be, or integers to floats
+/// Change the retention of a database, how far ahead its points may be, its limits, or integers to floats
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A shorter retention takes what is older than it within a minute. A longer one brings nothing back,
@@ -74,6 +78,7 @@ integers are refused until it is made one of floats.
 
 Examples:
   meridian db alter metrics --retention 90d
+  meridian db alter metrics --max-series 1000000 --max-points-per-second 500000 --max-queries 16
   meridian db alter metrics --float cpu usage")]
 struct Alter {
     /// Name of the database, which means its default retention policy, or DATABASE/POLICY
@@ -93,6 +98,8 @@ struct Alter {
     /// Make the retention policy DATABASE.POLICY a database of its own
     #[arg(long, conflicts_with_all = ["retention", "future", "float"])]
     detach: bool,
+    #[command(flatten)]
+    limits: LimitArgs,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -150,7 +157,7 @@ async fn create(args: Create, server: &Server) -> Result<(), CliError> {
     let made = reply.into_inner().database.unwrap_or_default();
     warn_of_other_settings(&args, &made);
     output::say(&format!("database {:?} is ready ({})", args.name, DatabaseId(made.id)));
-    if args.json { output::print(json(vec![made])) } else { Ok(()) }
+    if args.json { output::print(json(vec![made], &[])) } else { Ok(()) }
 }
 
 /// Names each setting in which an existing database differs from what was asked for.
@@ -230,6 +237,12 @@ async fn alter(args: Alter, server: &Server) -> Result<(), CliError> {
     if !goes_on {
         return Ok(());
     }
+    if !args.limits.is_empty() {
+        args.limits.set(&args.name, server).await?;
+        if args.retention.is_none() && args.future.is_none() && args.float.is_empty() {
+            return Ok(());
+        }
+    }
     let (change, done) = match &args.policy_name {
         Some(name) => (
             PolicyChange::new(PolicyAction::NameDefault, stored, name),
@@ -291,8 +304,10 @@ async fn alter_settings(args: Alter, server: &Server) -> Result<(), CliError> {
 }
 
 async fn list(args: &List, server: &Server) -> Result<(), CliError> {
-    let (databases, policies) = policies(server).await?;
-    output::print(if args.json { json(databases) } else { plain(databases) })?;
+    let reply = server.ask(server.admin().await?.list_databases(v1::ListDatabasesRequest {})).await?.into_inner();
+    let policies = policies_from_wire(reply.policies, &reply.databases);
+    output::print(if args.json { json(reply.databases, &reply.limits) } else { plain(reply.databases) })?;
+    reply.limits.iter().for_each(|limits| output::say(&limits::describe(limits)));
     for (database, known) in policies.0.iter().filter(|(name, known)| **known != DatabasePolicies::autogen(name)) {
         let all: Vec<_> = known.all.iter().map(|policy| format!("{} in {:?}", policy.name, policy.stored_as)).collect();
         output::say(&format!("retention policies of {database:?} (default {}): {}", known.default, all.join(", ")));
@@ -338,6 +353,9 @@ struct View {
     /// Tags that decide the shard of a series; null if all tags do.
     shard_by: Option<Vec<String>>,
     placement: String,
+    /// The limits that are set, by the names of their flags.
+    #[serde(flatten)]
+    limits: BTreeMap<&'static str, u64>,
 }
 
 impl From<v1::Database> for View {
@@ -350,13 +368,17 @@ impl From<v1::Database> for View {
             future: span(database.future).to_string(),
             shard_by: database.shard_by_some.then_some(database.shard_by),
             placement: if database.placement.is_empty() { "default".into() } else { database.placement },
+            limits: BTreeMap::new(),
         }
     }
 }
 
-fn json(databases: Vec<v1::Database>) -> String {
-    let line = |database| serde_json::to_string(&View::from(database)).expect("strings are always JSON") + "\n";
-    databases.into_iter().map(line).collect()
+fn json(databases: Vec<v1::Database>, all_limits: &[v1::DatabaseLimits]) -> String {
+    let views = databases.into_iter().map(|database| {
+        let own = all_limits.iter().find(|limits| limits.database == database.name);
+        View { limits: own.map(limits::by_name).unwrap_or_default(), ..database.into() }
+    });
+    views.map(|view| serde_json::to_string(&view).expect("strings are always JSON") + "\n").collect()
 }
 
 fn plain(databases: Vec<v1::Database>) -> String {
@@ -391,7 +413,7 @@ mod tests {
             };
             vec![metrics, logs]
         };
-        let found = plain(databases()) + &json(databases());
+        let found = plain(databases()) + &json(databases(), &[]);
         assert_eq!(found, include_str!("../testdata/databases.txt"));
     }
 }

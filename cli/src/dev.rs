@@ -9,12 +9,12 @@ use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use meridian_client::connect;
-use meridian_env::{Env, Listener, deadline, listen_anywhere};
+use meridian_client::{Cluster, connect};
+use meridian_env::{Context, Env, Listener, deadline, listen_anywhere};
 use meridian_node::{Addresses, LogSettings, StorageSettings, Timing};
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::{failure_of, v1};
-use meridian_types::{Code, Failure, NodeId};
+use meridian_types::{Code, Failure, NodeId, TokenHash};
 
 use crate::dev::children::Children;
 use crate::dev::here::LocalCluster;
@@ -22,8 +22,8 @@ use crate::dev::record::{NodeRecord, Record};
 use crate::failure::CliError;
 use crate::influx::{self, Setup};
 use crate::log::LogArgs;
-use crate::output;
 use crate::serve::{self, Signals};
+use crate::{credentials, output, security};
 
 /// Longest wait for a start. After that, the command fails and says what is missing.
 const READY_MAX: Duration = Duration::from_secs(60);
@@ -59,9 +59,25 @@ pub(crate) struct Args {
     /// Run each node and the router as a process of its own, as `meridian node` and `meridian router` do
     #[arg(long)]
     processes: bool,
-    /// Allow addresses that other machines can reach, although there is no TLS and no login yet
+    /// Turn authentication on, with the secret in this file as the token `admin`
+    #[arg(long, env = "MERIDIAN_ADMIN_TOKEN_FILE", hide_env_values = true, value_name = "FILE")]
+    admin_token_file: Option<String>,
+    /// Sites whose pages may send changes without an Authorization header; * is all
+    #[arg(long, value_delimiter = ',', value_name = "ORIGIN,…", value_parser = meridian_router::parse_origin)]
+    allowed_origins: Vec<String>,
+    /// File to which the audit log is appended, in place of stderr
+    #[arg(long, value_name = "FILE")]
+    audit_log: Option<PathBuf>,
+    /// Allow addresses that other machines can reach, although there is no TLS
     #[arg(long)]
     insecure_listen: bool,
+}
+
+/// All that is put into the catalogue at each start.
+#[derive(Debug)]
+struct StartupChanges {
+    admin_token: Option<TokenHash>,
+    setup: Option<Setup>,
 }
 
 /// The nodes and the router of a cluster, as tasks or as child processes. `stop` ends them in order, and gets a bounded
@@ -93,18 +109,21 @@ pub(crate) async fn run(env: Env, mut args: Args, log: &LogArgs) -> Result<(), C
             "stop what listens there, such as another `meridian dev`, or choose other addresses with --http and --grpc";
         serve::check_free(&env, address).await.map_err(|failure| CliError::with_help(failure, help))?;
     }
+    let admin_token = credentials::admin_token(&env, &args.admin_token_file).await?;
+    let changes = StartupChanges { admin_token, setup };
+    let env = security::with_audit_log(env, args.audit_log.clone())?;
     let (_lock, record) = record::open(&env, &args.data, args.regions.clone(), args.shards).await?;
     if args.processes {
-        live(&env, (&args, setup), record, Children::new(&env, log)?).await
+        live(&env, (&args, changes), record, Children::new(&env, log, args.audit_log.as_deref())?).await
     } else {
-        live(&env, (&args, setup), record, LocalCluster::new(&env)).await
+        live(&env, (&args, changes), record, LocalCluster::new(&env)).await
     }
 }
 
 /// Runs all parts until one of them ends, or a signal asks to stop.
 async fn live(
     env: &Env,
-    (args, setup): (&Args, Option<Setup>),
+    (args, changes): (&Args, StartupChanges),
     mut record: Record,
     mut parts: impl Parts,
 ) -> Result<(), CliError> {
@@ -112,17 +131,18 @@ async fn live(
     let end = tokio::select! {
         biased;
         () = signals.first() => Ok(()),
-        Err(failed) = up(env, (args, setup), &mut record, &mut parts) => Err(failed),
+        Err(failed) = up(env, (args, changes), &mut record, &mut parts) => Err(failed),
     };
     output::say("stopping …");
     serve::stop_within(env, &signals, parts.stop()).await;
+    env.audit.flush();
     end
 }
 
 /// Starts all parts, prints the welcome text, and returns only if a part ends.
 async fn up(
     env: &Env,
-    (args, setup): (&Args, Option<Setup>),
+    (args, changes): (&Args, StartupChanges),
     record: &mut Record,
     parts: &mut impl Parts,
 ) -> Result<Infallible, CliError> {
@@ -141,10 +161,14 @@ async fn up(
         form(env, args, record, parts).await?;
     }
     let nodes: Vec<_> = record.nodes.iter().map(|node| node.data.clone()).collect();
+    if let Some(hash) = changes.admin_token {
+        watched(parts, enable_authentication(env, nodes.clone(), hash)).await?;
+    }
     parts.start_router(meridian_router::Config {
         http: args.http.clone(),
         grpc: args.grpc.clone(),
-        nodes,
+        nodes: nodes.clone(),
+        allowed_origins: args.allowed_origins.clone(),
         auto_create_databases: true,
         query_timeout: args.query_timeout,
         ..meridian_router::Config::default()
@@ -152,10 +176,13 @@ async fn up(
     watched(parts, serve::wait_ready(env, &args.http, READY_MAX)).await?;
     record.formed = true;
     record::save(env, &args.data, record).await?;
-    if let Some(setup) = setup {
-        watched(parts, setup.create(env, &args.grpc)).await?;
+    if let Some(setup) = changes.setup {
+        watched(parts, setup.create(env, nodes)).await?;
     }
     welcome(args, record)?;
+    if changes.admin_token.is_some() {
+        output::say("authentication is on: add -H 'Authorization: Token SECRET' to curl, and --token-file to commands");
+    }
     Err(parts.ended().await.into())
 }
 
@@ -221,6 +248,17 @@ async fn joined(env: &Env, address: &str, node: NodeId) -> Result<(), Failure> {
         env.clock.sleep(ASK_EVERY).await;
     }
     Err(Failure::new(Code::NotReady, format!("{node} has not joined after {} s: {last}", READY_MAX.as_secs())))
+}
+
+/// Turns authentication on before the router starts, so that nothing is served without a token.
+async fn enable_authentication(env: &Env, nodes: Vec<String>, admin_token: TokenHash) -> Result<(), Failure> {
+    let cluster = Cluster::connect(env, nodes);
+    let request = v1::SetAuthenticationRequest { enabled: true, admin_token_hash: admin_token.0.to_vec().into() };
+    let context = Context::own(env.clock.now() + READY_MAX);
+    cluster
+        .set_authentication(&context, request)
+        .await
+        .map_err(|failure| Failure { message: format!("--admin-token-file cannot be applied: {failure}"), ..failure })
 }
 
 /// Chooses free addresses for every node, if possible those of its last start. `router` has those of the router.

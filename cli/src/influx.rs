@@ -6,10 +6,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use meridian_client::connect;
-use meridian_env::{Class, Env, deadline};
-use meridian_proto::v1::admin_client::AdminClient;
-use meridian_proto::{failure_of, v1};
+use meridian_client::Cluster;
+use meridian_env::{Class, Context, Env};
+use meridian_proto::v1;
 use meridian_types::{Code, Failure, parse_duration};
 
 use crate::failure::CliError;
@@ -84,16 +83,20 @@ fn parse(values: &[(&str, String)]) -> Result<Option<Setup>, CliError> {
     let ignored: Vec<_> = LOGIN.into_iter().filter(|name| value(name).is_some()).collect();
     if !ignored.is_empty() {
         let ignored = ignored.join(", ");
-        tracing::warn!(ignored, "there is no login yet: whoever reaches the HTTP address may write and read");
+        tracing::warn!(
+            ignored,
+            "these variables enforce no login, so whoever reaches the HTTP address may write and read: give the token \
+             to `dev` or `cluster init` by --admin-token-file FILE (MERIDIAN_ADMIN_TOKEN_FILE)"
+        );
     }
     Ok(Some(Setup { bucket: bucket.to_owned(), retention }))
 }
 
 impl Setup {
-    /// Creates the database through the router at `grpc`, unless it exists. Asks until the cluster takes it.
-    pub(crate) async fn create(&self, env: &Env, grpc: &str) -> Result<(), Failure> {
-        // A router that listens at every address is reached at loopback.
-        let at = grpc.replacen("0.0.0.0", "127.0.0.1", 1).replacen("[::]", "[::1]", 1);
+    /// Creates the database at these nodes, unless it exists. Asks until the cluster takes it. A router would need a
+    /// token.
+    pub(crate) async fn create(&self, env: &Env, nodes: Vec<String>) -> Result<(), Failure> {
+        let cluster = Cluster::connect(env, nodes);
         let request = v1::CreateDatabaseRequest {
             name: self.bucket.clone(),
             retention: self.retention.nanos(),
@@ -101,18 +104,16 @@ impl Setup {
             ..Default::default()
         };
         loop {
-            let mut admin = AdminClient::new(connect(env, &at));
-            let end = env.clock.now() + ANSWER_MAX;
-            let failure = match deadline(&*env.clock, end, admin.create_database(request.clone())).await {
-                Ok(Ok(reply)) => {
-                    if reply.into_inner().database.is_some_and(|found| found.retention != request.retention) {
+            let context = Context::own(env.clock.now() + ANSWER_MAX);
+            let failure = match cluster.create_database(&context, request.clone()).await {
+                Ok(found) => {
+                    if found.retention != request.retention {
                         output::say("warning: the database exists with another retention: see `meridian db alter`");
                     }
                     output::say(&format!("database {:?} is ready", self.bucket));
                     return Ok(());
                 }
-                Ok(Err(status)) => failure_of(&status, true),
-                Err(_) => Failure::new(Code::Unknown, "no answer"),
+                Err(failure) => failure,
             };
             if crate::cluster::is_final(&failure) {
                 return Err(failure);

@@ -3,9 +3,12 @@
 //! Data goes to stdout, talk to stderr, and the exit code tells the kind of a failure. Nothing is decided here that a
 //! library could decide.
 
+mod auth;
+mod cert;
 mod cluster;
 mod completion;
 mod confirm;
+mod credentials;
 mod db;
 mod delete;
 mod dev;
@@ -20,12 +23,14 @@ mod placement;
 mod query;
 mod router;
 mod schema;
+mod security;
 mod serve;
 mod server;
 mod settings;
 mod shard;
 mod smoke;
 mod table;
+mod token;
 mod write;
 
 #[cfg(test)]
@@ -37,9 +42,11 @@ use std::process::ExitCode;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser};
+use meridian_client::BearerToken;
 use meridian_env::{Env, real};
 use meridian_types::{Duration, parse_duration};
 
+use crate::credentials::CredentialArgs;
 use crate::failure::CliError;
 use crate::log::LogArgs;
 use crate::server::{Server, ServerRole, about_join};
@@ -73,6 +80,8 @@ struct Cli {
         value_parser = positive_duration
     )]
     timeout: Duration,
+    #[command(flatten)]
+    credentials: CredentialArgs,
     #[command(flatten)]
     log: LogArgs,
     #[command(subcommand)]
@@ -113,6 +122,9 @@ enum Command {
     Db(db::Args),
     /// Say where replicas go, and who leads
     Placement(placement::Args),
+    Cert(cert::Args),
+    Token(token::Args),
+    Auth(auth::Args),
     Smoke(smoke::Args),
     Inspect(inspect::Args),
     Completion(completion::Args),
@@ -124,6 +136,17 @@ impl Command {
         match self {
             Self::Cluster(args) if args.asks_a_node() => ServerRole::Node,
             _ => ServerRole::Router,
+        }
+    }
+
+    /// True if the command calls a server by gRPC, and so uses TLS and a token where they are given.
+    fn is_client(&self) -> bool {
+        match self {
+            Self::Dev(_) | Self::Node(_) | Self::Router(_) | Self::Cert(_) | Self::Inspect(_) | Self::Completion(_) => {
+                false
+            }
+            Self::Smoke(args) => !args.is_quick(),
+            _ => true,
         }
     }
 
@@ -156,7 +179,11 @@ fn main() -> ExitCode {
 /// Refuses the global flags of clients on a server, where they could be mistaken for its settings.
 fn check_client_flags(matches: &ArgMatches) -> Result<(), CliError> {
     let Some(command @ ("node" | "router" | "dev")) = matches.subcommand_name() else { return Ok(()) };
-    match ["server", "timeout"].into_iter().find(|flag| matches.value_source(flag) == Some(ValueSource::CommandLine)) {
+    // Nodes and routers have --certs as a setting.
+    let mut flags =
+        ["server", "timeout", "ca_cert", "tls", "token_file"].into_iter().chain((command == "dev").then_some("certs"));
+    match flags.find(|flag| matches.value_source(flag) == Some(ValueSource::CommandLine)).map(|id| id.replace('_', "-"))
+    {
         Some(flag) => Err(CliError::usage(
             format!("--{flag} is for commands that ask a cluster: `meridian {command}` does not use it"),
             format!("leave it out; `meridian {command} --help` lists the settings"),
@@ -192,7 +219,15 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 async fn run(cli: Cli, env: Env) -> Result<(), CliError> {
     let role = cli.command.server_role();
     let address = cli.server.unwrap_or_else(|| role.default_address().to_owned());
-    let server = Server::new(env.clone(), address, cli.timeout);
+    let server = match cli.command.is_client() {
+        true => Server::new(
+            cli.credentials.env(&env, role).await?,
+            address,
+            cli.credentials.token(&env).await?,
+            cli.timeout,
+        ),
+        false => Server::new(env.clone(), address, BearerToken::default(), cli.timeout),
+    };
     let outcome = match cli.command {
         Command::Dev(args) => dev::run(env, args, &cli.log).await,
         Command::Node(args) => node::run(env, args).await.map_err(about_join),
@@ -206,6 +241,9 @@ async fn run(cli: Cli, env: Env) -> Result<(), CliError> {
         Command::Shard(args) => until_interrupt(shard::run(args, &server)).await,
         Command::Db(args) => until_interrupt(db::run(args, &server)).await,
         Command::Placement(args) => until_interrupt(placement::run(args, &server)).await,
+        Command::Cert(args) => cert::run(env, args).await,
+        Command::Token(args) => until_interrupt(token::run(args, &server)).await,
+        Command::Auth(args) => until_interrupt(auth::run(args, &server)).await,
         Command::Smoke(args) => until_interrupt(smoke::run(args, &server)).await,
         Command::Inspect(args) => until_interrupt(inspect::run(env, args)).await,
         Command::Completion(args) => completion::run(&args),
@@ -257,6 +295,10 @@ mod tests {
             "db create metrics --retention 30d --shard-by host,region --future 1d --if-absent",
             "db alter metrics --retention 90d --future 1h",
             "db list --json",
+            "db alter metrics --max-series 1000000 --max-points-per-second 500000 --max-queries 0",
+            "cert create node db-1 10.0.0.1 *.db.example --ca ca --out certs",
+            "token create agent --write metrics --read a,b --expires 90d",
+            "auth enable --token-file root.token --ca-cert ca/ca.crt",
             "schema --db metrics",
             "schema cpu --db metrics --json",
             "db drop metrics --yes",

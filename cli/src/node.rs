@@ -1,13 +1,15 @@
 //! `meridian node`: runs one storage node.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use meridian_env::Env;
 use meridian_node::{Addresses, Config, LogSettings, StorageSettings, Timing};
-use meridian_types::ClusterVersion;
+use meridian_types::{CertificateRole, ClusterVersion};
 
 use crate::failure::CliError;
 use crate::output;
+use crate::security::{self, SecuritySettings};
 use crate::serve::{self, Signals};
 use crate::settings::{self, Program, Setting, Shape, Values};
 
@@ -26,8 +28,8 @@ says who it is, and it needs no --join any more.
 Example, on each of three machines, then once on any of them:
   meridian node --data /var/lib/meridian --region eu --join db-1:7172,db-2:7172,db-3:7172 \\
     --listen-data 0.0.0.0:7172 --listen-raft 0.0.0.0:7173 --listen-http 0.0.0.0:7174 \\
-    --advertise db-1 --insecure-listen
-  meridian cluster init --server db-1:7172 --nodes 3 --shards 8";
+    --advertise db-1 --certs certs
+  meridian cluster init --server db-1:7172 --nodes 3 --certs certs --admin-token-file root.token";
     const SETTINGS: &'static [Setting] = &[
         Setting { key: "data", shape: Shape::One("DIR"), default: None, help: "Where this node's data goes" },
         Setting {
@@ -78,12 +80,10 @@ Example, on each of three machines, then once on any of them:
             default: Some(""),
             help: "Host under which others reach this node; without it, the host of each address where it listens",
         },
-        Setting {
-            key: "insecure_listen",
-            shape: Shape::Switch,
-            default: Some("false"),
-            help: "Allow addresses that other machines can reach, although there is no TLS and no login yet",
-        },
+        security::CERTS,
+        security::PLAINTEXT,
+        security::AUDIT_LOG,
+        security::INSECURE_LISTEN,
         Setting {
             key: "memory_bytes",
             shape: Shape::One("SIZE"),
@@ -126,23 +126,29 @@ Example, on each of three machines, then once on any of them:
 pub(crate) async fn run(env: Env, args: settings::Args<Node>) -> Result<(), CliError> {
     serve::warn_of_few_files();
     let mut values = serve::read_settings(&env, &args).await?;
-    let config = config(&mut values);
+    let mut security = SecuritySettings::take(&mut values, CertificateRole::Node);
+    let config = config(&mut values, security.allows_public());
     values.finish()?;
+    // The node itself refuses to advertise an address such as 0.0.0.0, and names the remedy.
+    let is_named = |address: &&String| !settings::host(address).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
+    security.files.addresses =
+        [&config.advertise.data, &config.advertise.raft].into_iter().filter(is_named).cloned().collect();
+    let env = security.apply(env).await?;
     let told = |at: Addresses| {
         output::say(&format!("node listens: grpc {}, raft {}, http {}", at.data, at.raft, at.http));
     };
     let signals = Signals::new();
     let ended = tokio::select! {
         biased;
-        ended = meridian_node::run(env, config, told, signals.first()) => ended,
+        ended = meridian_node::run(env.clone(), config, told, signals.first()) => ended,
         () = signals.second() => return Err(CliError::Interrupted),
     };
+    env.audit.flush();
     ended.map_err(|error| serve::node_ended(Ok(Err(error))).into())
 }
 
 /// Builds the configuration of a node. Mistakes are noted in `values`.
-fn config(values: &mut Values) -> Config {
-    let anywhere = values.take("insecure_listen", settings::switch);
+fn config(values: &mut Values, anywhere: bool) -> Config {
     let mut listen = |key: &str| values.take_listen(key, anywhere);
     let listen = Addresses { data: listen("listen_data"), raft: listen("listen_raft"), http: listen("listen_http") };
     let host = values.take("advertise", |text| Ok(text.to_owned()));

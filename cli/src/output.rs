@@ -2,6 +2,8 @@
 
 use std::io::{self, Write as _};
 
+use meridian_types::Timestamp;
+
 use crate::failure::CliError;
 
 /// Writes data to stdout and flushes it.
@@ -26,6 +28,11 @@ pub(crate) fn say(text: &str) {
 pub(crate) fn draw(text: &str) {
     let mut stderr = io::stderr().lock();
     drop(write!(stderr, "{text}").and_then(|()| stderr.flush()));
+}
+
+/// A time without its fraction of a second.
+pub(crate) fn whole_seconds(time: Timestamp) -> Timestamp {
+    time.saturating_add(-time.nanos().rem_euclid(1_000_000_000))
 }
 
 /// `n` with its noun, and digits in groups of three: `1 row`, `20,000 rows`.

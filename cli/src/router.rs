@@ -1,12 +1,14 @@
 //! `meridian router`: runs a stateless router. Any number of routers can serve one cluster.
 
 use meridian_env::Env;
-use meridian_router::Config;
+use meridian_router::{Config, parse_origin};
+use meridian_types::CertificateRole;
 use tokio::sync::oneshot;
 
 use crate::failure::CliError;
 use crate::influx;
 use crate::output;
+use crate::security::{self, SecuritySettings};
 use crate::serve::{self, Signals};
 use crate::settings::{self, Program, Setting, Shape, Values};
 
@@ -61,29 +63,42 @@ impl Program for Router {
             default: Some("512MiB"),
             help: "Memory that all queries in Flux and InfluxQL may hold; beyond it large ones take turns",
         },
+        security::CERTS,
         Setting {
-            key: "insecure_listen",
-            shape: Shape::Switch,
-            default: Some("false"),
-            help: "Allow addresses that other machines can reach, although there is no TLS and no login yet",
+            key: "public_certs",
+            shape: Shape::One("DIR"),
+            default: Some(""),
+            help: "Folder with the tls.crt and tls.key that clients see, in place of those of --certs",
         },
+        security::PLAINTEXT,
+        Setting {
+            key: "allowed_origins",
+            shape: Shape::Many("ORIGIN"),
+            default: Some(""),
+            help: "Sites whose pages may send changes without an Authorization header; * is all",
+        },
+        security::AUDIT_LOG,
+        security::INSECURE_LISTEN,
     ];
 }
 
 pub(crate) async fn run(env: Env, args: settings::Args<Router>) -> Result<(), CliError> {
     serve::warn_of_few_files();
     let mut values = serve::read_settings(&env, &args).await?;
-    let config = config(&mut values);
+    let security = SecuritySettings::take(&mut values, CertificateRole::Router);
+    let config = config(&mut values, &security);
     values.finish()?;
+    let env = security.apply(env).await?;
+    let nodes = config.nodes.clone();
     let setup = influx::setup(&env).await?;
     let (listens, listening) = oneshot::channel();
     let told = |at: meridian_router::RouterAddresses| {
         output::say(&format!("router listens: http {}, grpc {}", at.http, at.grpc));
-        drop(listens.send(at.grpc));
+        listens.send(()).unwrap_or_default();
     };
     let create = async {
-        let (Some(setup), Ok(grpc)) = (setup, listening.await) else { return std::future::pending().await };
-        match setup.create(&env, &grpc).await {
+        let (Some(setup), Ok(())) = (setup, listening.await) else { return std::future::pending().await };
+        match setup.create(&env, nodes).await {
             Ok(()) => std::future::pending().await,
             Err(failure) => failure,
         }
@@ -95,15 +110,19 @@ pub(crate) async fn run(env: Env, args: settings::Args<Router>) -> Result<(), Cl
         failure = create => return Err(failure.into()),
         () = signals.second() => return Err(CliError::Interrupted),
     };
+    env.audit.flush();
     ended.map_err(|error| serve::router_ended(Ok(Err(error))).into())
 }
 
 /// Builds the configuration of a router. Mistakes are noted in `values`.
-fn config(values: &mut Values) -> Config {
-    let anywhere = values.take("insecure_listen", settings::switch);
-    let mut listen = |key: &str| values.take_listen(key, anywhere);
+fn config(values: &mut Values, security: &SecuritySettings) -> Config {
+    let mut listen = |key: &str| values.take_listen(key, security.allows_public());
     let (http, grpc) = (listen("http"), listen("grpc"));
     Config {
+        refuses_anonymous: [&http, &grpc]
+            .iter()
+            .any(|address| settings::listens(address, security.insecure_listen).is_err()),
+        allowed_origins: values.take("allowed_origins", origins),
         http,
         grpc,
         nodes: values.take("nodes", settings::addresses),
@@ -112,4 +131,8 @@ fn config(values: &mut Values) -> Config {
         query_timeout: values.take("query_timeout", settings::span),
         query_memory_bytes: values.take("query_memory_bytes", settings::bytes),
     }
+}
+
+fn origins(list: &str) -> Result<Vec<String>, String> {
+    list.split(',').filter(|origin| !origin.trim().is_empty()).map(parse_origin).collect()
 }

@@ -7,13 +7,15 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use meridian_client::connect;
-use meridian_env::{Env, Instant, deadline};
+use meridian_client::{BearerToken, connect};
+use meridian_env::{Env, Instant, TlsError, deadline};
 use meridian_proto::failure_of;
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::data_client::DataClient;
 use meridian_types::{Code, Failure, limits};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::Status;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
 pub(crate) use self::diagnosis::ServerRole;
@@ -23,12 +25,19 @@ use crate::settings;
 /// Longest wait for a first connection. It is short, because a person waits.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
+/// Preface of HTTP/2, and empty settings.
+const HTTP2_GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+
+/// A channel that sends the command's token with each call.
+pub(crate) type RouterChannel = InterceptedService<Channel, BearerToken>;
+
 /// A router's address and how long to wait for it.
 #[derive(Debug)]
 pub(crate) struct Server {
     /// Access to the clock, the network and the rest of the system.
     pub(crate) env: Env,
     address: String,
+    token: BearerToken,
     timeout: Duration,
     /// True once the address has accepted a connection.
     has_connected: AtomicBool,
@@ -36,41 +45,57 @@ pub(crate) struct Server {
 
 impl Server {
     /// Makes a client of the router at `address`. Does not connect yet.
-    pub(crate) fn new(env: Env, address: String, timeout: meridian_types::Duration) -> Self {
+    pub(crate) fn new(env: Env, address: String, token: BearerToken, timeout: meridian_types::Duration) -> Self {
         Self {
             env,
             address,
+            token,
             timeout: Duration::from_nanos(timeout.nanos().unsigned_abs()),
             has_connected: AtomicBool::new(false),
         }
     }
 
     /// Returns a client of the router's `Data` service, after a check that the router can be reached.
-    pub(crate) async fn data(&self) -> Result<DataClient<Channel>, CliError> {
+    pub(crate) async fn data(&self) -> Result<DataClient<RouterChannel>, CliError> {
         Ok(DataClient::new(self.channel().await?)
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX))
     }
 
     /// Returns a client of the router's `Admin` service, after a check that the router can be reached.
-    pub(crate) async fn admin(&self) -> Result<AdminClient<Channel>, CliError> {
+    pub(crate) async fn admin(&self) -> Result<AdminClient<RouterChannel>, CliError> {
         Ok(AdminClient::new(self.channel().await?).max_decoding_message_size(limits::MESSAGE_BYTES_MAX))
     }
 
     /// Opens and closes one connection before it makes the channel. A channel reports a failed connect like any broken
     /// connection, after which the request may or may not have been executed. An address where nothing listens is the
     /// commonest mistake, and this check makes it a certain failure.
-    async fn channel(&self) -> Result<Channel, CliError> {
+    async fn channel(&self) -> Result<RouterChannel, CliError> {
         self.check_address()?;
-        let connecting = self.env.net.connect(&self.address);
         let at = self.env.clock.now() + CONNECT_MAX.min(self.timeout);
-        match deadline(&*self.env.clock, at, connecting).await {
-            Ok(Ok(_)) => {
+        match deadline(&*self.env.clock, at, self.probe()).await {
+            Ok(Ok(())) => {
                 self.has_connected.store(true, Ordering::Relaxed);
-                Ok(connect(&self.env, &self.address))
+                Ok(InterceptedService::new(connect(&self.env, &self.address), self.token.clone()))
             }
+            Ok(Err(error)) if TlsError::of(&error).is_some() => Err(Failure::new(Code::Tls, error.to_string()).into()),
             Ok(Err(error)) => Err(unreachable(&self.address, &error)),
             Err(_) => Err(unreachable(&self.address, &io::Error::new(io::ErrorKind::TimedOut, "no answer"))),
+        }
+    }
+
+    /// Connects. With TLS, also waits for the server's first byte: it refuses a certificate only after the handshake.
+    async fn probe(&self) -> io::Result<()> {
+        let mut connection = self.env.net.connect(&self.address).await?;
+        if !connection.peer.is_encrypted {
+            return Ok(());
+        }
+        // If the server has closed the connection, the read tells why.
+        drop(connection.write_all(HTTP2_GREETING).await);
+        drop(connection.flush().await);
+        match connection.read_u8().await {
+            Err(error) if TlsError::of(&error).is_some() => Err(error),
+            _ => Ok(()),
         }
     }
 

@@ -16,13 +16,22 @@ use meridian_client::describe_toml_error;
 
 use crate::failure::CliError;
 
-pub(crate) use parse::{address, addresses, bytes, host, listens, path, span, switch, text};
+pub(crate) use parse::{address, addresses, bytes, host, listens, optional_path, path, span, switch, text};
 
 /// The prefix of all variables.
 const PREFIX: &str = "MERIDIAN_";
 /// Variables with the prefix that are no settings: options of all commands, and some for people who work on Meridian.
-const OTHER_VARIABLES: [&str; 5] =
-    ["MERIDIAN_SERVER", "MERIDIAN_LOG_FORMAT", "MERIDIAN_BIN", "MERIDIAN_BLESS", "MERIDIAN_CONFORMANCE"];
+const OTHER_VARIABLES: [&str; 9] = [
+    "MERIDIAN_SERVER",
+    "MERIDIAN_LOG_FORMAT",
+    "MERIDIAN_CA_CERT",
+    "MERIDIAN_TOKEN",
+    "MERIDIAN_TOKEN_FILE",
+    "MERIDIAN_ADMIN_TOKEN_FILE",
+    "MERIDIAN_BIN",
+    "MERIDIAN_BLESS",
+    "MERIDIAN_CONFORMANCE",
+];
 const OTHER_PREFIX: &str = "MERIDIAN_TEST_";
 
 /// Form of a setting's value.

@@ -45,6 +45,13 @@ pub(crate) struct Args {
     json: bool,
 }
 
+impl Args {
+    /// True if the command only asks `/ready`, which needs neither TLS nor a token.
+    pub(crate) fn is_quick(&self) -> bool {
+        self.quick.is_some()
+    }
+}
+
 /// One check and its result.
 #[derive(Debug, Serialize)]
 struct Check {

@@ -1,22 +1,27 @@
 //! `/metrics`, `/health` and `/ready` for operators.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use meridian_env::{HttpListener, Listener};
+use futures::FutureExt;
+use meridian_env::{Listener, serve_http};
 
 use crate::service::NodeService;
 
 /// Serves until its task is aborted.
 pub(crate) async fn serve(listener: Box<dyn Listener>, service: NodeService) {
+    let clock = Arc::clone(&service.env.clock);
     let routes = Router::new()
         .route("/metrics", get(metrics))
         .route("/health", get(async || (StatusCode::OK, "pass\n")))
         .route("/ready", get(ready))
         .with_state(service);
-    if let Err(error) = axum::serve(HttpListener::new(listener), routes).await {
+    if let Err(error) = serve_http(clock, listener, routes, Duration::ZERO, std::future::pending().boxed()).await {
         tracing::error!(%error, "HTTP ended");
     }
 }

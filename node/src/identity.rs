@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use meridian_env::{Class, Env, Lock};
 use meridian_proto::v1;
-use meridian_types::{ClusterVersion, Code, Failure, NodeId};
+use meridian_types::{ClusterVersion, Code, Failure, NodeId, TokenHash};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -51,18 +51,20 @@ pub(crate) struct Identity {
     /// Newest cluster version whose formats the other files in the directory may have. If absent, the first version.
     #[serde(skip_serializing_if = "Option::is_none")]
     writes: Option<ClusterVersion>,
-    /// Present only while this node founds its cluster, until the first command of the catalogue contains these
-    /// numbers.
+    /// Present only while this node founds its cluster, until the catalogue contains these settings.
     pub(crate) founding: Option<FoundingSpec>,
 }
 
-/// Numbers with which a cluster begins.
+/// Settings with which a cluster begins.
 #[derive(Clone, Copy, Serialize, Deserialize, PartialEq, Eq, Debug)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FoundingSpec {
     pub(crate) nodes: u32,
     pub(crate) shards: u32,
     pub(crate) replication: u8,
+    /// Hash of the first admin token, if the cluster begins with authentication on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) admin_token: Option<TokenHash>,
 }
 
 impl Identity {

@@ -1,7 +1,6 @@
 //! Metrics of a node. Names: `docs/metrics.md`.
 
-use meridian_env::Usage;
-use meridian_metrics::Page;
+use meridian_metrics::{Page, ProcessFigures};
 use meridian_types::Kind;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
@@ -82,7 +81,7 @@ impl Metrics {
     }
 
     /// Returns all metrics, in the format that the scrape accepts.
-    pub(crate) fn page(&self, usage: Option<Usage>, accept: Option<&str>) -> Page {
-        meridian_metrics::page(Some(&self.registry), usage, accept)
+    pub(crate) fn page(&self, process: ProcessFigures, accept: Option<&str>) -> Page {
+        meridian_metrics::page(Some(&self.registry), process, accept)
     }
 }

@@ -8,14 +8,14 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meridian_client::Cluster;
-use meridian_env::{Class, Env, Halt, Listener, deadline};
+use meridian_env::{Class, Env, Halt, Listener, Port, deadline, listen};
 use meridian_raft::{Group, GroupSpec, Groups, GroupsConfig};
 use meridian_types::{ClusterVersion, Code, Failure, GroupId, Incarnation, NodeId};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::config::{Addresses, Config};
-use crate::control::{fences, leaders, reclaim, reconcile, steer};
+use crate::control::{fences, leaders, reclaim, reconcile, series, steer};
 use crate::disk::{DiskMonitor, fit_to_volume};
 use crate::identity::{DataDir, Identity, LOG, REGISTRY};
 use crate::join::bootstrap::{FIRST_NODE, obtain_identity};
@@ -73,9 +73,9 @@ fn run_boxed<'a>(
 async fn run_node(env: Env, mut config: Config, started: Started<'_>, stop: BoxFuture<'_, ()>) -> Result<(), RunError> {
     let mut data_dir = DataDir::open(&env, &config).boxed().await.map_err(Failure::from)?;
     fit_to_volume(&env, &mut config).boxed().await;
-    let listen = &config.listen;
-    let (data, mut raft, web) =
-        (bind(&env, &listen.data).await?, bind(&env, &listen.raft).await?, bind(&env, &listen.http).await?);
+    let data = bind(&env, &config.listen.data, Port::NodeData).await?;
+    let mut raft = bind(&env, &config.listen.raft, Port::NodeRaft).await?;
+    let web = bind(&env, &config.listen.http, Port::NodeHttp).await?;
     let listening = Addresses { data: data.local_addr(), raft: raft.local_addr(), http: web.local_addr() };
     let at = address::own(&config, &listening)?;
     let (service, init_requests) =
@@ -108,7 +108,7 @@ async fn run_node(env: Env, mut config: Config, started: Started<'_>, stop: BoxF
     service.set(Phase::Member(node.clone(), env.clock.now()));
     let gone = watch::Sender::new(false);
     let mut peers = JoinSet::new();
-    peers.spawn(serve::peers(raft, groups.clone(), gone.subscribe()));
+    peers.spawn(serve::peers(env.clone(), raft, groups.clone(), gone.subscribe()));
     spawn_background_tasks(&mut services, &node, (&groups, &service), &config);
     let storing = storage::run(node.clone(), groups.clone(), config.storage.clone(), config.log.segment_bytes).boxed();
     let passes = reconcile::run(node.clone(), groups.clone(), data_dir, config.storage.clone()).boxed();
@@ -154,6 +154,7 @@ fn spawn_background_tasks(
     services.spawn(leaders::run(node.clone(), groups.clone(), service.clone()));
     services.spawn(steer::run(node.clone(), groups.clone()));
     services.spawn(fences::run(node.clone()));
+    services.spawn(series::run(node.clone()));
     services.spawn(retention::run(node.clone()));
     services.spawn(reclaim::run(node.clone(), service.clone(), node.env.clock.now()));
     services.spawn(compare::run(node.clone(), config.storage.compare_every));
@@ -168,8 +169,8 @@ async fn stop_services(env: &Env, mut peers: JoinSet<()>, others: [JoinSet<()>; 
     }
 }
 
-fn bind(env: &Env, at: &str) -> impl Future<Output = Result<Box<dyn Listener>, Failure>> + Send + use<> {
-    let (listening, at) = (env.net.listen(at), at.to_owned());
+fn bind(env: &Env, at: &str, port: Port) -> impl Future<Output = Result<Box<dyn Listener>, Failure>> + Send + use<> {
+    let (listening, at) = (listen(env, at, port), at.to_owned());
     async move { listening.await.map_err(|error| Failure::new(Code::InUse, format!("cannot listen at {at}: {error}"))) }
 }
 
@@ -225,7 +226,9 @@ async fn open_node(
     groups.log_begun().await;
     let meta = start_meta(env, data_dir, config.newest, identity, groups).await?;
     let others = data_dir.nodes.iter().filter(|node| NodeId(node.id) != id);
-    let seeds = std::iter::once(listening.to_owned()).chain(others.map(|node| node.data_address.clone())).collect();
+    // The certificate names the advertised host, and not one such as 0.0.0.0.
+    let own = if env.net.tls().is_some() { &service.advertised.data_address } else { listening };
+    let seeds = std::iter::once(own.to_owned()).chain(others.map(|node| node.data_address.clone())).collect();
     let whose = (identity.cluster.as_str().into(), id, config.newest);
     let client = Cluster::connect_to(env, &identity.cluster, seeds);
     let storage = Storage { dir: data_dir.path(), settings: &config.storage, groups, disk: Arc::clone(&service.disk) };

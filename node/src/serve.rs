@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use meridian_env::{Listener, deadline, incoming};
+use meridian_env::{Env, GuardLayer, Listener, deadline, incoming};
 use meridian_proto::{DESCRIPTORS, HEALTH_DISK};
 use meridian_raft::Groups;
-use meridian_types::limits;
+use meridian_types::{CertificateRole, limits};
 use tokio::sync::watch;
-use tonic::service::InterceptorLayer;
 use tonic::transport::Server;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-use crate::service::{NodeService, Phase};
+use crate::service::{NodeService, PeerGuard, Phase, check_role};
 
 /// Time between two pings to a caller. Callers ping more often, so this only finds those that are gone.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -27,8 +26,8 @@ const STREAMS_MAX: u32 = (2 * limits::QUERIES_RUNNING_MAX * limits::QUERY_OPEN_S
 
 /// Serves peers until the node is gone, and then tells every peer to close its connection. An open connection would
 /// answer for replicas that no longer run.
-pub(crate) async fn peers(listener: Box<dyn Listener>, groups: Groups, mut gone: watch::Receiver<bool>) {
-    let server = server().add_routes(groups.service());
+pub(crate) async fn peers(env: Env, listener: Box<dyn Listener>, groups: Groups, mut gone: watch::Receiver<bool>) {
+    let server = server().layer(GuardLayer(PeerGuard(env))).add_routes(groups.service());
     let server = server.serve_with_incoming_shutdown(incoming(listener).boxed(), async move {
         drop(gone.wait_for(|gone| *gone).await);
     });
@@ -45,6 +44,7 @@ pub(crate) async fn turn_away(listener: &mut dyn Listener, service: &NodeService
         tokio::select! {
             biased;
             accepted = listener.accept() => match accepted {
+                Ok(conn) if check_role(&service.env, &conn.peer, &[CertificateRole::Node], "").is_err() => {}
                 Ok(conn) => calls.push(deadline(clock, clock.now() + FIRST_CALL_MAX, conn.first_call())),
                 Err(error) => tracing::debug!(%error, "a connection could not be turned away"),
             },
@@ -64,7 +64,7 @@ pub(crate) async fn data(listener: Box<dyn Listener>, service: NodeService, mut 
     // Older tools, such as grpcurl 1.8, know only the alpha version.
     let (v1, v1alpha) = (reflection().build_v1(), reflection().build_v1alpha());
     let server = server()
-        .layer(InterceptorLayer::new(service.affiliation.clone()))
+        .layer(GuardLayer(service.clone()))
         .add_service(service.shards_server())
         .add_service(service.admin_server())
         .add_service(health_service)

@@ -1,6 +1,7 @@
 //! The wire protocol: generated messages and services, conversions to domain types, and the one table that maps a
 //! failure's kind to gRPC, HTTP and exit codes. Knows no openraft, opens no connection.
 
+mod access;
 mod answer;
 mod convert;
 mod policies;
@@ -24,6 +25,7 @@ pub mod v1 {
     tonic::include_proto!("meridian.v1");
 }
 
+pub use access::{limits_from_wire, limits_to_wire, token_hash, token_to_wire};
 pub use answer::ResultRow;
 pub use convert::{ConvertError, request_id};
 pub use policies::{policies_from_wire, policies_to_wire};

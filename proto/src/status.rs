@@ -22,7 +22,7 @@ pub fn status_of(failure: &Failure) -> tonic::Status {
 pub fn status_naming_leader(failure: &Failure, leader: Option<NodeId>) -> tonic::Status {
     // A status travels in headers, whose size is limited: a longer text would break the stream instead of ending it.
     let text = &failure.message[..failure.message.floor_char_boundary(TEXT_BYTES_MAX)];
-    let mut status = tonic::Status::new(grpc_code(failure.kind()), format!("{}: {text}", failure.code));
+    let mut status = tonic::Status::new(grpc_code(failure.code), format!("{}: {text}", failure.code));
     let mut error = v1::Error::from(Failure { message: text.to_owned(), ..failure.clone() });
     error.leader = leader.map(|node| node.0);
     let bytes = error.encode_to_vec();
@@ -58,8 +58,9 @@ fn error_of(status: &tonic::Status) -> Option<v1::Error> {
     v1::Error::decode(bytes).ok()
 }
 
-fn grpc_code(kind: Kind) -> tonic::Code {
-    match kind {
+fn grpc_code(code: Code) -> tonic::Code {
+    match code.kind() {
+        _ if code == Code::Unauthenticated => tonic::Code::Unauthenticated,
         Kind::Fix => tonic::Code::InvalidArgument,
         Kind::NotFound => tonic::Code::NotFound,
         Kind::Exists => tonic::Code::AlreadyExists,
@@ -75,6 +76,7 @@ fn grpc_code(kind: Kind) -> tonic::Code {
 pub fn http_status(code: Code) -> u16 {
     match (code, code.kind()) {
         (Code::OverLimit, _) => 413,
+        (Code::Unauthenticated, _) => 401,
         (_, Kind::Fix) => 400,
         (_, Kind::NotFound) => 404,
         (_, Kind::Exists) => 409,

@@ -5,7 +5,10 @@
 //! restart would lose. Uses network, clock and threads only through `Env`, so that [`run`] is the same in production
 //! and in simulation.
 
+mod auth; // who may do what
 mod buffers; // buffers of large request bodies
+mod database_limits; // points and queries of each database
+mod databases; // changes of databases
 mod delete; // deletes, in all shards
 mod grpc; // gRPC services
 mod http; // HTTP paths for InfluxDB clients and operators
@@ -23,10 +26,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meridian_env::{Env, Listener, deadline};
+use meridian_env::{Env, Listener, Port, deadline};
 use tokio::sync::watch;
 
 use crate::state::RouterState;
+
+pub use auth::parse_origin;
 
 /// Settings of a router.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,6 +50,10 @@ pub struct Config {
     pub query_timeout: Duration,
     /// Memory that all queries in Flux and InfluxQL may hold together.
     pub query_memory_bytes: u64,
+    /// True if every client needs a token or an admin certificate, even while authentication is off.
+    pub refuses_anonymous: bool,
+    /// Sites whose pages may send changes without an `Authorization` header, as [`parse_origin`] returns them.
+    pub allowed_origins: Vec<String>,
 }
 
 impl Default for Config {
@@ -57,6 +66,8 @@ impl Default for Config {
             request_timeout: Duration::from_secs(10),
             query_timeout: Duration::from_mins(1),
             query_memory_bytes: 512 << 20,
+            refuses_anonymous: false,
+            allowed_origins: Vec::new(),
         }
     }
 }
@@ -126,22 +137,27 @@ async fn run_router(env: Env, config: Config, started: Started<'_>, stop: BoxFut
     if config.nodes.is_empty() {
         return Err(RunError::NoNodes);
     }
-    let http = listen(&env, "HTTP", &config.http).await?;
-    let grpc = listen(&env, "gRPC", &config.grpc).await?;
+    let http = listen(&env, Port::RouterHttp, &config.http).await?;
+    let grpc = listen(&env, Port::RouterGrpc, &config.grpc).await?;
     started(RouterAddresses { http: http.local_addr(), grpc: grpc.local_addr() });
     let (stop_sender, stopping) = watch::channel(false);
     let clock = Arc::clone(&env.clock);
     let drain = config.request_timeout;
     let router = Arc::new(RouterState::new(env, config, stopping));
-    let cluster = router.cluster.clone();
     let http = http::serve(Arc::clone(&router), http);
-    let grpc = grpc::serve(router, grpc);
-    let serving = async { tokio::try_join!(http, grpc).map(drop) };
+    let grpc = grpc::serve(Arc::clone(&router), grpc);
+    let serving = async {
+        tokio::select! {
+            biased;
+            served = async { tokio::try_join!(http, grpc) } => served.map(drop),
+            never = router.keep_tokens_current() => match never {},
+        }
+    };
     tokio::pin!(serving);
     tokio::select! {
         biased;
         ended = &mut serving => return ended,
-        conflict = cluster.conflict() => return Err(RunError::MixedClusters(conflict)),
+        conflict = router.cluster.conflict() => return Err(RunError::MixedClusters(conflict)),
         () = stop => {}
     }
     stop_sender.send_replace(true);
@@ -156,7 +172,8 @@ async fn run_router(env: Env, config: Config, started: Started<'_>, stop: BoxFut
     }
 }
 
-async fn listen(env: &Env, what: &'static str, address: &str) -> Result<Box<dyn Listener>, RunError> {
+async fn listen(env: &Env, port: Port, address: &str) -> Result<Box<dyn Listener>, RunError> {
+    let what = if port == Port::RouterHttp { "HTTP" } else { "gRPC" };
     let failed = |source| RunError::Listen { what, address: address.to_owned(), source };
-    env.net.listen(address).await.map_err(failed)
+    meridian_env::listen(env, address, port).await.map_err(failed)
 }

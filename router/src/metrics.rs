@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_env::Usage;
-use meridian_metrics::Page;
+use meridian_metrics::{Page, ProcessFigures};
 use meridian_types::{Failure, Kind};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -107,12 +106,12 @@ impl Metrics {
         &self,
         map_version: u64,
         query_memory: usize,
-        usage: Option<Usage>,
+        process: ProcessFigures,
         accept: Option<&str>,
     ) -> Page {
         self.map_version.set(i64::try_from(map_version).unwrap_or(i64::MAX));
         self.query_memory.set(i64::try_from(query_memory).unwrap_or(i64::MAX));
-        meridian_metrics::page(Some(&self.registry), usage, accept)
+        meridian_metrics::page(Some(&self.registry), process, accept)
     }
 }
 
@@ -154,7 +153,7 @@ mod tests {
         metrics.begin("write").done("ok");
         drop(metrics.begin("query"));
         metrics.points_written.inc_by(7);
-        let text = metrics.page(3, 1_024, None, None).text;
+        let text = metrics.page(3, 1_024, ProcessFigures::default(), None).text;
         for line in [
             "meridian_router_requests_total{endpoint=\"write\",outcome=\"ok\"} 1",
             "meridian_router_requests_total{endpoint=\"query\",outcome=\"cut_off\"} 1",

@@ -3,8 +3,11 @@
 
 use meridian_env::Context;
 use meridian_proto::v1;
-use meridian_types::{ClusterVersion, Code, Failure, POLICY_AUTOGEN, PolicyChange, PolicyStep, policy_database};
+use meridian_types::{
+    ClusterVersion, Code, Failure, POLICY_AUTOGEN, PolicyAction, PolicyChange, PolicyStep, policy_database,
+};
 
+use crate::auth::RequestContext;
 use crate::state::RouterState;
 
 /// A call that clusters before 0.3 know.
@@ -15,8 +18,13 @@ enum DatabaseCall {
 }
 
 impl RouterState {
-    /// Makes a change, and returns once this router knows of it.
-    pub(crate) async fn change_policy(&self, context: &Context, change: PolicyChange) -> Result<(), Failure> {
+    /// Makes a change for a caller that is authorized, and returns once this router knows of it.
+    pub(crate) async fn change_policy(&self, context: &RequestContext, change: PolicyChange) -> Result<(), Failure> {
+        let (action, object) = described(&change);
+        self.audited(&context.caller, action, &object, self.apply_policy_change(context, change)).await
+    }
+
+    async fn apply_policy_change(&self, context: &Context, change: PolicyChange) -> Result<(), Failure> {
         let map = self.cluster.refresh(context).await?;
         if map.cluster_version() >= ClusterVersion::V0_3 {
             return self.cluster.change_policy(context, change.into()).await;
@@ -57,6 +65,21 @@ impl RouterState {
         }
         Ok(())
     }
+}
+
+/// Returns the action and the object of a change, for the audit log.
+pub(crate) fn described(change: &PolicyChange) -> (&'static str, String) {
+    let action = match change.action {
+        PolicyAction::CreateDatabase | PolicyAction::CreateMissing => "create database",
+        PolicyAction::Create => "create policy",
+        PolicyAction::Alter | PolicyAction::NameDefault => "alter policy",
+        PolicyAction::Drop => "drop policy",
+        PolicyAction::Detach => "detach policy",
+    };
+    let slash = if change.policy.is_empty() { "" } else { "/" };
+    let retention = change.retention.map(|retention| format!(", retention {retention}")).unwrap_or_default();
+    let default = if change.is_default { ", default" } else { "" };
+    (action, format!("{}{slash}{}{retention}{default}", change.database, change.policy))
 }
 
 /// Refuses something that the formats before 0.3 cannot express.

@@ -19,14 +19,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::FusedFuture;
 use futures::{FutureExt, StreamExt};
-use meridian_client::{Database, Scan};
-use meridian_env::{Class, Context, Env, deadline, run};
+use meridian_client::{Database, Map, Scan};
+use meridian_env::{Class, Env, deadline, run};
 use meridian_language::QueryHandle;
-use meridian_types::{Code, Failure, Kind, TimeRange};
+use meridian_types::{Access, Code, Failure, Kind, TimeRange};
 use tracing::{Instrument, Span};
 
+use crate::auth::{Caller, RequestContext};
+use crate::database_limits::QuerySlot;
 use crate::metrics::outcome_of;
-use crate::state::RouterState;
+use crate::state::{RouterState, database_in};
 use admission::QueryTicket;
 use answer_channel::{AnswerSender, answer_channel};
 use checked_map::CheckedMap;
@@ -42,6 +44,8 @@ const PARTS_WAITING: usize = 2;
 const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// Time between two looks at a resource for which queries compete.
 const CONTENTION_CHECK: Duration = Duration::from_millis(100);
+/// Time between two checks of the token of a running query.
+const TOKEN_CHECK: Duration = Duration::from_millis(500);
 
 /// A query of any kind.
 trait Query: Send + Sync + 'static {
@@ -57,7 +61,7 @@ impl RouterState {
     /// parts, and the others if there may be any.
     async fn start_query<Q: Query>(
         self: &Arc<Self>,
-        context: Context,
+        context: RequestContext,
         query: Q,
         summary: QuerySummary,
         span: Span,
@@ -84,14 +88,14 @@ impl RouterState {
 
     async fn run_query<Q: Query>(
         self: Arc<Self>,
-        context: Context,
+        context: RequestContext,
         query: Q,
         summary: QuerySummary,
         sender: AnswerSender<Q::Part>,
     ) {
         let mut in_flight = self.metrics.begin(summary.endpoint);
         let started = self.env.clock.now();
-        let outcome = match self.queries.admit(summary, context.deadline).await {
+        let outcome = match self.queries.admit(summary.by(&context.caller), context.deadline).await {
             Ok(ticket) => QueryDriver::new(&self, context, &ticket, &sender).supervise(&query).await,
             Err(failure) => Err(failure),
         };
@@ -111,10 +115,12 @@ impl RouterState {
 /// All that an admitted query may ask of its router.
 struct QueryDriver<'a, T> {
     router: &'a Arc<RouterState>,
-    context: Context,
+    context: RequestContext,
     ticket: &'a QueryTicket<'a>,
     parts: &'a AnswerSender<T>,
     map: CheckedMap,
+    /// Slots of the databases that have a limit on queries.
+    slots: Vec<QuerySlot>,
     /// The memory of the current attempt.
     handle: QueryHandle,
     /// False if no newer map could change the answer, so that the catalogue need not be asked.
@@ -129,12 +135,13 @@ struct QueryDriver<'a, T> {
 impl<'a, T: Send> QueryDriver<'a, T> {
     fn new(
         router: &'a Arc<RouterState>,
-        context: Context,
+        context: RequestContext,
         ticket: &'a QueryTicket<'a>,
         parts: &'a AnswerSender<T>,
     ) -> Self {
         Self {
             map: CheckedMap::at_hand(router, &context),
+            slots: Vec::new(),
             handle: QueryHandle::new(Arc::clone(&router.query_memory)),
             needs_newest_map: true,
             was_old: false,
@@ -147,12 +154,14 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         }
     }
 
-    /// Runs a query until it ends or is killed, its time is over, or its client has gone.
+    /// Runs a query until it ends or is killed, its time is over, its token is no longer valid, or its client has gone.
     async fn supervise(mut self, query: &impl Query<Part = T>) -> Result<(), Failure> {
+        let (router, caller) = (self.router, Arc::clone(&self.context.caller));
         let outcome = tokio::select! {
             biased;
             killed = self.ticket.killed() => Err(killed),
             outcome = self.parts.supervise(self.attempts(query)) => outcome,
+            refused = token_refused(router, &caller) => Err(refused),
         };
         outcome.map_err(|failure| {
             if self.may_have_changed && matches!(failure.kind(), Kind::Retry | Kind::Overloaded) {
@@ -166,6 +175,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
     async fn attempts(&mut self, query: &impl Query<Part = T>) -> Result<(), Failure> {
         let mut may_refresh = true;
         loop {
+            self.router.authenticate(&self.context.caller, "query")?;
             let outcome = query.attempt(self).await;
             let lacked_memory = self.handle.was_refused();
             self.handle = QueryHandle::new(Arc::clone(&self.router.query_memory));
@@ -190,8 +200,16 @@ impl<'a, T: Send> QueryDriver<'a, T> {
     }
 
     /// Returns the context for a call to the nodes.
-    fn context(&self) -> Context {
-        Context { deadline: self.parts.deadline(), ..self.context.clone() }
+    fn context(&self) -> RequestContext {
+        self.context.until(self.parts.deadline())
+    }
+
+    /// Returns a stored database that the query reads, if the caller has one of these roles and its limit allows that.
+    fn database(&mut self, map: &Map, name: &str, any_of: &[Access]) -> Result<Arc<Database>, Failure> {
+        self.router.authorize(&self.context.caller, any_of, map, name)?;
+        let database = database_in(map, name)?;
+        self.router.usage.admit_query(map, name, &mut self.slots)?;
+        Ok(database)
     }
 
     /// Starts the scans of an encoded plan of either kind, on all shards that its range touches.
@@ -243,6 +261,16 @@ impl<T> Drop for QueryDriver<'_, T> {
     fn drop(&mut self) {
         // A job of the query may still run on another thread.
         self.handle.stop();
+    }
+}
+
+/// Resolves once the caller's token is revoked or has expired.
+async fn token_refused(router: &RouterState, caller: &Caller) -> Failure {
+    loop {
+        router.env.clock.sleep(TOKEN_CHECK).await;
+        if let Err(failure) = router.authenticate(caller, "query") {
+            return failure;
+        }
     }
 }
 

@@ -1,19 +1,21 @@
 //! Schema of a database: its measurements, their fields with types, and their tags.
 
-use meridian_env::Context;
 use meridian_proto::v1;
-use meridian_types::{Code, Failure};
+use meridian_types::{Access, Code, Failure};
 
+use crate::auth::RequestContext;
 use crate::state::{RouterState, clip};
 
 impl RouterState {
     /// Returns the schema of a database or of one measurement, with everything that was acknowledged before this call.
     pub(crate) async fn schema(
         &self,
-        context: &Context,
+        context: &RequestContext,
         request: v1::SchemaRequest,
     ) -> Result<v1::SchemaReply, Failure> {
-        let (_, database) = self.newest_database(context, &request.database).await?;
+        let (map, database) = self.newest_database(context, &request.database, &[Access::Read]).await?;
+        let mut slots = Vec::new();
+        self.usage.admit_query(&map, &database.name, &mut slots)?;
         let named = request.measurement.as_deref();
         let mut tags = self.cluster.tags_by_measurement(context, database.id, named).await?;
         // Looking up the tags has fetched the newest map.

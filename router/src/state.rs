@@ -10,12 +10,15 @@ use meridian_client::{Cluster, Database, Map, Sessions};
 use meridian_env::{Context, Env, Rng, Trace};
 use meridian_language::MemoryPool;
 use meridian_types::{
-    Code, DATABASE_NAMES, Failure, PolicyError, RequestId, database_name_is_valid, identifier_is_valid, split_policy,
+    Access, Code, DATABASE_NAMES, Failure, PolicyError, RequestId, database_name_is_valid, identifier_is_valid,
+    split_policy,
 };
 use tokio::sync::watch;
 
 use crate::Config;
+use crate::auth::{Caller, RequestContext, TokenConfirmation, UnsecuredClients};
 use crate::buffers::BufferPool;
+use crate::database_limits::DatabaseUsage;
 use crate::metrics::Metrics;
 use crate::query::QueryAdmission;
 use crate::ready::ReadyCache;
@@ -44,6 +47,9 @@ pub(crate) struct RouterState {
     pub(crate) ready: ReadyCache,
     /// Tags that are known to exist, so that no shard is asked about them.
     pub(crate) tags: KnownTags,
+    pub(crate) confirmation: TokenConfirmation,
+    pub(crate) unsecured: UnsecuredClients,
+    pub(crate) usage: DatabaseUsage,
     /// Random numbers for the ids of traces.
     traces: Rng,
     stopping: watch::Receiver<bool>,
@@ -63,6 +69,9 @@ impl RouterState {
             metrics: Metrics::default(),
             ready: ReadyCache::default(),
             tags: KnownTags::default(),
+            confirmation: TokenConfirmation::default(),
+            unsecured: UnsecuredClients::default(),
+            usage: DatabaseUsage::default(),
             traces: env.rng.child("traces"),
             env,
             config,
@@ -83,9 +92,11 @@ impl RouterState {
     }
 
     /// Makes the context of a request that arrives now. It joins the trace of the caller, or begins a new one.
-    pub(crate) fn context(&self, principal: Arc<str>, timeout: Duration, traceparent: Option<&str>) -> Context {
+    pub(crate) fn context(&self, caller: Arc<Caller>, timeout: Duration, traceparent: Option<&str>) -> RequestContext {
         let trace = traceparent.and_then(Trace::named).unwrap_or_else(|| Trace::new(&self.traces));
-        Context { principal, deadline: self.env.clock.now() + timeout, trace: Some(trace) }
+        let principal = Arc::clone(&caller.peer.address);
+        let context = Context { principal, deadline: self.env.clock.now() + timeout, trace: Some(trace) };
+        RequestContext { context, caller }
     }
 
     /// Makes a change under a request id of this router. If a shard does not take the router's session, makes it once
@@ -114,35 +125,54 @@ impl RouterState {
     }
 
     /// Returns the map at hand. Right after the start, waits for the first one.
-    pub(crate) async fn map(&self, context: &Context) -> Result<Arc<Map>, Failure> {
+    async fn map(&self, context: &Context) -> Result<Arc<Map>, Failure> {
         let map = self.cluster.map();
         if map.version > 0 { Ok(map) } else { self.cluster.map_at(context, 1).await }
     }
 
-    /// Returns the stored database that a name means. Finds each whose creation was acknowledged before this call.
-    pub(crate) async fn database(&self, context: &Context, name: &str) -> Result<Arc<Database>, Failure> {
-        database_in(&*self.map_with(context, name).await?, name)
-    }
-
-    /// Returns a map that has the database of a name, or else the newest map.
-    pub(crate) async fn map_with(&self, context: &Context, name: &str) -> Result<Arc<Map>, Failure> {
+    /// Returns a map that has the database of a name, or else the newest map. So it has each database whose creation
+    /// was acknowledged before this call. Refuses a caller that has none of these roles on it.
+    pub(crate) async fn map_with(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        any_of: &[Access],
+    ) -> Result<Arc<Map>, Failure> {
         let (database, _) = split_policy(name);
         if !database_name_is_valid(database) {
             let text = format!("{:?} is no database name: use {DATABASE_NAMES}", clip(database, 80));
             return Err(Failure::new(Code::BadRequest, text));
         }
         let map = self.map(context).await?;
-        if map.policies().find(name).is_ok() { Ok(map) } else { self.cluster.refresh(context).await }
+        if map.policies().find(name).is_err() {
+            return self.newest_map(context, name, any_of).await;
+        }
+        self.authorize(&context.caller, any_of, &map, name)?;
+        Ok(map)
     }
 
-    /// Like [`Self::database`], by the newest map: the default policy may just have changed.
+    /// Returns the newest map. Refuses a caller that has none of these roles on the database of a name, even if the
+    /// catalogue does not answer.
+    pub(crate) async fn newest_map(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        any_of: &[Access],
+    ) -> Result<Arc<Map>, Failure> {
+        let newest = self.cluster.refresh(context).await;
+        self.authorize(&context.caller, any_of, &newest.clone().unwrap_or_else(|_| self.cluster.map()), name)?;
+        newest
+    }
+
+    /// Returns the stored database that a name means by the newest map: the default policy may just have changed.
     pub(crate) async fn newest_database(
         &self,
-        context: &Context,
+        context: &RequestContext,
         name: &str,
+        any_of: &[Access],
     ) -> Result<(Arc<Map>, Arc<Database>), Failure> {
-        self.database(context, name).await?;
-        let map = self.cluster.refresh(context).await?;
+        database_in(&*self.map_with(context, name, any_of).await?, name)?;
+        let map = self.newest_map(context, name, any_of).await?;
         let database = database_in(&map, name)?;
         Ok((map, database))
     }

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use meridian_env::Instant;
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, Kind, NodeId};
+use meridian_types::{Code, Failure, Kind, NodeId, TokenHash};
 
+use crate::credentials;
 use crate::failure::CliError;
 use crate::output::{self, counted};
 use crate::server::Server;
@@ -26,7 +27,7 @@ needs --nodes different nodes that belong to none. So raise --nodes and set --jo
 grows: with --nodes 1, a node that has lost its disk and hears no other begins a second cluster.
 
 Examples:
-  meridian cluster init --server db-1:7172 --nodes 3 --shards 8
+  meridian cluster init --server db-1:7172 --nodes 3 --certs certs --admin-token-file root.token
   meridian cluster init --server db-1:7172 --nodes 3 --if-absent --wait 5m")]
 pub(super) struct InitArgs {
     /// Nodes that must have joined before the shards are placed
@@ -41,6 +42,9 @@ pub(super) struct InitArgs {
     /// Succeed if the cluster exists, and initialize one only if all nodes belong to none
     #[arg(long)]
     if_absent: bool,
+    /// Start with authentication on, and with the secret in this file as the token `admin`
+    #[arg(long, env = "MERIDIAN_ADMIN_TOKEN_FILE", hide_env_values = true, value_name = "FILE")]
+    admin_token_file: Option<String>,
     /// Longest wait for the other nodes; they may come later, too
     #[arg(long, default_value = "60s", value_name = "SPAN", value_parser = crate::positive_duration)]
     wait: meridian_types::Duration,
@@ -51,7 +55,11 @@ pub(super) async fn run(args: InitArgs, server: &Server) -> Result<(), CliError>
     server.check_address()?;
     let clock = &*server.env.clock;
     let end = clock.now() + Duration::from_nanos(args.wait.nanos().unsigned_abs());
-    let begun = if args.if_absent { begin_if_absent(&args, server, end).await? } else { begin(&args, server).await? };
+    let token = credentials::admin_token(&server.env, &args.admin_token_file).await?;
+    let begun = match args.if_absent {
+        true => begin_if_absent(&args, token, server, end).await?,
+        false => begin(&args, token, server).await?,
+    };
     output::print(format!("{}\n", begun.cluster))?;
     let found = if args.if_absent { "is" } else { "is initialized" };
     output::say(&format!("cluster {} {found} at {}", begun.cluster, NodeId(begun.node)));
@@ -70,7 +78,10 @@ pub(super) async fn run(args: InitArgs, server: &Server) -> Result<(), CliError>
             }
         }
         if formation.formed && status.waits_for.is_empty() {
-            output::say(&next_steps(&formation));
+            if token.is_some() {
+                output::say(authentication(status.authentication));
+            }
+            output::say(&next_steps(&formation, server.env.net.tls().is_some(), status.authentication));
             return Ok(());
         }
         if clock.now() >= end {
@@ -80,7 +91,7 @@ pub(super) async fn run(args: InitArgs, server: &Server) -> Result<(), CliError>
     }
 }
 
-async fn begin(args: &InitArgs, server: &Server) -> Result<v1::InitClusterReply, CliError> {
+async fn begin(args: &InitArgs, token: Option<TokenHash>, server: &Server) -> Result<v1::InitClusterReply, CliError> {
     let mut admin = server.admin().await.map_err(no_node)?;
     let request = v1::InitClusterRequest {
         nodes: args.nodes,
@@ -88,14 +99,36 @@ async fn begin(args: &InitArgs, server: &Server) -> Result<v1::InitClusterReply,
         replication: args.replication.unwrap_or(0),
         if_absent: args.if_absent,
     };
-    Ok(server.change(admin.init_cluster(request), server.deadline()).await?.into_inner())
+    let with_token =
+        token.map(|hash| v1::InitWithTokenRequest { cluster: Some(request), admin_token_hash: hash.0.to_vec().into() });
+    let begun = match with_token {
+        Some(request) => server.change(admin.init_with_token(request), server.deadline()).await,
+        None => server.change(admin.init_cluster(request), server.deadline()).await,
+    };
+    Ok(begun?.into_inner())
+}
+
+/// Tells if a cluster for which a token was named enforces tokens. One that was there before may not.
+fn authentication(is_enabled: bool) -> &'static str {
+    match is_enabled {
+        true => "authentication is on",
+        false => {
+            "warning: --admin-token-file is not applied: the cluster exists with authentication off; run `meridian \
+             token create admin --admin --from-file FILE`, then `meridian auth enable`"
+        }
+    }
 }
 
 /// Asks until there is a cluster. The node may not have started yet, and the others may still be on their way.
-async fn begin_if_absent(args: &InitArgs, server: &Server, end: Instant) -> Result<v1::InitClusterReply, CliError> {
+async fn begin_if_absent(
+    args: &InitArgs,
+    token: Option<TokenHash>,
+    server: &Server,
+    end: Instant,
+) -> Result<v1::InitClusterReply, CliError> {
     let mut last = String::new();
     loop {
-        let failure = match begin(args, server).await {
+        let failure = match begin(args, token, server).await {
             Err(CliError::Failed { failure, .. }) if !is_final(&failure) => failure,
             ended => return ended,
         };
@@ -142,12 +175,14 @@ fn arrival(node: &v1::Node, count: usize, wanted: u32) -> String {
     format!("{id} is there: region {}, {} ({count} of {wanted})", node.region, node.data_address)
 }
 
-fn next_steps(formation: &v1::Formation) -> String {
+fn next_steps(formation: &v1::Formation, has_tls: bool, has_tokens: bool) -> String {
+    let (certs, ca_cert) = if has_tls { (" --certs DIR", " --ca-cert FILE") } else { ("", "") };
+    let token = if has_tokens { " --token-file FILE" } else { "" };
     let nodes: Vec<_> = formation.joined.iter().map(|node| node.data_address.as_str()).collect();
     format!(
         "formed: {}, {}, {} of each\n\nNext, on any machine that reaches the nodes:\n\n\
-         \x20 meridian router --nodes {}\n\
-         \x20 meridian db create metrics\n",
+         \x20 meridian router --nodes {}{certs}\n\
+         \x20 meridian db create metrics{ca_cert}{token}\n",
         counted(nodes.len() as u64, "node"),
         counted(formation.shards.into(), "shard"),
         counted(formation.replication.into(), "replica"),
@@ -194,7 +229,7 @@ mod tests {
         };
         let lines = [
             arrival(&node(2), 2, 3) + "\n",
-            next_steps(&formation(3)),
+            next_steps(&formation(3), false, false),
             missing(&formation(2), "1m").render(),
             missing(&formation(3), "1m").render(),
         ];

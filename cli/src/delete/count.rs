@@ -4,11 +4,10 @@
 use meridian_proto::v1;
 use meridian_proto::v1::data_client::DataClient;
 use meridian_types::{Code, Failure, Kind, Timestamp};
-use tonic::transport::Channel;
 
 use crate::output::{counted, grouped};
 use crate::query::written;
-use crate::server::Server;
+use crate::server::{RouterChannel, Server};
 
 /// The count, or the failure because of which nothing was counted.
 pub(super) type Count = Result<v1::CountReply, Failure>;
@@ -17,7 +16,7 @@ pub(super) type Count = Result<v1::CountReply, Failure>;
 /// too.
 pub(super) async fn count(
     server: &Server,
-    mut data: DataClient<Channel>,
+    mut data: DataClient<RouterChannel>,
     asked: v1::CountRequest,
 ) -> Result<Count, Failure> {
     match server.ask(data.count(asked)).await {

@@ -1,6 +1,6 @@
 //! Runs each part of a cluster as a child process: this binary, with the command `node` or `router`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -36,10 +36,11 @@ pub(super) struct Children {
 
 impl Children {
     /// Starts nothing yet. All children will log as this process does.
-    pub(super) fn new(env: &Env, log: &LogArgs) -> Result<Self, Failure> {
+    pub(super) fn new(env: &Env, log: &LogArgs, audit_log: Option<&Path>) -> Result<Self, Failure> {
         let binary = std::env::current_exe();
         let binary = binary.map_err(|error| Failure::new(Code::Internal, format!("where is this binary? {error}")))?;
-        Ok(Self { env: env.clone(), binary, log: log.arguments().collect(), router: None, nodes: Vec::new() })
+        let log = log.arguments().chain(audit_log.map(|file| format!("--audit-log={}", file.display()))).collect();
+        Ok(Self { env: env.clone(), binary, log, router: None, nodes: Vec::new() })
     }
 
     fn start(&self, name: &str, arguments: &[String], at: &str) -> Result<Child, Failure> {
@@ -112,6 +113,7 @@ impl Parts for Children {
             format!("--request-timeout={}ms", config.request_timeout.as_millis()),
             format!("--query-timeout={}ms", config.query_timeout.as_millis()),
             format!("--query-memory-bytes={}", config.query_memory_bytes),
+            format!("--allowed-origins={}", config.allowed_origins.join(",")),
             "--insecure-listen".to_owned(),
         ];
         let at = format!("http {}, grpc {}", config.http, config.grpc);

@@ -2,13 +2,16 @@
 
 use meridian_proto::v1;
 use meridian_proto::v1::data_client::DataClient;
-use tonic::transport::Channel;
 
 use super::conditions::written;
-use crate::server::Server;
+use crate::server::{RouterChannel, Server};
 
 /// Asks the router for these conditions. Returns an empty text if there are none or the router cannot tell.
-pub(super) async fn unfulfilled(server: &Server, mut data: DataClient<Channel>, asked: v1::CountRequest) -> String {
+pub(super) async fn unfulfilled(
+    server: &Server,
+    mut data: DataClient<RouterChannel>,
+    asked: v1::CountRequest,
+) -> String {
     let (measurement, matchers) = (asked.measurement.clone(), asked.matchers.clone());
     match server.ask(data.count(asked)).await {
         Ok(reply) => sentence(&measurement, &matchers, &reply.into_inner().unfulfilled),

@@ -16,6 +16,11 @@ pub(crate) fn path(path: &str) -> Result<PathBuf, String> {
     text(path).map(PathBuf::from)
 }
 
+/// Parses a path, or nothing.
+pub(crate) fn optional_path(text: &str) -> Result<Option<PathBuf>, String> {
+    Ok(path(text).ok())
+}
+
 /// Parses `true` or `false`.
 pub(crate) fn switch(text: &str) -> Result<bool, String> {
     text.parse().map_err(|_| "use true or false".to_owned())
@@ -81,7 +86,7 @@ pub(crate) fn listens(address: &str, anywhere: bool) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{address} can be reached from other machines, and there is no TLS and no login yet: listen on 127.0.0.1, or \
-         say --insecure-listen"
+        "{address} can be reached from other machines, and takes plaintext: listen on 127.0.0.1, require TLS by \
+         --certs without --plaintext, or say --insecure-listen"
     ))
 }

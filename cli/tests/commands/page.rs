@@ -1,8 +1,8 @@
 //! Reads a help page: the flags, what they take, and which are required.
 
 /// Flags that are not drawn. The first three take whole queries, for which the manual's examples are run; the next two
-/// have tests of their own in the router, and the others in `steps.rs`.
-const NOT_DRAWN: [&str; 12] = [
+/// have tests of their own in the router, the next seven in `steps.rs`, and the credentials in `.ci/clients`.
+const NOT_DRAWN: [&str; 16] = [
     "--flux",
     "--influxql",
     "--explain",
@@ -15,6 +15,10 @@ const NOT_DRAWN: [&str; 12] = [
     "--bottom",
     "--quantile",
     "--count-values",
+    "--ca-cert",
+    "--tls",
+    "--certs",
+    "--token-file",
 ];
 
 /// The help page of one command.

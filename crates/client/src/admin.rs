@@ -13,7 +13,7 @@ use tonic::{Response, Status};
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
 
 impl Cluster {
-    async fn meta<T: Send + 'static>(
+    pub(crate) async fn meta<T: Send + 'static>(
         &self,
         context: &Context,
         patience: AttemptLimit,
@@ -324,6 +324,6 @@ impl Cluster {
 
 /// Makes the failure for a command that was applied, but whose result has not reached this process in time. It must not
 /// say "certainly not applied".
-fn done_but_not_seen(late: Failure) -> Failure {
+pub(crate) fn done_but_not_seen(late: Failure) -> Failure {
     Failure::new(Code::Unknown, format!("it was done, but {}", late.message))
 }

@@ -153,8 +153,8 @@ impl FailedAttempt {
         }
         let failure = if !connected {
             Failure::new(Code::Unreachable, status.message())
-        } else if status.metadata().contains_key(CLUSTER_KEY) {
-            // A node of another cluster has refused the call, so the node that was meant is down.
+        } else if status.metadata().contains_key(CLUSTER_KEY) || failure_of(status, sent).code == Code::Tls {
+            // A node of another cluster has refused the call, or one that now requires TLS. Others may still serve.
             Failure { code: Code::Unreachable, ..failure_of(status, false) }
         } else {
             failure_of(status, sent)
@@ -256,6 +256,7 @@ impl Cluster {
                     Kind::Retry => last = tried.failure,
                     // An earlier attempt may have been applied, and this refusal says nothing about it.
                     Kind::Overloaded if maybe_applied.is_some() => {}
+                    Kind::Fix if tried.failure.code == Code::SeriesLimit && maybe_applied.is_some() => {}
                     Kind::Unknown
                         if patience != AttemptLimit::UntilDeadline && tried.failure.code != Code::SessionExpired =>
                     {

@@ -4,10 +4,12 @@
 //!
 //! Retries happen here and at no other layer. This crate knows no storage and no openraft.
 
+mod access;
 mod admin;
 mod cluster;
 mod conflicts;
 mod count;
+mod credentials;
 mod delete;
 mod distance;
 mod follow;
@@ -28,6 +30,7 @@ mod writer;
 
 pub use cluster::Cluster;
 pub use conflicts::{Conflicts, Extent, Fields, Times, hash_series, row_points};
+pub use credentials::{BearerToken, TlsSettings, with_tls};
 pub use delete::Deletion;
 pub use map::{Database, Map, Node, Shard};
 pub use nodes::connect;

@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_proto::{ConvertError, policies_from_wire, v1};
+use meridian_proto::{ConvertError, limits_from_wire, policies_from_wire, v1};
 use meridian_types::{
-    ClusterVersion, DatabaseId, Duration, Epoch, EpochId, FieldType, Incarnation, NodeId, Policies, ReplicaId,
-    SeriesKey, ShardId, Slot, SlotTable, TimeRange, Timestamp, slot_of,
+    Authentication, ClusterVersion, DatabaseId, DatabaseLimits, Duration, Epoch, EpochId, FieldType, Incarnation,
+    NodeId, Policies, ReplicaId, SeriesKey, ShardId, Slot, SlotTable, TimeRange, Timestamp, slot_of,
 };
 
 /// Region and addresses of a node. Each address is `host:port`.
@@ -104,6 +104,8 @@ pub struct Map {
     /// Databases by name.
     pub databases: Arc<BTreeMap<String, Arc<Database>>>,
     policies: Arc<Policies>,
+    limits: Arc<BTreeMap<String, DatabaseLimits>>,
+    authentication: Arc<Authentication>,
     /// Shards by id.
     pub shards: Arc<BTreeMap<ShardId, Shard>>,
     /// Epochs of the default placement, in which databases are made unless another one is named.
@@ -131,6 +133,18 @@ impl Map {
     #[doc(hidden)]
     pub fn policies(&self) -> &Arc<Policies> {
         &self.policies
+    }
+
+    /// Returns the databases that have limits, by name.
+    #[doc(hidden)]
+    pub fn limits(&self) -> &BTreeMap<String, DatabaseLimits> {
+        &self.limits
+    }
+
+    /// Returns the tokens, and whether they are enforced.
+    #[doc(hidden)]
+    pub fn authentication(&self) -> &Authentication {
+        &self.authentication
     }
 
     /// True once the cluster has shards.
@@ -216,6 +230,7 @@ impl Map {
         }
         if let Some(list) = update.databases {
             map.policies = Arc::new(policies_from_wire(list.policies, &list.databases));
+            map.limits = Arc::new(list.limits.into_iter().map(limits_from_wire).collect());
             let database = |database| {
                 let database = map.with_epochs(database)?;
                 Ok::<_, ConvertError>((database.name.clone(), Arc::new(database)))
@@ -226,6 +241,9 @@ impl Map {
         }
         if let Some(list) = update.shards {
             map.shards = Arc::new(list.shards.into_iter().map(shard_in).collect());
+        }
+        if let Some(authentication) = update.authentication {
+            map.authentication = Arc::new(authentication.try_into()?);
         }
         if let Some(list) = update.fields {
             map.add_fields(list)?;
@@ -316,7 +334,7 @@ mod tests {
         let update = |epochs, databases| v1::CatalogueUpdate { version: 1, epochs, databases, ..<_>::default() };
         let databases = vec![database(1, "orders", "asia"), database(2, "metrics", "")];
         let map = Map::default()
-            .updated(update(None, Some(v1::DatabaseList { databases, policies: Vec::new() })))
+            .updated(update(None, Some(v1::DatabaseList { databases, ..<_>::default() })))
             .expect("valid");
         assert!(!map.is_formed() && map.databases["orders"].shards_in(TimeRange::ALL).is_empty());
         let epochs = vec![epoch(0, "", 1), epoch(1, "asia", 2)];

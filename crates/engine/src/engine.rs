@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_query::Selection;
-use meridian_types::{DatabaseId, MapHasher, Mutant, TimeRange, Timestamp};
+use meridian_types::{DatabaseId, MapHasher, Mutant, SeriesKey, TimeRange, Timestamp};
 
 use crate::Stats;
 use crate::database::Database;
@@ -146,6 +146,17 @@ impl Engine {
         }
         let db = self.databases.entry(database).or_default();
         db.cutoff = db.cutoff.max(Some(cutoff));
+    }
+
+    /// Returns the number of series of a database.
+    pub fn series_of(&self, database: DatabaseId) -> u64 {
+        self.databases.get(&database).map_or(0, |db| db.stats.series)
+    }
+
+    /// True if a write to this series would not create it.
+    pub fn has_series_key(&self, database: DatabaseId, measurement: &str, key: &SeriesKey) -> bool {
+        let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(measurement));
+        measurement.is_some_and(|measurement| measurement.find(key, &self.series).is_ok())
     }
 
     /// Returns how much the engine holds, over all databases.

@@ -8,7 +8,7 @@ use crate::{Instant, Rng};
 /// Context of one request. Every call on the request's path passes it on by value.
 #[derive(Clone, Debug)]
 pub struct Context {
-    /// The caller. Until there is authentication, the peer's address.
+    /// The caller's address, for logs.
     pub principal: Arc<str>,
     /// The time at which the caller stops waiting. No work is started for the request after it.
     pub deadline: Instant,

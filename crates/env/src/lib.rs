@@ -1,40 +1,53 @@
-//! The only crate that touches the outside world: clock, disk, network, randomness, threads and key-value stores.
-//! `main` creates an [`Env`] and hands it in.
+//! The only crate that touches the outside world: clock, disk, network, TLS, randomness, threads, key-value stores and
+//! the audit log. `main` creates an [`Env`] and hands it in.
 //!
 //! Production and simulation call the same `node::run(env, config)`, with parts from [`real`] or from `sim`. So the
 //! simulation tests the code that ships. Other crates must not use the corresponding functions of the standard library
 //! and of tokio; `clippy.toml` bans them.
 
+mod audit;
+mod call_guard;
 mod clock;
 mod context;
 mod descriptors;
 mod disk;
 mod distance;
+mod gate;
 mod halt;
+mod http;
 mod kv_store;
 mod memory;
 mod net;
 mod node_channel;
+mod read_filter;
 pub mod real;
 mod rng;
+mod secret;
 #[cfg(feature = "sim")]
 pub mod sim;
+mod tls;
 mod usage;
 mod work;
 
 use std::sync::Arc;
 
+pub use self::http::serve_http;
+pub use audit::{AuditEvent, AuditLog, AuditSink};
+pub use call_guard::{CallGuard, GuardLayer, GuardedService};
 pub use clock::{Clock, Elapsed, Instant, deadline};
 pub use context::{Context, Trace};
 pub use descriptors::BoundedDisk;
 pub use disk::{Disk, File, Lock, Open, VolumeSpace, is_full};
 pub use distance::Distances;
+pub use gate::{Port, listen};
 pub use halt::Halt;
 pub use kv_store::{Change, KvStore, KvStores};
 pub use memory::MemoryFile;
-pub use net::{ChannelSettings, Conn, HttpListener, Identity, Io, Listener, Net, channel, incoming, listen_anywhere};
+pub use net::{ChannelSettings, Conn, Identity, Io, Listener, Net, channel, incoming, listen_anywhere};
 pub use node_channel::{NodeChannel, ServerCheck};
 pub use rng::{AmbientRng, Rng, ambient_rng};
+pub use secret::{Secret, SecretError, hash_secret};
+pub use tls::{Handshake, PeerCertificate, Plaintext, Tls, TlsEndpoint, TlsError, TlsPurpose};
 pub use usage::Usage;
 pub use work::{Class, Work, run};
 
@@ -55,4 +68,6 @@ pub struct Env {
     pub kv_stores: Arc<dyn KvStores>,
     /// Returns the resources that this process uses, or `None` where the system does not report them.
     pub usage: fn() -> Option<Usage>,
+    /// Record of deletes, administrative changes and refused credentials.
+    pub audit: AuditLog,
 }

@@ -1,4 +1,4 @@
-//! Network connections. All listeners and clients go through [`Net`], so TLS can be added here.
+//! Network connections. All listeners and clients go through [`Net`], and TLS is added behind it.
 
 use std::fmt::Debug;
 use std::io;
@@ -10,20 +10,31 @@ use std::time::Duration;
 use futures::Stream;
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
-use meridian_types::limits;
+use meridian_types::{CertificateRole, limits};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::rng::Rng;
+use crate::tls::{PeerCertificate, TlsEndpoint};
 
 /// Opens listeners and connections. Addresses are `host:port`.
 pub trait Net: Send + Sync + Debug + 'static {
     /// Listens on the address `at`. Port 0 takes a free port.
     fn listen(&self, at: &str) -> BoxFuture<'static, io::Result<Box<dyn Listener>>>;
 
-    /// Connects to `to`.
+    /// Connects to `to`, with TLS if this process has it.
     fn connect(&self, to: &str) -> BoxFuture<'static, io::Result<Conn>>;
+
+    /// Connects to `to` without TLS, to find out if something listens there.
+    fn connect_plain(&self, to: &str) -> BoxFuture<'static, io::Result<Conn>> {
+        self.connect(to)
+    }
+
+    /// Returns the TLS of this process, if it has one.
+    fn tls(&self) -> Option<&TlsEndpoint> {
+        None
+    }
 
     /// Resolves the host name in `to`. Success does not mean that a process listens there.
     fn resolve(&self, to: &str) -> BoxFuture<'static, io::Result<()>>;
@@ -37,6 +48,9 @@ pub trait Listener: Send + Sync + Debug {
 
     /// Returns the address of the listener, as `host:port`.
     fn local_addr(&self) -> String;
+
+    /// Leaves so many reserves of the process's connections to other listeners, if their number has a limit.
+    fn leave_reserves(&mut self, _reserves: usize) {}
 }
 
 /// Ports for servers that take any free one. They lie below those that Linux gives to outgoing connections. One of
@@ -60,11 +74,32 @@ pub trait Io: AsyncRead + AsyncWrite + Send + Unpin + Debug {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + Debug> Io for T {}
 
-/// Identity of a peer. Until there is TLS, its address.
+/// Identity of a peer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
     /// The peer's address, as `host:port`.
     pub address: Arc<str>,
+    /// True if the connection has TLS.
+    pub is_encrypted: bool,
+    /// The certificate that the peer has shown, which is verified.
+    pub certificate: Option<Arc<PeerCertificate>>,
+}
+
+impl Identity {
+    /// Makes the identity of a peer without TLS.
+    pub fn plain(address: impl Into<Arc<str>>) -> Self {
+        Self { address: address.into(), is_encrypted: false, certificate: None }
+    }
+
+    /// Returns the peer's address without its port.
+    pub fn host(&self) -> &str {
+        self.address.rsplit_once(':').map_or(&self.address, |(host, _)| host)
+    }
+
+    /// Returns the role of the peer's certificate.
+    pub fn role(&self) -> Option<CertificateRole> {
+        self.certificate.as_ref()?.role
+    }
 }
 
 /// An open connection.
@@ -127,8 +162,8 @@ impl tonic::transport::server::Connected for Conn {
     }
 }
 
-/// Returns the connections of a listener as the stream that tonic's server takes. A failed accept is passed on as an
-/// error and does not end the stream.
+/// Returns the connections of a listener as the stream that tonic's server takes. tonic stops serving after most
+/// errors, so servers take their listeners from [`crate::listen`], which returns none.
 pub fn incoming(listener: Box<dyn Listener>) -> impl Stream<Item = io::Result<Conn>> {
     futures::stream::unfold(listener, |mut listener| async move { Some((listener.accept().await, listener)) })
 }
@@ -136,7 +171,7 @@ pub fn incoming(listener: Box<dyn Listener>) -> impl Stream<Item = io::Result<Co
 /// Timeouts and flow-control windows of a gRPC channel.
 #[derive(Clone, Copy, Debug)]
 pub struct ChannelSettings {
-    /// Timeout for connecting.
+    /// Timeout for each round trip of connecting.
     pub connect: Duration,
     /// Time without traffic after which a keep-alive ping is sent.
     pub keep_alive_interval: Duration,
@@ -163,6 +198,13 @@ impl Default for ChannelSettings {
     }
 }
 
+impl ChannelSettings {
+    /// Returns the timeout for connecting over `net`. TLS takes a second round trip, and a fallback a third.
+    pub fn connect_max(&self, net: &dyn Net) -> Duration {
+        if net.tls().is_some() { 3 * self.connect } else { self.connect }
+    }
+}
+
 const _: () = assert!(limits::MESSAGE_BYTES_MAX <= 16 << 20, "a message fits the connection's window");
 
 /// Returns a gRPC channel to `to` over `net`. It connects at its first use and reconnects after a failure.
@@ -172,8 +214,12 @@ pub fn channel(net: Arc<dyn Net>, to: &str, settings: ChannelSettings) -> Channe
     // An address that is no valid URI gives a channel, too. Its connect fails with a reason, as for any unreachable
     // address.
     let endpoint = Endpoint::from_shared(uri).unwrap_or_else(|_| Endpoint::from_static("http://invalid.address"));
+    let endpoint = match format!("https://{to}").parse() {
+        Ok(origin) if net.tls().is_some() => endpoint.origin(origin),
+        _ => endpoint,
+    };
     endpoint
-        .connect_timeout(settings.connect)
+        .connect_timeout(settings.connect_max(&*net))
         .http2_keep_alive_interval(settings.keep_alive_interval)
         .keep_alive_timeout(settings.keep_alive_timeout)
         .keep_alive_while_idle(true)
@@ -185,42 +231,4 @@ pub fn channel(net: Arc<dyn Net>, to: &str, settings: ChannelSettings) -> Channe
             let connecting = net.connect(&to);
             async move { connecting.await.map(TokioIo::new) }
         }))
-}
-
-/// A listener for axum. Accepts for ever, because an error of one accept concerns one connection only.
-#[derive(Debug)]
-pub struct HttpListener(Box<dyn Listener>);
-
-impl HttpListener {
-    /// Serves the connections of `listener`.
-    pub fn new(listener: Box<dyn Listener>) -> Self {
-        Self(listener)
-    }
-}
-
-impl axum::serve::Listener for HttpListener {
-    type Io = Conn;
-    type Addr = Identity;
-
-    async fn accept(&mut self) -> (Conn, Identity) {
-        loop {
-            match self.0.accept().await {
-                Ok(conn) => {
-                    let peer = conn.peer.clone();
-                    return (conn, peer);
-                }
-                Err(error) => tracing::warn!(%error, "a connection could not be accepted"),
-            }
-        }
-    }
-
-    fn local_addr(&self) -> io::Result<Identity> {
-        Ok(Identity { address: self.0.local_addr().into() })
-    }
-}
-
-impl axum::extract::connect_info::Connected<axum::serve::IncomingStream<'_, HttpListener>> for Identity {
-    fn connect_info(stream: axum::serve::IncomingStream<'_, HttpListener>) -> Self {
-        stream.remote_addr().clone()
-    }
 }

@@ -113,7 +113,7 @@ impl NodeChannel {
         let opening = async move {
             let connecting = connect(&*net, &clock, &to, settings);
             let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("connect to {to}: no answer in time"));
-            let connected = deadline(&*clock, clock.now() + settings.connect, connecting).await;
+            let connected = deadline(&*clock, clock.now() + settings.connect_max(&*net), connecting).await;
             let connected = connected.map_err(late).flatten().map_err(Arc::new);
             note(&inner, connected.as_ref().ok().cloned());
             connected

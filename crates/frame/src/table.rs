@@ -41,6 +41,16 @@ impl Frame {
     pub fn tables(&self) -> &[Table] {
         &self.tables
     }
+
+    /// Returns measurement and key of each series that the frame names by key, in its order.
+    pub fn keyed_series(&self) -> impl Iterator<Item = (&str, &SeriesKey)> {
+        self.tables.iter().flat_map(|table| {
+            table.runs().iter().filter_map(|run| match &run.series {
+                SeriesRef::Key(key) => Some((table.measurement(), key)),
+                SeriesRef::Number(_) => None,
+            })
+        })
+    }
 }
 
 /// The rows of one measurement, or of several that have the same fields: runs of series over common columns.

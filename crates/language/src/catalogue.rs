@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_query::Plan;
-use meridian_types::{Duration, FieldType, Policies};
+use meridian_types::{Access, Duration, Failure, FieldType, Policies};
 
 /// Fields of a measurement, with their types.
 pub type Fields = Arc<BTreeMap<String, FieldType>>;
@@ -37,12 +37,22 @@ pub struct RunningQuery {
 
 /// Databases, measurements and fields, which are known without a question to the shards.
 pub trait Catalogue: std::fmt::Debug + Send + Sync {
-    /// Returns all databases, by name.
+    /// Returns all databases that the client may see, by name.
     fn databases(&self) -> Vec<DatabaseEntry>;
 
     /// Returns the retention policies, by which the names in queries resolve to these databases.
     fn policies(&self) -> Arc<Policies> {
         Arc::new(Policies::of_names(self.databases().iter().map(|entry| entry.name.as_str())))
+    }
+
+    /// Refuses an access that the client may not have, whether or not the policy exists. Call it before a look-up.
+    fn authorize(&self, _access: Access, _database: &str, _policy: &str) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// True if listings may show this database of [`Catalogue::policies`].
+    fn is_listed(&self, _database: &str) -> bool {
+        true
     }
 
     /// True if all shards compute deviations, as those of 0.2 do not.

@@ -52,6 +52,12 @@ impl Fault {
     }
 }
 
+impl From<Failure> for Fault {
+    fn from(failure: Failure) -> Self {
+        Self { code: failure.code, at: None, message: failure.message }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -51,6 +51,7 @@ impl Catalogue {
             Command::RaiseVersion { to, nodes } => self.raise_version(*to, nodes.iter().copied().collect()),
             Command::Register { node, location, newest } => self.register(node, location, *newest),
             Command::Form => self.form(formation),
+            Command::SetAuthentication { is_enabled, admin, now } => self.set_authentication(*is_enabled, *admin, *now),
             _ if !self.is_formed() => Err(self.not_formed(formation)),
             Command::Init { .. } => unreachable!("answered above"),
             Command::CreateDatabase { name, shard_by, retention, future, if_absent } => {
@@ -84,6 +85,10 @@ impl Catalogue {
             Command::ForgetNode { node } => self.forget_node(*node),
             Command::ApplyPlacement { name, shards, rules } => self.apply_placement(name, *shards, rules),
             Command::DropPlacement { name } => self.drop_placement(name),
+            Command::CreateToken { hash, token } => self.create_token(*hash, token),
+            Command::RevokeToken { name, now } => self.revoke_token(name, *now),
+            Command::SetLimits { database, change } => self.set_limits(database, *change),
+            Command::ReportSeries { database, series } => Ok(self.report_series(database, *series)),
         }
     }
 

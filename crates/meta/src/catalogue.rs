@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_types::{
-    ClusterVersion, DatabaseId, Duration, Epoch, EpochId, FieldType, Incarnation, NodeId, ReplicaId, ShardId, Timestamp,
+    Authentication, ClusterVersion, DatabaseId, Duration, Epoch, EpochId, FieldType, Incarnation, NodeId, ReplicaId,
+    ShardId, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::command::{ClusterId, Location, NodeSpec};
+use crate::database_limits::LimitRecord;
 use crate::departures::Departure;
 use crate::drains::Drain;
 use crate::fences::Fences;
@@ -161,6 +163,8 @@ pub struct Catalogue {
     pub(crate) dropped_shards: DroppedShards,
     pub(crate) policies: StoredPolicies,
     pub(crate) fences: Fences,
+    pub(crate) authentication: Authentication,
+    pub(crate) limits: BTreeMap<String, LimitRecord>,
     /// Sections that the store does not have yet. Not part of the replicated state.
     pub(crate) changed: BTreeSet<Section>,
 }
@@ -196,6 +200,8 @@ impl Default for Catalogue {
             dropped_shards: DroppedShards::default(),
             policies: StoredPolicies::default(),
             fences: Fences::default(),
+            authentication: Authentication::default(),
+            limits: BTreeMap::new(),
             changed: Section::FIXED.into(),
         }
     }

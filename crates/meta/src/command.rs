@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use meridian_types::{
     ClusterVersion, DatabaseId, Duration, FieldType, MoveId, NodeId, PolicyChange, ReplicaId, ShardId, Timestamp,
+    Token, TokenHash,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, DecodeError};
+use crate::database_limits::LimitsChange;
 use crate::departures::Departure;
 use crate::moves::{MoveReason, MoveStep};
 use crate::placement::Rules;
@@ -266,6 +268,43 @@ pub enum Command {
         /// The shard.
         shard: ShardId,
     },
+    /// Adds a token. Idempotent.
+    CreateToken {
+        /// Hash of its secret.
+        hash: TokenHash,
+        /// The token.
+        token: Token,
+    },
+    /// Removes a token, unless it is the last valid admin token.
+    RevokeToken {
+        /// Name of the token.
+        name: String,
+        /// Time of the request.
+        now: Timestamp,
+    },
+    /// Turns authentication on or off. Idempotent.
+    SetAuthentication {
+        /// True to turn it on, which needs a valid admin token.
+        is_enabled: bool,
+        /// Hash of a new secret for the token `admin`, which is made if it is missing.
+        admin: Option<TokenHash>,
+        /// Time of the request.
+        now: Timestamp,
+    },
+    /// Changes the limits of a database. Idempotent.
+    SetLimits {
+        /// Name of the database.
+        database: String,
+        /// The change.
+        change: LimitsChange,
+    },
+    /// Reports the number of series of a database, which decides if it takes new ones. Idempotent.
+    ReportSeries {
+        /// Name of the database.
+        database: String,
+        /// Series in all its retention policies.
+        series: u64,
+    },
 }
 
 impl Command {
@@ -297,7 +336,12 @@ impl Command {
             Self::DropPlacement { .. }
             | Self::ChangePolicy { .. }
             | Self::DropMeasurement { .. }
-            | Self::ConfirmFence { .. } => ClusterVersion::V0_3,
+            | Self::ConfirmFence { .. }
+            | Self::CreateToken { .. }
+            | Self::RevokeToken { .. }
+            | Self::SetAuthentication { .. }
+            | Self::SetLimits { .. }
+            | Self::ReportSeries { .. } => ClusterVersion::V0_3,
         }
     }
 

@@ -8,6 +8,7 @@ mod apply; // applies commands to the catalogue
 mod catalogue; // the state, and how it is read
 mod codec; // version byte and postcard
 mod command; // commands in the log
+mod database_limits; // limits of databases
 mod departures; // nodes that leave the cluster
 mod drains; // nodes that should lead nothing
 mod fences; // changes that shards must enforce
@@ -21,10 +22,12 @@ mod reply; // replies and refusals
 mod ring; // shards for the slots of an epoch
 mod sections; // the stored form: whole, or by changes
 mod sites; // places of nodes, and rules, as numbers
+mod tokens; // tokens, and the switch that enforces them
 
 pub use catalogue::{Catalogue, Database, Dropped, Formation, Placement, Replica, Shard};
 pub use codec::DecodeError;
 pub use command::{ClusterId, Command, Location, NodeSpec};
+pub use database_limits::{LimitRecord, LimitsChange};
 pub use departures::Departure;
 pub use drains::Drain;
 pub use fences::Fence;

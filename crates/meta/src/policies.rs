@@ -74,6 +74,9 @@ impl Catalogue {
         let mut ids = self.policy_ids(name);
         if self.policies.names.0.remove(name).is_some() {
             self.policies.vacant.remove(name);
+            if self.limits.remove(name).is_some() {
+                self.changed.insert(Section::Limits);
+            }
             ids.iter().for_each(|id| self.remove_database(*id));
         } else {
             let stored = self.database(name).ok_or_else(|| Refused::NoDatabase(name.to_owned()))?.name.clone();

@@ -1,8 +1,11 @@
 //! Replies of the catalogue to commands. A refusal is a reply like any other: it is the same on every replica.
 
-use meridian_types::limits::{FIELDS_MAX, FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, SHARDS_MAX, TAGS_MAX};
+use meridian_types::limits::{
+    FIELDS_MAX, FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, SHARDS_MAX, TAGS_MAX, TOKENS_MAX,
+};
 use meridian_types::{
-    ClusterVersion, Code, DATABASE_NAMES, DatabaseId, FieldType, MoveId, NodeId, PolicyError, ReplicaId, ShardId,
+    ClusterVersion, Code, DATABASE_NAMES, DatabaseId, DatabaseLimits, FieldType, MoveId, NodeId, PolicyError,
+    ReplicaId, ShardId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -52,6 +55,10 @@ pub enum Reply {
     Placed,
     /// The change is made. The shards of these databases may still have to confirm it.
     Pending(Vec<DatabaseId>),
+    /// The change is made, now or before.
+    Done,
+    /// The limits of the database after the command.
+    Limits(DatabaseLimits),
 }
 
 impl Reply {
@@ -322,6 +329,30 @@ pub enum Refused {
     /// A measurement that some shard has yet to drop.
     #[error("measurement {0:?} is being dropped, and takes rows again once every shard has confirmed that")]
     Dropping(String),
+    /// A token whose name or roles are not valid.
+    #[error("{0}")]
+    Token(String),
+    /// The name of a token is taken.
+    #[error("token {0:?} exists")]
+    TokenExists(String),
+    /// The secret belongs to the token of this name.
+    #[error("token {0:?} has this secret already")]
+    SecretInUse(String),
+    /// There is no room for another token.
+    #[error("the cluster has {TOKENS_MAX} tokens, the limit: revoke one")]
+    TokenCount,
+    /// No token has this name.
+    #[error("there is no token {0:?}")]
+    NoToken(String),
+    /// The only token with which the cluster can still be administered.
+    #[error("{0:?} is the last valid admin token: create another one first")]
+    LastAdmin(String),
+    /// Authentication would lock every operator out.
+    #[error("there is no valid admin token: create one by `meridian token create NAME --admin`")]
+    NoAdmin,
+    /// Limits for a retention policy of this database.
+    #[error("limits hold for all retention policies of a database: set them for {0:?}")]
+    LimitsOfPolicy(String),
 }
 
 impl Refused {
@@ -335,7 +366,10 @@ impl Refused {
             Self::Removed(_) => Code::Removed,
             Self::RegionChanged { .. } => Code::WrongCluster,
             Self::AnotherDirectory { .. } => Code::LostDisk,
-            Self::NodeCount(_) | Self::ShardCount(_) | Self::DatabaseIds(_) => Code::OverLimit,
+            Self::NodeCount(_) | Self::ShardCount(_) | Self::DatabaseIds(_) | Self::TokenCount => Code::OverLimit,
+            Self::TokenExists(_) | Self::SecretInUse(_) => Code::TokenExists,
+            Self::NoToken(_) => Code::NoToken,
+            Self::Token(_) | Self::LastAdmin(_) | Self::NoAdmin | Self::LimitsOfPolicy(_) => Code::BadRequest,
             Self::UnknownNode(_) | Self::NoShard(_) | Self::NoReplica { .. } | Self::NoMove(_) => Code::NoGroup,
             Self::NoPlacement(_) => Code::NoGroup,
             Self::DatabaseExists(_) => Code::DatabaseExists,

@@ -39,6 +39,8 @@ pub(crate) enum Section {
     DroppedShards,
     Policies,
     Fences,
+    Authentication,
+    Limits,
     Field(u64),
 }
 
@@ -56,7 +58,7 @@ impl Section {
     ];
 
     /// Sections that are missing while they are empty. The first version does not know them.
-    const LATER: [Self; 12] = [
+    const LATER: [Self; 14] = [
         Self::KeptFrom,
         Self::Versions,
         Self::Locations,
@@ -69,6 +71,8 @@ impl Section {
         Self::DroppedShards,
         Self::Policies,
         Self::Fences,
+        Self::Authentication,
+        Self::Limits,
     ];
 
     /// Returns the key of the section. Stored: never rename.
@@ -94,6 +98,8 @@ impl Section {
             Self::DroppedShards => b"dropped-shards".to_vec(),
             Self::Policies => b"policies".to_vec(),
             Self::Fences => b"fences".to_vec(),
+            Self::Authentication => b"authentication".to_vec(),
+            Self::Limits => b"limits".to_vec(),
             Self::Field(seq) => format!("field/{seq:016x}").into_bytes(),
         }
     }
@@ -154,6 +160,8 @@ impl Catalogue {
             dropped_shards: take_later(&mut rest, Section::DroppedShards)?,
             policies: take_later(&mut rest, Section::Policies)?,
             fences: take_later(&mut rest, Section::Fences)?,
+            authentication: take_later(&mut rest, Section::Authentication)?,
+            limits: take_later(&mut rest, Section::Limits)?,
             changed: BTreeSet::new(),
         };
         let mut records = Vec::new();
@@ -204,6 +212,10 @@ impl Catalogue {
             Section::Policies => codec::encode(&self.policies),
             Section::Fences if self.fences == Default::default() => return None,
             Section::Fences => codec::encode(&self.fences),
+            Section::Authentication if self.authentication == Default::default() => return None,
+            Section::Authentication => codec::encode(&self.authentication),
+            Section::Limits if self.limits.is_empty() => return None,
+            Section::Limits => codec::encode(&self.limits),
             Section::Field(seq) => codec::encode(self.fields.get(seq)?),
         })
     }
@@ -240,6 +252,7 @@ impl Catalogue {
         ensure(self.locations.keys().all(|id| self.nodes.contains_key(id)), "an unknown node is somewhere")?;
         ensure(self.drains.keys().all(|id| self.nodes.contains_key(id)), "an unknown node is drained")?;
         ensure(self.drains.values().all(|d| d.begun <= self.counters.version), "a drain begins later")?;
+        ensure(self.limits.keys().all(|name| self.policies().0.contains_key(name)), "an unknown database has limits")?;
         self.check_replicas()?;
         let wrong = self.wrong_move().or_else(|| self.wrong_departure()).or_else(|| self.wrong_placement());
         wrong.or_else(|| self.wrong_policy()).map_or(Ok(()), |wrong| Err(DecodeError::Inconsistent(wrong)))?;

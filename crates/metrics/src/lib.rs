@@ -6,9 +6,10 @@
 
 mod process;
 
-use meridian_env::Usage;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::registry::Registry;
+
+pub use process::ProcessFigures;
 
 /// Content type of OpenMetrics' text.
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -24,11 +25,11 @@ pub struct Page {
     pub text: String,
 }
 
-/// Renders all registered metrics, and the resource usage of the process. `accept` is the HTTP header of the scrape,
+/// Renders all registered metrics, and those of the process itself. `accept` is the HTTP header of the scrape,
 /// which chooses the format.
-pub fn page(registry: Option<&Registry>, usage: Option<Usage>, accept: Option<&str>) -> Page {
+pub fn page(registry: Option<&Registry>, process: ProcessFigures, accept: Option<&str>) -> Page {
     let (mut text, mut own) = (String::new(), Registry::default());
-    own.register_collector(Box::new(process::Process(usage)));
+    own.register_collector(Box::new(process));
     let registries = registry.into_iter().chain([&own]);
     let encoded = registries.map(|registry| encode_registry(&mut text, registry)).collect::<Result<Vec<()>, _>>();
     encoded.and_then(|_| encode_eof(&mut text)).expect("a String takes everything");
@@ -65,6 +66,7 @@ fn prometheus(open_metrics: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use meridian_env::Usage;
     use prometheus_client::metrics::counter::Counter;
     use prometheus_client::metrics::gauge::Gauge;
     use prometheus_client::metrics::histogram::Histogram;
@@ -82,7 +84,7 @@ mod tests {
 
     #[test]
     fn prometheus_text_describes_counters_by_the_name_of_their_samples() {
-        let page = page(Some(&registry()), None, Some("*/*"));
+        let page = page(Some(&registry()), ProcessFigures::default(), Some("*/*"));
         assert_eq!(page.content_type, PROMETHEUS);
         let expected = "\
 # HELP done_total What was done.
@@ -100,6 +102,8 @@ took_seconds_bucket{le=\"+Inf\"} 0
 # HELP meridian_build_info 1, with the version of this program
 # TYPE meridian_build_info gauge
 meridian_build_info{version=\"VERSION\"} 1
+# HELP meridian_certificate_expiry_timestamp_seconds First expiry of this process's certificates and their CA
+# TYPE meridian_certificate_expiry_timestamp_seconds gauge
 ";
         let expected = expected.replace("VERSION", env!("CARGO_PKG_VERSION"));
         assert_eq!(page.text, expected);
@@ -108,26 +112,28 @@ meridian_build_info{version=\"VERSION\"} 1
     #[test]
     fn open_metrics_is_for_those_who_ask_for_it() {
         let asked = "application/openmetrics-text;version=1.0.0,text/plain;q=0.5";
-        let page = page(Some(&registry()), None, Some(asked));
+        let page = page(Some(&registry()), ProcessFigures::default(), Some(asked));
         assert_eq!(page.content_type, OPEN_METRICS);
         assert!(
             page.text.contains("# TYPE done counter\ndone_total 0\n") && page.text.ends_with("# EOF\n"),
             "{page:?}"
         );
-        assert!(super::page(None, None, Some(asked)).text.ends_with("# EOF\n"));
+        assert!(super::page(None, ProcessFigures::default(), Some(asked)).text.ends_with("# EOF\n"));
     }
 
     #[test]
     fn a_process_tells_what_it_takes() {
         let cpu = std::time::Duration::from_millis(1_500);
         let usage = Usage { cpu, resident_bytes: 3 << 20, open_files: 17, open_files_max: 1_024 };
-        let text = super::page(None, Some(usage), None).text;
+        let text =
+            super::page(None, ProcessFigures { usage: Some(usage), certificate_expiry_seconds: Some(7) }, None).text;
         for line in [
             "# TYPE process_cpu_seconds_total counter",
             "process_cpu_seconds_total 1.5",
             "process_resident_memory_bytes 3145728",
             "process_open_fds 17",
             "process_max_fds 1024",
+            "meridian_certificate_expiry_timestamp_seconds 7",
         ] {
             assert!(text.lines().any(|l| l == line), "{line} in\n{text}");
         }

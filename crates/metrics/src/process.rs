@@ -1,23 +1,41 @@
-//! Metrics of the process itself: its version and its resource usage. The names are those of Prometheus' own clients.
+//! Metrics of the process itself: its version, its certificates and its resource usage. The names of the usage are
+//! those of Prometheus' own clients.
 
 use std::fmt;
 
-use meridian_env::Usage;
+use meridian_env::{Env, TlsEndpoint, Usage};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
-/// Collector of these metrics. Without a usage there is only the version.
-#[derive(Debug)]
-pub(crate) struct Process(pub(crate) Option<Usage>);
+/// The figures of a process at one scrape.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct ProcessFigures {
+    /// `None` where the system does not report it.
+    pub usage: Option<Usage>,
+    /// Seconds since 1970; `None` without TLS.
+    pub certificate_expiry_seconds: Option<i64>,
+}
 
-impl Collector for Process {
+impl ProcessFigures {
+    /// Reads the figures of this process.
+    pub fn of(env: &Env) -> Self {
+        let expiry = env.net.tls().and_then(TlsEndpoint::expiry);
+        Self { usage: (env.usage)(), certificate_expiry_seconds: expiry.map(|at| at.nanos() / 1_000_000_000) }
+    }
+}
+
+impl Collector for ProcessFigures {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let version = [("version", env!("CARGO_PKG_VERSION"))];
         let help = "1, with the version of this program";
         let mut build = encoder.encode_descriptor("meridian_build_info", help, None, MetricType::Gauge)?;
         build.encode_family(&version)?.encode_gauge(&1_u64)?;
-        let Some(usage) = self.0 else { return Ok(()) };
+        let name = "meridian_certificate_expiry_timestamp_seconds";
+        let help = "First expiry of this process's certificates and their CA";
+        let mut expiry = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        self.certificate_expiry_seconds.map_or(Ok(()), |seconds| expiry.encode_gauge(&seconds))?;
+        let Some(usage) = self.usage else { return Ok(()) };
         let help = "Processor time that this process has taken";
         encoder
             .encode_descriptor("process_cpu_seconds", help, None, MetricType::Counter)?

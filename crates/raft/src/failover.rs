@@ -74,7 +74,7 @@ async fn has_ended(node: NodeId, peers: &Peers) -> bool {
     let until = clock.now() + ENDS_WITHIN;
     while clock.now() < until && !peers.answers(node).await {
         let Some(address) = peers.address(node) else { return false };
-        match deadline(clock, until, peers.env.net.connect(&address)).await {
+        match deadline(clock, until, peers.env.net.connect_plain(&address)).await {
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return true,
             _ => clock.sleep(PROBE_INTERVAL).await,
         }

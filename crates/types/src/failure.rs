@@ -120,6 +120,21 @@ codes! {
     StaleCatalogue = 29, Retry, "Retry; routers do so by themselves.";
     /// Somebody has cancelled the query by `KILL QUERY`.
     Killed = 30, Fix, "Ask the operator why, and send a query that costs less.";
+    /// The token is missing, unknown or expired.
+    Unauthenticated = 31, NotAllowed, "Send a valid token: `--token-file FILE` or MERIDIAN_TOKEN for commands, \
+        `Authorization: Token SECRET` over HTTP. `meridian token create` makes one.";
+    /// The caller lacks the role for this request.
+    Forbidden = 32, NotAllowed, "Use a token or certificate with the role that the message names; `meridian token \
+        list` shows the roles.";
+    /// There is no such token.
+    NoToken = 33, NotFound, "See `meridian token list`.";
+    /// The name or the secret of the token is in use.
+    TokenExists = 34, Exists, "Choose another, or revoke the existing token first.";
+    /// TLS is missing on one side, or a certificate is not accepted.
+    Tls = 35, NotAllowed, "Correct what the message names. Commands connect with `--ca-cert FILE`, `--tls` or \
+        `--certs DIR`; see docs/security.md.";
+    /// The database has as many series as its limit allows.
+    SeriesLimit = 36, Fix, "Write to existing series, or raise the limit: `meridian db alter NAME --max-series N`.";
 }
 
 impl Code {

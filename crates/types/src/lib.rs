@@ -3,6 +3,8 @@
 //! All other crates use these types. This crate does no IO, knows no async, reads no clock, and depends on no other
 //! crate of the workspace.
 
+mod access;
+mod database_limits;
 mod dictionary;
 mod failure;
 mod ids;
@@ -17,6 +19,8 @@ mod time;
 mod value;
 mod version;
 
+pub use access::{ALL_DATABASES, Access, Authentication, CertificateRole, Roles, Token, TokenHash};
+pub use database_limits::DatabaseLimits;
 pub use dictionary::{Dictionary, DictionaryCode};
 pub use failure::{Code, Failure, Kind};
 pub use ids::{

@@ -33,6 +33,12 @@ pub const STRING_VALUE_BYTES_MAX: usize = 64 << 10;
 pub const FUTURE_DEFAULT_NANOS: i64 = 24 * 3_600 * 1_000_000_000;
 /// Databases of one cluster. Kept low because every router holds the whole catalogue.
 pub const DATABASES_MAX: usize = 1_000;
+/// Tokens of one cluster. Every router holds all of them.
+pub const TOKENS_MAX: usize = 1_000;
+/// Database names in the roles of one token.
+pub const TOKEN_DATABASES_MAX: usize = 32;
+/// Secret of one token.
+pub const SECRET_BYTES_MAX: usize = 1 << 10;
 /// Bytes of the tag names by which a database is sharded.
 pub const SHARD_BY_BYTES_MAX: usize = 4 << 10;
 /// Nodes with which a cluster can begin. Version 0.1 has no more.

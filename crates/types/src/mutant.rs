@@ -68,6 +68,10 @@ mutants! {
     StartTheMovedAgain = "start-the-moved-again",
     /// A node that leaves is removed before its copies are on other nodes.
     ForgetTooEarly = "forget-too-early",
+    /// The token of a stream is checked when it opens, and not for each message.
+    CheckStreamOnce = "check-stream-once",
+    /// A router takes a live watch as proof that its tokens are current.
+    TrustWatch = "trust-watch",
 }
 
 impl Mutant {

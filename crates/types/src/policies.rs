@@ -134,6 +134,17 @@ impl Policies {
             .ok_or_else(|| PolicyError::NoDatabase(clipped(database)))
     }
 
+    /// Returns the database whose roles and limits hold for a policy. If there is no such policy, that is `database`.
+    pub fn owner<'a>(&'a self, database: &'a str, policy: &str) -> &'a str {
+        self.locate(database, policy).map_or(database, |(owner, _)| owner)
+    }
+
+    /// Like [`Policies::owner`], for `database`, `database/policy` or `database.policy`.
+    pub fn owner_of<'a>(&'a self, name: &'a str) -> &'a str {
+        let (database, policy) = split_policy(name);
+        self.owner(database, policy)
+    }
+
     /// Returns the name under which a policy that is not the default one can be stored.
     pub fn storage_name(&self, database: &str, policy: &str) -> String {
         let dotted = format!("{database}.{policy}");

@@ -113,9 +113,10 @@ impl Reconciler {
     /// Notes that this node has founded its cluster, once the catalogue contains it. The next start does not found it
     /// again.
     async fn finish_founding(&mut self) {
-        let begins = self.data_dir.identity().is_some_and(|identity| identity.founding.is_some());
-        if begins
-            && self.node.catalogue().nodes().contains_key(&self.node.id)
+        let catalogue = self.node.catalogue();
+        if let Some(founding) = self.data_dir.identity().and_then(|identity| identity.founding)
+            && catalogue.nodes().contains_key(&self.node.id)
+            && (founding.admin_token.is_none() || !catalogue.authentication().tokens.is_empty())
             && let Err(error) = self.data_dir.finish_founding().await
         {
             tracing::warn!(%error, "the next start begins the cluster again, which changes nothing");

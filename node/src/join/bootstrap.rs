@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use meridian_client::connect;
 use meridian_client::health::similar_locations;
-use meridian_env::{Env, deadline};
+use meridian_env::{ChannelSettings, Env, deadline};
 use meridian_meta::{Catalogue, ClusterId, Command, Reply};
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::{PROTOCOL_VERSION, failure_of, v1};
@@ -21,8 +21,8 @@ use crate::service::{InitRequest, JOIN_MAX, NodeService, Phase};
 
 /// Time between two rounds of join requests.
 const JOIN_EVERY: Duration = Duration::from_millis(300);
-/// Longest wait for the status of another node.
-pub(crate) const STATUS_MAX: Duration = Duration::from_secs(1);
+/// Longest wait for the status of another node, after the time for connecting.
+const STATUS_MAX: Duration = Duration::from_millis(500);
 
 /// Id of the node that begins a cluster.
 pub(crate) const FIRST_NODE: NodeId = NodeId(1);
@@ -57,7 +57,8 @@ pub(crate) async fn node_statuses(env: &Env, addresses: &[String]) -> Vec<Option
     let ask = async |address: &String| {
         let mut client = AdminClient::new(connect(env, address));
         let call = client.node_status(v1::NodeStatusRequest {});
-        let reply = deadline(&*env.clock, env.clock.now() + STATUS_MAX, call).await;
+        let until = env.clock.now() + ChannelSettings::default().connect_max(&*env.net) + STATUS_MAX;
+        let reply = deadline(&*env.clock, until, call).await;
         reply.ok()?.ok().map(tonic::Response::into_inner)
     };
     join_all(addresses.iter().map(ask)).await
@@ -192,7 +193,7 @@ async fn check_init(
 
 /// Checks that the catalogue accepts these numbers, before anything is promised.
 fn check_founding(cluster: ClusterId, founding: FoundingSpec) -> Result<(), Failure> {
-    let FoundingSpec { nodes, shards, replication } = founding;
+    let FoundingSpec { nodes, shards, replication, .. } = founding;
     match Catalogue::default().apply(&Command::Init { cluster, nodes, shards, replication }) {
         Reply::Refused(refused) => Err(Failure::new(refused.code(), refused.to_string())),
         _ => Ok(()),

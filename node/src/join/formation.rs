@@ -38,6 +38,12 @@ pub(crate) async fn advance(node: &Node, identity: &Identity) -> bool {
         let raise = Command::RaiseVersion { to: node.newest, nodes: vec![(node.id, node.newest)] };
         return is_done("the cluster has its version", node.command(&raise, at).await.map_err(|(failure, _)| failure));
     }
+    let admin = identity.founding.and_then(|founding| founding.admin_token);
+    if admin.is_some() && catalogue.authentication().tokens.is_empty() {
+        // No shard exists yet, so nothing is ever served without a token.
+        let enable = Command::SetAuthentication { is_enabled: true, admin, now: node.env.clock.wall() };
+        return is_done("authentication is on", node.command(&enable, at).await.map_err(|(failure, _)| failure));
+    }
     let members = node.meta.members();
     let follows = |id: &NodeId| {
         let replica = replica_id(*id);

@@ -176,7 +176,7 @@ mod tests {
         figures.commits[LogFigures::BOUNDS.len()] = 2;
         let mut registry = Registry::default();
         registry.register_collector(Box::new(Log(figures)));
-        let text = meridian_metrics::page(Some(&registry), None, None).text;
+        let text = meridian_metrics::page(Some(&registry), Default::default(), None).text;
         let has = |line: &str| assert!(text.lines().any(|l| l == line), "{line} in\n{text}");
         has("meridian_node_log_commit_seconds_bucket{le=\"8.192\"} 0");
         has("meridian_node_log_commit_seconds_bucket{le=\"+Inf\"} 2");

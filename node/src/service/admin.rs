@@ -1,18 +1,21 @@
 //! Administration: changes of the catalogue, and the status of this node.
 
-use meridian_env::{Class, Instant};
-use meridian_meta::{Catalogue, Command, PLACEMENT_DEFAULT, Refused, Reply};
-use meridian_proto::v1;
+use meridian_env::{AuditEvent, Class, Identity, Instant};
+use meridian_meta::{Command, Refused, Reply};
 use meridian_proto::v1::admin_server::Admin;
+use meridian_proto::{token_hash, v1};
 use meridian_raft::{Header, ProposeError, ReadError};
 use meridian_types::{
-    ClusterVersion, Code, DatabaseId, Duration, Failure, FieldType, GroupId, LogIndex, NodeId, ReplicaId, RequestId,
-    SessionId, ShardId, Stamp, Timestamp, limits,
+    ClusterVersion, Code, DatabaseId, Failure, GroupId, LogIndex, ReplicaId, RequestId, SessionId, ShardId, Stamp,
+    limits,
 };
 use tonic::{Request, Response, Status};
 
+use super::commands::{alter, create, drain, fields};
 use super::proposal::{FailureWithLeader, check_log_space, check_log_writes, check_not_stalled};
-use super::{NodeService, convert, deadline_in, departures, internal, moves, not_leader, placements, policies, status};
+use super::{
+    NodeService, access, convert, deadline_in, departures, internal, moves, not_leader, placements, policies, status,
+};
 use crate::meta::KIND_COMMAND;
 use crate::node::Node;
 use crate::shard::{self, KIND_CHECKSUM};
@@ -89,64 +92,14 @@ fn failure_of(refused: &Refused) -> Failure {
     Failure::new(refused.code(), refused.to_string())
 }
 
-fn create(catalogue: &Catalogue, request: v1::CreateDatabaseRequest) -> Result<Command, Failure> {
-    let bytes: usize = request.shard_by.iter().map(String::len).sum();
-    if bytes > limits::SHARD_BY_BYTES_MAX {
-        let limit = limits::SHARD_BY_BYTES_MAX;
-        let message = format!("the tags that decide the shard have {bytes} bytes of names, over the limit of {limit}");
-        return Err(Failure::new(Code::OverLimit, message));
-    }
-    let known = catalogue.databases().len();
-    if known >= limits::DATABASES_MAX && catalogue.database(&request.name).is_none() {
-        let message = format!("the cluster has {known} databases, the limit: drop one, or use tags instead");
-        return Err(Failure::new(Code::OverLimit, message));
-    }
-    let future = if request.future == 0 { limits::FUTURE_DEFAULT_NANOS } else { request.future };
-    let v1::CreateDatabaseRequest { name, if_absent, placement, .. } = request;
-    let shard_by = (!request.shard_by.is_empty()).then_some(request.shard_by);
-    let (retention, future) = (span("a retention", request.retention)?, span("a future limit", future)?);
-    Ok(match placement.as_str() {
-        // Every release can read this one.
-        "" | PLACEMENT_DEFAULT => Command::CreateDatabase { name, shard_by, retention, future, if_absent },
-        _ => Command::CreatePlacedDatabase { placement, name, shard_by, retention, future, if_absent },
-    })
+fn peer_of<T>(request: &Request<T>) -> &Identity {
+    request.extensions().get().expect("tonic adds it to each call")
 }
 
-fn alter(request: v1::AlterDatabaseRequest, now: Timestamp) -> Result<Command, Failure> {
-    let future = request.future.map(|future| if future == 0 { limits::FUTURE_DEFAULT_NANOS } else { future });
-    Ok(Command::AlterDatabase {
-        name: request.name,
-        retention: request.retention.map(|nanos| span("a retention", nanos)).transpose()?,
-        future: future.map(|nanos| span("a future limit", nanos)).transpose()?,
-        now,
-        floats: request.floats.into_iter().map(|name| (name.measurement, name.field)).collect(),
-    })
-}
-
-fn drain(request: v1::DrainNodeRequest, now: Timestamp) -> Result<Command, Failure> {
-    let (node, span) = (NodeId(request.node), span("the time of a drain", request.span)?);
-    if span.nanos() > 0 && request.begun > 0 {
-        return Err(Failure::new(Code::BadRequest, "`begun` names a drain to end: send it with a `span` of 0"));
-    }
-    Ok(match span.nanos() {
-        0 => Command::Undrain { node, begun: Some(request.begun).filter(|begun| *begun > 0) },
-        nanos => Command::Drain { node, until: now.saturating_add(nanos) },
-    })
-}
-
-fn span(what: &str, nanos: i64) -> Result<Duration, Failure> {
-    let text = || format!("{what} of {nanos} ns is negative");
-    Duration::from_nanos(nanos).ok_or_else(|| Failure::new(Code::BadRequest, text()))
-}
-
-fn fields(request: v1::RegisterFieldsRequest) -> Result<Command, Failure> {
-    let database = DatabaseId(request.database);
-    let field = |entry: v1::FieldEntry| {
-        let field_type = FieldType::try_from(entry.r#type())?;
-        Ok((entry.measurement, entry.field, field_type))
-    };
-    let fields: Result<Vec<_>, meridian_proto::ConvertError> = request.fields.into_iter().map(field).collect();
-    Ok(Command::RegisterFields { database, fields: fields.map_err(Failure::from)? })
+/// Refuses a call that only routers serve.
+fn refuse_router_call<T>(what: &str) -> Result<Response<T>, Status> {
+    let message = format!("this is a storage node: only a router has {what}");
+    Err(status((Failure::new(Code::NoSuchPath, message), None)))
 }
 
 #[tonic::async_trait]
@@ -155,8 +108,7 @@ impl Admin for NodeService {
         &self,
         _request: Request<v1::ClusterStatusRequest>,
     ) -> Result<Response<v1::ClusterStatusReply>, Status> {
-        let message = "this is a storage node: only a router has the status of the cluster";
-        Err(status((Failure::new(Code::NoSuchPath, message), None)))
+        refuse_router_call("the status of the cluster")
     }
 
     async fn node_status(
@@ -173,12 +125,27 @@ impl Admin for NodeService {
         &self,
         request: Request<v1::InitClusterRequest>,
     ) -> Result<Response<v1::InitClusterReply>, Status> {
-        let begun = self.begin_cluster(request.into_inner()).await;
+        let begun = self.begin_cluster(peer_of(&request), *request.get_ref(), None).await;
+        begun.map(Response::new).map_err(|failure| status((failure, None)))
+    }
+
+    async fn init_with_token(
+        &self,
+        request: Request<v1::InitWithTokenRequest>,
+    ) -> Result<Response<v1::InitClusterReply>, Status> {
+        let hash = token_hash(&request.get_ref().admin_token_hash).map_err(|error| status((error.into(), None)))?;
+        let begun =
+            self.begin_cluster(peer_of(&request), request.get_ref().cluster.unwrap_or_default(), Some(hash)).await;
         begun.map(Response::new).map_err(|failure| status((failure, None)))
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinReply>, Status> {
-        self.handle_join(request.into_inner()).await.map(Response::new).map_err(status)
+        let v1::JoinRequest { node, forwarded, .. } = request.get_ref();
+        let node = node.as_ref().filter(|_| !forwarded);
+        let event = node.map(|node| AuditEvent::new(peer_of(&request), "register node", &node.data_address));
+        let joined = self.handle_join(request.into_inner()).await.map_err(status)?;
+        event.inspect(|event| self.env.audit.outcome(event, None));
+        Ok(Response::new(joined))
     }
 
     async fn create_database(
@@ -256,8 +223,8 @@ impl Admin for NodeService {
     ) -> Result<Response<v1::ListDatabasesReply>, Status> {
         let node = self.node()?;
         node.read_meta(deadline_in(&node.env, 0)).await.map_err(status)?;
-        let v1::DatabaseList { databases, policies } = convert::databases(&node.catalogue());
-        Ok(Response::new(v1::ListDatabasesReply { databases, policies }))
+        let v1::DatabaseList { databases, policies, limits } = convert::databases(&node.catalogue());
+        Ok(Response::new(v1::ListDatabasesReply { databases, policies, limits }))
     }
 
     async fn register_fields(
@@ -428,6 +395,51 @@ impl Admin for NodeService {
         let (node, shard) = (self.node()?, ShardId(request.into_inner().shard));
         let index = node.checksum(shard, deadline_in(&node.env, 0)).await.map_err(status)?;
         Ok(Response::new(v1::ChecksumReply { index: index.0 }))
+    }
+
+    async fn create_token(
+        &self,
+        request: Request<v1::CreateTokenRequest>,
+    ) -> Result<Response<v1::CreateTokenReply>, Status> {
+        access::create_token(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
+    }
+
+    async fn revoke_token(
+        &self,
+        request: Request<v1::RevokeTokenRequest>,
+    ) -> Result<Response<v1::RevokeTokenReply>, Status> {
+        access::revoke_token(&self.node()?, request.into_inner().name).await.map(Response::new).map_err(status)
+    }
+
+    async fn list_tokens(&self, _: Request<v1::ListTokensRequest>) -> Result<Response<v1::ListTokensReply>, Status> {
+        refuse_router_call("the list of tokens")
+    }
+
+    async fn set_authentication(
+        &self,
+        request: Request<v1::SetAuthenticationRequest>,
+    ) -> Result<Response<v1::SetAuthenticationReply>, Status> {
+        access::set_authentication(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
+    }
+
+    async fn authentication_status(
+        &self,
+        _: Request<v1::AuthenticationStatusRequest>,
+    ) -> Result<Response<v1::AuthenticationStatusReply>, Status> {
+        refuse_router_call("the status of authentication")
+    }
+
+    async fn set_limits(&self, request: Request<v1::SetLimitsRequest>) -> Result<Response<v1::SetLimitsReply>, Status> {
+        access::set_limits(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
+    }
+
+    async fn count_series(
+        &self,
+        request: Request<v1::CountSeriesRequest>,
+    ) -> Result<Response<v1::CountSeriesReply>, Status> {
+        let node = self.node()?;
+        let count = move || node.count_series(&request.get_ref().databases);
+        Ok(Response::new(meridian_env::run(&*self.env.work, Class::Scan, count).await))
     }
 }
 

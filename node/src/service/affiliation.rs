@@ -4,13 +4,13 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use axum::http::HeaderValue;
 use meridian_env::{Clock, Instant};
 use meridian_proto::{CLUSTER_KEY, status_of};
 use meridian_types::{Code, Failure, NodeId};
 use parking_lot::Mutex;
+use tonic::Status;
 use tonic::metadata::MetadataMap;
-use tonic::service::Interceptor;
-use tonic::{Request, Status};
 
 use super::InitRequest;
 
@@ -81,13 +81,11 @@ impl Affiliation {
         }
         self.lost_member().map_or(Ok(()), |why| Err(Failure::new(Code::LostDisk, why)))
     }
-}
 
-impl Interceptor for Affiliation {
-    /// Lets calls without a cluster pass: those of operators, of nodes that join, and of routers of 0.2.
-    fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        let named = request.metadata().get(CLUSTER_KEY).zip(self.cluster.get());
-        let Some((named, own)) = named.filter(|(named, own)| *named != own.as_str()) else { return Ok(request) };
+    /// Refuses a call that names another cluster. Operators, nodes that join, and routers of 0.2 name none.
+    pub(super) fn check(&self, named: Option<&HeaderValue>) -> Result<(), Status> {
+        let named = named.zip(self.cluster.get());
+        let Some((named, own)) = named.filter(|(named, own)| *named != own.as_str()) else { return Ok(()) };
         let named = String::from_utf8_lossy(named.as_bytes());
         let message = format!("this node belongs to another cluster, {own}, not to {named}");
         let mut status = status_of(&Failure::new(Code::WrongCluster, message));

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use meridian_client::connect;
-use meridian_env::{Context, Env, deadline};
+use meridian_env::{AuditEvent, Context, Env, Identity, deadline};
 use meridian_meta::{Command, Location, NodeSpec, Reply};
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::{PROTOCOL_VERSION, failure_of, v1};
-use meridian_types::{ClusterVersion, Code, Failure, GroupId, NodeId};
+use meridian_types::{ClusterVersion, Code, Failure, GroupId, NodeId, TokenHash};
 use tokio::sync::oneshot;
 
 use super::node_service::{InitRequest, NodeService, Phase};
@@ -32,7 +32,26 @@ const _: () = assert!(FORWARD_MAX.as_secs() < JOIN_MAX.as_secs(), "the answer of
 
 impl NodeService {
     /// Begins a cluster here. Returns once this node is its first.
-    pub(super) async fn begin_cluster(&self, request: v1::InitClusterRequest) -> Result<v1::InitClusterReply, Failure> {
+    pub(super) async fn begin_cluster(
+        &self,
+        peer: &Identity,
+        request: v1::InitClusterRequest,
+        admin_token: Option<TokenHash>,
+    ) -> Result<v1::InitClusterReply, Failure> {
+        let begun = self.found_cluster(request, admin_token).await;
+        // Scripts ask again and again until all nodes are there.
+        if !begun.as_ref().is_err_and(|failure| failure.code == Code::NotReady) {
+            let event = AuditEvent::new(peer, "initialize cluster", &self.advertised.data_address);
+            self.env.audit.outcome(&event, begun.as_ref().err());
+        }
+        begun
+    }
+
+    async fn found_cluster(
+        &self,
+        request: v1::InitClusterRequest,
+        admin_token: Option<TokenHash>,
+    ) -> Result<v1::InitClusterReply, Failure> {
         match self.phase() {
             Phase::Member(node, _) if request.if_absent => {
                 return Ok(v1::InitClusterReply { cluster: node.cluster.to_string(), node: node.id.0 });
@@ -44,7 +63,7 @@ impl NodeService {
         }
         let copies = if request.replication == 0 { request.nodes.min(3) } else { request.replication };
         let replication = u8::try_from(copies).unwrap_or(u8::MAX);
-        let founding = FoundingSpec { nodes: request.nodes, shards: request.shards, replication };
+        let founding = FoundingSpec { nodes: request.nodes, shards: request.shards, replication, admin_token };
         let (answer, answered) = oneshot::channel();
         let busy = || Failure::new(Code::NotReady, "a cluster is about to begin here already: see what came of it");
         self.begin.try_send(InitRequest { founding, if_absent: request.if_absent, answer }).map_err(|_| busy())?;
@@ -200,7 +219,7 @@ async fn check_reachable(env: &Env, own: NodeId, at: &v1::Node, nonce: u64) -> R
         return Err(Failure::new(Code::BadRequest, message));
     }
     for (what, address) in [("Raft", &at.raft_address), ("HTTP", &at.http_address)] {
-        match deadline(clock, end, env.net.connect(address)).await {
+        match deadline(clock, end, env.net.connect_plain(address)).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => return Err(unreachable(what, address, &error.to_string())),
             Err(_) => return Err(unreachable(what, address, "no answer")),

@@ -1,12 +1,15 @@
 //! gRPC services for routers and operators.
 
+mod access; // tokens and limits
 mod admin;
 mod affiliation; // keeps clusters apart
 mod batcher;
+mod commands; // requests as commands of the catalogue
 mod convert;
 mod count;
 mod delete;
 mod departures;
+mod guard; // who may call what
 mod join;
 mod moves;
 mod names;
@@ -21,6 +24,7 @@ mod scan_plan;
 mod scan_shard;
 mod scan_stream;
 mod scan_turns;
+mod series_limit; // refuses new series
 mod states; // state of the replicas
 mod tags;
 mod transfer;
@@ -38,6 +42,7 @@ use self::proposal::FailureWithLeader;
 
 pub(crate) use batcher::Batcher;
 pub(crate) use convert::nodes as node_list;
+pub(crate) use guard::{PeerGuard, check_role};
 pub(crate) use join::JOIN_MAX;
 pub(crate) use moves::request as step_request;
 pub(crate) use node_service::{InitRequest, NodeService, Phase};
@@ -79,7 +84,7 @@ impl Shards for NodeService {
         &self,
         request: Request<Streaming<v1::ShardFrame>>,
     ) -> Result<Response<Self::ProposeStream>, Status> {
-        Ok(Response::new(propose::serve(self.node()?, request.into_inner())))
+        self.serve_stream(request, propose::serve)
     }
 
     async fn delete(&self, request: Request<v1::ShardDelete>) -> Result<Response<v1::ShardDeleteReply>, Status> {
@@ -91,7 +96,7 @@ impl Shards for NodeService {
     }
 
     async fn scans(&self, request: Request<Streaming<v1::ScanRequest>>) -> Result<Response<Self::ScansStream>, Status> {
-        Ok(Response::new(scan::serve_each(self.node()?, request.into_inner())))
+        self.serve_stream(request, scan::serve_each)
     }
 
     async fn tags(&self, request: Request<v1::TagsRequest>) -> Result<Response<v1::TagsReply>, Status> {
@@ -106,8 +111,15 @@ impl Shards for NodeService {
         count::serve(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
     }
 
+    async fn refused_series(
+        &self,
+        request: Request<v1::RefusedSeriesRequest>,
+    ) -> Result<Response<v1::RefusedSeriesReply>, Status> {
+        series_limit::serve(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
+    }
+
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        Ok(Response::new(watch::serve(self.node()?, request.into_inner().knows_placements)))
+        self.serve_stream(request, |node, request| watch::serve(node, request.knows_placements))
     }
 }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_env::{Env, Instant};
+use meridian_env::{Env, Instant, Plaintext};
 use meridian_meta::Catalogue;
-use meridian_metrics::Page;
+use meridian_metrics::{Page, ProcessFigures};
 use meridian_proto::v1::admin_server::AdminServer;
 use meridian_proto::v1::shards_server::ShardsServer;
 use meridian_proto::{status_of, v1};
@@ -172,15 +172,15 @@ impl NodeService {
 
     /// Returns the metrics for a scrape.
     pub(crate) fn metrics(&self, accept: Option<&str>) -> Page {
-        let usage = (self.env.usage)();
+        let process = ProcessFigures::of(&self.env);
         match self.phase() {
             Phase::Member(node, _) | Phase::Stopping(node) => {
                 if let Some(disk) = self.disk.report() {
                     node.metrics.storage.set_free_bytes(disk.free_bytes);
                 }
-                node.metrics.page(usage, accept)
+                node.metrics.page(process, accept)
             }
-            Phase::Waiting(_) | Phase::Initialising => meridian_metrics::page(None, usage, accept),
+            Phase::Waiting(_) | Phase::Initialising => meridian_metrics::page(None, process, accept),
         }
     }
 
@@ -218,6 +218,8 @@ impl NodeService {
             newest: self.newest.number(),
             waits_for,
             disk: self.disk.report(),
+            requires_tls: !Plaintext::of(&*self.env.net).cluster,
+            authentication: node.as_ref().is_some_and(|node| node.catalogue().authentication().is_enabled),
             cluster_version: node.as_ref().map_or(0, |node| node.catalogue().cluster_version().number()),
             formation: node.and_then(|node| formation(&node.catalogue())),
         }

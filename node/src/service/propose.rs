@@ -12,6 +12,7 @@ use meridian_types::{ClusterVersion, Failure};
 use tonic::{Status, Streaming};
 
 use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
+use super::series_limit;
 use crate::node::Node;
 use crate::shard::{KIND_WRITE, Reply};
 
@@ -62,6 +63,7 @@ async fn propose(node: &Node, frame: v1::ShardFrame) -> Result<v1::Written, Fail
     let proposal = prepare_proposal(node, KIND_WRITE, entry).await?;
     let version = ClusterVersion::from_number(frame.cluster_version);
     check(node, frame.frame.clone(), version).await.map_err(|failure| (failure, None))?;
+    series_limit::check(node, &frame).await?;
     match proposal.propose(frame.frame).await? {
         Reply::Written { witness, points, series } => {
             let series = series.into_iter().map(|number| number.0).collect();

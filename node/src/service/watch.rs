@@ -9,7 +9,7 @@ use futures::stream::BoxStream;
 use meridian_env::deadline;
 use meridian_meta::{Catalogue, FieldRecord};
 use meridian_proto::v1;
-use meridian_types::EpochId;
+use meridian_types::{Authentication, EpochId};
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -33,6 +33,7 @@ pub struct Updates {
     nodes: v1::NodeList,
     databases: v1::DatabaseList,
     shards: v1::ShardList,
+    authentication: Authentication,
     /// The epochs. Each is large, and never changes.
     epochs: Vec<EpochId>,
     fields: u64,
@@ -77,6 +78,10 @@ impl Updates {
             epochs
         });
         self.epochs = ids;
+        let authentication = (self.authentication != *catalogue.authentication()).then(|| {
+            self.authentication.clone_from(catalogue.authentication());
+            catalogue.authentication().into()
+        });
         v1::CatalogueUpdate {
             version: if self.more { 0 } else { catalogue.version() },
             cluster: self.cluster.clone(),
@@ -86,6 +91,7 @@ impl Updates {
             epochs,
             fields: (fields.replace || !fields.fields.is_empty()).then_some(fields),
             cluster_version: catalogue.cluster_version().number(),
+            authentication,
         }
     }
 }

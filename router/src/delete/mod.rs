@@ -11,9 +11,10 @@ use futures::future::join_all;
 use meridian_client::{Database, Deletion, Map};
 use meridian_env::Context;
 use meridian_query::Selection;
-use meridian_types::{Code, DatabaseId, Failure, RequestId, ShardId, Witness};
+use meridian_types::{Access, Code, DatabaseId, Failure, RequestId, ShardId, Witness};
 use tracing::Instrument;
 
+use crate::auth::RequestContext;
 use crate::metrics::outcome_of;
 use crate::state::{RouterState, clip};
 use crate::tags::TagRequest;
@@ -37,13 +38,21 @@ pub(crate) fn check_measurement(map: &Map, database: DatabaseId, selection: &Sel
     }
 }
 
+/// Describes the rows of a delete, for the audit log.
+fn described(database: &str, selection: &Selection) -> String {
+    let measurement = selection.measurement.as_ref().map(|name| format!(", measurement {name:?}")).unwrap_or_default();
+    let conditions = selection.matchers.iter().map(|one| format!(", {}{}{:?}", one.tag(), one.op(), one.value()));
+    let (start, end) = (selection.range.start(), selection.range.end());
+    format!("{database}{measurement}, from {start} to {end}{}", conditions.collect::<String>())
+}
+
 impl RouterState {
     /// Deletes the selected rows, and counts and logs the request. Returns a witness for each shard that was asked, if
     /// all have done it.
     pub(crate) async fn delete(
         &self,
         endpoint: &'static str,
-        context: &Context,
+        context: &RequestContext,
         database: &str,
         selection: Selection,
         ids: RequestIds,
@@ -52,18 +61,19 @@ impl RouterState {
         self.log_delete(endpoint, context, (database, &selection), deleting).await
     }
 
-    /// Counts and logs a delete.
+    /// Counts and logs a delete, and writes it to the audit log.
     pub(crate) async fn log_delete(
         &self,
         endpoint: &'static str,
-        context: &Context,
+        context: &RequestContext,
         (database, selection): (&str, &Selection),
         deleting: impl Future<Output = Result<Vec<Witness>, Failure>>,
     ) -> Result<Vec<Witness>, Failure> {
         let mut in_flight = self.metrics.begin(endpoint);
         let trace = context.trace.as_ref().map(tracing::field::display);
         let span = tracing::info_span!("delete", endpoint, database, peer = %context.principal, trace);
-        let result = deleting.instrument(span.clone()).await;
+        let object = described(database, selection);
+        let result = self.audited(&context.caller, "delete", &object, deleting.instrument(span.clone())).await;
         span.in_scope(|| match &result {
             Err(failure) => tracing::info!(code = %failure.code, why = failure.message, "failed"),
             // Unlike a write, a delete is logged as info: somebody will ask where the points are.
@@ -79,14 +89,14 @@ impl RouterState {
 
     async fn delete_all(
         &self,
-        context: &Context,
+        context: &RequestContext,
         name: &str,
         selection: &Selection,
         ids: RequestIds,
     ) -> Result<Vec<Witness>, Failure> {
         check_birth(ids, self.env.clock.wall())?;
         // All acknowledged rows must go, so the map must have every shard that could hold some.
-        let (map, database) = self.newest_database(context, name).await?;
+        let (map, database) = self.newest_database(context, name, &[Access::Delete]).await?;
         if !map.is_formed() {
             return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
         }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_client::{Database, Map};
-use meridian_env::Context;
-use meridian_proto::{policies_to_wire, status_of, v1};
-use meridian_types::{Code, Failure, ShardId, Timestamp};
+use meridian_proto::{limits_to_wire, policies_to_wire, status_of, v1};
+use meridian_types::{ClusterVersion, Code, Failure, MoveId, NodeId, ShardId, Timestamp};
 use tonic::{Request, Response, Status};
 
-use super::{context, context_until, status, transfer};
+use super::{context, context_until, status, tokens, transfer};
+use crate::auth::{Caller, RequestContext};
 use crate::state::RouterState;
 
 /// Longest wait for the status of one node. A node that is down must not delay the status of the others.
@@ -23,7 +23,7 @@ const RAISE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct Admin(pub(super) Arc<RouterState>);
 
 impl Admin {
-    fn context<T>(&self, request: &Request<T>) -> Context {
+    fn context<T>(&self, request: &Request<T>) -> RequestContext {
         context(&self.0, request, self.0.config.request_timeout)
     }
 }
@@ -44,7 +44,7 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::ClusterStatusRequest>,
     ) -> Result<Response<v1::ClusterStatusReply>, Status> {
-        respond(status::cluster_status(&self.0, self.context(&request)).await)
+        respond(status::cluster_status(&self.0, &self.context(&request)).await)
     }
 
     async fn node_status(&self, _: Request<v1::NodeStatusRequest>) -> Result<Response<v1::NodeStatusReply>, Status> {
@@ -52,6 +52,13 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn init_cluster(&self, _: Request<v1::InitClusterRequest>) -> Result<Response<v1::InitClusterReply>, Status> {
+        refuse_node_call()
+    }
+
+    async fn init_with_token(
+        &self,
+        _: Request<v1::InitWithTokenRequest>,
+    ) -> Result<Response<v1::InitClusterReply>, Status> {
         refuse_node_call()
     }
 
@@ -64,7 +71,7 @@ impl v1::admin_server::Admin for Admin {
         request: Request<v1::CreateDatabaseRequest>,
     ) -> Result<Response<v1::CreateDatabaseReply>, Status> {
         let context = self.context(&request);
-        let created = self.0.cluster.create_database(&context, request.into_inner()).await;
+        let created = self.0.create_database(&context, request.into_inner()).await;
         let version = self.0.cluster.map().version;
         respond(created.map(|database| v1::CreateDatabaseReply { database: Some(database), version }))
     }
@@ -74,7 +81,7 @@ impl v1::admin_server::Admin for Admin {
         request: Request<v1::AlterDatabaseRequest>,
     ) -> Result<Response<v1::AlterDatabaseReply>, Status> {
         let context = self.context(&request);
-        let altered = self.0.cluster.alter_database(&context, request.into_inner()).await;
+        let altered = self.0.alter_database(&context, request.into_inner()).await;
         let version = self.0.cluster.map().version;
         respond(altered.map(|database| v1::AlterDatabaseReply { database: Some(database), version }))
     }
@@ -84,7 +91,7 @@ impl v1::admin_server::Admin for Admin {
         request: Request<v1::DropDatabaseRequest>,
     ) -> Result<Response<v1::DropDatabaseReply>, Status> {
         let context = self.context(&request);
-        let dropped = self.0.cluster.drop_database(&context, &request.into_inner().name).await;
+        let dropped = self.0.drop_database(&context, &request.into_inner().name).await;
         let version = self.0.cluster.map().version;
         respond(dropped.map(|()| v1::DropDatabaseReply { version }))
     }
@@ -93,11 +100,8 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::ListDatabasesRequest>,
     ) -> Result<Response<v1::ListDatabasesReply>, Status> {
-        let map = self.0.cluster.refresh(&self.context(&request)).await;
-        let list = |map: Arc<Map>| map.databases.values().map(|database| database_to_proto(database)).collect();
-        respond(
-            map.map(|map| v1::ListDatabasesReply { policies: policies_to_wire(map.policies()), databases: list(map) }),
-        )
+        let context = self.context(&request);
+        respond(self.0.cluster.refresh(&context).await.and_then(|map| list_databases(&self.0, &context.caller, &map)))
     }
 
     async fn change_policy(
@@ -160,12 +164,17 @@ impl v1::admin_server::Admin for Admin {
         request: Request<v1::RaiseVersionRequest>,
     ) -> Result<Response<v1::RaiseVersionReply>, Status> {
         let context = context_until(&self.0, &request, RAISE_TIMEOUT);
-        respond(self.0.cluster.raise_version(&context, request.into_inner()).await)
+        let object = ClusterVersion::from_number(request.get_ref().to).to_string();
+        let raising = self.0.cluster.raise_version(&context, request.into_inner());
+        respond(self.0.audited(&context.caller, "upgrade cluster", &object, raising).await)
     }
 
     async fn drain_node(&self, request: Request<v1::DrainNodeRequest>) -> Result<Response<v1::DrainNodeReply>, Status> {
         let context = self.context(&request);
-        let drained = self.0.cluster.drain_node(&context, request.into_inner()).await;
+        let action = if request.get_ref().span > 0 { "drain node" } else { "undrain node" };
+        let object = NodeId(request.get_ref().node).to_string();
+        let draining = self.0.cluster.drain_node(&context, request.into_inner());
+        let drained = self.0.audited(&context.caller, action, &object, draining).await;
         respond(drained.map(|()| v1::DrainNodeReply { version: self.0.cluster.map().version }))
     }
 
@@ -178,7 +187,10 @@ impl v1::admin_server::Admin for Admin {
 
     async fn move_replica(&self, request: Request<v1::MoveReplicaRequest>) -> Result<Response<v1::MoveReply>, Status> {
         let context = self.context(&request);
-        respond(self.0.cluster.move_replica(&context, request.into_inner()).await)
+        let v1::MoveReplicaRequest { shard, from_node, to_node } = *request.get_ref();
+        let object = format!("{} from {} to {}", ShardId(shard), NodeId(from_node), NodeId(to_node));
+        let moving = self.0.cluster.move_replica(&context, request.into_inner());
+        respond(self.0.audited(&context.caller, "move replica", &object, moving).await)
     }
 
     async fn step_move(&self, request: Request<v1::StepMoveRequest>) -> Result<Response<v1::MoveReply>, Status> {
@@ -186,7 +198,9 @@ impl v1::admin_server::Admin for Admin {
             return refuse_node_call();
         }
         let context = self.context(&request);
-        respond(self.0.cluster.step_move(&context, request.into_inner()).await)
+        let object = MoveId(request.get_ref().r#move).to_string();
+        let cancelling = self.0.cluster.step_move(&context, request.into_inner());
+        respond(self.0.audited(&context.caller, "cancel move", &object, cancelling).await)
     }
 
     async fn remove_nodes(
@@ -194,7 +208,10 @@ impl v1::admin_server::Admin for Admin {
         request: Request<v1::RemoveNodesRequest>,
     ) -> Result<Response<v1::RemoveNodesReply>, Status> {
         let context = self.context(&request);
-        let removed = self.0.cluster.remove_nodes(&context, request.into_inner()).await;
+        let action = if request.get_ref().how() == v1::Departure::Unspecified { "keep nodes" } else { "remove nodes" };
+        let nodes: Vec<String> = request.get_ref().nodes.iter().map(|node| NodeId(*node).to_string()).collect();
+        let removing = self.0.cluster.remove_nodes(&context, request.into_inner());
+        let removed = self.0.audited(&context.caller, action, &nodes.join(", "), removing).await;
         respond(removed.map(|()| v1::RemoveNodesReply { version: self.0.cluster.map().version }))
     }
 
@@ -216,7 +233,9 @@ impl v1::admin_server::Admin for Admin {
         request: Request<v1::ApplyPlacementRequest>,
     ) -> Result<Response<v1::ApplyPlacementReply>, Status> {
         let context = self.context(&request);
-        let applied = self.0.cluster.apply_placement(&context, request.into_inner()).await;
+        let name = request.get_ref().placement.as_ref().map(|placement| placement.name.clone()).unwrap_or_default();
+        let applying = self.0.cluster.apply_placement(&context, request.into_inner());
+        let applied = self.0.audited(&context.caller, "apply placement", &name, applying).await;
         respond(applied.map(|()| v1::ApplyPlacementReply { version: self.0.cluster.map().version }))
     }
 
@@ -224,7 +243,9 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::DropPlacementRequest>,
     ) -> Result<Response<v1::DropPlacementReply>, Status> {
-        let dropped = self.0.cluster.drop_placement(&self.context(&request), &request.get_ref().name).await;
+        let (context, name) = (self.context(&request), &request.get_ref().name);
+        let dropping = self.0.cluster.drop_placement(&context, name);
+        let dropped = self.0.audited(&context.caller, "drop placement", name, dropping).await;
         respond(dropped.map(|()| v1::DropPlacementReply { version: self.0.cluster.map().version }))
     }
 
@@ -246,8 +267,67 @@ impl v1::admin_server::Admin for Admin {
         request: Request<v1::TransferShardLeaderRequest>,
     ) -> Result<Response<v1::TransferShardLeaderReply>, Status> {
         let context = self.context(&request);
-        respond(transfer::transfer_leader(&self.0, &context, request.into_inner()).await)
+        let object = format!("{} to {}", ShardId(request.get_ref().shard), NodeId(request.get_ref().to_node));
+        let transferring = transfer::transfer_leader(&self.0, &context, request.into_inner());
+        respond(self.0.audited(&context.caller, "transfer leader", &object, transferring).await)
     }
+
+    async fn create_token(
+        &self,
+        request: Request<v1::CreateTokenRequest>,
+    ) -> Result<Response<v1::CreateTokenReply>, Status> {
+        respond(tokens::create(&self.0, &self.context(&request), request.into_inner()).await)
+    }
+
+    async fn revoke_token(
+        &self,
+        request: Request<v1::RevokeTokenRequest>,
+    ) -> Result<Response<v1::RevokeTokenReply>, Status> {
+        respond(tokens::revoke(&self.0, &self.context(&request), &request.get_ref().name).await)
+    }
+
+    async fn list_tokens(
+        &self,
+        request: Request<v1::ListTokensRequest>,
+    ) -> Result<Response<v1::ListTokensReply>, Status> {
+        respond(tokens::list(&self.0, &self.context(&request)).await)
+    }
+
+    async fn set_authentication(
+        &self,
+        request: Request<v1::SetAuthenticationRequest>,
+    ) -> Result<Response<v1::SetAuthenticationReply>, Status> {
+        respond(tokens::set_authentication(&self.0, &self.context(&request), request.into_inner()).await)
+    }
+
+    async fn authentication_status(
+        &self,
+        request: Request<v1::AuthenticationStatusRequest>,
+    ) -> Result<Response<v1::AuthenticationStatusReply>, Status> {
+        respond(self.0.cluster.refresh(&self.context(&request)).await.map(|_| self.0.authentication_status()))
+    }
+
+    async fn set_limits(&self, request: Request<v1::SetLimitsRequest>) -> Result<Response<v1::SetLimitsReply>, Status> {
+        respond(self.0.set_limits(&self.context(&request), request.into_inner()).await)
+    }
+
+    async fn count_series(&self, _: Request<v1::CountSeriesRequest>) -> Result<Response<v1::CountSeriesReply>, Status> {
+        refuse_node_call()
+    }
+}
+
+/// Lists the databases on which the caller has a role.
+fn list_databases(router: &RouterState, caller: &Caller, map: &Map) -> Result<v1::ListDatabasesReply, Failure> {
+    router.authenticate(caller, "list databases")?;
+    let databases = map.databases.values().filter(|database| router.lists(caller, map, &database.name));
+    let mut policies = policies_to_wire(map.policies());
+    policies.retain(|policies| router.lists(caller, map, &policies.database));
+    let limits = map.limits().iter().filter(|(database, _)| router.lists(caller, map, database));
+    Ok(v1::ListDatabasesReply {
+        databases: databases.map(|database| database_to_proto(database)).collect(),
+        policies,
+        limits: limits.map(|(database, limits)| limits_to_wire(database, *limits)).collect(),
+    })
 }
 
 fn database_to_proto(database: &Database) -> v1::Database {

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt, stream};
-use meridian_env::Context;
 use meridian_language::{FluxQuery, Format, InfluxqlQuery};
 use meridian_proto::{status_of, v1};
 use meridian_types::{Code, Failure};
 use tonic::Status;
 
+use crate::auth::RequestContext;
 use crate::query::{TextQuery, TextReply};
 use crate::state::RouterState;
 
 /// Answers a query. The last message says that the answer is complete.
 pub(super) async fn ask(
     router: &Arc<RouterState>,
-    context: Context,
+    context: RequestContext,
     request: v1::AskRequest,
 ) -> Result<impl Stream<Item = Result<v1::AskReply, Status>> + Send + 'static, Failure> {
     let query = text_query(request)?;

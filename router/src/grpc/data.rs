@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use futures::{Stream, StreamExt, TryStreamExt};
 use meridian_proto::{request_id, status_of, v1};
-use meridian_types::{Code, Failure, Witness, limits};
+use meridian_types::{Code, Failure, Mutant, Witness, limits};
 use prost::Message;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{ask, context, query_context};
+use crate::auth::RequestContext;
 use crate::delete::selection;
 use crate::state::RouterState;
 use crate::write::{FailedWrite, Refusal, RequestIds, Source, WriteSummary, counted};
@@ -51,15 +52,18 @@ impl v1::data_server::Data for Data {
     ) -> Result<Response<Self::WriteFramesStream>, Status> {
         let router = Arc::clone(&self.0);
         let timeout = router.config.request_timeout;
-        // The stream may stay open for ever. Each frame has a deadline of its own.
-        let first = context(&router, &request, timeout);
+        // The stream may stay open for ever. Each frame has a deadline of its own, and its token is checked anew.
+        let mut first = context(&router, &request, timeout);
+        if Mutant::CheckStreamOnce.is_planted() {
+            Arc::make_mut(&mut first.caller).has_admin_certificate = true;
+        }
         let frames = request.into_inner().take_until(router.stopped());
         let replies = frames.map(move |frame| {
             let router = Arc::clone(&router);
-            let mut context = first.clone();
+            let context = first.until(router.env.clock.now() + timeout);
             async move {
                 let frame = frame?;
-                context.deadline = router.env.clock.now() + timeout;
+                router.note_unsecured(&context.caller);
                 let id = frame.request;
                 let span = write_span("frame", &context, &frame.database);
                 let written = router.write_frame(&context, frame);
@@ -115,10 +119,11 @@ fn write_span(endpoint: &'static str, context: &meridian_env::Context, database:
 
 async fn write_rows(
     router: &RouterState,
-    context: &meridian_env::Context,
+    context: &RequestContext,
     request: v1::WriteRequest,
 ) -> Result<WriteSummary, FailedWrite> {
     check_count(request.rows.len())?;
+    router.admit_write(context, &request.database)?;
     let ids = ids(request.request.as_ref(), request.pending_from)?;
     let bytes = request.encoded_len();
     let mut held = router.budget.hold();
@@ -130,7 +135,7 @@ async fn write_rows(
 
 async fn delete_rows(
     router: &RouterState,
-    context: &meridian_env::Context,
+    context: &RequestContext,
     request: v1::DeleteRequest,
 ) -> Result<Vec<Witness>, Failure> {
     let ids = ids(request.request.as_ref(), request.pending_from)?;

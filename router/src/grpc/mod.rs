@@ -3,14 +3,16 @@
 mod admin; // calls of operators
 mod ask; // queries as text
 mod data; // writes, deletes and queries
+mod guard; // admission of calls
 mod health; // health checks
 mod status; // status of the cluster
+mod tokens; // tokens and their switch
 mod transfer; // transfer of leadership
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_env::{Context, Identity, Listener, incoming};
+use meridian_env::{GuardLayer, Listener, incoming};
 use meridian_proto::DESCRIPTORS;
 use meridian_proto::v1::admin_server::AdminServer;
 use meridian_proto::v1::data_server::DataServer;
@@ -20,6 +22,7 @@ use tonic::transport::Server;
 use tonic_health::pb::health_server::HealthServer;
 
 use crate::RunError;
+use crate::auth::{Caller, RequestContext};
 use crate::state::{QUERY_TIMEOUT_MAX, RouterState};
 
 /// Silence after which the server sends a keep-alive ping to a client, and the longest time for the answer.
@@ -58,6 +61,7 @@ pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>)
         .max_concurrent_streams(STREAMS_MAX)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .layer(GuardLayer(guard::RouterGuard(Arc::clone(&router))))
         .add_service(HealthServer::new(health::HealthService(Arc::clone(&router))))
         .add_service(v1.expect("the descriptors were generated with this program"))
         .add_service(v1alpha.expect("the descriptors were generated with this program"))
@@ -69,12 +73,12 @@ pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>)
 }
 
 /// Makes the context of a call. The client can shorten the timeout, but not extend it.
-fn context<T>(router: &RouterState, request: &Request<T>, timeout: Duration) -> Context {
+fn context<T>(router: &RouterState, request: &Request<T>, timeout: Duration) -> RequestContext {
     context_until(router, request, timeout.min(client_timeout(request).unwrap_or(timeout)))
 }
 
 /// Makes the context of a query. The client chooses the timeout, up to [`QUERY_TIMEOUT_MAX`].
-fn query_context<T>(router: &RouterState, request: &Request<T>) -> Context {
+fn query_context<T>(router: &RouterState, request: &Request<T>) -> RequestContext {
     context_until(
         router,
         request,
@@ -82,11 +86,10 @@ fn query_context<T>(router: &RouterState, request: &Request<T>) -> Context {
     )
 }
 
-fn context_until<T>(router: &RouterState, request: &Request<T>, timeout: Duration) -> Context {
+fn context_until<T>(router: &RouterState, request: &Request<T>, timeout: Duration) -> RequestContext {
     let traceparent = request.metadata().get("traceparent").and_then(|value| value.to_str().ok());
-    let unknown = || Arc::from("unknown");
-    let principal = request.extensions().get::<Identity>().map_or_else(unknown, |peer| Arc::clone(&peer.address));
-    router.context(principal, timeout, traceparent)
+    let caller: &Arc<Caller> = request.extensions().get().expect("the guard adds it to each call");
+    router.context(Arc::clone(caller), timeout, traceparent)
 }
 
 fn client_timeout<T>(request: &Request<T>) -> Option<Duration> {

@@ -15,15 +15,12 @@ use crate::state::RouterState;
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Serves `ClusterStatus`.
-pub(super) async fn cluster_status(router: &RouterState, context: Context) -> Result<v1::ClusterStatusReply, Failure> {
-    let known = router.map(&within(router, &context, REFRESH_TIMEOUT)).await.map_err(|_| {
-        let nodes = router.config.nodes.join(", ");
-        let message = format!("the router has found no cluster at {nodes}: these nodes are down, or not initialized");
-        Failure::new(Code::NotReady, message)
-    })?;
+pub(super) async fn cluster_status(router: &RouterState, context: &Context) -> Result<v1::ClusterStatusReply, Failure> {
+    // The guard has waited for the first map.
+    let known = router.cluster.map();
     // The node that this router watches may lag behind. Without the catalogue's group, what is known must do.
-    let map = router.cluster.refresh(&within(router, &context, REFRESH_TIMEOUT)).await.unwrap_or(known);
-    let context = within(router, &context, NODE_TIMEOUT);
+    let map = router.cluster.refresh(&within(router, context, REFRESH_TIMEOUT)).await.unwrap_or(known);
+    let context = within(router, context, NODE_TIMEOUT);
     let nodes = map.nodes.iter().map(|(id, node)| node_state(router, &context, &map, *id, node));
     // Without the catalogue's group, the status comes without the placements.
     let (nodes, placements) = join(join_all(nodes), router.cluster.placements(&context)).await;
@@ -72,11 +69,30 @@ async fn node_state(
             let state = unreachable(node, &Failure::new(Code::NotReady, why));
             (v1::NodeState { disk: status.disk, ..state }, 0)
         }
-        Ok(v1::NodeStatusReply { at, groups, round_trips, version, newest, cluster_version, disk, .. }) => {
+        Ok(v1::NodeStatusReply {
+            at,
+            groups,
+            round_trips,
+            version,
+            newest,
+            cluster_version,
+            disk,
+            requires_tls,
+            ..
+        }) => {
             let v1::Node { zone, provider, .. } = at.unwrap_or_default();
             let node = Some(v1::Node { zone, provider, ..node });
-            let state =
-                v1::NodeState { node, reachable: true, groups, round_trips, version, newest, disk, ..<_>::default() };
+            let state = v1::NodeState {
+                node,
+                reachable: true,
+                groups,
+                round_trips,
+                version,
+                newest,
+                disk,
+                requires_tls,
+                ..<_>::default()
+            };
             (state, cluster_version)
         }
         Err(failure) => (unreachable(node, &failure), 0),

@@ -29,6 +29,7 @@ impl Dialect {
     fn status(self, code: Code) -> StatusCode {
         let status = match (self, code, code.kind()) {
             (Self::V1, _, Kind::Overloaded) => 503,
+            (_, Code::Unauthenticated | Code::Forbidden | Code::Tls, _) => http_status(code),
             // Parts of this cluster disagree. The client cannot fix that, so it must retry.
             (_, Code::NoGroup, _) | (_, _, Kind::NotAllowed) => 503,
             _ => http_status(code),
@@ -134,6 +135,7 @@ fn error_response(dialect: Dialect, database: &str, failure: &Failure, refused: 
 fn name_v2(code: Code) -> &'static str {
     match (code, code.kind()) {
         (Code::OverLimit, _) => "request too large",
+        (Code::Unauthenticated, _) => "unauthorized",
         (_, Kind::Fix) => "invalid",
         (_, Kind::NotFound) => "not found",
         (_, Kind::Exists) => "conflict",
@@ -150,8 +152,11 @@ fn phrase_v1(code: Code, database: &str, refused: &[Refusal]) -> String {
     match (code, refused.first().map(|first| first.cause)) {
         (Code::PartlyRefused, Some(Cause::Type)) => "partial write: field type conflict: ".into(),
         (Code::PartlyRefused, Some(Cause::Age)) => "partial write: points beyond retention policy: ".into(),
+        (Code::PartlyRefused, Some(Cause::Series)) => "partial write: max-series-per-database limit exceeded: ".into(),
         (Code::PartlyRefused, _) => "partial write: unable to parse: ".into(),
         (Code::NoDatabase, _) => format!("database not found: {database:?}: "),
+        (Code::Unauthenticated, _) => "authorization failed: ".into(),
+        (Code::SeriesLimit, _) => "partial write: max-series-per-database limit exceeded: ".into(),
         (_, _) if code.kind() == Kind::Fix => "unable to parse: ".into(),
         _ => String::new(),
     }

@@ -3,21 +3,21 @@
 
 use std::sync::Arc;
 
-use axum::extract::{ConnectInfo, Path, Query, State};
+use axum::extract::{Extension, Path, Query, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, body::Bytes};
 use meridian_client::{Database, Map};
-use meridian_env::{Context, Identity};
 use meridian_proto::v1;
-use meridian_types::{Code, Duration, Failure, PolicyAction, PolicyChange, Timestamp, split_policy};
+use meridian_types::{Access, Code, Duration, Failure, PolicyAction, PolicyChange, Timestamp, split_policy};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::answer::failure_response;
 use super::parameters::{OtherKeys, Parameters, check_keys};
 use super::write::bad_request;
-use crate::state::{RouterState, clip};
+use crate::auth::{Caller, RequestContext};
+use crate::state::{RouterState, clip, database_in};
 
 /// Id of the organisation.
 const ORGANISATION: u64 = 1;
@@ -65,14 +65,14 @@ struct Rule {
 }
 
 type Router = State<Arc<RouterState>>;
-type Peer = ConnectInfo<Identity>;
+type Peer = Extension<Arc<Caller>>;
 
 fn id(number: u64) -> String {
     format!("{number:016x}")
 }
 
-fn context(router: &RouterState, peer: Identity) -> Context {
-    router.context(peer.address, router.config.request_timeout, None)
+fn context(router: &RouterState, caller: Arc<Caller>) -> RequestContext {
+    router.context(caller, router.config.request_timeout, None)
 }
 
 fn respond(result: Result<Response, Failure>) -> Response {
@@ -109,13 +109,18 @@ pub(super) async fn organisations(Query(asked): Query<Organisation>) -> Response
 
 pub(super) async fn list(
     State(router): Router,
-    ConnectInfo(peer): Peer,
+    Extension(caller): Peer,
     Query(asked): Query<BucketFilter>,
     uri: Uri,
 ) -> Response {
     let listed = async {
         Parameters::of_uri(&uri, &["name", "id", "limit", "offset", "after"])?;
-        let map = router.cluster.refresh(&context(&router, peer)).await?;
+        let context = context(&router, caller);
+        let map = router.cluster.refresh(&context).await?;
+        router.authenticate(&context.caller, "list buckets")?;
+        if let Some(name) = &asked.name {
+            router.authorize(&context.caller, &Access::ALL, &map, name)?;
+        }
         // InfluxDB looks a name up within an organisation. Without one it searches, and may find nothing.
         let is_lookup = asked.org.is_some() || asked.org_id.is_some();
         if let Some(name) = asked.name.as_ref().filter(|name| is_lookup && map.policies().find(name).is_err()) {
@@ -126,6 +131,7 @@ pub(super) async fn list(
             asked.name.as_ref().is_none_or(|name| map.policies().find(name) == Ok(&database.name))
                 && asked.id.as_ref().is_none_or(|id| *id == number)
                 && asked.after.as_ref().is_none_or(|after| number > *after)
+                && router.lists(&context.caller, &map, &database.name)
         };
         let mut databases: Vec<_> = map.databases.values().filter(is_asked).collect();
         databases.sort_by_key(|database| database.id);
@@ -171,16 +177,16 @@ fn converted(database: v1::Database) -> Result<Database, Failure> {
     Database::try_from(database).map_err(|error| Failure::new(Code::Internal, error.to_string()))
 }
 
-pub(super) async fn create(State(router): Router, ConnectInfo(peer): Peer, uri: Uri, body: Bytes) -> Response {
+pub(super) async fn create(State(router): Router, Extension(caller): Peer, uri: Uri, body: Bytes) -> Response {
     let created = async {
         Parameters::of_uri(&uri, &[])?;
         let bucket = parse(&body)?;
         let retention = retention(&bucket)?.unwrap_or(0);
         let name = bucket.name.ok_or_else(|| bad_request("the bucket has no name".into()))?;
-        let context = context(&router, peer);
+        let context = context(&router, caller);
         let database = if split_policy(&name).1.is_empty() {
             let request = v1::CreateDatabaseRequest { name: name.clone(), retention, ..Default::default() };
-            converted(router.cluster.create_database(&context, request).await?)?.into()
+            converted(router.create_database(&context, request).await?)?.into()
         } else {
             create_policy(&router, &context, &name, retention).await?
         };
@@ -198,7 +204,7 @@ pub(super) async fn create(State(router): Router, ConnectInfo(peer): Peer, uri: 
 /// Creates the bucket `database/policy`. The first policy of a database is its default.
 async fn create_policy(
     router: &RouterState,
-    context: &Context,
+    context: &RequestContext,
     name: &str,
     retention: i64,
 ) -> Result<Arc<Database>, Failure> {
@@ -212,50 +218,69 @@ async fn create_policy(
     let change =
         PolicyChange { retention: Duration::from_nanos(retention), ..PolicyChange::new(action, database, policy) };
     router.change_policy(context, change).await?;
-    router.database(context, name).await
+    database_in(&router.cluster.map(), name)
 }
 
 /// Returns the name of a bucket that a client gives by name or by id. An unknown id never becomes a new name.
-pub(super) async fn name_of(router: &RouterState, context: &Context, bucket: String) -> Result<String, Failure> {
+pub(super) async fn name_of(
+    router: &RouterState,
+    context: &RequestContext,
+    bucket: String,
+    access: Access,
+) -> Result<String, Failure> {
     let is_id = u32::from_str_radix(&bucket, 16).is_ok_and(|number| id(number.into()) == bucket);
     if !is_id || router.cluster.map().policies().find(&bucket).is_ok() {
         return Ok(bucket);
     }
-    name_of_id(router, context, &bucket).await
+    name_of_id(router, context, &bucket, access).await
 }
 
 /// Returns `database/policy` for an id. Unlike the stored name, this means the same if the default policy changes.
-pub(super) async fn name_of_id(router: &RouterState, context: &Context, wanted: &str) -> Result<String, Failure> {
+pub(super) async fn name_of_id(
+    router: &RouterState,
+    context: &RequestContext,
+    wanted: &str,
+    access: Access,
+) -> Result<String, Failure> {
     let map = router.cluster.refresh(context).await?;
-    let stored = find_in(&map, wanted)?;
+    let stored = find_in(router, &context.caller, &map, wanted, &[access])?;
     let (database, policy) = split_policy(&stored.name);
     let (owner, policy) = map.policies().locate(database, policy)?;
     Ok(format!("{owner}/{}", policy.name))
 }
 
 /// Returns the database with an id, as a client of InfluxDB knows it.
-async fn find(router: &RouterState, context: &Context, wanted: &str) -> Result<Arc<Database>, Failure> {
-    find_in(&*router.cluster.refresh(context).await?, wanted)
+async fn find(router: &RouterState, context: &RequestContext, wanted: &str) -> Result<Arc<Database>, Failure> {
+    find_in(router, &context.caller, &*router.cluster.refresh(context).await?, wanted, &Access::ALL)
 }
 
-fn find_in(map: &Map, wanted: &str) -> Result<Arc<Database>, Failure> {
-    let found = map.databases.values().find(|database| id(database.id.0.into()) == wanted).map(Arc::clone);
+/// An id that the caller may not see counts as a name, so that the refusal does not tell if it exists.
+fn find_in(
+    router: &RouterState,
+    caller: &Caller,
+    map: &Map,
+    wanted: &str,
+    any_of: &[Access],
+) -> Result<Arc<Database>, Failure> {
+    let found = map.databases.values().find(|database| id(database.id.0.into()) == wanted);
+    let found = found.filter(|database| router.lists(caller, map, &database.name)).map(Arc::clone);
+    router.authorize(caller, any_of, map, found.as_ref().map_or(wanted, |database| &database.name))?;
     found.ok_or_else(|| Failure::new(Code::NoDatabase, format!("no bucket has the id {wanted:?}")))
 }
 
-pub(super) async fn show(State(router): Router, ConnectInfo(peer): Peer, Path(wanted): Path<String>) -> Response {
-    let found = find(&router, &context(&router, peer), &wanted).await;
+pub(super) async fn show(State(router): Router, Extension(caller): Peer, Path(wanted): Path<String>) -> Response {
+    let found = find(&router, &context(&router, caller), &wanted).await;
     respond(found.map(|database| Json(described(&database)).into_response()))
 }
 
 /// Drops a bucket. Other policies of its database are other buckets, and stay.
 pub(super) async fn remove(
     State(router): Router,
-    ConnectInfo(peer): Peer,
+    Extension(caller): Peer,
     Path(wanted): Path<String>,
     uri: Uri,
 ) -> Response {
-    let context = context(&router, peer);
+    let context = context(&router, caller);
     let removed = async {
         Parameters::of_uri(&uri, &[])?;
         let database = find(&router, &context, &wanted).await?;
@@ -264,7 +289,7 @@ pub(super) async fn remove(
         let (owner, policy) = policies.locate(name, policy)?;
         match policies.0[owner].all.iter().any(|other| other != policy && !policies.is_ambiguous(owner, other)) {
             true => router.change_policy(&context, PolicyChange::new(PolicyAction::Drop, owner, &policy.name)).await?,
-            false => router.cluster.drop_database(&context, owner).await?,
+            false => router.drop_database(&context, owner).await?,
         }
         Ok(StatusCode::NO_CONTENT.into_response())
     };
@@ -274,12 +299,12 @@ pub(super) async fn remove(
 /// Changes the retention of a bucket. Its name stays.
 pub(super) async fn change(
     State(router): Router,
-    ConnectInfo(peer): Peer,
+    Extension(caller): Peer,
     Path(wanted): Path<String>,
     uri: Uri,
     body: Bytes,
 ) -> Response {
-    let context = context(&router, peer);
+    let context = context(&router, caller);
     let changed = async {
         Parameters::of_uri(&uri, &[])?;
         let (bucket, database) = (parse(&body)?, find(&router, &context, &wanted).await?);
@@ -291,7 +316,7 @@ pub(super) async fn change(
             retention: retention(&bucket)?,
             ..Default::default()
         };
-        let database = converted(router.cluster.alter_database(&context, request).await?)?;
+        let database = converted(router.alter_database(&context, request).await?)?;
         Ok(Json(described(&database)).into_response())
     };
     respond(changed.await)

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{ConnectInfo, Query, Request, State};
+use axum::extract::{Extension, Query, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use meridian_dialect::delete_predicate;
-use meridian_env::{Context, Identity};
 use meridian_query::{MATCHERS_MAX, MatchOp, Matcher, Selection, SelectionError};
-use meridian_types::{Code, Failure, TimeError, TimeRange, Timestamp, parse_time};
+use meridian_types::{Access, Code, Failure, TimeError, TimeRange, Timestamp, parse_time};
 use serde::Deserialize;
 
 use super::answer;
@@ -17,6 +16,7 @@ use super::buckets;
 use super::parameters::Parameters;
 use super::write::ids;
 use super::{body, write};
+use crate::auth::{Caller, RequestContext};
 use crate::state::{RouterState, clip};
 
 /// Limit on the JSON of one delete. It is many times the largest selection, because escapes may take several bytes
@@ -35,12 +35,12 @@ pub(super) struct Params {
 
 impl Params {
     /// Returns the name of the bucket, which is given by name, by id, or by both.
-    async fn database(self, router: &RouterState, context: &Context) -> Result<String, Failure> {
+    async fn database(self, router: &RouterState, context: &RequestContext) -> Result<String, Failure> {
         match [self.bucket, self.bucket_id].map(|given| given.filter(|text| !text.is_empty())) {
             [None, None] => Err(write::bad_request("the query names no database: add bucket=NAME".into())),
-            [Some(bucket), None] => buckets::name_of(router, context, bucket).await,
+            [Some(bucket), None] => buckets::name_of(router, context, bucket, Access::Delete).await,
             [bucket, Some(id)] => {
-                let name = buckets::name_of_id(router, context, &id).await?;
+                let name = buckets::name_of_id(router, context, &id, Access::Delete).await?;
                 let map = router.cluster.map();
                 if bucket.is_some_and(|bucket| map.policies().find(&bucket) != map.policies().find(&name)) {
                     return Err(write::bad_request("bucket and bucketID name different buckets: give one".into()));
@@ -95,11 +95,11 @@ impl From<DeleteBodyError> for Failure {
 /// Delete of InfluxDB 2.
 pub(super) async fn v2(
     State(router): State<Arc<RouterState>>,
-    ConnectInfo(peer): ConnectInfo<Identity>,
+    Extension(caller): Extension<Arc<Caller>>,
     params: Result<Query<Params>, QueryRejection>,
     request: Request,
 ) -> Response {
-    match delete(&router, peer, params, request).await {
+    match delete(&router, caller, params, request).await {
         Ok(()) => StatusCode::NO_CONTENT.into_response(),
         Err(failure) => answer::failure_response(&failure),
     }
@@ -107,7 +107,7 @@ pub(super) async fn v2(
 
 async fn delete(
     router: &RouterState,
-    peer: Identity,
+    caller: Arc<Caller>,
     params: Result<Query<Params>, QueryRejection>,
     request: Request,
 ) -> Result<(), Failure> {
@@ -116,7 +116,7 @@ async fn delete(
     let (parts, body) = request.into_parts();
     let ids = ids(&parts.headers)?;
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
-    let context = router.context(peer.address, router.config.request_timeout, traceparent);
+    let context = router.context(caller, router.config.request_timeout, traceparent);
     let database = params.database(router, &context).await?;
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
     let selection = selection(&body)?;

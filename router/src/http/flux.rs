@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, Request, State};
+use axum::extract::{Extension, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use meridian_env::Identity;
 use meridian_language::{Dialect, FluxQuery};
 use meridian_types::{Code, Failure, Timestamp, parse_time};
 use serde::Deserialize;
@@ -18,6 +17,7 @@ use super::answer::failure_response;
 use super::body;
 use super::parameters::{OtherKeys, Parameters, check_keys};
 use super::write::bad_request;
+use crate::auth::Caller;
 use crate::query::{TextQuery, TextReply};
 use crate::state::{RouterState, clip};
 
@@ -75,14 +75,19 @@ fn check_choices(key: &str, values: &[String], choices: &[&str]) -> Result<(), F
 
 pub(super) async fn query(
     State(router): State<Arc<RouterState>>,
-    ConnectInfo(peer): ConnectInfo<Identity>,
+    Extension(caller): Extension<Arc<Caller>>,
     request: Request,
 ) -> Response {
-    match answer(&router, peer, request).await {
+    match answer(&router, caller, request).await {
         Ok(body) => ([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], body).into_response(),
         Err(failure) => {
             let mut response = failure_response(&failure);
-            let code = if failure.code == Code::NoDatabase { "not found" } else { "invalid" };
+            let code = match failure.code {
+                Code::NoDatabase => "not found",
+                Code::Unauthenticated => "unauthorized",
+                Code::Forbidden => "forbidden",
+                _ => "invalid",
+            };
             if response.status().is_client_error() {
                 let name = HeaderName::from_static("x-platform-error-code");
                 response.headers_mut().insert(name, HeaderValue::from_static(code));
@@ -92,10 +97,10 @@ pub(super) async fn query(
     }
 }
 
-async fn answer(router: &Arc<RouterState>, peer: Identity, request: Request) -> Result<Body, Failure> {
+async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request) -> Result<Body, Failure> {
     let (parts, body) = request.into_parts();
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
-    let context = router.context(peer.address, router.config.query_timeout, traceparent);
+    let context = router.context(caller, router.config.query_timeout, traceparent);
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
     let (query, now) = parse(&parts.headers, &body)?;
     let explains = Parameters::of_uri(&parts.uri, &["explain"])?.switch("explain")?;

@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::{ConnectInfo, Request, State};
+use axum::extract::{Extension, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
-use meridian_env::Identity;
 use meridian_language::{Format, InfluxqlQuery};
 use meridian_types::{Failure, Kind};
 use serde_json::json;
@@ -20,6 +19,7 @@ use super::answer::failure_status;
 use super::body;
 use super::parameters::Parameters;
 use super::write::bad_request;
+use crate::auth::Caller;
 use crate::query::{TextQuery, TextReply};
 use crate::state::RouterState;
 
@@ -45,11 +45,11 @@ const PARAMETERS: [&str; 13] = [
 
 pub(super) async fn query(
     State(router): State<Arc<RouterState>>,
-    ConnectInfo(peer): ConnectInfo<Identity>,
+    Extension(caller): Extension<Arc<Caller>>,
     request: Request,
 ) -> Response {
     let accepted = accepted_format(request.headers());
-    match answer(&router, peer, request).await {
+    match answer(&router, caller, request).await {
         Ok((reply, format, is_pretty)) => {
             let kind = match format {
                 Format::Json | Format::Chunks(_) => JSON,
@@ -63,7 +63,7 @@ pub(super) async fn query(
 }
 
 /// Returns the response to a request of which nothing was run.
-fn refusal(failure: &Failure, accepted: Format) -> Response {
+pub(super) fn refusal(failure: &Failure, accepted: Format) -> Response {
     // Clients look for these words.
     let text = match failure.kind() {
         Kind::Fix if !failure.message.starts_with("missing") => format!("error parsing query: {}", failure.message),
@@ -87,12 +87,12 @@ fn refusal(failure: &Failure, accepted: Format) -> Response {
 
 async fn answer(
     router: &Arc<RouterState>,
-    peer: Identity,
+    caller: Arc<Caller>,
     request: Request,
 ) -> Result<(TextReply, Format, bool), Failure> {
     let (parts, body) = request.into_parts();
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
-    let context = router.context(peer.address, router.config.query_timeout, traceparent);
+    let context = router.context(caller, router.config.query_timeout, traceparent);
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
     let parameters = Parameters::of_uri(&parts.uri, &PARAMETERS)?;
     // A proxy may add this to the URL, so the form cannot take it back.
@@ -159,7 +159,7 @@ fn header_text(headers: &HeaderMap, name: HeaderName) -> &str {
 }
 
 /// Returns the known format with the highest weight in `Accept`; of several, the first.
-fn accepted_format(headers: &HeaderMap) -> Format {
+pub(super) fn accepted_format(headers: &HeaderMap) -> Format {
     let offers = header_text(headers, header::ACCEPT).rsplit(',').filter_map(|offer| {
         let mut parts = offer.split(';').map(str::trim);
         let format = match parts.next()? {

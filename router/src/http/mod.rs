@@ -6,7 +6,7 @@ mod body; // request bodies, bounded and decompressed
 mod buckets; // /api/v2/buckets and /api/v2/orgs
 mod delete; // POST /api/v2/delete
 mod flux; // POST /api/v2/query
-mod idle; // connections on which nothing moves
+mod guard; // admission of requests
 mod influxql; // /query
 mod key; // Idempotency-Key
 mod parameters; // names of parameters and JSON keys
@@ -22,7 +22,8 @@ use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use meridian_env::{HttpListener, Identity, Listener};
+use meridian_env::{Listener, serve_http};
+use meridian_metrics::ProcessFigures;
 use meridian_types::{Code, Failure, ShardId};
 use serde::Deserialize;
 use serde_json::json;
@@ -38,13 +39,10 @@ const IDLE_GRACE: Duration = Duration::from_mins(2);
 
 /// Serves HTTP until the router stops and all requests are answered.
 pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>) -> Result<(), RunError> {
-    let stopped = router.stopped();
-    let idle_max = router.config.query_timeout.max(router.config.request_timeout) + IDLE_GRACE;
-    let listener =
-        Box::new(idle::IdleTimeoutListener { inner: listener, clock: Arc::clone(&router.env.clock), idle_max });
-    let paths = paths(router).into_make_service_with_connect_info::<Identity>();
-    let serving = axum::serve(HttpListener::new(listener), paths).with_graceful_shutdown(stopped);
-    serving.await.map_err(RunError::Http)
+    let stopped = Box::pin(router.stopped());
+    let request_max = router.config.query_timeout.max(router.config.request_timeout) + IDLE_GRACE;
+    let clock = Arc::clone(&router.env.clock);
+    serve_http(clock, listener, paths(router), request_max, stopped).await.map_err(RunError::Http)
 }
 
 fn paths(router: Arc<RouterState>) -> Router {
@@ -66,6 +64,7 @@ fn paths(router: Arc<RouterState>) -> Router {
         .route("/metrics", get(metrics))
         .fallback(nothing_here)
         .method_not_allowed_fallback(nothing_here)
+        .layer(from_fn_with_state(Arc::clone(&router), guard::guard))
         .layer(from_fn_with_state(Arc::clone(&router), unread_body::drain))
         .with_state(router)
 }
@@ -123,7 +122,7 @@ async fn metrics(State(router): State<Arc<RouterState>>, headers: HeaderMap) -> 
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let (map_version, query_memory) = (router.cluster.map().version, router.query_memory.reserved());
     router.metrics.queries_queued.set(i64::try_from(router.queries.queued()).unwrap_or(i64::MAX));
-    let page = router.metrics.page(map_version, query_memory, (router.env.usage)(), accept);
+    let page = router.metrics.page(map_version, query_memory, ProcessFigures::of(&router.env), accept);
     ([(header::CONTENT_TYPE, page.content_type)], page.text).into_response()
 }
 

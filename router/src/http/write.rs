@@ -4,18 +4,18 @@
 use std::sync::Arc;
 
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{ConnectInfo, Query, Request, State};
+use axum::extract::{Extension, Query, Request, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use meridian_dialect::encoding;
 use meridian_dialect::line_protocol::Precision;
-use meridian_env::Identity;
-use meridian_types::{Code, Failure, split_policy};
+use meridian_types::{Access, Code, Failure, split_policy};
 use serde::Deserialize;
 
 use super::answer::{self, Dialect};
 use super::parameters::Parameters;
 use super::{body, key};
+use crate::auth::Caller;
 use crate::state::{RouterState, clip};
 use crate::write::{FailedWrite, RequestIds, Source, WriteSummary, counted};
 
@@ -50,27 +50,27 @@ type ParsedParams = Result<Query<Params>, QueryRejection>;
 /// Write of InfluxDB 2.
 pub(super) async fn v2(
     State(router): State<Arc<RouterState>>,
-    ConnectInfo(peer): ConnectInfo<Identity>,
+    Extension(caller): Extension<Arc<Caller>>,
     params: ParsedParams,
     request: Request,
 ) -> Response {
-    handle(Dialect::V2, router, peer, params, request).await
+    handle(Dialect::V2, router, caller, params, request).await
 }
 
 /// Write of InfluxDB 1.
 pub(super) async fn v1(
     State(router): State<Arc<RouterState>>,
-    ConnectInfo(peer): ConnectInfo<Identity>,
+    Extension(caller): Extension<Arc<Caller>>,
     params: ParsedParams,
     request: Request,
 ) -> Response {
-    handle(Dialect::V1, router, peer, params, request).await
+    handle(Dialect::V1, router, caller, params, request).await
 }
 
 async fn handle(
     dialect: Dialect,
     router: Arc<RouterState>,
-    peer: Identity,
+    caller: Arc<Caller>,
     params: ParsedParams,
     request: Request,
 ) -> Response {
@@ -79,16 +79,16 @@ async fn handle(
         Dialect::V2 => "write_v2",
     };
     let (database, trace) = (tracing::field::Empty, tracing::field::Empty);
-    let span = tracing::info_span!("write", endpoint, peer = %peer.address, database, trace);
+    let span = tracing::info_span!("write", endpoint, peer = %caller.peer.address, database, trace);
     let named = params.as_ref().ok().and_then(|params| params.name().ok()).unwrap_or_default();
-    let result = counted(&router, endpoint, span, write(dialect, &router, peer, params, request)).await;
+    let result = counted(&router, endpoint, span, write(dialect, &router, caller, params, request)).await;
     answer::write_response(dialect, &named, &result)
 }
 
 async fn write(
     dialect: Dialect,
     router: &Arc<RouterState>,
-    peer: Identity,
+    caller: Arc<Caller>,
     params: ParsedParams,
     request: Request,
 ) -> Result<WriteSummary, FailedWrite> {
@@ -98,10 +98,11 @@ async fn write(
     let (parts, body) = request.into_parts();
     let ids = ids(&parts.headers)?;
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
-    let context = router.context(peer.address, router.config.request_timeout, traceparent);
+    let context = router.context(caller, router.config.request_timeout, traceparent);
     tracing::Span::current().record("trace", context.trace.as_ref().map(tracing::field::display));
-    let database = super::buckets::name_of(router, &context, database).await?;
+    let database = super::buckets::name_of(router, &context, database, Access::Write).await?;
     tracing::Span::current().record("database", &database);
+    router.admit_write(&context, &database)?;
     // The bytes are held in the budget until the result is known, because the frames made from the body live as long.
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
     let (sent, source) = (body.clone(), Source::Lines { body, precision });

@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use meridian_env::{Clock, Env, Instant, deadline};
 use meridian_language::{QueryHandle, RunningQuery};
-use meridian_types::{Code, Duration, Failure, limits};
+use meridian_types::{Code, Duration, Failure, TokenHash, limits};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use super::{CONTENTION_CHECK, STALLED_AFTER};
+use crate::auth::Caller;
 use crate::state::clip;
 
 /// Stalled queries that keep their slots while others wait for one.
@@ -43,6 +44,7 @@ pub(crate) struct QuerySummary {
     database: String,
     text: String,
     request_bytes: usize,
+    token: Option<TokenHash>,
 }
 
 #[derive(Debug)]
@@ -65,7 +67,12 @@ pub(crate) struct QueryTicket<'a> {
 impl QuerySummary {
     pub(crate) fn new(endpoint: &'static str, database: &str, text: &str, request_bytes: usize) -> Self {
         let [database, text] = [database, text].map(|text| clip(text, LISTED_BYTES_MAX).to_owned());
-        Self { endpoint, database, text, request_bytes }
+        Self { endpoint, database, text, request_bytes, token: None }
+    }
+
+    /// Notes who has sent the query.
+    pub(crate) fn by(self, caller: &Caller) -> Self {
+        Self { token: caller.token, ..self }
     }
 }
 
@@ -139,10 +146,11 @@ impl QueryAdmission {
         limits::QUERIES_QUEUED_MAX - self.queue.available_permits()
     }
 
-    /// Returns all queries, by id.
-    pub(super) fn list(&self) -> Vec<RunningQuery> {
+    /// Returns the queries that were sent with a token, or all, by id.
+    pub(super) fn list(&self, token: Option<TokenHash>) -> Vec<RunningQuery> {
         let listed = self.listed.lock();
-        listed.iter().map(|(id, query)| query.describe(*id, self.clock.now())).collect()
+        let shown = listed.iter().filter(|(_, query)| token.is_none() || query.summary.token == token);
+        shown.map(|(id, query)| query.describe(*id, self.clock.now())).collect()
     }
 
     /// Makes a query fail.
@@ -221,7 +229,7 @@ mod tests {
         assert!(first.is_ok());
         assert!(second.expect_err("no slot").message.contains("all of its timeout"));
         assert!(third.expect_err("no place").message.contains("queue of 4096 is full"));
-        assert_eq!((admission.queued(), admission.list().len()), (0, limits::QUERIES_RUNNING_MAX));
+        assert_eq!((admission.queued(), admission.list(None).len()), (0, limits::QUERIES_RUNNING_MAX));
     }
 
     #[tokio::test(start_paused = true)]
@@ -230,7 +238,7 @@ mod tests {
         let _running = fill(&admission).await;
         let mut queued = pin!(admit(&admission, 0));
         assert!(queued.as_mut().now_or_never().is_none());
-        let listed = admission.list().into_iter().find(|query| query.is_queued).expect("listed");
+        let listed = admission.list(None).into_iter().find(|query| query.is_queued).expect("listed");
         admission.kill(listed.id).expect("known");
         assert_eq!(queued.await.expect_err("killed").code, Code::Killed);
         assert!(admission.kill(listed.id).is_err());

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use meridian_client::Map;
 use meridian_language::{NamesLeaf, NamesOf, QueryHandle};
 use meridian_proto::v1;
-use meridian_types::{ClusterVersion, Code, Failure};
+use meridian_types::{Access, ClusterVersion, Code, Failure};
 
 use super::{QueryDriver, compute};
-use crate::state::database_in;
 
+/// A delete is planned by the names that it matches.
+const NAMES_ACCESS: &[Access] = &[Access::Read, Access::Delete];
 /// More leaves are encoded on another thread.
 const INLINE_LEAVES_MAX: usize = 64;
 /// Size of the lists in one call, from which a further call is made.
@@ -36,7 +37,7 @@ impl<T: Send> QueryDriver<'_, T> {
             if !is_upgraded {
                 leaf.plan.downgrade();
             }
-            let database = database_in(map, &leaf.database)?;
+            let database = self.database(map, &leaf.database, NAMES_ACCESS)?;
             let range = leaf.plan.range;
             let shards =
                 sources.entry((database.id, range.start(), range.end())).or_insert_with(|| database.shards_in(range));
@@ -67,7 +68,7 @@ impl<T: Send> QueryDriver<'_, T> {
         if leaf.of != NamesOf::Tags || !leaf.plan.matchers.is_empty() || leaf.plan.predicate.is_some() {
             return Ok(None);
         }
-        let database = database_in(map, &leaf.database)?;
+        let database = self.database(map, &leaf.database, NAMES_ACCESS)?;
         let shards = database.shards_in(leaf.plan.range);
         let tags =
             self.router.cluster.scan_tags(&self.context(), &shards, database.id, &leaf.plan.encode().into()).await?;

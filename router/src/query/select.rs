@@ -12,14 +12,14 @@ use std::sync::Arc;
 
 use futures::{StreamExt, stream};
 use meridian_client::{Database, Map};
-use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_query::{Matcher, Plan, StepPlan};
-use meridian_types::{Code, Failure, Mutant};
+use meridian_types::{Access, Code, Failure, Mutant};
 use prost::Message;
 
 use super::merged::MergedRows;
 use super::{AnswerStream, Query, QueryDriver, QuerySummary, compute};
+use crate::auth::RequestContext;
 use crate::state::{RouterState, database_in};
 use crate::tags::TagRequest;
 use empty::EmptyWindows;
@@ -35,7 +35,7 @@ impl RouterState {
     /// Answers a query. Returns a failure if one is found before the first message. Later failures end the stream.
     pub(crate) async fn select(
         self: &Arc<Self>,
-        context: Context,
+        context: RequestContext,
         select: v1::Select,
     ) -> Result<AnswerStream<v1::QueryReply>, Failure> {
         let trace = context.trace.as_ref().map(tracing::field::display);
@@ -87,9 +87,9 @@ async fn plan(
     driver.needs_newest_map = false;
     let has_patterns = select.matchers.iter().any(|m| match_op(m).is_ok_and(|op| Matcher::is_compiled(op, &m.value)));
     let query = compute(&driver.router.env, !has_patterns, move || CheckedQuery::check(select)).await?;
-    let map = driver.router.map_with(&driver.context(), &query.select.database).await?;
+    let map = driver.router.map_with(&driver.context(), &query.select.database, &[Access::Read]).await?;
     driver.map.advance(Arc::clone(&map));
-    let database = database_in(&map, &query.select.database)?;
+    let database = driver.database(&map, &query.select.database, &[Access::Read])?;
     let plan = query.plan(&map, &database);
     driver.needs_newest_map = (plan.is_err() || query.select.fields.is_empty()) && !Mutant::StaleMap.is_planted();
     Ok((query, database, Arc::new(plan?)))

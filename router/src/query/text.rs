@@ -11,12 +11,12 @@ mod open_scans; // scans that a query has begun
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_env::Context;
 use meridian_language::{Change, FluxQuery, InfluxqlQuery, QueryHandle, QueryRun, RunRequest};
 use meridian_query::RowBatch;
 use meridian_types::{Failure, Timestamp};
 
 use super::{AnswerStream, Query, QueryDriver, QuerySummary, compute};
+use crate::auth::RequestContext;
 use crate::state::RouterState;
 use catalogue::MapCatalogue;
 use open_scans::OpenScans;
@@ -102,7 +102,11 @@ impl QueryProgram {
 
 impl RouterState {
     /// Answers a query in a language.
-    pub(crate) async fn query_text(self: &Arc<Self>, context: Context, query: TextQuery) -> Result<TextReply, Failure> {
+    pub(crate) async fn query_text(
+        self: &Arc<Self>,
+        context: RequestContext,
+        query: TextQuery,
+    ) -> Result<TextReply, Failure> {
         let summary = query.program.summary();
         let trace = context.trace.as_ref().map(tracing::field::display);
         let span = tracing::info_span!("ask", endpoint = summary.endpoint, trace);
@@ -121,7 +125,7 @@ impl Query for TextQuery {
     type Part = Bytes;
 
     async fn attempt(&self, driver: &mut QueryDriver<'_, Bytes>) -> Result<(), Failure> {
-        let catalogue = Arc::new(MapCatalogue::new(driver.router, driver.map.map()));
+        let catalogue = Arc::new(MapCatalogue::new(driver.router, &driver.context.caller, driver.map.map()));
         let mut run = start(driver, self.program.clone(), Arc::clone(&catalogue)).await?;
         let mut scans = OpenScans::new(self.explains);
         let mut input = RunInput::Nothing;

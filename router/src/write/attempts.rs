@@ -1,10 +1,15 @@
 //! The attempts of one write. A shard refuses rows that were routed by an older map than its fence, and stores nothing
-//! of them. They are then routed again by the newest map. Pure.
+//! of them. They are then routed again by the newest map. Rows are also sent again without the series that a shard has
+//! refused for a limit. Pure.
 
-use meridian_types::{Code, DatabaseId, Failure};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meridian_types::{Code, DatabaseId, Failure, ShardId};
 
 use super::RequestIds;
 use super::prepare::Frames;
+use super::series_limit::RefusedSeries;
 use super::verdict::{AllStored, ShardOutcome, verdict};
 
 /// The outcomes of a write so far.
@@ -12,10 +17,14 @@ use super::verdict::{AllStored, ShardOutcome, verdict};
 pub(super) struct WriteAttempts {
     /// Shards that get nothing more.
     settled: Vec<ShardOutcome>,
-    /// Shards that have refused the last attempt for its map.
+    /// Shards that have refused the last attempt for its map, or for its new series.
     stale: Vec<ShardOutcome>,
     /// The database that may have some of the rows. The others follow them, whatever its name means by now.
     pub(super) database: Option<DatabaseId>,
+    /// Series that each shard has refused; `None` while there are none.
+    pub(super) refused_series: Option<Arc<BTreeMap<ShardId, RefusedSeries>>>,
+    /// True once the points count towards the limit of their database.
+    pub(super) is_counted: bool,
 }
 
 impl WriteAttempts {
@@ -26,7 +35,11 @@ impl WriteAttempts {
             ids == RequestIds::Router && outcomes.iter().all(|outcome| has_code(outcome, Code::NoDatabase));
         self.stale.clear();
         for outcome in outcomes {
-            let is_stale = is_dropped || has_code(&outcome, Code::StaleCatalogue);
+            if let Some(series) = &outcome.refused_series {
+                let refused = Arc::make_mut(self.refused_series.get_or_insert_default());
+                refused.entry(outcome.shard).or_default().extend(series);
+            }
+            let is_stale = is_dropped || has_code(&outcome, Code::StaleCatalogue) || outcome.refused_series.is_some();
             if !is_stale || outcome.witness.is_some() {
                 self.database = Some(database);
             }
@@ -37,6 +50,11 @@ impl WriteAttempts {
     /// True if the write must be routed again.
     pub(super) fn has_stale(&self) -> bool {
         !self.stale.is_empty()
+    }
+
+    /// True if the next attempt needs the newest map.
+    pub(super) fn has_old_map(&self) -> bool {
+        self.stale.iter().any(|outcome| outcome.refused_series.is_none())
     }
 
     /// Leaves out the frames of the shards that are settled.
@@ -68,7 +86,7 @@ fn has_code(outcome: &ShardOutcome, code: Code) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use meridian_types::{Incarnation, LogIndex, ShardId, Stamp, Witness};
+    use meridian_types::{Incarnation, LogIndex, Stamp, Witness};
 
     use super::*;
 
@@ -76,7 +94,7 @@ mod tests {
         let outcomes = codes.into_iter().zip([1, 2].map(ShardId)).map(|(code, shard)| {
             let witness = Witness { shard, incarnation: Incarnation(1), index: LogIndex(1), stamp: Stamp(1) };
             let failure = code.map(|code| Failure::new(code, "why"));
-            ShardOutcome { shard, witness: code.is_none().then_some(witness), points: 1, series: Vec::new(), failure }
+            ShardOutcome { witness: code.is_none().then_some(witness), points: 1, failure, ..ShardOutcome::new(shard) }
         });
         let mut attempts = WriteAttempts::default();
         attempts.record(DatabaseId(7), RequestIds::Router, outcomes.collect());

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};
 use meridian_env::{Class, Context, Instant, deadline, run};
-use meridian_types::{Kind, ShardId};
+use meridian_types::{Access, Kind, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
@@ -21,6 +21,7 @@ use super::company::Company;
 use super::prepare::{Prepared, Rules, prepare_together};
 use super::verdict::ShardOutcome;
 use super::{FailedWrite, INLINE_BYTES_MAX, RequestIds, Route, Source, WriteAttempts, WriteRequest, WriteSummary};
+use crate::auth::RequestContext;
 use crate::state::{RouterState, database_in};
 
 /// Larger writes have frames of their own, and wait for no other.
@@ -67,7 +68,7 @@ impl RouterState {
     /// Stores the valid rows of a request without an id, together with those of others if it is small.
     pub(crate) async fn write_combined(
         self: &Arc<Self>,
-        context: &Context,
+        context: &RequestContext,
         database: &str,
         source: Source,
     ) -> Result<WriteSummary, FailedWrite> {
@@ -78,8 +79,13 @@ impl RouterState {
         let mut attempts = WriteAttempts::default();
         let known = database_in(&map, database).ok();
         if let Some(known) = known.filter(|_| has_time && write.source.bytes() <= SMALL_BYTES_MAX) {
+            // Once rows share a frame, nobody knows whose they are.
+            self.authorize(&context.caller, &[Access::Write], &map, database)?;
+            self.usage.admit_points(&map, database, 0, self.env.clock.now())?;
             let request = (write.rules(map, known), write.source.clone());
             if let Ok((prepared, proposals)) = self.enqueue(context, request.clone()).await {
+                self.usage.add_points(&request.0.map, database, prepared.points_total(), self.env.clock.now());
+                attempts.is_counted = true;
                 let mut outcomes = join_all(proposals).await;
                 for (outcome, (_, points)) in outcomes.iter_mut().zip(&prepared.points) {
                     outcome.points = *points;
@@ -201,7 +207,7 @@ fn writes(batches: &WriteBatches) -> usize {
     batches.values().map(|batch| batch.requests.len()).sum()
 }
 
-/// True if a shard has refused a frame for its content.
+/// True if a shard has refused a frame for its content, and has not named the series to blame.
 fn may_blame_rows(outcome: &ShardOutcome) -> bool {
-    outcome.failure.as_ref().is_some_and(|failure| failure.kind() == Kind::Fix)
+    outcome.refused_series.is_none() && outcome.failure.as_ref().is_some_and(|failure| failure.kind() == Kind::Fix)
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_client::{Database, Map};
-use meridian_env::{Class, Context, run};
-use meridian_frame::{Frame, SeriesRef};
+use meridian_env::{Class, run};
+use meridian_frame::Frame;
 use meridian_proto::{request_id, v1};
 use meridian_types::{Code, Epoch, Failure, FieldType, SeriesNumber, ShardId, Timestamp, limits};
 
@@ -19,6 +19,7 @@ use super::{
     INLINE_BYTES_MAX, NewFields, RequestIds, Route, WriteAttempts, WriteSummary, check_birth, earliest, latest,
     no_owner,
 };
+use crate::auth::RequestContext;
 use crate::state::RouterState;
 
 /// Memory that a row and a value take in addition to the bytes of the frame. The budget counts it too.
@@ -39,13 +40,14 @@ impl RouterState {
     /// Stores a frame. Each shard stores all of its part or nothing.
     pub(crate) async fn write_frame(
         &self,
-        context: &Context,
+        context: &RequestContext,
         request: v1::FrameRequest,
     ) -> Result<WriteSummary, Failure> {
         let ids =
             RequestIds::Client { request: request_id(request.request.as_ref())?, pending_from: request.pending_from };
         let clock = self.env.clock.wall();
         check_birth(ids, clock)?;
+        self.admit_write(context, &request.database)?;
         let (request_shard, mut held) = (request.shard, self.budget.hold());
         held.grow_to(request.frame.len())?;
         self.metrics.body_bytes.inc_by(request.frame.len() as u64);
@@ -62,6 +64,7 @@ impl RouterState {
                     Ok(routed) => routed,
                     Err(failure) => return Err(attempts.abandon(failure)),
                 };
+            self.admit_points(&write.database, write.frame.points() as u64, &mut attempts)?;
             let outcomes = self.propose(context, route, attempts.unsettled(frames), ids).await;
             attempts.record(route.database, ids, outcomes);
             if !attempts.has_stale() {
@@ -78,7 +81,7 @@ impl RouterState {
     /// Checks and splits a frame by one map that has its database and all its fields.
     async fn route_frame(
         &self,
-        context: &Context,
+        context: &RequestContext,
         write: &FrameWrite,
         attempts: &WriteAttempts,
     ) -> Result<(Route, SplitFrame), Failure> {
@@ -108,7 +111,7 @@ impl RouterState {
     }
 
     /// Runs a job on `bytes` bytes. Large jobs run on the threads for scans, so that they do not delay connections.
-    async fn run_job<T: Send + 'static>(&self, bytes: usize, job: impl FnOnce() -> T + Send + 'static) -> T {
+    pub(super) async fn run_job<T: Send + 'static>(&self, bytes: usize, job: impl FnOnce() -> T + Send + 'static) -> T {
         if bytes <= INLINE_BYTES_MAX { job() } else { run(&*self.env.work, Class::Scan, job).await }
     }
 }
@@ -194,11 +197,7 @@ fn split(map: &Map, database: &Database, frame: &Frame, only_shard: Option<Shard
     let time = Timestamp::new(first).map_err(|error| Failure::new(Code::TimeOutOfRange, error.to_string()))?;
     // The epoch `from` contains this time, so every series has an owner.
     let owner = |measurement: &str, key: &_| database.shard_of(measurement, key, time).unwrap_or_default();
-    let runs = frame.tables().iter().flat_map(|table| table.runs().iter().map(move |run| (table.measurement(), run)));
-    let keyed = runs.filter_map(|(measurement, run)| match &run.series {
-        SeriesRef::Key(key) => Some(owner(measurement, key)),
-        SeriesRef::Number(_) => None,
-    });
+    let keyed = frame.keyed_series().map(|(measurement, key)| owner(measurement, key));
     let (owners, replaced) = (keyed.collect::<Vec<_>>(), frame.replaced() as u64);
     if let Some(shard) = only_shard {
         check_owners(from, shard, &owners)?;

@@ -16,6 +16,7 @@ mod propose; // sends frames to their shards
 mod refused; // refused rows with their reasons
 mod schemas; // numbers for equal lists of fields
 mod series_cache; // parsed series
+mod series_limit; // series that shards refuse
 mod shard_batch; // rows of one shard, pure
 mod source; // rows of a request
 mod target; // the database, created if needed
@@ -26,9 +27,10 @@ use std::time::Duration;
 
 use meridian_client::{Database, Map};
 use meridian_env::{Class, Context, run};
-use meridian_types::{Code, Failure, RequestId, SeriesNumber, SessionId, ShardId, Timestamp, Witness};
+use meridian_types::{Access, Code, Failure, RequestId, SeriesNumber, SessionId, ShardId, Timestamp, Witness};
 use tracing::{Instrument, Span};
 
+use crate::auth::RequestContext;
 use crate::metrics::outcome_of;
 use crate::state::RouterState;
 use attempts::WriteAttempts;
@@ -116,10 +118,28 @@ impl From<Failure> for FailedWrite {
 }
 
 impl RouterState {
+    /// Refuses a write to a known database before its rows are read: for its caller, or for the rate of the database.
+    pub(crate) fn admit_write(&self, context: &RequestContext, database: &str) -> Result<(), Failure> {
+        let map = self.cluster.map();
+        if map.policies().find(database).is_err() {
+            return Ok(());
+        }
+        self.authorize(&context.caller, &[Access::Write], &map, database)?;
+        self.usage.admit_points(&map, database, 0, self.env.clock.now())
+    }
+
+    /// Counts the points of a write once, however many attempts it takes. Refuses it if its database is over its rate.
+    fn admit_points(&self, database: &str, points: u64, attempts: &mut WriteAttempts) -> Result<(), Failure> {
+        if std::mem::replace(&mut attempts.is_counted, true) {
+            return Ok(());
+        }
+        self.usage.admit_points(&self.cluster.map(), database, points, self.env.clock.now())
+    }
+
     /// Stores the valid rows of a request in the named database.
     pub(crate) async fn write(
         &self,
-        context: &Context,
+        context: &RequestContext,
         database: &str,
         source: Source,
         ids: RequestIds,
@@ -132,7 +152,7 @@ impl RouterState {
     /// Stores the rows that the attempts so far have left.
     async fn write_rest(
         &self,
-        context: &Context,
+        context: &RequestContext,
         request: &WriteRequest<'_>,
         mut attempts: WriteAttempts,
     ) -> Result<WriteSummary, FailedWrite> {
@@ -141,6 +161,7 @@ impl RouterState {
                 Ok(routed) => routed,
                 Err(failed) => return Err(FailedWrite { failure: attempts.abandon(failed.failure), ..failed }),
             };
+            self.admit_points(request.database, prepared.points_total(), &mut attempts)?;
             let frames = attempts.unsettled(std::mem::take(&mut prepared.frames));
             attempts.record(route.database, request.ids, self.propose(context, route, frames, request.ids).await);
             if !attempts.has_stale() {
@@ -152,7 +173,7 @@ impl RouterState {
     /// Checks and encodes the rows by one map that has their database and all their fields.
     async fn route(
         &self,
-        context: &Context,
+        context: &RequestContext,
         request: &WriteRequest<'_>,
         attempts: &WriteAttempts,
     ) -> Result<(Route, Prepared), FailedWrite> {
@@ -160,7 +181,11 @@ impl RouterState {
         let mut is_full = false;
         loop {
             let (map, database) = self.target(context, request.database, attempts).await?;
-            let rules = Rules { registered: is_full, ..request.rules(map, database) };
+            let rules = Rules {
+                registered: is_full,
+                refused_series: attempts.refused_series.clone(),
+                ..request.rules(map, database)
+            };
             let prepared = self.prepare(&rules, &request.source).await?;
             if prepared.may_be_outdated && !is_refreshed && self.has_newer_map(context, &rules.map).await {
                 is_refreshed = true;
@@ -224,6 +249,7 @@ impl WriteRequest<'_> {
             one_frame: matches!(ids, RequestIds::Client { .. }),
             by_number: matches!(ids, RequestIds::Router),
             registered: false,
+            refused_series: None,
         }
     }
 }

@@ -14,6 +14,7 @@ use super::new_fields::NewFields;
 use super::refused::{RefusedRows, RowError};
 use super::schemas::Schema;
 use super::series_cache::SeriesCache;
+use super::series_limit::RefusedSeries;
 use super::shard_batch::{EncodedFrame, Naming, ShardBatch};
 use super::source::{Row, Series, Source, parts};
 use super::target::Route;
@@ -39,11 +40,20 @@ pub(crate) struct Rules {
     pub(crate) by_number: bool,
     /// Set once the catalogue had no room for a new field: a field that the map still lacks is refused.
     pub(crate) registered: bool,
+    /// Series that each shard has refused for the limit of the database.
+    pub(crate) refused_series: Option<Arc<BTreeMap<ShardId, RefusedSeries>>>,
 }
 
 impl Rules {
     pub(super) fn route(&self) -> Route {
         Route { database: self.database.id, map_version: self.map.version }
+    }
+
+    #[cold]
+    fn series_limit(&self) -> RowError {
+        let database = self.map.policies().owner_of(&self.database.name);
+        let limit = self.map.limits().get(database).map_or(0, |limits| limits.series);
+        RowError::NewSeries { database: database.to_owned(), limit }
     }
 
     fn naming(&self) -> Naming {
@@ -74,6 +84,13 @@ pub(crate) struct Prepared {
     pub(super) new_fields: NewFields,
     /// True if a row was refused for its type or its time. The field or the retention may have changed since this map.
     pub(super) may_be_outdated: bool,
+}
+
+impl Prepared {
+    /// Returns the number of field values in the valid rows.
+    pub(super) fn points_total(&self) -> u64 {
+        self.points.iter().map(|(_, points)| points).sum()
+    }
 }
 
 /// Checks and encodes all rows of a request. An error refuses the request as a whole.
@@ -287,6 +304,12 @@ impl<'a> Rows<'a> {
             return Ok(());
         }
         let shard = self.shard_of(row, time)?;
+        if let Some(refused) = &self.rules.refused_series
+            && refused.get(&shard).is_some_and(|series| series.has(row))
+        {
+            self.refused.add(number, &self.rules.series_limit());
+            return Ok(());
+        }
         let batch = self.shards.entry(shard).or_insert_with(|| ShardBatch::new(shard, self.rules.naming()));
         let pushed = if self.last.has_integers_for_floats {
             let fields = with_stored_types(self.rules, row);

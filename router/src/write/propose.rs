@@ -2,6 +2,7 @@
 //! values for the same point, that of the later row is kept, whatever the network does.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use futures::future::join_all;
 use meridian_client::{Proposal, Written};
@@ -39,7 +40,7 @@ impl RouterState {
         ids: RequestIds,
     ) -> ShardOutcome {
         let Route { database, map_version } = route;
-        let mut outcome = ShardOutcome { shard, witness: None, points: 0, series: Vec::new(), failure: None };
+        let mut outcome = ShardOutcome::new(shard);
         let (mut frames, mut number) = (VecDeque::from(frames), 0);
         while let Some(frame) = frames.pop_front() {
             let proposal =
@@ -62,6 +63,13 @@ impl RouterState {
                     outcome.witness = Some(witness);
                     outcome.points += points;
                     outcome.series = series;
+                }
+                Err(failure) if failure.code == Code::SeriesLimit && ids == RequestIds::Router => {
+                    frames.push_front(frame);
+                    let refused = Box::pin(self.refused_series(context, (shard, database), frames.into())).await;
+                    outcome.failure = Some(refused.as_ref().err().cloned().unwrap_or(failure));
+                    outcome.refused_series = refused.ok().map(Arc::new);
+                    break;
                 }
                 Err(failure) => match (failure.code == Code::SendKeys).then(|| frame.by_keys(shard)).flatten() {
                     // The shard has certainly stored nothing of this frame, so its rows are sent again by key.

@@ -29,6 +29,8 @@ pub(crate) enum Cause {
     Type,
     /// The row is older than the retention of its database.
     Age,
+    /// The series is new, and its database is at its limit.
+    Series,
     /// Any other cause: the row cannot be stored as it is written.
     Form,
 }
@@ -133,6 +135,12 @@ pub(crate) enum RowError {
         max = limits::FIELDS_MAX
     )]
     NoRoom { measurement: String, field: String },
+    /// The database has no room for a new series.
+    #[error(
+        "the series is new, and database {database:?} is at its limit of {limit} series: write to existing ones, or \
+         raise it by `meridian db alter --max-series`"
+    )]
+    NewSeries { database: String, limit: u64 },
     /// No frame can hold the row.
     #[error(transparent)]
     Push(#[from] PushError),
@@ -157,6 +165,7 @@ impl RowError {
             }
             Self::Type { .. } | Self::Whole { .. } => Code::TypeConflict,
             Self::Push(error) => error.code(),
+            Self::NewSeries { .. } => Code::SeriesLimit,
             Self::Key(_) | Self::Part(_) | Self::NoTime => Code::BadRequest,
         }
     }
@@ -165,6 +174,7 @@ impl RowError {
         match self {
             Self::Type { .. } | Self::Whole { .. } => Cause::Type,
             Self::Old { .. } | Self::Gone { .. } => Cause::Age,
+            Self::NewSeries { .. } => Cause::Series,
             _ => Cause::Form,
         }
     }

@@ -7,11 +7,12 @@ use meridian_client::{Database, Map};
 use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_types::{
-    Code, DatabaseId, Duration, Failure, PolicyAction, PolicyChange, Timestamp, limits, split_policy,
+    Access, Code, DatabaseId, Duration, Failure, PolicyAction, PolicyChange, Timestamp, limits, split_policy,
 };
 
 use super::attempts::WriteAttempts;
 use super::{NewFields, RequestIds};
+use crate::auth::RequestContext;
 use crate::state::{RouterState, database_in};
 
 /// Limits of one call to the catalogue: number of fields, and bytes of their names.
@@ -32,14 +33,14 @@ impl RouterState {
     /// placeholder. The database is created only once it is known that the input has a row to store.
     pub(super) async fn target(
         &self,
-        context: &Context,
+        context: &RequestContext,
         name: &str,
         attempts: &WriteAttempts,
     ) -> Result<(Arc<Map>, Arc<Database>), Failure> {
-        let map = if attempts.has_stale() {
-            self.cluster.refresh(context).await?
+        let map = if attempts.has_old_map() {
+            self.newest_map(context, name, &[Access::Write]).await?
         } else {
-            self.map_with(context, name).await?
+            self.map_with(context, name, &[Access::Write]).await?
         };
         let database = match (attempts.database, database_in(&map, name)) {
             (Some(id), _) => {
@@ -56,7 +57,7 @@ impl RouterState {
     /// then be checked again. Returns true if a measurement has no room for a field.
     pub(super) async fn register(
         &self,
-        context: &Context,
+        context: &RequestContext,
         database: &Database,
         new_fields: &NewFields,
     ) -> Result<bool, Failure> {

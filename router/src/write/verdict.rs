@@ -1,8 +1,11 @@
 //! Combines the results of all shards into the result of a write. Pure.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use meridian_types::{Code, Failure, Kind, SeriesNumber, ShardId, Witness};
+
+use super::series_limit::RefusedSeries;
 
 /// Result of a write in one shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -16,6 +19,15 @@ pub(super) struct ShardOutcome {
     pub(super) series: Vec<SeriesNumber>,
     /// Failure of the first frame that is not stored. Later frames were not sent.
     pub(super) failure: Option<Failure>,
+    /// Set if the rows can be sent again without these series.
+    pub(super) refused_series: Option<Arc<RefusedSeries>>,
+}
+
+impl ShardOutcome {
+    /// Makes the outcome of a shard that has got nothing yet.
+    pub(super) fn new(shard: ShardId) -> Self {
+        Self { shard, witness: None, points: 0, series: Vec::new(), failure: None, refused_series: None }
+    }
 }
 
 /// Result of a write of which every shard has stored its part.
@@ -84,12 +96,12 @@ mod tests {
     fn done(shard: u32, points: u64) -> ShardOutcome {
         let shard = ShardId(shard);
         let witness = Witness { shard, incarnation: Incarnation(1), index: LogIndex(7), stamp: Stamp(9) };
-        ShardOutcome { shard, witness: Some(witness), points, series: Vec::new(), failure: None }
+        ShardOutcome { witness: Some(witness), points, ..ShardOutcome::new(shard) }
     }
 
     fn failed(shard: u32, code: Code) -> ShardOutcome {
         let failure = Failure::new(code, "why").retry_after_ms(20);
-        ShardOutcome { shard: ShardId(shard), witness: None, points: 0, series: Vec::new(), failure: Some(failure) }
+        ShardOutcome { failure: Some(failure), ..ShardOutcome::new(ShardId(shard)) }
     }
 
     fn code(outcomes: Vec<ShardOutcome>) -> Code {

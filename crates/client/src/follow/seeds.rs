@@ -45,6 +45,14 @@ pub(super) async fn cluster_of(inner: &Inner, seeds: &[Arc<str>]) -> Result<Opti
 }
 
 async fn ask<'a>(inner: &Inner, address: &'a Arc<str>) -> Option<(&'a str, String)> {
-    let status = inner.channels.admin(address).node_status(v1::NodeStatusRequest {}).await.ok()?.into_inner();
+    let status = match inner.channels.admin(address).node_status(v1::NodeStatusRequest {}).await {
+        Ok(status) => status.into_inner(),
+        Err(status) => {
+            if status.code() == tonic::Code::PermissionDenied {
+                tracing::warn!(address = &**address, why = status.message(), "a node refuses this process");
+            }
+            return None;
+        }
+    };
     (!status.cluster.is_empty()).then_some((&**address, status.cluster))
 }

@@ -25,6 +25,7 @@ use super::report::{Report, Unstored};
 use super::stream::FrameStream;
 use crate::cluster::pause;
 use crate::conflicts::{Conflicts, Times};
+use crate::credentials::BearerToken;
 use crate::session::Sessions;
 
 /// Longest wait for a stream to open.
@@ -71,6 +72,7 @@ impl Line {
 pub(super) struct Driver {
     env: Env,
     router: Channel,
+    token: BearerToken,
     database: String,
     window: usize,
     patience: Duration,
@@ -88,7 +90,7 @@ pub(super) struct Driver {
 impl Driver {
     pub(super) fn new(
         env: &Env,
-        router: Channel,
+        (router, token): (Channel, BearerToken),
         database: &str,
         settings: &WriterSettings,
         jobs: mpsc::Receiver<Job>,
@@ -97,6 +99,7 @@ impl Driver {
         Self {
             env: env.clone(),
             router,
+            token,
             database: database.to_owned(),
             window: settings.window.max(1),
             patience: settings.patience,
@@ -170,8 +173,9 @@ impl Driver {
         match &self.line.stream {
             Stream::Closed(until) if *until <= now && !self.flights.is_empty() => {
                 let (router, database) = (self.router.clone(), self.database.clone());
-                let opening = FrameStream::open(self.env.clone(), router, database, now + OPEN_MAX).boxed();
-                self.line.stream = Stream::Opening(opening);
+                let token = self.token.clone();
+                let opening = FrameStream::open_with_token(self.env.clone(), router, token, database, now + OPEN_MAX);
+                self.line.stream = Stream::Opening(opening.boxed());
             }
             Stream::Closed(_) | Stream::Opening(_) => {}
             Stream::Open(stream) => {
@@ -234,6 +238,10 @@ impl Driver {
         self.line.stream = Stream::Closed(now + pause(&self.env, self.line.failures));
         self.line.failures += 1;
         self.flights.values_mut().for_each(|flight| flight.lost_stream(failure, now));
+        if matches!(failure.code, Code::Unauthenticated | Code::Forbidden | Code::Tls) {
+            // Another stream would be refused as well.
+            self.flights.values_mut().for_each(|flight| flight.deadline = now);
+        }
     }
 
     fn answered(&mut self, mut reply: v1::FrameReply) {

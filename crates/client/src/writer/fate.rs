@@ -36,7 +36,9 @@ pub(super) fn fate(failure: &Failure, by_number: bool, rows: usize, may_be_store
         }
         _ if may_be_stored => Fate::Unknown,
         // One of the rows is to blame, or their number.
-        (Code::BadRequest | Code::OverLimit | Code::TypeConflict | Code::TimeOutOfRange, _) if rows > 1 => {
+        (Code::BadRequest | Code::OverLimit | Code::TypeConflict | Code::TimeOutOfRange | Code::SeriesLimit, _)
+            if rows > 1 =>
+        {
             Fate::Apart { rows_max: rows.div_ceil(PARTS) }
         }
         _ => Fate::Refused,

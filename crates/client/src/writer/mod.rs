@@ -32,6 +32,7 @@ pub use report::{Report, Unstored};
 pub use series::Series;
 pub use stream::FrameStream;
 
+use crate::credentials::BearerToken;
 use driver::{Driver, Job};
 use series::SeriesCache;
 
@@ -84,10 +85,22 @@ impl Writer {
     /// Makes a writer to `database`. [`crate::connect`] makes the channel to the router. A task of the current runtime
     /// connects as soon as there is something to send.
     pub fn open(env: &Env, router: Channel, database: &str, settings: WriterSettings) -> Self {
+        Self::open_with_token(env, router, BearerToken::default(), database, settings)
+    }
+
+    /// Like [`Writer::open`], for a cluster with authentication. If the router refuses the token, the rows are reported
+    /// as refused.
+    pub fn open_with_token(
+        env: &Env,
+        router: Channel,
+        token: BearerToken,
+        database: &str,
+        settings: WriterSettings,
+    ) -> Self {
         let (known, encoder) = (SeriesCache::new(&env.rng, settings.series), Encoder::new(settings.frame));
         let (jobs, receiver) = mpsc::channel(1);
         let report = Arc::<Mutex<Report>>::default();
-        tokio::spawn(Driver::new(env, router, database, &settings, receiver, Arc::clone(&report)).run());
+        tokio::spawn(Driver::new(env, (router, token), database, &settings, receiver, Arc::clone(&report)).run());
         Self { known, encoder, leaving: None, jobs, report }
     }
 

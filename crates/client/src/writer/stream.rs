@@ -10,6 +10,7 @@ use meridian_types::{Code, Failure, ShardId};
 use tonic::Streaming;
 use tonic::transport::Channel;
 
+use crate::credentials::BearerToken;
 use crate::session::Pending;
 
 /// An open stream.
@@ -23,8 +24,19 @@ pub struct FrameStream {
 impl FrameStream {
     /// Opens a stream for writes to `database` at a router, by `until` at the latest.
     pub async fn open(env: Env, router: Channel, database: String, until: Instant) -> Result<Self, Failure> {
+        Self::open_with_token(env, router, BearerToken::default(), database, until).await
+    }
+
+    /// Like [`FrameStream::open`], for a cluster with authentication.
+    pub async fn open_with_token(
+        env: Env,
+        router: Channel,
+        token: BearerToken,
+        database: String,
+        until: Instant,
+    ) -> Result<Self, Failure> {
         let (requests, receiver) = mpsc::unbounded();
-        let mut client = DataClient::new(router);
+        let mut client = DataClient::with_interceptor(router, token);
         let late = |_| Failure::new(Code::Unreachable, "the router did not open the stream in time");
         let opened = deadline(&*env.clock, until, client.write_frames(receiver)).await.map_err(late)?;
         let replies = opened.map_err(|status| failure_of(&status, false))?.into_inner();

@@ -71,7 +71,7 @@ impl Net for TestNet {
                 Some(silent) => silent.push(far),
                 None => drop(tokio::spawn(serve(far, Arc::clone(&state)))),
             }
-            let peer = Identity { address: "server:1".into() };
+            let peer = Identity::plain("server:1");
             Ok(Conn { io: Box::new(Counted(near, state)), peer, permit: None })
         }
         .boxed()

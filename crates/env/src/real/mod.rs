@@ -3,6 +3,7 @@
 //! This module is thin on purpose. Simulations do not run it, so every decision that can be made in a higher layer is
 //! made there.
 
+mod audit;
 mod clock;
 mod disk;
 mod kv_store;
@@ -12,17 +13,24 @@ mod names;
 mod net;
 mod priority;
 mod process;
+mod text_file;
+mod tls;
 mod usage;
 mod work;
 
 use std::io;
 use std::sync::Arc;
 
-use crate::{BoundedDisk, Clock, Disk, Env, KvStores, Rng};
+use rand::TryRng;
 
+use crate::{AuditLog, BoundedDisk, Clock, Disk, Env, KvStores, Rng, Secret};
+
+pub use audit::audit_file;
 pub use limits::{abort, open_files_limit};
 pub use memory::use_small_pages;
 pub use process::Process;
+pub use text_file::{read_text, replace_text};
+pub use tls::{CertificateAuthority, KeyedCertificate, TlsFiles, certificate_host, tls};
 
 /// Most files that stay open for reading, however high the limit is. More would make no read faster.
 const READ_FILES_MAX: u64 = 4_096;
@@ -45,7 +53,15 @@ pub fn env() -> io::Result<Env> {
         work: Arc::new(work::ThreadPools::start()?),
         kv_stores: catalogues(),
         usage: usage::usage,
+        audit: AuditLog::new(clock(), Arc::new(audit::Stderr)),
     })
+}
+
+/// Draws the secret of a new token from the operating system.
+pub fn new_secret() -> io::Result<Secret> {
+    let mut bits = [0; 32];
+    rand::rngs::SysRng.try_fill_bytes(&mut bits).map_err(|error| io::Error::other(error.to_string()))?;
+    Ok(Secret::of_bits(bits))
 }
 
 /// Returns only the system's clocks. Logging needs them before everything else starts.

@@ -14,6 +14,8 @@ use crate::{Conn, Identity, Listener, Net};
 
 /// Pause of `accept` after an error that may concern more than one connection, such as a lack of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// Largest reserve of connections. It is an eighth of all if that is less.
+const RESERVE_MAX: usize = 2_048;
 
 #[derive(Debug)]
 pub(super) struct TcpNet {
@@ -38,7 +40,8 @@ impl Net for TcpNet {
             let failed = |error: io::Error| io::Error::new(error.kind(), format!("listen at {at}: {error}"));
             let listener = TcpListener::bind(&at).await.map_err(failed)?;
             let address = listener.local_addr().map_err(failed)?.to_string();
-            Ok(Box::new(TcpAcceptor { listener, address, permits, max, pause: false }) as Box<dyn Listener>)
+            Ok(Box::new(TcpAcceptor { listener, address, permits, max, reserved: 0, pause: false })
+                as Box<dyn Listener>)
         })
     }
 
@@ -65,6 +68,8 @@ struct TcpAcceptor {
     address: String,
     permits: Arc<Semaphore>,
     max: usize,
+    /// Permits that this listener leaves to others.
+    reserved: usize,
     pause: bool,
 }
 
@@ -77,13 +82,13 @@ impl Listener for TcpAcceptor {
             }
             match self.listener.accept().await {
                 Ok((stream, peer)) => match Arc::clone(&self.permits).try_acquire_owned() {
-                    Ok(permit) => conn(stream, peer, Some(permit)),
+                    Ok(permit) if self.permits.available_permits() >= self.reserved => conn(stream, peer, Some(permit)),
                     // The remaining descriptors are reserved for files, because a node that cannot write its log must
                     // stop.
-                    Err(_) => Err(io::Error::other(format!(
+                    _ => Err(io::Error::other(format!(
                         "{peer} was turned away: others have {} connections to this process, all that its limit on \
                          open files leaves room for; raise that limit (ulimit -Hn, LimitNOFILE=)",
-                        self.max
+                        self.max - self.reserved
                     ))),
                 },
                 Err(error) => {
@@ -101,6 +106,10 @@ impl Listener for TcpAcceptor {
     fn local_addr(&self) -> String {
         self.address.clone()
     }
+
+    fn leave_reserves(&mut self, reserves: usize) {
+        self.reserved = (reserves * (self.max / 8).min(RESERVE_MAX)).min(self.max);
+    }
 }
 
 /// Silence after which the kernel probes a connection.
@@ -110,5 +119,5 @@ fn conn(stream: TcpStream, peer: std::net::SocketAddr, permit: Option<OwnedSemap
     stream.set_nodelay(true)?;
     // Without probes, the socket of a client that has lost its power or its network would stay open for ever.
     socket2::SockRef::from(&stream).set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(KEEPALIVE_AFTER))?;
-    Ok(Conn { io: Box::new(stream), peer: Identity { address: peer.to_string().into() }, permit })
+    Ok(Conn { io: Box::new(stream), peer: Identity::plain(peer.to_string()), permit })
 }

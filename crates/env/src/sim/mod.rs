@@ -17,6 +17,7 @@ mod clock;
 mod disk;
 mod kv_store;
 mod net;
+mod tls;
 mod work;
 
 use std::sync::Arc;
@@ -26,10 +27,11 @@ pub use clock::{START_NANOS, SimClock};
 pub use disk::{Faults, SimDisk};
 pub use kv_store::SimKvStores;
 use net::SimNet;
+pub use tls::SimTls;
 pub use work::InlineWork;
 use work::{Delays, SimWork};
 
-use crate::{AmbientRng, BoundedDisk, Env, Rng, Work};
+use crate::{AmbientRng, AuditLog, AuditSink, BoundedDisk, Env, Rng, Work};
 
 /// Limit on files open for reading. So low that files are closed and reopened all the time.
 const READ_FILES_MAX: usize = 3;
@@ -37,6 +39,16 @@ const READ_FILES_MAX: usize = 3;
 /// Seeds this thread's global generator, from which openraft draws. Call it before anything else.
 pub fn seed_ambient(seed: u64) {
     AmbientRng::seed(seed);
+}
+
+/// Puts the audit log into the trace.
+#[derive(Debug)]
+struct TraceSink;
+
+impl AuditSink for TraceSink {
+    fn write(&self, line: &str) {
+        tracing::info!(line, "audit");
+    }
 }
 
 /// Durable content of a host's disk and key-value stores at one moment.
@@ -101,6 +113,7 @@ impl SimHost {
             rng: rng.child("env"),
             kv_stores: self.kv_stores.mount(),
             usage: || None,
+            audit: AuditLog::new(Arc::new(self.clock.clone()), Arc::new(TraceSink)),
         }
     }
 

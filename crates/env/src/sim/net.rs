@@ -83,5 +83,5 @@ impl Listener for SimListener {
 }
 
 fn conn(stream: TcpStream, peer: std::net::SocketAddr) -> Conn {
-    Conn { io: Box::new(stream), peer: Identity { address: peer.to_string().into() }, permit: None }
+    Conn { io: Box::new(stream), peer: Identity::plain(peer.to_string()), permit: None }
 }

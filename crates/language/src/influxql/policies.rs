@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use meridian_types::Access;
+
 use super::parse_other::all_names;
 use super::select::{Context, no_database};
 use super::source::Measurement;
@@ -59,6 +61,8 @@ pub(super) fn stored_databases(
     }
     let policies = context.catalogue.policies();
     let policy = policy.unwrap_or(if *database == *context.database { &context.policy } else { "" });
+    let access = if scope == PolicyScope::Delete { Access::Delete } else { Access::Read };
+    context.catalogue.authorize(access, database, policy)?;
     match policies.0.get(database).filter(|known| scope != PolicyScope::Select && known.is_unnamed(policy)) {
         // Whoever deletes from `"default".cpu` means one policy.
         Some(known) if scope == PolicyScope::Show || policy.is_empty() => {

@@ -1,5 +1,6 @@
 //! Tests of `apply`: commands in, replies and state out.
 
+mod access;
 mod commands;
 mod left;
 mod moved;

@@ -1,24 +1,26 @@
-//! The map of the cluster, as queries in a language see it.
+//! The map of the cluster, as a query in a language sees it: with the databases on which its caller has a role.
 
 use std::sync::Arc;
 
 use meridian_client::Map;
 use meridian_language::{Catalogue, DatabaseEntry, Fields, RunningQuery};
-use meridian_types::{ClusterVersion, Policies};
+use meridian_types::{Access, ClusterVersion, Failure, Policies};
 use parking_lot::RwLock;
 
+use crate::auth::Caller;
 use crate::state::RouterState;
 
 /// The map that a query goes by. It stays the same until the query itself changes something.
 #[derive(Debug)]
 pub(super) struct MapCatalogue {
     router: Arc<RouterState>,
+    caller: Arc<Caller>,
     map: RwLock<Arc<Map>>,
 }
 
 impl MapCatalogue {
-    pub(super) fn new(router: &Arc<RouterState>, map: Arc<Map>) -> Self {
-        Self { router: Arc::clone(router), map: RwLock::new(map) }
+    pub(super) fn new(router: &Arc<RouterState>, caller: &Arc<Caller>, map: Arc<Map>) -> Self {
+        Self { router: Arc::clone(router), caller: Arc::clone(caller), map: RwLock::new(map) }
     }
 
     pub(super) fn map(&self) -> Arc<Map> {
@@ -37,11 +39,19 @@ impl Catalogue for MapCatalogue {
             id: database.id.0.into(),
             retention: database.retention,
         };
-        self.map().databases.values().map(entry).collect()
+        self.map().databases.values().filter(|database| self.is_listed(&database.name)).map(entry).collect()
     }
 
     fn policies(&self) -> Arc<Policies> {
         Arc::clone(self.map.read().policies())
+    }
+
+    fn authorize(&self, access: Access, database: &str, policy: &str) -> Result<(), Failure> {
+        self.router.authorize_policy(&self.caller, &[access], &self.policies(), (database, policy))
+    }
+
+    fn is_listed(&self, database: &str) -> bool {
+        self.router.lists(&self.caller, &self.map(), database)
     }
 
     fn has_deviations(&self) -> bool {
@@ -49,17 +59,20 @@ impl Catalogue for MapCatalogue {
     }
 
     fn running_queries(&self) -> Vec<RunningQuery> {
-        self.router.queries.list()
+        match self.router.roles_of(&self.caller, &self.router.cluster.map()) {
+            Ok(roles) => self.router.queries.list(self.caller.token.filter(|_| !roles.is_admin)),
+            Err(_) => Vec::new(),
+        }
     }
 
     fn measurements(&self, database: &str) -> Option<Vec<(String, Fields)>> {
         let map = self.map();
-        let database = map.databases.get(database)?;
+        let database = map.databases.get(database).filter(|_| self.is_listed(database))?;
         Some(map.measurements(database.id).map(|(name, fields)| (name.clone(), Arc::clone(fields))).collect())
     }
 
     fn fields(&self, database: &str, measurement: &str) -> Option<Fields> {
         let map = self.map();
-        map.fields(map.databases.get(database)?.id, measurement).map(Arc::clone)
+        map.fields(map.databases.get(database).filter(|_| self.is_listed(database))?.id, measurement).map(Arc::clone)
     }
 }

@@ -1,13 +1,14 @@
-//! Makes the changes that statements of a query language ask for. The language has checked them.
+//! Makes the changes that statements of a query language ask for. The language has checked their content, and
+//! this module checks the caller.
 
 use futures::future::join_all;
 use meridian_client::Map;
-use meridian_env::Context;
 use meridian_language::Change;
 use meridian_query::Selection;
-use meridian_types::{ClusterVersion, Code, Failure, TimeRange};
+use meridian_types::{Access, ClusterVersion, Code, Failure, PolicyAction, PolicyChange, TimeRange};
 
-use crate::policies::needs_upgrade;
+use crate::auth::{Caller, RequestContext};
+use crate::policies::{described, needs_upgrade};
 use crate::state::{RouterState, database_in};
 use crate::write::RequestIds;
 
@@ -18,18 +19,24 @@ const SINGLE_VALUES_MAX: usize = 256;
 
 impl RouterState {
     /// Makes a change that was planned by this map.
-    pub(super) async fn change(&self, context: &Context, map: &Map, change: Change) -> Result<(), Failure> {
+    pub(super) async fn change(&self, context: &RequestContext, map: &Map, change: Change) -> Result<(), Failure> {
+        self.authorize_change(&context.caller, map, &change)?;
         let is_upgraded = map.cluster_version() >= ClusterVersion::V0_3;
         match change {
             Change::Policy(change) => self.change_policy(context, change).await,
-            Change::KillQuery(id) => self.queries.kill(id),
-            Change::DropDatabase(name) => match self.cluster.drop_database(context, &name).await {
+            Change::KillQuery(id) => {
+                self.audited(&context.caller, "kill query", &id.to_string(), async { self.queries.kill(id) }).await
+            }
+            Change::DropDatabase(name) => match self.drop_database(context, &name).await {
                 Err(failure) if failure.code == Code::NoDatabase => Ok(()),
                 dropped => dropped,
             },
             Change::DropMeasurement { databases, measurement } if is_upgraded => {
                 let ids = databases.iter().map(|name| database_in(map, name).map(|database| database.id));
-                self.cluster.drop_measurement(context, &ids.collect::<Result<Vec<_>, _>>()?, &measurement).await?;
+                let ids = ids.collect::<Result<Vec<_>, _>>()?;
+                let object = format!("{}, measurement {measurement:?}", databases.join(", "));
+                let dropping = self.cluster.drop_measurement(context, &ids, &measurement);
+                self.audited(&context.caller, "drop measurement", &object, dropping).await?;
                 tracing::info!(?databases, measurement, peer = %context.principal, "dropped");
                 Ok(())
             }
@@ -43,9 +50,32 @@ impl RouterState {
         }
     }
 
+    fn authorize_change(&self, caller: &Caller, map: &Map, change: &Change) -> Result<(), Failure> {
+        match change {
+            // Telegraf sends this before its first write.
+            Change::Policy(change)
+                if *change == PolicyChange::new(PolicyAction::CreateDatabase, &change.database, "") =>
+            {
+                self.authorize_policy(caller, &[Access::Write], map.policies(), (&change.database, ""))
+            }
+            Change::Policy(change) => {
+                let (action, object) = described(change);
+                self.authorize_admin(caller, action, &object)
+            }
+            Change::KillQuery(id) => self.authorize_admin(caller, "kill query", &id.to_string()),
+            Change::DropDatabase(name) => self.authorize_admin(caller, "drop database", name),
+            Change::DropMeasurement { databases, .. } => {
+                databases.iter().try_for_each(|name| self.authorize(caller, &[Access::Delete], map, name))
+            }
+            Change::Delete(selections) => {
+                selections.iter().try_for_each(|(name, _)| self.authorize(caller, &[Access::Delete], map, name))
+            }
+        }
+    }
+
     async fn delete_each(
         &self,
-        context: &Context,
+        context: &RequestContext,
         map: &Map,
         selections: Vec<(String, Selection)>,
     ) -> Result<(), Failure> {
@@ -65,7 +95,7 @@ impl RouterState {
 
     async fn delete_planned(
         &self,
-        context: &Context,
+        context: &RequestContext,
         map: &Map,
         name: &str,
         selection: &Selection,

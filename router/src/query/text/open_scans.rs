@@ -7,13 +7,12 @@ use bytes::Bytes;
 use meridian_client::Map;
 use meridian_language::Leaf;
 use meridian_query::Merge;
-use meridian_types::{ClusterVersion, Code, Failure, limits};
+use meridian_types::{Access, ClusterVersion, Code, Failure, limits};
 
 use super::RunInput;
 use super::explain::Explanation;
 use crate::query::QueryDriver;
 use crate::query::merged::MergedRows;
-use crate::state::database_in;
 
 /// See the module.
 pub(super) struct OpenScans {
@@ -89,7 +88,7 @@ impl OpenScans {
 
 impl OpenScan {
     async fn start(driver: &mut QueryDriver<'_, Bytes>, map: &Map, leaf: Arc<Leaf>) -> Result<Self, Failure> {
-        let database = database_in(map, &leaf.database)?;
+        let database = driver.database(map, &leaf.database, &[Access::Read])?;
         let mut plan = leaf.plan.clone();
         if map.cluster_version() < ClusterVersion::V0_3 {
             plan.downgrade();

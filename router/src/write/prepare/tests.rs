@@ -41,7 +41,7 @@ fn rules_of(version: u64, fields: &[(&str, &str, FieldType)]) -> Rules {
     let update = v1::CatalogueUpdate {
         version,
         cluster_version: ClusterVersion::NEWEST.number(),
-        databases: Some(v1::DatabaseList { databases: vec![database.clone()], policies: Vec::new() }),
+        databases: Some(v1::DatabaseList { databases: vec![database.clone()], ..Default::default() }),
         epochs: Some(v1::EpochList { epochs: vec![epoch] }),
         fields: Some(v1::FieldList { replace: true, fields: fields.iter().map(entry).collect() }),
         ..v1::CatalogueUpdate::default()
@@ -57,6 +57,7 @@ fn rules_of(version: u64, fields: &[(&str, &str, FieldType)]) -> Rules {
         one_frame: false,
         by_number: true,
         registered: false,
+        refused_series: None,
     }
 }
 

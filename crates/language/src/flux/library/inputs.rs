@@ -16,7 +16,7 @@ use crate::flux::value::{Origin, Tables, Value};
 use crate::scalar::{Kind, Scalar};
 use crate::span::Span;
 use crate::table::{Column, Name, Table};
-use meridian_types::{Code, PolicyError};
+use meridian_types::{Access, Code, PolicyError, split_policy};
 
 const DAY_NANOS: i64 = 86_400_000_000_000;
 
@@ -84,6 +84,8 @@ fn stored_database(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<N
             .databases()
             .into_iter()
             .find(|entry| bucket_id(entry.id).eq_ignore_ascii_case(&id));
+        // An id that is not listed counts as a name, so that a refusal does not tell if it exists.
+        authorize(machine, found.as_ref().map_or(&*id, |entry| &entry.name))?;
         return found.map(|entry| entry.name.into()).ok_or_else(|| {
             Fault::with_code(
                 Code::NoDatabase,
@@ -92,12 +94,18 @@ fn stored_database(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<N
         });
     }
     let bucket = arguments.text("bucket")?;
+    authorize(machine, &bucket)?;
     match machine.graph()?.catalogue.policies().find(&bucket) {
         Ok(stored) => Ok(stored.into()),
         // A missing bucket is an error only if it is read.
         Err(PolicyError::NoDatabase(_)) => Ok(bucket),
         Err(error) => Err(Fault::with_code(error.code(), &error)),
     }
+}
+
+fn authorize(machine: &mut Machine<'_>, bucket: &str) -> Result<()> {
+    let (database, policy) = split_policy(bucket);
+    Ok(machine.graph()?.catalogue.authorize(Access::Read, database, policy)?)
 }
 
 fn stored(source: Source) -> Value {

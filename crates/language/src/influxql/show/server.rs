@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_types::DatabasePolicies;
+use meridian_types::{Access, DatabasePolicies, split_policy};
 
 use crate::catalogue::RunningQuery;
 use crate::fault::Result;
@@ -13,7 +13,7 @@ use crate::scalar::Scalar;
 /// Returns the rows of a statement, unless it is about measurements.
 pub(super) fn rows(show: &Show, context: &Context) -> Result<Option<Vec<Vec<Scalar>>>> {
     Ok(Some(match show.what {
-        ShowKind::Databases => context.catalogue.policies().0.keys().map(|name| vec![Scalar::text(name)]).collect(),
+        ShowKind::Databases => databases(context),
         ShowKind::RetentionPolicies => policies(show.database.as_ref().unwrap_or(&context.database), context)?,
         ShowKind::Queries => context.catalogue.running_queries().iter().map(query_row).collect(),
         ShowKind::Nothing(_) => Vec::new(),
@@ -21,8 +21,17 @@ pub(super) fn rows(show: &Show, context: &Context) -> Result<Option<Vec<Vec<Scal
     }))
 }
 
+fn databases(context: &Context) -> Vec<Vec<Scalar>> {
+    let policies = context.catalogue.policies();
+    policies.0.keys().filter(|name| context.catalogue.is_listed(name)).map(|name| vec![Scalar::text(name)]).collect()
+}
+
 /// Returns the retention policies of a database, oldest first.
 fn policies(database: &str, context: &Context) -> Result<Vec<Vec<Scalar>>> {
+    if !database.is_empty() {
+        let (database, policy) = split_policy(database);
+        context.catalogue.authorize(Access::Read, database, policy)?;
+    }
     let policies = context.catalogue.policies();
     let known = match policies.0.get(database) {
         Some(known) => known.clone(),

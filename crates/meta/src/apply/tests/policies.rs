@@ -7,7 +7,7 @@ use proptest::sample::select;
 use super::*;
 
 /// Returns a catalogue of two shards that had these databases when it was raised to 0.3.
-fn upgraded(databases: &[&str]) -> Catalogue {
+pub(super) fn upgraded(databases: &[&str]) -> Catalogue {
     let mut catalogue = formed(2);
     databases.iter().for_each(|name| _ = catalogue.apply(&create(name, false)));
     let to = ClusterVersion::V0_3;

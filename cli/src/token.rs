@@ -1,0 +1,167 @@
+//! `meridian token`: creates, lists and revokes tokens. The secret is drawn here, and only its hash is sent.
+
+use std::path::PathBuf;
+
+use meridian_env::real;
+use meridian_proto::v1;
+use meridian_types::{Code, Duration, Failure, Timestamp, Token};
+use serde_json::json;
+
+use crate::credentials::adopt_secret;
+use crate::failure::CliError;
+use crate::server::Server;
+use crate::{output, table};
+
+/// Create, list and revoke the tokens of clients
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Tokens are enforced after `meridian auth enable`.\n\nExample:\n  meridian token list")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    Create(Create),
+    List(List),
+    Revoke(Revoke),
+}
+
+/// Create a token, and print its secret, which is never shown again
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("roles").required(true).multiple(true), after_help = "\
+A role on a database covers its retention policies. '*' is every database.
+
+Examples:
+  meridian token create root --admin > root.token
+  meridian token create agent --write metrics --expires 90d
+  meridian token create grafana --read metrics,logs --from-file old.token")]
+struct Create {
+    /// Name in listings and in the audit log
+    name: String,
+    /// Allow queries of these databases
+    #[arg(long, group = "roles", value_name = "DB,…", value_delimiter = ',')]
+    read: Vec<String>,
+    /// Allow writes to these databases, and their creation with default settings
+    #[arg(long, group = "roles", value_name = "DB,…", value_delimiter = ',')]
+    write: Vec<String>,
+    /// Allow deletes of rows and measurements in these databases
+    #[arg(long, group = "roles", value_name = "DB,…", value_delimiter = ',')]
+    delete: Vec<String>,
+    /// Allow everything
+    #[arg(long, group = "roles", conflicts_with_all = ["read", "write", "delete"])]
+    admin: bool,
+    /// Time after which the token is refused [default: never]
+    #[arg(long, value_name = "SPAN", value_parser = crate::positive_duration)]
+    expires: Option<Duration>,
+    /// Adopt the secret in this file, such as one that clients of InfluxDB have, and print nothing
+    #[arg(long, value_name = "FILE")]
+    from_file: Option<PathBuf>,
+}
+
+/// List the tokens, without their secrets
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  meridian token list --json")]
+struct List {
+    /// One JSON object a line
+    #[arg(long)]
+    json: bool,
+}
+
+/// Revoke a token; every router refuses it within 10 seconds
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  meridian token revoke agent")]
+struct Revoke {
+    /// Name of the token
+    name: String,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
+    match args.command {
+        Command::Create(args) => create(args, server).await,
+        Command::List(args) => list(args.json, server).await,
+        Command::Revoke(args) => revoke(args.name, server).await,
+    }
+}
+
+async fn create(args: Create, server: &Server) -> Result<(), CliError> {
+    let Create { name, read, write, delete, admin, expires, from_file } = args;
+    let is_new = from_file.is_none();
+    let secret = match from_file {
+        Some(file) => adopt_secret(&server.env, file).await?,
+        None => real::new_secret().map_err(CliError::Start)?,
+    };
+    let [read, write, delete] =
+        [read, write, delete].map(|names| names.iter().map(|name| name.trim().into()).collect());
+    let request = v1::CreateTokenRequest {
+        name: name.clone(),
+        hash: secret.hash().0.to_vec().into(),
+        roles: Some(v1::Roles { admin, read, write, delete }),
+        lifetime: expires.map_or(0, Duration::nanos),
+    };
+    let created = server.change(server.admin().await?.create_token(request), server.deadline()).await;
+    created.map_err(|failure| match failure.code {
+        Code::Unknown => {
+            CliError::with_help(failure, "if `meridian token list` has it, revoke it; then create it again")
+        }
+        _ => failure.into(),
+    })?;
+    if is_new {
+        output::print(format!("{}\n", secret.expose()))?;
+    }
+    output::say(&format!("token {name:?} is created"));
+    Ok(())
+}
+
+/// Prints all tokens.
+pub(crate) async fn list(as_json: bool, server: &Server) -> Result<(), CliError> {
+    let tokens = server.ask(server.admin().await?.list_tokens(v1::ListTokensRequest {})).await?.into_inner().tokens;
+    let tokens: Result<Vec<Token>, _> = tokens.into_iter().map(Token::try_from).collect();
+    let tokens = tokens.map_err(Failure::from)?;
+    let now = server.env.clock.wall();
+    if as_json {
+        return output::print(tokens.iter().map(|token| json_line(token, now)).collect::<String>());
+    }
+    let headings = ["name", "roles", "created", "expires"].map(table::text);
+    output::print(table::render(&headings, tokens.iter().map(|token| row(token, now))))
+}
+
+fn row(token: &Token, now: Timestamp) -> Vec<String> {
+    let expires = match token.expires.map(output::whole_seconds) {
+        None => "never".to_owned(),
+        Some(time) if token.is_valid_at(now) => time.to_string(),
+        Some(time) => format!("{time} (expired)"),
+    };
+    vec![token.name.clone(), token.roles.to_string(), output::whole_seconds(token.created).to_string(), expires]
+}
+
+fn json_line(token: &Token, now: Timestamp) -> String {
+    let line = json!({
+        "name": token.name,
+        "admin": token.roles.is_admin,
+        "read": token.roles.read,
+        "write": token.roles.write,
+        "delete": token.roles.delete,
+        "created": token.created.to_string(),
+        "expires": token.expires.map(|time| time.to_string()),
+        "expired": !token.is_valid_at(now),
+    });
+    format!("{line}\n")
+}
+
+async fn revoke(name: String, server: &Server) -> Result<(), CliError> {
+    if name.starts_with("mrd_") && name.len() > 64 {
+        // The error would quote the secret.
+        return Err(CliError::usage("a token is revoked by its name, not by its secret", "see `meridian token list`"));
+    }
+    let request = v1::RevokeTokenRequest { name: name.clone() };
+    let revoked = server.change(server.admin().await?.revoke_token(request), server.deadline()).await;
+    revoked.map_err(|failure| match failure.code {
+        Code::BadRequest => CliError::with_help(failure, "meridian token create NAME --admin"),
+        Code::Unknown => CliError::with_help(failure, "see `meridian token list`"),
+        _ => failure.into(),
+    })?;
+    output::say(&format!("token {name:?} is revoked"));
+    Ok(())
+}

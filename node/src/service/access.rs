@@ -1,0 +1,63 @@
+//! Changes of tokens and of the limits of databases. The router has checked the caller, and writes the audit log.
+
+use meridian_meta::{Command, LimitsChange, Reply};
+use meridian_proto::{ConvertError, limits_to_wire, token_hash, v1};
+use meridian_types::Token;
+
+use super::deadline_in;
+use super::proposal::{FailureWithLeader, unexpected_reply};
+use crate::control::series;
+use crate::node::Node;
+
+pub(super) async fn create_token(
+    node: &Node,
+    request: v1::CreateTokenRequest,
+) -> Result<v1::CreateTokenReply, FailureWithLeader> {
+    if request.lifetime < 0 {
+        return Err(malformed(ConvertError::Unknown("lifetime", request.lifetime)));
+    }
+    let created = node.env.clock.wall();
+    let expires = (request.lifetime > 0).then(|| created.saturating_add(request.lifetime));
+    let token = Token { name: request.name, roles: request.roles.unwrap_or_default().into(), created, expires };
+    let command = Command::CreateToken { hash: token_hash(&request.hash).map_err(malformed)?, token };
+    Ok(v1::CreateTokenReply { version: apply(node, &command).await? })
+}
+
+pub(super) async fn revoke_token(node: &Node, name: String) -> Result<v1::RevokeTokenReply, FailureWithLeader> {
+    Ok(v1::RevokeTokenReply { version: apply(node, &Command::RevokeToken { name, now: node.env.clock.wall() }).await? })
+}
+
+pub(super) async fn set_authentication(
+    node: &Node,
+    request: v1::SetAuthenticationRequest,
+) -> Result<v1::SetAuthenticationReply, FailureWithLeader> {
+    let hash = &request.admin_token_hash;
+    let admin = (!hash.is_empty()).then(|| token_hash(hash)).transpose().map_err(malformed)?;
+    let command = Command::SetAuthentication { is_enabled: request.enabled, admin, now: node.env.clock.wall() };
+    Ok(v1::SetAuthenticationReply { version: apply(node, &command).await? })
+}
+
+pub(super) async fn set_limits(
+    node: &Node,
+    request: v1::SetLimitsRequest,
+) -> Result<v1::SetLimitsReply, FailureWithLeader> {
+    let v1::SetLimitsRequest { database, series, points_per_second, queries } = request;
+    let change = LimitsChange { series, points_per_second, queries };
+    let command = Command::SetLimits { database: database.clone(), change };
+    let Reply::Limits(limits) = node.command(&command, deadline_in(&node.env, 0)).await? else {
+        return Err(unexpected_reply("a change of limits"));
+    };
+    // A database that is over its new limit takes no further series from now on.
+    series::report(node).await;
+    Ok(v1::SetLimitsReply { limits: Some(limits_to_wire(&database, limits)), version: node.catalogue().version() })
+}
+
+/// Proposes a command, and returns a version of the catalogue that has it.
+async fn apply(node: &Node, command: &Command) -> Result<u64, FailureWithLeader> {
+    node.command(command, deadline_in(&node.env, 0)).await?;
+    Ok(node.catalogue().version())
+}
+
+fn malformed(error: ConvertError) -> FailureWithLeader {
+    (error.into(), None)
+}

@@ -1,0 +1,65 @@
+//! Refuses new series of a database that is at its limit. The leader decides before it proposes, so replicas apply
+//! whatever is in their log, and need not agree on a limit.
+
+use bytes::Bytes;
+use meridian_env::{Class, run};
+use meridian_frame::Frame;
+use meridian_proto::v1;
+use meridian_raft::Group;
+use meridian_types::{Code, DatabaseId, Failure};
+
+use super::proposal::FailureWithLeader;
+use super::tags::confirmed_group;
+use crate::node::Node;
+use crate::shard::Shard;
+
+/// Refuses a frame with a new series, if its database is at its limit.
+pub(super) async fn check(node: &Node, frame: &v1::ShardFrame) -> Result<(), FailureWithLeader> {
+    let catalogue = node.catalogue();
+    let Some((name, limit)) = catalogue.reached_series_limit(DatabaseId(frame.database)) else { return Ok(()) };
+    let v1::ShardFrame { shard, incarnation, database, deadline_ms, .. } = *frame;
+    let request = v1::RefusedSeriesRequest { shard, incarnation, database, frame: frame.frame.clone(), deadline_ms };
+    let new = Box::pin(serve(node, request)).await?.series.len();
+    if new == 0 {
+        return Ok(());
+    }
+    let text = format!("database {name:?} is at its limit of {limit} series, and the rows would add {new}");
+    Err((Failure::new(Code::SeriesLimit, text), None))
+}
+
+/// Returns the series of a frame that [`check`] refuses.
+pub(super) async fn serve(
+    node: &Node,
+    request: v1::RefusedSeriesRequest,
+) -> Result<v1::RefusedSeriesReply, FailureWithLeader> {
+    let database = DatabaseId(request.database);
+    if node.catalogue().reached_series_limit(database).is_none() {
+        return Ok(v1::RefusedSeriesReply::default());
+    }
+    let group = node.shard(request.shard, request.incarnation).map_err(|failure| (failure, None))?;
+    let mut series = new_series(node, group, database, request.frame.clone()).await?;
+    if !series.is_empty() {
+        // A new leader may not have applied the write that has created a series.
+        let (group, _) = confirmed_group(node, (request.shard, request.incarnation), request.deadline_ms, "").await?;
+        series = new_series(node, group, database, request.frame).await?;
+    }
+    Ok(v1::RefusedSeriesReply { series })
+}
+
+/// Returns the positions of the new series among those that the frame names by key.
+async fn new_series(
+    node: &Node,
+    group: Group<Shard>,
+    database: DatabaseId,
+    frame: Bytes,
+) -> Result<Vec<u32>, FailureWithLeader> {
+    let job = move || {
+        let frame =
+            Frame::check_shared(frame).map_err(|error| (Failure::new(error.code(), error.to_string()), None))?;
+        let machine = group.machine().read();
+        let keyed = frame.keyed_series().zip(0..);
+        let new = keyed.filter(|((measurement, key), _)| !machine.engine().has_series_key(database, measurement, key));
+        Ok(new.map(|(_, position)| position).collect())
+    };
+    run(&*node.env.work, Class::Answer, job).await
+}

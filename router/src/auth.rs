@@ -1,0 +1,206 @@
+//! Decides what a caller may do. One layer [admits](RouterState::admit) each request by the table of routes, and every
+//! look-up of a database then [demands](RouterState::authorize) a kind of access.
+//!
+//! A request keeps only the hash of its token. Each check reads the roles from the newest map, so a revocation also
+//! stops requests that are under way.
+
+mod caller; // credentials of a request, pure
+mod confirm; // confirms that the tokens are current
+mod table; // the role of each route and method, pure
+mod unsecured; // recent clients without TLS or a token
+
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_client::Map;
+use meridian_env::{AuditEvent, Context, Plaintext};
+use meridian_types::{Access, Code, Failure, Kind, Policies, Roles, Token, split_policy};
+
+use crate::metrics::outcome_of;
+use crate::state::{RouterState, clip};
+
+pub(crate) use caller::Caller;
+pub use caller::parse_origin;
+pub(crate) use confirm::TokenConfirmation;
+pub(crate) use table::{Requirement, of_method, of_route};
+pub(crate) use unsecured::UnsecuredClients;
+
+/// The roles of an admin certificate, and of every caller while authentication is off.
+const EVERYTHING: &Roles = &Roles::ADMIN;
+
+/// Context of a client's request.
+#[derive(Clone, Debug)]
+pub(crate) struct RequestContext {
+    pub(crate) context: Context,
+    pub(crate) caller: Arc<Caller>,
+}
+
+impl Deref for RequestContext {
+    type Target = Context;
+
+    fn deref(&self) -> &Context {
+        &self.context
+    }
+}
+
+impl RequestContext {
+    /// Returns the same context with another deadline.
+    pub(crate) fn until(&self, deadline: meridian_env::Instant) -> Self {
+        Self { context: Context { deadline, ..self.context.clone() }, caller: Arc::clone(&self.caller) }
+    }
+}
+
+impl RouterState {
+    /// Refuses a request to `route` whose caller lacks what the table requires. Waits up to `wait` for the catalogue.
+    pub(crate) async fn admit(
+        &self,
+        caller: &Caller,
+        requirement: Requirement,
+        route: &str,
+        wait: Duration,
+    ) -> Result<(), Failure> {
+        if requirement == Requirement::Nothing {
+            return Ok(());
+        }
+        self.check_route(caller, requirement, wait).await.inspect_err(|failure| {
+            self.metrics.begin("auth").done(outcome_of(failure));
+            if failure.kind() == Kind::NotAllowed {
+                self.audit_refusal(caller, "request", route, failure);
+            }
+        })
+    }
+
+    async fn check_route(&self, caller: &Caller, requirement: Requirement, wait: Duration) -> Result<(), Failure> {
+        if !caller.peer.is_encrypted && !Plaintext::of(&*self.env.net).clients {
+            let text = "this router requires TLS, and the connection is plaintext: use https or --ca-cert FILE, or \
+                        start the router with --plaintext clients";
+            return Err(Failure::new(Code::Tls, text));
+        }
+        if requirement.is_change() {
+            caller.check_site()?;
+        }
+        let mut map = self.cluster.map();
+        // Only the map tells if authentication is on. Other requests wait for it when they look up a database.
+        if map.version == 0 && (requirement == Requirement::Admin || caller.token.is_some()) {
+            map = Box::pin(self.first_map(wait)).await?;
+        }
+        let is_unknown = caller.token.is_some_and(|hash| !map.authentication().tokens.contains_key(&hash));
+        if is_unknown && self.checks_tokens(caller, &map) {
+            Box::pin(self.confirm_tokens(wait)).await?;
+            map = self.cluster.map();
+        }
+        let roles = self.roles_of(caller, &map)?;
+        match requirement {
+            _ if roles.is_admin => Ok(()),
+            Requirement::Nothing | Requirement::AnyRole => Ok(()),
+            Requirement::Role(access) if !roles.databases(access).is_empty() => Ok(()),
+            Requirement::Role(access) => Err(self.forbidden(caller, &map, &format!("--{}", access.name()))),
+            Requirement::Admin | Requirement::Unserved => Err(self.forbidden(caller, &map, "--admin")),
+        }
+    }
+
+    /// Refuses a caller that has none of these roles on the database that `name` means by this map. It makes no
+    /// difference whether that exists.
+    pub(crate) fn authorize(&self, caller: &Caller, any_of: &[Access], map: &Map, name: &str) -> Result<(), Failure> {
+        self.authorize_policy(caller, any_of, map.policies(), split_policy(name))
+    }
+
+    /// Like [`Self::authorize`], for the names of a database and of its policy.
+    pub(crate) fn authorize_policy(
+        &self,
+        caller: &Caller,
+        any_of: &[Access],
+        policies: &Policies,
+        (database, policy): (&str, &str),
+    ) -> Result<(), Failure> {
+        let map = self.cluster.map();
+        let role = any_of[0].name();
+        let from_site = if any_of.contains(&Access::Read) { Ok(()) } else { caller.check_site() };
+        let checked = from_site.and_then(|()| self.roles_of(caller, &map)).and_then(|roles| {
+            if roles.is_admin || any_of.iter().any(|access| roles.allow(*access, policies.owner(database, policy))) {
+                return Ok(());
+            }
+            Err(self.forbidden(caller, &map, &format!("--{role} on database {:?}", clip(database, 100))))
+        });
+        checked.inspect_err(|failure| self.audit_refusal(caller, role, database, failure))
+    }
+
+    /// Refuses a change by a caller that is no admin.
+    pub(crate) fn authorize_admin(&self, caller: &Caller, action: &str, object: &str) -> Result<(), Failure> {
+        let map = self.cluster.map();
+        let checked = caller
+            .check_site()
+            .and_then(|()| self.roles_of(caller, &map))
+            .and_then(|roles| if roles.is_admin { Ok(()) } else { Err(self.forbidden(caller, &map, "--admin")) });
+        checked.inspect_err(|failure| self.audit_refusal(caller, action, object, failure))
+    }
+
+    /// Returns the roles of a caller by this map. Fails if it needs a token and has no valid one.
+    pub(crate) fn roles_of<'m>(&self, caller: &Caller, map: &'m Map) -> Result<&'m Roles, Failure> {
+        if self.checks_tokens(caller, map) {
+            self.token_of(caller, map).map(|token| &token.roles)
+        } else {
+            Ok(EVERYTHING)
+        }
+    }
+
+    /// True if listings may show the caller the database that `name` means by this map.
+    pub(crate) fn lists(&self, caller: &Caller, map: &Map, name: &str) -> bool {
+        let newest = self.cluster.map();
+        self.roles_of(caller, &newest).is_ok_and(|roles| roles.is_admin || roles.cover(map.policies().owner_of(name)))
+    }
+
+    /// Refuses a caller whose token is missing or no longer valid.
+    pub(crate) fn authenticate(&self, caller: &Caller, action: &str) -> Result<(), Failure> {
+        let checked = self.roles_of(caller, &self.cluster.map()).map(drop);
+        checked.inspect_err(|failure| self.audit_refusal(caller, action, "", failure))
+    }
+
+    fn checks_tokens(&self, caller: &Caller, map: &Map) -> bool {
+        !caller.has_admin_certificate && (map.authentication().is_enabled || self.config.refuses_anonymous)
+    }
+
+    /// Returns the caller's token if it is valid, even while authentication is off.
+    pub(crate) fn token_of<'m>(&self, caller: &Caller, map: &'m Map) -> Result<&'m Token, Failure> {
+        let text = match caller.token.map(|hash| map.authentication().tokens.get(&hash)) {
+            Some(Some(token)) if token.is_valid_at(self.env.clock.wall()) => return Ok(token),
+            Some(Some(token)) => format!("token {:?} expired at {}", token.name, token.expires.unwrap_or_default()),
+            Some(None) => "the token is not known: it is wrong, or was revoked".into(),
+            None if self.config.refuses_anonymous && !map.authentication().is_enabled => {
+                "the request has no token, and a router at a public address serves no anonymous clients: create the \
+                 first token with an admin certificate, by `meridian token create NAME --admin --certs DIR`"
+                    .into()
+            }
+            None => "the request has no token".into(),
+        };
+        Err(Failure::new(Code::Unauthenticated, text))
+    }
+
+    fn forbidden(&self, caller: &Caller, map: &Map, role: &str) -> Failure {
+        let name = self.token_of(caller, map).map_or("", |token| &token.name);
+        Failure::new(Code::Forbidden, format!("token {name:?} lacks the role {role}"))
+    }
+
+    /// Awaits a change, and writes it to the audit log.
+    pub(crate) fn audited<T>(
+        &self,
+        caller: &Caller,
+        action: &str,
+        object: &str,
+        change: impl Future<Output = Result<T, Failure>>,
+    ) -> impl Future<Output = Result<T, Failure>> {
+        self.env.audit.change(self.audit_event(caller, action, object), change)
+    }
+
+    pub(crate) fn audit_refusal(&self, caller: &Caller, action: &str, object: &str, failure: &Failure) {
+        self.env.audit.refusal(self.audit_event(caller, action, object), failure);
+    }
+
+    fn audit_event(&self, caller: &Caller, action: &str, object: &str) -> AuditEvent {
+        let map = self.cluster.map();
+        let mut event = AuditEvent::new(&caller.peer, action, object);
+        event.token = caller.token.and_then(|hash| Some(map.authentication().tokens.get(&hash)?.name.clone()));
+        event
+    }
+}

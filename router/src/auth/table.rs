@@ -1,0 +1,68 @@
+//! The role that each route and each method requires. One that is missing here is never served. Pure.
+
+use axum::http::Method;
+use meridian_types::Access;
+
+use self::Requirement::{Admin, AnyRole, Nothing, Role, Unserved};
+
+/// The least that a caller must have. Look-ups of databases demand more.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Requirement {
+    /// Neither TLS nor a token, so that probes work. The answer must not name a database.
+    Nothing,
+    /// A valid token.
+    AnyRole,
+    /// This role on some database.
+    Role(Access),
+    /// An admin token or certificate.
+    Admin,
+    /// Like `Admin`, for a request that is refused anyway, and so need not wait for the catalogue.
+    Unserved,
+}
+
+impl Requirement {
+    /// True if every such request by HTTP changes something.
+    pub(super) fn is_change(self) -> bool {
+        matches!(self, Admin | Role(Access::Write | Access::Delete))
+    }
+}
+
+/// Returns the requirement of an HTTP route.
+pub(crate) fn of_route(method: &Method, path: &str) -> Option<Requirement> {
+    let is_bucket = path.strip_prefix("/api/v2/buckets/").is_some_and(|id| !id.is_empty() && !id.contains('/'));
+    Some(match (method.as_str(), if is_bucket { "/api/v2/buckets/{id}" } else { path }) {
+        ("GET" | "HEAD", "/health" | "/ready" | "/ping" | "/metrics") => Nothing,
+        ("GET" | "HEAD" | "POST", "/query") => AnyRole,
+        ("GET" | "HEAD", "/api/v2/orgs" | "/api/v2/buckets" | "/api/v2/buckets/{id}") => AnyRole,
+        ("POST", "/write" | "/api/v2/write") => Role(Access::Write),
+        ("POST", "/api/v2/query") => Role(Access::Read),
+        ("POST", "/api/v2/delete") => Role(Access::Delete),
+        ("POST", "/api/v2/buckets") | ("PATCH" | "DELETE", "/api/v2/buckets/{id}") => Admin,
+        _ => return None,
+    })
+}
+
+/// Returns the requirement of a gRPC method.
+pub(crate) fn of_method(path: &str) -> Option<Requirement> {
+    Some(match path.rsplit_once('/')? {
+        ("/grpc.health.v1.Health", _) => Nothing,
+        ("/grpc.reflection.v1.ServerReflection" | "/grpc.reflection.v1alpha.ServerReflection", _) => AnyRole,
+        ("/meridian.v1.Data", "Write" | "WriteFrames") => Role(Access::Write),
+        ("/meridian.v1.Data", "Query" | "Schema") => Role(Access::Read),
+        ("/meridian.v1.Data", "Delete") => Role(Access::Delete),
+        ("/meridian.v1.Data", "Ask" | "Count") | ("/meridian.v1.Admin", "ListDatabases") => AnyRole,
+        ("/meridian.v1.Admin", method) => match method {
+            "CreateDatabase" | "AlterDatabase" | "DropDatabase" | "ChangePolicy" | "SetLimits" => Admin,
+            "CreateToken" | "RevokeToken" | "ListTokens" | "SetAuthentication" | "AuthenticationStatus" => Admin,
+            "ClusterStatus" | "RaiseVersion" | "TransferLeader" | "DrainNode" | "RemoveNodes" => Admin,
+            "MoveReplica" | "StepMove" | "PlanMoves" | "ListMoves" | "ExplainShard" => Admin,
+            "ApplyPlacement" | "DropPlacement" | "ListPlacements" => Admin,
+            // Only nodes serve these.
+            "NodeStatus" | "InitCluster" | "InitWithToken" | "Join" | "Checksum" | "CountSeries" => Unserved,
+            "CatalogueVersion" | "RegisterFields" | "DropMeasurement" | "ReplaceReplica" => Unserved,
+            "ConfirmFence" | "ConfirmDropped" | "ConfirmFormed" => Unserved,
+            _ => return None,
+        },
+        _ => return None,
+    })
+}

@@ -1,0 +1,50 @@
+//! Creates, changes and drops databases for any protocol, and writes each to the audit log. The caller is authorized
+//! already.
+
+use meridian_proto::v1;
+use meridian_types::{Duration, Failure};
+
+use crate::auth::RequestContext;
+use crate::state::RouterState;
+
+impl RouterState {
+    pub(crate) async fn create_database(
+        &self,
+        context: &RequestContext,
+        request: v1::CreateDatabaseRequest,
+    ) -> Result<v1::Database, Failure> {
+        let name = request.name.clone();
+        self.audited(&context.caller, "create database", &name, self.cluster.create_database(context, request)).await
+    }
+
+    pub(crate) async fn alter_database(
+        &self,
+        context: &RequestContext,
+        request: v1::AlterDatabaseRequest,
+    ) -> Result<v1::Database, Failure> {
+        let spans = [("retention", request.retention), ("future", request.future)].into_iter();
+        let spans = spans.filter_map(|(name, nanos)| Some(format!(", {name} {}", Duration::from_nanos(nanos?)?)));
+        let floats = request.floats.iter().map(|float| format!(", float {:?} {:?}", float.measurement, float.field));
+        let object = request.name.clone() + &spans.chain(floats).collect::<String>();
+        self.audited(&context.caller, "alter database", &object, self.cluster.alter_database(context, request)).await
+    }
+
+    pub(crate) async fn drop_database(&self, context: &RequestContext, name: &str) -> Result<(), Failure> {
+        self.audited(&context.caller, "drop database", name, self.cluster.drop_database(context, name)).await
+    }
+
+    pub(crate) async fn set_limits(
+        &self,
+        context: &RequestContext,
+        request: v1::SetLimitsRequest,
+    ) -> Result<v1::SetLimitsReply, Failure> {
+        let limits = [
+            ("max-series", request.series),
+            ("max-points-per-second", request.points_per_second),
+            ("max-queries", request.queries),
+        ];
+        let limits = limits.into_iter().filter_map(|(name, limit)| Some(format!(", {name} {}", limit?)));
+        let object = request.database.clone() + &limits.collect::<String>();
+        self.audited(&context.caller, "set limits", &object, self.cluster.set_limits(context, request)).await
+    }
+}

@@ -1,0 +1,37 @@
+//! Admits each gRPC call before its service sees it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::request::Parts;
+use meridian_env::{CallGuard, Identity};
+use meridian_proto::status_of;
+use tonic::Status;
+
+use crate::auth::{Caller, Requirement, of_method};
+use crate::state::RouterState;
+
+/// Longest wait for the catalogue before the status of the cluster, by which operators find out what is wrong.
+const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Passes a call on with its [`Caller`] as an extension, or refuses it.
+#[derive(Clone, Debug)]
+pub(super) struct RouterGuard(pub(super) Arc<RouterState>);
+
+impl CallGuard for RouterGuard {
+    async fn check(&self, call: &mut Parts) -> Result<(), Status> {
+        let (router, path) = (&self.0, call.uri.path());
+        let peer: Identity = call.extensions.remove().expect("tonic adds it to each call");
+        let caller = Caller::new(peer, &call.headers, &call.uri, &router.config.allowed_origins);
+        let requirement = of_method(path);
+        let required = requirement.unwrap_or(Requirement::Unserved);
+        if required != Requirement::Nothing && !path.ends_with("/AuthenticationStatus") {
+            router.note_unsecured(&caller);
+        }
+        let wait = if path.ends_with("/ClusterStatus") { STATUS_WAIT_MAX } else { router.config.request_timeout };
+        router.admit(&caller, required, path, wait).await.map_err(|failure| status_of(&failure))?;
+        requirement.ok_or_else(|| Status::unimplemented("a router does not serve this method"))?;
+        call.extensions.insert(Arc::new(caller));
+        Ok(())
+    }
+}

@@ -1,0 +1,49 @@
+//! Admits each HTTP request before its handler sees it, and refuses in the dialect of its path.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::Response;
+use meridian_env::Identity;
+use meridian_types::Failure;
+
+use super::answer::{Dialect, failure_response, write_response};
+use super::{as_influxdb_1, influxql, nothing_here};
+use crate::auth::{Caller, Requirement, of_route};
+use crate::state::RouterState;
+
+/// Passes a request on with its [`Caller`] as an extension, or refuses it.
+pub(super) async fn guard(State(router): State<Arc<RouterState>>, mut request: Request, next: Next) -> Response {
+    let peer: Identity = request.extensions_mut().remove().expect("the server adds it to each request");
+    let caller = Caller::new(peer, request.headers(), request.uri(), &router.config.allowed_origins);
+    let uri = request.uri().clone();
+    let requirement = of_route(request.method(), uri.path());
+    let required = requirement.unwrap_or(Requirement::Unserved);
+    if required != Requirement::Nothing {
+        router.note_unsecured(&caller);
+    }
+    let mut response = match router.admit(&caller, required, uri.path(), router.config.request_timeout).await {
+        Err(failure) => refusal(&request, failure),
+        Ok(()) if requirement.is_none() => nothing_here(uri).await,
+        Ok(()) => {
+            request.extensions_mut().insert(Arc::new(caller));
+            next.run(request).await
+        }
+    };
+    if response.status() == StatusCode::UNAUTHORIZED {
+        // After a challenge for `Basic`, a browser would send its user's token for any site.
+        response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
+    response
+}
+
+fn refusal(request: &Request, failure: Failure) -> Response {
+    match request.uri().path() {
+        "/write" => as_influxdb_1(write_response(Dialect::V1, "", &Err(failure.into()))),
+        "/api/v2/write" => write_response(Dialect::V2, "", &Err(failure.into())),
+        "/query" => as_influxdb_1(influxql::refusal(&failure, influxql::accepted_format(request.headers()))),
+        _ => failure_response(&failure),
+    }
+}
