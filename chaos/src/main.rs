@@ -30,6 +30,7 @@ mod report; // a run as a page
 mod rest; // checks of a cluster whose moves are done
 mod scenario; // the course of every run
 mod script; // parses stories
+mod secured; // a cluster with TLS and tokens
 mod shape; // size and kinds of faults of a simulated cluster
 mod story; // plays stories
 mod sweep; // runs many seeds
@@ -147,6 +148,18 @@ enum Command {
         #[arg(long, value_name = "NAME", value_parser = mutants::named)]
         mutant: Option<Mutant>,
     },
+    /// Run a cluster with TLS and tokens: a certificate expires, and tokens are revoked while a node is isolated
+    Secured {
+        /// The seed; with an odd one, all servers are 240 ms apart
+        #[arg(long)]
+        seed: u64,
+        /// Where to write every event, or - for standard output
+        #[arg(long, value_name = "FILE")]
+        trace: Option<String>,
+        /// A fault to plant in the product
+        #[arg(long, value_name = "NAME", value_parser = mutants::named)]
+        mutant: Option<Mutant>,
+    },
     /// Start a cluster of real processes, let the machine break it, and demand the same of it
     Real(real::Options),
     /// Judge once more what a run of real processes has written down
@@ -217,6 +230,13 @@ fn main() -> ExitCode {
         Command::Verify { seeds, length } => verify::run(seeds, length.seconds),
         Command::Script { files, seed, trace, events, jobs, mutant } => {
             script(files, (seed, mutant), (trace.as_deref(), events.as_deref()), jobs)
+        }
+        Command::Secured { seed, trace, mutant } => {
+            mutant.into_iter().for_each(Mutant::plant);
+            trace::start(trace.as_deref(), None).and_then(|mut events| {
+                let code = secured::run(seed);
+                events.flush().map(|()| code)
+            })
         }
         Command::Real(options) => real::run(options),
         Command::Judge { history } => real::judge(&history),

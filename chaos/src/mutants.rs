@@ -1,5 +1,5 @@
 //! Checks that the judge finds bugs: plants each known fault in the product, and runs seeds until one fails.
-//! Few random seeds meet some of the faults, so these are planted in a story that brings them about.
+//! Few random seeds meet some of the faults, so these are planted in a story or run that brings them about.
 
 use std::io;
 use std::process::{Command, Output};
@@ -42,18 +42,15 @@ fn found(mutant: Mutant, seeds: u64, seconds: u64) -> io::Result<Option<(u64, St
     Ok(None)
 }
 
-/// Returns the file of the story that is written against a fault.
-fn story_of(mutant: Mutant) -> Option<&'static str> {
-    let leaves = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/a-full-node-leaves.txt");
-    (mutant == Mutant::ForgetTooEarly).then_some(leaves)
-}
-
 /// Runs a seed once, in the search for `mutant`. Returns an error if the judge itself has failed.
 fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result<Output> {
     let mut command = Command::new(std::env::current_exe()?);
-    match story_of(mutant) {
-        Some(story) => command.args(["script", story]),
-        None => command.args(["run", "--seconds", &seconds.to_string()]),
+    match mutant {
+        Mutant::ForgetTooEarly => {
+            command.args(["script", concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/a-full-node-leaves.txt")])
+        }
+        Mutant::CheckStreamOnce | Mutant::TrustWatch => command.arg("secured"),
+        _ => command.args(["run", "--seconds", &seconds.to_string()]),
     };
     command.args(["--seed", &seed.to_string()]);
     if is_planted {
