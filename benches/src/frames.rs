@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use meridian_client::{FrameStream, Pending, Session};
+use meridian_client::{BearerToken, FrameStream, Pending, Session};
 use meridian_env::{Env, Instant, deadline};
 use meridian_proto::{ConvertError, request_id, v1};
 use meridian_types::{Code, Failure};
@@ -71,8 +71,18 @@ struct Flying<'a> {
 impl Stream {
     /// Opens the stream for writes to `database`, with at most `window` frames under way.
     pub(crate) async fn open(env: &Env, router: Channel, database: &str, window: u32) -> Result<Self, FramesError> {
+        Self::open_with_token(env, (router, BearerToken::default()), database, window).await
+    }
+
+    /// Like [`Stream::open`], for a cluster with authentication.
+    pub(crate) async fn open_with_token(
+        env: &Env,
+        (router, token): (Channel, BearerToken),
+        database: &str,
+        window: u32,
+    ) -> Result<Self, FramesError> {
         let until = env.clock.now() + ANSWER_WAIT_MAX;
-        let frames = FrameStream::open(env.clone(), router, database.to_owned(), until).await?;
+        let frames = FrameStream::open_with_token(env.clone(), router, token, database.to_owned(), until).await?;
         Ok(Self { window: window as usize, session: Session::begin(env), frames })
     }
 

@@ -70,6 +70,10 @@ pub(crate) struct Connections {
     open: Vec<SendRequest<Full<Bytes>>>,
     host: String,
     path: String,
+    /// Value of the header `Authorization`, if there is one.
+    authorization: Option<String>,
+    /// False if a batch that is refused for overload is given up.
+    retries: bool,
 }
 
 impl Connections {
@@ -84,7 +88,7 @@ impl Connections {
             open.push(sender);
         }
         let path = format!("/api/v2/write?bucket={database}&precision=ns");
-        Ok(Self { open, host: address.to_owned(), path })
+        Ok(Self { open, host: address.to_owned(), path, authorization: None, retries: true })
     }
 
     /// Changes the path of the requests, for servers that do not know the default one.
@@ -92,11 +96,21 @@ impl Connections {
         Self { path, ..self }
     }
 
+    /// Sends this token with each request.
+    pub(crate) fn with_token(self, secret: Option<&str>) -> Self {
+        Self { authorization: secret.map(|secret| format!("Token {secret}")), ..self }
+    }
+
+    /// Gives up each batch that is refused for overload, so that the rate of requests stays as it is.
+    pub(crate) fn without_retries(self) -> Self {
+        Self { retries: false, ..self }
+    }
+
     /// Sends the batches in their order, each on the first connection that is free.
     pub(crate) async fn run(self, env: &Env, batches: &[Batch], pace: Pace) -> Result<Tally, LinesError> {
         let (next, tally) = (Cell::new(0), RefCell::new(Tally::new()));
         let workers = self.open.into_iter().map(async |mut connection| {
-            while let Some(batch) = batches.get(next.get()) {
+            'batches: while let Some(batch) = batches.get(next.get()) {
                 let now = env.clock.now();
                 let Some(intended) = pace.intended(batch, now) else { break };
                 next.set(next.get() + 1);
@@ -104,6 +118,10 @@ impl Connections {
                 let patience = env.clock.now() + ANSWER_WAIT_MAX;
                 loop {
                     let request = Request::post(&self.path).header("host", &self.host);
+                    let request = self
+                        .authorization
+                        .iter()
+                        .fold(request, |request, value| request.header("authorization", value));
                     let request = request.body(Full::new(batch.body.clone()));
                     let request = request.map_err(|error| LinesError::Request(self.host.clone(), error))?;
                     connection.ready().await?;
@@ -113,6 +131,9 @@ impl Connections {
                             if env.clock.now() < patience =>
                         {
                             tally.borrow_mut().put_off += 1;
+                            if !self.retries {
+                                continue 'batches;
+                            }
                             env.clock.sleep(PUT_OFF).await;
                         }
                         answered => break answered?,

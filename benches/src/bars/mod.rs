@@ -10,6 +10,7 @@ mod idle; // a cluster without work
 mod latency; // writes at half load against the disk
 mod lines; // line protocol against VictoriaMetrics
 mod million; // a million series, asked and started
+mod security; // TLS, tokens and limits
 mod table; // the bars, and their report
 mod tables; // many measurements against one
 mod writes; // measurements of Meridian alone
@@ -57,6 +58,9 @@ pub(crate) enum BarsError {
     /// The comparison of queries failed.
     #[error(transparent)]
     Peers(#[from] PeersError),
+    /// A cluster with TLS or limits could not be measured.
+    #[error("{0}")]
+    Security(Box<dyn std::error::Error>),
     /// A peer that a bar compares with is not installed.
     #[error("{0}")]
     NoPeer(
@@ -166,6 +170,7 @@ async fn measure(env: &Env, args: &Args, program: &Path) -> Vec<Figure> {
             Measure::Series => writes::series(env, program, &parent, &effort).await,
             Measure::Engine => engine_alone(&parent, &effort),
             Measure::Idle => idle::idle(env, program, &parent, &effort).await,
+            Measure::Security => security::security(env, program, &parent, &effort).await.map_err(BarsError::Security),
             Measure::Queries => queries(env, args, program, &effort).await,
         };
         figures.extend(made.unwrap_or_else(|error| missing(measure, &error.to_string())));

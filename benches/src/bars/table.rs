@@ -36,6 +36,8 @@ pub(crate) enum Measure {
     Queries,
     /// A cluster without work.
     Idle,
+    /// Clusters with TLS, tokens and limits, against those without.
+    Security,
 }
 
 /// A limit that a figure must reach, and a better one that is aimed at.
@@ -53,7 +55,7 @@ pub(crate) struct Bar {
 }
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 22] = [
+pub(crate) const BARS: [Bar; 27] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
@@ -252,6 +254,51 @@ pub(crate) const BARS: [Bar; 22] = [
         measure: Measure::Idle,
         command: "bars --only idle",
     },
+    Bar {
+        key: "secured_frames_cpu_ratio",
+        name: "frames with TLS and tokens: CPU by plain",
+        rule: Rule::AtMost,
+        bar: 1.15,
+        aim: 1.05,
+        measure: Measure::Security,
+        command: "bars --only security",
+    },
+    Bar {
+        key: "secured_10_cpu_ratio",
+        name: "the same, lines of 10 rows a request",
+        rule: Rule::AtMost,
+        bar: 1.15,
+        aim: 1.05,
+        measure: Measure::Security,
+        command: "bars --only security",
+    },
+    Bar {
+        key: "handshakes_memory_ratio",
+        name: "1,000 unfinished handshakes: router's memory by none",
+        rule: Rule::AtMost,
+        bar: 1.5,
+        aim: 1.2,
+        measure: Measure::Security,
+        command: "bars --only security",
+    },
+    Bar {
+        key: "handshakes_p99_ratio",
+        name: "the same, write p99",
+        rule: Rule::AtMost,
+        bar: 1.5,
+        aim: 1.2,
+        measure: Measure::Security,
+        command: "bars --only security",
+    },
+    Bar {
+        key: "limit_p99_ratio",
+        name: "write p99 beside ten times a limit by alone",
+        rule: Rule::AtMost,
+        bar: 2.0,
+        aim: 1.5,
+        measure: Measure::Security,
+        command: "bars --only security",
+    },
 ];
 
 /// Result of the measurement for one bar.
@@ -395,7 +442,7 @@ mod tests {
         assert_eq!(table.lines().nth(1), Some(first));
         let words: Vec<_> = table.lines().skip(1).take(6).map(|line| line[78..88].trim()).collect();
         assert_eq!(words, ["yes", "yes, aim", "UNKNOWN", "NO", "UNKNOWN", "UNKNOWN"]);
-        assert!(table.contains("\nbytes_sensors_ratio: it broke\n") && table.ends_with("idle_cores: not asked for\n"));
+        assert!(table.contains("\nbytes_sensors_ratio: it broke\n") && table.contains("idle_cores: not asked for\n"));
     }
 
     #[test]
