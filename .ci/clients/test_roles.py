@@ -1,0 +1,362 @@
+"""Every route and method with no, a wrong, a too weak and a sufficient credential; attempts to get around a role."""
+
+import base64
+import http.client
+import json
+import queue
+import ssl
+import tempfile
+import time
+import unittest
+import urllib.parse
+import uuid
+from pathlib import Path
+
+import grpc
+from secured import SecuredCluster, call, data_messages, send, surface_methods, surface_routes, wait_until
+
+ALL_TIME = '{"start": "1970-01-01T00:00:00Z", "stop": "1970-01-01T00:00:00Z"}'
+# The least token that is served, a query string and a body. `other` has all roles but admin, on another database.
+ROUTES = {
+    **{("GET", path): ("", "", "") for path in ["/health", "/metrics", "/ping", "/ready"]},
+    ("GET", "/api/v2/orgs"): ("other", "", ""),
+    ("GET", "/api/v2/buckets"): ("other", "", ""),
+    ("GET", "/api/v2/buckets/{id}"): ("read", "", ""),
+    ("POST", "/api/v2/buckets"): ("root", "", '{"name": "made"}'),
+    ("PATCH", "/api/v2/buckets/{id}"): ("root", "", '{"retentionRules": []}'),
+    ("DELETE", "/api/v2/buckets/{id}"): ("root", "", ""),
+    ("GET", "/query"): ("read", "?db=a&q=SHOW+MEASUREMENTS", ""),
+    ("POST", "/query"): ("delete", "?db=a&q=DROP+MEASUREMENT+gone", ""),
+    ("POST", "/write"): ("write", "?db=a", "m v=1 1"),
+    ("POST", "/api/v2/write"): ("write", "?bucket=a", "m v=1 1"),
+    ("POST", "/api/v2/delete"): ("delete", "?bucket=a", ALL_TIME),
+    ("POST", "/api/v2/query"): ("read", "", '{"query": "from(bucket: \\"a\\") |> range(start: 0)"}'),
+}
+DATA = {"Ask": "read", "Query": "read", "Schema": "read", "Count": "read"}
+DATA |= {"Write": "write", "WriteFrames": "write", "Delete": "delete"}
+FOR_CLIENTS = """AlterDatabase ApplyPlacement ChangePolicy CreateDatabase CreateToken DrainNode DropDatabase
+    DropPlacement ExplainShard ListDatabases ListMoves ListPlacements MoveReplica PlanMoves RaiseVersion RemoveNodes
+    RevokeToken SetAuthentication SetLimits StepMove TransferLeader CatalogueVersion DropMeasurement RegisterFields"""
+FOR_NODES = """ConfirmDropped ConfirmFence ConfirmFormed CountSeries Join ReplaceReplica AuthenticationStatus
+    ListTokens"""
+# Certificates that a node admits to the methods of `Admin`, besides those of nodes.
+ADMIN = {name: {"r1"} for name in FOR_CLIENTS.split()} | {name: set() for name in FOR_NODES.split()}
+ADMIN |= {name: {"admin"} for name in ["InitCluster", "InitWithToken", "Checksum"]}
+ADMIN |= {name: {"admin", "r1"} for name in ["NodeStatus", "ClusterStatus"]}
+# An empty message would turn authentication off.
+ENABLED = b"\x08\x01"
+
+
+class Roles(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        cls.cluster = cluster = SecuredCluster(folder, routers=2)
+        cls.addClassCleanup(cluster.stop)
+        cluster.launch("--auto-create-databases", "--allowed-origins", "https://friend.example")
+        cls.messages = data_messages(Path(cls.enterClassContext(tempfile.TemporaryDirectory())))
+        for database in ["a", "hidden"]:
+            cluster.request("root", "POST", f"/write?db={database}&precision=s", f"m,owner={database} v=7 100")
+        cluster.influxql("root", "CREATE RETENTION POLICY week ON a DURATION 7d REPLICATION 1")
+        cluster.influxql("root", "CREATE RETENTION POLICY week ON hidden DURATION 7d REPLICATION 1")
+        for role in ["read", "write", "delete"]:
+            cluster.create_token(role, f"--{role}", "a")
+        cluster.create_token("other", "--read", "b", "--write", "b", "--delete", "b")
+
+    def tearDown(self):
+        self.cluster.check_alive()
+        self.assertEqual(self.cluster.leaks(), [])
+
+    def buckets(self, token):
+        answer = self.cluster.request(token, "GET", "/api/v2/buckets")
+        return {bucket["name"]: bucket["id"] for bucket in json.loads(answer.text)["buckets"]}
+
+    def bearer(self, token):
+        return [("authorization", f"Bearer {self.cluster.secrets.get(token, token)}")] if token else []
+
+    def test_each_route(self):
+        self.cluster.cli("db", "create", "doomed")
+        ids = self.buckets("root")
+        for process, method, path in surface_routes():
+            with self.subTest(f"{process} {method} {path}"):
+                least, query, body = ROUTES[method, path]
+                if not least:
+                    address = self.cluster.nodes["n1"][2] if process == "node" else self.cluster.routers["r1"][0]
+                    for headers in [{}, dict(self.bearer("wrong")), dict(self.bearer("other"))]:
+                        answer = send(address, None, (method, path, ""), headers)
+                        self.assertIn(answer.status, (200, 204))
+                        self.assertNotIn("hidden", answer.text)
+                    continue
+                target = path.replace("{id}", ids["doomed" if method == "DELETE" else "a"]) + query
+                weak = {"read", "write", "delete", "other"} - {least}
+                if least == "other":
+                    weak = set()
+                elif (method, path) == ("GET", "/api/v2/buckets/{id}"):
+                    weak = {"other"}
+                for token, status in [("", 401), ("wrong", 401), *((token, 403) for token in weak)]:
+                    answer = self.cluster.request(token, method, target, body, content_type="application/json")
+                    self.assertEqual(answer.status, status, f"{token}: {answer.text}")
+                answer = self.cluster.request(least, method, target, body, content_type="application/json")
+                self.assertIn(answer.status, (200, 201, 204), answer.text)
+
+    def data_request(self, name):
+        messages = self.messages
+        row = messages.Row(measurement="m", time=1, fields=[messages.Field(name="v", f64=1)])
+        return {
+            "Ask": messages.AskRequest(database="a", language="LANGUAGE_INFLUXQL", text="SELECT * FROM m"),
+            "Query": messages.Select(database="a", measurement="m", fields=["v"], range={"start": 0, "end": 9}),
+            "Schema": messages.SchemaRequest(database="a"),
+            "Count": messages.CountRequest(database="a", measurement="m", range={"start": 0, "end": 9}),
+            "Write": messages.WriteRequest(database="a", rows=[row]),
+            "WriteFrames": messages.FrameRequest(database="a", request={"session": {"birth": 1}, "seq": 1}),
+            "Delete": messages.DeleteRequest(database="a", measurement="gone", range={"start": 0, "end": 9}),
+        }[name].SerializeToString()
+
+    def refusal(self, channel, method, message, token):
+        """Returns the status by which a credential is refused, or nothing. Some methods refuse in their reply."""
+        path, metadata = f"/meridian.v1.{method}", self.bearer(token)
+        status, _ = call(channel, path, message, metadata)
+        if status == "OK" and method in ("Data/Write", "Data/WriteFrames"):
+            reply = next(channel.stream_stream(path)(iter([message]), metadata=metadata, timeout=30))
+            code = self.messages.FrameReply.FromString(reply).error.code
+            status = {31: "UNAUTHENTICATED", 32: "PERMISSION_DENIED"}.get(code, status)
+        return status if status in ("UNAUTHENTICATED", "PERMISSION_DENIED") else None
+
+    def test_each_method_of_a_router(self):
+        channel = self.enterContext(self.cluster.channel(self.cluster.routers["r1"][1]))
+        for method in surface_methods():
+            with self.subTest(method):
+                service, name = method.split("/")
+                least = DATA[name] if service == "Data" else "root"
+                message = self.data_request(name) if service == "Data" else b""
+                message = ENABLED if name == "SetAuthentication" else message
+                weak = {"read", "write", "delete", "other"} - {least} - ({"delete"} if name == "Count" else set())
+                if method == "Admin/ListDatabases":
+                    least, weak = "other", set()
+                for token in ["", "wrong"]:
+                    self.assertEqual(self.refusal(channel, method, message, token), "UNAUTHENTICATED", token)
+                for token in weak:
+                    self.assertEqual(self.refusal(channel, method, message, token), "PERMISSION_DENIED", token)
+                self.assertIsNone(self.refusal(channel, method, message, least))
+                if service in ("Data", "Admin"):
+                    # The router's answer to a method that its table lacks.
+                    _, text = call(channel, f"/meridian.v1.{method}", message, self.bearer("root"))
+                    self.assertNotEqual(text, "a router does not serve this method")
+
+    def test_each_method_of_a_node(self):
+        cluster = self.cluster
+        cluster.cli("cert", "create-ca", "--out", "foreign-ca")
+        cluster.cli("cert", "create", "node", "localhost", "--ca", "foreign-ca", "--out", "foreign")
+        data, raft, _ = cluster.nodes["n1"]
+        channels = {
+            (address, certs): self.enterContext(cluster.channel(address, certs))
+            for address in (data, raft)
+            for certs in ["", "foreign", "admin", "r1", "n1"]
+        }
+        own_cluster = [("meridian-cluster", json.loads(cluster.cli("cluster", "status", "--json"))["cluster"])]
+        plaintext = {address: self.enterContext(grpc.insecure_channel(address)) for address in (data, raft)}
+        for method in surface_methods():
+            with self.subTest(method):
+                service, name = method.split("/")
+                others = (
+                    ADMIN[name] if service == "Admin" else {"Shards": {"r1"}, "Peer": set(), "Data": set()}[service]
+                )
+                address, path = raft if service == "Peer" else data, f"/meridian.v1.{method}"
+                message = ENABLED if name == "SetAuthentication" else b""
+                self.assertIn("requires TLS", call(plaintext[address], path, message, self.bearer("root"))[1])
+                self.assertIn("requires a certificate", call(channels[address, ""], path, message)[1])
+                self.assertEqual(call(channels[address, "foreign"], path, message)[0], "UNAVAILABLE")
+                for certs in ["admin", "r1", "n1"]:
+                    _, text = call(channels[address, certs], path, message, own_cluster)
+                    self.assertEqual("E0032" not in text, certs in others | {"n1"}, f"{certs}: {text}")
+        self.assertEqual(call(plaintext[data], "/grpc.health.v1.Health/Check")[0], "OK")
+
+    def test_a_read_token_changes_nothing_and_reaches_no_other_database(self):
+        cluster = self.cluster
+        before = cluster.cli("db", "list", "--json"), cluster.influxql("root", "SELECT * FROM a..m, hidden..m")
+        reads = ["SELECT * FROM {}..m", "SELECT * FROM m, {}..m", "SELECT max(v) FROM (SELECT v FROM {}..m)"]
+        reads += ["SELECT * FROM {}.week./.*/", "SELECT * FROM m; SELECT * FROM {}..m"]
+        reads += ["SHOW TAG KEYS FROM {}..m", "SHOW TAG VALUES ON {} WITH KEY = owner", "SHOW FIELD KEYS ON {}"]
+        reads += [f"SHOW {what} ON {{}}" for what in ["MEASUREMENTS", "SERIES", "TAG KEYS", "RETENTION POLICIES"]]
+        reads += [f"SHOW {what} CARDINALITY ON {{}}" for what in ["SERIES", "MEASUREMENT"]]
+        changes = ["DROP DATABASE a", "CREATE DATABASE a", "DROP MEASUREMENT m", "DELETE FROM m", "DROP SERIES FROM m"]
+        changes += ["SELECT * FROM m; DROP DATABASE a", "DROP RETENTION POLICY week ON a", "DROP DATABASE absent"]
+        changes += [
+            "ALTER RETENTION POLICY week ON a DEFAULT",
+            "CREATE RETENTION POLICY x ON a DURATION 1d REPLICATION 1",
+        ]
+        for text in [read.format(name) for read in reads for name in ["hidden", "absent"]] + changes:
+            with self.subTest(text):
+                answer = cluster.influxql("read", text, "a")
+                self.assertEqual(answer.status, 403, answer.text)
+                self.assertEqual(cluster.attempt_as("read", "query", "--db", "a", "--influxql", text).returncode, 5)
+        self.assertIn("error", cluster.influxql("read", "SELECT * INTO copy FROM m", "a").text)
+
+        ids = self.buckets("root")
+        own = 'from(bucket: "a") |> range(start: 0)'
+        sources = ['bucket: "hidden"', 'bucket: "hid" + "den/week"', 'bucket: "absent"', f'bucketID: "{ids["hidden"]}"']
+        foreign = [f"from({source}) |> range(start: 0)" for source in sources]
+        flux = [*foreign, *(f"union(tables: [{own}, {text}])" for text in foreign)]
+        flux += [f'join(tables: {{x: {own}, y: {text}}}, on: ["_time"])' for text in foreign]
+        flux += [
+            f'import "influxdata/influxdb/schema"\nschema.{name}(bucket: "hidden")'
+            for name in ["measurements", "tagKeys"]
+        ]
+        for text in flux:
+            with self.subTest(text):
+                answer = cluster.request("read", "POST", "/api/v2/query", text, content_type="application/vnd.flux")
+                self.assertEqual(answer.status, 403, answer.text)
+        self.assertEqual(cluster.request("read", "GET", f"/api/v2/buckets/{ids['hidden']}").status, 403)
+        self.assertEqual(
+            cluster.request("delete", "POST", f"/api/v2/delete?bucketID={ids['hidden']}", ALL_TIME).status, 403
+        )
+
+        listings = [
+            cluster.influxql("read", f"SHOW {what}", "a").text
+            for what in ["DATABASES", "MEASUREMENTS ON *.*", "SHARDS"]
+        ]
+        listings += [
+            cluster.request("read", "POST", "/api/v2/query", "buckets()", content_type="application/vnd.flux").text
+        ]
+        listings += [cluster.attempt_as("read", "db", "list").stdout, str(self.buckets("read"))]
+        listings += [cluster.request("read", "GET", f"/api/v2/buckets?id={ids['hidden']}").text]
+        self.assertEqual([listing for listing in listings if "hidden" in listing], [])
+        self.assertEqual(set(self.buckets("read")), {"a", "a.week"})
+        self.assertEqual(cluster.influxql("read", "SELECT * FROM a.week.m").status, 200)
+        after = cluster.cli("db", "list", "--json"), cluster.influxql("root", "SELECT * FROM a..m, hidden..m")
+        self.assertEqual(after, before)
+
+    def test_a_write_token_creates_only_its_database(self):
+        cluster = self.cluster
+        cluster.create_token("telegraf", "--write", "t1,t2")
+        self.assertEqual(cluster.influxql("telegraf", "CREATE DATABASE t1").status, 200)
+        self.assertEqual(cluster.request("telegraf", "POST", "/write?db=t2", "m v=1").status, 204)
+        for text in ["CREATE DATABASE t3", "CREATE DATABASE t1 WITH DURATION 1h"]:
+            self.assertEqual(cluster.influxql("telegraf", text).status, 403, text)
+        self.assertEqual(cluster.request("telegraf", "POST", "/write?db=t3", "m v=1").status, 403)
+        self.assertEqual({"t1", "t2", "t3"} & set(self.buckets("root")), {"t1", "t2"})
+
+    def test_a_token_is_taken_in_every_form_until_it_expires(self):
+        cluster = self.cluster
+        (cluster.folder / "old.token").write_bytes("\ufeffan+adopted/secret+of+InfluxDB==\r\n".encode())
+        self.assertEqual(cluster.cli("token", "create", "old", "--read", "a", "--from-file", "old.token"), "")
+        secret = cluster.secrets["old"] = "an+adopted/secret+of+InfluxDB=="
+        basic = base64.b64encode(f"anyone:{secret}".encode()).decode()
+        for header in [f"Token {secret}", f"Bearer {secret}", f"Basic {basic}"]:
+            self.assertEqual(cluster.influxql("", "SHOW DATABASES", authorization=header).status, 200)
+        target = "/query?" + urllib.parse.urlencode({"q": "SHOW DATABASES", "u": "anyone", "p": secret})
+        self.assertEqual(cluster.request("", "GET", target).status, 200)
+        cluster.create_token("brief", "--read", "a", "--expires", "1s")
+        wait_until(lambda: "expired at" in cluster.influxql("brief", "SHOW DATABASES").text, "the token has expired")
+        self.assertEqual(cluster.influxql("brief", "SHOW DATABASES").status, 401)
+
+    def test_the_last_admin_token_stays_and_a_certificate_replaces_it(self):
+        cluster = self.cluster
+        self.assertEqual(cluster.attempt_as("root", "token", "revoke", "admin").returncode, 3)
+        created = cluster.attempt_as("", "token", "create", "spare", "--admin", "--certs", "admin")
+        cluster.secrets["spare"] = created.stdout.strip()
+        self.assertEqual(cluster.attempt_as("spare", "token", "revoke", "spare").returncode, 0)
+        self.assertEqual(cluster.attempt_as("", "token", "list", "--certs", "r2").returncode, 5)
+
+    def test_a_new_token_works_at_once_and_a_revoked_one_stops_on_open_streams(self):
+        cluster = self.cluster
+        for number in range(10):
+            cluster.create_token(f"new{number}", "--write", "a")
+            self.assertEqual(cluster.request(f"new{number}", "POST", "/write?db=a", "n v=1 1", "r2").status, 204)
+        channel = self.enterContext(cluster.channel(cluster.routers["r2"][1]))
+        frames = queue.SimpleQueue()
+        self.addCleanup(frames.put, None)
+        method = channel.stream_stream("/meridian.v1.Data/WriteFrames", None, self.messages.FrameReply.FromString)
+        replies = method(iter(frames.get, None), metadata=self.bearer("new0"), timeout=60)
+
+        def is_refused():
+            frames.put(self.data_request("WriteFrames"))
+            try:
+                return next(replies).error.code == 31
+            except grpc.RpcError as error:
+                return error.code() == grpc.StatusCode.UNAUTHENTICATED
+
+        self.assertFalse(is_refused())
+        cluster.cli("token", "revoke", "new0")
+        wait_until(is_refused, "the stream is refused", 10)
+
+    def test_a_browser_changes_nothing_for_another_site(self):
+        cluster = self.cluster
+        target = "/query?" + urllib.parse.urlencode({"q": "CREATE DATABASE site", "p": cluster.secrets["root"]})
+        for headers in [{"origin": "https://evil.example"}, {"sec_fetch_site": "cross-site"}]:
+            self.assertEqual(cluster.request("", "POST", target, **headers).status, 403)
+            self.assertIn("send it by POST", cluster.request("", "GET", target, **headers).text)
+        self.assertNotIn("site", self.buckets("root"))
+        self.assertEqual(cluster.request("", "POST", target, origin="https://friend.example").status, 200)
+        self.assertEqual(cluster.influxql("root", "DROP DATABASE site", origin="https://evil.example").status, 200)
+
+    def test_changes_are_all_audited_and_refusals_are_summarised(self):
+        cluster = self.cluster
+        before = len(cluster.audit("r2"))
+        for number in range(100):
+            cluster.influxql("delete", f"DELETE FROM m WHERE owner = 'nobody{number}'", "a", "r2")
+            cluster.request("read", "POST", "/api/v2/delete?bucket=a", ALL_TIME, "r2")
+        cluster.restart("r2", "--certs", str(cluster.folder / "r2"))
+        lines = cluster.audit("r2")[before:]
+        self.assertEqual([line["outcome"] for line in lines if line["token"] == "delete"], ["ok"] * 100)
+        counts = [line["count"] for line in lines if line["token"] == "read"]
+        self.assertEqual(sum(counts), 100)
+        self.assertLessEqual(len(counts), 4)
+        self.assertEqual({line["address"] for line in lines}, {"127.0.0.1"})
+
+    def test_at_the_series_limit_existing_series_are_written(self):
+        cluster = self.cluster
+        lines = "".join(f"m,host=h{host} v=1 1\n" for host in range(20))
+        self.assertEqual(cluster.request("root", "POST", "/write?db=full", lines).status, 204)
+        cluster.cli("db", "alter", "full", "--max-series", "10")
+        wait_until(
+            lambda: cluster.request("root", "POST", "/write?db=full", f"m,host=p{time.time()} v=1 1").status != 204,
+            "new series are refused",
+        )
+        mixed = "m,host=new v=2 2\n" + lines.replace("v=1 1", "v=2 2") + "n,host=h1 v=2 2\n"
+        for router in cluster.routers:
+            answer = cluster.request("root", "POST", "/api/v2/write?bucket=full", mixed, router)
+            self.assertEqual(answer.status, 400)
+            self.assertEqual([line["line"] for line in json.loads(answer.text)["lines"]], [1, 22])
+        written = json.loads(cluster.influxql("root", "SELECT count(v) FROM /./ WHERE v = 2", "full").text)
+        self.assertEqual([series["values"] for series in written["results"][0]["series"]], [[[0, 20]]])
+        key = str(uuid.UUID(int=time.time_ns() // 10**6 << 80 | 7 << 76 | 2 << 62))
+        for _ in range(2):
+            answer = cluster.request("root", "POST", "/api/v2/write?bucket=full", mixed, idempotency_key=key)
+            self.assertIn("limit of 10 series", answer.text)
+        cluster.cli("db", "alter", "full", "--max-series", "0")
+        self.assertEqual(cluster.request("root", "POST", "/write?db=full", mixed).status, 204)
+
+    def test_points_above_the_rate_are_refused_as_overload(self):
+        cluster = self.cluster
+        cluster.cli("db", "create", "slow")
+        cluster.cli("db", "alter", "slow", "--max-points-per-second", "10")
+        lines = "".join(f"m v=1 {at}\n" for at in range(60))
+        self.assertEqual(cluster.request("root", "POST", "/write?db=slow", lines).status, 204)
+        answer = cluster.request("root", "POST", "/api/v2/write?bucket=slow", lines)
+        self.assertEqual(answer.status, 429)
+        self.assertIn("--max-points-per-second", answer.text)
+        self.assertEqual(cluster.request("root", "POST", "/write?db=free", lines).status, 204)
+        wait_until(lambda: cluster.request("root", "POST", "/write?db=slow", lines).status == 204, "it passes again")
+
+    def test_queries_above_the_limit_are_refused_as_overload(self):
+        cluster = self.cluster
+        for batch in range(4):
+            lines = "".join(f'm v="{at}{"x" * 10_000}" {batch * 1_000 + at}\n' for at in range(1_000))
+            self.assertEqual(cluster.request("root", "POST", "/write?db=busy", lines).status, 204)
+        cluster.cli("db", "alter", "busy", "--max-queries", "1")
+        context = ssl.create_default_context(cafile=cluster.ca_cert)
+        stalled = http.client.HTTPSConnection(cluster.routers["r1"][0], timeout=30, context=context)
+        self.addCleanup(stalled.close)
+        stalled.request("GET", "/query?db=busy&q=SELECT+v+FROM+m", headers=dict(self.bearer("root")))
+        answer = stalled.getresponse()
+        count = ("root", "SELECT count(v) FROM m", "busy")
+        self.assertIn("--max-queries", cluster.influxql(*count).text)
+        self.assertEqual(cluster.influxql(*count, "r2").status, 200)
+        self.assertEqual(cluster.influxql("root", "SELECT count(v) FROM m", "a").status, 200)
+        self.assertGreater(len(answer.read()), 40_000_000)
+        wait_until(lambda: cluster.influxql(*count).status == 200, "queries pass again", 10)
+
+
+if __name__ == "__main__":
+    unittest.main()
