@@ -2,6 +2,7 @@
 
 import base64
 import http.client
+import itertools
 import json
 import queue
 import ssl
@@ -225,6 +226,18 @@ class Roles(unittest.TestCase):
         self.assertEqual(cluster.influxql("read", "SELECT * FROM a.week.m").status, 200)
         after = cluster.cli("db", "list", "--json"), cluster.influxql("root", "SELECT * FROM a..m, hidden..m")
         self.assertEqual(after, before)
+
+    def test_a_refusal_does_not_tell_if_a_database_exists(self):
+        requests = [("POST", "/write?db={}", "m v=1"), ("POST", "/api/v2/write?bucket={}/week", "")]
+        requests += [("POST", "/api/v2/delete?bucket={}", ALL_TIME), ("GET", "/api/v2/buckets?name={}&org=o", "")]
+        requests += [("GET", "/query?db={}&q=SELECT+*+FROM+m", ""), ("POST", "/query?db={}&q=DELETE+FROM+m", "")]
+        for (method, target, body), encoding in itertools.product(requests, ["identity", "gzip"]):
+            hidden, absent = (
+                self.cluster.request("other", method, target.format(name), body, content_encoding=encoding)
+                for name in ["hidden", "absent"]
+            )
+            self.assertIn(hidden.status, (400, 403))
+            self.assertEqual((hidden.status, hidden.text.replace("hidden", "absent")), (absent.status, absent.text))
 
     def test_a_write_token_creates_only_its_database(self):
         cluster = self.cluster

@@ -123,7 +123,7 @@ async fn write_rows(
     request: v1::WriteRequest,
 ) -> Result<WriteSummary, FailedWrite> {
     check_count(request.rows.len())?;
-    router.admit_write(context, &request.database)?;
+    router.admit_write(context, &request.database).await?;
     let ids = ids(request.request.as_ref(), request.pending_from)?;
     let bytes = request.encoded_len();
     let mut held = router.budget.hold();

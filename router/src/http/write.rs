@@ -102,7 +102,7 @@ async fn write(
     tracing::Span::current().record("trace", context.trace.as_ref().map(tracing::field::display));
     let database = super::buckets::name_of(router, &context, database, Access::Write).await?;
     tracing::Span::current().record("database", &database);
-    router.admit_write(&context, &database)?;
+    router.admit_write(&context, &database).await?;
     // The bytes are held in the budget until the result is known, because the frames made from the body live as long.
     let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
     let (sent, source) = (body.clone(), Source::Lines { body, precision });

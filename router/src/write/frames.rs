@@ -47,7 +47,7 @@ impl RouterState {
             RequestIds::Client { request: request_id(request.request.as_ref())?, pending_from: request.pending_from };
         let clock = self.env.clock.wall();
         check_birth(ids, clock)?;
-        self.admit_write(context, &request.database)?;
+        self.admit_write(context, &request.database).await?;
         let (request_shard, mut held) = (request.shard, self.budget.hold());
         held.grow_to(request.frame.len())?;
         self.metrics.body_bytes.inc_by(request.frame.len() as u64);

@@ -118,10 +118,14 @@ impl From<Failure> for FailedWrite {
 }
 
 impl RouterState {
-    /// Refuses a write to a known database before its rows are read: for its caller, or for the rate of the database.
-    pub(crate) fn admit_write(&self, context: &RequestContext, database: &str) -> Result<(), Failure> {
+    /// Refuses a write before its rows are read: for its caller, or for the rate of the database. Otherwise a mistake
+    /// in the rows would tell a caller without the role whether the database exists.
+    pub(crate) async fn admit_write(&self, context: &RequestContext, database: &str) -> Result<(), Failure> {
         let map = self.cluster.map();
         if map.policies().find(database).is_err() {
+            if !self.roles_of(&context.caller, &map).is_ok_and(|roles| roles.is_admin) {
+                Box::pin(self.map_with(context, database, &[Access::Write])).await?;
+            }
             return Ok(());
         }
         self.authorize(&context.caller, &[Access::Write], &map, database)?;
