@@ -139,7 +139,7 @@ fn failures_as_influxdb_2_names_them() {
 fn no_sender_is_told_to_throw_away_what_may_be_stored_later() {
     for code in Code::ALL {
         let is_final = matches!(code.kind(), Kind::Fix | Kind::Exists)
-            || matches!(code, Code::NoDatabase | Code::NoMeasurement | Code::NoSuchPath)
+            || matches!(code, Code::NoDatabase | Code::NoMeasurement | Code::NoSuchPath | Code::NoToken)
             || matches!(code, Code::Unauthenticated | Code::Forbidden | Code::Tls);
         for dialect in [Dialect::V1, Dialect::V2] {
             let status = dialect.status(*code).as_u16();
