@@ -135,6 +135,21 @@ codes! {
         `--certs DIR`; see docs/security.md.";
     /// The database has as many series as its limit allows.
     SeriesLimit = 36, Fix, "Write to existing series, or raise the limit: `meridian db alter NAME --max-series N`.";
+    /// There is no such backup, folder or bucket.
+    NoBackup = 37, NotFound, "Check the URL; `meridian backup list URL` shows the backups.";
+    /// A file of a backup is damaged or missing.
+    DamagedBackup = 38, Broken, "`meridian backup verify URL` names each bad file. Restore another backup with \
+        `--id`. Delete the bad files, so that the next backup does not reuse them.";
+    /// The folder or bucket of the backups, or the scratch folder, cannot be read or written.
+    ArchiveFailed = 39, Broken, "Correct what the message names, and run the command again.";
+    /// A backup and a prune cannot run at the same time.
+    ArchiveBusy = 40, Retry, "Run it again when the other command has ended. The lock of a killed command expires \
+        after 10 minutes.";
+    /// The store of the backups has refused the credentials, or there are none.
+    ArchiveDenied = 41, NotAllowed, "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their permissions; see \
+        docs/backup.md.";
+    /// A restore is under way, or has replaced this one.
+    Restoring = 42, Overloaded, "Try again when the restore has ended. That of a killed command ends after a minute.";
 }
 
 impl Code {

@@ -33,8 +33,10 @@ id!(/// One copy of a group on one node, and Raft's id inside the group. Never r
     ReplicaId(u64), "r");
 id!(/// The move of a replica to another node. Assigned by the meta log and never reused.
     MoveId(u64), "m");
-id!(/// Generation of a shard's data. Always 1, because no command creates a shard anew.
+id!(/// Generation of a shard's data. Starts at 1, and rises when the shard is recovered from a lost majority.
     Incarnation(u32), "i");
+id!(/// One run of `meridian backup restore`. Drawn at random by the command.
+    RestoreId(u64), "");
 id!(/// One version of the table that maps slots to shards.
     EpochId(u32), "e");
 id!(/// Position in one group's Raft log. The first entry has index 0, as openraft counts.

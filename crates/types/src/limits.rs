@@ -97,6 +97,8 @@ pub const SNAPSHOT_NAME_BYTES_MAX: usize = 200;
 pub const SNAPSHOT_BYTES_MAX: u64 = 64 << 40;
 /// One chunk of a snapshot file, as it is sent to another node.
 pub const SNAPSHOT_PART_BYTES_MAX: usize = 1 << 20;
+/// Bytes of one message of a backup or a restore. The largest has the whole catalogue.
+pub const BACKUP_MESSAGE_BYTES_MAX: usize = 1 << 30;
 
 const _: () = assert!(LINE_BYTES_MAX <= REQUEST_BYTES_MAX);
 const _: () = assert!(REQUEST_BYTES_MAX <= REQUEST_DECODED_BYTES_MAX);

@@ -72,6 +72,14 @@ mutants! {
     CheckStreamOnce = "check-stream-once",
     /// A router takes a live watch as proof that its tokens are current.
     TrustWatch = "trust-watch",
+    /// Leaders do not confirm the cut of a backup.
+    SkipCutConfirmation = "skip-cut-confirmation",
+    /// The log tail of a backup lacks its last entry.
+    ShortTail = "short-tail",
+    /// A backup saves the catalogue from before its cut.
+    CatalogueFirst = "catalogue-first",
+    /// The log of a restored shard starts at index 0.
+    RestartLog = "restart-log",
 }
 
 impl Mutant {
