@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::{Disk, File, Lock, Open, VolumeSpace};
+use crate::{Disk, File, FileStatus, Lock, Open, VolumeSpace};
 
 /// A [`Disk`] with a bounded number of files open for reading. Files that are opened for writing pass through, and so
 /// do whole files that are read at once.
@@ -123,6 +123,14 @@ impl Disk for BoundedDisk {
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         self.disk.create_dir(dir)
+    }
+
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        self.disk.remove_dir(dir)
+    }
+
+    fn status(&self, path: &Path) -> io::Result<FileStatus> {
+        self.disk.status(path)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

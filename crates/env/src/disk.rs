@@ -8,6 +8,8 @@ use std::fmt::Debug;
 use std::io;
 use std::path::Path;
 
+use meridian_types::Timestamp;
+
 /// True if the error says that the disk or a quota is full. Such an error is temporary.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
@@ -33,6 +35,15 @@ pub struct VolumeSpace {
     pub total_bytes: u64,
 }
 
+/// Size and age of a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FileStatus {
+    /// Size in bytes.
+    pub bytes: u64,
+    /// Time of the last write, by the file system's clock. On a network, that is not this host's.
+    pub modified: Timestamp,
+}
+
 /// A file system.
 pub trait Disk: Send + Sync + Debug + 'static {
     /// Opens or creates a file.
@@ -53,6 +64,16 @@ pub trait Disk: Send + Sync + Debug + 'static {
 
     /// Creates a directory and its parents, durably. Succeeds if it exists already.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
+
+    /// Removes a directory. Fails with `DirectoryNotEmpty` if it has entries. Durable after `sync_dir` of its parent.
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, format!("this disk cannot remove {}", dir.display())))
+    }
+
+    /// Returns the size and age of a file. Fails with `IsADirectory` for a directory.
+    fn status(&self, path: &Path) -> io::Result<FileStatus> {
+        Err(io::Error::new(io::ErrorKind::Unsupported, format!("this disk has no status of {}", path.display())))
+    }
 
     /// Makes the names in a directory durable. An error is final, as one of [`File::sync_data`] is.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;

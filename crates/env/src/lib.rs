@@ -37,7 +37,7 @@ pub use call_guard::{CallGuard, GuardLayer, GuardedService};
 pub use clock::{Clock, Elapsed, Instant, deadline};
 pub use context::{Context, Trace};
 pub use descriptors::BoundedDisk;
-pub use disk::{Disk, File, Lock, Open, VolumeSpace, is_full};
+pub use disk::{Disk, File, FileStatus, Lock, Open, VolumeSpace, is_full};
 pub use distance::Distances;
 pub use gate::{Port, listen};
 pub use halt::Halt;

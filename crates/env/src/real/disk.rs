@@ -4,10 +4,12 @@
 use std::fs;
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use crate::{Disk, File, Lock, Open, VolumeSpace, is_full};
+use meridian_types::Timestamp;
+
+use crate::{Disk, File, FileStatus, Lock, Open, VolumeSpace, is_full};
 
 /// Zeros for filling files. Static, because a buffer of zeros would have to be cleared anew for each write.
 static ZEROS: [u8; PIECE_BYTES] = [0; PIECE_BYTES];
@@ -110,6 +112,18 @@ impl Disk for SystemDisk {
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         create_dir(dir)
+    }
+
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        fs::remove_dir(dir).map_err(with_path("remove directory", dir))
+    }
+
+    fn status(&self, path: &Path) -> io::Result<FileStatus> {
+        let metadata = fs::metadata(path)
+            .and_then(|found| if found.is_dir() { Err(io::ErrorKind::IsADirectory.into()) } else { Ok(found) })
+            .map_err(with_path("read the status of", path))?;
+        let nanos = metadata.mtime().saturating_mul(1_000_000_000).saturating_add(metadata.mtime_nsec());
+        Ok(FileStatus { bytes: metadata.len(), modified: Timestamp::default().saturating_add(nanos) })
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

@@ -30,7 +30,7 @@ pub use limits::{abort, open_files_limit};
 pub use memory::use_small_pages;
 pub use process::Process;
 pub use text_file::{read_text, replace_text};
-pub use tls::{CertificateAuthority, KeyedCertificate, TlsFiles, certificate_host, tls};
+pub use tls::{CertificateAuthority, HttpsDialer, KeyedCertificate, TlsFiles, certificate_host, tls};
 
 /// Most files that stay open for reading, however high the limit is. More would make no read faster.
 const READ_FILES_MAX: u64 = 4_096;

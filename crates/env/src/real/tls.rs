@@ -2,6 +2,7 @@
 
 mod errors; // causes in the words of operators
 mod folder; // reads and checks a folder of certificates
+mod https; // dials servers outside the cluster
 mod issue; // makes CAs and certificates
 
 use std::io;
@@ -27,6 +28,7 @@ use self::folder::{CertificateFolder, FolderUse};
 use crate::read_filter::{ReadAhead, ReadFilter};
 use crate::{Handshake, Io, PeerCertificate, Port, Tls, TlsError};
 
+pub use self::https::HttpsDialer;
 pub use self::issue::{CertificateAuthority, KeyedCertificate, certificate_host};
 
 /// Files from which a process takes its certificates and CAs.
@@ -48,11 +50,7 @@ pub struct TlsFiles {
 
 /// Reads and checks the files. Waits for the disk.
 pub fn tls(files: TlsFiles) -> Result<Arc<dyn Tls>, TlsError> {
-    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds with a C compiler alone")]
-    let mut provider = ring::default_provider();
-    // AES-128 takes a fifth less time than AES-256, which rustls prefers.
-    provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
-    let provider = Arc::new(provider);
+    let provider = provider();
     let cluster_use = FolderUse::Cluster { role: files.role, addresses: files.addresses };
     let own = files.certs.map(|dir| CertificateFolder::open(dir, cluster_use, &provider)).transpose()?;
     let public =
@@ -60,6 +58,14 @@ pub fn tls(files: TlsFiles) -> Result<Arc<dyn Tls>, TlsError> {
     let folders = Folders { own, public, other_cas: folder::server_cas(files.ca_cert.as_deref(), files.system_cas)? };
     let configs = Mutex::new(Arc::new(folders.configs(&provider)?));
     Ok(Arc::new(RustlsFiles { provider, folders: Mutex::new(folders), configs }))
+}
+
+fn provider() -> Arc<CryptoProvider> {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but builds with a C compiler alone")]
+    let mut provider = ring::default_provider();
+    // AES-128 takes a fifth less time than AES-256, which rustls prefers.
+    provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
 }
 
 #[derive(Debug)]

@@ -19,7 +19,8 @@ use content::{Content, CrashOdds};
 use mount::Mount;
 use parking_lot::Mutex;
 
-use crate::{Disk, Rng};
+use super::SimClock;
+use crate::{Clock, Disk, Rng};
 
 /// Largest size of a simulated file. A write beyond it is a bug, and must not allocate that much memory.
 const FILE_BYTES_MAX: u64 = 4 << 30;
@@ -64,6 +65,8 @@ struct State {
     /// True if the power went in the middle of a sync and the host was not crashed yet.
     died: bool,
     rng: Rng,
+    /// Stamps files. It has the true time, whatever the host's clock says.
+    clock: SimClock,
     faults: Faults,
     dirs: BTreeSet<PathBuf>,
     /// Files as processes see them.
@@ -128,6 +131,7 @@ impl SimDisk {
             syncs: 0,
             died: false,
             rng,
+            clock: SimClock::default(),
             faults: Faults::default(),
             dirs: roots(),
             names: BTreeMap::new(),
@@ -272,6 +276,7 @@ impl State {
             return Err(fail(io::ErrorKind::AlreadyExists, path, "exists"));
         }
         let node = Node::default();
+        node.lock().modified = self.clock.wall();
         self.change(None, Some((path.to_owned(), Arc::clone(&node))));
         Ok(node)
     }

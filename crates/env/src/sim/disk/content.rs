@@ -1,5 +1,7 @@
 //! The bytes of one simulated file: the durable content, and the writes since the last sync, in order.
 
+use meridian_types::Timestamp;
+
 use crate::Rng;
 
 /// Sector size in bytes. As on a real disk, each sector of a torn write survives or is lost as a whole.
@@ -47,12 +49,13 @@ impl Write {
 pub(super) struct Content {
     durable: Vec<u8>,
     pending: Vec<Write>,
+    pub(super) modified: Timestamp,
 }
 
 impl Content {
     /// Makes a file with this durable content.
     pub(super) fn of(durable: Vec<u8>) -> Self {
-        Self { durable, pending: Vec::new() }
+        Self { durable, ..Self::default() }
     }
 
     pub(super) fn durable(&self) -> &[u8] {

@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::content::SECTOR;
 use super::{Change, FILE_BYTES_MAX, Node, State, clean, fail, parent, stale_handle};
-use crate::{Disk, File, Lock, Open, VolumeSpace};
+use crate::{Clock, Disk, File, FileStatus, Lock, Open, VolumeSpace};
 
 /// Size that a disk without a capacity reports.
 const UNLIMITED_BYTES: u64 = 1 << 40;
@@ -98,6 +98,26 @@ impl Disk for Mount {
         Ok(())
     }
 
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        let dir = clean(dir);
+        if !self.list(&dir)?.is_empty() {
+            return Err(fail(io::ErrorKind::DirectoryNotEmpty, &dir, "is not empty"));
+        }
+        // Simulated directories change durably at once, so a crash must not bring back the files of this one.
+        let state = &mut *self.lock()?;
+        for change in state.take_pending(&dir) {
+            change.apply(&mut state.durable);
+        }
+        state.dirs.remove(&dir);
+        Ok(())
+    }
+
+    fn status(&self, path: &Path) -> io::Result<FileStatus> {
+        let state = self.lock()?;
+        let content = state.file(&clean(path))?.lock();
+        Ok(FileStatus { bytes: content.len(), modified: content.modified })
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let dir = clean(dir);
         let state = &mut *self.lock()?;
@@ -175,6 +195,7 @@ impl File for Handle {
         let room = if end > len { state.room(len) } else { end };
         let fits = room.saturating_sub(offset).min(bytes.len() as u64) as usize;
         self.node.lock().write_at(bytes[..fits].to_vec(), offset);
+        self.node.lock().modified = state.clock.wall();
         match fits == bytes.len() {
             true => Ok(()),
             false if end > FILE_BYTES_MAX => Err(fail(io::ErrorKind::FileTooLarge, &self.path, "is too large")),

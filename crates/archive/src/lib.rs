@@ -1,0 +1,1 @@
+//! Stores backups in a folder or in S3.
