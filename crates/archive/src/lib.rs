@@ -1,1 +1,23 @@
-//! Stores backups in a folder or in S3.
+//! Keeps backups in a folder or in S3: files by their hash, and an index for each backup that lists all its files.
+//! Layout: `docs/formats/backup.md`. Knows nothing of clusters, and never looks into a file.
+//!
+//! A backup writes its index last, and a prune deletes indexes first. So a listed backup has all its files, wherever a
+//! command is killed. Markers keep the two from running at the same time.
+
+mod archive; // opens, lists, reads and verifies
+mod id;
+mod index; // the format of an index
+mod keys; // the names in a store
+mod marker; // the lock between backups and prunes
+mod parts; // checks and cuts streams of bytes
+mod prune;
+mod store; // folders and S3
+#[cfg(test)]
+mod tests;
+mod writer; // adds one backup
+
+pub use archive::{Archive, BackupList, BackupSummary};
+pub use id::BackupId;
+pub use index::{BackupContent, BackupIndex, SavedFile, SavedShard, fuzz_index};
+pub use prune::{KeepRule, PruneReport};
+pub use writer::BackupWriter;

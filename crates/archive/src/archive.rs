@@ -1,0 +1,205 @@
+//! Opens an archive, and lists, reads and verifies its backups. Never writes, so it works on a read-only store.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryFutureExt, TryStreamExt, future};
+use meridian_env::Env;
+use meridian_types::{Code, Failure, Timestamp};
+
+use crate::index::{INDEX_BYTES_MAX, IndexError};
+use crate::parts::{self, PART_BYTES, PartStream};
+use crate::store::{self, ArchiveStore, FolderStore};
+use crate::{BackupContent, BackupId, BackupIndex, SavedFile, keys};
+
+/// Most files that are read at a time.
+const READS_MAX: usize = 4;
+
+/// A folder, or a prefix in a bucket, with the backups of any number of clusters.
+#[derive(Clone)]
+pub struct Archive {
+    pub(crate) env: Env,
+    pub(crate) store: Arc<dyn ArchiveStore>,
+}
+
+/// The backups of an archive.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct BackupList {
+    /// Oldest first.
+    pub backups: Vec<BackupSummary>,
+    /// A failure for each index that is damaged or has a later format.
+    pub unreadable: Vec<Failure>,
+}
+
+/// A [`BackupIndex`] without its files.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BackupSummary {
+    /// Name in the archive.
+    pub id: BackupId,
+    /// Time of the saved state.
+    pub time: Timestamp,
+    /// Id of the saved cluster.
+    pub cluster: String,
+    /// Names of the databases.
+    pub databases: Vec<String>,
+    /// Size of all files.
+    pub bytes: u64,
+    /// Size of the files that this backup has uploaded.
+    pub new_bytes: u64,
+    /// True if the backup was taken without majorities, and so may be incomplete.
+    pub is_from_survivors: bool,
+}
+
+impl Archive {
+    /// Returns the archive in a folder. The first backup creates the folder.
+    pub fn folder(env: &Env, path: impl Into<PathBuf>) -> Self {
+        Self { env: env.clone(), store: Arc::new(FolderStore::new(env, path.into())) }
+    }
+
+    /// Returns the archive at a path, at `file:///path`, or at `s3://bucket/prefix` as the `AWS_*` variables configure
+    /// it. Sends no request yet.
+    pub async fn open(env: &Env, url: &str, variables: &BTreeMap<String, String>) -> Result<Self, Failure> {
+        Ok(Self { env: env.clone(), store: store::open(env, url, variables).await? })
+    }
+
+    /// Reads all indexes.
+    pub async fn list(&self) -> Result<BackupList, Failure> {
+        let mut list = BackupList::default();
+        let mut indexes = self.newest_first().await?;
+        while let Some(index) = indexes.next().await {
+            match index {
+                Ok(index) => list.backups.push(summary(index)),
+                Err(failure) if is_unreadable(&failure) => list.unreadable.push(failure),
+                Err(failure) => return Err(failure),
+            }
+        }
+        list.backups.reverse();
+        list.unreadable.reverse();
+        Ok(list)
+    }
+
+    /// Reads the index of a backup, by default of the newest. An older one never stands in for a damaged one.
+    pub async fn index(&self, id: Option<&BackupId>) -> Result<BackupIndex, Failure> {
+        let index = match id {
+            Some(id) => self.read_index(id.clone()).await?,
+            None => self.newest_first().await?.try_next().await?,
+        };
+        index.ok_or_else(|| {
+            let id = id.map(|id| format!(" {id}")).unwrap_or_default();
+            Failure::new(Code::NoBackup, format!("there is no backup{id} in {}", self.store.locate("")))
+        })
+    }
+
+    /// Reads a file in parts of 1 MiB. A damaged file gives `DamagedBackup`, at the latest in place of its last part.
+    pub fn read(&self, cluster: &str, file: &SavedFile) -> BoxStream<'static, Result<Bytes, Failure>> {
+        parts::rechunked(self.clone().download(cluster.into(), file.clone()).try_flatten_stream().boxed(), PART_BYTES)
+    }
+
+    /// Reads a file into memory.
+    pub async fn read_all(&self, cluster: &str, file: &SavedFile) -> Result<Bytes, Failure> {
+        parts::concat(self.read(cluster, file)).await
+    }
+
+    /// Reads every byte of a backup. Returns a failure for each file that is damaged or missing.
+    pub async fn verify(&self, index: &BackupIndex) -> Result<Vec<Failure>, Failure> {
+        let files: Vec<SavedFile> = index.content.distinct_files().into_iter().cloned().collect();
+        let reads = stream::iter(files).map(|file| self.read(&index.cluster, &file).try_for_each(|_| future::ok(())));
+        let mut reads = reads.buffered(READS_MAX).boxed();
+        let mut damaged = Vec::new();
+        while let Some(read) = reads.next().await {
+            match read {
+                Err(failure) if failure.code == Code::DamagedBackup => damaged.push(failure),
+                read => read?,
+            }
+        }
+        Ok(damaged)
+    }
+
+    /// Reads the indexes as the stream is polled. Skips those that a prune has deleted meanwhile.
+    pub(crate) async fn newest_first(&self) -> Result<BoxStream<'_, Result<BackupIndex, Failure>>, Failure> {
+        let names = self.store.list(keys::BACKUPS, |name| BackupId::parse(name).is_some()).await?;
+        let ids = stream::iter(names.into_keys().rev().filter_map(|name| BackupId::parse(&name)));
+        Ok(ids.map(|id| self.read_index(id)).buffered(READS_MAX).try_filter_map(future::ok).boxed())
+    }
+
+    pub(crate) async fn read_index(&self, id: BackupId) -> Result<Option<BackupIndex>, Failure> {
+        let key = keys::index(&id);
+        let decoded = match self.store.get(&key).await? {
+            None => return Ok(None),
+            Some(download) if download.bytes > INDEX_BYTES_MAX => Err(IndexError::TooLarge(download.bytes)),
+            Some(download) => BackupIndex::decode(&parts::concat(download.parts).await?),
+        };
+        let error = match decoded {
+            Ok(index) if index.id == id => return Ok(Some(index)),
+            Ok(index) => IndexError::Invalid(format!("it describes the backup {}", index.id)),
+            Err(error) => error,
+        };
+        let code = if matches!(error, IndexError::LaterFormat(_)) { Code::WrongVersion } else { Code::DamagedBackup };
+        Err(Failure::new(code, format!("the index {} {error}", self.store.locate(&key))))
+    }
+
+    /// Returns the size of each stored file of a cluster, by its hash.
+    pub(crate) async fn file_sizes(&self, cluster: &str) -> Result<BTreeMap<u128, u64>, Failure> {
+        let files = self.store.list(&keys::files_of(cluster), |name| keys::parse_hash(name).is_some()).await?;
+        Ok(files.iter().filter_map(|(name, status)| Some((keys::parse_hash(name)?, status.bytes))).collect())
+    }
+
+    /// Checks that all files exist with their sizes, without reading them.
+    pub(crate) async fn check_sizes(&self, cluster: &str, content: &BackupContent) -> Result<(), Failure> {
+        let sizes = self.file_sizes(cluster).await?;
+        content.distinct_files().into_iter().try_for_each(|file| {
+            let subject = self.describe(cluster, file);
+            parts::check_size(&subject, *sizes.get(&file.hash).ok_or_else(|| missing(&subject))?, file)
+        })
+    }
+
+    async fn download(self, cluster: String, file: SavedFile) -> Result<PartStream<'static>, Failure> {
+        check_cluster(&cluster)?;
+        let subject = self.describe(&cluster, &file);
+        let download = self.store.get(&keys::file(&cluster, file.hash)).await?.ok_or_else(|| missing(&subject))?;
+        parts::check_size(&subject, download.bytes, &file)?;
+        Ok(parts::checked(download.parts, &file, subject))
+    }
+
+    fn describe(&self, cluster: &str, file: &SavedFile) -> String {
+        format!("{} ({})", self.store.locate(&keys::file(cluster, file.hash)), file.name)
+    }
+}
+
+impl fmt::Debug for Archive {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Archive").field(&self.store).finish()
+    }
+}
+
+/// True if the failure lies in one backup, and not in the store.
+pub(crate) fn is_unreadable(failure: &Failure) -> bool {
+    matches!(failure.code, Code::DamagedBackup | Code::WrongVersion)
+}
+
+pub(crate) fn check_cluster(cluster: &str) -> Result<(), Failure> {
+    if keys::is_cluster(cluster) {
+        return Ok(());
+    }
+    Err(Failure::new(Code::BadRequest, format!("the cluster id {cluster:?} is not 32 hexadecimal digits")))
+}
+
+fn missing(subject: &str) -> Failure {
+    Failure::new(Code::DamagedBackup, format!("{subject} is missing"))
+}
+
+fn summary(index: BackupIndex) -> BackupSummary {
+    BackupSummary {
+        bytes: index.bytes(),
+        id: index.id,
+        time: index.time,
+        cluster: index.cluster,
+        databases: index.content.databases,
+        new_bytes: index.new_bytes,
+        is_from_survivors: index.content.is_from_survivors,
+    }
+}

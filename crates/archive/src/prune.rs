@@ -1,0 +1,170 @@
+//! Deletes old backups, and then the files that no backup needs. Deletes nothing while an index cannot be read, and
+//! never a file with a foreign name.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt, TryStreamExt, stream};
+use meridian_types::{Duration, Failure};
+
+use crate::archive::is_unreadable;
+use crate::keys::{self, BACKUPS, FILES};
+use crate::marker::{self, LockMarker, MarkerKind};
+use crate::{Archive, BackupId, BackupIndex};
+
+/// Most deletes under way at a time.
+const DELETES_MAX: usize = 8;
+
+/// The backups that a prune keeps: those that either field keeps, and the newest of each cluster. A backup from
+/// survivors never takes the place of a complete one.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct KeepRule {
+    /// Keeps backups up to this age.
+    pub within: Option<Duration>,
+    /// Keeps this many backups of each cluster.
+    pub last: Option<usize>,
+}
+
+/// Outcome of a prune, or of its dry run.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct PruneReport {
+    /// The deleted backups, oldest first.
+    pub removed: Vec<BackupId>,
+    /// Number of backups that stay.
+    pub kept: usize,
+    /// Number of deleted files, without indexes and markers.
+    pub files: u64,
+    /// Size of these files.
+    pub bytes: u64,
+}
+
+#[derive(Default)]
+struct PrunePlan {
+    report: PruneReport,
+    /// Keys of the files to delete.
+    garbage: Vec<String>,
+}
+
+impl PrunePlan {
+    fn add_garbage(&mut self, dir: &str, name: &str, bytes: u64) {
+        self.garbage.push(format!("{dir}/{name}"));
+        self.report.files += 1;
+        self.report.bytes = self.report.bytes.saturating_add(bytes);
+    }
+}
+
+/// The backups of one cluster that stay.
+#[derive(Default)]
+struct KeptBackups {
+    all: usize,
+    complete: usize,
+    hashes: BTreeSet<u128>,
+    /// The newest backup and the newest complete one, until their files are checked.
+    unchecked: Vec<BackupIndex>,
+}
+
+impl KeptBackups {
+    /// Returns the number of backups that can take the place of the older `index`.
+    fn successors(&self, index: &BackupIndex) -> usize {
+        if index.content.is_from_survivors { self.all } else { self.complete }
+    }
+
+    fn add(&mut self, index: BackupIndex) {
+        let is_newest = self.successors(&index) == 0;
+        self.all += 1;
+        self.complete += usize::from(!index.content.is_from_survivors);
+        self.hashes.extend(index.content.distinct_files().iter().map(|file| file.hash));
+        self.unchecked.extend(is_newest.then_some(index));
+    }
+}
+
+impl Archive {
+    /// Deletes the backups that `keep` does not keep, and all that killed commands have left. Fails with `ArchiveBusy`
+    /// during a backup. A dry run only reads.
+    pub async fn prune(&self, keep: KeepRule, dry_run: bool) -> Result<PruneReport, Failure> {
+        if dry_run {
+            return Ok(self.plan_prune(keep).await?.report);
+        }
+        // A mistyped URL must not get a marker.
+        if self.store.list_dirs(FILES, keys::is_cluster).await?.is_empty()
+            && self.store.list(BACKUPS, is_index_name).await?.is_empty()
+            && marker::list(self).await?.is_empty()
+        {
+            return Ok(PruneReport::default());
+        }
+        let marker = LockMarker::take(self, MarkerKind::Prune).await?;
+        let report = self.prune_locked(keep, &marker).await;
+        marker.release().await;
+        report
+    }
+
+    async fn prune_locked(&self, keep: KeepRule, marker: &LockMarker) -> Result<PruneReport, Failure> {
+        let plan = self.plan_prune(keep).await?;
+        // The newest index may be that of a backup which was killed before its sync.
+        self.store.sync_dir(BACKUPS).await?;
+        self.delete_all(plan.report.removed.iter().map(keys::index).collect(), marker).await?;
+        self.store.sync_dir(BACKUPS).await?;
+        self.delete_all(plan.garbage, marker).await?;
+        Ok(plan.report)
+    }
+
+    async fn plan_prune(&self, keep: KeepRule) -> Result<PrunePlan, Failure> {
+        let mut plan = PrunePlan::default();
+        let mut clusters = BTreeMap::<String, KeptBackups>::new();
+        let horizon = keep.within.map(|span| self.env.clock.wall().saturating_add(-span.nanos()));
+        let mut indexes = self.newest_first().await?;
+        while let Some(index) = indexes.try_next().await.map_err(|why| refused(why, "it is readable or deleted"))? {
+            let kept = clusters.entry(index.cluster.clone()).or_default();
+            if kept.successors(&index) < keep.last.unwrap_or(0).max(1) || horizon.is_some_and(|at| index.time >= at) {
+                kept.add(index);
+                plan.report.kept += 1;
+                continue;
+            }
+            while let Some(newest) = kept.unchecked.pop() {
+                let complete = self.check_sizes(&newest.cluster, &newest.content).await;
+                complete.map_err(|why| refused(why, &format!("a new backup follows the damaged {}", newest.id)))?;
+            }
+            plan.report.removed.push(index.id);
+        }
+        plan.report.removed.reverse();
+        for cluster in self.store.list_dirs(FILES, keys::is_cluster).await? {
+            let needed = clusters.remove(&cluster).unwrap_or_default().hashes;
+            let dir = keys::files_of(&cluster);
+            for (name, status) in self.store.list(&dir, is_file_name).await? {
+                if keys::parse_hash(&name).is_none_or(|hash| !needed.contains(&hash)) {
+                    plan.add_garbage(&dir, &name, status.bytes);
+                }
+            }
+        }
+        for (name, status) in self.store.list(BACKUPS, is_index_name).await? {
+            if keys::final_name(&name) != name {
+                plan.add_garbage(BACKUPS, &name, status.bytes);
+            }
+        }
+        Ok(plan)
+    }
+
+    async fn delete_all(&self, keys: Vec<String>, marker: &LockMarker) -> Result<(), Failure> {
+        let deletes = stream::iter(keys).map(|key| async move {
+            marker.check().await?;
+            self.store.delete(&key).await
+        });
+        deletes.buffer_unordered(DELETES_MAX).try_collect().await
+    }
+}
+
+/// True for an index, finished or temporary.
+fn is_index_name(name: &str) -> bool {
+    BackupId::parse(keys::final_name(name)).is_some()
+}
+
+/// True for a saved file, finished or temporary.
+fn is_file_name(name: &str) -> bool {
+    keys::parse_hash(keys::final_name(name)).is_some()
+}
+
+fn refused(failure: Failure, until: &str) -> Failure {
+    if !is_unreadable(&failure) {
+        return failure;
+    }
+    Failure::new(failure.code, format!("{failure}; nothing is pruned until {until}"))
+}

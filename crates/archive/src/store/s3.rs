@@ -1,0 +1,181 @@
+//! A store in an S3 bucket, by `object_store`. Holds one part of each upload in memory.
+
+mod connector; // HTTP on the connections of `Env`
+mod errors; // causes in the words of operators
+mod settings; // the URL and the variables
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use meridian_env::{Env, FileStatus};
+use meridian_types::{Code, Failure, Timestamp};
+use object_store::aws::AmazonS3;
+use object_store::path::Path;
+use object_store::{GetOptions, GetRange, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+
+use self::errors::S3Error;
+use super::{ArchiveStore, Download, NameFilter};
+use crate::parts::{self, PartStream};
+
+/// The smallest part of an upload that S3 takes.
+const UPLOAD_PART_BYTES: u64 = 5 << 20;
+/// The most parts that S3 takes.
+const UPLOAD_PARTS_MAX: u64 = 10_000;
+
+#[derive(Clone)]
+pub(crate) struct S3Store {
+    client: AmazonS3,
+    bucket: String,
+    prefix: Path,
+}
+
+#[async_trait]
+impl ArchiveStore for S3Store {
+    fn locate(&self, key: &str) -> String {
+        format!("s3://{}/{}", self.bucket, self.path(key))
+    }
+
+    async fn list(&self, dir: &str, filter: NameFilter) -> Result<BTreeMap<String, FileStatus>, Failure> {
+        let path = self.path(dir);
+        let listing = self.client.list_with_delimiter(Some(&path)).await.map_err(self.failed("list", dir))?;
+        let files = listing.objects.iter().filter_map(|object| {
+            let nanos = object.last_modified.timestamp_millis().saturating_mul(1_000_000);
+            let status = FileStatus { bytes: object.size, modified: Timestamp::default().saturating_add(nanos) };
+            Some((name_in(&path, &object.location, filter)?, status))
+        });
+        Ok(files.collect())
+    }
+
+    async fn list_dirs(&self, dir: &str, filter: NameFilter) -> Result<Vec<String>, Failure> {
+        let path = self.path(dir);
+        let listing = self.client.list_with_delimiter(Some(&path)).await.map_err(self.failed("list", dir))?;
+        Ok(listing.common_prefixes.iter().filter_map(|inner| name_in(&path, inner, filter)).collect())
+    }
+
+    async fn get(&self, key: &str) -> Result<Option<Download>, Failure> {
+        let answer = match self.client.get(&self.path(key)).await {
+            Err(error) if S3Error::of(&error).is_some_and(S3Error::is_missing_key) => return Ok(None),
+            answer => answer.map_err(self.failed("read", key))?,
+        };
+        let bytes = answer.meta.size;
+        let reader = ObjectReader { store: self.clone(), key: key.into(), offset: 0, body: answer.into_stream() };
+        let parts =
+            stream::try_unfold(reader, |mut reader| async { Ok(reader.next().await?.map(|part| (part, reader))) });
+        Ok(Some(Download { bytes, parts: parts.boxed() }))
+    }
+
+    async fn put(&self, key: &str, bytes: u64, parts: PartStream<'_>) -> Result<(), Failure> {
+        let path = self.path(key);
+        if bytes <= UPLOAD_PART_BYTES {
+            let payload = PutPayload::from_iter(parts.try_collect::<Vec<_>>().await?);
+            return self.client.put(&path, payload).await.map(drop).map_err(self.failed("write", key));
+        }
+        let parts = parts::rechunked(parts, bytes.div_ceil(UPLOAD_PARTS_MAX).max(UPLOAD_PART_BYTES) as usize);
+        let mut guard = AbortOnDrop(None);
+        let upload = guard.0.insert(self.client.put_multipart(&path).await.map_err(self.failed("write", key))?);
+        let uploaded = self.upload(key, &mut **upload, parts).await;
+        if uploaded.is_err() {
+            drop(upload.abort().await);
+        }
+        guard.0 = None;
+        uploaded
+    }
+
+    async fn put_new(&self, key: &str, content: Bytes) -> Result<bool, Failure> {
+        match self.client.put_opts(&self.path(key), content.into(), PutMode::Create.into()).await {
+            Err(error) if S3Error::of(&error).is_some_and(S3Error::is_taken_key) => Ok(false),
+            answer => answer.map(|_| true).map_err(self.failed("write", key)),
+        }
+    }
+
+    async fn touch(&self, key: &str) -> Result<(), Failure> {
+        self.put(key, 0, stream::empty().boxed()).await
+    }
+
+    async fn delete(&self, key: &str) -> Result<(), Failure> {
+        match self.client.delete(&self.path(key)).await {
+            Err(error) if S3Error::of(&error).is_some_and(S3Error::is_missing_key) => Ok(()),
+            answer => answer.map_err(self.failed("delete", key)),
+        }
+    }
+}
+
+impl S3Store {
+    /// `location` is the URL after `s3://`.
+    pub(crate) async fn open(env: &Env, location: &str, variables: &BTreeMap<String, String>) -> Result<Self, Failure> {
+        let bucket = settings::bucket(location)?;
+        let prefix = settings::prefix(&location[bucket.len()..])?;
+        Ok(Self { client: settings::client(env, bucket, variables).await?, bucket: bucket.into(), prefix })
+    }
+
+    async fn upload(&self, key: &str, to: &mut dyn MultipartUpload, mut parts: PartStream<'_>) -> Result<(), Failure> {
+        while let Some(part) = parts.try_next().await? {
+            to.put_part(part.into()).await.map_err(self.failed("write", key))?;
+        }
+        to.complete().await.map(drop).map_err(self.failed("write", key))
+    }
+
+    fn path(&self, key: &str) -> Path {
+        self.prefix.parts().chain(Path::from(key).parts()).collect()
+    }
+
+    fn failed(&self, action: &str, key: &str) -> impl FnOnce(object_store::Error) -> Failure {
+        move |error| {
+            let cause = S3Error::of(&error);
+            let reason = cause.map_or_else(|| error.to_string(), S3Error::to_string);
+            let code = cause.map_or(Code::ArchiveFailed, S3Error::code);
+            Failure::new(code, format!("cannot {action} {}: {reason}", self.locate(key)))
+        }
+    }
+}
+
+/// Leaves out the client, which has the keys.
+impl fmt::Debug for S3Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.locate("").fmt(f)
+    }
+}
+
+fn name_in(dir: &Path, path: &Path, filter: NameFilter) -> Option<String> {
+    path.as_ref().strip_prefix(dir.as_ref())?.strip_prefix('/').filter(|name| filter(name)).map(str::to_owned)
+}
+
+/// Resumes a broken download for as long as it makes progress. `object_store` does so only in its first minutes.
+struct ObjectReader {
+    store: S3Store,
+    key: String,
+    offset: u64,
+    body: BoxStream<'static, object_store::Result<Bytes>>,
+}
+
+impl ObjectReader {
+    async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
+        let mut part = self.body.try_next().await;
+        if part.is_err() {
+            let rest = GetOptions { range: Some(GetRange::Offset(self.offset)), ..GetOptions::default() };
+            let answer = self.store.client.get_opts(&self.store.path(&self.key), rest).await;
+            self.body = answer.map_err(self.store.failed("read", &self.key))?.into_stream();
+            part = self.body.try_next().await;
+        }
+        let part = part.map_err(self.store.failed("read", &self.key))?;
+        self.offset += part.as_ref().map_or(0, Bytes::len) as u64;
+        Ok(part)
+    }
+}
+
+/// Aborts a cancelled upload, whose parts S3 would keep.
+struct AbortOnDrop(Option<Box<dyn MultipartUpload>>);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        if let Some(mut upload) = self.0.take()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            runtime.spawn(async move { upload.abort().await });
+        }
+    }
+}

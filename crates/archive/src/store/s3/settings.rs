@@ -1,0 +1,167 @@
+//! Configures the S3 client from a URL and the `AWS_*` variables. Sends no request. An error never shows the value of
+//! a variable that may hold a secret.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use http::Uri;
+use meridian_env::real::HttpsDialer;
+use meridian_env::{Class, Env};
+use meridian_types::{Code, Failure};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::path::Path;
+use object_store::{BackoffConfig, RetryConfig};
+
+use super::connector::EnvConnector;
+
+const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
+const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
+const IDENTITY_FILE: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
+const ROLE: &str = "AWS_ROLE_ARN";
+const STS_ENDPOINT: &str = "AWS_ENDPOINT_URL_STS";
+
+/// Variables that `object_store` interprets.
+const PASSED_ON: [&str; 13] = [
+    KEY_ID,
+    SECRET_KEY,
+    "AWS_SESSION_TOKEN",
+    IDENTITY_FILE,
+    ROLE,
+    "AWS_ROLE_SESSION_NAME",
+    STS_ENDPOINT,
+    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
+    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+    "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+    "AWS_VIRTUAL_HOSTED_STYLE_REQUEST",
+    "AWS_SERVER_SIDE_ENCRYPTION",
+    "AWS_SSE_KMS_KEY_ID",
+];
+
+const RETRY: RetryConfig = RetryConfig {
+    backoff: BackoffConfig { init_backoff: Duration::from_millis(250), max_backoff: Duration::from_secs(5), base: 3.0 },
+    max_retries: 10,
+    retry_timeout: Duration::from_mins(2),
+};
+
+/// Returns the bucket of `bucket/prefix`.
+pub(super) fn bucket(location: &str) -> Result<&str, Failure> {
+    location.split('/').next().filter(|bucket| is_name(bucket)).ok_or_else(|| {
+        bad_setting("the URL must be s3://bucket/prefix; keys and the address of the store go into AWS_* variables")
+    })
+}
+
+pub(super) fn prefix(text: &str) -> Result<Path, Failure> {
+    Path::parse(text).ok().filter(|_| !text.contains(['?', '#'])).ok_or_else(|| {
+        bad_setting("the prefix in s3://bucket/prefix must not have `?`, `#`, or a segment that is empty, `.` or `..`")
+    })
+}
+
+pub(super) async fn client(env: &Env, bucket: &str, variables: &BTreeMap<String, String>) -> Result<AmazonS3, Failure> {
+    let variables = AwsVariables(variables);
+    variables.check_credentials()?;
+    // A prune checks its marker before each delete, and not every store has bulk deletes.
+    let mut builder = AmazonS3Builder::new().with_bucket_name(bucket).with_retry(RETRY).with_disable_bulk_delete(true);
+    for name in PASSED_ON {
+        let Some(value) = variables.get(name) else { continue };
+        if value.trim() != value || value.contains(char::is_control) {
+            return Err(bad_setting(format!("{name} has a line break, or a space at one end: remove it")));
+        }
+        builder = builder.with_config(name.to_ascii_lowercase().parse().map_err(bad_setting)?, value);
+    }
+    let endpoint = variables.endpoint()?;
+    if let Some(endpoint) = endpoint {
+        builder = builder.with_endpoint(endpoint);
+    }
+    let needs_tls = endpoint.is_none_or(|url| url.starts_with("https:")) || variables.get(KEY_ID).is_none();
+    let https = if needs_tls { Some(https(env, variables.get("AWS_CA_BUNDLE")).await?) } else { None };
+    let connector = EnvConnector { env: env.clone(), https };
+    builder.with_region(variables.region()?).with_http_connector(connector).build().map_err(bad_setting)
+}
+
+struct AwsVariables<'a>(&'a BTreeMap<String, String>);
+
+impl AwsVariables<'_> {
+    /// Without any other source, `object_store` would ask the cloud's metadata service unbidden.
+    fn check_credentials(&self) -> Result<(), Failure> {
+        let message = match (self.get(KEY_ID), self.get(SECRET_KEY)) {
+            (Some(_), Some(_)) => return Ok(()),
+            (Some(_), None) => format!("{KEY_ID} is set, but {SECRET_KEY} is not"),
+            (None, Some(_)) => format!("{SECRET_KEY} is set, but {KEY_ID} is not"),
+            _ if self.get(STS_ENDPOINT).is_some_and(|url| !url.starts_with("https://")) => {
+                return Err(bad_setting(format!("{STS_ENDPOINT} must begin with https://")));
+            }
+            _ if self.get(IDENTITY_FILE).and(self.get(ROLE)).is_some() => return Ok(()),
+            _ if self.flag("AWS_EC2_METADATA_DISABLED")? == Some(false) => return Ok(()),
+            _ => format!(
+                "there are no keys for S3: set {KEY_ID} and {SECRET_KEY}, or AWS_EC2_METADATA_DISABLED=false to use \
+                 the role of this machine or container; profiles are not read"
+            ),
+        };
+        Err(Failure::new(Code::ArchiveDenied, message))
+    }
+
+    fn endpoint(&self) -> Result<Option<&str>, Failure> {
+        for name in ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"] {
+            let Some(url) = self.get(name) else { continue };
+            if !is_endpoint(url) {
+                return Err(bad_setting(format!("{name} must look like https://host or http://host:port")));
+            }
+            if url.starts_with("http:") && self.flag("AWS_ALLOW_HTTP")? == Some(false) {
+                return Err(bad_setting(format!("{name} has no TLS, which AWS_ALLOW_HTTP forbids: use https://")));
+            }
+            return Ok(Some(url));
+        }
+        Ok(None)
+    }
+
+    fn region(&self) -> Result<&str, Failure> {
+        match self.get("AWS_REGION").or(self.get("AWS_DEFAULT_REGION")).unwrap_or("us-east-1") {
+            region if is_name(region) => Ok(region),
+            other => Err(bad_setting(format!("{other:?} is no region: set AWS_REGION to one such as eu-central-1"))),
+        }
+    }
+
+    fn flag(&self, name: &str) -> Result<Option<bool>, Failure> {
+        match self.get(name).map(str::to_ascii_lowercase).as_deref() {
+            None => Ok(None),
+            Some("true" | "1") => Ok(Some(true)),
+            Some("false" | "0") => Ok(Some(false)),
+            Some(other) => Err(bad_setting(format!("{name} is {other:?}: set it to true or false"))),
+        }
+    }
+
+    /// An empty variable counts as unset.
+    fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
+    }
+}
+
+async fn https(env: &Env, ca_bundle: Option<&str>) -> Result<HttpsDialer, Failure> {
+    let file = ca_bundle.map(PathBuf::from);
+    meridian_env::run(&*env.work, Class::Scan, move || HttpsDialer::new(file.as_deref())).await.map_err(|error| {
+        let message = match ca_bundle {
+            Some(_) => format!("AWS_CA_BUNDLE: {error}"),
+            None => "this system has no CA certificates: install ca-certificates, or set AWS_CA_BUNDLE".to_owned(),
+        };
+        Failure::new(Code::ArchiveFailed, message)
+    })
+}
+
+fn is_endpoint(url: &str) -> bool {
+    let Some(authority) = url.parse().ok().and_then(|uri: Uri| uri.into_parts().authority) else { return false };
+    (url.starts_with("http://") || url.starts_with("https://"))
+        && !url.contains(['@', '?', '#'])
+        && !authority.host().is_empty()
+        && (authority.port().is_some() || authority.as_str() == authority.host())
+}
+
+/// True if the text can name a bucket or a region.
+fn is_name(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+}
+
+fn bad_setting(message: impl ToString) -> Failure {
+    Failure::new(Code::BadRequest, message.to_string())
+}
