@@ -1,12 +1,13 @@
 //! Generates the wire types from `meridian/v1/*.proto` without an installed protoc.
 
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
     "meridian/v1/types.proto",
     "meridian/v1/access.proto",
     "meridian/v1/data.proto",
     "meridian/v1/shards.proto",
     "meridian/v1/admin.proto",
     "meridian/v1/peer.proto",
+    "meridian/v1/backup.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {

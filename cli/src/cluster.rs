@@ -7,6 +7,7 @@ pub(crate) mod moves;
 pub(crate) mod node_name;
 mod nodes;
 pub(crate) mod plan;
+mod recover;
 mod remove;
 pub(crate) mod status;
 mod upgrade;
@@ -45,6 +46,7 @@ enum Command {
     Undrain(drain::UndrainArgs),
     Remove(remove::RemoveArgs),
     Replace(remove::ReplaceArgs),
+    Recover(recover::RecoverArgs),
     Moves(moves::MovesArgs),
     Plan(plan::PlanArgs),
     Explain(plan::ExplainArgs),
@@ -100,6 +102,7 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
         Command::Undrain(args) => return drain::undrain(args, server).await,
         Command::Remove(args) => return remove::remove(args, server).await,
         Command::Replace(args) => return remove::replace(args, server).await,
+        Command::Recover(args) => return Box::pin(recover::run(args, server)).await,
         Command::Moves(args) => return moves::run(args, server).await,
         Command::Plan(args) => return plan::plan(args, server).await,
         Command::Explain(args) => return plan::explain(args, server).await,

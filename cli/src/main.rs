@@ -4,6 +4,7 @@
 //! library could decide.
 
 mod auth;
+mod backup;
 mod cert;
 mod cluster;
 mod completion;
@@ -122,6 +123,7 @@ enum Command {
     Db(db::Args),
     /// Say where replicas go, and who leads
     Placement(placement::Args),
+    Backup(backup::Args),
     Cert(cert::Args),
     Token(token::Args),
     Auth(auth::Args),
@@ -145,6 +147,7 @@ impl Command {
             Self::Dev(_) | Self::Node(_) | Self::Router(_) | Self::Cert(_) | Self::Inspect(_) | Self::Completion(_) => {
                 false
             }
+            Self::Backup(args) => args.needs_cluster(),
             Self::Smoke(args) => !args.is_quick(),
             _ => true,
         }
@@ -241,6 +244,7 @@ async fn run(cli: Cli, env: Env) -> Result<(), CliError> {
         Command::Shard(args) => until_interrupt(shard::run(args, &server)).await,
         Command::Db(args) => until_interrupt(db::run(args, &server)).await,
         Command::Placement(args) => until_interrupt(placement::run(args, &server)).await,
+        Command::Backup(args) => Box::pin(backup::run(env, args, &server)).await,
         Command::Cert(args) => cert::run(env, args).await,
         Command::Token(args) => until_interrupt(token::run(args, &server)).await,
         Command::Auth(args) => until_interrupt(auth::run(args, &server)).await,

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use meridian_backup::AdminSession;
 use meridian_client::{BearerToken, connect};
 use meridian_env::{Env, Instant, TlsError, deadline};
 use meridian_proto::failure_of;
@@ -67,16 +68,26 @@ impl Server {
         Ok(AdminClient::new(self.channel().await?).max_decoding_message_size(limits::MESSAGE_BYTES_MAX))
     }
 
+    /// Returns a session for a backup, a restore or a recovery, after a check that the router can be reached.
+    pub(crate) async fn session(&self) -> Result<AdminSession, CliError> {
+        let session = AdminSession::new(&self.env, self.connect().await?, self.token.clone(), self.timeout);
+        Ok(session.on_progress(crate::backup::say_progress))
+    }
+
+    async fn channel(&self) -> Result<RouterChannel, CliError> {
+        Ok(InterceptedService::new(self.connect().await?, self.token.clone()))
+    }
+
     /// Opens and closes one connection before it makes the channel. A channel reports a failed connect like any broken
     /// connection, after which the request may or may not have been executed. An address where nothing listens is the
     /// commonest mistake, and this check makes it a certain failure.
-    async fn channel(&self) -> Result<RouterChannel, CliError> {
+    async fn connect(&self) -> Result<Channel, CliError> {
         self.check_address()?;
         let at = self.env.clock.now() + CONNECT_MAX.min(self.timeout);
         match deadline(&*self.env.clock, at, self.probe()).await {
             Ok(Ok(())) => {
                 self.has_connected.store(true, Ordering::Relaxed);
-                Ok(InterceptedService::new(connect(&self.env, &self.address), self.token.clone()))
+                Ok(connect(&self.env, &self.address))
             }
             Ok(Err(error)) if TlsError::of(&error).is_some() => Err(Failure::new(Code::Tls, error.to_string()).into()),
             Ok(Err(error)) => Err(unreachable(&self.address, &error)),

@@ -3,6 +3,7 @@
 //! [`run`] is the whole node, for `main` and for the simulation alike. It reaches the outside world only through its
 //! `Env`.
 
+mod backup; // this node's part in backups, restores and recoveries
 mod compare; // compares the replicas of a shard
 mod config;
 mod control; // control loops for replicas, voters and leaders
@@ -36,3 +37,4 @@ pub use inspect::{
 pub use meridian_raft::{LogSettings, Timing};
 pub use run::{RunError, run};
 pub use service::Updates;
+pub use shard::offline::{OfflineShard, written_time_spans};

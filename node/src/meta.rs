@@ -130,6 +130,11 @@ impl Meta {
         self.published.subscribe()
     }
 
+    /// Returns the catalogue, and its position in the log.
+    pub(crate) fn state(&self) -> (Catalogue, AppliedMark) {
+        (Catalogue::clone(&self.catalogue), self.applied.clone().unwrap_or_default())
+    }
+
     fn publish(&self) {
         let now = &self.catalogue;
         self.published.send_if_modified(|known| {

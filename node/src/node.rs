@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use meridian_client::Cluster;
 use meridian_env::{Context, Env, Halt, Instant, Trace};
 use meridian_meta::Catalogue;
-use meridian_raft::{Group, Groups, Header};
+use meridian_raft::{Group, Groups, Header, ProposeError};
 use meridian_types::{
     ClusterVersion, Code, DatabaseId, Failure, Incarnation, Mutant, NodeId, ReplicaId, RequestId, SessionId, ShardId,
     Stamp, Timestamp, limits,
@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::sync::watch::{Receiver, Sender};
 
 use crate::StorageSettings;
+use crate::backup::BackupState;
 use crate::control::reports::{Silence, UsageReports};
 use crate::damage::Damage;
 use crate::disk::DiskStatus;
@@ -25,7 +26,7 @@ use crate::meta::Meta;
 use crate::metrics::{Metrics, NodeCollector, ScanMetrics};
 use crate::scan_memory::ScanMemory;
 use crate::service::Batcher;
-use crate::shard::{Shard, ShardVersions};
+use crate::shard::{Reply, Shard, ShardCommand, ShardVersions};
 use crate::storage::MemoryPressure;
 
 /// Handle that the services share once the node belongs to a cluster. Clones are the same node.
@@ -49,6 +50,7 @@ pub(crate) struct NodeParts {
     pub(crate) newest: ClusterVersion,
     /// Time at which this process opened the node.
     pub(crate) started: Timestamp,
+    pub(crate) raft: Groups,
     pub(crate) meta: Group<Meta>,
     published: Receiver<Arc<Catalogue>>,
     pub(crate) shards: Arc<RwLock<BTreeMap<ShardId, Group<Shard>>>>,
@@ -72,6 +74,9 @@ pub(crate) struct NodeParts {
     pub(crate) silence: Arc<Silence>,
     /// Sizes and write rates that the nodes have reported to this one.
     pub(crate) usage: Arc<UsageReports>,
+    pub(crate) backups: BackupState,
+    /// Longest time partition of a block.
+    pub(crate) partition_max: std::time::Duration,
     /// First local fault that was found outside of Raft.
     halted: Sender<Option<Halt>>,
     /// Client for calls to the other nodes.
@@ -106,6 +111,7 @@ impl Node {
         let collector = NodeCollector {
             groups: storage.groups.clone(),
             meta: meta.clone(),
+            catalogue: published.clone(),
             shards: Arc::clone(&shards),
             damages: Arc::clone(&damages),
             budget: Arc::clone(&budget),
@@ -134,6 +140,9 @@ impl Node {
             shard_versions: ShardVersions::default(),
             usage: Arc::default(),
             silence: Arc::default(),
+            raft: storage.groups.clone(),
+            backups: BackupState::default(),
+            partition_max: storage.settings.partition_max,
             halted: Sender::new(None),
             client,
             closing,
@@ -212,18 +221,24 @@ impl Node {
         self.env.clock.wall().max(stamped)
     }
 
-    /// Returns the header of an entry that this node proposes by itself. Such an entry has no further effect if it is
-    /// applied twice.
-    pub(crate) fn own_header(&self, kind: u8, database: DatabaseId, nonce: u64) -> Header {
+    /// Proposes an entry of this node's own, which has no further effect if it is applied twice.
+    pub(crate) async fn propose_own(
+        &self,
+        group: &Group<Shard>,
+        command: ShardCommand,
+        database: DatabaseId,
+        at: Instant,
+    ) -> Result<Reply, ProposeError> {
         let now = self.env.clock.wall();
-        Header {
-            kind,
+        let (header, payload) = command.encode(Header {
+            kind: 0,
             map_version: self.catalogue().version(),
             stamp: Stamp(now.nanos()),
-            request: RequestId { session: SessionId { birth: now, nonce }, seq: 0 },
+            request: RequestId { session: SessionId { birth: now, nonce: 0 }, seq: 0 },
             pending_from: 0,
             database,
-        }
+        });
+        group.propose(header, payload, at).await.map(|(_, reply)| reply)
     }
 
     pub(crate) fn context(&self, deadline: Instant, traceparent: &str) -> Context {

@@ -4,15 +4,15 @@
 //!
 //! Invariant: a replica whose files are damaged never serves or votes again, and its id is never given to another one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meridian_env::{Class, Context, Halt};
 use meridian_meta::MovePhase;
 use meridian_raft::{Group, GroupSpec, Groups, JobError};
-use meridian_types::{Mutant, NodeId, ReplicaId, ShardId};
+use meridian_types::{Mutant, ReplicaId, ShardId};
 
-use crate::config::StorageSettings;
+use crate::backup::recovery;
 use crate::damage::{self, Damage};
 use crate::node::Node;
 use crate::retired;
@@ -27,16 +27,17 @@ const STEP_MAX: Duration = Duration::from_secs(5);
 
 /// Runs one pass over all shards. `stored` are those of which the directory had files when the node started, without
 /// those that were removed since.
-pub(crate) async fn pass(
-    node: &Node,
-    groups: &Groups,
-    settings: &StorageSettings,
-    stored: &mut BTreeSet<ShardId>,
-) -> Result<(), Halt> {
+pub(crate) async fn pass(node: &Node, groups: &Groups, stored: &mut BTreeSet<ShardId>) -> Result<(), Halt> {
     let (catalogue, mut unplaced) = (node.catalogue(), BTreeSet::new());
+    stored.extend(node.backups.uploads.take_written(&catalogue));
     for shard in catalogue.shards().values() {
-        if let Some(replica) = catalogue.replica_on(shard, node.id).or_else(|| planted_replica(node, shard.id)) {
-            ensure_replica(node, groups, settings, shard, replica).await?;
+        if let Some(pending) = catalogue.recoveries().get(&shard.id) {
+            if let Some(replica) = catalogue.replica_on(shard, node.id) {
+                stored.insert(shard.id);
+                Box::pin(recovery::advance(node, shard, replica, pending)).await?;
+            }
+        } else if let Some(replica) = catalogue.replica_on(shard, node.id).or_else(|| planted_replica(node, shard.id)) {
+            ensure_replica(node, groups, shard, replica).await?;
         } else if stored.contains(&shard.id) || node.shards.read().contains_key(&shard.id) {
             unplaced.insert(shard.id);
         }
@@ -44,6 +45,7 @@ pub(crate) async fn pass(
     let mut here: BTreeSet<ShardId> = node.damages.lock().keys().chain(&*stored).copied().collect();
     here.extend(node.shards.read().keys());
     unplaced.extend(here.into_iter().filter(|shard| catalogue.dropped_shards().contains_key(shard)));
+    unplaced.retain(|shard| !node.backups.uploads.is_seeding(*shard));
     if !unplaced.is_empty() {
         for shard in retired::remove(node, groups, unplaced).await? {
             stored.remove(&shard);
@@ -63,7 +65,6 @@ fn planted_replica(node: &Node, shard: ShardId) -> Option<ReplicaId> {
 async fn ensure_replica(
     node: &Node,
     groups: &Groups,
-    settings: &StorageSettings,
     shard: &meridian_meta::Shard,
     replica: ReplicaId,
 ) -> Result<(), Halt> {
@@ -82,7 +83,7 @@ async fn ensure_replica(
             return Ok(());
         }
         node.damages.lock().remove(&shard.id);
-        return start(node, groups, settings, shard, replica).await;
+        return start(node, groups, shard, replica).await;
     }
     match damage {
         Some(damage) => {
@@ -90,11 +91,15 @@ async fn ensure_replica(
             if node.shards.write().remove(&shard.id).is_some() {
                 groups.stop(shard.id.into()).await;
             }
+            if shard.is_seed(replica) {
+                // Damaged files are better than none.
+                return Ok(());
+            }
             if groups.has_whole_log(shard.id.into(), shard.incarnation) {
                 // Its votes and entries are whole, so it rebuilds its files from them under its own id. It must, since
                 // it may be the only replica that knows of the group.
                 if remove_files(node, shard.id).await? {
-                    start(node, groups, settings, shard, replica).await?;
+                    start(node, groups, shard, replica).await?;
                 }
                 return Ok(());
             }
@@ -104,7 +109,7 @@ async fn ensure_replica(
             }
             Ok(())
         }
-        None if running.is_none() => start(node, groups, settings, shard, replica).await,
+        None if running.is_none() => start(node, groups, shard, replica).await,
         None => form_for_silent_node(node, groups, shard).await,
     }
 }
@@ -121,8 +126,8 @@ async fn form_for_silent_node(node: &Node, groups: &Groups, shard: &meridian_met
     }
     let group = node.shards.read().get(&shard.id).cloned();
     if let Some(group) = group.filter(|group| group.members().voters.is_empty()) {
-        if !group.initialize(&members(shard)).await? {
-            group.form_after_vote(&members(shard)).await?;
+        if !group.initialize(&shard.members()).await? {
+            group.form_after_vote(&shard.members()).await?;
         }
         // If this replica has voted already, its members are known a moment later.
         if !group.members().voters.is_empty() {
@@ -133,10 +138,6 @@ async fn form_for_silent_node(node: &Node, groups: &Groups, shard: &meridian_met
         }
     }
     Ok(())
-}
-
-fn members(shard: &meridian_meta::Shard) -> BTreeMap<ReplicaId, NodeId> {
-    shard.replicas.iter().map(|replica| (replica.id, replica.node)).collect()
 }
 
 /// Records the damage on disk, so that a restart does not bring the replica back. If the disk has no room for the
@@ -158,7 +159,7 @@ async fn save_damage(node: &Node, shard: ShardId, damage: Damage) -> Result<(), 
 }
 
 /// Removes the remaining files of a replica that was replaced. Returns true if that succeeded.
-async fn remove_files(node: &Node, shard: ShardId) -> Result<bool, Halt> {
+pub(crate) async fn remove_files(node: &Node, shard: ShardId) -> Result<bool, Halt> {
     let (disk, dir, shards) = (std::sync::Arc::clone(&node.env.disk), files_of(node, shard), node.dir.join(SHARDS));
     let job = move || {
         Shard::wipe(std::sync::Arc::clone(&disk), &dir)?;
@@ -174,27 +175,30 @@ async fn remove_files(node: &Node, shard: ShardId) -> Result<bool, Halt> {
     }
 }
 
+/// Describes the files of a replica that does not run.
+pub(crate) fn offline_files(node: &Node, shard: ShardId) -> ShardFiles {
+    ShardFiles::offline(
+        std::sync::Arc::clone(&node.env.disk),
+        files_of(node, shard),
+        node.partition_max,
+        node.catalogue(),
+    )
+}
+
 pub(crate) fn files_of(node: &Node, shard: ShardId) -> std::path::PathBuf {
     node.dir.join(SHARDS).join(shard.to_string())
 }
 
 /// Opens a replica's files and runs it. One that rebuilds its files counts as damaged until then, so that the node's
 /// status always names it.
-async fn start(
-    node: &Node,
-    groups: &Groups,
-    settings: &StorageSettings,
-    shard: &meridian_meta::Shard,
-    replica: ReplicaId,
-) -> Result<(), Halt> {
+async fn start(node: &Node, groups: &Groups, shard: &meridian_meta::Shard, replica: ReplicaId) -> Result<(), Halt> {
+    let _files = node.backups.stopped_files.lock().await;
     let files = ShardFiles {
-        disk: std::sync::Arc::clone(&node.env.disk),
-        dir: files_of(node, shard.id),
-        partition_max: i64::try_from(settings.partition_max.as_nanos()).unwrap_or(i64::MAX),
         catalogue: node.watch_catalogue(),
         stamps: std::sync::Arc::clone(&node.stamps),
         versions: node.shard_versions.clone(),
         newest: node.newest,
+        ..offline_files(node, shard.id)
     };
     let (id, incarnation, seed) = (shard.id, shard.incarnation, node.env.rng.u64());
     let open = || {
@@ -240,9 +244,9 @@ async fn start(
     };
     let group = groups.start(GroupSpec { group: id.into(), incarnation, replica }, machine).await?;
     if shard.former == Some(replica) {
-        group.initialize(&members(shard)).await?;
+        group.initialize(&shard.members()).await?;
     }
-    if Mutant::FormTwice.is_planted() && !members(shard).contains_key(&replica) {
+    if Mutant::FormTwice.is_planted() && !shard.members().contains_key(&replica) {
         group.initialize(&[(replica, node.id)].into()).await?;
     }
     node.shards.write().insert(id, group);

@@ -10,7 +10,7 @@ use meridian_raft::Group;
 use meridian_types::{DatabaseId, Duration, ShardId, Timestamp};
 
 use crate::node::Node;
-use crate::shard::{KIND_CUTOFF, Reply, Shard};
+use crate::shard::{Reply, Shard, ShardCommand};
 
 /// Time between two checks of the clock, which is also the shortest step of a cutoff.
 const PASS_EVERY: Wait = Wait::from_secs(1);
@@ -55,15 +55,13 @@ async fn pass(node: &Node, cutoffs: &mut CutoffSchedule) {
 async fn propose(node: &Node, group: &Group<Shard>, shard: ShardId, list: Vec<Cutoff>) -> (ShardId, Vec<Cutoff>) {
     let mut applied = Vec::new();
     for cutoff in list {
-        let header = node.own_header(KIND_CUTOFF, cutoff.database, 0);
-        let payload = cutoff.time.nanos().to_le_bytes().to_vec().into();
         let Cutoff { database, time } = cutoff;
-        match group.propose(header, payload, node.env.clock.now() + STEP_MAX).await {
-            Ok((_, reply @ Reply::Cut)) => {
+        match node.propose_own(group, ShardCommand::Cutoff(time), database, node.env.clock.now() + STEP_MAX).await {
+            Ok(reply @ Reply::Cut) => {
                 node.metrics.applied(&reply);
                 applied.push(cutoff);
             }
-            Ok((_, reply)) => tracing::debug!(%shard, %database, cutoff = %time, ?reply, "the shard took no cutoff"),
+            Ok(reply) => tracing::debug!(%shard, %database, cutoff = %time, ?reply, "the shard took no cutoff"),
             Err(error) => {
                 tracing::debug!(%shard, %database, cutoff = %time, %error, "the cutoff is proposed again");
                 break;

@@ -54,16 +54,16 @@ pub(crate) async fn remove(
 ) -> Result<BTreeSet<ShardId>, Halt> {
     let mut done = BTreeSet::new();
     let Some(catalogue) = newest_catalogue(node).await else { return Ok(done) };
-    for id in unplaced {
+    let _files = node.backups.stopped_files.lock().await;
+    // A recovery may have given this node a replica that the shard does not list yet.
+    for id in unplaced.into_iter().filter(|id| !catalogue.recoveries().contains_key(id)) {
         let moved = catalogue.shards().get(&id).filter(|shard| catalogue.replica_on(shard, node.id).is_none());
         let Some(incarnation) = moved.map(|shard| &shard.incarnation).or(catalogue.dropped_shards().get(&id)) else {
             continue;
         };
         // A replica that comes here later has a greater id than all so far.
         let last = ReplicaId(catalogue.next_replica().0 - 1);
-        let (disk, shards) = (Arc::clone(&node.env.disk), node.dir.join(SHARDS));
-        let noted = meridian_env::run(&*node.env.work, Class::Flush, move || save(&*disk, &shards, id, last)).await;
-        if !finished(id, noted)? {
+        if !finished(id, note_left(node, id, last).await)? {
             continue;
         }
         node.shards.write().remove(&id);
@@ -80,6 +80,12 @@ pub(crate) async fn remove(
         }
     }
     Ok(done)
+}
+
+/// Keeps the replicas of a shard up to `last` from ever starting here again.
+pub(crate) async fn note_left(node: &Node, shard: ShardId, last: ReplicaId) -> Result<(), JobError> {
+    let (disk, shards) = (Arc::clone(&node.env.disk), node.dir.join(SHARDS));
+    meridian_env::run(&*node.env.work, Class::Flush, move || save(&*disk, &shards, shard, last)).await
 }
 
 /// Returns true if a job has done its work, and false if it is to be repeated.

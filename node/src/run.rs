@@ -23,7 +23,7 @@ use crate::join::{address, formation, rediscovery, register};
 use crate::meta::Meta;
 use crate::node::{Node, Storage};
 use crate::service::{InitRequest, NodeService, Phase};
-use crate::{compare, drain, http, retention, serve, storage};
+use crate::{backup, compare, drain, http, retention, serve, storage};
 
 /// Longest time for telling peers that the node is gone.
 const STOP_SERVICES_MAX: Duration = Duration::from_millis(300);
@@ -111,7 +111,7 @@ async fn run_node(env: Env, mut config: Config, started: Started<'_>, stop: BoxF
     peers.spawn(serve::peers(env.clone(), raft, groups.clone(), gone.subscribe()));
     spawn_background_tasks(&mut services, &node, (&groups, &service), &config);
     let storing = storage::run(node.clone(), groups.clone(), config.storage.clone(), config.log.segment_bytes).boxed();
-    let passes = reconcile::run(node.clone(), groups.clone(), data_dir, config.storage.clone()).boxed();
+    let passes = reconcile::run(node.clone(), groups.clone(), data_dir).boxed();
     let rediscovered = rediscovery::run(&node, &groups, service.nonce, &config.join).boxed();
     let registered = register::run(&node, &groups, &service, &config.join).boxed();
     let end = tokio::select! {
@@ -154,6 +154,7 @@ fn spawn_background_tasks(
     services.spawn(leaders::run(node.clone(), groups.clone(), service.clone()));
     services.spawn(steer::run(node.clone(), groups.clone()));
     services.spawn(fences::run(node.clone()));
+    services.spawn(backup::expire(node.clone()));
     services.spawn(series::run(node.clone()));
     services.spawn(retention::run(node.clone()));
     services.spawn(reclaim::run(node.clone(), service.clone(), node.env.clock.now()));

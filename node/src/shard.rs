@@ -2,9 +2,11 @@
 //! order among them. Deterministic: has no clock. Its files are the engine's, and the rest of its state is stored in
 //! their manifest.
 
-pub(crate) mod batch; // writes that share an entry
+mod batch; // writes that share an entry
+pub(crate) mod command; // entries as values
 mod fences; // refuses routers whose catalogue is too old
 mod files; // directory of the shard, and its time partitions
+pub(crate) mod offline; // a shard outside of its group, for restores and recoveries
 mod quick; // entries that are not worth a thread
 mod reply; // the outcome of an entry
 pub(crate) mod requests;
@@ -24,40 +26,22 @@ use meridian_env::{Disk, Halt};
 use meridian_frame::Frame;
 use meridian_query::Selection;
 use meridian_raft::{
-    Answer, AppliedMark, Entry, Garbage, Header, Job, JobError, KIND_MACHINE_MIN, Machine, MachineFile,
-    MachineSnapshot, ReceivedSnapshot,
+    Answer, AppliedMark, Entry, Garbage, Header, Job, JobError, Machine, MachineFile, MachineSnapshot, ReceivedSnapshot,
 };
 use meridian_types::{
     ClusterVersion, Code, DatabaseId, Failure, Incarnation, LogIndex, Mutant, ReplicaId, RequestId, ShardId, Stamp,
-    Timestamp, Witness, limits,
+    Witness, limits,
 };
 
+use self::command::{CommandError, KIND_BATCH};
+pub(crate) use self::command::{KIND_DELETE, KIND_WRITE, ShardCommand};
 use self::fences::ShardFences;
 pub(crate) use self::files::ShardFiles;
-use self::files::{is_replaced, partition, partition_of_old};
+use self::files::{FileOwner, is_replaced, partition, partition_of_old};
 pub(crate) use self::reply::Reply;
 use self::requests::{Outcome, RequestState, RequestTable, TableLimits};
 pub(crate) use self::rules::ShardVersions;
 use self::write_rate::WriteRate;
-
-/// The payload is a frame. Kinds are stored: never renumber.
-pub(crate) const KIND_WRITE: u8 = KIND_MACHINE_MIN;
-/// Drops the header's database; no payload.
-pub(crate) const KIND_DROP: u8 = KIND_MACHINE_MIN + 1;
-/// Deletes rows in the header's database. The payload is a selection.
-pub(crate) const KIND_DELETE: u8 = KIND_MACHINE_MIN + 2;
-/// Removes the rows of the header's database before a cutoff. The payload is the time as `i64`, little-endian
-/// nanoseconds.
-pub(crate) const KIND_CUTOFF: u8 = KIND_MACHINE_MIN + 3;
-/// Makes every replica hash its content as of this entry; no payload.
-pub(crate) const KIND_CHECKSUM: u8 = KIND_MACHINE_MIN + 4;
-/// Raises the version by whose rules entries are applied from here on. The payload is its number as `u32`,
-/// little-endian.
-pub(crate) const KIND_VERSION: u8 = KIND_MACHINE_MIN + 5;
-/// The payload is several writes ([`batch`]), of which each is applied and answered by itself.
-pub(crate) const KIND_BATCH: u8 = KIND_MACHINE_MIN + 6;
-/// Sets the fence of the header's database to its map version. The payload names a measurement to drop, or is empty.
-pub(crate) const KIND_FENCE: u8 = KIND_MACHINE_MIN + 7;
 
 /// Limits of the request table. It is replicated state, so changing them changes the format of the log.
 pub(crate) const REQUEST_TABLE_LIMITS: TableLimits =
@@ -126,9 +110,9 @@ impl Shard {
         files: ShardFiles,
         seed: u64,
     ) -> Result<Option<Self>, JobError> {
-        let owner = format!("{id}/{}/{replica}", incarnation.0);
-        let engine = match Engine::open(Arc::clone(&files.disk), &files.dir, &owner, seed) {
-            Err(StoreError::Foreign { found, .. }) if is_replaced(&found, &owner) => return Ok(None),
+        let owner = FileOwner { shard: id, incarnation, replica };
+        let engine = match Engine::open(Arc::clone(&files.disk), &files.dir, &owner.to_string(), seed) {
+            Err(StoreError::Foreign { found, .. }) if is_replaced(&found, owner) => return Ok(None),
             Err(StoreError::Foreign { found, .. }) => {
                 // Not a full disk, but as with one the caller tries again later.
                 return Err(JobError::Full(format!(
@@ -181,6 +165,11 @@ impl Shard {
     /// Returns the position in the log that a read sees now.
     pub(crate) fn witness(&self) -> Witness {
         Witness { shard: self.id, incarnation: self.incarnation, index: self.index, stamp: self.stamp }
+    }
+
+    /// Returns the first entry that is not applied.
+    pub(crate) fn next_index(&self) -> LogIndex {
+        self.mark.next_index()
     }
 
     /// True if entries were applied that the files do not contain.
@@ -291,15 +280,6 @@ impl Shard {
         Reply::Deleted { witness: self.witness() }
     }
 
-    fn cut_off(&mut self, database: DatabaseId, payload: &[u8]) -> Reply {
-        let nanos = payload.try_into().map(i64::from_le_bytes);
-        match nanos.ok().and_then(|nanos| Timestamp::new(nanos).ok()) {
-            Some(cutoff) => self.engine.cut_off(database, cutoff),
-            None => return refused(Code::BadRequest, "the cutoff is no time in range".into()),
-        }
-        Reply::Cut
-    }
-
     /// Applies one entry. A write is answered as soon as its outcome is certain. Its rows are added to `unstored`, and
     /// stored before the next entry that is not a write. Readers never notice, because they wait for the machine's
     /// lock, which `apply` holds until all rows are stored.
@@ -312,16 +292,25 @@ impl Shard {
         self.index = entry.index;
         self.stamp = self.stamp.next(entry.header.stamp);
         self.publish_stamp();
-        let (header, payload) = (&entry.header, &entry.payload);
+        let header = &entry.header;
         tracing::debug!(index = %entry.index, request = %header.request, kind = header.kind, "applies");
         if !matches!(header.kind, KIND_WRITE | KIND_BATCH) {
             self.store(unstored);
         }
-        let reply = match header.kind {
-            KIND_WRITE => self.write(header, payload, unstored)?,
-            KIND_BATCH => {
-                let malformed = || Halt::new(format!("{}: the batch of entry {} is malformed", self.id, entry.index));
-                let writes = batch::decode(header, payload.clone()).ok_or_else(malformed)?;
+        let reply = match ShardCommand::decode(entry) {
+            Ok(command) => self.execute(header, command, unstored)?,
+            Err(CommandError::Refused(why)) => refused(Code::BadRequest, why.into()),
+            Err(error) => return Err(Halt::new(format!("{}: entry {} {error}", self.id, entry.index))),
+        };
+        answer(reply);
+        self.store_if_many(unstored);
+        Ok(())
+    }
+
+    fn execute(&mut self, header: &Header, command: ShardCommand, unstored: &mut Vec<Accepted>) -> Result<Reply, Halt> {
+        Ok(match command {
+            ShardCommand::Write(frame) => self.write(header, &frame, unstored)?,
+            ShardCommand::Batch(writes) => {
                 let mut replies = Vec::with_capacity(writes.len());
                 for (header, frame) in &writes {
                     // Each write has a stamp of its own, so that witnesses tell their order.
@@ -332,25 +321,26 @@ impl Shard {
                 self.publish_stamp();
                 Reply::Batch(replies)
             }
-            KIND_DELETE => self.apply_once(header, payload, |shard| Ok(shard.delete(header.database, payload)))?,
-            KIND_DROP => {
+            ShardCommand::Delete(selection) => {
+                self.apply_once(header, &selection, |shard| Ok(shard.delete(header.database, &selection)))?
+            }
+            ShardCommand::Drop => {
                 self.engine.drop_database(header.database);
                 self.fences.remove(&header.database);
                 Reply::Dropped
             }
-            KIND_FENCE => self.apply_fence(header, payload),
-            KIND_CUTOFF => self.cut_off(header.database, payload),
-            KIND_CHECKSUM => {
-                self.to_hash = Some((entry.index, self.engine.content()));
-                self.checksum_due = entry.index;
-                Reply::Marked { index: entry.index }
+            ShardCommand::Fence { version, measurement } => self.apply_fence(header.database, version, &measurement),
+            ShardCommand::Cutoff(time) => {
+                self.engine.cut_off(header.database, time);
+                Reply::Cut
             }
-            KIND_VERSION => self.raise_version(entry.index, payload)?,
-            kind => return Err(Halt::new(format!("{}: entry {} has the unknown kind {kind}", self.id, entry.index))),
-        };
-        answer(reply);
-        self.store_if_many(unstored);
-        Ok(())
+            ShardCommand::Checksum => {
+                self.to_hash = Some((self.index, self.engine.content()));
+                self.checksum_due = self.index;
+                Reply::Marked { index: self.index }
+            }
+            ShardCommand::Version(version) => self.raise_version(version)?,
+        })
     }
 
     fn write(&mut self, header: &Header, frame: &Bytes, unstored: &mut Vec<Accepted>) -> Result<Reply, Halt> {
@@ -615,9 +605,10 @@ mod tests {
 
     #[test]
     fn files_of_a_later_replica_are_not_given_up() {
-        assert!(is_replaced("s1/1/r3", "s1/1/r7"));
-        assert!(!is_replaced("s1/1/r7", "s1/1/r3"), "the catalogue is behind");
-        assert!(is_replaced("s1/1/r7", "s1/2/r3"), "another life of the shard");
+        let owner = FileOwner::parse("s1/2/r7").unwrap();
+        assert!(is_replaced("s1/2/r3", owner) && is_replaced("s1/1/r3", owner));
+        assert!(!is_replaced("s1/2/r9", owner), "the catalogue is behind");
+        assert!(!is_replaced("s1/3/r9", owner), "the catalogue is behind a recovery");
     }
 
     #[test]

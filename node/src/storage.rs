@@ -126,7 +126,7 @@ struct Flusher {
 pub(crate) struct ShardLoad {
     shard: ShardId,
     row_bytes: u64,
-    /// Bytes of the group's entries that are still in the log.
+    /// Bytes of the group's entries that are still in the log; 0 while a backup keeps them there.
     log_bytes: u64,
     /// True if entries were applied that are not in files yet.
     is_dirty: bool,
@@ -306,6 +306,9 @@ impl Flusher {
         if self.groups.log_bytes() > self.settings.log_bytes.saturating_add(OVER_BUDGET_SEGMENTS * self.segment_bytes) {
             return flush_and_purge(group, 0).await;
         }
+        if group.is_log_pinned() {
+            return Ok(());
+        }
         group.flush().await?;
         Ok(group.trim().await?)
     }
@@ -333,7 +336,7 @@ fn measure_shard(shard: ShardId, group: &Group<Shard>) -> (ShardLoad, StorageLev
     let is_due = machine.engine().has_obsolete_blocks();
     drop(machine);
     let levels = StorageLevels { row_bytes: stats.row_bytes, file_bytes: stats.file_bytes, blocks: stats.blocks };
-    let log_bytes = group.log_bytes();
+    let log_bytes = if group.is_log_pinned() { 0 } else { group.log_bytes() };
     (ShardLoad { shard, row_bytes: stats.row_bytes, log_bytes, is_dirty, is_due }, levels)
 }
 

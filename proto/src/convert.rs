@@ -1,8 +1,8 @@
 //! Conversions between wire messages and domain types. Total: a message that cannot be converted is an error.
 
 use meridian_types::{
-    Code, Failure, FieldType, Incarnation, LogIndex, RequestId, SessionId, ShardId, Stamp, TimeError, TimeRange,
-    Timestamp, Value, ValueRef, Witness,
+    Code, Failure, FieldType, Incarnation, LogIndex, LogPosition, ReplicaId, RequestId, SessionId, ShardId, Stamp,
+    TimeError, TimeRange, Timestamp, Value, ValueRef, Witness,
 };
 
 use crate::v1;
@@ -165,5 +165,17 @@ impl v1::Field {
             Field::Boolean(v) => ValueRef::Bool(*v),
             Field::Text(v) => ValueRef::Str(v),
         })
+    }
+}
+
+impl From<LogPosition> for v1::LogId {
+    fn from(position: LogPosition) -> Self {
+        Self { term: position.term, replica: position.leader.0, index: position.index.0 }
+    }
+}
+
+impl From<v1::LogId> for LogPosition {
+    fn from(id: v1::LogId) -> Self {
+        Self { term: id.term, leader: ReplicaId(id.replica), index: LogIndex(id.index) }
     }
 }

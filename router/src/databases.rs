@@ -1,11 +1,23 @@
 //! Creates, changes and drops databases for any protocol, and writes each to the audit log. The caller is authorized
 //! already.
 
+use meridian_client::Database;
 use meridian_proto::v1;
-use meridian_types::{Duration, Failure};
+use meridian_types::{DatabaseId, Duration, EpochId, Failure};
 
 use crate::auth::RequestContext;
 use crate::state::RouterState;
+
+/// Key of a database in caches. A full restore brings back ids that this cluster may have used for other databases, but
+/// it always comes with new epochs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct DatabaseKey(pub(crate) DatabaseId, pub(crate) Option<EpochId>);
+
+impl DatabaseKey {
+    pub(crate) fn of(database: &Database) -> Self {
+        Self(database.id, database.epochs.first().map(|epoch| epoch.id))
+    }
+}
 
 impl RouterState {
     pub(crate) async fn create_database(

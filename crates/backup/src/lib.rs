@@ -1,1 +1,16 @@
-//! Backup, restore and recovery of a cluster.
+//! Backup, restore and recovery, as an operator's command drives them through a router: [`create`], [`restore`] and
+//! [`recover`]. The protocols and their reasons: docs/design/backup.md.
+//!
+//! A command may die at any await. Whatever it leaves in the cluster or in the archive is unused, and expires. This crate
+//! reaches the outside only through `Env`, so the simulation runs what ships.
+
+mod create;
+mod recover;
+mod replication; // waits for the replicas of new groups
+mod restore;
+mod session; // calls to the router
+
+pub use create::{BackupSource, create};
+pub use recover::{RecoveryReport, recover};
+pub use restore::{DatabaseChoice, RestoreOptions, restore};
+pub use session::{AdminSession, Progress, Step};

@@ -6,6 +6,7 @@
 
 mod access;
 mod admin;
+mod backups;
 mod cluster;
 mod conflicts;
 mod count;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use meridian_env::{ChannelSettings, Env, NodeChannel, channel};
 use meridian_proto::v1::admin_client::AdminClient;
+use meridian_proto::v1::backups_client::BackupsClient;
 use meridian_proto::v1::shards_client::ShardsClient;
 use meridian_types::limits;
 use parking_lot::Mutex;
@@ -28,6 +29,8 @@ pub fn connect(env: &Env, address: &str) -> Channel {
 enum Traffic {
     Calls,
     Scans,
+    /// Whole files, behind which no proposal should queue.
+    Backups,
 }
 
 /// Flow-control windows of scans. The connection's is the largest that HTTP/2 allows. That of a stream bounds what a
@@ -67,7 +70,7 @@ impl Channels {
 
     fn channel(&self, address: &Arc<str>, traffic: Traffic) -> NodeChannel {
         let settings = match traffic {
-            Traffic::Calls => ChannelSettings::default(),
+            Traffic::Calls | Traffic::Backups => ChannelSettings::default(),
             Traffic::Scans => ChannelSettings {
                 stream_window: SCAN_STREAM_WINDOW,
                 connection_window: SCAN_CONNECTION_WINDOW,
@@ -95,6 +98,11 @@ impl Channels {
         ShardsClient::new(self.channel(address, traffic))
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn backups(&self, address: &Arc<str>) -> BackupsClient<NodeChannel> {
+        BackupsClient::new(self.channel(address, Traffic::Backups))
+            .max_decoding_message_size(limits::BACKUP_MESSAGE_BYTES_MAX)
     }
 
     /// Returns a client that checks if a server answers.

@@ -77,7 +77,7 @@ impl Engine {
     pub fn drop_database(&mut self, database: DatabaseId) {
         self.dropped.insert(database);
         self.tombstones.retain(|tombstone| tombstone.database != database);
-        let gone = self.databases.remove(&database).unwrap_or_default();
+        let Some(gone) = self.databases.remove(&database) else { return };
         for number in gone.memtable_series {
             self.series.rows[number.0 as usize] = MemtableRows::NONE;
         }

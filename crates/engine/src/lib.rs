@@ -25,7 +25,7 @@
 //!
 //! `content` hashes everything, to compare replicas. `tags` lists the names of tags, `names` those of the series that a
 //! query reads, and `count` counts the rows that a delete would remove. `manifest` is the list of files, `store` has
-//! them open, and `open` loads an engine from them.
+//! them open, and `open` loads an engine from them. `saved` passes them on to another owner.
 //!
 //! The engine knows nothing of Raft, of other shards or of the network. It never reads a clock, never starts work by
 //! itself, and never shows the order of a hash map.
@@ -55,6 +55,7 @@ mod names;
 mod read;
 mod rechunk;
 mod rows;
+mod saved;
 mod sealed_chunk;
 mod series_table;
 mod shared_table;
@@ -78,6 +79,7 @@ pub use open::{SnapshotContent, SnapshotFile};
 pub use read::shard_slices::{ShardSlices, SliceError};
 pub use read::sliced_answer::SlicedAnswer;
 pub use read::view::{Reading, Step, View};
+pub use saved::SavedManifest;
 pub use stats::Stats;
 pub use store::MANIFEST;
 pub use tags::Tags;

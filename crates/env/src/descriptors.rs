@@ -6,7 +6,7 @@
 //! free it. So the file gets another name until its last reader is dropped. A crash may leave such a file behind; at
 //! its next start, the owner of the directory removes all files that it does not know.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,6 +25,14 @@ pub struct BoundedDisk {
     open: Arc<OpenFiles>,
     /// Number of files that were set aside so far. Makes their names unique.
     set_aside: AtomicU64,
+    hidden: Arc<HiddenFiles>,
+}
+
+/// The files that are set aside. Listings leave them out, so that whoever empties a directory spares them.
+#[derive(Debug)]
+struct HiddenFiles {
+    disk: Arc<dyn Disk>,
+    paths: Mutex<BTreeSet<PathBuf>>,
 }
 
 /// Readers of each file, by its current path.
@@ -34,7 +42,8 @@ impl BoundedDisk {
     /// Wraps `disk`. At most `max` files stay open for reading, not counting those that are being read.
     pub fn new(disk: Arc<dyn Disk>, max: usize) -> Self {
         let open = OpenFiles { max: max.max(1), queue: Mutex::default() };
-        Self { disk, readers: Mutex::default(), open: Arc::new(open), set_aside: AtomicU64::new(0) }
+        let hidden = Arc::new(HiddenFiles { disk: Arc::clone(&disk), paths: Mutex::default() });
+        Self { disk, hidden, readers: Mutex::default(), open: Arc::new(open), set_aside: AtomicU64::new(0) }
     }
 
     /// Gives the removed or replaced file at `path` a name of its own. The `readers` find it there until the last of
@@ -49,8 +58,9 @@ impl BoundedDisk {
         let mut aside = path.as_os_str().to_owned();
         aside.push(format!(".removed-{number}"));
         let aside = PathBuf::from(aside);
-        name(&*self.disk, &aside)?;
-        let location = Arc::new(FileLocation { path: aside, removed_from: Some(Arc::clone(&self.disk)) });
+        self.hidden.paths.lock().insert(aside.clone());
+        let location = Arc::new(FileLocation { path: aside, removed_from: Some(Arc::clone(&self.hidden)) });
+        name(&*self.disk, &location.path)?;
         readers.iter().for_each(|reader| reader.state.lock().location = Arc::clone(&location));
         Ok(())
     }
@@ -118,7 +128,10 @@ impl Disk for BoundedDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.disk.list(dir)
+        let mut names = self.disk.list(dir)?;
+        let hidden = self.hidden.paths.lock();
+        names.retain(|name| !hidden.contains(&dir.join(name)));
+        Ok(names)
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
@@ -150,14 +163,15 @@ impl Disk for BoundedDisk {
 #[derive(Debug)]
 struct FileLocation {
     path: PathBuf,
-    removed_from: Option<Arc<dyn Disk>>,
+    removed_from: Option<Arc<HiddenFiles>>,
 }
 
 impl Drop for FileLocation {
     fn drop(&mut self) {
-        if let Some(disk) = &self.removed_from {
+        if let Some(hidden) = &self.removed_from {
             // If this fails, the file is left behind, as after a crash.
-            drop(disk.remove(&self.path));
+            drop(hidden.disk.remove(&self.path));
+            hidden.paths.lock().remove(&self.path);
         }
     }
 }

@@ -1,18 +1,19 @@
 //! Applies commands to the catalogue. Deterministic: the same commands give the same state, the same bytes and the same
 //! replies on every replica. No command that decodes may cause a panic, and a refused command changes nothing.
 
+mod field_types;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_types::limits::{FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, TAGS_MAX};
 use meridian_types::{
-    ClusterVersion, DatabaseId, Duration, Epoch, EpochId, FieldType, Incarnation, Mutant, NodeId, ReplicaId, ShardId,
-    TimeRange, Timestamp, database_name_is_valid, identifier_is_valid, name_is_valid,
+    ClusterVersion, DatabaseId, Duration, Epoch, EpochId, Incarnation, Mutant, NodeId, ReplicaId, ShardId, TimeRange,
+    Timestamp, database_name_is_valid, identifier_is_valid, name_is_valid,
 };
 
 use crate::catalogue::{Catalogue, Database, Dropped, Formation, Placement, Replica, Shard, Versions};
 use crate::command::{Command, Location, NodeSpec};
 use crate::departures::Departure;
-use crate::fields::{FieldRecord, FieldRefused};
 use crate::place::{Load, ReplicaNodes, place};
 use crate::placement::{PLACEMENT_DEFAULT, Rules};
 use crate::reply::{Refused, Reply};
@@ -89,6 +90,10 @@ impl Catalogue {
             Command::RevokeToken { name, now } => self.revoke_token(name, *now),
             Command::SetLimits { database, change } => self.set_limits(database, *change),
             Command::ReportSeries { database, series } => Ok(self.report_series(database, *series)),
+            Command::RecordBackup(time) => Ok(self.record_backup(*time)),
+            Command::Restore(id, step) => self.step_restore(*id, step),
+            Command::Recover { lost, stalled, now } => self.recover(lost, stalled, *now),
+            Command::StepRecovery(shard, step) => Ok(self.step_recovery(*shard, *step)),
         }
     }
 
@@ -285,6 +290,7 @@ impl Catalogue {
         name: &str,
         (shard_by, retention, future): (Option<Vec<String>>, Duration, Duration),
     ) -> Result<Database, Refused> {
+        self.check_not_restoring(Some(name))?;
         if !self.placements.contains_key(placement) {
             return Err(Refused::NoPlacement(placement.to_owned()));
         }
@@ -370,7 +376,8 @@ impl Catalogue {
         let id = ReplicaId(self.counters.next_replica);
         let known = self.shards.get(&shard).ok_or(Refused::NoShard(shard))?;
         let at = known.replicas.iter().position(|known| known.id == replica);
-        if at.is_some() && known.replicas.len() == 1 {
+        self.check_not_recovering(shard)?;
+        if at.is_some() && known.replicas.len() == 1 || known.is_seed(replica) {
             return Err(Refused::LastReplica { shard, replica });
         }
         let is_moving = self.replace_moving(shard, replica, id);
@@ -396,62 +403,6 @@ impl Catalogue {
         self.counters.next_replica += 1;
         self.change([Section::Shards]);
         Ok(Reply::Replaced)
-    }
-
-    fn register_fields(
-        &mut self,
-        database: DatabaseId,
-        fields: &[(String, String, FieldType)],
-    ) -> Result<Reply, Refused> {
-        if !self.databases.contains_key(&database) {
-            return Err(Refused::NoDatabaseId(database));
-        }
-        if let Some((measurement, field, _)) = fields.iter().find(|(m, f, _)| !name_is_valid(m) || !name_is_valid(f)) {
-            return Err(Refused::FieldName { measurement: measurement.clone(), field: field.clone() });
-        }
-        fields.iter().try_for_each(|(measurement, ..)| self.check_not_dropping(database, measurement))?;
-        let (mut conflicts, mut over_limit) = (Vec::new(), Vec::new());
-        let first = self.counters.next_field;
-        for (measurement, field, field_type) in fields {
-            let seq = self.counters.next_field;
-            let (measurement, field) = (measurement.clone(), field.clone());
-            match self.fields.register(FieldRecord { seq, database, measurement, field, field_type: *field_type }) {
-                Ok(new) => self.counters.next_field += u64::from(new),
-                Err(FieldRefused::Conflict(conflict)) => conflicts.push(conflict),
-                Err(FieldRefused::OverLimit(over)) => over_limit.push(over),
-            }
-        }
-        if first < self.counters.next_field {
-            self.counters.fields = self.fields.log().len() as u64;
-            self.change((first..self.counters.next_field).map(Section::Field));
-        }
-        Ok(Reply::Fields { conflicts, over_limit })
-    }
-
-    /// Turns integer fields into float fields: all of them, or none.
-    fn make_floats(&mut self, database: DatabaseId, fields: &[(String, String)]) -> Result<(), Refused> {
-        for (measurement, field) in fields {
-            let (measurement, field) = (measurement.clone(), field.clone());
-            match self.field_type(database, &measurement, &field) {
-                None => return Err(Refused::NoField { measurement, field }),
-                Some(stored) if stored != FieldType::F64 && !stored.is_whole() => {
-                    return Err(Refused::NoNumber { measurement, field, stored });
-                }
-                Some(_) => {}
-            }
-        }
-        for (measurement, field) in fields {
-            if self.field_type(database, measurement, field) == Some(FieldType::F64) {
-                continue;
-            }
-            let seq = self.counters.next_field;
-            self.counters.next_field += 1;
-            let (measurement, field) = (measurement.clone(), field.clone());
-            let record = FieldRecord { seq, database, measurement, field, field_type: FieldType::F64 };
-            let before = self.fields.replace(record);
-            self.change(before.into_iter().chain([seq]).map(Section::Field));
-        }
-        Ok(())
     }
 
     /// Records that a command changed these sections, and counts it.

@@ -18,6 +18,8 @@ use crate::moves::Moves;
 use crate::place::voters;
 use crate::placement::{DroppedShards, PLACEMENT_CATALOGUE, PlacementEpoch, Rules};
 use crate::policies::StoredPolicies;
+use crate::recovery::Recoveries;
+use crate::restore::Restores;
 use crate::sections::Section;
 use crate::sites::Sites;
 
@@ -97,6 +99,11 @@ pub struct Shard {
 }
 
 impl Shard {
+    /// Returns the node of each replica.
+    pub fn members(&self) -> BTreeMap<ReplicaId, NodeId> {
+        self.replicas.iter().map(|replica| (replica.id, replica.node)).collect()
+    }
+
     /// Returns the node of the preferred leader.
     pub fn home(&self) -> Option<NodeId> {
         self.replicas.iter().find(|replica| replica.id == self.preferred).map(|replica| replica.node)
@@ -165,6 +172,9 @@ pub struct Catalogue {
     pub(crate) fences: Fences,
     pub(crate) authentication: Authentication,
     pub(crate) limits: BTreeMap<String, LimitRecord>,
+    pub(crate) restores: Restores,
+    pub(crate) recoveries: Recoveries,
+    pub(crate) last_backup: Option<Timestamp>,
     /// Sections that the store does not have yet. Not part of the replicated state.
     pub(crate) changed: BTreeSet<Section>,
 }
@@ -202,6 +212,9 @@ impl Default for Catalogue {
             fences: Fences::default(),
             authentication: Authentication::default(),
             limits: BTreeMap::new(),
+            restores: Restores::default(),
+            recoveries: Recoveries::default(),
+            last_backup: None,
             changed: Section::FIXED.into(),
         }
     }

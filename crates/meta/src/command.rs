@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use meridian_types::{
-    ClusterVersion, DatabaseId, Duration, FieldType, MoveId, NodeId, PolicyChange, ReplicaId, ShardId, Timestamp,
-    Token, TokenHash,
+    ClusterVersion, DatabaseId, Duration, FieldType, MoveId, NodeId, PolicyChange, ReplicaId, RestoreId, ShardId,
+    Timestamp, Token, TokenHash,
 };
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +13,8 @@ use crate::database_limits::LimitsChange;
 use crate::departures::Departure;
 use crate::moves::{MoveReason, MoveStep};
 use crate::placement::Rules;
+use crate::recovery::RecoveryStep;
+use crate::restore::RestoreStep;
 
 /// Identifies a cluster for ever: 128 random bits, drawn by the node that is told to initialise it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -305,6 +307,21 @@ pub enum Command {
         /// Series in all its retention policies.
         series: u64,
     },
+    /// Records the time of the cut of a complete backup.
+    RecordBackup(Timestamp),
+    /// Takes a restore one step on. Idempotent.
+    Restore(RestoreId, RestoreStep),
+    /// Removes lost nodes at once, and begins to recover the shards that are left without a majority. Idempotent.
+    Recover {
+        /// The nodes.
+        lost: BTreeSet<NodeId>,
+        /// Shards on these nodes whose groups have no majority, whatever replicas the catalogue lists.
+        stalled: BTreeSet<ShardId>,
+        /// Time of the request.
+        now: Timestamp,
+    },
+    /// Takes the recovery of a shard one step on. Idempotent.
+    StepRecovery(ShardId, RecoveryStep),
 }
 
 impl Command {
@@ -341,7 +358,11 @@ impl Command {
             | Self::RevokeToken { .. }
             | Self::SetAuthentication { .. }
             | Self::SetLimits { .. }
-            | Self::ReportSeries { .. } => ClusterVersion::V0_3,
+            | Self::ReportSeries { .. }
+            | Self::RecordBackup(_)
+            | Self::Restore(..)
+            | Self::Recover { .. }
+            | Self::StepRecovery(..) => ClusterVersion::V0_3,
         }
     }
 

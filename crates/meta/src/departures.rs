@@ -50,7 +50,8 @@ impl Catalogue {
     pub fn holds_copies(&self, node: NodeId) -> bool {
         let moves = |moving: &Move| moving.is_under_way() && (moving.is_from(node) || moving.is_to(node));
         let has = |shard: &Shard| shard.replicas.iter().any(|replica| replica.node == node);
-        self.shards.values().any(has) || self.moves().any(moves)
+        let recovered = self.recoveries().values().flat_map(|recovery| &recovery.next);
+        self.shards.values().chain(recovered).any(has) || self.moves().any(moves)
     }
 
     /// Has nodes leave, or stay if `how` is `None`.

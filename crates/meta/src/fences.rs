@@ -41,6 +41,17 @@ impl Catalogue {
         self.fences.measurements_dropped
     }
 
+    /// Makes watchers learn all fields anew, as if a measurement had been dropped.
+    pub(crate) fn resend_fields(&mut self) {
+        self.fences.measurements_dropped += 1;
+        self.changed.insert(Section::Fences);
+    }
+
+    /// Forgets the fences under way, in a copy that no shard will confirm them to.
+    pub fn forget_fences(&mut self) {
+        self.fences.pending.clear();
+    }
+
     /// True if some shard has yet to apply the drop of a database, or a fence of it.
     pub fn is_pending(&self, database: DatabaseId) -> bool {
         self.dropped.contains_key(&database) || self.fences().values().any(|fence| fence.database == database)

@@ -18,8 +18,11 @@ mod place; // nodes for the replicas of each shard
 mod placement; // rules for where replicas are
 mod plan; // moves that the cluster makes by itself
 mod policies; // retention policies
+mod recovery; // shards that have lost their majority
 mod reply; // replies and refusals
+mod restore; // restores under way
 mod ring; // shards for the slots of an epoch
+mod saved; // the catalogue of a backup
 mod sections; // the stored form: whole, or by changes
 mod sites; // places of nodes, and rules, as numbers
 mod tokens; // tokens, and the switch that enforces them
@@ -37,6 +40,9 @@ pub use placement::{Apart, PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, Rules, Shorta
 pub use plan::{
     Plan, PlannedMove, Reports, ShardUsage, StuckMove, Verdict, explain, lost, plan, preview, spread_leaders,
 };
+pub use recovery::{RecoveryStep, ShardRecovery};
 pub use reply::{FieldConflict, FieldOverLimit, Refused, Reply};
+pub use restore::{PendingRestore, RestoreStage, RestoreStep, SavedPlacement};
 pub use ring::{VIRTUAL_NODES, slot_table};
+pub use saved::{SavedDatabase, SavedPolicy, field_list, is_readable_as};
 pub use sections::Change;

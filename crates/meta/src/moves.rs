@@ -172,6 +172,7 @@ impl Catalogue {
             let is_same = (running.from.map(|from| from.node), running.to.map(|to| to.node)) == (from, to);
             return if is_same { Ok(Reply::Moving(*running)) } else { Err(Refused::Moves { shard, by: running.id }) };
         }
+        self.check_not_recovering(shard)?;
         if known.former.is_some() {
             return Err(Refused::Unformed(shard));
         }
@@ -211,7 +212,6 @@ impl Catalogue {
         };
         let shard = self.shards.get_mut(&moving.shard).expect("moves are of known shards");
         let has = |members: &BTreeSet<ReplicaId>, wanted: &BTreeMap<_, _>| wanted.keys().eq(members.iter());
-        let before = || shard.replicas.iter().map(|replica| (replica.id, replica.node)).collect();
         let phase = match (step, moving.phase) {
             (MoveStep::Switch, MovePhase::Copying | MovePhase::Switching) => MovePhase::Switching,
             (MoveStep::Cancel, MovePhase::Copying) => MovePhase::Cancelled,
@@ -221,7 +221,7 @@ impl Catalogue {
             {
                 MovePhase::Done
             }
-            (MoveStep::Finish(members), MovePhase::Returning) if has(members, &before()) => MovePhase::Cancelled,
+            (MoveStep::Finish(members), MovePhase::Returning) if has(members, &shard.members()) => MovePhase::Cancelled,
             _ => return Err(Refused::MoveEnded { id, phase: moving.phase }),
         };
         if phase == moving.phase {
@@ -244,13 +244,25 @@ impl Catalogue {
             self.moves.running.insert(moving.shard, moving);
         } else {
             moving.ended = now;
-            self.moves.running.remove(&moving.shard);
-            self.moves.ended.push(moving);
-            let old = self.moves.ended.len().saturating_sub(ENDED_MAX);
-            self.moves.ended.drain(..old);
+            self.end_move(moving);
         }
         self.change([Section::Moves]);
         Ok(Reply::Moving(moving))
+    }
+
+    fn end_move(&mut self, ended: Move) {
+        self.moves.running.remove(&ended.shard);
+        self.moves.ended.push(ended);
+        let old = self.moves.ended.len().saturating_sub(ENDED_MAX);
+        self.moves.ended.drain(..old);
+    }
+
+    /// Ends the move of a shard at once, and returns it as it was. The caller must keep each replica that may vote.
+    pub(crate) fn abandon_move(&mut self, shard: ShardId, now: Timestamp) -> Option<Move> {
+        let moving = *self.move_of(shard)?;
+        self.end_move(Move { phase: MovePhase::Cancelled, ended: now, ..moving });
+        self.changed.insert(Section::Moves);
+        Some(moving)
     }
 
     /// Cancels moves that are under way. One that is switching may still be done.

@@ -134,6 +134,17 @@ impl Load {
         }
     }
 
+    /// Takes seats for a shard that has `taken` so far, until the demand is met or no node is left that it allows.
+    pub(crate) fn complete(&mut self, sites: &Sites, demand: &Demand, mut taken: Vec<NodeId>) -> Vec<NodeId> {
+        let free = self.sites(sites);
+        while taken.len() < demand.copies
+            && let Some(node) = self.take_seat(sites, demand, &free, &taken)
+        {
+            taken.push(node);
+        }
+        taken
+    }
+
     fn sites(&self, sites: &Sites) -> Vec<Site> {
         self.0.values().flat_map(|region| region.copies.keys()).map(|id| sites.at(*id)).collect()
     }

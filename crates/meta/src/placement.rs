@@ -174,21 +174,21 @@ impl std::fmt::Display for Shortage {
                     parts.join(" and --")
                 )
             }
-        }?;
-        f.write_str(", or change the rules with `meridian placement apply`")
+        }
     }
 }
 
-/// The shards of a placement's epoch, which were made all at once. The default placement has none of these, but the
-/// shards with which the cluster began.
+/// The shards of a placement's epoch, which were made all at once. The shards with which the cluster began have none
+/// of these.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct PlacementEpoch {
-    placement: String,
+    pub(crate) placement: String,
     /// Shards from this one on, as many as the epoch's table has.
-    first: ShardId,
-    /// The first replica of the first shard. The ids of the others follow, in the order of the shards.
-    replica: ReplicaId,
-    copies: u8,
+    pub(crate) first: ShardId,
+    /// The first replica of the first shard. The ids of the others follow, in the order of the shards. 0 after a
+    /// restore, whose groups nobody forms.
+    pub(crate) replica: ReplicaId,
+    pub(crate) copies: u8,
 }
 
 impl Catalogue {
@@ -271,21 +271,12 @@ impl Catalogue {
         if !identifier_is_valid(name) {
             return refused("its name must be one that a database could have".into());
         }
-        if let Some(why) = rules.mistake() {
-            return refused(why);
-        }
+        self.check_not_restoring(None)?;
         let (own, is_catalogue) = (self.shards_of(name).len(), name == PLACEMENT_CATALOGUE);
         if let Some(shards) = shards.filter(|shards| (own > 0 || is_catalogue) && *shards as usize != own) {
             return refused(format!("it has {own} shards, and their number cannot change to {shards}"));
         }
-        if let Some(lack) = self.lack(&self.demand(rules), rules, &BTreeSet::new()) {
-            return Err(Refused::Unfulfilled(Shortage {
-                without: BTreeSet::new(),
-                placement: name.to_owned(),
-                shards: own,
-                lack,
-            }));
-        }
+        self.check_rules(name, rules, &BTreeSet::new())?;
         if self.rules(name) == *rules {
             return Ok(Reply::Placed);
         }
@@ -299,6 +290,16 @@ impl Catalogue {
         self.change([Section::Rules, Section::Placements, Section::Shards]);
         self.shards_of(name).into_iter().for_each(|shard| self.choose_leader(shard));
         Ok(Reply::Placed)
+    }
+
+    /// Refuses rules that are wrong, or that the nodes cannot fulfil without those in `without`.
+    pub(crate) fn check_rules(&self, name: &str, rules: &Rules, without: &BTreeSet<NodeId>) -> Result<(), Refused> {
+        if let Some(why) = rules.mistake() {
+            return Err(Refused::Placement { name: name.to_owned(), why });
+        }
+        let Some(lack) = self.lack(&self.demand(rules), rules, without) else { return Ok(()) };
+        let shards = self.shards_of(name).len();
+        Err(Refused::Unfulfilled(Shortage { without: without.clone(), placement: name.to_owned(), shards, lack }))
     }
 
     /// Makes the shards of a new placement, and the table in which they own the slots.
@@ -371,7 +372,7 @@ impl Catalogue {
     }
 
     /// Returns the places of the nodes that stay when these have gone.
-    fn staying(&self, gone: &BTreeSet<NodeId>) -> Vec<(NodeId, Site)> {
+    pub(crate) fn staying(&self, gone: &BTreeSet<NodeId>) -> Vec<(NodeId, Site)> {
         let sites = Sites::of(self);
         let stays = |id: &&NodeId| !gone.contains(id) && self.departure(**id).is_none();
         self.nodes.keys().filter(stays).map(|id| (*id, sites.at(*id))).collect()

@@ -208,7 +208,9 @@ impl<'a> Planner<'a> {
 
     /// True if nothing of the shard may move at the moment.
     fn is_busy(&self, shard: ShardId) -> bool {
-        self.moving.contains(&shard) || self.catalogue.shards()[&shard].former.is_some()
+        self.moving.contains(&shard)
+            || self.catalogue.shards()[&shard].former.is_some()
+            || self.catalogue.recoveries().contains_key(&shard)
     }
 
     fn demand(&self, shard: ShardId) -> &Demand {

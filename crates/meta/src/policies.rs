@@ -18,9 +18,9 @@ use crate::sections::Section;
 /// The section of the catalogue with the retention policies.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct StoredPolicies {
-    names: Policies,
+    pub(crate) names: Policies,
     /// The last policy of each database that has none left. The next one gets its placement and its other settings.
-    vacant: BTreeMap<String, Database>,
+    pub(crate) vacant: BTreeMap<String, Database>,
 }
 
 impl Catalogue {

@@ -1,10 +1,10 @@
 //! Replies of the catalogue to commands. A refusal is a reply like any other: it is the same on every replica.
 
 use meridian_types::limits::{
-    FIELDS_MAX, FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, SHARDS_MAX, TAGS_MAX, TOKENS_MAX,
+    DATABASES_MAX, FIELDS_MAX, FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, SHARDS_MAX, TAGS_MAX, TOKENS_MAX,
 };
 use meridian_types::{
-    ClusterVersion, Code, DATABASE_NAMES, DatabaseId, DatabaseLimits, FieldType, MoveId, NodeId, PolicyError,
+    ClusterVersion, Code, DATABASE_NAMES, DatabaseId, DatabaseLimits, Failure, FieldType, MoveId, NodeId, PolicyError,
     ReplicaId, ShardId,
 };
 use serde::{Deserialize, Serialize};
@@ -321,7 +321,7 @@ pub enum Refused {
         why: String,
     },
     /// Rules of a placement that the nodes do not fulfil, or would not if some left.
-    #[error("{0}")]
+    #[error("{0}, or change the rules with `meridian placement apply`")]
     Unfulfilled(Shortage),
     /// A retention policy that is missing, or a change that contradicts one.
     #[error("{0}")]
@@ -353,6 +353,30 @@ pub enum Refused {
     /// Limits for a retention policy of this database.
     #[error("limits hold for all retention policies of a database: set them for {0:?}")]
     LimitsOfPolicy(String),
+    /// A change that would get in the way of a restore.
+    #[error("{0} is being restored from a backup")]
+    Restoring(String),
+    /// A step of a restore that has ended.
+    #[error("the restore has ended: another restore or a recovery has replaced it, or it was silent for a minute")]
+    RestoreEnded,
+    /// A full restore into a cluster that has this database.
+    #[error("database {0:?} exists, and a full restore needs a cluster without databases: restore one with --db")]
+    NotEmpty(String),
+    /// A change after which the catalogue would break its own rules.
+    #[error("the change cannot be made: {0}")]
+    Contradiction(String),
+    /// More stored databases than a cluster may have.
+    #[error("the cluster would have {0} databases and retention policies, over the limit of {DATABASES_MAX}: drop one")]
+    DatabaseCount(usize),
+    /// A shard without survivors, which its placement allows on none of the other nodes.
+    #[error("no node is left on which the rules allow {0}: start one, or change them with `meridian placement apply`")]
+    NoNodeFor(ShardId),
+}
+
+impl From<Refused> for Failure {
+    fn from(refused: Refused) -> Self {
+        Self::new(refused.code(), refused.to_string())
+    }
 }
 
 impl Refused {
@@ -363,6 +387,9 @@ impl Refused {
             Self::AlreadyInitialised(_) => Code::ClusterExists,
             Self::Policy(error) => error.code(),
             Self::Dropping(_) => Code::NotReady,
+            Self::Restoring(_) | Self::RestoreEnded => Code::Restoring,
+            Self::DatabaseCount(_) => Code::OverLimit,
+            Self::Contradiction(_) | Self::NoNodeFor(_) => Code::BadRequest,
             Self::Removed(_) => Code::Removed,
             Self::RegionChanged { .. } => Code::WrongCluster,
             Self::AnotherDirectory { .. } => Code::LostDisk,
@@ -372,7 +399,7 @@ impl Refused {
             Self::Token(_) | Self::LastAdmin(_) | Self::NoAdmin | Self::LimitsOfPolicy(_) => Code::BadRequest,
             Self::UnknownNode(_) | Self::NoShard(_) | Self::NoReplica { .. } | Self::NoMove(_) => Code::NoGroup,
             Self::NoPlacement(_) => Code::NoGroup,
-            Self::DatabaseExists(_) => Code::DatabaseExists,
+            Self::DatabaseExists(_) | Self::NotEmpty(_) => Code::DatabaseExists,
             Self::NoDatabase(_) | Self::NoDatabaseId(_) => Code::NoDatabase,
             Self::NoField { .. } => Code::NoMeasurement,
             Self::NoNumber { .. } => Code::TypeConflict,

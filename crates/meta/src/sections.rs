@@ -41,6 +41,9 @@ pub(crate) enum Section {
     Fences,
     Authentication,
     Limits,
+    Restores,
+    Recoveries,
+    LastBackup,
     Field(u64),
 }
 
@@ -58,7 +61,7 @@ impl Section {
     ];
 
     /// Sections that are missing while they are empty. The first version does not know them.
-    const LATER: [Self; 14] = [
+    const LATER: [Self; 17] = [
         Self::KeptFrom,
         Self::Versions,
         Self::Locations,
@@ -73,6 +76,9 @@ impl Section {
         Self::Fences,
         Self::Authentication,
         Self::Limits,
+        Self::Restores,
+        Self::Recoveries,
+        Self::LastBackup,
     ];
 
     /// Returns the key of the section. Stored: never rename.
@@ -100,6 +106,9 @@ impl Section {
             Self::Fences => b"fences".to_vec(),
             Self::Authentication => b"authentication".to_vec(),
             Self::Limits => b"limits".to_vec(),
+            Self::Restores => b"restores".to_vec(),
+            Self::Recoveries => b"recoveries".to_vec(),
+            Self::LastBackup => b"last-backup".to_vec(),
             Self::Field(seq) => format!("field/{seq:016x}").into_bytes(),
         }
     }
@@ -162,6 +171,9 @@ impl Catalogue {
             fences: take_later(&mut rest, Section::Fences)?,
             authentication: take_later(&mut rest, Section::Authentication)?,
             limits: take_later(&mut rest, Section::Limits)?,
+            restores: take_later(&mut rest, Section::Restores)?,
+            recoveries: take_later(&mut rest, Section::Recoveries)?,
+            last_backup: take_later(&mut rest, Section::LastBackup)?,
             changed: BTreeSet::new(),
         };
         let mut records = Vec::new();
@@ -216,12 +228,18 @@ impl Catalogue {
             Section::Authentication => codec::encode(&self.authentication),
             Section::Limits if self.limits.is_empty() => return None,
             Section::Limits => codec::encode(&self.limits),
+            Section::Restores if self.restores == Default::default() => return None,
+            Section::Restores => codec::encode(&self.restores),
+            Section::Recoveries if self.recoveries == Default::default() => return None,
+            Section::Recoveries => codec::encode(&self.recoveries),
+            Section::LastBackup if self.last_backup.is_none() => return None,
+            Section::LastBackup => codec::encode(&self.last_backup),
             Section::Field(seq) => codec::encode(self.fields.get(seq)?),
         })
     }
 
     /// Checks the invariants on which `apply` and the readers of the catalogue rely.
-    fn check(&self) -> Result<(), DecodeError> {
+    pub(crate) fn check(&self) -> Result<(), DecodeError> {
         let Counters { next_node, next_database, next_field, fields, .. } = self.counters;
         let given = |id: &DatabaseId| (1..next_database).contains(&id.0);
         let names: BTreeSet<_> = self.databases.values().map(|d| &d.name).collect();
@@ -253,6 +271,7 @@ impl Catalogue {
         ensure(self.drains.keys().all(|id| self.nodes.contains_key(id)), "an unknown node is drained")?;
         ensure(self.drains.values().all(|d| d.begun <= self.counters.version), "a drain begins later")?;
         ensure(self.limits.keys().all(|name| self.policies().0.contains_key(name)), "an unknown database has limits")?;
+        ensure(self.recoveries().keys().all(known), "an unknown shard is recovered")?;
         self.check_replicas()?;
         let wrong = self.wrong_move().or_else(|| self.wrong_departure()).or_else(|| self.wrong_placement());
         wrong.or_else(|| self.wrong_policy()).map_or(Ok(()), |wrong| Err(DecodeError::Inconsistent(wrong)))?;

@@ -25,6 +25,7 @@ use crate::peers::Peers;
 use crate::progress::Progress;
 use crate::run::Run;
 use crate::snapshot::SnapshotStaging;
+use crate::tail::{LogPin, LogReader};
 use crate::types::{Command, LogId, Member, TypeConfig};
 
 /// A flush waits until openraft knows its snapshot, for at most so many steps of this length.
@@ -96,6 +97,7 @@ struct Shared<M> {
     run_lock: Mutex<()>,
     progress: Progress,
     pace: Pace,
+    log_pin: LogPin,
 }
 
 /// The parts of a replica that stay the same over all runs of openraft.
@@ -121,8 +123,9 @@ impl<M: Machine> std::fmt::Debug for Group<M> {
 
 impl<M: Machine> Group<M> {
     pub(crate) fn new(spec: GroupSpec, parts: Parts<M>, run: Run) -> Self {
-        let (run_lock, progress, pace) = Default::default();
-        let group = Self { spec, shared: Arc::new(Shared { parts, run: RwLock::new(run), run_lock, progress, pace }) };
+        let (run_lock, progress, pace, log_pin) = Default::default();
+        let shared = Arc::new(Shared { parts, run: RwLock::new(run), run_lock, progress, pace, log_pin });
+        let group = Self { spec, shared };
         group.watch();
         group
     }
@@ -325,8 +328,12 @@ impl<M: Machine> Group<M> {
 
     /// Purges log entries that the machine's files cover. Keeps about `keep_bytes` of them, so that slow followers do
     /// not need a snapshot. Within a bound, also keeps the entries that a replica needs next which answers, or which
-    /// gets a snapshot. Otherwise one that catches up could be overtaken again and again.
+    /// gets a snapshot. Otherwise one that catches up could be overtaken again and again. Only a `keep_bytes` of 0
+    /// purges while there is a [`LogReader`].
     pub async fn purge(&self, keep_bytes: u64) -> Result<(), Halt> {
+        if keep_bytes > 0 && self.is_log_pinned() {
+            return Ok(());
+        }
         let Some(mut upto) = self.log().index_keeping(keep_bytes) else { return Ok(()) };
         let sent = self.shared.parts.network.transfers.needed_after(self.spec.group);
         if let Some(needed_after) = sent.into_iter().chain(self.slowest_follower(DiskLevel::Exhausted)).min() {
@@ -338,6 +345,9 @@ impl<M: Machine> Group<M> {
 
     /// Purges all entries that the machine's files cover, except those that a replica needs next and can take now.
     pub async fn trim(&self) -> Result<(), Halt> {
+        if self.is_log_pinned() {
+            return Ok(());
+        }
         let sent = self.shared.parts.network.transfers.needed_after(self.spec.group);
         let needed_after = sent.into_iter().chain(self.slowest_follower(DiskLevel::Full)).min();
         self.purge_flushed(needed_after.unwrap_or(u64::MAX)).await
@@ -363,6 +373,16 @@ impl<M: Machine> Group<M> {
     /// returned once. The replica must then leave service, or other replicas wait for that snapshot for ever.
     pub fn take_suspicion(&self) -> Option<String> {
         self.shared.parts.network.transfers.take_suspicion(self.spec.group, self.spec.replica)
+    }
+
+    /// Returns a reader of the log, which delays purges.
+    pub fn pin_log(&self) -> LogReader {
+        LogReader::new(self.log().clone(), self.shared.log_pin.clone())
+    }
+
+    /// True while there is a [`LogReader`], so that a flush frees nothing of the log.
+    pub fn is_log_pinned(&self) -> bool {
+        self.shared.log_pin.is_held()
     }
 
     /// Returns the bytes of the entries in the log.

@@ -13,7 +13,7 @@ use crate::disks::{DiskLevel, DiskRoom};
 use crate::failover;
 use crate::group::{Group, Parts};
 use crate::log::{Log, LogFigures, LogSettings};
-use crate::machine::Machine;
+use crate::machine::{Machine, MachineFile};
 use crate::network::Network;
 use crate::pace;
 use crate::peers::Peers;
@@ -21,6 +21,7 @@ use crate::run::Run;
 use crate::service::{Replicas, Service};
 use crate::snapshot::{SnapshotStaging, Transfers};
 use crate::spare::SpareSlot;
+use crate::tail::{LogPin, LogReader};
 use crate::timeouts;
 use crate::timing::Timing;
 
@@ -121,6 +122,7 @@ impl Groups {
 
     /// Starts this node's replica of a group. The machine then catches up with the log by itself.
     pub async fn start<M: Machine>(&self, spec: GroupSpec, machine: M) -> Result<Group<M>, Halt> {
+        self.remove_earlier(spec.group, spec.incarnation).await?;
         let jobs = Jobs::new(machine, self.env.clone(), self.halted.clone());
         let network = Network {
             backlog: <_>::default(),
@@ -153,17 +155,36 @@ impl Groups {
     /// that came back would have forgotten its votes.
     pub async fn remove(&self, group: GroupId, incarnation: Incarnation) -> Result<(), Halt> {
         let runs = self.replicas.read().get(&group).map(|replica| replica.incarnation());
-        if runs == Some(incarnation) {
+        if runs.is_some_and(|runs| runs <= incarnation) {
             self.stop(group).await;
         }
+        self.remove_earlier(group, incarnation).await?;
         // The log removes only groups that it knows, so this creates the group first.
         drop(self.log.group(group, incarnation));
         self.log.remove_group(group, incarnation).await?;
-        if runs.is_none_or(|runs| runs == incarnation) {
+        if runs.is_none_or(|runs| runs <= incarnation) {
             let cleared = self.staging(group).clear().await;
             cleared.map_err(|status| Halt::new(format!("clearing what arrived for {group}: {}", status.message())))?;
         }
         Ok(())
+    }
+
+    /// Removes the logs of the incarnations before this one.
+    async fn remove_earlier(&self, group: GroupId, incarnation: Incarnation) -> Result<(), Halt> {
+        for (_, earlier) in self.log.groups().into_iter().filter(|(id, found)| *id == group && *found < incarnation) {
+            self.log.remove_group(group, earlier).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns a reader of the log of a replica that does not run.
+    pub fn stopped_log(&self, group: GroupId, incarnation: Incarnation) -> LogReader {
+        LogReader::new(self.log.group(group, incarnation), LogPin::default())
+    }
+
+    /// Reads the part of a snapshot's file that begins at `offset`, within the node's limit on bytes per second.
+    pub async fn read_part(&self, file: &MachineFile, offset: u64) -> Result<bytes::Bytes, String> {
+        self.transfers.read_part(&*self.env.work, file, offset).await
     }
 
     /// True if the log holds everything that this replica of a group has received, so its machine can be rebuilt from

@@ -77,6 +77,7 @@ mod snapshot;
 mod spare; // batches for followers that the majority does not need
 mod storage;
 mod succession;
+mod tail; // reads the log for backups
 mod timeouts;
 mod timing;
 mod types;
@@ -93,6 +94,7 @@ pub use machine::{
 };
 pub use membership::{Members, MembershipError, MembershipId, Others, Successor};
 pub use read::{FailedRead, ReadError, UnconfirmedReads};
-pub use snapshot::fuzz_offer;
+pub use snapshot::{fuzz_offer, is_file_name};
 pub use succession::TransferError;
+pub use tail::{LogReader, LogTail, TailError, decode_tail};
 pub use timing::Timing;

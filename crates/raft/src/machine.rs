@@ -1,14 +1,18 @@
 //! The interface to the layers above: a state machine that applies entries in order and keeps its state in files.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use meridian_env::{File, Halt, is_full};
-use meridian_types::LogIndex;
+use meridian_proto::v1;
+use meridian_types::{LogIndex, LogPosition, NodeId, ReplicaId};
 
 use crate::entry::{self, Header};
-use crate::types::{LogId, StoredMembership};
+use crate::group::members_out;
+use crate::tail;
+use crate::types::{LogId, Membership, StoredMembership};
 
 /// A log entry, as a machine sees it.
 #[derive(Clone, Debug)]
@@ -23,14 +27,32 @@ pub struct Entry {
 
 /// Mark of the log position up to which a machine's state includes all entries. It is opaque to the machine, which
 /// stores the latest mark together with its state, in one atomic batch.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct AppliedMark(pub Bytes);
 
 impl AppliedMark {
     /// Returns the index of the last applied entry. Returns `None` if there is none, or if the bytes are not a mark.
     pub fn index(&self) -> Option<LogIndex> {
-        let (last, _) = decode_mark(self).ok()?;
-        last.map(|id| LogIndex(id.index))
+        self.position().map(|last| last.index)
+    }
+
+    /// Returns the index of the first entry that is not applied.
+    pub fn next_index(&self) -> LogIndex {
+        LogIndex(self.index().map_or(0, |last| last.0.saturating_add(1)))
+    }
+
+    /// Returns the last applied entry.
+    pub fn position(&self) -> Option<LogPosition> {
+        decode_mark(self).ok()?.0.map(tail::position)
+    }
+
+    /// Makes the mark with which a new group starts from existing files: its log begins after `index`. Voters without
+    /// the files cannot stand for election, because they do not know the members, and so get a snapshot.
+    pub fn founding(index: LogIndex, voters: &BTreeMap<ReplicaId, NodeId>) -> Self {
+        let id = entry::log_id(0, 0, index.0);
+        let config = voters.keys().map(|replica| replica.0).collect();
+        let membership = Membership::new(vec![config], members_out(voters)).unwrap_or_default();
+        encode_mark(Some(&id), &StoredMembership::new(Some(id), membership))
     }
 }
 
@@ -131,7 +153,7 @@ pub trait Machine: Send + Sync + 'static {
 }
 
 /// Snapshot of a machine: its files.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct MachineSnapshot {
     /// Log position of the files.
     pub applied: AppliedMark,
@@ -151,6 +173,14 @@ pub struct MachineFile {
     pub hash: u128,
     /// The content.
     pub content: Content,
+}
+
+impl MachineFile {
+    /// Returns name, size and hash, as they are sent.
+    pub fn to_wire(&self) -> v1::SnapshotFile {
+        let hash = Bytes::copy_from_slice(&self.hash.to_be_bytes());
+        v1::SnapshotFile { name: self.name.clone(), bytes: self.bytes, hash }
+    }
 }
 
 /// Content of a file in a snapshot.

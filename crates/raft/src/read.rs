@@ -10,7 +10,7 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use meridian_env::{Elapsed, Instant, deadline};
 use meridian_proto::v1;
-use meridian_types::{GroupId, LogIndex, Mutant, NodeId};
+use meridian_types::{GroupId, LogIndex, LogPosition, Mutant, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{ReadPolicy, ServerState};
@@ -103,6 +103,13 @@ impl<M: Machine> Group<M> {
         };
         let claims = claims.into_iter().flatten().collect();
         Ok((indexes, UnconfirmedReads { peers: Arc::clone(groups[0].peers()), specs, claims, until }))
+    }
+
+    /// Returns the last applied entry, if this replica takes itself for the leader and has applied one of its own term.
+    /// It covers all writes that were acknowledged, unless there is a newer leader.
+    pub fn leading_position(&self) -> Option<LogPosition> {
+        let (index, claim) = self.settled_read_point()?;
+        Some(LogPosition { term: claim.vote().leader_id.term, leader: self.spec().replica, index })
     }
 
     /// Returns the last vote in this replica's log, for a client that must confirm a read of the group's leader.

@@ -46,6 +46,17 @@ id!(/// Number of a series within one incarnation of a shard. Assigned in `apply
 id!(/// The top 16 bits of a series' 128-bit hash.
     Slot(u16), "");
 
+/// Id of a log entry. Of two logs of one group, that whose last entry is greater is more up to date.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct LogPosition {
+    /// Term in which the entry was made.
+    pub term: u64,
+    /// Leader that made it.
+    pub leader: ReplicaId,
+    /// Index in the log.
+    pub index: LogIndex,
+}
+
 /// One Raft group as the log and the network know it. Prints as `g0` for the meta group, and as its shard, such as
 /// `s4`, for all others.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]

@@ -24,7 +24,8 @@ pub use database_limits::DatabaseLimits;
 pub use dictionary::{Dictionary, DictionaryCode};
 pub use failure::{Code, Failure, Kind};
 pub use ids::{
-    DatabaseId, EpochId, GroupId, Incarnation, LogIndex, MoveId, NodeId, ReplicaId, RestoreId, SeriesNumber, ShardId, Slot,
+    DatabaseId, EpochId, GroupId, Incarnation, LogIndex, LogPosition, MoveId, NodeId, ReplicaId, RestoreId,
+    SeriesNumber, ShardId, Slot,
 };
 pub use map::{Map, MapHasher, Set};
 pub use mutant::Mutant;

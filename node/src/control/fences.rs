@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use meridian_env::{Context, deadline};
 use meridian_meta::{Catalogue, Fence};
-use meridian_raft::{Group, Header};
+use meridian_raft::Group;
 use meridian_types::{ClusterVersion, Code, Failure, ShardId};
 
 use crate::node::Node;
 use crate::service::RequiredVersion;
-use crate::shard::{KIND_FENCE, Shard};
+use crate::shard::{Shard, ShardCommand};
 
 /// Time between two passes while a fence is under way.
 const PASS_EVERY: Duration = Duration::from_millis(200);
@@ -51,8 +51,8 @@ async fn propose(
     let at = node.env.clock.now() + STEP_MAX;
     let needed = RequiredVersion::Cluster(ClusterVersion::V0_3);
     node.ensure_version(group, needed, at).await.map_err(|(failure, _)| failure)?;
-    let header = Header { map_version: version, ..node.own_header(KIND_FENCE, fence.database, 0) };
-    let payload = fence.measurement.clone().unwrap_or_default().into();
-    group.propose(header, payload, at).await.map_err(|error| Failure::new(Code::Unknown, error.to_string()))?;
+    let command = ShardCommand::Fence { version, measurement: fence.measurement.clone().unwrap_or_default() };
+    let proposed = node.propose_own(group, command, fence.database, at).await;
+    proposed.map_err(|error| Failure::new(Code::Unknown, error.to_string()))?;
     node.client.confirm_fence(&Context::own(at), version, shard).await
 }

@@ -131,6 +131,10 @@ async fn confirm_formed(node: &Node, catalogue: &Catalogue, shard: &meridian_met
     if shard.former.is_none() || !can_be_told || group.committed_members().voters.is_empty() {
         return;
     }
+    // A group that starts from files has its members before a majority has the files.
+    if shard.is_seed(group.spec().replica) && group.leading_position().is_none() {
+        return;
+    }
     let context = Context::own(node.env.clock.now() + STEP_MAX);
     if let Err(failure) = node.client.confirm_formed(&context, shard.id).await {
         tracing::debug!(shard = %shard.id, %failure, "the catalogue is told later that the shard is formed");
@@ -195,16 +199,15 @@ fn hears_majorities(
 
 fn wanted(shard: &meridian_meta::Shard, moving: Option<&Move>, members: &Members) -> Wanted {
     let phase = moving.map(|moving| moving.phase);
-    let before = || shard.replicas.iter().map(|replica| (replica.id, replica.node)).collect();
     let (voters, learners) = match moving {
         Some(moving) if moving.phase == MovePhase::Copying => {
-            (before(), moving.to.map(|to| (to.id, to.node)).into_iter().collect())
+            (shard.members(), moving.to.map(|to| (to.id, to.node)).into_iter().collect())
         }
         // A change that has begun before the move was cancelled is finished.
         Some(moving) if moving.phase == MovePhase::Switching || has_begun(moving, members) => {
             (moving.voters_of(shard), Replicas::new())
         }
-        _ => (before(), Replicas::new()),
+        _ => (shard.members(), Replicas::new()),
     };
     Wanted { voters, learners, phase }
 }

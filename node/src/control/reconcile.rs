@@ -11,7 +11,6 @@ use meridian_meta::NodeSpec;
 use meridian_raft::{Group, Groups};
 use meridian_types::{DatabaseId, NodeId, ShardId};
 
-use crate::config::StorageSettings;
 use crate::control::members::MemberKeeper;
 use crate::control::voters::VoterKeeper;
 use crate::identity::DataDir;
@@ -20,7 +19,7 @@ use crate::node::Node;
 use crate::replicas;
 use crate::retired;
 use crate::service::{RequiredVersion, node_list};
-use crate::shard::{KIND_DROP, Shard};
+use crate::shard::{Shard, ShardCommand};
 
 /// Time between two passes when nothing changes.
 const PASS_EVERY: Duration = Duration::from_millis(500);
@@ -28,7 +27,7 @@ const PASS_EVERY: Duration = Duration::from_millis(500);
 const STEP_MAX: Duration = Duration::from_secs(5);
 
 /// Runs passes for as long as the node lives. Returns only if the node must halt.
-pub(crate) async fn run(node: Node, groups: Groups, data_dir: DataDir, settings: StorageSettings) -> Halt {
+pub(crate) async fn run(node: Node, groups: Groups, data_dir: DataDir) -> Halt {
     let mut versions = node.watch_catalogue();
     let known_nodes = node.catalogue().nodes().clone();
     let stored = match retired::stored(&node).await {
@@ -36,7 +35,7 @@ pub(crate) async fn run(node: Node, groups: Groups, data_dir: DataDir, settings:
         Err(halt) => return halt,
     };
     let (members, voters) = <_>::default();
-    let mut reconciler = Reconciler { node, groups, data_dir, settings, known_nodes, stored, members, voters };
+    let mut reconciler = Reconciler { node, groups, data_dir, known_nodes, stored, members, voters };
     loop {
         if let Err(halt) = reconciler.pass().await {
             return halt;
@@ -50,7 +49,6 @@ struct Reconciler {
     node: Node,
     groups: Groups,
     data_dir: DataDir,
-    settings: StorageSettings,
     /// Nodes in the version of the catalogue whose addresses were last applied.
     known_nodes: BTreeMap<NodeId, NodeSpec>,
     /// Shards of which the directory had files when the node started.
@@ -70,7 +68,7 @@ impl Reconciler {
             }
         }
         self.voters.pass(&self.node, &self.groups).boxed().await;
-        replicas::pass(&self.node, &self.groups, &self.settings, &mut self.stored).boxed().await?;
+        replicas::pass(&self.node, &self.groups, &mut self.stored).boxed().await?;
         self.members.pass(&self.node, &self.groups).boxed().await;
         self.drop_databases().await;
         self.raise_shards().await;
@@ -139,9 +137,8 @@ impl Reconciler {
     }
 
     async fn drop_database(&self, group: &Group<Shard>, database: DatabaseId, shard: ShardId) {
-        let header = self.node.own_header(KIND_DROP, database, self.node.env.rng.u64());
         let at = self.node.env.clock.now() + STEP_MAX;
-        if let Err(error) = group.propose(header, <_>::default(), at).await {
+        if let Err(error) = self.node.propose_own(group, ShardCommand::Drop, database, at).await {
             tracing::debug!(%database, %shard, %error, "the drop is proposed again at the next pass");
             return;
         }

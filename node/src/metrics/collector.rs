@@ -7,13 +7,14 @@ use std::fmt;
 use std::sync::Arc;
 
 use meridian_env::Clock;
+use meridian_meta::Catalogue;
 use meridian_raft::{Group, GroupStatus, Groups, LogFigures, Machine};
 use meridian_types::{LogIndex, NodeId, ReplicaId, ShardId, limits};
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use super::ScanMetrics;
 use crate::damage::Damage;
@@ -26,6 +27,7 @@ use crate::shard::Shard;
 pub(crate) struct NodeCollector {
     pub(crate) groups: Groups,
     pub(crate) meta: Group<Meta>,
+    pub(crate) catalogue: watch::Receiver<Arc<Catalogue>>,
     pub(crate) shards: Arc<RwLock<BTreeMap<ShardId, Group<Shard>>>>,
     pub(crate) damages: Arc<Mutex<BTreeMap<ShardId, Damage>>>,
     /// Semaphore over the bytes of proposals, from their arrival to the reply.
@@ -83,6 +85,9 @@ impl Collector for NodeCollector {
             .encode_descriptor("meridian_node_oldest_scan_seconds", help, None, MetricType::Gauge)?
             .encode_gauge(&oldest.as_secs_f64())?;
         gauge(&mut encoder, "meridian_node_log_bytes", "Bytes of the log's files", self.groups.log_bytes())?;
+        let help = "Time of the cut of the last complete backup; 0 if none is recorded";
+        let seconds = self.catalogue.borrow().last_backup().map_or(0, |time| time.nanos() / 1_000_000_000);
+        gauge(&mut encoder, "meridian_last_backup_timestamp_seconds", help, u64::try_from(seconds).unwrap_or(0))?;
         log(&mut encoder, &self.groups.log_figures())?;
         let help = "1 for each other node that answers this one";
         let mut reachable = encoder.encode_descriptor("meridian_node_reachable", help, None, MetricType::Gauge)?;

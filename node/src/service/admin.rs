@@ -18,7 +18,7 @@ use super::{
 };
 use crate::meta::KIND_COMMAND;
 use crate::node::Node;
-use crate::shard::{self, KIND_CHECKSUM};
+use crate::shard::{self, ShardCommand};
 
 impl Node {
     /// Proposes a command to the catalogue's group and waits for its reply.
@@ -47,7 +47,7 @@ impl Node {
             database: DatabaseId(0),
         };
         match self.meta.propose(header, payload.into(), at).await {
-            Ok((_, Reply::Refused(refused))) => Err((failure_of(&refused), None)),
+            Ok((_, Reply::Refused(refused))) => Err((refused.into(), None)),
             Ok((_, reply)) => Ok(reply),
             Err(ProposeError::Moved(leader)) => Err(not_leader(&GroupId::META, leader)),
             Err(ProposeError::Unknown(why)) => Err((Failure::new(Code::Unknown, why), None)),
@@ -63,7 +63,7 @@ impl Node {
         // This node's catalogue may be behind.
         self.read_meta(at).await?;
         let written = self.catalogue().cluster_version();
-        if since <= written { Ok(()) } else { Err((failure_of(&Refused::NotYet { since, written }), None)) }
+        if since <= written { Ok(()) } else { Err((Refused::NotYet { since, written }.into(), None)) }
     }
 
     fn version(&self) -> u64 {
@@ -76,20 +76,13 @@ impl Node {
         let group = self.shards.read().get(&shard).cloned();
         let group = group
             .ok_or_else(|| (Failure::new(Code::NoGroup, format!("{} has no replica of {shard}", self.id)), None))?;
-        let header = self.own_header(KIND_CHECKSUM, DatabaseId(0), self.env.rng.u64());
-        match group.propose(header, <_>::default(), at).await {
-            Ok((_, shard::Reply::Marked { index })) => Ok(index),
-            Ok((_, other)) => {
-                Err((Failure::new(Code::Internal, format!("a checksum was answered with {other:?}")), None))
-            }
+        match self.propose_own(&group, ShardCommand::Checksum, DatabaseId(0), at).await {
+            Ok(shard::Reply::Marked { index }) => Ok(index),
+            Ok(other) => Err((Failure::new(Code::Internal, format!("a checksum was answered with {other:?}")), None)),
             Err(ProposeError::Moved(leader)) => Err(not_leader(&shard, leader)),
             Err(ProposeError::Unknown(why)) => Err((Failure::new(Code::Unknown, why), None)),
         }
     }
-}
-
-fn failure_of(refused: &Refused) -> Failure {
-    Failure::new(refused.code(), refused.to_string())
 }
 
 fn peer_of<T>(request: &Request<T>) -> &Identity {
@@ -97,7 +90,7 @@ fn peer_of<T>(request: &Request<T>) -> &Identity {
 }
 
 /// Refuses a call that only routers serve.
-fn refuse_router_call<T>(what: &str) -> Result<Response<T>, Status> {
+pub(super) fn refuse_router_call<T>(what: &str) -> Result<Response<T>, Status> {
     let message = format!("this is a storage node: only a router has {what}");
     Err(status((Failure::new(Code::NoSuchPath, message), None)))
 }

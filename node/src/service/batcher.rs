@@ -17,7 +17,7 @@ use tracing::Span;
 use super::proposal::FailureWithLeader;
 use super::{DEADLINE_MAX, not_leader};
 use crate::node::Node;
-use crate::shard::{KIND_BATCH, KIND_WRITE, Reply, Shard, batch};
+use crate::shard::{KIND_WRITE, Reply, Shard, ShardCommand};
 
 /// Larger frames have an entry of their own, and wait for no other.
 const SMALL_BYTES_MAX: usize = 32 << 10;
@@ -95,11 +95,12 @@ async fn propose(node: Node, group: Group<Shard>, entries: Vec<Waiting>) {
     let (header, payload) = match &entries[..] {
         [one] => (one.header, one.payload.clone()),
         all => {
-            let header = Header { kind: KIND_BATCH, ..all[0].header };
-            (header, batch::encode(all.iter().map(|entry| (&entry.header, &entry.payload))))
+            let writes = all.iter().map(|entry| (entry.header, entry.payload.clone()));
+            ShardCommand::Batch(writes.collect()).encode(all[0].header)
         }
     };
     let proposed = group.propose(header, payload, node.env.clock.now() + DEADLINE_MAX).await;
+    node.backups.cuts.delay_reply(&*node.env.clock).await;
     let outcomes: Vec<_> = match proposed {
         Ok((index, Reply::Batch(replies))) => replies.into_iter().map(|reply| Ok((index, reply))).collect(),
         one => vec![one; entries.len()],

@@ -82,7 +82,7 @@ pub(super) fn plan(
         let command = command?;
         check_quorums(catalogue, reports.clone(), &command)?;
         if let Reply::Refused(refused) = after.apply(&command) {
-            return Err(Failure::new(refused.code(), refused.to_string()));
+            return Err(refused.into());
         }
     }
     let mut planned = meridian_meta::preview(&after, reports);

@@ -3,6 +3,7 @@
 mod access; // tokens and limits
 mod admin;
 mod affiliation; // keeps clusters apart
+mod backups;
 mod batcher;
 mod commands; // requests as commands of the catalogue
 mod convert;

@@ -11,7 +11,7 @@ use super::not_leader;
 use super::proposal::FailureWithLeader;
 use crate::join::bootstrap::node_statuses;
 use crate::node::Node;
-use crate::shard::{KIND_VERSION, Shard};
+use crate::shard::{Shard, ShardCommand};
 
 /// Version that an entry of a shard requires.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ impl Node {
         if let Some(begun) = catalogue.formation().filter(|_| !catalogue.is_formed()) {
             // A node that has yet to join cannot be asked.
             let refused = meridian_meta::Refused::NotFormed { joined: catalogue.nodes().len(), wanted: begun.nodes };
-            return Err((Failure::new(refused.code(), refused.to_string()), None));
+            return Err((refused.into(), None));
         }
         let nodes = self.newest_versions(to).await.map_err(|failure| (failure, None))?;
         match self.command(&Command::RaiseVersion { to, nodes }, at).await? {
@@ -80,7 +80,7 @@ impl Node {
         match nodes.iter().find(|(_, newest)| *newest < to) {
             Some((node, newest)) => {
                 let refused = meridian_meta::Refused::TooOld { node: *node, newest: *newest, to };
-                Err(Failure::new(refused.code(), refused.to_string()))
+                Err(refused.into())
             }
             None => Ok(nodes),
         }
@@ -113,9 +113,7 @@ impl Node {
         if self.shard_versions.of(shard) >= version {
             return Ok(());
         }
-        let header = self.own_header(KIND_VERSION, DatabaseId(0), 0);
-        let payload = version.number().to_le_bytes().to_vec().into();
-        match group.propose(header, payload, at).await {
+        match self.propose_own(group, ShardCommand::Version(version), DatabaseId(0), at).await {
             Ok(_) => {
                 tracing::info!(%shard, %version, "goes by the rules of the cluster's version");
                 Ok(())

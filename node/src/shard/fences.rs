@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use meridian_raft::Header;
 use meridian_types::{Code, DatabaseId, Failure};
 
 use super::{Reply, Shard};
@@ -18,12 +17,17 @@ impl Shard {
         Err(Failure::new(Code::StaleCatalogue, text))
     }
 
-    /// Applies a fence, and drops the measurement that the payload names. A repetition drops nothing.
-    pub(super) fn apply_fence(&mut self, header: &Header, payload: &[u8]) -> Reply {
-        let is_new = self.fences.get(&header.database).is_none_or(|fence| *fence < header.map_version);
-        if is_new && !self.engine.is_dropped(header.database) {
-            self.fences.insert(header.database, header.map_version);
-            self.engine.drop_measurement(self.index.0, header.database, &String::from_utf8_lossy(payload));
+    /// Returns the version of the catalogue that has set the newest fence; 0 if there is none.
+    pub(crate) fn newest_fence(&self) -> u64 {
+        self.fences.values().copied().max().unwrap_or(0)
+    }
+
+    /// Applies a fence, and drops the measurement. A repetition drops nothing.
+    pub(super) fn apply_fence(&mut self, database: DatabaseId, version: u64, measurement: &str) -> Reply {
+        let is_new = self.fences.get(&database).is_none_or(|fence| *fence < version);
+        if is_new && !self.engine.is_dropped(database) {
+            self.fences.insert(database, version);
+            self.engine.drop_measurement(self.index.0, database, measurement);
         }
         Reply::Marked { index: self.index }
     }
@@ -31,10 +35,10 @@ impl Shard {
 
 #[cfg(test)]
 mod tests {
-    use meridian_raft::Entry;
+    use meridian_raft::{Entry, Header};
 
+    use super::super::command::{KIND_FENCE, KIND_WRITE};
     use super::super::tests::{apply, code, entry, frame, shard};
-    use super::super::{KIND_FENCE, KIND_WRITE};
     use super::*;
 
     fn by_map(kind: u8, map_version: u64, entry: Entry) -> Entry {

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
+use std::time::Duration;
 
 use meridian_env::Disk;
 use meridian_meta::Catalogue;
-use meridian_types::{ClusterVersion, DatabaseId};
+use meridian_types::{ClusterVersion, DatabaseId, Incarnation, ReplicaId, ShardId};
 use tokio::sync::watch;
 
 use super::ShardVersions;
@@ -30,6 +31,26 @@ pub(crate) struct ShardFiles {
     pub(crate) newest: ClusterVersion,
 }
 
+impl ShardFiles {
+    /// Describes the files of a shard that does not run, and so tells no node of its stamps and its version.
+    pub(crate) fn offline(
+        disk: Arc<dyn Disk>,
+        dir: std::path::PathBuf,
+        partition_max: Duration,
+        catalogue: Arc<Catalogue>,
+    ) -> Self {
+        Self {
+            disk,
+            dir,
+            partition_max: i64::try_from(partition_max.as_nanos()).unwrap_or(i64::MAX),
+            catalogue: watch::channel(catalogue).1,
+            stamps: Arc::default(),
+            versions: ShardVersions::default(),
+            newest: ClusterVersion::NEWEST,
+        }
+    }
+}
+
 /// Returns the length of a database's time partitions: an eighth of its retention, so that expired points are removed
 /// as whole files.
 pub(super) fn partition(files: &ShardFiles, catalogue: &Catalogue, database: DatabaseId) -> i64 {
@@ -49,15 +70,34 @@ pub(super) fn partition_of_old(catalogue: &Catalogue, database: DatabaseId) -> i
     }
 }
 
-/// True if the files of `found` belong to an earlier replica than `owner`. While the catalogue is being rebuilt from
-/// its log, it may name an earlier replica than that of the files. These must stay.
-pub(super) fn is_replaced(found: &str, owner: &str) -> bool {
-    let parts = |text: &str| -> Option<(String, u64)> {
-        let (life, replica) = text.rsplit_once("/r")?;
-        Some((life.to_owned(), replica.parse().ok()?))
-    };
-    match (parts(found), parts(owner)) {
-        (Some((life, found)), Some((wanted, replica))) if life == wanted => found < replica,
-        _ => true,
+/// The replica to which files belong, as their manifest names it: `s12/1/r34`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct FileOwner {
+    pub(super) shard: ShardId,
+    pub(super) incarnation: Incarnation,
+    pub(super) replica: ReplicaId,
+}
+
+impl FileOwner {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (shard, rest) = text.strip_prefix('s')?.split_once('/')?;
+        let (incarnation, replica) = rest.split_once("/r")?;
+        Some(Self {
+            shard: ShardId(shard.parse().ok()?),
+            incarnation: Incarnation(incarnation.parse().ok()?),
+            replica: ReplicaId(replica.parse().ok()?),
+        })
     }
+}
+
+impl std::fmt::Display for FileOwner {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}/{}", self.shard, self.incarnation.0, self.replica)
+    }
+}
+
+/// True if the files of `found` belong to an earlier replica than `owner`. While the catalogue is being rebuilt from
+/// its log, it may name an earlier replica or incarnation than that of the files. These must stay.
+pub(super) fn is_replaced(found: &str, owner: FileOwner) -> bool {
+    FileOwner::parse(found).is_none_or(|found| found.shard != owner.shard || found < owner)
 }

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_env::Halt;
-use meridian_types::{ClusterVersion, Code, LogIndex, ShardId};
+use meridian_types::{ClusterVersion, ShardId};
 use parking_lot::RwLock;
 
-use super::{Reply, Shard, refused};
+use super::{Reply, Shard};
 
 /// Cluster versions of a node's shards. Clones share one list.
 #[derive(Clone, Debug, Default)]
@@ -31,11 +31,8 @@ impl Shard {
     }
 
     /// Applies the entry that raises the version. So every replica changes its rules at the same entry.
-    pub(super) fn raise_version(&mut self, index: LogIndex, payload: &[u8]) -> Result<Reply, Halt> {
-        let Ok(number) = payload.try_into().map(u32::from_le_bytes) else {
-            return Ok(refused(Code::BadRequest, "the version is no number of four bytes".into()));
-        };
-        let version = ClusterVersion::from_number(number);
+    pub(super) fn raise_version(&mut self, version: ClusterVersion) -> Result<Reply, Halt> {
+        let index = self.index;
         let newest = self.files.as_ref().map_or(ClusterVersion::NEWEST, |files| files.newest);
         if version > newest {
             let text = format!(

@@ -51,6 +51,8 @@ pub(crate) fn of_method(path: &str) -> Option<Requirement> {
         ("/meridian.v1.Data", "Query" | "Schema") => Role(Access::Read),
         ("/meridian.v1.Data", "Delete") => Role(Access::Delete),
         ("/meridian.v1.Data", "Ask" | "Count") | ("/meridian.v1.Admin", "ListDatabases") => AnyRole,
+        ("/meridian.v1.Backups", "StepRecovery") => Unserved,
+        ("/meridian.v1.Backups", _) => Admin,
         ("/meridian.v1.Admin", method) => match method {
             "CreateDatabase" | "AlterDatabase" | "DropDatabase" | "ChangePolicy" | "SetLimits" => Admin,
             "CreateToken" | "RevokeToken" | "ListTokens" | "SetAuthentication" | "AuthenticationStatus" => Admin,

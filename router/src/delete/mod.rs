@@ -101,8 +101,8 @@ impl RouterState {
             return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
         }
         check_measurement(&map, database.id, selection)?;
-        self.check_no_fields(context, &map, database.id, selection).await?;
-        self.check_tags(context, database.id, TagRequest::Delete(selection)).await?;
+        self.check_no_fields(context, &map, &database, selection).await?;
+        self.check_tags(context, &database, TagRequest::Delete(selection)).await?;
         self.delete_checked(context, &database, selection, ids).await
     }
 

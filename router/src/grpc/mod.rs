@@ -1,7 +1,9 @@
-//! The gRPC services: Data and Admin, with health and reflection. They only convert requests, replies and failures.
+//! The gRPC services: Data, Admin and Backups, with health and reflection. They only convert requests, replies and
+//! failures.
 
 mod admin; // calls of operators
 mod ask; // queries as text
+mod backups; // steps of backups, restores and recoveries
 mod data; // writes, deletes and queries
 mod guard; // admission of calls
 mod health; // health checks
@@ -15,6 +17,7 @@ use std::time::Duration;
 use meridian_env::{GuardLayer, Listener, incoming};
 use meridian_proto::DESCRIPTORS;
 use meridian_proto::v1::admin_server::AdminServer;
+use meridian_proto::v1::backups_server::BackupsServer;
 use meridian_proto::v1::data_server::DataServer;
 use meridian_types::limits;
 use tonic::Request;
@@ -52,6 +55,8 @@ pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>)
     let data = DataServer::new(data::Data(Arc::clone(&router)))
         .max_decoding_message_size(DATA_BYTES_MAX)
         .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
+    let backups = BackupsServer::new(backups::BackupsService(Arc::clone(&router)))
+        .max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
     let stopped = router.stopped();
     Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
@@ -66,6 +71,7 @@ pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>)
         .add_service(v1.expect("the descriptors were generated with this program"))
         .add_service(v1alpha.expect("the descriptors were generated with this program"))
         .add_service(data)
+        .add_service(backups)
         .add_service(AdminServer::new(admin::Admin(router)))
         .serve_with_incoming_shutdown(incoming(listener), stopped)
         .await?;

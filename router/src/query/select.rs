@@ -52,7 +52,7 @@ impl Query for v1::Select {
 
     async fn attempt(&self, driver: &mut SelectDriver<'_>) -> Result<(), Failure> {
         let (query, database, plan) = plan(driver, self.clone()).await?;
-        driver.router.check_tags(&driver.context(), database.id, TagRequest::Query(&plan)).await?;
+        driver.router.check_tags(&driver.context(), &database, TagRequest::Query(&plan)).await?;
         let steps = query.steps.as_ref().map(|steps| steps.plan(&plan, &database.epochs)).transpose()?;
         let empty = (self.with_empty && steps.is_none()).then(|| EmptyWindows::new(&plan)).transpose()?;
         let scans =

@@ -54,7 +54,7 @@ impl RouterState {
             };
             let selection = selection(&delete)?;
             check_measurement(&map, database.id, &selection)?;
-            self.check_tags(context, database.id, TagRequest::Delete(&selection)).await?;
+            self.check_tags(context, &database, TagRequest::Delete(&selection)).await?;
         }
         let range = range.map(TryInto::try_into).transpose()?;
         self.cluster.count(context, database.id, (&measurement, &matchers), range).await

@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_types::DatabaseId;
 use parking_lot::RwLock;
+
+use crate::databases::DatabaseKey;
 
 /// Limit on the bytes of the cached names. When it is reached, the cache is emptied, and fills again with the names in
 /// use.
@@ -19,7 +20,7 @@ pub(crate) struct KnownTags(RwLock<TagNames>);
 /// Names of tags, by database and measurement.
 #[derive(Default, Debug)]
 struct TagNames {
-    tags: BTreeMap<DatabaseId, BTreeMap<String, BTreeSet<String>>>,
+    tags: BTreeMap<DatabaseKey, BTreeMap<String, BTreeSet<String>>>,
     bytes: usize,
 }
 
@@ -28,7 +29,7 @@ impl KnownTags {
     /// measurement.
     pub(super) fn unknown<'a>(
         &self,
-        database: DatabaseId,
+        database: DatabaseKey,
         measurement: Option<&str>,
         names: impl Iterator<Item = &'a str>,
     ) -> BTreeSet<String> {
@@ -38,7 +39,7 @@ impl KnownTags {
     }
 
     /// Adds names that are tags of the measurement.
-    pub(super) fn remember(&self, database: DatabaseId, measurement: &str, names: &BTreeSet<String>) {
+    pub(super) fn remember(&self, database: DatabaseKey, measurement: &str, names: &BTreeSet<String>) {
         let bytes = names.iter().map(|name| name.len() + measurement.len()).sum::<usize>();
         if names.is_empty() || bytes > BYTES_MAX {
             return;
@@ -55,9 +56,11 @@ impl KnownTags {
 
 #[cfg(test)]
 mod tests {
+    use meridian_types::DatabaseId;
+
     use super::*;
 
-    const D1: DatabaseId = DatabaseId(1);
+    const D1: DatabaseKey = DatabaseKey(DatabaseId(1), None);
 
     fn set(names: &[&str]) -> BTreeSet<String> {
         names.iter().map(|name| (*name).to_owned()).collect()
@@ -70,7 +73,8 @@ mod tests {
         assert_eq!(unknown(D1, Some("cpu")), set(&["host", "az"]));
         known.remember(D1, "cpu", &set(&["host"]));
         assert_eq!(unknown(D1, Some("cpu")), set(&["az"]));
-        for (database, measurement) in [(D1, Some("mem")), (D1, None), (DatabaseId(2), Some("cpu"))] {
+        for (database, measurement) in [(D1, Some("mem")), (D1, None), (DatabaseKey(DatabaseId(2), None), Some("cpu"))]
+        {
             assert_eq!(unknown(database, measurement), set(&["host", "az"]), "{measurement:?}");
         }
     }

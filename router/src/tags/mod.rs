@@ -8,11 +8,12 @@ mod count; // count of the rows of a delete
 mod known; // cache of known tags, bounded
 mod refusal; // text for an unknown tag, pure
 
-use meridian_client::Map;
+use meridian_client::{Database, Map};
 use meridian_env::Context;
 use meridian_query::{Matcher, Plan, Selection};
-use meridian_types::{Code, DatabaseId, Failure};
+use meridian_types::{Code, Failure};
 
+use crate::databases::DatabaseKey;
 use crate::state::RouterState;
 
 pub(crate) use known::KnownTags;
@@ -55,17 +56,17 @@ impl RouterState {
     pub(crate) async fn check_tags(
         &self,
         context: &Context,
-        database: DatabaseId,
+        database: &Database,
         request: TagRequest<'_>,
     ) -> Result<(), Failure> {
         let measurement = request.measurement();
         // The cache may have tags of a measurement that was dropped since, so no delete relies on it.
         let cached = measurement.filter(|_| matches!(request, TagRequest::Query(_)));
-        let unknown = self.tags.unknown(database, cached, request.names());
+        let unknown = self.tags.unknown(DatabaseKey::of(database), cached, request.names());
         if unknown.is_empty() {
             return Ok(());
         }
-        let tags = match self.cluster.tags(context, database, measurement, &unknown).await {
+        let tags = match self.cluster.tags(context, database.id, measurement, &unknown).await {
             // A node of an earlier version does not have this call. A query removes no rows, so it may go on unchecked.
             Err(failure) if failure.code == Code::NoSuchPath && matches!(request, TagRequest::Query(_)) => {
                 return Ok(());
@@ -73,12 +74,12 @@ impl RouterState {
             answer => answer?,
         };
         if let Some(measurement) = measurement {
-            self.tags.remember(database, measurement, &tags.known);
+            self.tags.remember(DatabaseKey::of(database), measurement, &tags.known);
         }
         let is_missing = |name: &&str| unknown.contains(*name) && !tags.known.contains(*name);
         let Some(name) = request.names().find(is_missing).filter(|_| tags.has_series) else { return Ok(()) };
         let map = self.cluster.map();
-        let is_field = measurement.is_some_and(|measurement| map.field_type(database, measurement, name).is_some());
+        let is_field = measurement.is_some_and(|measurement| map.field_type(database.id, measurement, name).is_some());
         Err(Failure::new(Code::BadQuery, refusal::text(request, name, is_field, &tags)))
     }
 
@@ -88,10 +89,10 @@ impl RouterState {
         &self,
         context: &Context,
         map: &Map,
-        database: DatabaseId,
+        database: &Database,
         selection: &Selection,
     ) -> Result<(), Failure> {
-        for (measurement, fields) in map.measurements(database).filter(|_| selection.measurement.is_none()) {
+        for (measurement, fields) in map.measurements(database.id).filter(|_| selection.measurement.is_none()) {
             let on_fields = selection.matchers.iter().filter(|matcher| fields.contains_key(matcher.tag()));
             let own = Selection::builder(selection.range).measurement(Some(measurement.clone()));
             let own = own.matchers(on_fields.cloned()).build();

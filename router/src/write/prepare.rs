@@ -258,7 +258,7 @@ impl<'a> Rows<'a> {
         }
         let new = series.into_new();
         drop(cached);
-        cache.add(self.rules.database.id, new);
+        cache.add(&self.rules.database, new);
         Ok(())
     }
 

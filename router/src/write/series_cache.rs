@@ -23,6 +23,7 @@ use smol_str::SmolStr;
 
 use super::head::{Head, HeadPacker};
 use super::schemas::{Schema, Schemas};
+use crate::databases::DatabaseKey;
 
 /// Memory of the whole cache.
 const BYTES_MAX: usize = 512 << 20;
@@ -212,9 +213,9 @@ pub(crate) struct SeriesCache {
 
 #[derive(Debug, Default)]
 struct Generations {
-    young: BTreeMap<DatabaseId, CacheIndex>,
+    young: BTreeMap<DatabaseKey, CacheIndex>,
     young_bytes: usize,
-    old: BTreeMap<DatabaseId, CacheIndex>,
+    old: BTreeMap<DatabaseKey, CacheIndex>,
 }
 
 impl SeriesCache {
@@ -235,13 +236,13 @@ impl SeriesCache {
     }
 
     /// Adds series that a [`CacheReader`] found or parsed.
-    pub(crate) fn add(&self, database: DatabaseId, new: Vec<Arc<CachedSeries>>) {
+    pub(crate) fn add(&self, database: &Database, new: Vec<Arc<CachedSeries>>) {
         if new.is_empty() {
             return;
         }
         let mut generations = self.generations.write();
         let Generations { young, young_bytes, old } = &mut *generations;
-        let index = young.entry(database).or_default();
+        let index = young.entry(DatabaseKey::of(database)).or_default();
         for series in new {
             let bytes = series.bytes();
             if index.insert(series) {
@@ -269,8 +270,8 @@ impl CacheGuard<'_> {
         CacheReader {
             cache: self.cache,
             database,
-            young: young.get(&database.id),
-            old: old.get(&database.id),
+            young: young.get(&DatabaseKey::of(database)),
+            old: old.get(&DatabaseKey::of(database)),
             packs: *young_bytes > self.cache.bytes_max / PLAIN_SHARE || !old.is_empty(),
             guess: NextSeriesGuess::default(),
             new: CacheIndex::default(),
@@ -364,7 +365,7 @@ mod tests {
         let found = heads.iter().map(find).collect();
         let new = reader.into_new();
         drop(guard);
-        cache.add(database.id, new);
+        cache.add(database, new);
         found
     }
 
@@ -420,7 +421,7 @@ mod tests {
             find(&cache, &database, &[&format!("cpu,host=h{n}")]);
             assert!(Arc::ptr_eq(&find(&cache, &database, &["cpu,host=kept"])[0], &kept));
             let generations = cache.generations.read();
-            let held = |all: &BTreeMap<DatabaseId, CacheIndex>| all.values().map(|k| k.in_order.len()).sum::<usize>();
+            let held = |all: &BTreeMap<DatabaseKey, CacheIndex>| all.values().map(|k| k.in_order.len()).sum::<usize>();
             assert!(held(&generations.young) + held(&generations.old) <= 22, "after {n}");
         }
         assert!(!Arc::ptr_eq(&find(&cache, &database, &["cpu,host=gone"])[0], &gone));

@@ -116,6 +116,20 @@ fn path(name: u64) -> PathBuf {
 }
 
 #[test]
+fn emptying_a_directory_again_spares_a_removed_file_that_is_open() {
+    let (disk, _) = bounded(1, true);
+    let files = [1, 2, 3].map(|name| {
+        write(&disk, &path(name), name);
+        disk.open(&path(name), Open::Read).unwrap()
+    });
+    disk.remove(&path(1)).unwrap();
+    for name in disk.list(Path::new("/")).unwrap() {
+        disk.remove(&Path::new("/").join(name)).unwrap();
+    }
+    assert_eq!(files.map(|file| read(&*file)), [1, 2, 3]);
+}
+
+#[test]
 fn a_thousand_files_are_read_through_four_descriptors() {
     let (disk, most) = bounded(4, true);
     let files: Vec<_> = (0..1_000)
@@ -200,6 +214,6 @@ proptest! {
             }
         }
         open.clear();
-        prop_assert_eq!(disk.list(Path::new("/")).expect("listed").len(), names.len(), "nothing is left over");
+        prop_assert_eq!(disk.disk.list(Path::new("/")).expect("listed").len(), names.len(), "nothing is left over");
     }
 }

@@ -6,12 +6,14 @@ mod left;
 mod moved;
 mod policies;
 mod raised;
+mod recovered;
 mod replaced;
+mod restored;
 
 use std::collections::BTreeMap;
 
 use meridian_types::limits::FIELDS_MAX;
-use meridian_types::{Code, MoveId};
+use meridian_types::{Code, FieldType, MoveId};
 
 pub(crate) use self::commands::any_command;
 use super::*;
@@ -81,6 +83,35 @@ fn formed(shards: u32) -> Catalogue {
     assert_eq!(catalogue.apply(&raise(&[1, 2, 3])), Reply::Raised(ClusterVersion::V0_2));
     assert_eq!(catalogue.apply(&Command::Form), Reply::Formed);
     catalogue
+}
+
+/// A cluster of version 0.3 with five nodes, whose shards are on the first three.
+fn current(shards: u32) -> Catalogue {
+    let mut catalogue = formed(shards);
+    for id in 1..=5 {
+        catalogue.apply(&join(node(id, 7_172)));
+        catalogue.apply(&runs(id, ClusterVersion::V0_3));
+        catalogue.apply(&Command::ConfirmFormed { shard: ShardId(id) });
+    }
+    let raised = catalogue.apply(&Command::RaiseVersion { to: ClusterVersion::V0_3, nodes: vec![] });
+    assert_eq!(raised, Reply::Raised(ClusterVersion::V0_3));
+    catalogue
+}
+
+/// Applies a command, and checks that a store which gets only the changes has the same catalogue. Returns the refusal.
+fn apply_stored(catalogue: &mut Catalogue, command: &Command) -> Option<Code> {
+    catalogue.take_changes();
+    let before = catalogue.sections();
+    let mut store: BTreeMap<_, _> = before.iter().cloned().collect();
+    let reply = catalogue.apply(&Command::decode(&command.encode()).unwrap());
+    for (key, value) in catalogue.take_changes() {
+        store.remove(&key);
+        store.extend(value.map(|value| (key, value)));
+    }
+    assert!(Catalogue::from_sections(store).unwrap().sections() == catalogue.sections(), "after {command:?}");
+    let Reply::Refused(refused) = reply else { return None };
+    assert!(catalogue.sections() == before, "a refusal has changed something: {command:?}");
+    Some(refused.code())
 }
 
 fn raise(nodes: &[u32]) -> Command {

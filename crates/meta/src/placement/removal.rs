@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use meridian_types::{EpochId, Incarnation, ShardId};
+use meridian_types::{Epoch, EpochId, Incarnation, ShardId};
 use serde::{Deserialize, Serialize};
 
-use super::{PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT};
-use crate::catalogue::Catalogue;
+use super::PLACEMENT_DEFAULT;
+use crate::catalogue::{Catalogue, Shard};
 use crate::reply::{Refused, Reply};
 use crate::sections::Section;
 
@@ -26,33 +26,46 @@ impl Catalogue {
 
     /// Removes a placement and its shards. That of the catalogue only loses its rules.
     pub(crate) fn drop_placement(&mut self, name: &str) -> Result<Reply, Refused> {
+        self.check_not_restoring(None)?;
         self.check_unused(name)?;
-        self.rules.remove(name);
-        self.change([Section::Rules]);
-        if name == PLACEMENT_CATALOGUE {
-            return Ok(Reply::Confirmed);
-        }
+        self.remove_placement(name);
+        self.change([]);
+        Ok(Reply::Confirmed)
+    }
+
+    pub(crate) fn remove_placement(&mut self, name: &str) {
         let shards = self.shards_of(name);
-        for (id, shard) in self.shards.extract_if(.., |id, _| shards.contains(id)) {
-            self.dropped_shards.shards.insert(id, shard.incarnation);
+        for id in &shards {
+            self.shards.remove(id).iter().for_each(|shard| self.note_dropped(shard));
+            self.recoveries.pending.remove(id);
         }
-        for (id, _) in self.placement_epochs.extract_if(.., |_, epoch| epoch.placement == name) {
+        for Epoch { id, .. } in self.epochs_of(name) {
             self.epochs.remove(&id);
+            self.placement_epochs.remove(&id);
             self.dropped_shards.last_epoch = self.dropped_shards.last_epoch.max(Some(id));
         }
         // A dropped database waits only for shards of its own placement, and these will never confirm.
         self.dropped.retain(|_, database| database.waiting.is_disjoint(&shards));
         self.forget_moves_of(&shards);
         self.placements.remove(name);
-        self.changed.extend([Section::Placements, Section::Shards, Section::DroppedShards]);
+        self.rules.remove(name);
+        self.changed.extend([Section::Placements, Section::Rules, Section::Shards, Section::Recoveries]);
         self.changed.extend([Section::Epochs, Section::PlacementEpochs, Section::Dropped]);
-        Ok(Reply::Confirmed)
+    }
+
+    /// Has the nodes remove what they have of a shard.
+    pub(crate) fn note_dropped(&mut self, shard: &Shard) {
+        self.dropped_shards.shards.insert(shard.id, shard.incarnation);
+        self.changed.insert(Section::DroppedShards);
     }
 
     fn check_unused(&self, name: &str) -> Result<(), Refused> {
+        let staged = self.restores().values().flat_map(|restore| restore.databases.values());
+        let staged = staged.flat_map(|database| &database.policies).map(|policy| &policy.stored);
         let why = if name == PLACEMENT_DEFAULT {
             "it cannot be dropped, because new databases are created in it".to_owned()
-        } else if let Some(database) = self.databases.values().find(|database| database.placement == name) {
+        } else if let Some(database) = self.databases.values().chain(staged).find(|database| database.placement == name)
+        {
             format!("it holds database {:?}: drop its databases first", database.name)
         } else if self.has_rules(name) {
             return Ok(());
@@ -63,13 +76,13 @@ impl Catalogue {
     }
 
     /// Returns the greatest id that a shard has ever had.
-    pub(super) fn last_shard(&self) -> ShardId {
+    pub(crate) fn last_shard(&self) -> ShardId {
         let last = self.shards.keys().next_back().max(self.dropped_shards().keys().next_back());
         last.copied().unwrap_or(ShardId(0))
     }
 
     /// Returns an id that no epoch has ever had.
-    pub(super) fn next_epoch(&self) -> EpochId {
+    pub(crate) fn next_epoch(&self) -> EpochId {
         let last = self.epochs.keys().next_back().copied().max(self.dropped_shards.last_epoch);
         EpochId(last.map_or(0, |epoch| epoch.0 + 1))
     }

@@ -124,7 +124,6 @@ impl Log {
     }
 
     /// Returns all groups that the log holds anything of.
-    #[cfg(test)]
     pub(crate) fn groups(&self) -> Vec<(GroupId, Incarnation)> {
         self.shared.groups()
     }

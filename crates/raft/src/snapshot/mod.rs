@@ -15,6 +15,7 @@ mod send; // the sender, and its limits for the whole node
 use meridian_proto::v1;
 
 pub use fuzz::fuzz_offer;
+pub use offer::is_file_name;
 pub(crate) use receive::SnapshotStaging;
 pub(crate) use send::{Transfers, send};
 

@@ -3,13 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use meridian_proto::v1;
 use meridian_types::limits;
 
 use super::SnapshotMeta;
 use crate::entry::EntryError;
-use crate::machine::{AppliedMark, MachineSnapshot, decode_mark};
+use crate::machine::{AppliedMark, MachineFile, MachineSnapshot, decode_mark};
 use crate::types::{LogId, Vote};
 use crate::wire;
 
@@ -32,16 +31,11 @@ pub(super) struct OfferedFile {
 }
 
 pub(super) fn offer_out(group: v1::GroupRef, vote: &Vote, snapshot: &MachineSnapshot) -> v1::SnapshotOffer {
-    let file = |file: &crate::MachineFile| v1::SnapshotFile {
-        name: file.name.clone(),
-        bytes: file.bytes,
-        hash: Bytes::copy_from_slice(&file.hash.to_be_bytes()),
-    };
     v1::SnapshotOffer {
         group: Some(group),
         vote: Some(wire::vote_out(vote)),
         applied: snapshot.applied.0.clone(),
-        files: snapshot.files.iter().map(file).collect(),
+        files: snapshot.files.iter().map(MachineFile::to_wire).collect(),
     }
 }
 
@@ -75,7 +69,7 @@ fn files_in(files: Vec<v1::SnapshotFile>) -> Result<Vec<OfferedFile>, EntryError
     let mut names = BTreeSet::new();
     let mut left = limits::SNAPSHOT_BYTES_MAX;
     for file in &files {
-        if !is_name(&file.name) {
+        if !is_file_name(&file.name) {
             return Err(EntryError::Malformed("a snapshot's file has a name that names no file"));
         }
         if !names.insert(&file.name) {
@@ -94,7 +88,7 @@ fn files_in(files: Vec<v1::SnapshotFile>) -> Result<Vec<OfferedFile>, EntryError
 }
 
 /// True if this is a valid file name in any directory of any system, and cannot lead out of it.
-fn is_name(name: &str) -> bool {
+pub fn is_file_name(name: &str) -> bool {
     let is_fine = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     (1..=limits::SNAPSHOT_NAME_BYTES_MAX).contains(&name.len()) && !name.starts_with('.') && name.bytes().all(is_fine)
 }

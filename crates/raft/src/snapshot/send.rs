@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
-use meridian_env::{Class, Clock, Instant, deadline, run};
+use meridian_env::{Class, Clock, Instant, Work, deadline, run};
 use meridian_proto::v1;
 use meridian_proto::v1::snapshot_part::Part;
 use meridian_proto::v1::snapshot_reply::Reply;
@@ -92,6 +92,13 @@ impl Transfers {
 
     fn part_bytes(&self) -> u64 {
         (self.bytes_per_second / 8).clamp(PART_BYTES_MIN, limits::SNAPSHOT_PART_BYTES_MAX as u64)
+    }
+
+    /// Reads the part of a file that begins at `offset`, once it may be sent. Gives way to all other work.
+    pub(crate) async fn read_part(&self, work: &dyn Work, file: &MachineFile, offset: u64) -> Result<Bytes, String> {
+        let len = file.bytes.saturating_sub(offset).min(self.part_bytes());
+        self.throttle(len).await;
+        read(work, Class::LongScan, file, offset, len).await
     }
 
     /// Waits until `bytes` more bytes may be sent.
@@ -215,14 +222,14 @@ async fn send_missing(
         let (mut hasher, mut offset) = (Xxh3::new(), 0);
         while offset < *have {
             let len = (have - offset).min(limits::SNAPSHOT_PART_BYTES_MAX as u64);
-            let data = read(link, file, offset, len).await;
+            let data = read(link.work(), Class::Flush, file, offset, len).await;
             hasher.update(&data.map_err(|why| suspect(link, transfers, why))?);
             offset += len;
         }
         while offset < file.bytes {
             let len = (file.bytes - offset).min(transfers.part_bytes());
             transfers.throttle(len).await;
-            let data = read(link, file, offset, len).await;
+            let data = read(link.work(), Class::Flush, file, offset, len).await;
             let data = data.map_err(|why| suspect(link, transfers, why))?;
             hasher.update(&data);
             let part = v1::SnapshotPart { part: Some(Part::Data(v1::SnapshotData { file: index, offset, data })) };
@@ -249,7 +256,7 @@ fn suspect(link: &Link, transfers: &Transfers, why: String) -> RpcError {
     error
 }
 
-async fn read(link: &Link, file: &MachineFile, offset: u64, len: u64) -> Result<Bytes, String> {
+async fn read(work: &dyn Work, class: Class, file: &MachineFile, offset: u64, len: u64) -> Result<Bytes, String> {
     let bytes = match &file.content {
         Content::Memory(bytes) => {
             let from = usize::try_from(offset).unwrap_or(usize::MAX);
@@ -262,7 +269,7 @@ async fn read(link: &Link, file: &MachineFile, offset: u64, len: u64) -> Result<
                 let mut buffer = vec![0; len as usize];
                 handle.read_exact_at(&mut buffer, offset).map(|()| Bytes::from(buffer))
             };
-            run(link.work(), Class::Flush, job).await.map_err(|error| error.to_string())
+            run(work, class, job).await.map_err(|error| error.to_string())
         }
     };
     bytes.map_err(|error| format!("{} cannot be read at byte {offset}: {error}", file.name))

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use meridian_types::NodeId;
 use proptest::prelude::*;
 

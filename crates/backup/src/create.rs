@@ -1,0 +1,103 @@
+//! Creates a backup: pins a replica of each shard, decides where their logs end, and copies what the archive lacks. If
+//! a source fails, another attempt begins, which reuses the files that are copied.
+
+mod attempt; // pins, and the copying of what they keep
+mod cut; // a consistent end of all logs
+mod sources; // the choice of replicas
+mod survivors; // the best that is left without a majority
+
+use meridian_archive::{Archive, BackupContent, BackupIndex, BackupWriter};
+use meridian_env::Instant;
+use meridian_meta::Catalogue;
+use meridian_proto::v1;
+use meridian_types::{ClusterVersion, Code, Failure, Timestamp};
+
+use self::attempt::{BackupAttempt, PinnedShard};
+use self::sources::SourceChoice;
+use crate::session::{AdminSession, Router, Step, live_nodes, may_pass, of_read};
+
+/// Number of attempts that may fail while they copy. Others are repeated until the timeout.
+const COPIES_MAX: u32 = 10;
+
+/// The state of a cluster that a backup saves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BackupSource {
+    /// All that was acknowledged up to one moment. Every group needs a majority.
+    Cut,
+    /// The whole log of the best replica of each group that still answers.
+    Survivors,
+}
+
+/// The pinned state that an attempt copies.
+struct PinnedCluster {
+    catalogue: Catalogue,
+    shards: Vec<PinnedShard>,
+}
+
+/// Creates a backup, and returns its index.
+pub async fn create(session: &AdminSession, archive: &Archive, source: BackupSource) -> Result<BackupIndex, Failure> {
+    let status = session.interruptible(session.status()).await?;
+    if let Some((node, old)) = live_nodes(&status).find(|(_, state)| state.newest < ClusterVersion::V0_3.number()) {
+        let text = format!("{node} runs {}, and a backup needs 0.3 or later on all nodes", old.version);
+        return Err(Failure::new(Code::WrongVersion, text));
+    }
+    let writer = session.interruptible(archive.begin(&status.cluster)).await?;
+    let (content, time, instant) = match Box::pin(copy_cluster(session, &writer, source, &status)).await {
+        Ok(copied) => copied,
+        Err(failure) => {
+            writer.abandon().await;
+            return Err(of_read(failure));
+        }
+    };
+    session.begin(Step::WriteIndex);
+    let index = writer.finish(time, content).await?;
+    if source == BackupSource::Cut && index.content.cluster_version >= ClusterVersion::V0_3 {
+        let age = u64::try_from((session.env.clock.now() - instant).as_nanos()).unwrap_or(u64::MAX);
+        if let Err(failure) =
+            session.interruptible(session.call(Router::record_backup, v1::RecordBackupRequest { age })).await
+        {
+            session.notice(format!("the backup is complete, but the cluster's metric may not show it: {failure}"));
+        }
+    }
+    Ok(index)
+}
+
+/// Makes attempts until one has copied everything. Also returns the moment of its cut by both clocks.
+async fn copy_cluster(
+    session: &AdminSession,
+    writer: &BackupWriter,
+    source: BackupSource,
+    status: &v1::ClusterStatusReply,
+) -> Result<(BackupContent, Timestamp, Instant), Failure> {
+    let clock = &session.env.clock;
+    let sources = SourceChoice::new(writer.previous());
+    let mut until = None;
+    let mut copies = 0;
+    let mut failures = 0;
+    loop {
+        let attempt = BackupAttempt::new(session, &sources);
+        let work = async {
+            let pinned = match source {
+                BackupSource::Cut => cut::pin(&attempt).await?,
+                BackupSource::Survivors => survivors::pin(&attempt, status).await?,
+            };
+            let time = clock.wall();
+            let instant = clock.now();
+            until = None;
+            copies += 1;
+            Ok((attempt.copy(writer, pinned, source).await?, time, instant))
+        };
+        let failure = match attempt.keeping_pins(Box::pin(work)).await {
+            Err(failure) if may_pass(&failure) => failure,
+            outcome => return outcome,
+        };
+        if until.is_none() {
+            session.notice(format!("{failure}: trying again"));
+        }
+        if clock.now() >= *until.get_or_insert(clock.now() + session.timeout) || copies == COPIES_MAX {
+            return Err(failure);
+        }
+        session.pause(failures).await;
+        failures += 1;
+    }
+}

@@ -1,0 +1,107 @@
+//! Finds an end for the logs of all shards, such that no write is in the backup without those that were acknowledged
+//! before it was sent. It needs no clock. The leaders' part is in node/src/backup/cut.rs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use meridian_client::health::{ClusterHealth, GroupHealth, group_names};
+use meridian_meta::{Catalogue, Refused};
+use meridian_proto::v1;
+use meridian_types::{Code, Failure, GroupId, Mutant, NodeId, ShardId};
+
+use super::attempt::BackupAttempt;
+use super::{BackupSource, PinnedCluster};
+use crate::session::{AdminSession, Router, Step};
+
+/// Longest wait for one leader.
+const LEADER_MAX: Duration = Duration::from_secs(5);
+/// Number of cuts that are tried with the same pins. Each new pin costs a flush.
+const CUTS_MAX: u32 = 3;
+
+type ShardsByNode = BTreeMap<NodeId, Vec<v1::ShardRef>>;
+
+/// Pins a replica of each shard, and takes a cut.
+pub(super) async fn pin(attempt: &BackupAttempt<'_>) -> Result<PinnedCluster, Failure> {
+    let session = attempt.session;
+    let sources = assign(session, |group, leader| {
+        attempt.sources.choose(ShardId(group.id.0), leader, group.serving.iter().copied())
+    });
+    let sources = sources.await?;
+    let mut shards = attempt.pin_all(sources.clone(), BackupSource::Cut).await?;
+    let mut cuts = 1;
+    let (catalogue, ends) = loop {
+        match take_cut(session).await {
+            Err(failure) if failure.code == Code::NotReady && cuts < CUTS_MAX => session.pause(cuts).await,
+            outcome => break outcome?,
+        }
+        cuts += 1;
+    };
+    check_covers(&sources, &catalogue)?;
+    shards.iter_mut().for_each(|shard| shard.reply.last = ends.get(&shard.pin.shard).copied());
+    Ok(PinnedCluster { catalogue, shards })
+}
+
+/// Returns the catalogue, and the last entry of each of its shards.
+async fn take_cut(session: &AdminSession) -> Result<(Catalogue, BTreeMap<u32, v1::LogId>), Failure> {
+    let leaders = assign(session, |_, leader| leader).await?;
+    let before = session.catalogue().await?;
+    if before.restores().values().any(|restore| restore.name.is_none()) {
+        return Err(Refused::Restoring("the cluster".into()).into());
+    }
+    check_covers(&leaders, &before)?;
+    let cut = session.env.rng.u64();
+    let requests = leaders.iter().map(|(node, shards)| v1::CutRequest { node: node.0, cut, shards: shards.clone() });
+    session.begin(Step::Cut);
+    let begun = requests.clone().map(|request| session.call_for(Duration::ZERO, Router::begin_cut, request));
+    let begun = join_all(begun.map(|call| session.within(LEADER_MAX, call))).await;
+    session.begin(Step::Confirm);
+    // Also after a failure, since this releases the replies.
+    let confirmed = requests.map(|request| session.call_for(Duration::ZERO, Router::confirm_cut, request));
+    let confirmed = join_all(confirmed.map(|call| session.within(LEADER_MAX, call))).await;
+    let mut ends = BTreeMap::new();
+    for ((shards, begun), confirmed) in leaders.values().zip(begun).zip(confirmed) {
+        ends.extend(shards.iter().map(|shard| shard.shard).zip(begun?.applied));
+        confirmed?;
+    }
+    // A field is in the catalogue before any shard has it.
+    let after = session.catalogue().await?;
+    if !before.has_layout_of(&after) || ends.len() != after.shards().len() {
+        return Err(changed());
+    }
+    Ok((if Mutant::CatalogueFirst.is_planted() { before } else { after }, ends))
+}
+
+/// Gives each shard to the node that `choose` names, which is told the leader. Fails if a group has none.
+async fn assign(
+    session: &AdminSession,
+    choose: impl Fn(&GroupHealth, NodeId) -> NodeId,
+) -> Result<ShardsByNode, Failure> {
+    let status = session.status().await?;
+    let health = ClusterHealth::of(&status);
+    let down = group_names(health.groups().iter().filter(|group| group.leader.is_none()).map(|group| group.id));
+    if !down.is_empty() {
+        return Err(Failure::new(Code::NoLeader, format!("no leader with a majority answers for {down}")));
+    }
+    let mut assigned = ShardsByNode::new();
+    for (group, shard) in health.groups().iter().filter(|group| group.id != GroupId::META).zip(&status.shards) {
+        let node = choose(group, group.leader.expect("checked above"));
+        assigned.entry(node).or_default().push(v1::ShardRef { shard: shard.id, incarnation: shard.incarnation });
+    }
+    Ok(assigned)
+}
+
+fn check_covers(assigned: &ShardsByNode, catalogue: &Catalogue) -> Result<(), Failure> {
+    let assigned: BTreeMap<u32, u32> =
+        assigned.values().flatten().map(|shard| (shard.shard, shard.incarnation)).collect();
+    let all = catalogue.shards().values().map(|shard| (shard.id.0, shard.incarnation.0));
+    match all.eq(assigned) {
+        true if catalogue.is_formed() => Ok(()),
+        true => Err(Failure::new(Code::NotReady, "the cluster is not formed yet")),
+        false => Err(changed()),
+    }
+}
+
+fn changed() -> Failure {
+    Failure::new(Code::NotReady, "databases, shards or the cluster version changed during the cut")
+}

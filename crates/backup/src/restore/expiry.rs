@@ -1,0 +1,73 @@
+//! Finds out which rows of a backup are older than their retention by now, and so would be gone seconds after a restore.
+//! Reads manifests and log tails, and no blocks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use meridian_meta::SavedDatabase;
+use meridian_node::written_time_spans;
+use meridian_types::{Code, DatabaseId, Failure, Timestamp};
+
+use super::stored::StoredBackup;
+use crate::session::AdminSession;
+
+/// Times of the oldest and the newest row of each stored database that has rows.
+type TimeSpans = BTreeMap<DatabaseId, RangeInclusive<i64>>;
+
+/// Says what will expire, and refuses if that is a whole database.
+pub(super) async fn check(
+    session: &AdminSession,
+    backup: &StoredBackup<'_>,
+    databases: &[SavedDatabase],
+) -> Result<(), Failure> {
+    let limited =
+        databases.iter().filter(|database| database.policies.iter().any(|policy| policy.stored.retention.nanos() > 0));
+    let ids = limited.clone().flat_map(|database| &database.policies).map(|policy| policy.stored.id).collect();
+    let spans = time_spans(backup, ids).await?;
+    let now = session.env.clock.wall();
+    for database in limited {
+        let mut keeps_rows = None;
+        for policy in &database.policies {
+            let Some(span) = spans.get(&policy.stored.id) else { continue };
+            let retention = policy.stored.retention;
+            let cutoff = if retention.nanos() > 0 { now.saturating_add(-retention.nanos()) } else { Timestamp::MIN };
+            let keeps_some = *span.end() >= cutoff.nanos();
+            keeps_rows = keeps_rows.max(Some(keeps_some));
+            if *span.start() < cutoff.nanos() {
+                let rows = if keeps_some { format!("the rows before {cutoff}") } else { "all rows".to_owned() };
+                session.notice(format!(
+                    "{}/{} has a retention of {retention}: {rows} will expire",
+                    database.name, policy.name
+                ));
+            }
+        }
+        if keeps_rows == Some(false) {
+            let text = format!(
+                "all rows of database {:?} would expire at once: give a longer --retention, or 0 to keep them",
+                database.name
+            );
+            return Err(Failure::new(Code::BadRequest, text));
+        }
+    }
+    Ok(())
+}
+
+async fn time_spans(backup: &StoredBackup<'_>, databases: BTreeSet<DatabaseId>) -> Result<TimeSpans, Failure> {
+    let mut spans = TimeSpans::new();
+    for shard in backup.shards_of(databases.into_iter())? {
+        if let Some(manifest) = backup.manifest(shard).await? {
+            widen(&mut spans, manifest.time_spans());
+        }
+        for file in &shard.tail {
+            widen(&mut spans, written_time_spans(&backup.tail(file).await?));
+        }
+    }
+    Ok(spans)
+}
+
+fn widen(spans: &mut TimeSpans, more: impl Iterator<Item = (DatabaseId, RangeInclusive<i64>)>) {
+    for (database, span) in more {
+        let known = spans.entry(database).or_insert(span.clone());
+        *known = *known.start().min(span.start())..=*known.end().max(span.end());
+    }
+}

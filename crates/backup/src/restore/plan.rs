@@ -1,0 +1,152 @@
+//! Decides what a restore stages, and tries that on a copy of the target's catalogue. So it is refused before anything
+//! is changed, and a dry run is refused alike.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use meridian_client::health::{group_names, list};
+use meridian_meta::{
+    Catalogue, Command, PLACEMENT_DEFAULT, Refused, Reply, RestoreStage, RestoreStep, Rules, SavedDatabase,
+    SavedPlacement,
+};
+use meridian_types::{Code, Failure, GroupId, NodeId, RestoreId, split_policy};
+
+use super::stored::StoredBackup;
+use super::{DatabaseChoice, RestoreOptions, expiry};
+use crate::session::{AdminSession, silent_nodes};
+
+/// The content of a restore.
+pub(super) struct RestorePlan {
+    /// New name of the one database; `None` for a full restore.
+    pub(super) name: Option<String>,
+    /// The databases by name, with their ids in the backup and their settings in the target.
+    pub(super) databases: Vec<SavedDatabase>,
+    /// All stages but those with fields.
+    pub(super) stages: Vec<RestoreStage>,
+}
+
+impl RestorePlan {
+    pub(super) async fn make(
+        session: &AdminSession,
+        backup: &StoredBackup<'_>,
+        options: &RestoreOptions,
+    ) -> Result<Self, Failure> {
+        let saved = &backup.catalogue;
+        let target = session.catalogue().await?;
+        if saved.cluster_version() > target.cluster_version() {
+            return Err(Refused::NotYet { since: saved.cluster_version(), written: target.cluster_version() }.into());
+        }
+        let mut plan = match &options.database {
+            Some(choice) => Self::of_database(saved, choice, options.ignore_placement)?,
+            None => {
+                let absent = silent_nodes(&target, &session.status().await?);
+                Self::of_cluster(saved, &target, &absent, options.ignore_placement)
+            }
+        };
+        for policy in plan.databases.iter_mut().flat_map(|database| &mut database.policies) {
+            policy.stored.retention = options.retention.unwrap_or(policy.stored.retention);
+        }
+        plan.stages.extend(plan.databases.iter().cloned().map(RestoreStage::Database));
+        if options.with_tokens {
+            plan.add_tokens(session, saved, &target);
+        }
+        plan.rehearse(target, RestoreId(session.env.rng.u64()))?;
+        describe(session, backup);
+        expiry::check(session, backup, &plan.databases).await?;
+        Ok(plan)
+    }
+
+    fn of_database(saved: &Catalogue, choice: &DatabaseChoice, ignore_placement: bool) -> Result<Self, Failure> {
+        let all = saved.saved_databases();
+        let whole = all.iter().find(|database| database.name == choice.name).cloned();
+        let found = whole.or_else(|| all.iter().find_map(|database| policy_alone(database, &choice.name)));
+        let mut database = found.ok_or_else(|| {
+            let names = list(all.iter().map(|database| format!("{:?}", database.name)), "and");
+            let names = if all.is_empty() { "none" } else { &names };
+            Failure::new(Code::NoDatabase, format!("the backup has no database {:?}: it has {names}", choice.name))
+        })?;
+        database.name = choice.new_name.clone().unwrap_or(database.name);
+        if ignore_placement {
+            database.policies.iter_mut().for_each(|policy| policy.stored.placement = PLACEMENT_DEFAULT.into());
+        }
+        Ok(Self { name: Some(database.name.clone()), databases: vec![database], stages: Vec::new() })
+    }
+
+    fn of_cluster(saved: &Catalogue, target: &Catalogue, absent: &BTreeSet<NodeId>, ignore_placement: bool) -> Self {
+        let placements = saved.placements().keys().map(|name| {
+            RestoreStage::Placement(SavedPlacement {
+                name: name.clone(),
+                rules: rules_for(name, saved, target, ignore_placement),
+                epochs: saved.epochs_of(name),
+                absent: absent.clone(),
+            })
+        });
+        let stages = placements.chain([RestoreStage::SkipIdsBelow(saved.next_database())]).collect();
+        Self { name: None, databases: saved.saved_databases(), stages }
+    }
+
+    fn add_tokens(&mut self, session: &AdminSession, saved: &Catalogue, target: &Catalogue) {
+        let own = &target.authentication().tokens;
+        for (hash, token) in &saved.authentication().tokens {
+            match own.get(hash).or_else(|| own.values().find(|known| known.name == token.name)) {
+                Some(known) => session
+                    .notice(format!("token {:?} is left out: the cluster keeps its {:?}", token.name, known.name)),
+                None => self.stages.push(RestoreStage::Token(*hash, token.clone())),
+            }
+        }
+    }
+
+    fn rehearse(&self, mut target: Catalogue, id: RestoreId) -> Result<(), Failure> {
+        let start = self.name.is_none().then(|| RestoreStage::Start(BTreeMap::new()));
+        let stages = self.stages.iter().cloned().chain(start).map(RestoreStep::Stage);
+        for step in [RestoreStep::Begin(self.name.clone())].into_iter().chain(stages).chain([RestoreStep::Publish]) {
+            let why = match target.apply(&Command::Restore(id, step)) {
+                Reply::Refused(Refused::Unfulfilled(shortage)) => shortage.to_string(),
+                Reply::Refused(Refused::NoPlacement(name)) => {
+                    format!(
+                        "the cluster lacks the database's placement {name:?}: make it by `meridian placement apply`"
+                    )
+                }
+                Reply::Refused(refused) => return Err(refused.into()),
+                _ => continue,
+            };
+            let text = format!("{why}, or use this cluster's rules by --ignore-placement");
+            return Err(Failure::new(Code::BadRequest, text));
+        }
+        Ok(())
+    }
+}
+
+/// Returns a database with only the policy that is called `database/policy`, or is stored under this name.
+fn policy_alone(database: &SavedDatabase, name: &str) -> Option<SavedDatabase> {
+    let mut policies = database.policies.iter();
+    let policy =
+        policies.find(|policy| policy.stored.name == name || split_policy(name) == (&database.name, &policy.name))?;
+    Some(SavedDatabase {
+        name: policy.stored.name.clone(),
+        default: policy.name.clone(),
+        policies: vec![policy.clone()],
+        ..database.clone()
+    })
+}
+
+/// A default placement that never got rules has only a number of replicas. It must not lower that of the target.
+fn rules_for(placement: &str, saved: &Catalogue, target: &Catalogue, ignore_placement: bool) -> Rules {
+    let wanted = saved.rules(placement);
+    let own = target.rules(if target.placements().contains_key(placement) { placement } else { PLACEMENT_DEFAULT });
+    if ignore_placement || !saved.has_rules(placement) && own.copies() >= wanted.copies() { own } else { wanted }
+}
+
+fn describe(session: &AdminSession, StoredBackup { index, .. }: &StoredBackup<'_>) {
+    session.notice(format!("backup {} of cluster {}", index.id, index.cluster));
+    if index.content.is_from_survivors {
+        session.notice(
+            "it was made from survivors: acknowledged writes may be missing, and deleted rows may return".into(),
+        );
+    }
+    let lost = group_names(
+        index.content.shards.iter().filter(|shard| shard.source.is_none()).map(|shard| GroupId(shard.id.0)),
+    );
+    if !lost.is_empty() {
+        session.notice(format!("it has no rows of {lost}"));
+    }
+}

@@ -1,0 +1,73 @@
+//! Access to the files of a shard that changes hands, as in a restore: their schema, their owner, and the part of a
+//! snapshot that some databases need.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::sync::Arc;
+
+use meridian_env::Disk;
+use meridian_types::{DatabaseId, FieldType, Timestamp};
+
+use crate::Engine;
+use crate::error::StoreError;
+use crate::manifest::Manifest;
+use crate::store::ShardDir;
+
+/// The manifest of a snapshot, without the files that it names.
+#[derive(Clone, Debug)]
+pub struct SavedManifest(Manifest);
+
+impl SavedManifest {
+    /// Decodes the file [`crate::MANIFEST`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, StoreError> {
+        Manifest::decode(bytes).map(Self)
+    }
+
+    /// Encodes that file.
+    pub fn encode(&self) -> Result<Vec<u8>, StoreError> {
+        self.0.encode()
+    }
+
+    /// Leaves out the blocks of all other databases. Their series stay, since log entries name series by number.
+    pub fn keep_rows_of(&mut self, databases: &BTreeSet<DatabaseId>) {
+        self.0.blocks.retain(|block| databases.contains(&block.meta.database));
+    }
+
+    /// Returns the names of the other files of the snapshot.
+    pub fn files(&self) -> BTreeSet<String> {
+        self.0.files()
+    }
+
+    /// Returns the database of each block, and the times of its first and last row. These rows may be deleted.
+    pub fn time_spans(&self) -> impl Iterator<Item = (DatabaseId, RangeInclusive<i64>)> {
+        self.0.blocks.iter().map(|block| (block.meta.database, block.meta.time_min..=block.meta.time_max))
+    }
+}
+
+impl Engine {
+    /// Returns the owner of the files in the directory `path`, if there are any.
+    pub fn owner(disk: Arc<dyn Disk>, path: &Path) -> Result<Option<String>, StoreError> {
+        Ok(ShardDir { disk, path: path.to_owned() }.read()?.map(|manifest| manifest.owner))
+    }
+
+    /// Gives the files to another owner, by one commit. What is not flushed is lost.
+    pub fn hand_over(self, owner: String, mark: Vec<u8>) -> Result<(), StoreError> {
+        let store = self.store.ok_or_else(|| StoreError::Io("an engine in memory alone has no files".into()))?;
+        store.dir.commit(&store.manifest, &Manifest { owner, mark, ..Manifest::clone(&store.manifest) })
+    }
+
+    /// Returns database, measurement, name and type of each field.
+    pub fn fields(&self) -> impl Iterator<Item = (DatabaseId, &str, &str, FieldType)> {
+        self.databases.iter().flat_map(|(id, database)| {
+            database.measurements.iter().flat_map(move |(name, measurement)| {
+                measurement.columns().map(move |(field, column)| (*id, name, field, column.field_type))
+            })
+        })
+    }
+
+    /// Returns the time before which the rows of a database have expired, for each that has one.
+    pub fn cutoffs(&self) -> impl Iterator<Item = (DatabaseId, Timestamp)> {
+        self.databases.iter().filter_map(|(id, database)| Some((*id, database.cutoff?)))
+    }
+}

@@ -1,0 +1,141 @@
+//! Tests of restores in the catalogue.
+
+use std::sync::LazyLock;
+
+use meridian_types::RestoreId;
+use proptest::prelude::*;
+
+use super::*;
+use crate::{RestoreStage, RestoreStep, SavedDatabase, SavedPlacement};
+
+/// Has the database `a` with id 1, and has dropped id 2.
+static SAVED: LazyLock<Catalogue> = LazyLock::new(|| {
+    let mut saved = current(3);
+    for command in [create("a", false), create("b", false), drop_("b")] {
+        saved.apply(&command);
+    }
+    saved
+});
+
+fn commands(id: u64, name: Option<&str>, stages: Vec<RestoreStage>) -> Vec<Command> {
+    let steps =
+        [RestoreStep::Begin(name.map(String::from))].into_iter().chain(stages.into_iter().map(RestoreStep::Stage));
+    steps.chain([RestoreStep::Publish]).map(|step| Command::Restore(RestoreId(id), step)).collect()
+}
+
+fn full(id: u64) -> Vec<Command> {
+    let epochs = SAVED.epochs_of("default");
+    let placement =
+        SavedPlacement { name: "default".into(), rules: Rules::anywhere(3), epochs, absent: [NodeId(1)].into() };
+    let stages = vec![
+        RestoreStage::Placement(placement),
+        RestoreStage::SkipIdsBelow(SAVED.next_database()),
+        RestoreStage::Database(SAVED.saved_databases().remove(0)),
+        RestoreStage::Fields(DatabaseId(1), vec![("m".into(), "f".into(), FieldType::Str)]),
+        RestoreStage::Start([(DatabaseId(1), at(40))].into()),
+    ];
+    commands(id, None, stages)
+}
+
+fn alone(id: u64, name: &str) -> Vec<Command> {
+    let database = SavedDatabase { name: name.into(), ..SAVED.saved_databases().remove(0) };
+    commands(id, Some(name), vec![RestoreStage::Database(database)])
+}
+
+fn abort(id: u64) -> Command {
+    Command::Restore(RestoreId(id), RestoreStep::Abort)
+}
+
+/// Sends each command twice.
+fn accept(catalogue: &mut Catalogue, commands: &[Command]) {
+    for command in commands {
+        assert_eq!(apply_stored(catalogue, command), None);
+        assert_eq!(catalogue.apply(command), Reply::Done);
+    }
+}
+
+fn shards(catalogue: &Catalogue) -> Vec<u32> {
+    catalogue.shards().keys().map(|shard| shard.0).collect()
+}
+
+#[test]
+fn a_full_restore_replaces_the_shards_and_brings_its_ids_back() {
+    let mut target = current(2);
+    target.apply(&create("smoke", false));
+    assert_eq!(apply_stored(&mut target, &full(1)[0]), Some(Code::DatabaseExists));
+    target.apply(&drop_("smoke"));
+    accept(&mut target, &full(1)[..6]);
+    assert!(target.databases().is_empty());
+    assert_eq!(apply_stored(&mut target, &create("c", true)), Some(Code::Restoring));
+
+    accept(&mut target, &full(1)[6..]);
+    assert_eq!(shards(&target), [3, 4, 5]);
+    assert!(!target.holds_copies(NodeId(1)));
+    let owners = SAVED.epochs()[&EpochId(0)].table.owners().iter().map(|shard| ShardId(shard.0 + 2));
+    assert!(owners.eq(target.epochs_of("default")[0].table.owners().iter().copied()));
+    assert_eq!(target.databases(), SAVED.databases());
+    assert_eq!(target.field_type(DatabaseId(1), "m", "f"), Some(FieldType::Str));
+    assert_eq!(target.kept_from(DatabaseId(1)), Some(at(40)));
+    assert_eq!(target.next_database(), DatabaseId(3));
+    assert_eq!(apply_stored(&mut target, &abort(1)), Some(Code::Restoring), "too late");
+}
+
+#[test]
+fn another_run_replaces_an_interrupted_one_for_good() {
+    for done in [2, 6] {
+        let mut target = current(2);
+        accept(&mut target, &full(1)[..done]);
+        accept(&mut target, &full(2)[..1]);
+        assert_eq!(shards(&target), [1, 2]);
+        assert_eq!(target.dropped_shards().len(), 3);
+        assert_eq!(apply_stored(&mut target, &full(1)[0]), Some(Code::Restoring));
+        accept(&mut target, &full(2)[1..]);
+        assert_eq!(shards(&target), [6, 7, 8]);
+    }
+}
+
+#[test]
+fn one_database_gets_a_new_id_whose_rows_an_abort_drops() {
+    let mut target = SAVED.clone();
+    assert_eq!(apply_stored(&mut target, &alone(1, "a")[0]), Some(Code::DatabaseExists));
+    accept(&mut target, &alone(2, "old")[..2]);
+    assert_eq!(apply_stored(&mut target, &create("old", true)), Some(Code::Restoring));
+    accept(&mut target, &[abort(2)]);
+    assert_eq!(target.dropped()[&DatabaseId(3)].waiting.len(), 3);
+    accept(&mut target, &alone(3, "old"));
+    assert_eq!(target.database("old").unwrap().id, DatabaseId(4));
+}
+
+#[test]
+fn an_outdated_catalogue_learns_from_its_shards() {
+    let mut saved = SAVED.clone();
+    assert_eq!(saved.learn_database(DatabaseId(5), ShardId(1)), "recovered_d5");
+    use FieldType::{F64, I64, Str};
+    for (stored, is_newer, known) in
+        [(I64, false, I64), (F64, false, F64), (I64, true, F64), (Str, false, F64), (Str, true, Str)]
+    {
+        saved.learn_field(DatabaseId(5), ("m".into(), "f".into(), stored), is_newer).unwrap();
+        assert_eq!(saved.field_type(DatabaseId(5), "m", "f"), Some(known));
+    }
+    assert_eq!(Catalogue::decode(&saved.encode_for_backup()).unwrap().saved_databases().len(), 2);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(8))]
+
+    #[test]
+    fn no_command_between_the_steps_makes_the_catalogue_unreadable(
+        is_full: bool,
+        others in prop::collection::vec(prop_oneof![
+            6 => any_command(),
+            1 => prop::sample::select([full(1), alone(2, "b"), vec![abort(1)]].concat()),
+            1 => prop::collection::vec(1_u32..6, 1..4).prop_map(|lost| super::recovered::recover(&lost)),
+        ], 7),
+    ) {
+        let mut target = current(2);
+        for (step, other) in if is_full { full(1) } else { alone(1, "a") }.iter().zip(&others) {
+            apply_stored(&mut target, step);
+            apply_stored(&mut target, other);
+        }
+    }
+}

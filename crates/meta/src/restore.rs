@@ -1,0 +1,230 @@
+//! Restores under way. Their databases wait here, unknown to routers, until one command publishes them all. Why:
+//! docs/design/backup.md. The order of variants and fields is stored: only append, never reorder.
+
+mod databases; // stages and publishes databases
+mod placements; // stages, starts and publishes the shards of a full restore
+
+use std::collections::BTreeMap;
+
+use meridian_types::{DatabaseId, FieldType, RestoreId, ShardId, Timestamp, Token, TokenHash};
+use serde::{Deserialize, Serialize};
+
+pub use self::placements::SavedPlacement;
+use self::placements::StagedPlacement;
+use crate::catalogue::{Catalogue, Shard};
+use crate::codec::{self, DecodeError};
+use crate::fields::FieldTypes;
+use crate::reply::{Refused, Reply};
+use crate::saved::SavedDatabase;
+use crate::sections::Section;
+
+/// Number of ended restores that are remembered, so that a repeated command does not revive one.
+const ENDED_MAX: usize = 100;
+
+/// A step of a restore. Each is idempotent.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RestoreStep {
+    /// Begins to restore one database under this name, or everything. Aborts an earlier restore of the same.
+    Begin(Option<String>),
+    /// Adds to the restore.
+    Stage(RestoreStage),
+    /// Makes the databases visible.
+    Publish,
+    /// Has the nodes remove all that the restore has written.
+    Abort,
+}
+
+/// A part of a restore that fits into one command.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RestoreStage {
+    /// Shows that the command still runs.
+    Renew,
+    /// Never gives a database an id below this one: restored shards refuse those that their cluster had dropped.
+    SkipIdsBelow(DatabaseId),
+    /// A placement, whose shards get ids and replicas, and do not run yet.
+    Placement(SavedPlacement),
+    /// A database. Its policies keep their ids in a full restore, and get new ones otherwise.
+    Database(SavedDatabase),
+    /// Measurement, name and type of some fields.
+    Fields(DatabaseId, Vec<(String, String, FieldType)>),
+    /// A token. It is left out if the cluster has its name or its secret.
+    Token(TokenHash, Token),
+    /// Starts the shards, of which one replica each has the files. They keep no rows before these times.
+    Start(BTreeMap<DatabaseId, Timestamp>),
+}
+
+impl RestoreStage {
+    /// Encodes the stage for another process.
+    pub fn encode(&self) -> Vec<u8> {
+        codec::encode(self)
+    }
+
+    /// Decodes what [`RestoreStage::encode`] wrote.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        codec::decode(bytes)
+    }
+}
+
+/// A restore that has neither been published nor aborted.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub struct PendingRestore {
+    /// Name of the one database; `None` for a full restore.
+    pub name: Option<String>,
+    /// Version of the catalogue that has its last step.
+    pub renewed: u64,
+    /// The databases, by name.
+    pub databases: BTreeMap<String, SavedDatabase>,
+    /// Fields of each stored database.
+    pub fields: BTreeMap<DatabaseId, FieldTypes>,
+    /// True once the shards run.
+    pub is_started: bool,
+    placements: BTreeMap<String, StagedPlacement>,
+    tokens: BTreeMap<TokenHash, Token>,
+}
+
+impl PendingRestore {
+    /// Returns the new shards of a full restore, each with its id in the backup. The preferred replica gets the files.
+    pub fn shards(&self) -> impl Iterator<Item = (&ShardId, &Shard)> {
+        self.placements.values().flat_map(|placement| &placement.shards)
+    }
+}
+
+/// The section of the catalogue with the restores.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub(crate) struct Restores {
+    pending: BTreeMap<RestoreId, PendingRestore>,
+    /// The last that have ended, each with true if it was published.
+    ended: Vec<(RestoreId, bool)>,
+}
+
+impl Catalogue {
+    /// Returns the restores under way.
+    pub fn restores(&self) -> &BTreeMap<RestoreId, PendingRestore> {
+        &self.restores.pending
+    }
+
+    pub(crate) fn step_restore(&mut self, id: RestoreId, step: &RestoreStep) -> Result<Reply, Refused> {
+        if let Some((_, is_published)) = self.restores.ended.iter().find(|(ended, _)| *ended == id) {
+            let is_repeated = *step == if *is_published { RestoreStep::Publish } else { RestoreStep::Abort };
+            return if is_repeated { Ok(Reply::Done) } else { Err(Refused::RestoreEnded) };
+        }
+        match step {
+            RestoreStep::Begin(_) if self.restores().contains_key(&id) => {}
+            RestoreStep::Begin(name) => self.begin_restore(id, name.clone())?,
+            RestoreStep::Stage(stage) => {
+                let mut restore = self.restores.pending.remove(&id).ok_or(Refused::RestoreEnded)?;
+                let staged = self.stage(&mut restore, stage);
+                self.restores.pending.insert(id, restore);
+                staged?;
+            }
+            RestoreStep::Publish => self.checked(|catalogue| catalogue.publish(id))?,
+            RestoreStep::Abort => self.abort_restore(id),
+        }
+        self.change([Section::Restores]);
+        if let Some(restore) = self.restores.pending.get_mut(&id) {
+            restore.renewed = self.counters.version;
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Refuses a change while everything is being restored, or the database of this name.
+    pub(crate) fn check_not_restoring(&self, database: Option<&str>) -> Result<(), Refused> {
+        match self.restores().values().find(|restore| restore.name.is_none() || restore.name.as_deref() == database) {
+            Some(PendingRestore { name: Some(name), .. }) => Err(Refused::Restoring(format!("database {name:?}"))),
+            Some(_) => Err(Refused::Restoring("the cluster".into())),
+            None => Ok(()),
+        }
+    }
+
+    /// Aborts the restores that `is_meant` names.
+    pub(crate) fn abort_restores(&mut self, is_meant: impl Fn(&PendingRestore) -> bool) {
+        let meant: Vec<RestoreId> =
+            self.restores().iter().filter(|(_, restore)| is_meant(restore)).map(|(id, _)| *id).collect();
+        meant.into_iter().for_each(|id| self.abort_restore(id));
+    }
+
+    fn begin_restore(&mut self, id: RestoreId, name: Option<String>) -> Result<(), Refused> {
+        match (&name, self.policies().0.keys().next()) {
+            (Some(name), _) => self.check_not_restoring(None).and_then(|()| self.check_free_name(name))?,
+            (None, Some(existing)) => return Err(Refused::NotEmpty(existing.clone())),
+            (None, None) => {}
+        }
+        self.abort_restores(|earlier| name.is_none() || earlier.name == name);
+        self.restores.pending.insert(id, PendingRestore { name, ..PendingRestore::default() });
+        Ok(())
+    }
+
+    fn stage(&mut self, restore: &mut PendingRestore, stage: &RestoreStage) -> Result<(), Refused> {
+        match stage {
+            RestoreStage::Renew => {}
+            RestoreStage::Start(_) if restore.is_started => {}
+            _ if restore.is_started => return Err(malformed("its shards run already")),
+            RestoreStage::Database(database) => self.stage_database(restore, database)?,
+            RestoreStage::Fields(database, fields) => {
+                let known = restore.fields.get_mut(database).ok_or(Refused::NoDatabaseId(*database))?;
+                for (measurement, field, field_type) in fields {
+                    known.entry(measurement.clone()).or_default().insert(field.clone(), *field_type);
+                }
+            }
+            _ if restore.name.is_some() => return Err(malformed("only a full restore has this step")),
+            RestoreStage::SkipIdsBelow(id) => self.counters.next_database = self.counters.next_database.max(id.0),
+            RestoreStage::Placement(placement) => self.stage_placement(restore, placement)?,
+            RestoreStage::Token(hash, token) => _ = restore.tokens.insert(*hash, token.clone()),
+            RestoreStage::Start(cutoffs) => {
+                self.checked(|catalogue| {
+                    catalogue.start_shards(restore);
+                    Ok(())
+                })?;
+                restore.databases.values_mut().for_each(|database| database.keep_from(cutoffs));
+                restore.is_started = true;
+            }
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self, id: RestoreId) -> Result<(), Refused> {
+        let restore = self.end_restore(id, true).ok_or(Refused::RestoreEnded)?;
+        if restore.name.is_none() {
+            self.publish_placements(&restore)?;
+        }
+        self.publish_databases(&restore)?;
+        for (hash, token) in &restore.tokens {
+            match self.create_token(*hash, token) {
+                Ok(_) | Err(Refused::TokenExists(_) | Refused::SecretInUse(_)) => {}
+                Err(refused) => return Err(refused),
+            }
+        }
+        Ok(())
+    }
+
+    fn abort_restore(&mut self, id: RestoreId) {
+        match self.end_restore(id, false) {
+            Some(restore) if restore.name.is_some() => self.discard_databases(&restore),
+            Some(restore) => self.discard_placements(&restore),
+            None => {}
+        }
+    }
+
+    fn end_restore(&mut self, id: RestoreId, is_published: bool) -> Option<PendingRestore> {
+        if self.restores.ended.len() >= ENDED_MAX {
+            self.restores.ended.remove(0);
+        }
+        self.restores.ended.push((id, is_published));
+        self.changed.insert(Section::Restores);
+        self.restores.pending.remove(&id)
+    }
+
+    /// Makes a change in full or not at all, and only if the catalogue can be read again afterwards. It is for changes
+    /// that consist of many others, or take their content from a file.
+    pub(crate) fn checked(&mut self, change: impl FnOnce(&mut Self) -> Result<(), Refused>) -> Result<(), Refused> {
+        let mut changed = self.clone();
+        change(&mut changed)?;
+        changed.check().map_err(|error| Refused::Contradiction(error.to_string()))?;
+        *self = changed;
+        Ok(())
+    }
+}
+
+fn malformed(why: &str) -> Refused {
+    Refused::Contradiction(why.to_owned())
+}

@@ -1,0 +1,61 @@
+//! The part of a node in backups, restores and recoveries. Commands drive the first two, and whatever a dead command
+//! leaves here expires. A node never sees the store of the backups. Why: docs/design/backup.md.
+
+pub(crate) mod cut; // one moment in all shards
+pub(crate) mod pins; // keeps files and logs readable
+pub(crate) mod recovery; // starts shards anew from their survivors
+pub(crate) mod survivor; // reads replicas that may have no majority
+pub(crate) mod uploads; // receives the files of a full restore
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meridian_env::Instant;
+use meridian_meta::{Command, RestoreStep};
+use meridian_types::{Code, Failure, RestoreId};
+
+use crate::node::Node;
+
+/// Silence after which a command counts as dead.
+const LEASE: Duration = Duration::from_secs(60);
+const EXPIRE_EVERY: Duration = Duration::from_secs(2);
+
+/// All that a node keeps in memory for these commands.
+#[derive(Default)]
+pub(crate) struct BackupState {
+    pub(crate) pins: pins::Pins,
+    pub(crate) cuts: cut::OpenCuts,
+    pub(crate) uploads: uploads::Uploads,
+    /// Held while the files of a replica that does not run are opened or changed.
+    pub(crate) stopped_files: tokio::sync::Mutex<()>,
+}
+
+/// Releases the pins of dead commands and aborts their restores, for as long as it is polled.
+pub(crate) async fn expire(node: Node) {
+    let mut seen = BTreeMap::new();
+    loop {
+        node.env.clock.sleep(EXPIRE_EVERY).await;
+        pins::release_expired(&node).await;
+        abort_silent_restores(&node, &mut seen).await;
+    }
+}
+
+/// `seen` has the time at which this leader first saw the last step of each restore.
+async fn abort_silent_restores(node: &Node, seen: &mut BTreeMap<(RestoreId, u64), Instant>) {
+    let now = node.env.clock.now();
+    let catalogue = node.catalogue();
+    let steps = catalogue.restores().iter().filter(|_| node.meta.is_leader()).map(|(id, one)| (*id, one.renewed));
+    *seen = steps.map(|step| (step, seen.get(&step).copied().unwrap_or(now))).collect();
+    for ((id, _), since) in seen {
+        if now > *since + LEASE
+            && node.command(&Command::Restore(*id, RestoreStep::Abort), now + EXPIRE_EVERY).await.is_ok()
+        {
+            tracing::warn!(restore = %id, "a restore is aborted, because its command is silent");
+        }
+    }
+}
+
+/// Makes the failure of a step that may succeed later, or on another replica.
+fn not_ready(why: impl std::fmt::Display) -> Failure {
+    Failure::new(Code::NotReady, why.to_string())
+}

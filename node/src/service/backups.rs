@@ -1,0 +1,130 @@
+//! The service `Backups`. The router has checked that the caller is an admin, and writes the audit log.
+
+use std::collections::BTreeSet;
+
+use meridian_meta::{Catalogue, Command, DecodeError, RecoveryStep, RestoreStage, RestoreStep};
+use meridian_proto::v1::backups_server::Backups;
+use meridian_proto::v1::step_restore_request::Step;
+use meridian_proto::{status_of, v1};
+use meridian_types::{Code, Failure, NodeId, RestoreId, ShardId};
+use tonic::{Request, Response, Status};
+
+use super::admin::refuse_router_call;
+use super::{NodeService, deadline_in, status};
+use crate::backup::{cut, pins, survivor, uploads};
+use crate::node::Node;
+
+type Served<T> = Result<Response<T>, Status>;
+
+const DONE: v1::BackupStepDone = v1::BackupStepDone {};
+
+#[tonic::async_trait]
+impl Backups for NodeService {
+    async fn read_catalogue(&self, request: Request<v1::ReadCatalogueRequest>) -> Served<v1::ReadCatalogueReply> {
+        if let id @ 1.. = request.get_ref().node {
+            return served(survivor::catalogue(&self.addressed(id)?).await);
+        }
+        let node = self.node()?;
+        node.read_meta(deadline_in(&node.env, 0)).await.map_err(status)?;
+        served(Ok(v1::ReadCatalogueReply { catalogue: node.in_job(Catalogue::encode).await.into(), last: None }))
+    }
+
+    async fn pin_replica(&self, request: Request<v1::PinReplicaRequest>) -> Served<v1::PinReplicaReply> {
+        served(pins::pin(&self.holder(request.get_ref().pin)?, request.into_inner()).await)
+    }
+
+    async fn keep_pins(&self, request: Request<v1::KeepPinsRequest>) -> Served<v1::BackupStepDone> {
+        pins::keep(&self.addressed(request.get_ref().node)?, request.into_inner()).await;
+        served(Ok(DONE))
+    }
+
+    async fn begin_cut(&self, request: Request<v1::CutRequest>) -> Served<v1::BeginCutReply> {
+        served(cut::begin(&self.addressed(request.get_ref().node)?, request.into_inner()))
+    }
+
+    async fn confirm_cut(&self, request: Request<v1::CutRequest>) -> Served<v1::BackupStepDone> {
+        served(cut::confirm(&self.addressed(request.get_ref().node)?, request.get_ref().cut).await.map(|()| DONE))
+    }
+
+    async fn read_log(&self, request: Request<v1::ReadLogRequest>) -> Served<v1::ReadLogReply> {
+        served(pins::read_log(&self.holder(request.get_ref().pin)?, request.into_inner()).await)
+    }
+
+    async fn read_file(&self, request: Request<v1::ReadFileRequest>) -> Served<v1::ReadFileReply> {
+        served(pins::read_file(&self.holder(request.get_ref().pin)?, request.into_inner()).await)
+    }
+
+    async fn record_backup(&self, request: Request<v1::RecordBackupRequest>) -> Served<v1::BackupStepDone> {
+        let age = i64::try_from(request.get_ref().age).unwrap_or(i64::MAX);
+        self.change(Command::RecordBackup(self.env.clock.wall().saturating_add(-age))).await
+    }
+
+    async fn step_restore(&self, request: Request<v1::StepRestoreRequest>) -> Served<v1::BackupStepDone> {
+        let request = request.into_inner();
+        let step = match request.step.ok_or_else(|| malformed(DecodeError::Empty))? {
+            Step::Begin(name) => RestoreStep::Begin(Some(name).filter(|name| !name.is_empty())),
+            Step::Stage(bytes) => RestoreStep::Stage(RestoreStage::decode(&bytes).map_err(malformed)?),
+            Step::End(true) => RestoreStep::Publish,
+            Step::End(false) => RestoreStep::Abort,
+        };
+        self.change(Command::Restore(RestoreId(request.restore), step)).await
+    }
+
+    async fn upload_file(&self, request: Request<v1::UploadFileRequest>) -> Served<v1::BackupStepDone> {
+        served(uploads::write(&self.addressed(request.get_ref().node)?, request.into_inner()).await.map(|()| DONE))
+    }
+
+    async fn seed_shard(&self, request: Request<v1::SeedShardRequest>) -> Served<v1::SeedShardReply> {
+        served(uploads::seed(&self.addressed(request.get_ref().node)?, request.into_inner()).await)
+    }
+
+    async fn restore_rows(&self, _request: Request<v1::RestoreRowsRequest>) -> Served<v1::BackupStepDone> {
+        refuse_router_call("the leaders of all shards")
+    }
+
+    async fn recover(&self, request: Request<v1::RecoverRequest>) -> Served<v1::BackupStepDone> {
+        let node = self.node()?;
+        let lost: BTreeSet<NodeId> = request.get_ref().lost.iter().copied().map(NodeId).collect();
+        // The router may be the only one that is cut off from them.
+        let reachable = node.raft.reachable();
+        let answers = lost.iter().find(|id| **id == node.id || reachable.contains(&(**id, true)));
+        if let Some(id) = answers.filter(|_| node.meta.is_leader()) {
+            return served(Err(Failure::new(Code::NotReady, format!("{id} is not lost: it answers {}", node.id))));
+        }
+        let stalled = request.get_ref().shards.iter().copied().map(ShardId).collect();
+        self.change(Command::Recover { lost, stalled, now: self.env.clock.wall() }).await
+    }
+
+    async fn step_recovery(&self, request: Request<v1::StepRecoveryRequest>) -> Served<v1::BackupStepDone> {
+        let step = RecoveryStep::decode(&request.get_ref().step).map_err(malformed)?;
+        self.change(Command::StepRecovery(ShardId(request.get_ref().shard), step)).await
+    }
+}
+
+impl NodeService {
+    /// Returns the node if it is the one that the caller means. A new node may have the address of a lost one.
+    fn addressed(&self, id: u32) -> Result<Node, Status> {
+        let node = self.node()?;
+        if node.id != NodeId(id) {
+            return Err(status_of(&Failure::new(Code::Unreachable, format!("{} has its address", node.id))));
+        }
+        Ok(node)
+    }
+
+    fn holder(&self, pin: Option<v1::PinRef>) -> Result<Node, Status> {
+        self.addressed(pin.unwrap_or_default().node)
+    }
+
+    async fn change(&self, command: Command) -> Served<v1::BackupStepDone> {
+        self.node()?.command(&command, deadline_in(&self.env, 0)).await.map_err(status)?;
+        served(Ok(DONE))
+    }
+}
+
+fn served<T>(outcome: Result<T, Failure>) -> Served<T> {
+    outcome.map(Response::new).map_err(|failure| status_of(&failure))
+}
+
+fn malformed(error: DecodeError) -> Status {
+    status_of(&Failure::new(Code::BadRequest, format!("the step cannot be read: {error}")))
+}

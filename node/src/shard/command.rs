@@ -1,0 +1,134 @@
+//! The entries of a shard's log as values. Layout: `docs/formats/entry.md`. Pure.
+//!
+//! A command says what was proposed, and not what became of it: the log also holds refused and repeated writes.
+
+use bytes::Bytes;
+use meridian_frame::Frame;
+use meridian_raft::{Entry, Header, KIND_MACHINE_MIN};
+use meridian_types::{ClusterVersion, DatabaseId, Timestamp};
+
+use super::batch;
+
+// Kinds are stored: never renumber.
+pub(crate) const KIND_WRITE: u8 = KIND_MACHINE_MIN;
+const KIND_DROP: u8 = KIND_MACHINE_MIN + 1;
+pub(crate) const KIND_DELETE: u8 = KIND_MACHINE_MIN + 2;
+const KIND_CUTOFF: u8 = KIND_MACHINE_MIN + 3;
+const KIND_CHECKSUM: u8 = KIND_MACHINE_MIN + 4;
+const KIND_VERSION: u8 = KIND_MACHINE_MIN + 5;
+pub(super) const KIND_BATCH: u8 = KIND_MACHINE_MIN + 6;
+pub(super) const KIND_FENCE: u8 = KIND_MACHINE_MIN + 7;
+
+/// A replicated change of a shard. The entry's header names the database and the request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum ShardCommand {
+    /// Stores a frame.
+    Write(Bytes),
+    /// Stores several frames, of which each is applied and answered by itself.
+    Batch(Vec<(Header, Bytes)>),
+    /// Drops the database.
+    Drop,
+    /// Deletes the rows of an encoded selection.
+    Delete(Bytes),
+    /// Removes the rows before a time.
+    Cutoff(Timestamp),
+    /// Makes every replica hash its content as of this entry.
+    Checksum,
+    /// Raises the version by whose rules entries are applied from here on.
+    Version(ClusterVersion),
+    /// Refuses routers whose catalogue is older than `version`, and drops the measurement, unless its name is empty.
+    Fence { version: u64, measurement: String },
+}
+
+/// Reason why an entry is no command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum CommandError {
+    /// Every replica refuses the entry, and goes on.
+    #[error("{0}")]
+    Refused(&'static str),
+    #[error("has a malformed batch")]
+    Batch,
+    #[error("has the unknown kind {0}")]
+    Kind(u8),
+}
+
+impl ShardCommand {
+    /// Returns header and payload of the entry. `header` has all that the command does not say.
+    pub(crate) fn encode(self, mut header: Header) -> (Header, Bytes) {
+        let (kind, payload) = match self {
+            Self::Write(frame) => (KIND_WRITE, frame),
+            Self::Batch(writes) => (KIND_BATCH, batch::encode(writes.iter().map(|(header, frame)| (header, frame)))),
+            Self::Drop => (KIND_DROP, Bytes::new()),
+            Self::Delete(selection) => (KIND_DELETE, selection),
+            Self::Cutoff(time) => (KIND_CUTOFF, time.nanos().to_le_bytes().to_vec().into()),
+            Self::Checksum => (KIND_CHECKSUM, Bytes::new()),
+            Self::Version(version) => (KIND_VERSION, version.number().to_le_bytes().to_vec().into()),
+            Self::Fence { version, measurement } => {
+                header.map_version = version;
+                (KIND_FENCE, measurement.into())
+            }
+        };
+        (Header { kind, ..header }, payload)
+    }
+
+    /// Decodes an entry. Frames and selections stay encoded, since their bytes identify a repeated request.
+    pub(crate) fn decode(Entry { header, payload, .. }: &Entry) -> Result<Self, CommandError> {
+        Ok(match header.kind {
+            KIND_WRITE => Self::Write(payload.clone()),
+            KIND_BATCH => Self::Batch(batch::decode(header, payload.clone()).ok_or(CommandError::Batch)?),
+            KIND_DROP => Self::Drop,
+            KIND_DELETE => Self::Delete(payload.clone()),
+            KIND_CUTOFF => {
+                let nanos = payload[..].try_into().ok().map(i64::from_le_bytes);
+                let time = nanos.and_then(|nanos| Timestamp::new(nanos).ok());
+                Self::Cutoff(time.ok_or(CommandError::Refused("the cutoff is no time in range"))?)
+            }
+            KIND_CHECKSUM => Self::Checksum,
+            KIND_VERSION => {
+                let number = payload[..].try_into().map(u32::from_le_bytes);
+                let number = number.map_err(|_| CommandError::Refused("the version is no number of four bytes"))?;
+                Self::Version(ClusterVersion::from_number(number))
+            }
+            KIND_FENCE => {
+                Self::Fence { version: header.map_version, measurement: String::from_utf8_lossy(payload).into() }
+            }
+            kind => return Err(CommandError::Kind(kind)),
+        })
+    }
+}
+
+/// Returns the frames that an entry writes, each with its database.
+pub(crate) fn frames(entry: &Entry) -> impl Iterator<Item = (DatabaseId, Frame)> + use<> {
+    let writes = match ShardCommand::decode(entry) {
+        Ok(ShardCommand::Write(frame)) => vec![(entry.header, frame)],
+        Ok(ShardCommand::Batch(writes)) => writes,
+        _ => Vec::new(),
+    };
+    writes.into_iter().filter_map(|(header, frame)| Some((header.database, Frame::check_shared(frame).ok()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::entry;
+    use super::*;
+
+    #[test]
+    fn each_command_keeps_its_kind_and_is_read_again() {
+        let plain = entry(1, 1, 1, Bytes::new());
+        let commands = [
+            ShardCommand::Write("frame".into()),
+            ShardCommand::Drop,
+            ShardCommand::Delete("selection".into()),
+            ShardCommand::Cutoff(Timestamp::MIN),
+            ShardCommand::Checksum,
+            ShardCommand::Version(ClusterVersion::V0_3),
+            ShardCommand::Batch(vec![(plain.header, "frame".into()); 2]),
+            ShardCommand::Fence { version: 77, measurement: "cpu".into() },
+        ];
+        for (kind, command) in (16..).zip(commands) {
+            let (header, payload) = command.clone().encode(plain.header);
+            assert_eq!(header.kind, kind);
+            assert_eq!(ShardCommand::decode(&Entry { header, payload, ..plain }), Ok(command));
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! A shard outside of any Raft group, as a restore or a recovery has it. It replays log entries as a replica would, and
+//! can then become the first replica of a new group. Every call may wait for the disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use meridian_engine::Engine;
+use meridian_env::Disk;
+use meridian_meta::{Catalogue, FieldTypes, is_readable_as};
+use meridian_raft::{AppliedMark, JobError, LogTail, Machine};
+use meridian_types::{DatabaseId, Incarnation, LogIndex, Mutant, ReplicaId, ShardId};
+
+use super::files::FileOwner;
+use super::{Shard, ShardFiles, command, failed};
+use crate::StorageSettings;
+
+/// Memory of replayed rows above which they are flushed.
+const ROW_BYTES_MAX: u64 = 32 << 20;
+
+/// A shard that does not run.
+#[derive(Debug)]
+pub struct OfflineShard(Shard);
+
+impl OfflineShard {
+    /// Opens a snapshot in the scratch folder `dir`, to which its files are moved. Without files, the shard is empty.
+    pub fn in_scratch(
+        disk: Arc<dyn Disk>,
+        dir: PathBuf,
+        snapshot: Vec<(String, PathBuf)>,
+        seed: u64,
+    ) -> Result<Self, JobError> {
+        let files = ShardFiles::offline(disk, dir, StorageSettings::default().partition_max, Arc::default());
+        Self::from_snapshot(files, ShardId(0), snapshot, seed)
+    }
+
+    /// Replaces whatever files there are by a snapshot.
+    pub(crate) fn from_snapshot(
+        files: ShardFiles,
+        id: ShardId,
+        snapshot: Vec<(String, PathBuf)>,
+        seed: u64,
+    ) -> Result<Self, JobError> {
+        Shard::wipe(Arc::clone(&files.disk), &files.dir)?;
+        let Self(mut shard) = Self::open(files, id, Incarnation(0), seed)?;
+        if !snapshot.is_empty() {
+            let adopted = shard.engine.adopt(snapshot, seed).run().map_err(failed)?;
+            shard.engine.install(adopted);
+            shard.restore()?;
+        }
+        Ok(Self(shard))
+    }
+
+    /// Opens the files of any replica of this incarnation or a later one.
+    pub(crate) fn open(files: ShardFiles, id: ShardId, incarnation: Incarnation, seed: u64) -> Result<Self, JobError> {
+        let found = Engine::owner(Arc::clone(&files.disk), &files.dir).map_err(failed)?;
+        let owner = found.as_deref().and_then(FileOwner::parse).filter(|owner| owner.incarnation >= incarnation);
+        let owner = owner.unwrap_or(FileOwner { shard: id, incarnation, replica: ReplicaId(0) });
+        let shard = Shard::open(id, owner.incarnation, owner.replica, files, seed)?;
+        shard.map(Self).ok_or_else(|| JobError::Damaged("they are of an earlier incarnation".into()))
+    }
+
+    /// Returns the rows.
+    pub fn engine(&self) -> &Engine {
+        &self.0.engine
+    }
+
+    pub(crate) fn machine(&self) -> &Shard {
+        &self.0
+    }
+
+    /// Applies the entries that follow those so far.
+    pub fn replay(&mut self, tail: &LogTail) -> Result<(), JobError> {
+        let next = self.0.next_index();
+        if tail.indexes.start != next.0 {
+            return Err(JobError::Damaged(format!("the log goes on with entry {}, not {next}", tail.indexes.start)));
+        }
+        for entry in &tail.entries {
+            self.0.apply(std::slice::from_ref(entry), &mark_at(entry.index), &mut |_, _| {})?;
+            self.0.to_hash = None;
+            if self.engine().stats().row_bytes > ROW_BYTES_MAX {
+                self.flush()?;
+            }
+        }
+        self.0.mark = mark_at(LogIndex(tail.indexes.end.saturating_sub(1)));
+        Ok(())
+    }
+
+    /// Makes the files those of the preferred replica of `group`, whose log then starts above all entries so far.
+    /// Until the last commit, the files keep their owner.
+    pub(crate) fn seed(mut self, group: &meridian_meta::Shard, catalogue: &Catalogue) -> Result<(), JobError> {
+        let fields = catalogue.all_fields();
+        self.0.index = self.0.index.max(self.0.next_index());
+        self.repeat_drops(catalogue.next_database(), &fields);
+        // Earlier fences may count the versions of another cluster's catalogue, or be lost.
+        self.0.fences = fields.keys().map(|database| (*database, catalogue.version())).collect();
+        self.0.set_version(catalogue.cluster_version());
+        self.0.index.0 += 1;
+        self.0.mark = mark_at(self.0.index);
+        self.flush()?;
+        let index = if Mutant::RestartLog.is_planted() { LogIndex(0) } else { self.0.index };
+        let owner = FileOwner { shard: group.id, incarnation: group.incarnation, replica: group.preferred };
+        let mark = AppliedMark::founding(index, &group.members());
+        self.0.engine.hand_over(owner.to_string(), mark.0.into()).map_err(failed)
+    }
+
+    /// Drops the databases and measurements that the catalogue has dropped. The log may end before these entries.
+    fn repeat_drops(&mut self, next: DatabaseId, fields: &BTreeMap<DatabaseId, FieldTypes>) {
+        let Shard { engine, index, .. } = &mut self.0;
+        (1..next.0).map(DatabaseId).filter(|id| !fields.contains_key(id)).for_each(|id| engine.drop_database(id));
+        let outdated = engine.fields().filter(|(database, measurement, field, stored)| {
+            let known = fields.get(database).and_then(|measurements| measurements.get(*measurement));
+            known.is_none_or(|known| known.get(*field).is_some_and(|wanted| !is_readable_as(*stored, *wanted)))
+        });
+        let outdated: BTreeSet<_> = outdated.map(|(database, name, ..)| (database, name.to_owned())).collect();
+        for (database, measurement) in outdated {
+            index.0 += 1;
+            engine.drop_measurement(index.0, database, &measurement);
+        }
+    }
+
+    fn flush(&mut self) -> Result<(), JobError> {
+        if let Some(job) = self.0.freeze() {
+            self.0.install(job()?);
+        }
+        Ok(())
+    }
+}
+
+/// Returns a mark without members, from which no group can start.
+fn mark_at(index: LogIndex) -> AppliedMark {
+    AppliedMark::founding(index, &BTreeMap::new())
+}
+
+/// Returns the database of each write in a shard's log, and the times of its oldest and newest row.
+pub fn written_time_spans(tail: &LogTail) -> impl Iterator<Item = (DatabaseId, RangeInclusive<i64>)> {
+    tail.entries.iter().flat_map(command::frames).filter_map(|(database, frame)| {
+        let times = frame.tables().iter().flat_map(|table| table.times()).copied();
+        Some((database, times.clone().min()?..=times.max()?))
+    })
+}
