@@ -55,6 +55,8 @@ impl LockMarker {
     /// Fails with `ArchiveBusy` if a command of the other kind runs for more than a few seconds.
     pub(crate) async fn take(archive: &Archive, kind: MarkerKind) -> Result<Self, Failure> {
         archive.store.create_dir(LOCKS).await?;
+        // Some stores would create a mistyped bucket at the first write.
+        list(archive).await?;
         let env = &archive.env;
         let mut retries = 0;
         loop {

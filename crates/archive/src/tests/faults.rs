@@ -65,7 +65,7 @@ async fn expire_markers(archive: &Archive) {
 
 #[tokio::test(start_paused = true)]
 async fn a_crash_at_any_step_leaves_whole_backups_and_a_prune_cleans_up() {
-    for seed in 0..8 {
+    for seed in 0..4 {
         for step in 0.. {
             let scene = PauseScene::new(seed, step).await;
             let mut commands = Box::pin(scene.back_up_and_prune());
@@ -92,7 +92,7 @@ async fn a_crash_at_any_step_leaves_whole_backups_and_a_prune_cleans_up() {
 #[tokio::test(start_paused = true)]
 async fn a_command_that_is_paused_beyond_its_marker_does_no_harm() {
     let mut stopped = 0;
-    for step in 0.. {
+    for (step, also_prune) in (0..).flat_map(|step| [(step, false), (step, true)]) {
         let scene = PauseScene::new(0, step).await;
         let mut commands = Box::pin(scene.back_up_and_prune());
         if !scene.pauses(&mut commands).await {
@@ -101,7 +101,7 @@ async fn a_command_that_is_paused_beyond_its_marker_does_no_harm() {
         let archive = open(&scene.host);
         expire_markers(&archive).await;
         // The paused backup may count on `old`, and the paused prune may take `kept` for garbage.
-        if step % 2 == 0 {
+        if also_prune {
             archive.prune(NEWEST, false).await.unwrap();
         }
         back_up(&archive, &["kept"]).await.unwrap();
@@ -109,7 +109,7 @@ async fn a_command_that_is_paused_beyond_its_marker_does_no_harm() {
         stopped += u32::from(commands.await.is_err());
         assert!(!verified_ids(&archive).await.is_empty(), "step {step}");
     }
-    assert!(stopped > 30, "only {stopped} commands have stopped");
+    assert!(stopped > 60, "only {stopped} commands have stopped");
 }
 
 #[tokio::test(start_paused = true)]

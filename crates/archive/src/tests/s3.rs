@@ -93,6 +93,12 @@ async fn refusals_are_explained_without_their_text() {
 }
 
 #[tokio::test]
+async fn a_backup_writes_nothing_to_a_missing_bucket() {
+    let store = scripted(vec![answer(404, "", "<Error><Code>NoSuchBucket</Code></Error>")]).await;
+    assert_fails(store.archive.begin(CLUSTER).await, Code::NoBackup, "cannot list");
+}
+
+#[tokio::test]
 async fn a_read_is_retried_and_resumes_where_it_broke() {
     let store = scripted(vec![
         answer(503, "", ""),
