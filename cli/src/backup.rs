@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use meridian_archive::Archive;
 use meridian_backup::{AdminSession, BackupSource, DatabaseChoice, Progress, RestoreOptions, Step};
 use meridian_client::health::list;
-use meridian_env::Env;
+use meridian_env::{Env, real};
 use meridian_types::{Code, Duration, Failure, parse_duration};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -157,6 +157,8 @@ async fn restore(env: &Env, args: RestoreArgs, server: &Server) -> Result<(), Cl
     let options = RestoreOptions { id, database, retention, with_tokens, ignore_placement, dry_run };
     let archive = archive.open(env).await?;
     let session = interruptible(server).await?;
+    // The scratch folder is mostly in one that all users share.
+    real::make_files_private();
     let names = meridian_backup::restore(&session, &archive, &options).await.map_err(|failure| match failure.code {
         _ if session.is_interrupted() => CliError::Interrupted,
         Code::DatabaseExists => CliError::with_help(failure, "a restore never overwrites: use --db NAME --as OTHER"),

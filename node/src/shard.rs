@@ -300,7 +300,7 @@ impl Shard {
         let reply = match ShardCommand::decode(entry) {
             Ok(command) => self.execute(header, command, unstored)?,
             Err(CommandError::Refused(why)) => refused(Code::BadRequest, why.into()),
-            Err(error) => return Err(Halt::new(format!("{}: entry {} {error}", self.id, entry.index))),
+            Err(error) => return Err(Halt::new(format!("{}: {error}", self.id))),
         };
         answer(reply);
         self.store_if_many(unstored);

@@ -62,6 +62,13 @@ impl LogReader {
         Self { log, _pin: pin }
     }
 
+    /// Waits until all entries so far are synced. Until then a crash may shorten the log.
+    pub async fn synced(&self) -> Result<(), Halt> {
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        self.log.append(Vec::new(), Box::new(move |result| drop(sender.send(result))));
+        receiver.await.unwrap_or_else(|_| Err(Halt::new("the log's writer task was stopped")))
+    }
+
     /// Returns the last entry, committed or not. It may be purged.
     pub async fn last(&self) -> Result<Option<LogPosition>, TailError> {
         let state = self.log.state();

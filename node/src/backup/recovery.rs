@@ -7,7 +7,7 @@ use std::time::Duration;
 use meridian_env::{Class, Context, Halt, run};
 use meridian_meta::{Catalogue, RecoveryStep, ShardRecovery};
 use meridian_proto::v1;
-use meridian_raft::{JobError, Machine, TailError};
+use meridian_raft::{JobError, LogReader, Machine, TailError};
 use meridian_types::{Incarnation, LogPosition, ReplicaId, ShardId};
 
 use super::survivor::last_entry;
@@ -39,7 +39,7 @@ pub(crate) async fn advance(
     let Some(catalogue) = newest else { return Ok(()) };
     let _files = node.backups.stopped_files.lock().await;
     let step = match next.zip(reported) {
-        Some((next, last)) => seed(node, shard, *last, next.clone(), catalogue).await,
+        Some((next, last)) => seed(node, shard, last.is_some(), next.clone(), catalogue).await,
         None => leave(node, shard, replica).await,
     };
     let step = match step {
@@ -78,23 +78,24 @@ async fn leave(node: &Node, shard: &meridian_meta::Shard, replica: ReplicaId) ->
         opened => opened?,
     };
     let log = node.raft.stopped_log(shard.id.into(), shard.incarnation);
-    let last = last_entry(&log, &stopped.machine().applied().unwrap_or_default()).await.map_err(unreadable)?;
-    Ok(RecoveryStep::Report(replica, last))
+    log.synced().await?;
+    Ok(RecoveryStep::Report(replica, last_of(&stopped, &log).await?))
 }
 
-/// Applies the log up to `last`, and makes the files those of the incarnation `next`.
+/// Applies the whole log, and makes the files those of the incarnation `next`.
 async fn seed(
     node: &Node,
     shard: &meridian_meta::Shard,
-    last: Option<LogPosition>,
+    has_data: bool,
     next: meridian_meta::Shard,
     catalogue: Arc<Catalogue>,
 ) -> Result<RecoveryStep, JobError> {
-    let mut stopped = match last {
-        Some(_) => open(node, shard.id, shard.incarnation).await?,
-        None => open_empty(node, shard).await?,
+    let mut stopped = match has_data {
+        true => open(node, shard.id, shard.incarnation).await?,
+        false => open_empty(node, shard).await?,
     };
     let log = node.raft.stopped_log(shard.id.into(), shard.incarnation);
+    let last = if has_data { last_of(&stopped, &log).await? } else { None };
     while let Some(tail) = log.tail(stopped.machine().next_index(), last).await.map_err(unreadable)? {
         stopped = run(&*node.env.work, Class::Flush, move || stopped.replay(&tail).map(|()| stopped)).await?;
     }
@@ -126,6 +127,10 @@ async fn open_empty(node: &Node, shard: &meridian_meta::Shard) -> Result<Offline
     }
     node.damages.lock().remove(&shard.id);
     open(node, shard.id, shard.incarnation).await
+}
+
+async fn last_of(stopped: &OfflineShard, log: &LogReader) -> Result<Option<LogPosition>, JobError> {
+    last_entry(log, &stopped.machine().applied().unwrap_or_default()).await.map_err(unreadable)
 }
 
 fn unreadable(error: TailError) -> JobError {

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use meridian_frame::Frame;
 use meridian_raft::{Entry, Header, KIND_MACHINE_MIN};
-use meridian_types::{ClusterVersion, DatabaseId, Timestamp};
+use meridian_types::{ClusterVersion, DatabaseId, LogIndex, Timestamp};
 
 use super::batch;
 
@@ -46,10 +46,10 @@ pub(crate) enum CommandError {
     /// Every replica refuses the entry, and goes on.
     #[error("{0}")]
     Refused(&'static str),
-    #[error("has a malformed batch")]
-    Batch,
-    #[error("has the unknown kind {0}")]
-    Kind(u8),
+    #[error("the batch of entry {0} is malformed")]
+    Batch(LogIndex),
+    #[error("entry {0} has the unknown kind {1}")]
+    Kind(LogIndex, u8),
 }
 
 impl ShardCommand {
@@ -72,10 +72,10 @@ impl ShardCommand {
     }
 
     /// Decodes an entry. Frames and selections stay encoded, since their bytes identify a repeated request.
-    pub(crate) fn decode(Entry { header, payload, .. }: &Entry) -> Result<Self, CommandError> {
+    pub(crate) fn decode(Entry { index, header, payload }: &Entry) -> Result<Self, CommandError> {
         Ok(match header.kind {
             KIND_WRITE => Self::Write(payload.clone()),
-            KIND_BATCH => Self::Batch(batch::decode(header, payload.clone()).ok_or(CommandError::Batch)?),
+            KIND_BATCH => Self::Batch(batch::decode(header, payload.clone()).ok_or(CommandError::Batch(*index))?),
             KIND_DROP => Self::Drop,
             KIND_DELETE => Self::Delete(payload.clone()),
             KIND_CUTOFF => {
@@ -92,7 +92,7 @@ impl ShardCommand {
             KIND_FENCE => {
                 Self::Fence { version: header.map_version, measurement: String::from_utf8_lossy(payload).into() }
             }
-            kind => return Err(CommandError::Kind(kind)),
+            kind => return Err(CommandError::Kind(*index, kind)),
         })
     }
 }

@@ -71,7 +71,7 @@ impl<'a> BackupAttempt<'a> {
         .await;
     }
 
-    /// Pins replicas: on all nodes at once, and one after the other on each. Survivors without sound files are left out.
+    /// Pins replicas: on all nodes at once, and in turn on each. Survivors without sound files are left out.
     pub(super) async fn pin_all(
         &self,
         replicas: BTreeMap<NodeId, Vec<v1::ShardRef>>,

@@ -1,4 +1,4 @@
-//! Finds out which rows of a backup are older than their retention by now, and so would be gone seconds after a restore.
+//! Finds the rows of a backup that are older than their retention by now, and so would be gone seconds after a restore.
 //! Reads manifests and log tails, and no blocks.
 
 use std::collections::{BTreeMap, BTreeSet};

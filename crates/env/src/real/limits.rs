@@ -71,3 +71,11 @@ pub fn abort() -> ! {
     }
     std::process::abort()
 }
+
+/// Keeps other users from all files and folders that this process makes from now on.
+pub fn make_files_private() {
+    // SAFETY: the call touches no memory.
+    unsafe {
+        libc::umask(0o077);
+    }
+}

@@ -26,7 +26,7 @@ use rand::TryRng;
 use crate::{AuditLog, BoundedDisk, Clock, Disk, Env, KvStores, Rng, Secret};
 
 pub use audit::audit_file;
-pub use limits::{abort, open_files_limit};
+pub use limits::{abort, make_files_private, open_files_limit};
 pub use memory::use_small_pages;
 pub use process::Process;
 pub use text_file::{read_text, replace_text};

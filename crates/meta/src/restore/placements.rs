@@ -106,7 +106,7 @@ impl Catalogue {
                 epoch.placement.clone_from(name);
             }
         }
-        // This cluster may have used the ids of the restored databases. Shards of other placements never get their rows.
+        // This cluster may have used these ids. The shards that it keeps get none of the restored rows.
         self.dropped.retain(|id, _| !restore.fields.contains_key(id));
         self.resend_fields();
         if self.placements.len() > PLACEMENTS_MAX {

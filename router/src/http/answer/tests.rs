@@ -140,7 +140,7 @@ fn no_sender_is_told_to_throw_away_what_may_be_stored_later() {
     for code in Code::ALL {
         let is_final = matches!(code.kind(), Kind::Fix | Kind::Exists)
             || matches!(code, Code::NoDatabase | Code::NoMeasurement | Code::NoSuchPath | Code::NoToken)
-            || matches!(code, Code::Unauthenticated | Code::Forbidden | Code::Tls);
+            || matches!(code, Code::Unauthenticated | Code::Forbidden | Code::Tls | Code::NoBackup);
         for dialect in [Dialect::V1, Dialect::V2] {
             let status = dialect.status(*code).as_u16();
             let goes_on = matches!(status, 400..500) && (dialect == Dialect::V1 || status != 429);
@@ -164,6 +164,7 @@ fn a_failed_write_has_the_status_of_its_code_but_for_these() {
     let both = |code: &str| [format!("V1 {code} 503"), format!("V2 {code} 503")];
     let mut expected = ["NoGroup", "WrongCluster"].map(both).concat();
     expected.push("V1 Overloaded 503".into());
-    expected.extend(["WrongVersion", "LostDisk", "Removed"].map(both).concat());
+    expected.extend(["WrongVersion", "LostDisk", "Removed", "ArchiveDenied"].map(both).concat());
+    expected.push("V1 Restoring 503".into());
     assert_eq!(others, expected);
 }

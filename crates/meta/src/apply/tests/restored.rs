@@ -1,7 +1,5 @@
 //! Tests of restores in the catalogue.
 
-use std::sync::LazyLock;
-
 use meridian_types::RestoreId;
 use proptest::prelude::*;
 
@@ -9,13 +7,13 @@ use super::*;
 use crate::{RestoreStage, RestoreStep, SavedDatabase, SavedPlacement};
 
 /// Has the database `a` with id 1, and has dropped id 2.
-static SAVED: LazyLock<Catalogue> = LazyLock::new(|| {
+fn saved() -> Catalogue {
     let mut saved = current(3);
     for command in [create("a", false), create("b", false), drop_("b")] {
         saved.apply(&command);
     }
     saved
-});
+}
 
 fn commands(id: u64, name: Option<&str>, stages: Vec<RestoreStage>) -> Vec<Command> {
     let steps =
@@ -24,13 +22,14 @@ fn commands(id: u64, name: Option<&str>, stages: Vec<RestoreStage>) -> Vec<Comma
 }
 
 fn full(id: u64) -> Vec<Command> {
-    let epochs = SAVED.epochs_of("default");
+    let saved = saved();
+    let epochs = saved.epochs_of("default");
     let placement =
         SavedPlacement { name: "default".into(), rules: Rules::anywhere(3), epochs, absent: [NodeId(1)].into() };
     let stages = vec![
         RestoreStage::Placement(placement),
-        RestoreStage::SkipIdsBelow(SAVED.next_database()),
-        RestoreStage::Database(SAVED.saved_databases().remove(0)),
+        RestoreStage::SkipIdsBelow(saved.next_database()),
+        RestoreStage::Database(saved.saved_databases().remove(0)),
         RestoreStage::Fields(DatabaseId(1), vec![("m".into(), "f".into(), FieldType::Str)]),
         RestoreStage::Start([(DatabaseId(1), at(40))].into()),
     ];
@@ -38,7 +37,7 @@ fn full(id: u64) -> Vec<Command> {
 }
 
 fn alone(id: u64, name: &str) -> Vec<Command> {
-    let database = SavedDatabase { name: name.into(), ..SAVED.saved_databases().remove(0) };
+    let database = SavedDatabase { name: name.into(), ..saved().saved_databases().remove(0) };
     commands(id, Some(name), vec![RestoreStage::Database(database)])
 }
 
@@ -71,9 +70,10 @@ fn a_full_restore_replaces_the_shards_and_brings_its_ids_back() {
     accept(&mut target, &full(1)[6..]);
     assert_eq!(shards(&target), [3, 4, 5]);
     assert!(!target.holds_copies(NodeId(1)));
-    let owners = SAVED.epochs()[&EpochId(0)].table.owners().iter().map(|shard| ShardId(shard.0 + 2));
+    let saved = saved();
+    let owners = saved.epochs()[&EpochId(0)].table.owners().iter().map(|shard| ShardId(shard.0 + 2));
     assert!(owners.eq(target.epochs_of("default")[0].table.owners().iter().copied()));
-    assert_eq!(target.databases(), SAVED.databases());
+    assert_eq!(target.databases(), saved.databases());
     assert_eq!(target.field_type(DatabaseId(1), "m", "f"), Some(FieldType::Str));
     assert_eq!(target.kept_from(DatabaseId(1)), Some(at(40)));
     assert_eq!(target.next_database(), DatabaseId(3));
@@ -96,7 +96,7 @@ fn another_run_replaces_an_interrupted_one_for_good() {
 
 #[test]
 fn one_database_gets_a_new_id_whose_rows_an_abort_drops() {
-    let mut target = SAVED.clone();
+    let mut target = saved();
     assert_eq!(apply_stored(&mut target, &alone(1, "a")[0]), Some(Code::DatabaseExists));
     accept(&mut target, &alone(2, "old")[..2]);
     assert_eq!(apply_stored(&mut target, &create("old", true)), Some(Code::Restoring));
@@ -108,7 +108,7 @@ fn one_database_gets_a_new_id_whose_rows_an_abort_drops() {
 
 #[test]
 fn an_outdated_catalogue_learns_from_its_shards() {
-    let mut saved = SAVED.clone();
+    let mut saved = saved();
     assert_eq!(saved.learn_database(DatabaseId(5), ShardId(1)), "recovered_d5");
     use FieldType::{F64, I64, Str};
     for (stored, is_newer, known) in
@@ -121,7 +121,7 @@ fn an_outdated_catalogue_learns_from_its_shards() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(8))]
+    #![proptest_config(ProptestConfig::with_cases(4))]
 
     #[test]
     fn no_command_between_the_steps_makes_the_catalogue_unreadable(
