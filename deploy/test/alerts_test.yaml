@@ -244,6 +244,20 @@ tests:
           - {labels: '{alertname="MeridianCertificateExpiresSoon", severity="warning", instance="c"}', value: 1}
           - {labels: '{alertname="MeridianCertificateLastDay", severity="critical", instance="c"}', value: 1}
 
+  - name: backups have stopped in one cluster, go on in another with a node that lags, and a third never made any
+    interval: 5m
+    input_series:
+      - {series: 'meridian_last_backup_timestamp_seconds{cluster="stopped", instance="a"}', values: '1x324'}
+      - {series: 'meridian_last_backup_timestamp_seconds{cluster="daily", instance="b"}', values: '1x299 86400x24'}
+      - {series: 'meridian_last_backup_timestamp_seconds{cluster="daily", instance="c"}', values: '1x324'}
+      - {series: 'meridian_last_backup_timestamp_seconds{cluster="never", instance="d"}', values: '0x324'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 26h}
+      - expr: *firing
+        eval_time: 27h
+        exp_samples:
+          - {labels: '{alertname="MeridianBackupOld", severity="warning", cluster="stopped"}', value: 1}
+
   - name: one node was forgotten in an upgrade
     interval: 5m
     input_series:

@@ -22,6 +22,7 @@ def main() -> None:
         podman.build_image()
         kubelet = Kubelet(podman)
         manifests = install(kubelet)
+        back_up(kubelet)
         for tag in ("test-2", "test-3"):
             podman.run("tag", IMAGE, f"localhost/meridian:{tag}")
             manifests = upgrade(kubelet, manifests, tag)
@@ -43,6 +44,20 @@ def install(kubelet: Kubelet) -> list[Manifest]:
     check_service_links(kubelet, router)
     write(kubelet, router)
     return manifests
+
+
+def back_up(kubelet: Kubelet) -> None:
+    """Runs the containers of the CronJob in their order, and then a restore as the chart's README derives it."""
+    manifests = release("--set=backup.claim=backups")
+    [job] = pods(manifests, "CronJob")
+    restore = {**job.container, "args": ["backup", "restore", "/backups", "--db=test", "--as=restored"]}
+    for container in [*job.spec["initContainers"], job.container, restore]:
+        pod = Pod(job.name, job.labels, {**job.spec, "containers": [container]})
+        kubelet.start(pod)
+        check(kubelet.podman.run("wait", pod.name) == "0", f"{container['args']}: {kubelet.log(pod)}")
+        kubelet.stop(pod)
+    check_points(kubelet, pods(manifests, "Deployment")[0], "restored")
+    print("the CronJob backs up to a claim and prunes, and a job derived from it restores all points")
 
 
 def upgrade(kubelet: Kubelet, old: list[Manifest], tag: str) -> list[Manifest]:
@@ -183,9 +198,9 @@ def write(kubelet: Kubelet, router: Pod) -> None:
     urllib.request.urlopen(url, lines.encode(), timeout=15).close()
 
 
-def check_points(kubelet: Kubelet, router: Pod) -> None:
+def check_points(kubelet: Kubelet, router: Pod, database: str = "test") -> None:
     """Expects every point that was written."""
-    query = ["/meridian", "query", "m", "--db", "test", "--agg", "count,sum", "--format", "json"]
+    query = ["/meridian", "query", "m", "--db", database, "--agg", "count,sum", "--format", "json"]
     row = json.loads(kubelet.podman.run("exec", router.name, *query))
     check((row["count(v)"], row["sum(v)"]) == (POINTS, sum(range(POINTS))), f"points are missing: {row}")
 

@@ -60,3 +60,8 @@ def refused_changes(old: list[Manifest], new: list[Manifest]) -> list[str]:
 def full_name(manifest: Manifest) -> str:
     """Returns the kind and the name, such as `Job/meridian-init-0a1b2c3d`."""
     return f"{manifest['kind']}/{manifest['metadata']['name']}"
+
+
+def pod_template(manifest: Manifest) -> Manifest:
+    """Returns the metadata and the spec of a workload's pods."""
+    return dict(manifest["spec"].get("jobTemplate", manifest)["spec"].get("template", manifest))

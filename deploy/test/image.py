@@ -73,6 +73,14 @@ def main() -> None:
         rows = podman.run("exec", "one", "/meridian", *query)
         expect(ROW in rows, "another container with the same volume returns the row", rows)
 
+        podman.run("exec", "one", "/meridian", "backup", "create", "/data/backups")
+        client = ["run", "--rm", "--network", "container:one", "--volume", "data:/data", IMAGE]
+        restored = podman.try_run(*client, "backup", "restore", "/data/backups", "--db", "demo", "--as", "copy")
+        expect(restored.returncode == 0, "it has a scratch folder to restore a database", restored.stderr)
+        # This server has no TLS, which a client only learns after it has loaded the CAs.
+        said = podman.try_run(*client, "db", "list", "--tls", "--timeout=2s").stderr
+        expect("127.0.0.1:7171" in said and "no CA certificates" not in said, "it has the public CAs", said)
+
         size = f"the image has {image['Size'] / 1e6:.1f} MB"
         if (profile := os.environ.get("MERIDIAN_PROFILE", "release")) == "release":
             expect(image["Size"] <= SIZE_MAX, size)

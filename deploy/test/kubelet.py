@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from helm import Manifest
+from helm import Manifest, pod_template
 from podman import Podman
 
 # Every pod gets these, also if it wants no variables for other Services.
@@ -178,7 +178,7 @@ def pods(manifests: list[Manifest], *kinds: str) -> list[Pod]:
     for manifest in manifests:
         if manifest["kind"] in kinds:
             spec, name = manifest["spec"], manifest["metadata"]["name"]
-            template, service = spec.get("template", manifest), spec.get("serviceName", "")
+            template, service = pod_template(manifest), spec.get("serviceName", "")
             for number in range(spec.get("replicas", 1)):
                 # The zones take turns, as they do when pods are spread.
                 labels = {**template["metadata"]["labels"], ZONE: f"zone-{number % 3}"}

@@ -35,6 +35,7 @@ routers:
   service: {type: LoadBalancer, annotations: {example.org/internal: "true"}}
   nodeSelector: {disk: none}
   tolerations: [{key: storage, operator: Exists}]
+backup: {url: "s3://backups/meridian", secret: s3, caSecret: s3-ca, cpuLimit: 1}
 log: {filter: meridian_raft=debug}
 networkPolicy: {peers: [10.0.0.0/8]}
 monitoring: {enabled: true, labels: {release: prometheus}}

@@ -102,6 +102,7 @@ class Podman:
         stage = self.scratch / "build"
         (stage / "data").mkdir(parents=True, exist_ok=True)
         subprocess.run(["strip", "-o", str(stage / "meridian"), str(binary)], check=True)
+        shutil.copy("/etc/ssl/certs/ca-certificates.crt", stage)
         file = str(ROOT / "deploy/Dockerfile")
         context = self.scratch / "context"
         context.mkdir(exist_ok=True)

@@ -17,7 +17,7 @@ import yaml
 from helm import CHART, RELEASED, Manifest, helm, refused_changes, render
 from lint import invalid
 from podman import ROOT
-from values import templates
+from values import BUCKET, CLAIM, templates
 
 SECRETS = "--set=tls.secrets.node=n,tls.secrets.router=r,tls.secrets.admin=a"
 ISSUER = "--set=tls.issuer.name=ca"
@@ -35,7 +35,7 @@ def flags(pod: Manifest) -> dict[str, str]:
 def secrets(pod: Manifest) -> dict[str, str]:
     """Returns the Secret behind each flag or variable that names a file. No other Secret may be mounted."""
     container = pod["spec"]["containers"][0]
-    volumes = {volume["name"]: volume["secret"] for volume in pod["spec"].get("volumes", [])}
+    volumes = {volume["name"]: volume["secret"] for volume in pod["spec"].get("volumes", []) if "secret" in volume}
     paths = {}
     for mount in container.get("volumeMounts", []):
         assert "subPath" not in mount
@@ -96,6 +96,16 @@ class Chart(unittest.TestCase):
     def test_without_tls_the_smoke_test_has_the_token(self) -> None:
         self.assertEqual(secrets(templates(TOKEN)["smoke"]), {"MERIDIAN_TOKEN_FILE": "t"})
 
+    def test_backups_connect_as_the_smoke_test_does(self) -> None:
+        for options, host, expected in [
+            ([CLAIM, TOKEN], "meridian", {"MERIDIAN_TOKEN_FILE": "t"}),
+            ([CLAIM, SECRETS, PUBLIC, TOKEN], "db.example.org", {"MERIDIAN_CERTS": "a", "MERIDIAN_CA_CERT": "root"}),
+            ([BUCKET, "--set=backup.caSecret=store"], "meridian", {"AWS_CA_BUNDLE": "store"}),
+        ]:
+            pod = templates(*options)["backup"]
+            self.assertEqual(secrets(pod), expected)
+            self.assertIn({"name": "MERIDIAN_SERVER", "value": f"{host}:7171"}, pod["spec"]["initContainers"][0]["env"])
+
     def test_only_plaintext_needs_insecure_listen(self) -> None:
         for words, node, router in [
             ("clients,cluster", "cluster", "clients,cluster"),
@@ -140,7 +150,7 @@ class Chart(unittest.TestCase):
         self.assertEqual(of_kind("Certificate", render(ISSUER)), of_kind("Certificate", render(ISSUER, more)))
 
     def test_manifests_are_valid_and_upgradable(self) -> None:
-        manifests = render(SECRETS, PUBLIC, TOKEN, BOTH)
+        manifests = render(SECRETS, PUBLIC, TOKEN, BOTH, CLAIM)
         self.assertEqual(list(invalid(manifests, "1.30")), [])
         self.assertEqual(refused_changes(render(), manifests), [])
 

@@ -17,11 +17,13 @@ from podman import ROOT, Podman
 # systemd's own scale from 0 to 10, times 10.
 EXPOSURE_MAX = 20
 SYSTEMD = Path("/usr/lib/systemd")
-UNITS = ["meridian-node.service", "meridian-router.service"]
-SETTINGS = ["/etc/meridian/node.toml", "/etc/meridian/router.toml"]
+UNITS = ["meridian-node.service", "meridian-router.service", "meridian-backup.service"]
+SETTINGS = ["/etc/meridian/backup.env", "/etc/meridian/node.toml", "/etc/meridian/router.toml"]
 CONTENT = {
     **{f"/usr/lib/systemd/system/{unit}": "-rw-r--r-- root/root" for unit in UNITS},
     **dict.fromkeys(SETTINGS, "-rw-r--r-- root/root"),
+    "/etc/meridian/backup.env": "-rw------- root/root",
+    "/usr/lib/systemd/system/meridian-backup.timer": "-rw-r--r-- root/root",
     "/usr/bin/meridian": "-rwxr-xr-x root/root",
     "/usr/share/bash-completion/completions/meridian": "-rw-r--r-- root/root",
     "/usr/share/doc/meridian/copyright": "-rw-r--r-- root/root",
@@ -152,6 +154,7 @@ def check_services(machine: Machine) -> None:
         return "2023-11-14T22:13:20" in machine.try_run(query).stdout
 
     machine.wait("a row was written and read through them", is_there)
+    check_backups(machine)
 
     machine.run("systemctl stop meridian-node && chown -R 12345:12345 /var/lib/private/meridian")
     result = machine.run("systemctl show --property Result --value meridian-node")
@@ -167,6 +170,20 @@ def check_services(machine: Machine) -> None:
     machine.wait("a node with a wrong setting stays down", lambda: machine.succeeds(failed))
     machine.run("dpkg --install --force-depends /package/meridian.deb && grep regoin /etc/meridian/node.toml")
     print("ok: the package installs over itself and keeps an edited file")
+
+
+def check_backups(machine: Machine) -> None:
+    """Runs the backup service with the settings as they ship, and then with a rule that prunes."""
+    listing = "meridian backup list /var/lib/meridian-backup --json"
+    machine.run("systemctl start meridian-backup && systemctl start meridian-backup")
+    first = machine.run(listing).splitlines()
+    expect(len(first) == 2, "each start of meridian-backup makes a backup", first)
+    machine.run("echo 'BACKUP_KEEP=--keep-last 1' >> /etc/meridian/backup.env && systemctl start meridian-backup")
+    left = machine.run(listing).splitlines()
+    expect(len(left) == 1 and left[0] not in first, "it prunes as its settings say", left)
+    machine.run("systemctl enable --now /usr/lib/systemd/system/meridian-backup.timer")
+    due = machine.run("systemctl show --property NextElapseUSecRealtime --value meridian-backup.timer")
+    expect(re.search(r" (00|06|12|18):00:00 UTC", due) is not None, "its timer is due every six hours", due)
 
 
 def main() -> None:

@@ -10,20 +10,22 @@ from pathlib import Path
 from shutil import copytree
 
 import yaml
-from helm import CHART, RELEASED, Manifest, helm, refused_changes, render
+from helm import CHART, RELEASED, Manifest, helm, pod_template, refused_changes, render
 from podman import ROOT
 
 # The section of values.yaml for the pods of each component.
 SECTIONS = {"node": "nodes", "router": "routers", "init": "jobs", "smoke": "jobs"}
 SCHEDULING = {"nodeSelector": {"a": "b"}, "tolerations": [{"key": "a"}], "priorityClassName": "high"}
+CLAIM = "--set=backup.claim=backups"
+BUCKET = "--set=backup.url=s3://backups/db,backup.secret=s3"
 
 
 def templates(*options: str) -> dict[str, Manifest]:
     """Returns the pod templates by component."""
     return {
-        manifest["metadata"]["labels"]["app.kubernetes.io/component"]: manifest["spec"].get("template", manifest)
+        manifest["metadata"]["labels"]["app.kubernetes.io/component"]: pod_template(manifest)
         for manifest in render(*options)
-        if manifest["kind"] in ("StatefulSet", "Deployment", "Job", "Pod")
+        if manifest["kind"] in ("StatefulSet", "Deployment", "Job", "CronJob", "Pod")
     }
 
 
@@ -48,9 +50,19 @@ class Chart(unittest.TestCase):
             self.assertEqual(pod["spec"]["containers"][0]["resources"], resources)
 
     def test_jobs_are_scheduled_like_routers(self) -> None:
-        pods = templates(*set_values("routers", SCHEDULING))
-        for part in ("init", "smoke"):
+        pods = templates(CLAIM, *set_values("routers", SCHEDULING))
+        for part in ("init", "smoke", "backup"):
             self.assertEqual({key: pods[part]["spec"].get(key) for key in SCHEDULING}, SCHEDULING)
+
+    def test_a_backup_comes_before_the_prune_and_both_have_the_keys(self) -> None:
+        pod = templates(BUCKET, "--set=backup.keep=7d,backup.memory=2Gi")["backup"]["spec"]
+        [create] = pod["initContainers"]
+        [prune] = pod["containers"]
+        self.assertEqual(create["args"], ["backup", "create", "s3://backups/db"])
+        self.assertEqual(prune["args"], ["backup", "prune", "s3://backups/db", "--keep=7d"])
+        for container in (create, prune):
+            self.assertEqual(container["envFrom"], [{"secretRef": {"name": "s3"}}])
+            self.assertEqual(container["resources"]["limits"], {"memory": "2Gi"})
 
     def test_the_platform_can_assign_the_user(self) -> None:
         for pod in templates("--set=platformAssignsUser=true").values():
@@ -67,6 +79,10 @@ class Chart(unittest.TestCase):
             "routers.autoscale.min=11,routers.autoscale.enabled=true",
             "nodes.cpuLimit=1500m",
             "nodes.removed={2}",
+            "backup.url=s3://backups",
+            "backup.url=s3://backups,backup.secret=s3,backup.claim=backups",
+            "backup.secret=s3,backup.claim=backups",
+            "backup.caSecret=ca",
             "cluster.peers={db.example.org:7172,db.example.org:7172}",
             "cluster.peers={meridian-node-0.meridian-nodes:7172}",
         ):
@@ -84,6 +100,7 @@ class Chart(unittest.TestCase):
             assert defaults
             (chart / "values.yaml").write_bytes(defaults.read())
             self.assertEqual(render(chart=chart), render())
+            self.assertEqual(render(CLAIM, chart=chart), render(CLAIM))
         self.assertEqual(refused_changes(render(chart=RELEASED), render()), [])
 
 

@@ -27,7 +27,7 @@ nodes:
   zone: ""
   # Requested, but no limit: a node that has to wait for its next slice of time loses its shards to others.
   cpu: 2
-  # For a ResourceQuota on limits.cpu, here and in `routers` and `jobs`. Empty: no limit.
+  # For a ResourceQuota on limits.cpu, here and in `routers`, `jobs` and `backup`. Empty: no limit.
   cpuLimit: ""
   # Request and limit. Writes wait when a quarter of it is full of points that are in no file yet.
   memory: 4Gi
@@ -94,7 +94,7 @@ tls:
   public:
     # Secret with tls.crt and tls.key.
     secret: ""
-    # Secret whose ca.crt the smoke test trusts, since the image has no CAs. It may be the same one.
+    # Secret whose ca.crt the smoke test and backups trust. It may be the same one.
     caSecret: ""
     # Name in that certificate at which pods reach port 7171 of the routers.
     host: ""
@@ -115,6 +115,24 @@ jobs:
   tolerations: []
   priorityClassName: ""
   podAnnotations: {}
+
+# Either `url` or `claim` turns scheduled backups on. Their pods are placed and annotated as `jobs` says.
+backup:
+  # s3://BUCKET/PREFIX
+  url: ""
+  # With `url`: Secret whose keys become variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
+  secret: ""
+  # With `url`: Secret whose ca.crt has signed the store's certificate. Empty: the public CAs.
+  caSecret: ""
+  # Name of an existing PersistentVolumeClaim.
+  claim: ""
+  # In UTC. The alert MeridianBackupOld expects at least one backup a day.
+  schedule: "0 */6 * * *"
+  # Older backups are pruned after each new one.
+  keep: 30d
+  cpu: 500m
+  cpuLimit: ""
+  memory: 1Gi
 
 # True: pods listen on IPv6 as well as IPv4. Needed where IPv6 is the only or the primary address family.
 ipv6: false

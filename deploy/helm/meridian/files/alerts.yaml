@@ -231,6 +231,17 @@ groups:
           description: Beyond the limit it refuses connections.
           runbook_url: docs/runbook.md#meridianfewfilesleft
 
+      # The time is 0 until the first backup, so a cluster that makes none has no alert.
+      - alert: MeridianBackupOld
+        expr: time() - max by (cluster) (meridian_last_backup_timestamp_seconds > 0) > 26 * 3600
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The last backup is {{ $value | humanizeDuration }} old
+          description: A restore would lose all that was written since.
+          runbook_url: docs/runbook.md#meridianbackupold
+
       - alert: MeridianMixedReleases
         expr: count by (cluster) (count by (cluster, version) (meridian_build_info)) > 1
         for: 4h

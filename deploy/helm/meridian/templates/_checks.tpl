@@ -139,6 +139,13 @@ State of the release in Kubernetes, as JSON. It is empty where Helm renders with
 {{- if and (not .cluster.init) (.auth).adminTokenSecret (include "meridian.security" $ | fromJson).enabled }}
 - auth.adminTokenSecret, because cluster.init is false and the tests have the admin certificate
 {{- end }}
+{{- $backup := include "meridian.section" (list $ "backup") | fromJson }}
+{{- $defaults := include "meridian.section" (list (dict "Values" dict) "backup") | fromJson }}
+{{- range $key, $value := $backup }}
+{{- if and (not $backup.url) (not $backup.claim) (ne (toString $value) (get $defaults $key)) }}
+- backup.{{ $key }}, because neither backup.url nor backup.claim is set
+{{- end }}
+{{- end }}
 {{- if and (not .networkPolicy.enabled) .networkPolicy.peers }}
 - networkPolicy.peers, because networkPolicy.enabled is false
 {{- end }}

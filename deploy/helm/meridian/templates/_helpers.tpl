@@ -65,8 +65,8 @@ helm.sh/chart: {{ printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace 
 {{- end }}
 
 {{- /*
-Values of the section nodes, routers or jobs, as JSON. Takes a list: root, section. The defaults of jobs are repeated
-here because `helm upgrade --reuse-values` from chart 0.2 does not read values.yaml.
+Values of the section nodes, routers, jobs or backup, as JSON. Takes a list: root, section. The defaults of the last two
+are repeated here because `helm upgrade --reuse-values` from chart 0.2 does not read values.yaml.
 */}}
 {{- define "meridian.section" -}}
 {{- $values := (first .).Values }}
@@ -76,6 +76,8 @@ here because `helm upgrade --reuse-values` from chart 0.2 does not read values.y
 {{- range $key, $default := merge (dict "cpu" "100m" "memory" "128Mi") $inherited }}
 {{- $_ := get $section $key | default $default | set $section $key }}
 {{- end }}
+{{- else if eq (last .) "backup" }}
+{{- $_ := merge $section (dict "schedule" "0 */6 * * *" "keep" "30d" "cpu" "500m" "memory" "1Gi") }}
 {{- end }}
 {{- toJson $section }}
 {{- end }}
