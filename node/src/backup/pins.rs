@@ -14,7 +14,8 @@ use super::{LEASE, not_ready, survivor};
 use crate::node::Node;
 
 /// Longest wait for the flush before a pin, which may be queued behind a compaction. Without it, the tail is longer.
-const FLUSH_MAX: Duration = Duration::from_secs(5);
+/// It is below the default timeout of the command.
+const FLUSH_MAX: Duration = Duration::from_secs(20);
 
 /// The pins of each attempt at a backup.
 #[derive(Default)]
