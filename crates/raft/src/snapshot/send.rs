@@ -31,6 +31,8 @@ use crate::wire;
 
 /// Most snapshots that a node sends at a time.
 const TRANSFERS_MAX: usize = 2;
+/// Longest wait for one of these to end. The next try has newer files, and comes only after a pause.
+const QUEUED_MAX: Duration = Duration::from_secs(2);
 /// Longest silence of a receiver, and longest wait for it to take the next part.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// Most parts that wait for the connection.
@@ -134,10 +136,10 @@ pub(crate) async fn send(
     vote: Vote,
     snapshot: MachineSnapshot,
 ) -> Result<Vote, RpcError> {
-    let busy = |_| unreachable(&format!("{TRANSFERS_MAX} snapshots are being sent by this node"));
-    let _permit = transfers.permits.try_acquire().map_err(busy)?;
     let (last, _) = decode_mark(&snapshot.applied).map_err(|error| unreachable(&error.to_string()))?;
     let _guard = transfers.begin(GroupId(link.group.group), last.map_or(0, |id| id.index));
+    let turn = deadline(link.clock(), link.clock().now() + QUEUED_MAX, transfers.permits.acquire()).await;
+    let _permit = turn.map_err(|_| unreachable(&format!("{TRANSFERS_MAX} snapshots are being sent by this node")))?;
     let (parts, outbound) = mpsc::channel(PARTS_AHEAD);
     let offer = v1::SnapshotPart { part: Some(Part::Offer(offer_out(link.group, &vote, &snapshot))) };
     parts.try_send(offer).expect("there is room for the first part");
