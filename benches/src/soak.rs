@@ -163,7 +163,8 @@ async fn look(env: &Env, nodes: &[String], pids: &[u32], since: Duration, points
     Ok(levels)
 }
 
-async fn metrics(env: &Env, node: &str) -> Result<String, LoadError> {
+/// Returns the page of metrics at a node's HTTP address.
+pub(crate) async fn metrics(env: &Env, node: &str) -> Result<String, LoadError> {
     let unreachable = |why: String| LoadError::Metrics { node: node.to_owned(), why };
     let ask = async {
         let mut conn = env.net.connect(node).await?;
@@ -179,7 +180,7 @@ async fn metrics(env: &Env, node: &str) -> Result<String, LoadError> {
 }
 
 /// Returns the value of a metric without labels; 0 if it is not there.
-fn value(text: &str, name: &str) -> f64 {
+pub(crate) fn value(text: &str, name: &str) -> f64 {
     let mut values = text.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
     values.next().unwrap_or(0.0)
 }

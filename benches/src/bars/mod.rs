@@ -4,7 +4,9 @@
 //! A bar that could not be measured does not hold, because missing figures must not look like good ones. If one
 //! measurement fails, the others still count.
 
+mod backup; // backups and restores
 mod clients; // thousands of connections
+mod cluster; // clusters of real processes
 mod disk; // the disk alone
 mod idle; // a cluster without work
 mod latency; // writes at half load against the disk
@@ -58,9 +60,9 @@ pub(crate) enum BarsError {
     /// The comparison of queries failed.
     #[error(transparent)]
     Peers(#[from] PeersError),
-    /// A cluster with TLS or limits could not be measured.
+    /// A cluster of separate processes could not be measured.
     #[error("{0}")]
-    Security(Box<dyn std::error::Error>),
+    Cluster(Box<dyn std::error::Error>),
     /// A peer that a bar compares with is not installed.
     #[error("{0}")]
     NoPeer(
@@ -170,7 +172,8 @@ async fn measure(env: &Env, args: &Args, program: &Path) -> Vec<Figure> {
             Measure::Series => writes::series(env, program, &parent, &effort).await,
             Measure::Engine => engine_alone(&parent, &effort),
             Measure::Idle => idle::idle(env, program, &parent, &effort).await,
-            Measure::Security => security::security(env, program, &parent, &effort).await.map_err(BarsError::Security),
+            Measure::Security => security::security(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
+            Measure::Backup => backup::backup(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
             Measure::Queries => queries(env, args, program, &effort).await,
         };
         figures.extend(made.unwrap_or_else(|error| missing(measure, &error.to_string())));

@@ -1,31 +1,24 @@
 //! The cost of TLS and tokens, and the harm that unfinished handshakes and a database over its limit do to others.
 
-mod cluster; // clusters of real processes
-
 use std::path::Path;
 use std::time::Duration;
 
-use meridian_client::{BearerToken, connect};
+use meridian_client::connect;
 use meridian_env::{Conn, Env, listen_anywhere};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use self::cluster::ProcessCluster;
 use super::Effort;
+use super::cluster::{CONCURRENCY, ClusterResult, ProcessCluster};
 use super::table::Figure;
 use super::writes::SHAPE;
 use crate::compare::figures::median;
 use crate::cpu;
 use crate::feed::{Feed, Round};
-use crate::frames::Stream;
 use crate::generate::Shape;
 use crate::lines::Connections;
-use crate::load::{Link, Mode};
-use crate::pace::{Pace, Tally};
-use crate::servers::DATABASE;
+use crate::load::Mode;
+use crate::pace::Pace;
 
-type SecurityResult<T> = Result<T, Box<dyn std::error::Error>>;
-
-const CONCURRENCY: u32 = 8;
 const HANDSHAKES: usize = 1_000;
 /// Points a second of the writes whose latency is measured, and the limit of the database beside them.
 const RATE: u64 = 200_000;
@@ -33,7 +26,7 @@ const RATE: u64 = 200_000;
 const SETTLE: Duration = Duration::from_secs(1);
 
 /// Measures all bars of security.
-pub(super) async fn security(env: &Env, program: &Path, parent: &Path, effort: &Effort) -> SecurityResult<Vec<Figure>> {
+pub(super) async fn security(env: &Env, program: &Path, parent: &Path, effort: &Effort) -> ClusterResult<Vec<Figure>> {
     let mut figures = Vec::new();
     for (key, mode, rows_per_batch, points) in [
         ("secured_frames_cpu_ratio", Mode::Frames, SHAPE.rows_per_batch, 2 * effort.frames_points),
@@ -55,7 +48,7 @@ async fn cpu_ratio(
     clusters: [ProcessCluster; 2],
     (mode, shape): (Mode, &Shape),
     turns: &[u64],
-) -> SecurityResult<Figure> {
+) -> ClusterResult<Figure> {
     let mut sides = Vec::new();
     for mut cluster in clusters {
         let feed = match mode {
@@ -69,42 +62,18 @@ async fn cpu_ratio(
         for (cluster, feed, costs, rows) in &mut sides {
             let round = feed.round(*points)?;
             let before = cluster.cpu_seconds()?;
-            *rows += send(cluster, mode, &round, None).await?.rows;
+            *rows += cluster.send(mode, &round, None).await?.rows;
             cluster.env.clock.sleep(SETTLE).await;
             costs.push((cluster.cpu_seconds()? - before) * 1e6 / round.points as f64);
         }
     }
     for (cluster, _, _, rows) in &sides {
         // Learning the numbers of the series has written one row of each.
-        check_rows(cluster, rows + if mode == Mode::Frames { shape.series.into() } else { 0 }).await?;
+        cluster.check_rows(rows + if mode == Mode::Frames { shape.series.into() } else { 0 }).await?;
     }
     let (plain, secured) = (&sides[0].2, &sides[1].2);
     let detail = format!("CPU-seconds a million points: {:.3} by {:.3}", median(secured), median(plain));
-    Ok(ratio(key, secured, plain, &detail))
-}
-
-async fn check_rows(cluster: &ProcessCluster, acknowledged: u64) -> SecurityResult<()> {
-    let line = format!("query {} --db {DATABASE} --agg count --format csv", SHAPE.source.measurement());
-    let answer = cluster.ask(&line).await?;
-    match answer.trim().rsplit(',').next().and_then(|count| count.parse().ok()) == Some(acknowledged) {
-        true => Ok(()),
-        false => Err(format!("{acknowledged} rows were acknowledged, and the count is {answer}").into()),
-    }
-}
-
-async fn send(cluster: &ProcessCluster, mode: Mode, round: &Round, rate: Option<u64>) -> SecurityResult<Tally> {
-    let (env, secret) = (&cluster.env, cluster.secret.as_deref());
-    let link = match mode {
-        Mode::Lines => {
-            Link::Lines(Connections::open(env, &cluster.http, DATABASE, CONCURRENCY).await?.with_token(secret))
-        }
-        Mode::Frames => {
-            let token = secret.map(BearerToken::new).transpose()?.unwrap_or_default();
-            let stream = Stream::open_with_token(env, (connect(env, &cluster.grpc), token), DATABASE, CONCURRENCY);
-            Link::Frames(Box::new(stream.await?))
-        }
-    };
-    Ok(link.send(env, &round.batches, Pace::new(env.clock.now(), None, rate)).await?)
+    Ok(Figure::of_turns(key, secured, plain, &detail))
 }
 
 /// Writes at a steady rate, in requests of 100 rows.
@@ -115,31 +84,27 @@ struct SteadyLoad {
 
 impl SteadyLoad {
     /// Writes one turn, so that all series are known. Two turns for each run may follow.
-    async fn start(cluster: &ProcessCluster, effort: &Effort) -> SecurityResult<Self> {
+    async fn start(cluster: &ProcessCluster, effort: &Effort) -> ClusterResult<Self> {
         let points = RATE * effort.half_load_seconds;
         let turns = vec![points; 2 * effort.runs as usize + 1];
         let mut load =
             Self { feed: Feed::lines(&cluster.env, &Shape { rows_per_batch: 100, ..SHAPE }, &turns)?, points };
-        p99_ms(cluster, &load.round()?).await?;
+        cluster.p99_ms(Mode::Lines, &load.round()?, RATE).await?;
         Ok(load)
     }
 
-    fn round(&mut self) -> SecurityResult<Round> {
+    fn round(&mut self) -> ClusterResult<Round> {
         Ok(self.feed.round(self.points)?)
     }
 }
 
-async fn p99_ms(cluster: &ProcessCluster, round: &Round) -> SecurityResult<f64> {
-    Ok(send(cluster, Mode::Lines, round, Some(RATE)).await?.latency.value_at_quantile(0.99) as f64 / 1e3)
-}
-
-async fn handshakes(env: &Env, mut cluster: ProcessCluster, effort: &Effort) -> SecurityResult<[Figure; 2]> {
+async fn handshakes(env: &Env, mut cluster: ProcessCluster, effort: &Effort) -> ClusterResult<[Figure; 2]> {
     cluster.require_tokens().await?;
     let hello = client_hello(env, &cluster.env).await?;
     let mut load = SteadyLoad::start(&cluster, effort).await?;
     let (mut quiet, mut beside, mut memory) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..effort.runs {
-        quiet.push(p99_ms(&cluster, &load.round()?).await?);
+        quiet.push(cluster.p99_ms(Mode::Lines, &load.round()?, RATE).await?);
         memory.push(cpu::resident_bytes_of(cluster.router_pid())? as f64 / f64::from(1 << 20));
         let round = load.round()?;
         let mut unfinished: Vec<Conn> = Vec::new();
@@ -149,7 +114,7 @@ async fn handshakes(env: &Env, mut cluster: ProcessCluster, effort: &Effort) -> 
             conn.read_u8().await?;
             unfinished.push(conn);
         }
-        beside.push(p99_ms(&cluster, &round).await?);
+        beside.push(cluster.p99_ms(Mode::Lines, &round, RATE).await?);
         memory.push(cpu::resident_bytes_of(cluster.router_pid())? as f64 / f64::from(1 << 20));
     }
     // The allocator keeps what handshakes have freed, so only the first reading is one without them.
@@ -157,12 +122,12 @@ async fn handshakes(env: &Env, mut cluster: ProcessCluster, effort: &Effort) -> 
     let detail = format!("write p99 in ms: {:.2} by {:.2}", median(&beside), median(&quiet));
     Ok([
         Figure::new("handshakes_memory_ratio", most / memory[0], format!("MiB: {most:.1} by {:.1}", memory[0])),
-        ratio("handshakes_p99_ratio", &beside, &quiet, &detail),
+        Figure::of_turns("handshakes_p99_ratio", &beside, &quiet, &detail),
     ])
 }
 
 /// Returns the first message of a real handshake, for which a server must do all of its own part.
-async fn client_hello(plain: &Env, secured: &Env) -> SecurityResult<Vec<u8>> {
+async fn client_hello(plain: &Env, secured: &Env) -> ClusterResult<Vec<u8>> {
     let mut listener = listen_anywhere(&*plain.net, &plain.rng).await?;
     let dialling = tokio::spawn(secured.net.connect(&listener.local_addr()));
     let mut hello = Vec::with_capacity(16 << 10);
@@ -171,7 +136,7 @@ async fn client_hello(plain: &Env, secured: &Env) -> SecurityResult<Vec<u8>> {
     Ok(hello)
 }
 
-async fn noisy_neighbour(cluster: ProcessCluster, effort: &Effort) -> SecurityResult<Figure> {
+async fn noisy_neighbour(cluster: ProcessCluster, effort: &Effort) -> ClusterResult<Figure> {
     cluster.ask("db create noisy").await?;
     cluster.ask(&format!("db alter noisy --max-points-per-second {RATE}")).await?;
     let mut load = SteadyLoad::start(&cluster, effort).await?;
@@ -180,22 +145,16 @@ async fn noisy_neighbour(cluster: ProcessCluster, effort: &Effort) -> SecurityRe
         Feed::lines(env, &Shape { rows_per_batch: 1_000, ..SHAPE }, &[10 * load.points])?.round(10 * load.points)?;
     let (mut quiet, mut beside, mut taken) = (Vec::new(), Vec::new(), 0);
     for _ in 0..effort.runs {
-        quiet.push(p99_ms(&cluster, &load.round()?).await?);
+        quiet.push(cluster.p99_ms(Mode::Lines, &load.round()?, RATE).await?);
         let round = load.round()?;
         let noisy = Connections::open(env, &cluster.http, "noisy", CONCURRENCY).await?.without_retries();
         let flooding = noisy.run(env, &flood.batches, Pace::new(env.clock.now(), None, Some(10 * RATE)));
-        let (p99, flooded) = tokio::join!(p99_ms(&cluster, &round), flooding);
+        let (p99, flooded) = tokio::join!(cluster.p99_ms(Mode::Lines, &round, RATE), flooding);
         beside.push(p99?);
         taken += flooded?.points;
     }
     let taken = 100 * taken / (flood.points * u64::from(effort.runs));
     let detail =
         format!("write p99 in ms: {:.2} by {:.2}; {taken} % of the flood is taken", median(&beside), median(&quiet));
-    Ok(ratio("limit_p99_ratio", &beside, &quiet, &detail))
-}
-
-/// Returns the median of the turns' ratios, and lists them all.
-fn ratio(key: &'static str, with: &[f64], without: &[f64], detail: &str) -> Figure {
-    let ratios: Vec<f64> = with.iter().zip(without).map(|(with, without)| with / without).collect();
-    Figure::new(key, median(&ratios), format!("{detail}; turns: {ratios:.2?}"))
+    Ok(Figure::of_turns("limit_p99_ratio", &beside, &quiet, &detail))
 }

@@ -6,6 +6,8 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
+use crate::compare::figures::median;
+
 /// Side of the limit on which a figure must lie.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Rule {
@@ -38,6 +40,8 @@ pub(crate) enum Measure {
     Idle,
     /// Clusters with TLS, tokens and limits, against those without.
     Security,
+    /// Backups and restores, against writes and against smaller ones.
+    Backup,
 }
 
 /// A limit that a figure must reach, and a better one that is aimed at.
@@ -55,7 +59,7 @@ pub(crate) struct Bar {
 }
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 27] = [
+pub(crate) const BARS: [Bar; 32] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
@@ -299,6 +303,51 @@ pub(crate) const BARS: [Bar; 27] = [
         measure: Measure::Security,
         command: "bars --only security",
     },
+    Bar {
+        key: "backup_p99_ratio",
+        name: "write p99 at half load during a backup by none",
+        rule: Rule::AtMost,
+        bar: 2.0,
+        aim: 1.5,
+        measure: Measure::Backup,
+        command: "bars --only backup",
+    },
+    Bar {
+        key: "backup_increment_ratio",
+        name: "1 % more points: uploaded bytes by all",
+        rule: Rule::AtMost,
+        bar: 0.03,
+        aim: 0.02,
+        measure: Measure::Backup,
+        command: "bars --only backup",
+    },
+    Bar {
+        key: "restore_time_ratio",
+        name: "full restore: time by that of writing frames",
+        rule: Rule::AtMost,
+        bar: 0.5,
+        aim: 0.25,
+        measure: Measure::Backup,
+        command: "bars --only backup",
+    },
+    Bar {
+        key: "restore_database_time_ratio",
+        name: "the same of one database",
+        rule: Rule::AtMost,
+        bar: 2.0,
+        aim: 1.0,
+        measure: Measure::Backup,
+        command: "bars --only backup",
+    },
+    Bar {
+        key: "backup_memory_ratio",
+        name: "ten times the points: a command's memory",
+        rule: Rule::AtMost,
+        bar: 1.5,
+        aim: 1.2,
+        measure: Measure::Backup,
+        command: "bars --only backup",
+    },
 ];
 
 /// Result of the measurement for one bar.
@@ -317,6 +366,12 @@ impl Figure {
     /// Makes a figure. `detail` describes the measurements behind it.
     pub(crate) fn new(key: &'static str, value: f64, detail: String) -> Self {
         Self { key, value: Ok(value), detail, for_aim: None }
+    }
+
+    /// Makes the median of the turns' ratios, and lists them all.
+    pub(crate) fn of_turns(key: &'static str, with: &[f64], without: &[f64], detail: &str) -> Self {
+        let ratios: Vec<f64> = with.iter().zip(without).map(|(with, without)| with / without).collect();
+        Self::new(key, median(&ratios), format!("{detail}; turns: {ratios:.2?}"))
     }
 
     /// Makes a missing figure, with the reason.

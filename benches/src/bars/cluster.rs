@@ -1,0 +1,243 @@
+//! A cluster of four processes, plain or with TLS, set up by the commands that an operator types. `meridian dev` has no
+//! TLS.
+
+use std::io::{self, Seek as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use meridian_client::{BearerToken, TlsSettings, connect, with_tls};
+use meridian_env::real::Process;
+use meridian_env::{Class, Env, listen_anywhere};
+use tempfile::TempDir;
+
+use super::writes::SHAPE;
+use crate::feed::Round;
+use crate::frames::Stream;
+use crate::lines::Connections;
+use crate::load::{Link, Mode};
+use crate::pace::{Pace, Tally};
+use crate::servers::DATABASE;
+use crate::{cpu, soak};
+
+pub(super) type ClusterResult<T> = Result<T, Box<dyn std::error::Error>>;
+
+/// Requests that are under way at a time.
+pub(super) const CONCURRENCY: u32 = 8;
+
+/// Time and peak resident memory of one command.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CommandCost {
+    pub(super) seconds: f64,
+    pub(super) peak_mib: f64,
+}
+
+/// A running cluster. Fields are dropped in their order: the processes before their files.
+pub(super) struct ProcessCluster {
+    /// Three nodes, then the router.
+    processes: Vec<Process>,
+    /// Environment of a client, with TLS if the cluster has it.
+    pub(super) env: Env,
+    pub(super) http: String,
+    pub(super) grpc: String,
+    /// Secret of a token that may write, once authentication is on.
+    secret: Option<String>,
+    /// HTTP addresses of the nodes.
+    node_http: Vec<String>,
+    has_tls: bool,
+    program: PathBuf,
+    dir: TempDir,
+}
+
+impl ProcessCluster {
+    /// Starts a cluster with the database of all runs. Authentication is still off.
+    pub(super) async fn start(env: &Env, program: &Path, parent: &Path, has_tls: bool) -> ClusterResult<Self> {
+        let cluster = Self::start_empty(env, program, parent, has_tls).await?;
+        cluster.ask(&format!("db create {DATABASE}")).await?;
+        Ok(cluster)
+    }
+
+    /// Starts a cluster without databases.
+    pub(super) async fn start_empty(env: &Env, program: &Path, parent: &Path, has_tls: bool) -> ClusterResult<Self> {
+        let mut held = Vec::new();
+        for _ in 0..11 {
+            held.push(listen_anywhere(&*env.net, &env.rng).await?);
+        }
+        let addresses: Vec<String> = held.into_iter().map(|listener| listener.local_addr()).collect();
+        let mut cluster = Self {
+            processes: Vec::new(),
+            env: env.clone(),
+            http: addresses[9].clone(),
+            grpc: addresses[10].clone(),
+            secret: None,
+            node_http: addresses[6..9].to_vec(),
+            has_tls,
+            program: std::path::absolute(program)?,
+            dir: tempfile::Builder::new().prefix("meridian-benches-cluster-").tempdir_in(parent)?,
+        };
+        if has_tls {
+            cluster.create_certificates().await?;
+        }
+        let nodes = addresses[..3].join(",");
+        for (node, data) in addresses[..3].iter().enumerate() {
+            let (raft, http) = (&addresses[3 + node], &addresses[6 + node]);
+            let listen = format!("--listen-data {data} --listen-raft {raft} --listen-http {http}");
+            cluster.spawn("node", &format!("--data n{node} --region r{node} --join {nodes} {listen}"))?;
+        }
+        let certs = if has_tls { "--certs node" } else { "" };
+        cluster.run(&format!("cluster init --server {} --nodes 3 --if-absent {certs}", addresses[0])).await?;
+        cluster.spawn("router", &format!("--nodes {nodes} --http {} --grpc {}", cluster.http, cluster.grpc))?;
+        while env.net.connect(&cluster.grpc).await.is_err() && !cpu::has_ended(cluster.router_pid()) {
+            env.clock.sleep(Duration::from_millis(20)).await;
+        }
+        cluster.ask("db list").await?;
+        Ok(cluster)
+    }
+
+    async fn create_certificates(&mut self) -> ClusterResult<()> {
+        self.run("cert create-ca --out ca").await?;
+        self.run("cert create admin --ca ca --out admin").await?;
+        for role in ["node", "router"] {
+            self.run(&format!("cert create {role} 127.0.0.1 --ca ca --out {role}")).await?;
+        }
+        let ca_cert = Some(self.dir.path().join("ca/ca.crt"));
+        self.env = with_tls(&self.env, TlsSettings { ca_cert, ..TlsSettings::default() }).await?;
+        Ok(())
+    }
+
+    /// Turns authentication on, if the cluster has TLS.
+    pub(super) async fn require_tokens(&mut self) -> ClusterResult<()> {
+        if self.has_tls {
+            self.ask("token create root --admin").await?;
+            self.secret = Some(self.ask(&format!("token create agent --write {DATABASE}")).await?.trim().to_owned());
+            self.ask("auth enable").await?;
+        }
+        Ok(())
+    }
+
+    /// Runs a command against the router, as an admin, and returns its output.
+    pub(super) async fn ask(&self, line: &str) -> ClusterResult<String> {
+        self.output(self.admin_command(line)).await
+    }
+
+    /// Runs an admin's command whose last argument is a folder. Its peak memory is read while it runs, because the
+    /// figure that the kernel reports at the exit includes the memory of this process at the fork.
+    pub(super) async fn measure(&self, line: &str, folder: &Path) -> ClusterResult<CommandCost> {
+        let mut messages = tempfile::tempfile()?;
+        let mut command = self.admin_command(line);
+        command.arg(std::path::absolute(folder)?).stdout(Stdio::null()).stderr(messages.try_clone()?);
+        let start = self.env.clock.now();
+        // `Process` would copy the page tables of this process, which stalls the writes that it measures.
+        let mut child = command.spawn()?;
+        let mut peak_bytes = 0;
+        while child.try_wait()?.is_none() {
+            peak_bytes = cpu::peak_bytes_of(child.id()).unwrap_or(peak_bytes);
+            self.env.clock.sleep(Duration::from_millis(1)).await;
+        }
+        if !child.wait()?.success() {
+            messages.rewind()?;
+            return Err(format!("meridian {line}: {}", io::read_to_string(messages)?).into());
+        }
+        let seconds = self.env.clock.now().saturating_duration_since(start).as_secs_f64();
+        Ok(CommandCost { seconds, peak_mib: peak_bytes as f64 / f64::from(1 << 20) })
+    }
+
+    /// Writes a round at `rate` points a second, and returns the p99 of its latencies.
+    pub(super) async fn p99_ms(&self, mode: Mode, round: &Round, rate: u64) -> ClusterResult<f64> {
+        Ok(self.send(mode, round, Some(rate)).await?.latency.value_at_quantile(0.99) as f64 / 1e3)
+    }
+
+    /// Writes a round, at the highest rate unless one is given.
+    pub(super) async fn send(&self, mode: Mode, round: &Round, rate: Option<u64>) -> ClusterResult<Tally> {
+        let env = &self.env;
+        let secret = self.secret.as_deref();
+        let link = match mode {
+            Mode::Lines => {
+                Link::Lines(Connections::open(env, &self.http, DATABASE, CONCURRENCY).await?.with_token(secret))
+            }
+            Mode::Frames => {
+                let token = secret.map(BearerToken::new).transpose()?.unwrap_or_default();
+                let stream = Stream::open_with_token(env, (connect(env, &self.grpc), token), DATABASE, CONCURRENCY);
+                Link::Frames(Box::new(stream.await?))
+            }
+        };
+        Ok(link.send(env, &round.batches, Pace::new(env.clock.now(), None, rate)).await?)
+    }
+
+    /// Fails unless the database has this many rows.
+    pub(super) async fn check_rows(&self, acknowledged: u64) -> ClusterResult<()> {
+        let line = format!("query {} --db {DATABASE} --agg count --format csv", SHAPE.source.measurement());
+        let answer = self.ask(&line).await?;
+        match answer.trim().rsplit(',').next().and_then(|count| count.parse().ok()) == Some(acknowledged) {
+            true => Ok(()),
+            false => Err(format!("{acknowledged} rows were acknowledged, and the count is {answer}").into()),
+        }
+    }
+
+    /// Waits until flushes and compactions have ended, or for half a minute.
+    pub(super) async fn settle(&self) -> ClusterResult<()> {
+        const QUIET_CORES: f64 = 0.25;
+        for _ in 0..30 {
+            let before = self.cpu_seconds()?;
+            self.env.clock.sleep(Duration::from_secs(1)).await;
+            if self.cpu_seconds()? - before < QUIET_CORES {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of compactions on all nodes so far.
+    pub(super) async fn compactions(&self) -> ClusterResult<u64> {
+        let mut count = 0;
+        for node in &self.node_http {
+            count += soak::value(&soak::metrics(&self.env, node).await?, "meridian_node_compactions_total") as u64;
+        }
+        Ok(count)
+    }
+
+    pub(super) fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    pub(super) fn router_pid(&self) -> u32 {
+        self.processes.last().map_or(0, Process::id)
+    }
+
+    /// Returns the CPU time of all processes so far.
+    pub(super) fn cpu_seconds(&self) -> ClusterResult<f64> {
+        Ok(self.processes.iter().map(|process| cpu::seconds_of(process.id())).sum::<Result<f64, _>>()?)
+    }
+
+    fn spawn(&mut self, role: &str, flags: &str) -> ClusterResult<()> {
+        let mut command = self.command(&format!("{role} {flags}"));
+        command.args(self.has_tls.then(|| format!("--certs={role}"))).stdout(Stdio::null()).stderr(Stdio::null());
+        self.processes.push(Process::start(command)?);
+        Ok(())
+    }
+
+    async fn run(&self, line: &str) -> ClusterResult<String> {
+        self.output(self.command(line)).await
+    }
+
+    async fn output(&self, mut command: Command) -> ClusterResult<String> {
+        let line = format!("{command:?}");
+        let output = meridian_env::run(&*self.env.work, Class::Scan, move || command.output()).await?;
+        match output.status.success() {
+            true => Ok(String::from_utf8(output.stdout)?),
+            false => Err(format!("{line}: {}", String::from_utf8_lossy(&output.stderr)).into()),
+        }
+    }
+
+    fn admin_command(&self, line: &str) -> Command {
+        let mut command = self.command(line);
+        command.env("MERIDIAN_SERVER", &self.grpc).args(self.has_tls.then_some("--certs=admin"));
+        command
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(&self.program);
+        command.args(line.split_whitespace()).current_dir(self.dir.path()).env_clear().stdin(Stdio::null());
+        command
+    }
+}
