@@ -18,6 +18,12 @@ use_debian() {
     export PATH="$MERIDIAN_TEST_TOOLS/$1/usr/bin:$PATH"
 }
 
+# use_conda NAME VERSION: puts the programs of a package of conda-forge on the PATH.
+use_conda() {
+    install_once "$1" "$2" install_conda "$1=$2"
+    export PATH="$MERIDIAN_TEST_TOOLS/$1/env/bin:$PATH"
+}
+
 # use_npm PACKAGE@VERSION: lets Node.js find this package.
 use_npm() {
     install_once npm "$1" install_npm "$1"
@@ -74,6 +80,10 @@ unpack_debian() (
         { "${apt[@]}" download "$2" 2>/dev/null || { "${apt[@]}" update && "${apt[@]}" download "$2"; }; } &&
         dpkg -x "$2"_*.deb .
 )
+
+install_conda() {
+    timeout 300 micromamba create --quiet --yes --prefix "$1/env" --override-channels --channel conda-forge "$2"
+}
 
 install_npm() {
     timeout 120 npm install --prefix "$1" --loglevel=error --no-package-lock --no-audit --no-fund "$2"

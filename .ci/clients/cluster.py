@@ -13,6 +13,8 @@ import urllib.request
 # Below the ports that the kernel gives to outgoing connections: one of those may take a node's port while the node is down.
 PORTS = range(15_000, 30_000)
 READY_SECONDS = 90
+# A port looks free until its process has started, and while that is down.
+given_ports = set()
 
 
 class Cluster:
@@ -121,6 +123,9 @@ class Cluster:
 def free_port():
     for _ in range(1_000):
         port = random.SystemRandom().choice(PORTS)
+        if port in given_ports:
+            continue
+        given_ports.add(port)
         try:
             with socket.create_server(("127.0.0.1", port)):
                 return port

@@ -42,7 +42,7 @@ class SecuredCluster(Cluster):
         self.secrets: dict[str, str] = {"root": "the-secret-of-root-0123456789"} if secure else {}
         self.printed: list[str] = []
 
-    def launch(self, *router_flags: str) -> None:
+    def launch(self, *router_flags: str, shards: int = 2) -> None:
         """Makes the certificates, starts all processes, and waits until the routers are ready."""
         self.cli("cert", "create-ca", "--out", "ca")
         self.cli("cert", "create", "admin", "--ca", "ca", "--out", "admin")
@@ -50,7 +50,7 @@ class SecuredCluster(Cluster):
             self.issue(name)
             flags = router_flags if name in self.routers else ()
             self.start_server(name, *(["--certs", str(self.folder / name)] if self.ca_cert else []), *flags)
-        init = ["cluster", "init", "--server", self.nodes["n1"][0], "--nodes", str(len(self.nodes)), "--shards", "2"]
+        init = ["cluster", "init", "--server", self.nodes["n1"][0], f"--nodes={len(self.nodes)}", f"--shards={shards}"]
         if self.ca_cert:
             (self.folder / "root.token").write_text(self.secrets["root"])
             init += ["--certs", "admin", "--admin-token-file", "root.token"]

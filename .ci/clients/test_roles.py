@@ -44,6 +44,8 @@ FOR_NODES = """ConfirmDropped ConfirmFence ConfirmFormed CountSeries Join Replac
 ADMIN = {name: {"r1"} for name in FOR_CLIENTS.split()} | {name: set() for name in FOR_NODES.split()}
 ADMIN |= {name: {"admin"} for name in ["InitCluster", "InitWithToken", "Checksum"]}
 ADMIN |= {name: {"admin", "r1"} for name in ["NodeStatus", "ClusterStatus"]}
+# The same for the other services, and for methods that differ from their service.
+SERVICES = {"Shards": {"r1"}, "Backups": {"r1"}, "Backups/StepRecovery": set(), "Peer": set(), "Data": set()}
 # An empty message would turn authentication off.
 ENABLED = b"\x08\x01"
 
@@ -139,7 +141,7 @@ class Roles(unittest.TestCase):
                 for token in weak:
                     self.assertEqual(self.refusal(channel, method, message, token), "PERMISSION_DENIED", token)
                 self.assertIsNone(self.refusal(channel, method, message, least))
-                if service in ("Data", "Admin"):
+                if service in ("Data", "Admin", "Backups"):
                     # The router's answer to a method that its table lacks.
                     _, text = call(channel, f"/meridian.v1.{method}", message, self.bearer("root"))
                     self.assertNotEqual(text, "a router does not serve this method")
@@ -159,9 +161,7 @@ class Roles(unittest.TestCase):
         for method in surface_methods():
             with self.subTest(method):
                 service, name = method.split("/")
-                others = (
-                    ADMIN[name] if service == "Admin" else {"Shards": {"r1"}, "Peer": set(), "Data": set()}[service]
-                )
+                others = ADMIN[name] if service == "Admin" else SERVICES.get(method, SERVICES[service])
                 address, path = raft if service == "Peer" else data, f"/meridian.v1.{method}"
                 message = ENABLED if name == "SetAuthentication" else b""
                 self.assertIn("requires TLS", call(plaintext[address], path, message, self.bearer("root"))[1])

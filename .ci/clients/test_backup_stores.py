@@ -1,0 +1,276 @@
+"""Backups in folders and in S3: under load, with kills, beside a prune, damaged, and in stores that refuse.
+
+Mounts a small file system, so it runs in a mount namespace of its own.
+"""
+
+import os
+import random
+import re
+import shutil
+import signal
+import subprocess
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import xxhash
+from backups import BackupCase, kill_delays
+from s3_server import s3_request, s3_server
+from secured import send, wait_until
+
+BUCKET = "s3://backups/meridian"
+
+
+@contextmanager
+def load(cluster):
+    """Four clients each write the numbers from 0 on, over all shards. Returns how many each has had acknowledged."""
+    counts = [0] * 4
+    ended = threading.Event()
+
+    def write(client):
+        while not ended.is_set():
+            number = counts[client]
+            cluster.write("load", f"client{client},series=s{number % 16} number={number}i {number}")
+            counts[client] += 1
+
+    with ThreadPoolExecutor(len(counts)) as pool:
+        clients = [pool.submit(write, client) for client in range(len(counts))]
+        try:
+            wait_until(lambda: min(counts) > 20, "all clients write")
+            yield counts
+        finally:
+            ended.set()
+            for client in clients:
+                client.result()
+
+
+def write_noise(cluster, megabytes):
+    """Fills the database `noise` with one series that hardly compresses."""
+    cluster.expect("db create noise")
+    draw = random.Random(1)
+    for batch in range(megabytes):
+        lines = (f'm v="{draw.randbytes(5_000).hex()}" {batch * 200 + row}\n' for row in range(200))
+        cluster.write("noise", "".join(lines))
+
+
+def files_in(folder):
+    return sorted(path for path in folder.rglob("*") if path.is_file())
+
+
+def expire_locks(store):
+    for lock in files_in(store / "locks"):
+        os.utime(lock, (time.time() - 660,) * 2)
+
+
+class UnderLoad(BackupCase):
+    def test_a_folder(self):
+        self.restore_three_nodes_into_one_and_five(self.store, {})
+
+    def test_s3(self):
+        self.restore_three_nodes_into_one_and_five(BUCKET, self.enterContext(s3_server(self.folder / "s3")))
+
+    def restore_three_nodes_into_one_and_five(self, store, variables):
+        source = self.cluster(3, shards=4)
+        source.variables = variables
+        source.fill()
+        source.expect("db create load")
+        with load(source) as counts:
+            source.expect(f"backup create {store}")
+            source.change(2)
+            acknowledged = list(counts)
+            source.expect(f"backup create {store}")
+        saved = source.answers()
+        source.change(3)
+        changed = source.answers()
+        source.stop()
+        for nodes, flags in [(1, "--ignore-placement"), (5, "")]:
+            target = self.cluster(nodes, shards=3)
+            target.variables = variables
+            target.expect(f"backup restore {store} {flags}")
+            target.expect(f"backup restore {store} --db load --as load_copy")
+            self.assert_answers(target, saved)
+            for client, count in enumerate(acknowledged):
+                [series] = target.execute(f"SELECT number FROM client{client}", "load")
+                self.assertGreaterEqual(len(series["values"]), count)
+                self.assertEqual([row for at, row in enumerate(series["values"]) if row != [at, at]], [])
+                self.assertEqual(target.execute(f"SELECT number FROM client{client}", "load_copy"), [series])
+            target.change(3)
+            self.assert_answers(target, changed)
+            target.crash_and_restart()
+            self.assert_answers(target, changed)
+            target.stop()
+
+
+class Stores(BackupCase):
+    def setUp(self):
+        super().setUp()
+        self.source = self.cluster()
+        self.source.fill()
+
+    def assert_all_restorable(self, store, answers):
+        """`answers` has those of each backup by its id."""
+        for backup in self.source.backup_ids(store):
+            self.source.expect(f"backup verify {store} --id {backup}")
+            self.source.expect(f"backup restore {store} --id {backup} --db plant --as copy")
+            self.assert_answers(self.source, answers[backup], "copy")
+            self.source.expect("db drop copy --yes")
+
+    def test_a_second_backup_reuses_files_and_the_metric_has_its_time(self):
+        source = self.source
+        self.assertEqual(self.last_backup_time(), 0)
+        write_noise(source, 1)
+        source.expect(f"backup create {self.store}")
+        began = int(time.time())
+        source.expect(f"backup create {self.store}")
+        second = source.listed(f"backup list {self.store}")[1]
+        self.assertLessEqual({"noise", "plant"}, set(second["databases"]))
+        self.assertLess(second["new_bytes"], second["bytes"] / 10)
+        wait_until(lambda: began <= self.last_backup_time() <= time.time(), "the metric is set", 10)
+
+    def last_backup_time(self):
+        page = send(self.source.nodes["n1"][2], None, ("GET", "/metrics", ""), {}).text
+        return float(page.partition("\nmeridian_last_backup_timestamp_seconds ")[2].split()[0])
+
+    def test_killed_backups_leave_every_listed_one_restorable(self):
+        source = self.source
+        answers = {source.expect(f"backup create {self.store}"): source.answers()}
+        for version, seconds in enumerate(kill_delays(1.3), 2):
+            source.change(version)
+            done = source.run_for(seconds, f"backup create {self.store}")
+            answers = dict.fromkeys(source.backup_ids(self.store), source.answers()) | answers
+            if done.returncode != -signal.SIGKILL:
+                break
+        self.assertEqual(done.returncode, 0, done)
+        expire_locks(self.store)
+        source.expect(f"backup prune {self.store} --keep 1d")
+        self.assertCountEqual(source.backup_ids(self.store), answers)
+        self.assert_all_restorable(self.store, answers)
+
+    def test_killed_prunes_leave_every_listed_backup_restorable(self):
+        source = self.source
+        answers = {}
+        for version in range(2, 5):
+            source.change(version)
+            newest = source.expect(f"backup create {self.store}")
+            answers[newest] = source.answers()
+        for seconds in kill_delays(1.1):
+            before = files_in(self.store)
+            done = source.run_for(seconds, f"backup prune {self.store} --keep-last 1")
+            if not all(file.exists() for file in before):
+                self.assert_all_restorable(self.store, answers)
+            if done.returncode != -signal.SIGKILL:
+                break
+        self.assertEqual(done.returncode, 0, done)
+        self.assertEqual(source.backup_ids(self.store), [newest])
+
+    def test_a_prune_backs_off_during_a_backup(self):
+        source = self.source
+        source.expect(f"backup create {self.store}")
+        write_noise(source, 8)
+        before = len(files_in(self.store / "files"))
+        backup = self.enterContext(source.spawn(f"backup create {self.store}"))
+        self.addCleanup(backup.kill)
+        while len(files_in(self.store / "files")) == before:
+            self.assertIsNone(backup.poll())
+        backup.send_signal(signal.SIGSTOP)
+        source.expect(f"backup prune {self.store} --keep-last 1", "E0040", code=6)
+        backup.send_signal(signal.SIGCONT)
+        self.assertEqual(backup.wait(60), 0, backup.stderr.read())
+        self.assert_all_restorable(self.store, dict.fromkeys(source.backup_ids(self.store), source.answers()))
+
+    def test_a_prune_keeps_the_newest_backup_and_foreign_files(self):
+        source = self.source
+        source.expect(f"backup create {self.store}")
+        source.change(2)
+        newest = source.expect(f"backup create {self.store}")
+        [files] = (self.store / "files").iterdir()
+        folders = [self.store, files, files.parent, self.store / "backups", self.store / "locks"]
+        foreign = [folder / "notes.txt" for folder in folders]
+        for file in foreign:
+            file.write_text("not ours")
+            os.utime(file, (0, 0))
+        before = files_in(self.store)
+        source.expect(f"backup prune {self.store}", "--keep", code=2)
+        source.expect(f"backup prune {self.store} --keep 1ms --dry-run")
+        self.assertEqual(files_in(self.store), before)
+        source.expect(f"backup prune {self.store} --keep 1ms")
+        self.assertLess(len(files_in(self.store)), len(before) - 1)
+        self.assertLessEqual(set(foreign), set(files_in(self.store)))
+        self.assertEqual(source.backup_ids(self.store), [newest])
+        self.assert_all_restorable(self.store, {newest: source.answers()})
+
+    def test_damage_is_named_and_leaves_no_database(self):
+        backup = self.source.expect(f"backup create {self.store}")
+        target = self.cluster()
+        files = sorted(files_in(self.store / "files"), key=lambda file: file.stat().st_size)
+        for file in [files[-1], self.store / "backups" / backup]:
+            good = file.read_bytes()
+            flipped = bytearray(good)
+            flipped[len(good) // 2] ^= 1
+            for bad in (flipped, good[: len(good) // 2]):
+                file.write_bytes(bad)
+                self.assert_damaged(target, file.name)
+            file.write_bytes(good)
+        aside = files[-1].rename(self.folder / "aside")
+        self.assert_damaged(target, files[-1].name)
+        aside.rename(files[-1])
+        target.expect(f"backup restore {self.store}")
+        self.assert_answers(target, self.source.answers())
+        shutil.rmtree(self.store / "files")
+        target.expect(f"backup verify {self.store}", *(file.name for file in files), code=1)
+
+    def assert_damaged(self, target, text):
+        for command in ("verify", "restore", "restore --db plant"):
+            target.expect(f"backup {command} {self.store}", "E0038", text, code=1)
+            self.assertEqual(target.databases(), [])
+
+    def test_an_index_names_no_file_outside_its_shard(self):
+        index = self.store / "backups" / self.source.expect(f"backup create {self.store}")
+        text = index.read_text()
+        good = text.partition("\n")[2]
+        bad = re.sub(r'"[^"]+\.block"', '"../escaped.block"', good, count=1)
+        checksums = [xxhash.xxh3_128_hexdigest(body.encode()) for body in (good, bad)]
+        index.write_text(text.replace(good, bad).replace(*checksums))
+        self.assert_damaged(self.cluster(), "../")
+        self.assertEqual(list(self.folder.rglob("escaped*")), [])
+
+    def test_a_full_disk_is_named_and_harms_no_backup(self):
+        source = self.source
+        self.store.mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", self.store], check=True)
+        self.addCleanup(subprocess.run, ["umount", "--lazy", self.store], check=True)
+        first = source.expect(f"backup create {self.store}")
+        write_noise(source, 2)
+        source.expect(f"backup create {self.store}", "E0039", "space", code=1)
+        source.expect(f"backup prune {self.store} --keep-last 1")
+        self.assertEqual(source.backup_ids(self.store), [first])
+        self.assert_all_restorable(self.store, {first: source.answers()})
+
+        source.expect("backup create roomy")
+        source.expect(f"backup restore roomy --db noise --as copy --scratch {self.store}", "E0039", "space", code=1)
+        self.assertNotIn("copy", source.databases())
+
+    def test_s3_takes_large_files_keeps_foreign_ones_and_explains_refusals(self):
+        source = self.source
+        source.variables = self.enterContext(s3_server(self.folder / "s3"))
+        for command in ("create", "list", "verify", "restore", "prune --keep-last 1"):
+            for key in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
+                source.expect(f"backup {command} {BUCKET}", "E0041", code=5, **{key: "wrong"})
+            source.expect(f"backup {command} s3://absent/meridian", "E0037", "s3://absent", code=4)
+        foreign = f"{source.variables['AWS_ENDPOINT_URL']}/backups/meridian/files/notes.txt"
+        self.assertTrue(s3_request("PUT", foreign))
+        source.expect(f"backup create {BUCKET}")
+        write_noise(source, 20)
+        newest = source.expect(f"backup create {BUCKET}")
+        source.expect(f"backup prune {BUCKET} --keep-last 1")
+        self.assertEqual(source.backup_ids(BUCKET), [newest])
+        self.assertTrue(s3_request("GET", foreign))
+        source.expect(f"backup restore {BUCKET} --db noise --as copy")
+        question = "SELECT count(v), last(v) FROM m"
+        self.assertEqual(source.execute(question, "copy"), source.execute(question, "noise"))
+
+
+if __name__ == "__main__":
+    unittest.main()
