@@ -33,7 +33,8 @@ pub(crate) async fn begin_other(env: &Env, host: NodeId, shards: u32) -> Result<
     wait_settled(env, &[address], 1, until).await.map(drop)
 }
 
-async fn initialize(env: &Env, address: &str, request: v1::InitClusterRequest) {
+/// Begins a cluster at the node with this address.
+pub(crate) async fn initialize(env: &Env, address: &str, request: v1::InitClusterRequest) {
     let clock = &*env.clock;
     loop {
         let mut client = AdminClient::new(connect(env, address));
@@ -53,19 +54,24 @@ pub(crate) fn scan_memory_bytes(rng: &meridian_env::Rng) -> u64 {
 
 /// Returns the settings of a node.
 pub(crate) fn config(node: NodeId, newest: ClusterVersion, shape: &Shape) -> meridian_node::Config {
-    let at = |host: &str| {
-        let at = |port: u16| format!("{host}:{port}");
-        Addresses { data: at(7172), raft: at(7173), http: at(7174) }
-    };
     meridian_node::Config {
-        data: "/data".into(),
-        listen: at("0.0.0.0"),
-        advertise: at(&node.to_string()),
         region: shape.region_name(node),
         // A city has several sites, so that a placement may keep copies there apart.
         zone: if shape.cities.is_empty() { String::new() } else { format!("site-{node}") },
+        ..small_node(&node.to_string(), shape.addresses(), newest)
+    }
+}
+
+/// Returns the settings of a node in a cluster of one region.
+pub(crate) fn small_node(host: &str, join: Vec<String>, newest: ClusterVersion) -> meridian_node::Config {
+    meridian_node::Config {
+        data: "/data".into(),
+        listen: addresses("0.0.0.0"),
+        advertise: addresses(host),
+        region: "region-0".into(),
+        zone: String::new(),
         provider: String::new(),
-        join: shape.addresses(),
+        join,
         // Small, so that a run of seconds flushes, compacts, purges and sends snapshots as years would.
         storage: StorageSettings {
             memory_bytes: 256 << 10,
@@ -79,4 +85,9 @@ pub(crate) fn config(node: NodeId, newest: ClusterVersion, shape: &Shape) -> mer
         log: LogSettings { segment_bytes: 64 << 10, bytes_max: 512 << 10, ..LogSettings::default() },
         newest,
     }
+}
+
+/// Returns the addresses of the node on a host.
+pub(crate) fn addresses(host: &str) -> Addresses {
+    Addresses { data: format!("{host}:7172"), raft: format!("{host}:7173"), http: format!("{host}:7174") }
 }

@@ -11,6 +11,7 @@ compile_error!(
 );
 
 mod actions; // lets simulated clients act on machines
+mod backup; // backup, restore and recovery
 mod bars; // requirements on the judge itself
 mod cities; // how far regions are apart
 mod drills; // single faults under which service must go on
@@ -160,6 +161,10 @@ enum Command {
         #[arg(long, value_name = "NAME", value_parser = mutants::named)]
         mutant: Option<Mutant>,
     },
+    /// Make backups under faults, restore them into a second cluster, and check what they have
+    Backup(backup::SeedOptions),
+    /// Lose the majority of a shard or of the catalogue, and recover under faults
+    Recovery(backup::SeedOptions),
     /// Start a cluster of real processes, let the machine break it, and demand the same of it
     Real(real::Options),
     /// Judge once more what a run of real processes has written down
@@ -238,6 +243,8 @@ fn main() -> ExitCode {
                 events.flush().map(|()| code)
             })
         }
+        Command::Backup(options) => backup::run(backup::BackupScenario::Backup, options),
+        Command::Recovery(options) => backup::run(backup::BackupScenario::Recovery, options),
         Command::Real(options) => real::run(options),
         Command::Judge { history } => real::judge(&history),
         Command::Ledger { files, commit, book } => sum(&files, commit.as_deref(), book.as_deref()),

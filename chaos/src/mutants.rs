@@ -50,6 +50,9 @@ fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result
             command.args(["script", concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/a-full-node-leaves.txt")])
         }
         Mutant::CheckStreamOnce | Mutant::TrustWatch => command.arg("secured"),
+        Mutant::SkipCutConfirmation | Mutant::ShortTail | Mutant::CatalogueFirst | Mutant::RestartLog => {
+            command.arg("backup")
+        }
         _ => command.args(["run", "--seconds", &seconds.to_string()]),
     };
     command.args(["--seed", &seed.to_string()]);

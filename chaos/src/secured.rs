@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use meridian_env::sim::{START_NANOS, SimHost, SimTls, seed_ambient};
 use meridian_env::{Env, Plaintext, Rng, TlsPurpose};
-use meridian_node::{Addresses, LogSettings, StorageSettings, Timing};
+use meridian_node::{LogSettings, StorageSettings, Timing};
 use meridian_types::{CertificateRole, ClusterVersion, Timestamp};
 
 use self::operator::SecuredRun;
+use crate::hosts::addresses;
 use crate::{time, trace};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
@@ -94,8 +95,4 @@ async fn serve(name: &'static str, env: Env, tls: SimTls) -> turmoil::Result {
         newest: ClusterVersion::NEWEST,
     };
     Ok(meridian_node::run(env, config, |_| {}, std::future::pending()).await?)
-}
-
-fn addresses(host: &str) -> Addresses {
-    Addresses { data: format!("{host}:7172"), raft: format!("{host}:7173"), http: format!("{host}:7174") }
 }

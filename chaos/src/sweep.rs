@@ -54,11 +54,7 @@ pub(crate) fn run(seeds: Vec<u64>, seconds: u64, jobs: u16, ledger: Option<PathB
     let mut failed = BTreeMap::new();
     for (number, (seed, output)) in (1..).zip(each(commands, jobs)) {
         let output = output?;
-        let code = code(&output);
-        let said = String::from_utf8_lossy(&output.stderr);
-        // Messages about faults that processes are meant to survive matter only if the seed failed.
-        let said = if code == 0 { said.trim_end().lines().last().unwrap_or_default() } else { said.trim_end() };
-        trace::tell(&format!("[{number}/{count}] {said}"));
+        let code = tell_outcome(number, count, &output);
         if code != 0 {
             failed.insert(seed, code);
         }
@@ -67,13 +63,47 @@ pub(crate) fn run(seeds: Vec<u64>, seconds: u64, jobs: u16, ledger: Option<PathB
             ledger::add(path, &silent(seed, seconds, &output))?;
         }
     }
+    Ok(tell_failures(failed, count, |seed| again(seed, seconds)))
+}
+
+/// Like [`run`], for a subcommand that needs only a seed.
+pub(crate) fn run_subcommand(name: &'static str, seeds: Range<u64>, jobs: u16) -> io::Result<u8> {
+    let program = std::env::current_exe()?;
+    let count = seeds.clone().count();
+    let commands = seeds.map(move |seed| {
+        let mut command = Command::new(&program);
+        command.args([name, "--seed", &seed.to_string()]);
+        (seed, command)
+    });
+    let mut failed = BTreeMap::new();
+    for (number, (seed, output)) in (1..).zip(each(commands, jobs)) {
+        let code = tell_outcome(number, count, &output?);
+        if code != 0 {
+            failed.insert(seed, code);
+        }
+    }
+    Ok(tell_failures(failed, count, |seed| format!("cargo run -p meridian-chaos -- {name} --seed {seed} --trace -")))
+}
+
+/// Prints the outcome of a seed, and returns its exit code.
+fn tell_outcome(number: usize, count: usize, output: &Output) -> u8 {
+    let code = code(output);
+    let said = String::from_utf8_lossy(&output.stderr);
+    // Messages about faults that processes are meant to survive matter only if the seed failed.
+    let said = if code == 0 { said.trim_end().lines().last().unwrap_or_default() } else { said.trim_end() };
+    trace::tell(&format!("[{number}/{count}] {said}"));
+    code
+}
+
+/// Prints the command that repeats each failed seed, and returns the worst exit code.
+fn tell_failures(failed: BTreeMap<u64, u8>, count: usize, again: impl Fn(u64) -> String) -> u8 {
     if failed.is_empty() {
         trace::tell(&format!("all {count} seeds hold"));
-        return Ok(0);
+        return 0;
     }
     trace::tell(&format!("{} of {count} seeds fail:", failed.len()));
-    failed.keys().for_each(|seed| trace::tell(&again(*seed, seconds)));
-    Ok(worst(failed.into_values()))
+    failed.keys().for_each(|seed| trace::tell(&again(*seed)));
+    worst(failed.into_values())
 }
 
 /// Returns the exit code of the worst of several runs. Broken safety is worse than broken liveness.

@@ -1,5 +1,6 @@
 //! Runs the simulation as a developer does. `cargo test` ignores the long tests, and `.ci/full` runs them.
 
+mod backup;
 mod replay;
 mod secured;
 mod stories;

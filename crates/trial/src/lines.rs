@@ -84,25 +84,36 @@ pub(crate) fn key(env: &Env) -> String {
 
 /// Posts lines once. Returns the outcome of the good lines, or an error if the bad line was accepted.
 pub(crate) async fn post(env: &Env, http: &str, body: &Body, key: Option<&str>) -> Result<ClientOutcome, Violation> {
+    post_lines(env, http, DATABASE, &body.text, key).await.map_or_else(Ok, |reply| told(&reply, body))
+}
+
+/// Posts line protocol once. Returns the HTTP response, or the outcome of a request that got none.
+pub async fn post_lines(
+    env: &Env,
+    http: &str,
+    database: &str,
+    lines: &str,
+    key: Option<&str>,
+) -> Result<Vec<u8>, ClientOutcome> {
     let until = env.clock.now() + ANSWER_MAX;
     let connecting = env.net.connect(http);
-    let Ok(Ok(mut conn)) = deadline(&*env.clock, until, connecting).await else { return Ok(ClientOutcome::Refused) };
+    let Ok(Ok(mut conn)) = deadline(&*env.clock, until, connecting).await else { return Err(ClientOutcome::Refused) };
     let key = key.map_or_else(String::new, |key| format!("idempotency-key: {key}\r\n"));
     let head = format!(
-        "POST /api/v2/write?bucket={DATABASE}&precision=ns HTTP/1.1\r\nhost: {http}\r\nconnection: close\r\n\
+        "POST /api/v2/write?bucket={database}&precision=ns HTTP/1.1\r\nhost: {http}\r\nconnection: close\r\n\
          content-length: {}\r\n{key}\r\n",
-        body.text.len()
+        lines.len()
     );
     let exchange = async {
         conn.write_all(head.as_bytes()).await?;
-        conn.write_all(body.text.as_bytes()).await?;
+        conn.write_all(lines.as_bytes()).await?;
         let mut reply = Vec::new();
         (&mut conn).take(REPLY_BYTES_MAX).read_to_end(&mut reply).await?;
         std::io::Result::Ok(reply)
     };
     match deadline(&*env.clock, until, exchange).await {
-        Ok(Ok(reply)) => told(&reply, body),
-        _ => Ok(ClientOutcome::Unknown),
+        Ok(Ok(reply)) => Ok(reply),
+        _ => Err(ClientOutcome::Unknown),
     }
 }
 
