@@ -19,10 +19,7 @@ pub(super) async fn pin(attempt: &BackupAttempt<'_>, first: &v1::ClusterStatusRe
     let status = session.status().await?;
     let nodes: BTreeSet<NodeId> = live_nodes(first).chain(live_nodes(&status)).map(|(node, _)| node).collect();
     let mut catalogue = best_catalogue(session, &nodes).await?;
-    let replicas = nodes.iter().map(|node| {
-        let held = catalogue.shards().values().filter(|shard| catalogue.replica_on(shard, *node).is_some());
-        (*node, held.map(|shard| v1::ShardRef { shard: shard.id.0, incarnation: shard.incarnation.0 }).collect())
-    });
+    let replicas = nodes.iter().map(|node| (*node, shards_on(*node, &catalogue, [first, &status])));
     let mut pinned = attempt.pin_all(replicas.collect(), BackupSource::Survivors).await?;
     pinned.retain(|shard| shard.reply.last.is_some());
     pinned.sort_by_key(|shard| shard.reply.last.map(LogPosition::from));
@@ -37,6 +34,16 @@ pub(super) async fn pin(attempt: &BackupAttempt<'_>, first: &v1::ClusterStatusRe
     shards.sort_by_key(|shard| shard.reply.fence);
     complete(session, &mut catalogue, &shards)?;
     Ok(PinnedCluster { catalogue, shards })
+}
+
+/// Returns the shards of which a node has a replica, by the catalogue or by its own reports. Either may have missed a
+/// move.
+fn shards_on(node: NodeId, catalogue: &Catalogue, statuses: [&v1::ClusterStatusReply; 2]) -> Vec<v1::ShardRef> {
+    let states = statuses.into_iter().flat_map(live_nodes).filter(|(id, _)| *id == node);
+    let reported: BTreeSet<u32> = states.flat_map(|(_, state)| &state.groups).map(|replica| replica.group).collect();
+    let shards = catalogue.shards().values();
+    let held = shards.filter(|shard| reported.contains(&shard.id.0) || catalogue.replica_on(shard, node).is_some());
+    held.map(|shard| v1::ShardRef { shard: shard.id.0, incarnation: shard.incarnation.0 }).collect()
 }
 
 async fn best_catalogue(session: &AdminSession, nodes: &BTreeSet<NodeId>) -> Result<Catalogue, Failure> {
