@@ -1,12 +1,12 @@
 //! Runs a command as a process on the operator's workstation, and disturbs it at one of its steps.
 
-use std::sync::Arc;
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use meridian_archive::Archive;
 use meridian_backup::{AdminSession, Progress, Step};
 use meridian_client::{BearerToken, connect};
-use meridian_env::{Clock as _, Env};
 use meridian_types::Failure;
 use tokio::sync::watch;
 
@@ -16,8 +16,7 @@ use super::testbed::{Checked, Testbed, is_transient, must_succeed};
 
 /// Value of `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Time after which the marker of a killed command has expired.
-const MARKER_EXPIRY: Duration = Duration::from_mins(11);
+const ARCHIVE: &str = "/backups";
 
 /// One run of a command.
 pub(super) struct CommandRun<'a> {
@@ -84,7 +83,11 @@ impl<'a> CommandRun<'a> {
                 self.cluster.bed.count("failed command");
                 Ok(None)
             }
-            outcome => must_succeed("a command under faults", outcome.transpose()),
+            Some(outcome) => must_succeed("a command under faults", outcome).map(Some),
+            None => {
+                remove_markers(self.cluster.bed)?;
+                Ok(None)
+            }
         }
     }
 
@@ -99,8 +102,6 @@ impl<'a> CommandRun<'a> {
         } else {
             host.kill()
         }
-        let ahead = bed.archive_clock.wall().nanos() - bed.env.clock.wall().nanos();
-        bed.archive_clock.set_offset_nanos(ahead + MARKER_EXPIRY.as_nanos() as i64);
         Some(())
     }
 
@@ -122,5 +123,14 @@ impl<'a> CommandRun<'a> {
 
 /// Opens the archive, for use until the next command is killed.
 pub(super) fn archive(bed: &Testbed) -> Archive {
-    Archive::folder(&Env { clock: Arc::new(bed.archive_clock.clone()), ..bed.workstation.env() }, "/backups")
+    Archive::folder(&bed.workstation.env(), ARCHIVE)
+}
+
+/// Removes the markers of killed commands, so that no run waits ten minutes for their expiry.
+fn remove_markers(bed: &Testbed) -> io::Result<()> {
+    let disk = bed.workstation.disk().mount();
+    let locks = Path::new(ARCHIVE).join("locks");
+    let Ok(markers) = disk.list(&locks) else { return Ok(()) };
+    markers.iter().try_for_each(|marker| disk.remove(&locks.join(marker)))?;
+    disk.sync_dir(&locks)
 }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use meridian_env::sim::{SimClock, SimHost, seed_ambient};
+use meridian_env::sim::{SimHost, seed_ambient};
 use meridian_env::{Env, Rng};
 use meridian_trial::{TrialError, Violation};
 use meridian_types::{Failure, Kind};
@@ -29,8 +29,6 @@ pub(super) struct Testbed {
     pub(super) rng: Rng,
     /// Machine of the commands. Its disk has the archive.
     pub(super) workstation: SimHost,
-    /// Jumps ahead when a command is killed, so that no run waits for its marker to expire.
-    pub(super) archive_clock: SimClock,
     machines: WorldActions<Machines>,
     counts: RefCell<BTreeMap<&'static str, usize>>,
 }
@@ -46,7 +44,6 @@ pub(super) fn run(seed: u64, play: impl AsyncFnOnce(&Testbed) -> Checked + 'stat
         env: SimHost::new(OPERATOR, &rng).env(),
         rng: rng.child("scenario"),
         workstation: SimHost::new("workstation", &rng),
-        archive_clock: SimClock::default(),
         machines: actions.clone(),
         counts: RefCell::default(),
     };

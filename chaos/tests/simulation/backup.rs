@@ -6,7 +6,7 @@ use crate::{jobs, must_hold};
 
 #[test]
 fn backups_hold() {
-    must_hold(&["backup", "--seeds", "2..4", "--jobs", &jobs()]);
+    must_hold(&["backup", "--seeds", "3..5", "--jobs", &jobs()]);
 }
 
 #[test]
@@ -16,13 +16,13 @@ fn recoveries_hold() {
 
 #[test]
 fn a_seed_repeats() {
-    must_repeat("backup", 1);
+    must_repeat("backup", 6);
 }
 
 #[test]
 #[ignore = "long: .ci/full seeds"]
 fn more_backups_hold_and_repeat() {
-    (2..6).for_each(|seed| must_repeat("backup", seed));
+    (1..5).for_each(|seed| must_repeat("backup", seed));
     must_hold(&["backup", "--seeds", "1..501", "--jobs", &jobs()]);
 }
 
