@@ -39,7 +39,7 @@ pub async fn recover(
         return Err(Failure::new(Code::NoLeader, text));
     }
     let catalogue = session.catalogue().await?;
-    let report = forecast(session, &catalogue, lost, &stalled)?;
+    let report = forecast(session, &catalogue, &status, lost, &stalled)?;
     check_all_named(&catalogue, &status, lost)?;
     if dry_run {
         return Ok(report);
@@ -59,6 +59,7 @@ pub async fn recover(
 fn forecast(
     session: &AdminSession,
     catalogue: &Catalogue,
+    status: &v1::ClusterStatusReply,
     lost: &BTreeSet<NodeId>,
     stalled: &BTreeSet<ShardId>,
 ) -> Result<RecoveryReport, Failure> {
@@ -68,7 +69,14 @@ fn forecast(
         return Err(refused.into());
     }
     let shards: BTreeSet<ShardId> = after.recoveries().keys().copied().collect();
-    let emptied = shards.iter().filter(|id| after.shards()[id].preferred >= catalogue.next_replica());
+    // These are damaged, or have yet to get anything, such as the target of a move.
+    let replicas = live_nodes(status).flat_map(|(_, node)| &node.groups);
+    let blank = replicas.filter(|state| state.last_index.or(state.applied_index).is_none());
+    let blank: BTreeSet<(u32, u64)> = blank.map(|state| (state.group, state.replica)).collect();
+    let emptied = shards.iter().filter(|shard| {
+        let mut left = after.shards()[shard].replicas.iter();
+        left.all(|replica| replica.id >= catalogue.next_replica() || blank.contains(&(shard.0, replica.id.0)))
+    });
     Ok(RecoveryReport { emptied: emptied.copied().collect(), shards })
 }
 
