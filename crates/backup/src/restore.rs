@@ -44,9 +44,9 @@ pub struct RestoreOptions {
 /// One database of a backup, or one retention policy as a database of its own.
 #[derive(Clone, Debug)]
 pub struct DatabaseChoice {
-    /// Its name in the backup.
+    /// Name in the backup.
     pub name: String,
-    /// Its name in the target, if that is another one.
+    /// Name in the target, if that is another one.
     pub new_name: Option<String>,
     /// Folder with room for its part of one shard.
     pub scratch: PathBuf,

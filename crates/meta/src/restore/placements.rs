@@ -22,7 +22,7 @@ pub struct SavedPlacement {
     pub name: String,
     /// Rules that it gets.
     pub rules: Rules,
-    /// Its epochs, with the ids that the shards have in the backup.
+    /// Epochs, with the ids that the shards have in the backup.
     pub epochs: Vec<Epoch>,
     /// Nodes that are down, and get no replica.
     pub absent: BTreeSet<NodeId>,
