@@ -18,7 +18,7 @@ from influx_http import add_router, post, query, small_cluster
 
 STEPS = 14
 # In these sequences InfluxDB's default index gets a delete wrong, so they are compared with its other index, tsi1.
-TSI_SEEDS = {501}
+TSI_SEEDS = {501, 645}
 POLICIES = ["autogen", "week", "one year"]
 # `state` is a field of one measurement, and a tag of another.
 TAGS = {"cpu": ["host", "site"], "door": ["host"], "disk": ["site", "state"]}
