@@ -48,14 +48,18 @@ const MEASUREMENT: &str = "m";
 
 /// Groups of threads: how the names of the threads begin, the name of the group, and its work. Linux cuts names at 15
 /// bytes.
-const GROUPS: [(&str, &str, &str); 7] = [
+const GROUPS: [(&str, &str, &str); 11] = [
     ("tokio-rt", "runtime", "HTTP, gRPC and Raft; small frames checked"),
-    ("meridian-scan", "scan", "lines read, frames made and checked"),
+    ("meridian-parse", "parse", "lines read, frames made and checked"),
+    ("meridian-scan", "scan", "queries, and evictions of series"),
     ("meridian-log", "log", "entries appended and synced"),
     ("meridian-answe", "answer", "the same where a client waits: frames checked, read, laid into the head"),
     ("meridian-apply", "apply", "frames read, rows into the head, packed"),
     ("meridian-flush", "flush", "the head into blocks"),
     ("meridian-compac", "compact", "blocks into larger ones"),
+    ("meridian-contro", "control", "the state of replicas, and old entries"),
+    ("meridian-serial", "serial", "files that change in order"),
+    ("meridian-checks", "checksum", "replicas hashed, and searched for empty series"),
 ];
 const OTHERS: (&str, &str) = ("others", "the catalogue, and threads that ended");
 

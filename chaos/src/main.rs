@@ -13,6 +13,7 @@ compile_error!(
 mod actions; // lets simulated clients act on machines
 mod backup; // backup, restore and recovery
 mod bars; // requirements on the judge itself
+mod churn; // series that come and go
 mod cities; // how far regions are apart
 mod drills; // single faults under which service must go on
 mod elastic; // bars of clusters that change
@@ -35,6 +36,7 @@ mod secured; // a cluster with TLS and tokens
 mod shape; // size and kinds of faults of a simulated cluster
 mod story; // plays stories
 mod sweep; // runs many seeds
+mod testbed; // clusters and faults for the scenarios of backups and churn
 mod time;
 mod trace;
 mod trouble; // faults of links, disks, clocks and routers
@@ -162,9 +164,11 @@ enum Command {
         mutant: Option<Mutant>,
     },
     /// Make backups under faults, restore them into a second cluster, and check what they have
-    Backup(backup::SeedOptions),
+    Backup(testbed::SeedOptions),
     /// Lose the majority of a shard or of the catalogue, and recover under faults
-    Recovery(backup::SeedOptions),
+    Recovery(testbed::SeedOptions),
+    /// Let series come and go, with faults and writes between marking and forgetting them
+    Churn(testbed::SeedOptions),
     /// Start a cluster of real processes, let the machine break it, and demand the same of it
     Real(real::Options),
     /// Judge once more what a run of real processes has written down
@@ -243,8 +247,9 @@ fn main() -> ExitCode {
                 events.flush().map(|()| code)
             })
         }
-        Command::Backup(options) => backup::run(backup::BackupScenario::Backup, options),
-        Command::Recovery(options) => backup::run(backup::BackupScenario::Recovery, options),
+        Command::Backup(options) => options.run("backup", backup::play_backup, &[]),
+        Command::Recovery(options) => options.run("recovery", backup::play_recovery, &[]),
+        Command::Churn(options) => options.run("churn", churn::play, churn::REQUIRED),
         Command::Real(options) => real::run(options),
         Command::Judge { history } => real::judge(&history),
         Command::Ledger { files, commit, book } => sum(&files, commit.as_deref(), book.as_deref()),

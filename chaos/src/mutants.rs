@@ -53,6 +53,7 @@ fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result
         Mutant::SkipCutConfirmation | Mutant::ShortTail | Mutant::CatalogueFirst | Mutant::RestartLog => {
             command.arg("backup")
         }
+        Mutant::ForgetWritten => command.arg("churn"),
         _ => command.args(["run", "--seconds", &seconds.to_string()]),
     };
     command.args(["--seed", &seed.to_string()]);

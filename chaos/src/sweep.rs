@@ -66,8 +66,13 @@ pub(crate) fn run(seeds: Vec<u64>, seconds: u64, jobs: u16, ledger: Option<PathB
     Ok(tell_failures(failed, count, |seed| again(seed, seconds)))
 }
 
-/// Like [`run`], for a subcommand that needs only a seed.
-pub(crate) fn run_subcommand(name: &'static str, seeds: Range<u64>, jobs: u16) -> io::Result<u8> {
+/// Like [`run`], for a subcommand that needs only a seed. `on_held` gets the last line of each seed that holds.
+pub(crate) fn run_subcommand(
+    name: &'static str,
+    seeds: Range<u64>,
+    jobs: u16,
+    mut on_held: impl FnMut(&str),
+) -> io::Result<u8> {
     let program = std::env::current_exe()?;
     let count = seeds.clone().count();
     let commands = seeds.map(move |seed| {
@@ -77,8 +82,11 @@ pub(crate) fn run_subcommand(name: &'static str, seeds: Range<u64>, jobs: u16) -
     });
     let mut failed = BTreeMap::new();
     for (number, (seed, output)) in (1..).zip(each(commands, jobs)) {
-        let code = tell_outcome(number, count, &output?);
-        if code != 0 {
+        let output = output?;
+        let code = tell_outcome(number, count, &output);
+        if code == 0 {
+            on_held(String::from_utf8_lossy(&output.stderr).lines().last().unwrap_or_default());
+        } else {
             failed.insert(seed, code);
         }
     }

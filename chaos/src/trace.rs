@@ -4,9 +4,11 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
+use tracing_subscriber::layer::{Identity, SubscriberExt as _};
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, Layer, Registry};
 
 /// Default filter: everything from Meridian and from the simulated network, and important events of other libraries.
 const FILTER: &str = "info,meridian=trace,turmoil=trace";
@@ -27,6 +29,15 @@ impl FormatTime for SimTime {
 /// error. `filter` selects the events; without it, all are written. The returned trace must be flushed at the end,
 /// because the subscriber is never dropped.
 pub(crate) fn start(to: Option<&str>, filter: Option<&str>) -> io::Result<Trace> {
+    start_beside(None::<Identity>, to, filter)
+}
+
+/// Like [`start`], with a second receiver of events that has its own filter.
+pub(crate) fn start_beside(
+    observer: Option<impl Layer<Registry> + Send + Sync>,
+    to: Option<&str>,
+    filter: Option<&str>,
+) -> io::Result<Trace> {
     let out: Box<dyn Write + Send> = match to {
         None => Box::new(io::stderr()),
         Some("-") => Box::new(io::stdout()),
@@ -39,12 +50,9 @@ pub(crate) fn start(to: Option<&str>, filter: Option<&str>) -> io::Result<Trace>
     let filter = if to.is_some() { filter.unwrap_or(FILTER) } else { "error" };
     let trace = Trace(Arc::new(Mutex::new(Sink { out: io::BufWriter::new(out), failed: None })));
     let shared = trace.clone();
-    tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::new(filter))
-        .with_timer(SimTime)
-        .with_ansi(false)
-        .with_writer(move || shared.clone())
-        .init();
+    let lines =
+        tracing_subscriber::fmt::layer().with_timer(SimTime).with_ansi(false).with_writer(move || shared.clone());
+    tracing_subscriber::registry().with(observer).with(lines.with_filter(EnvFilter::new(filter))).init();
     Ok(trace)
 }
 

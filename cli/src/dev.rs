@@ -6,7 +6,7 @@ mod here; // all parts in this process
 mod record; // settings and addresses that are kept in the directory
 
 use std::convert::Infallible;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use meridian_client::{Cluster, connect};
@@ -23,7 +23,7 @@ use crate::failure::CliError;
 use crate::influx::{self, Setup};
 use crate::log::LogArgs;
 use crate::serve::{self, Signals};
-use crate::{credentials, output, security};
+use crate::{credentials, output, security, sizing};
 
 /// Longest wait for a start. After that, the command fails and says what is missing.
 const READY_MAX: Duration = Duration::from_secs(60);
@@ -56,6 +56,8 @@ pub(crate) struct Args {
     /// Longest time of a query, without the waits for a client that is reading
     #[arg(long, default_value = "60s", value_name = "SPAN", value_parser = crate::settings::span)]
     query_timeout: Duration,
+    #[command(flatten)]
+    pub(crate) machine: MachineShare,
     /// Run each node and the router as a process of its own, as `meridian node` and `meridian router` do
     #[arg(long)]
     processes: bool,
@@ -71,6 +73,19 @@ pub(crate) struct Args {
     /// Allow addresses that other machines can reach, although there is no TLS
     #[arg(long)]
     insecure_listen: bool,
+}
+
+// The part of the machine that the cluster may use. A doc comment would replace the help of the command.
+#[derive(Debug, clap::Args)]
+pub(crate) struct MachineShare {
+    /// Cores for which all thread pools are sized; auto is those of the machine or container
+    #[arg(long, env = "MERIDIAN_THREADS", hide_env_values = true, value_name = "N")]
+    #[arg(default_value = sizing::AUTO, value_parser = sizing::threads)]
+    pub(crate) threads: usize,
+    /// Memory of the nodes and the router together; auto is that of the machine or container
+    #[arg(long, env = "MERIDIAN_MEMORY_LIMIT_BYTES", hide_env_values = true, value_name = "SIZE")]
+    #[arg(default_value = sizing::AUTO, value_parser = sizing::memory_limit)]
+    memory_limit_bytes: u64,
 }
 
 /// All that is put into the catalogue at each start.
@@ -155,7 +170,7 @@ async fn up(
                 continue;
             }
             record::check_kept(env, &args.data, &name).await?;
-            parts.start_node(&name, node_config(&args.data, record, &name, node))?;
+            parts.start_node(&name, node_config(args, record, &name, node))?;
         }
     } else {
         form(env, args, record, parts).await?;
@@ -171,7 +186,7 @@ async fn up(
         allowed_origins: args.allowed_origins.clone(),
         auto_create_databases: true,
         query_timeout: args.query_timeout,
-        ..meridian_router::Config::default()
+        ..sizing::router_defaults(memory_share(args, record))
     })?;
     watched(parts, serve::wait_ready(env, &args.http, READY_MAX)).await?;
     record.formed = true;
@@ -189,7 +204,7 @@ async fn up(
 /// Starts the nodes one after the other, so that each gets the id after which its directory is named.
 async fn form(env: &Env, args: &Args, record: &Record, parts: &mut impl Parts) -> Result<(), Failure> {
     for (number, (name, node)) in (1..).zip(record.named()) {
-        parts.start_node(&name, node_config(&args.data, record, &name, node))?;
+        parts.start_node(&name, node_config(args, record, &name, node))?;
         if number == 1 {
             watched(parts, begin(env, &node.data, record)).await?;
         }
@@ -289,17 +304,25 @@ async fn free_address(env: &Env, address: &str) -> Result<Box<dyn Listener>, Fai
     free.map_err(|e| Failure::new(Code::Internal, format!("no free port on 127.0.0.1: {e}")))
 }
 
-fn node_config(data: &Path, record: &Record, name: &str, node: &NodeRecord) -> meridian_node::Config {
+/// Returns the memory of each node, and of the router.
+fn memory_share(args: &Args, record: &Record) -> u64 {
+    args.machine.memory_limit_bytes.div_ceil(record.nodes.len() as u64 + 1)
+}
+
+fn node_config(args: &Args, record: &Record, name: &str, node: &NodeRecord) -> meridian_node::Config {
     let at = Addresses { data: node.data.clone(), raft: node.raft.clone(), http: node.http.clone() };
+    let share = memory_share(args, record);
+    // A node compares its limit with the memory of its whole process.
+    let memory_limit_bytes = if args.processes { share } else { args.machine.memory_limit_bytes };
     meridian_node::Config {
-        data: data.join(name),
+        data: args.data.join(name),
         listen: at.clone(),
         advertise: at,
         region: node.region.clone(),
         zone: String::new(),
         provider: String::new(),
         join: record.nodes.iter().map(|node| node.data.clone()).collect(),
-        storage: StorageSettings::default(),
+        storage: StorageSettings { memory_limit_bytes, ..sizing::node_defaults(share) },
         timing: Timing::default(),
         log: LogSettings::default(),
         newest: meridian_types::ClusterVersion::NEWEST,

@@ -3,6 +3,7 @@
 //! Data goes to stdout, talk to stderr, and the exit code tells the kind of a failure. Nothing is decided here that a
 //! library could decide.
 
+mod allocator;
 mod auth;
 mod backup;
 mod cert;
@@ -29,6 +30,7 @@ mod serve;
 mod server;
 mod settings;
 mod shard;
+mod sizing;
 mod smoke;
 mod table;
 mod token;
@@ -51,11 +53,7 @@ use crate::credentials::CredentialArgs;
 use crate::failure::CliError;
 use crate::log::LogArgs;
 use crate::server::{Server, ServerRole, about_join};
-
-/// Batches are large buffers with short lives. An allocator that returned each to the kernel would have the kernel
-/// clear it again for the next one.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use crate::settings::Values;
 
 /// Meridian, a time-series database cluster.
 #[derive(Debug, Parser)]
@@ -153,6 +151,15 @@ impl Command {
         }
     }
 
+    /// Reads the settings of a node or a router. Other commands have none.
+    fn settings(&self) -> Result<Values, CliError> {
+        match self {
+            Self::Node(args) => serve::read_settings(args),
+            Self::Router(args) => serve::read_settings(args),
+            _ => Ok(Values::default()),
+        }
+    }
+
     /// Returns the log filter to use if neither `--log` nor `RUST_LOG` names one.
     fn log_default(&self) -> &'static str {
         match self {
@@ -198,28 +205,23 @@ fn check_client_flags(matches: &ArgMatches) -> Result<(), CliError> {
 fn start(cli: Cli) -> Result<(), CliError> {
     let cli = Cli { log: cli.log.or(cli.command.log_default()), ..cli };
     cli.log.start()?;
-    let runtime = runtime().map_err(CliError::Start)?;
-    let env = real::env().map_err(CliError::Start)?;
-    let outcome = runtime.block_on(run(cli, env));
+    let mut values = cli.command.settings()?;
+    let threads = match &cli.command {
+        // A wrong number is reported together with the mistakes in the other settings.
+        Command::Node(_) | Command::Router(_) => values.take("threads", sizing::threads),
+        Command::Dev(args) => args.machine.threads,
+        _ => real::available_cores(),
+    };
+    let runtime = sizing::runtime(threads).map_err(CliError::Start)?;
+    let env = real::env_with_threads(threads).map_err(CliError::Start)?;
+    runtime.spawn(allocator::trim(env.clone()));
+    let outcome = runtime.block_on(run(cli, env, values));
     // A thread may still wait for stdin; the end of the process ends it.
     runtime.shutdown_background();
     outcome
 }
 
-/// Makes the async runtime, with a thread for every second core. The other cores are for the threads that parse, sync,
-/// apply and scan. More threads would mostly wake each other.
-fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
-        builder.worker_threads(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)));
-    }
-    // Woken tasks then run in order, so shards that get entries together share their writes to sockets and the log.
-    #[cfg(tokio_unstable)]
-    builder.disable_lifo_slot();
-    builder.enable_all().build()
-}
-
-async fn run(cli: Cli, env: Env) -> Result<(), CliError> {
+async fn run(cli: Cli, env: Env, values: Values) -> Result<(), CliError> {
     let role = cli.command.server_role();
     let address = cli.server.unwrap_or_else(|| role.default_address().to_owned());
     let server = match cli.command.is_client() {
@@ -233,8 +235,8 @@ async fn run(cli: Cli, env: Env) -> Result<(), CliError> {
     };
     let outcome = match cli.command {
         Command::Dev(args) => dev::run(env, args, &cli.log).await,
-        Command::Node(args) => node::run(env, args).await.map_err(about_join),
-        Command::Router(args) => router::run(env, args).await,
+        Command::Node(_) => node::run(env, values).await.map_err(about_join),
+        Command::Router(_) => router::run(env, values).await,
         Command::Write(args) => write::write(args, &server).await,
         Command::Import(args) => write::import(args, &server).await,
         Command::Query(args) => until_interrupt(query::run(*args, &server)).await,

@@ -12,6 +12,7 @@ use crate::output;
 use crate::security::{self, SecuritySettings};
 use crate::serve::{self, Signals};
 use crate::settings::{self, Program, Setting, Shape, Values};
+use crate::sizing::{self, AUTO};
 
 /// The settings of a storage node.
 #[derive(Clone, Copy, Debug)]
@@ -84,17 +85,24 @@ Example, on each of three machines, then once on any of them:
         security::PLAINTEXT,
         security::AUDIT_LOG,
         security::INSECURE_LISTEN,
+        sizing::THREADS,
+        Setting {
+            key: "memory_limit_bytes",
+            shape: Shape::One("SIZE"),
+            default: Some(AUTO),
+            help: "Memory of the process; near it, new series are refused; auto is that of the machine or container",
+        },
         Setting {
             key: "memory_bytes",
             shape: Shape::One("SIZE"),
-            default: Some("1GiB"),
-            help: "Memory of points that are in no file yet; near it, writes are refused",
+            default: Some(AUTO),
+            help: "Memory of points that are in no file yet; near it, writes are refused; auto is 1/4 of the limit",
         },
         Setting {
             key: "scan_memory_bytes",
             shape: Shape::One("SIZE"),
-            default: Some("256MiB"),
-            help: "Memory of the answers of all queries; near it, they are computed in smaller slices",
+            default: Some(AUTO),
+            help: "Memory of the answers of all queries; near it, their slices get smaller; auto is 1/16 of the limit",
         },
         Setting {
             key: "log_bytes",
@@ -123,9 +131,8 @@ Example, on each of three machines, then once on any of them:
     ];
 }
 
-pub(crate) async fn run(env: Env, args: settings::Args<Node>) -> Result<(), CliError> {
+pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
     serve::warn_of_few_files();
-    let mut values = serve::read_settings(&env, &args).await?;
     let mut security = SecuritySettings::take(&mut values, CertificateRole::Node);
     let config = config(&mut values, security.allows_public());
     values.finish()?;
@@ -176,16 +183,17 @@ fn config(values: &mut Values, anywhere: bool) -> Config {
     }
 }
 
-fn storage(values: &mut Values) -> StorageSettings {
+pub(crate) fn storage(values: &mut Values) -> StorageSettings {
+    let defaults = sizing::node_defaults(values.take("memory_limit_bytes", sizing::memory_limit));
     let flush_after: Duration = values.take("flush_after", settings::span);
     let compare_every: Duration = values.take("compare_every", settings::span);
     StorageSettings {
-        memory_bytes: values.take("memory_bytes", settings::bytes),
-        scan_memory_bytes: values.take("scan_memory_bytes", settings::bytes),
+        memory_bytes: values.take("memory_bytes", |text| sizing::bytes_or(text, defaults.memory_bytes)),
+        scan_memory_bytes: values.take("scan_memory_bytes", |text| sizing::bytes_or(text, defaults.scan_memory_bytes)),
         log_bytes: values.take("log_bytes", settings::bytes),
         flush_after,
         snapshot_bytes_per_second: values.take("snapshot_bytes_per_second", settings::bytes),
         compare_every,
-        ..StorageSettings::default()
+        ..defaults
     }
 }

@@ -11,6 +11,7 @@ use crate::output;
 use crate::security::{self, SecuritySettings};
 use crate::serve::{self, Signals};
 use crate::settings::{self, Program, Setting, Shape, Values};
+use crate::sizing::{self, AUTO};
 
 /// The settings of a router.
 #[derive(Clone, Copy, Debug)]
@@ -57,11 +58,18 @@ impl Program for Router {
             default: Some("60s"),
             help: "How long a query may take, without the waits for a client that is reading",
         },
+        sizing::THREADS,
+        Setting {
+            key: "memory_limit_bytes",
+            shape: Shape::One("SIZE"),
+            default: Some(AUTO),
+            help: "Memory of the process, by which budgets and caches are sized; auto is that of machine or container",
+        },
         Setting {
             key: "query_memory_bytes",
             shape: Shape::One("SIZE"),
-            default: Some("512MiB"),
-            help: "Memory that all queries in Flux and InfluxQL may hold; beyond it large ones take turns",
+            default: Some(AUTO),
+            help: "Memory of queries in Flux and InfluxQL; beyond it large ones take turns; auto is 1/8 of the limit",
         },
         security::CERTS,
         Setting {
@@ -82,9 +90,8 @@ impl Program for Router {
     ];
 }
 
-pub(crate) async fn run(env: Env, args: settings::Args<Router>) -> Result<(), CliError> {
+pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
     serve::warn_of_few_files();
-    let mut values = serve::read_settings(&env, &args).await?;
     let security = SecuritySettings::take(&mut values, CertificateRole::Router);
     let config = config(&mut values, &security);
     values.finish()?;
@@ -118,6 +125,7 @@ pub(crate) async fn run(env: Env, args: settings::Args<Router>) -> Result<(), Cl
 fn config(values: &mut Values, security: &SecuritySettings) -> Config {
     let mut listen = |key: &str| values.take_listen(key, security.allows_public());
     let (http, grpc) = (listen("http"), listen("grpc"));
+    let defaults = sizing::router_defaults(values.take("memory_limit_bytes", sizing::memory_limit));
     Config {
         refuses_anonymous: [&http, &grpc]
             .iter()
@@ -129,7 +137,9 @@ fn config(values: &mut Values, security: &SecuritySettings) -> Config {
         auto_create_databases: values.take("auto_create_databases", settings::switch),
         request_timeout: values.take("request_timeout", settings::span),
         query_timeout: values.take("query_timeout", settings::span),
-        query_memory_bytes: values.take("query_memory_bytes", settings::bytes),
+        query_memory_bytes: values
+            .take("query_memory_bytes", |text| sizing::bytes_or(text, defaults.query_memory_bytes)),
+        ..defaults
     }
 }
 

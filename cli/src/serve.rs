@@ -1,9 +1,8 @@
 //! Shared by the commands that serve: settings, checks of listen addresses, readiness, signals and shutdown.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_env::{Class, Env, deadline, real};
+use meridian_env::{Env, deadline, real};
 use meridian_node::RunError;
 use meridian_types::{Code, Failure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -44,17 +43,16 @@ pub(crate) fn check_listen(addresses: &[&str], allowed: bool) -> Result<(), CliE
 }
 
 /// Reads the settings from the file, the environment and the command line.
-pub(crate) async fn read_settings<P: Program>(env: &Env, args: &Args<P>) -> Result<Values, CliError> {
+pub(crate) fn read_settings<P: Program>(args: &Args<P>) -> Result<Values, CliError> {
     let text = match args.config.clone() {
         None => None,
         Some(path) => {
-            let (disk, shown) = (Arc::clone(&env.disk), path.clone());
-            let read = meridian_env::run(&*env.work, Class::Scan, move || disk.read(&path, CONFIG_BYTES_MAX)).await;
+            let read = real::disk().read(&path, CONFIG_BYTES_MAX);
             let bytes = read.map_err(|error| CliError::usage(error.to_string(), "name a file that can be read"))?;
             let text = String::from_utf8(bytes).map_err(|error| {
-                CliError::usage(format!("{}: {error}", shown.display()), "a file of settings is TOML, in UTF-8")
+                CliError::usage(format!("{}: {error}", path.display()), "a file of settings is TOML, in UTF-8")
             })?;
-            Some((shown, text))
+            Some((path, text))
         }
     };
     let file = text.as_ref().map(|(path, text)| (path.as_path(), text.as_str()));

@@ -155,7 +155,7 @@ impl fmt::Display for Place {
 }
 
 /// All settings of a program, and the mistakes found so far.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Values {
     given: BTreeMap<&'static str, (Place, String)>,
     mistakes: Vec<String>,

@@ -223,6 +223,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="MeridianFewFilesLeft", severity="warning", job="routers", instance="r"}', value: 1}
 
+  - name: one node is short of memory again and again, and another was so once
+    interval: 1m
+    input_series:
+      - {series: 'meridian_node_memory_short{instance="a"}', values: '0x20 1 1 0 1 1 0 1 1 0 1'}
+      - {series: 'meridian_node_memory_short{instance="b"}', values: '0x27 1 0 0'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="MeridianMemoryShort", severity="critical", instance="a"}', value: 1}
+
   # The clock of a test begins at 0.
   - name: certificates end in 15 days, in 13 days and in 12 hours, and an expired one is renewed
     interval: 1m

@@ -20,6 +20,8 @@ pub struct Addresses {
 /// Limits on a node's memory and disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StorageSettings {
+    /// Memory that the whole process may use. Near it, the shards of this node refuse new series.
+    pub memory_limit_bytes: u64,
     /// Memory for points that are in no block yet.
     pub memory_bytes: u64,
     /// Memory for the rows and windows that scans have computed and not sent yet.
@@ -41,6 +43,7 @@ pub struct StorageSettings {
 impl Default for StorageSettings {
     fn default() -> Self {
         Self {
+            memory_limit_bytes: u64::MAX,
             memory_bytes: 1 << 30,
             scan_memory_bytes: 256 << 20,
             log_bytes: 1 << 30,

@@ -186,7 +186,7 @@ impl DataDir {
     pub(crate) async fn open(env: &Env, config: &Config) -> Result<Self, DataDirError> {
         let (job_env, newest) = (env.clone(), config.newest);
         let (dir, region) = (config.data.clone(), config.region.clone());
-        meridian_env::run(&*env.work, Class::Flush, move || Self::read(job_env, dir, region, newest)).await
+        meridian_env::run(&*env.work, Class::Serial, move || Self::read(job_env, dir, region, newest)).await
     }
 
     fn read(env: Env, dir: PathBuf, region: String, newest: ClusterVersion) -> Result<Self, DataDirError> {
@@ -281,7 +281,7 @@ impl DataDir {
         change: impl FnOnce(Option<Identity>) -> Option<Identity> + Send + 'static,
     ) -> Result<(), DataDirError> {
         let (file, path) = (self.file.clone(), self.dir.join(IDENTITY));
-        let changed = meridian_env::run(&*self.env.work, Class::Flush, move || file.change(change)).await;
+        let changed = meridian_env::run(&*self.env.work, Class::Serial, move || file.change(change)).await;
         changed.map_err(|error| io_error(&path, error))
     }
 
@@ -292,7 +292,7 @@ impl DataDir {
         }
         let (env, path) = (self.env.clone(), self.dir.join(NODES));
         let file = NodeList { version: VERSION_MIN, node: nodes.iter().cloned().map(record_from_node).collect() };
-        meridian_env::run(&*self.env.work, Class::Flush, move || write(&env, &path, &file)).await?;
+        meridian_env::run(&*self.env.work, Class::Serial, move || write(&env, &path, &file)).await?;
         self.nodes = nodes;
         Ok(())
     }
@@ -301,7 +301,7 @@ impl DataDir {
 /// Notes that the node of a directory was removed from its cluster, so that it does not start again.
 pub(crate) async fn note_removal(env: &Env, dir: &Path, why: &str) {
     let (disk, path, text) = (std::sync::Arc::clone(&env.disk), dir.join(REMOVED), format!("{why}\n"));
-    let written = meridian_env::run(&*env.work, Class::Flush, move || disk.replace(&path, text.as_bytes())).await;
+    let written = meridian_env::run(&*env.work, Class::Serial, move || disk.replace(&path, text.as_bytes())).await;
     if let Err(error) = written {
         // The other nodes will tell it again.
         tracing::warn!(%error, "that this node was removed is not noted");

@@ -10,11 +10,13 @@ mod control; // control loops for replicas, voters and leaders
 mod damage; // record of damaged replicas
 mod disk; // free space and the reserve
 mod drain; // orderly shutdown
+mod forgetting; // series without rows
 mod http;
 mod identity; // data directory and the node's identity in it
 mod inspect; // report on the directory of a stopped node
 mod join; // forms or joins a cluster
 mod looks; // which groups the background tasks look at
+mod memory; // memory in use, and its limits
 mod meta;
 mod metrics;
 mod node; // state that services and background tasks share

@@ -49,6 +49,8 @@ impl Metrics {
         let help = "Replicas whose content differed from the others'";
         registry.register("meridian_node_replicas_differing", help, metrics.differing.clone());
         registry.register("meridian_node_scans", "Reads of a shard that were begun", metrics.scans.begun.clone());
+        let help = "Reads of a shard that were split over several threads";
+        registry.register("meridian_node_scans_split", help, metrics.scans.split.clone());
         metrics.storage.register(registry);
         metrics
     }

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use meridian_client::Cluster;
+use meridian_engine::{Engine, StoreError};
 use meridian_env::{Context, Env, Halt, Instant, Trace};
 use meridian_meta::Catalogue;
-use meridian_raft::{Group, Groups, Header, ProposeError};
+use meridian_raft::{Group, Groups, Header, JobError, ProposeError};
 use meridian_types::{
     ClusterVersion, Code, DatabaseId, Failure, Incarnation, Mutant, NodeId, ReplicaId, RequestId, SessionId, ShardId,
     Stamp, Timestamp, limits,
@@ -22,12 +23,12 @@ use crate::backup::BackupState;
 use crate::control::reports::{Silence, UsageReports};
 use crate::damage::Damage;
 use crate::disk::DiskStatus;
+use crate::memory::MemoryPressure;
 use crate::meta::Meta;
 use crate::metrics::{Metrics, NodeCollector, ScanMetrics};
 use crate::scan_memory::ScanMemory;
 use crate::service::Batcher;
 use crate::shard::{Reply, Shard, ShardCommand, ShardVersions};
-use crate::storage::MemoryPressure;
 
 /// Handle that the services share once the node belongs to a cluster. Clones are the same node.
 #[derive(Clone)]
@@ -58,7 +59,7 @@ pub(crate) struct NodeParts {
     pub(crate) budget: Arc<Semaphore>,
     pub(crate) batcher: Batcher,
     pub(crate) metrics: Arc<Metrics>,
-    /// Memory that the node's rows use, and its limit.
+    /// Memory that the node uses, and its limits.
     pub(crate) pressure: Arc<MemoryPressure>,
     pub(crate) scan_memory: Arc<ScanMemory>,
     pub(crate) disk: Arc<DiskStatus>,
@@ -131,7 +132,7 @@ impl Node {
             budget,
             batcher: Batcher::default(),
             metrics: Arc::new(Metrics::new(collector)),
-            pressure: Arc::new(MemoryPressure::new(storage.settings.memory_bytes)),
+            pressure: Arc::new(MemoryPressure::new(storage.settings)),
             scan_memory,
             disk: storage.disk,
             damages,
@@ -162,6 +163,26 @@ impl Node {
         if let Some(replica) = replica.filter(|_| !Mutant::ServeDamaged.is_planted()) {
             self.record_damage(shard, replica, why.to_owned());
         }
+    }
+
+    /// Returns the failure for the caller. Takes a replica with damaged files out of service, and halts the node if its
+    /// disk fails. A view may outlive its replica, so files that the shard no longer uses prove neither.
+    pub(crate) fn files_failed(
+        &self,
+        shard: ShardId,
+        error: StoreError,
+        are_used_by: impl FnOnce(&Engine) -> bool,
+    ) -> Failure {
+        let error = crate::shard::failed(error);
+        let message = format!("{} cannot read its replica of {shard}: {error}", self.id);
+        let group = self.shards.read().get(&shard).cloned();
+        let are_in_use = group.is_some_and(|group| are_used_by(group.machine().read().engine()));
+        match error {
+            _ if !are_in_use => {}
+            JobError::Halt(halt) => self.halt(halt),
+            error => self.report_damage(shard, &error.to_string()),
+        }
+        Failure::new(Code::Moved, message).retry_after_ms(100)
     }
 
     pub(crate) fn record_damage(&self, shard: ShardId, replica: ReplicaId, why: String) {

@@ -148,7 +148,7 @@ async fn save_damage(node: &Node, shard: ShardId, damage: Damage) -> Result<(), 
         Some(kept) if kept.replica >= damage.replica => Ok(()),
         _ => damage::save(&*disk, &shards, shard, &damage),
     };
-    match meridian_env::run(&*node.env.work, Class::Flush, job).await {
+    match meridian_env::run(&*node.env.work, Class::Serial, job).await {
         Err(JobError::Halt(halt)) => Err(halt),
         Err(error) => {
             tracing::warn!(%shard, %error, "that a replica is damaged is remembered later");
@@ -165,7 +165,7 @@ pub(crate) async fn remove_files(node: &Node, shard: ShardId) -> Result<bool, Ha
         Shard::wipe(std::sync::Arc::clone(&disk), &dir)?;
         damage::remove(&*disk, &shards, shard)
     };
-    match meridian_env::run(&*node.env.work, Class::Flush, job).await {
+    match meridian_env::run(&*node.env.work, Class::Serial, job).await {
         Ok(()) => Ok(true),
         Err(JobError::Halt(halt)) => Err(halt),
         Err(error) => {
@@ -217,7 +217,7 @@ async fn start(node: &Node, groups: &Groups, shard: &meridian_meta::Shard, repli
             }
             _ => Shard::open(id, incarnation, replica, files, seed),
         };
-        meridian_env::run(&*node.env.work, Class::Flush, job)
+        meridian_env::run(&*node.env.work, Class::Serial, job)
     };
     let mut opened = open().await;
     if matches!(opened, Ok(None)) {

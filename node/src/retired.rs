@@ -42,7 +42,7 @@ pub(crate) async fn stored(node: &Node) -> Result<BTreeSet<ShardId>, Halt> {
         stored.extend(names(&*disk, &incoming)?.iter().filter(is_staged).filter_map(shard));
         Ok(stored)
     };
-    meridian_env::run(&*node.env.work, Class::Flush, job).await
+    meridian_env::run(&*node.env.work, Class::Serial, job).await
 }
 
 /// Removes what this node has of these shards, if the newest catalogue has no replica of them here. Returns those that
@@ -73,7 +73,7 @@ pub(crate) async fn remove(
             Shard::wipe(Arc::clone(&disk), &dir)?;
             damage::remove(&*disk, &shards, id)
         };
-        if finished(id, meridian_env::run(&*node.env.work, Class::Flush, wipe).await)? {
+        if finished(id, meridian_env::run(&*node.env.work, Class::Serial, wipe).await)? {
             node.damages.lock().remove(&id);
             tracing::info!(node = %node.id, shard = %id, "the shard has left this node: its files are removed");
             done.insert(id);
@@ -85,7 +85,7 @@ pub(crate) async fn remove(
 /// Keeps the replicas of a shard up to `last` from ever starting here again.
 pub(crate) async fn note_left(node: &Node, shard: ShardId, last: ReplicaId) -> Result<(), JobError> {
     let (disk, shards) = (Arc::clone(&node.env.disk), node.dir.join(SHARDS));
-    meridian_env::run(&*node.env.work, Class::Flush, move || save(&*disk, &shards, shard, last)).await
+    meridian_env::run(&*node.env.work, Class::Serial, move || save(&*disk, &shards, shard, last)).await
 }
 
 /// Returns true if a job has done its work, and false if it is to be repeated.

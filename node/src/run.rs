@@ -23,7 +23,7 @@ use crate::join::{address, formation, rediscovery, register};
 use crate::meta::Meta;
 use crate::node::{Node, Storage};
 use crate::service::{InitRequest, NodeService, Phase};
-use crate::{backup, compare, drain, http, retention, serve, storage};
+use crate::{backup, compare, drain, forgetting, http, retention, serve, storage};
 
 /// Longest time for telling peers that the node is gone.
 const STOP_SERVICES_MAX: Duration = Duration::from_millis(300);
@@ -110,7 +110,7 @@ async fn run_node(env: Env, mut config: Config, started: Started<'_>, stop: BoxF
     let mut peers = JoinSet::new();
     peers.spawn(serve::peers(env.clone(), raft, groups.clone(), gone.subscribe()));
     spawn_background_tasks(&mut services, &node, (&groups, &service), &config);
-    let storing = storage::run(node.clone(), groups.clone(), config.storage.clone(), config.log.segment_bytes).boxed();
+    let storing = storage::run(node.clone(), config.storage.clone(), config.log.segment_bytes).boxed();
     let passes = reconcile::run(node.clone(), groups.clone(), data_dir).boxed();
     let rediscovered = rediscovery::run(&node, &groups, service.nonce, &config.join).boxed();
     let registered = register::run(&node, &groups, &service, &config.join).boxed();
@@ -157,6 +157,7 @@ fn spawn_background_tasks(
     services.spawn(backup::expire(node.clone()));
     services.spawn(series::run(node.clone()));
     services.spawn(retention::run(node.clone()));
+    services.spawn(forgetting::run(node.clone(), config.storage.flush_after));
     services.spawn(reclaim::run(node.clone(), service.clone(), node.env.clock.now()));
     services.spawn(compare::run(node.clone(), config.storage.compare_every));
 }
@@ -259,7 +260,7 @@ async fn start_meta(
         disk_env.disk.create_dir(&dir).map_err(|error| Halt::io(dir.display(), &error))?;
         Meta::open(&disk_env, &dir, file, newest)
     };
-    let meta = meridian_env::run(&*env.work, Class::Flush, open).await?;
+    let meta = meridian_env::run(&*env.work, Class::Serial, open).await?;
     let replica = formation::replica_id(identity.node());
     let group = groups.start(GroupSpec { group: GroupId::META, incarnation: Incarnation(1), replica }, meta).await?;
     if identity.founding.is_some() && identity.node() == FIRST_NODE {

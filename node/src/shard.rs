@@ -3,6 +3,7 @@
 //! their manifest.
 
 mod batch; // writes that share an entry
+mod checksum; // the hash by which replicas are compared
 pub(crate) mod command; // entries as values
 mod fences; // refuses routers whose catalogue is too old
 mod files; // directory of the shard, and its time partitions
@@ -11,6 +12,7 @@ mod quick; // entries that are not worth a thread
 mod reply; // the outcome of an entry
 pub(crate) mod requests;
 mod rules; // the version whose rules apply
+mod series; // marks and forgets series
 pub(crate) mod state; // shard state that the manifest stores
 mod write_rate; // points in a second
 
@@ -162,6 +164,11 @@ impl Shard {
         &self.engine
     }
 
+    /// Returns the engine for changes that no answer depends on. All others come through the log.
+    pub(crate) fn engine_mut(&mut self) -> &mut Engine {
+        &mut self.engine
+    }
+
     /// Returns the position in the log that a read sees now.
     pub(crate) fn witness(&self) -> Witness {
         Witness { shard: self.id, incarnation: self.incarnation, index: self.index, stamp: self.stamp }
@@ -175,31 +182,6 @@ impl Shard {
     /// True if entries were applied that the files do not contain.
     pub(crate) fn is_dirty(&self) -> bool {
         self.index.0 > self.engine.durable_index()
-    }
-
-    /// True if a checksum entry waits for its hash.
-    pub(crate) fn is_hash_due(&self) -> bool {
-        self.to_hash.is_some()
-    }
-
-    /// Returns the content to hash, once.
-    pub(crate) fn take_to_hash(&mut self) -> Option<(LogIndex, Content)> {
-        self.to_hash.take()
-    }
-
-    /// Stores the hash of the content as of an entry.
-    pub(crate) fn hashed(&mut self, index: LogIndex, hash: u64) {
-        self.checksum = self.checksum.max(Some((index, hash)));
-    }
-
-    /// Returns the index and the hash of the newest checksum entry whose hash is known.
-    pub(crate) fn checksum(&self) -> Option<(LogIndex, u64)> {
-        self.checksum
-    }
-
-    /// Returns the newest checksum entry that was applied since the files were opened, hashed or not.
-    pub(crate) fn checksum_due(&self) -> LogIndex {
-        self.checksum_due
     }
 
     /// Applies a request, unless it was applied before.
@@ -302,6 +284,9 @@ impl Shard {
             Err(CommandError::Refused(why)) => refused(Code::BadRequest, why.into()),
             Err(error) => return Err(Halt::new(format!("{}: {error}", self.id))),
         };
+        if let Some(fault) = self.engine.fault() {
+            return Err(Halt::new(format!("{}: entry {}: {fault}", self.id, entry.index)));
+        }
         answer(reply);
         self.store_if_many(unstored);
         Ok(())
@@ -334,12 +319,10 @@ impl Shard {
                 self.engine.cut_off(header.database, time);
                 Reply::Cut
             }
-            ShardCommand::Checksum => {
-                self.to_hash = Some((self.index, self.engine.content()));
-                self.checksum_due = self.index;
-                Reply::Marked { index: self.index }
-            }
+            ShardCommand::Checksum => self.apply_checksum(),
             ShardCommand::Version(version) => self.raise_version(version)?,
+            ShardCommand::Mark(series) => self.mark_series(&series),
+            ShardCommand::Forget { mark, series } => self.forget_series(mark, &series),
         })
     }
 
@@ -413,6 +396,18 @@ impl Machine for Shard {
 
     fn is_quick(run: &[Entry]) -> bool {
         quick::is_quick(run)
+    }
+
+    fn reads_files(&self, run: &[Entry]) -> bool {
+        let mut frames = run.iter().flat_map(command::frames);
+        self.engine.has_cold_series() && frames.any(|(database, frame)| self.engine.reads_files_for(database, &frame))
+    }
+
+    fn damage(&self) -> Option<String> {
+        match self.engine.fault()? {
+            StoreError::Damaged(why) => Some(why.clone()),
+            _ => None,
+        }
     }
 
     fn adds_data(kind: u8) -> bool {

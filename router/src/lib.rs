@@ -50,6 +50,8 @@ pub struct Config {
     pub query_timeout: Duration,
     /// Memory that all queries in Flux and InfluxQL may hold together.
     pub query_memory_bytes: u64,
+    /// Memory that the router may use. It sizes the cache of series and the budget for writes in progress.
+    pub memory_limit_bytes: u64,
     /// True if every client needs a token or an admin certificate, even while authentication is off.
     pub refuses_anonymous: bool,
     /// Sites whose pages may send changes without an `Authorization` header, as [`parse_origin`] returns them.
@@ -66,6 +68,7 @@ impl Default for Config {
             request_timeout: Duration::from_secs(10),
             query_timeout: Duration::from_mins(1),
             query_memory_bytes: 512 << 20,
+            memory_limit_bytes: 4 << 30,
             refuses_anonymous: false,
             allowed_origins: Vec::new(),
         }
@@ -151,6 +154,7 @@ async fn run_router(env: Env, config: Config, started: Started<'_>, stop: BoxFut
             biased;
             served = async { tokio::try_join!(http, grpc) } => served.map(drop),
             never = router.keep_tokens_current() => match never {},
+            never = router.series_cache.evict_idle_forever(&router.env) => match never {},
         }
     };
     tokio::pin!(serving);

@@ -57,11 +57,12 @@ pub(crate) struct RouterState {
 
 impl RouterState {
     pub(crate) fn new(env: Env, config: Config, stopping: watch::Receiver<bool>) -> Self {
+        let memory_bytes = usize::try_from(config.memory_limit_bytes).unwrap_or(usize::MAX);
         Self {
             cluster: Cluster::connect(&env, config.nodes.clone()),
             sessions: Sessions::new(&env),
-            series_cache: Arc::new(SeriesCache::new(&env.rng)),
-            budget: Budget::default(),
+            series_cache: Arc::new(SeriesCache::for_memory(&env.rng, memory_bytes)),
+            budget: Budget::for_memory(memory_bytes),
             buffers: BufferPool::default(),
             combiner: Combiner::default(),
             queries: QueryAdmission::new(&env),

@@ -11,11 +11,10 @@ use meridian_trial::call::{self, call};
 use meridian_trial::{ClientOutcome, post_lines};
 use meridian_types::{Code, Failure, Value};
 
-use super::cluster::TestCluster;
 use super::history::{
     COMMON_FIELD, Contents, DATABASES, DROPPED, LogPositions, Mutation, PointKey, Points, RequestHistory, RowKey,
 };
-use super::testbed::{Checked, Testbed, violation};
+use crate::testbed::{Checked, TestCluster, Testbed, violation};
 
 const MEASUREMENT: &str = "m";
 /// Series of each database.
@@ -34,7 +33,7 @@ pub(super) struct Workload {
 impl Workload {
     /// Creates the databases and writes each series alone, which tells the history its shard.
     pub(super) async fn begin(cluster: &TestCluster<'_>) -> Checked<Self> {
-        cluster.create_databases().await?;
+        create_databases(cluster).await?;
         let load = Self::default();
         for database in DATABASES {
             try_join_all((0..SERIES).map(async |series| {
@@ -136,6 +135,28 @@ impl Workload {
         let fields = [COMMON_FIELD.into()].into_iter().chain(has_new_field.then(|| format!("f{serial}"))).collect();
         Mutation::Write { serial, rows, fields }
     }
+}
+
+/// Creates the databases of the clients. One is sharded by a tag, and may have a placement of its own.
+async fn create_databases(cluster: &TestCluster<'_>) -> Checked {
+    let mut requests = DATABASES.map(|name| v1::CreateDatabaseRequest { name: name.into(), ..Default::default() });
+    requests[1].shard_by = vec!["zone".into()];
+    if cluster.bed.rng.chance(0.3) {
+        let rules =
+            v1::Placement { name: "own".into(), shards: 1, anywhere: cluster.plan.replication, ..Default::default() };
+        requests[1].placement.clone_from(&rules.name);
+        let apply = v1::ApplyPlacementRequest { placement: Some(rules) };
+        cluster
+            .bed
+            .retry("placement apply", async || {
+                call(&cluster.bed.env, cluster.admin().apply_placement(apply.clone())).await
+            })
+            .await?;
+    }
+    for request in requests {
+        cluster.create_database(request).await?;
+    }
+    cluster.wait_healthy().await.map(drop)
 }
 
 /// Sends a request once, over gRPC.

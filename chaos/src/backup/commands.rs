@@ -10,9 +10,7 @@ use meridian_client::{BearerToken, connect};
 use meridian_types::Failure;
 use tokio::sync::watch;
 
-use super::cluster::TestCluster;
-use super::faults::HostFault;
-use super::testbed::{Checked, Testbed, is_transient, must_succeed};
+use crate::testbed::{Checked, HostFault, TestCluster, Testbed, is_transient, must_succeed};
 
 /// Value of `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(30);

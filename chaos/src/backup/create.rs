@@ -14,13 +14,12 @@ use meridian_trial::moves::begin_move;
 use meridian_types::{ClusterVersion, Code, Failure};
 
 use super::clients::{Workload, expect_points};
-use super::cluster::{TestCluster, hosts_by_id};
 use super::commands::{CommandRun, archive};
-use super::faults::HostFault;
 use super::history::{Contents, DATABASES};
-use super::machines::Machines;
 use super::restore;
-use super::testbed::{Checked, OPERATOR, Testbed, must_succeed, violation};
+use crate::testbed::{
+    Checked, ClusterPlan, HostFault, Machines, OPERATOR, TestCluster, Testbed, hosts_by_id, must_succeed, violation,
+};
 
 const STEPS: [Step; 6] = [Step::Pin, Step::Cut, Step::Confirm, Step::CopyTails, Step::CopyFiles, Step::WriteIndex];
 /// Backups of a run that are disturbed. One more follows without faults.
@@ -37,10 +36,10 @@ struct SourceCluster<'a> {
     needs_upgrade: Cell<bool>,
 }
 
-pub(super) async fn play(bed: &Testbed) -> Checked {
+pub(crate) async fn play(bed: &Testbed) -> Checked {
     let nodes = bed.pick(&[3, 4, 4, 5]);
     let version = bed.pick(&[ClusterVersion::V0_2, ClusterVersion::NEWEST, ClusterVersion::NEWEST]);
-    let cluster = TestCluster::start(bed, "source", nodes, 3, version).await?;
+    let cluster = TestCluster::start(bed, "source", ClusterPlan::draw(bed, nodes, 3, version)).await?;
     let load = Workload::begin(&cluster).await?;
     let source = SourceCluster { bed, cluster, load, needs_upgrade: Cell::new(version < ClusterVersion::NEWEST) };
     let spans = source.load.during(&source.cluster, source.make_backups()).await?;
@@ -149,7 +148,7 @@ impl SourceCluster<'_> {
             bed.count("move");
         } else if let Ok(status) = self.cluster.status(1).await {
             let shard = bed.pick(&status.shards);
-            self.transfer_leader(shard.id, bed.pick(&shard.replicas).node).await;
+            self.cluster.transfer_leader(shard.id, bed.pick(&shard.replicas).node).await;
         }
     }
 
@@ -178,7 +177,7 @@ impl SourceCluster<'_> {
                 _ => {
                     tokio::join!(late_holds.last_ms(bed, 400..900), async {
                         bed.sleep_ms(0..60).await;
-                        self.transfer_leader(shard.id.0, successor.0).await;
+                        self.cluster.transfer_leader(shard.id.0, successor.0).await;
                     });
                 }
             }
@@ -186,13 +185,6 @@ impl SourceCluster<'_> {
             Some(())
         };
         tokio::join!(run.run(None, create(&run.session, &run.archive, BackupSource::Cut)), faults).0
-    }
-
-    async fn transfer_leader(&self, shard: u32, to_node: u32) {
-        let request = v1::TransferShardLeaderRequest { shard, to_node };
-        if call(&self.bed.env, self.cluster.admin().transfer_leader(request)).await.is_ok_and(|reply| reply.changed) {
-            self.bed.count("leader transfer");
-        }
     }
 
     fn check(&self, id: &BackupId, contents: &Contents, spans: &BackupSpans) -> Checked {

@@ -10,11 +10,8 @@ use meridian_trial::{TrialError, statuses};
 use meridian_types::{GroupId, NodeId};
 
 use super::clients::Workload;
-use super::cluster::{TestCluster, hosts_by_id};
-use super::faults::HostFault;
 use super::history::LogPositions;
-use super::machines::Machines;
-use super::testbed::{Checked, Testbed};
+use crate::testbed::{Checked, HostFault, Machines, TestCluster, Testbed, hosts_by_id};
 
 /// The group that loses its majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -11,20 +11,18 @@ use meridian_trial::call::call;
 use meridian_types::{ClusterVersion, Code, Failure, Kind, NodeId, ShardId};
 
 use super::clients::{Workload, expect_contents, read_all};
-use super::cluster::TestCluster;
 use super::commands::CommandRun;
 use super::create::verify_all;
-use super::faults::HostFault;
 use super::history::{DROPPED, LogPositions};
 use super::loss::{self, LostMajority};
-use super::machines::Machines;
 use super::restore;
-use super::testbed::{Checked, Testbed, must_succeed, violation};
+use crate::testbed::{Checked, ClusterPlan, HostFault, Machines, TestCluster, Testbed, must_succeed, violation};
 
-pub(super) async fn play(bed: &Testbed) -> Checked {
+pub(crate) async fn play(bed: &Testbed) -> Checked {
     let replication = bed.pick(&[1, 3, 3, 3, 3, 5, 5]);
     let nodes = (replication + bed.pick(&[0, 1, 2, 2, 3])).clamp(3, 7);
-    let cluster = TestCluster::start(bed, "source", nodes, replication, ClusterVersion::NEWEST).await?;
+    let cluster =
+        TestCluster::start(bed, "source", ClusterPlan::draw(bed, nodes, replication, ClusterVersion::NEWEST)).await?;
     let load = Workload::begin(&cluster).await?;
     let victims = loss::draw_victims(&cluster, LostMajority::Shard).await?;
     if victims.is_empty() || bed.rng.chance(0.2) {

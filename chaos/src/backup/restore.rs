@@ -10,15 +10,18 @@ use meridian_proto::v1;
 use meridian_types::{ClusterVersion, Code};
 
 use super::clients::{SERIES, expect_contents, expect_points, read, read_all, send, write_lines};
-use super::cluster::TestCluster;
 use super::commands::CommandRun;
-use super::faults::HostFault;
 use super::history::{COMMON_FIELD, Contents, DATABASES, Mutation, Points, RowKey};
-use super::testbed::{Checked, Testbed, must_succeed, violation};
+use crate::testbed::{Checked, ClusterPlan, HostFault, TestCluster, Testbed, must_succeed, violation};
 
 /// Starts a cluster without databases. It may have used their ids and names, with another sharding and field type.
 pub(super) async fn start_target(bed: &Testbed, nodes: u32, replication: u32) -> Checked<TestCluster<'_>> {
-    let target = TestCluster::start(bed, "target", nodes, replication.min(nodes), ClusterVersion::NEWEST).await?;
+    let target = TestCluster::start(
+        bed,
+        "target",
+        ClusterPlan::draw(bed, nodes, replication.min(nodes), ClusterVersion::NEWEST),
+    )
+    .await?;
     if bed.rng.chance(0.5) {
         return Ok(target);
     }

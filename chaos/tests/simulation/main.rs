@@ -1,6 +1,7 @@
 //! Runs the simulation as a developer does. `cargo test` ignores the long tests, and `.ci/full` runs them.
 
 mod backup;
+mod churn;
 mod replay;
 mod secured;
 mod stories;
@@ -13,6 +14,28 @@ fn must_hold(arguments: &[&str]) {
     command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     let output = command.args(arguments).output().expect("the simulation starts");
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// Fails unless two runs of a seed have the same trace.
+fn must_repeat(scenario: &str, seed: u64) {
+    let first = trace(scenario, seed);
+    assert!(first.len() > 100_000, "a trace of {} bytes shows nothing", first.len());
+    assert!(first == trace(scenario, seed), "{scenario} --seed {seed} does not repeat");
+}
+
+fn trace(scenario: &str, seed: u64) -> Vec<u8> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_meridian-chaos"));
+    command.args([scenario, "--seed", &seed.to_string(), "--trace", "-", "--events", "info,meridian=trace"]);
+    let output = command.output().expect("the simulation starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    output.stdout
+}
+
+/// Returns the value of `--seeds`. Each `MERIDIAN_TEST_SEED` has seeds of its own; `.ci/full` takes it from the commit.
+fn fresh_seeds(count: u64) -> String {
+    let seed: u32 = std::env::var("MERIDIAN_TEST_SEED").map_or(1, |text| text.parse().expect("a seed of 32 bits"));
+    let first = u64::from(seed) * count;
+    format!("{first}..{}", first + count)
 }
 
 /// Returns the value of `--jobs`: one simulation for each core.

@@ -1,6 +1,6 @@
 //! Determinism is the first thing that CI proves: if two runs of a seed differ, no other result counts.
 
-use crate::{jobs, must_hold};
+use crate::{fresh_seeds, jobs, must_hold};
 
 /// A fresh process for each run: task ids are process-wide.
 #[test]
@@ -20,13 +20,10 @@ fn fixed_seeds_hold() {
     must_hold(&["sweep", "--seeds", "3..6", "--seconds", "10", "--jobs", &jobs()]);
 }
 
-/// Each value of `MERIDIAN_TEST_SEED` has seeds of its own. `.ci/full` takes it from the commit.
 #[test]
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_hold() {
-    let seed: u32 = std::env::var("MERIDIAN_TEST_SEED").map_or(1, |text| text.parse().expect("a seed of 32 bits"));
-    let first = u64::from(seed) * 100;
-    must_hold(&["sweep", "--seeds", &format!("{first}..{}", first + 24), "--seconds", "15", "--jobs", &jobs()]);
+    must_hold(&["sweep", "--seeds", &fresh_seeds(24), "--seconds", "15", "--jobs", &jobs()]);
 }
 
 /// Faults that are planted in the product must be found. Otherwise a run without findings would prove nothing.

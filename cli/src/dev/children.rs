@@ -46,6 +46,7 @@ impl Children {
     fn start(&self, name: &str, arguments: &[String], at: &str) -> Result<Child, Failure> {
         let mut command = Command::new(&self.binary);
         command.args(arguments).args(&self.log).stdin(Stdio::null()).stdout(Stdio::null());
+        command.arg(format!("--threads={}", self.env.work.threads()));
         // Variables that are set for other clusters must not reach this one.
         for (variable, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("MERIDIAN_")) {
             command.env_remove(variable);
@@ -96,6 +97,7 @@ impl Parts for Children {
             format!("--listen-raft={}", listen.raft),
             format!("--listen-http={}", listen.http),
             format!("--advertise={host}"),
+            format!("--memory-limit-bytes={}", config.storage.memory_limit_bytes),
         ];
         let at = format!("grpc {}, raft {}, http {}", listen.data, listen.raft, listen.http);
         let child = self.start(name, &arguments, &at)?;
@@ -112,7 +114,7 @@ impl Parts for Children {
             format!("--auto-create-databases={}", config.auto_create_databases),
             format!("--request-timeout={}ms", config.request_timeout.as_millis()),
             format!("--query-timeout={}ms", config.query_timeout.as_millis()),
-            format!("--query-memory-bytes={}", config.query_memory_bytes),
+            format!("--memory-limit-bytes={}", config.memory_limit_bytes),
             format!("--allowed-origins={}", config.allowed_origins.join(",")),
             "--insecure-listen".to_owned(),
         ];

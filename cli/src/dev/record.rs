@@ -55,7 +55,7 @@ pub(super) async fn open(
     shards: Option<u32>,
 ) -> Result<(Box<dyn Lock>, Record), CliError> {
     let (job_env, dir) = (env.clone(), dir.to_owned());
-    meridian_env::run(&*env.work, Class::Flush, move || {
+    meridian_env::run(&*env.work, Class::Serial, move || {
         let shown = dir.display();
         let io = |error: io::Error| {
             let failure = Failure::new(Code::Internal, format!("{shown} cannot be used: {error}"));
@@ -122,14 +122,14 @@ pub(super) async fn save(env: &Env, dir: &Path, record: &Record) -> Result<(), F
     let (job_env, path) = (env.clone(), dir.join(FILE));
     let text = toml::to_string(record).map_err(|e| Failure::new(Code::Internal, e.to_string()))?;
     let job = move || job_env.disk.replace(&path, text.as_bytes());
-    let written = meridian_env::run(&*env.work, Class::Flush, job).await;
+    let written = meridian_env::run(&*env.work, Class::Serial, job).await;
     written.map_err(|e| Failure::new(Code::Internal, format!("{FILE} cannot be written: {e}")))
 }
 
 /// True if the node of a directory was removed from the cluster.
 pub(super) async fn is_removed(env: &Env, node: &Path) -> bool {
     let (disk, note) = (std::sync::Arc::clone(&env.disk), node.join(meridian_node::REMOVED));
-    meridian_env::run(&*env.work, Class::Flush, move || disk.open(&note, Open::Read).is_ok()).await
+    meridian_env::run(&*env.work, Class::Serial, move || disk.open(&note, Open::Read).is_ok()).await
 }
 
 /// Refuses a node's directory that has lost its identity. The node would come back as a new one, and take another place
@@ -137,7 +137,7 @@ pub(super) async fn is_removed(env: &Env, node: &Path) -> bool {
 pub(super) async fn check_kept(env: &Env, dir: &Path, name: &str) -> Result<(), Failure> {
     let (disk, node) = (std::sync::Arc::clone(&env.disk), dir.join(name));
     let identity = node.join("identity.toml");
-    let opened = meridian_env::run(&*env.work, Class::Flush, move || disk.open(&identity, Open::Read).map(drop)).await;
+    let opened = meridian_env::run(&*env.work, Class::Serial, move || disk.open(&identity, Open::Read).map(drop)).await;
     match opened {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let text = format!(

@@ -79,6 +79,18 @@ fn service_links_of_kubernetes_are_named_once() {
 }
 
 #[test]
+fn budgets_follow_the_memory_unless_they_are_set() {
+    for (line, rows, scans) in [
+        ("", 8 << 30, 2 << 30),
+        ("--memory-bytes 1GiB", 1 << 30, 2 << 30),
+        ("--memory-limit-bytes 1GiB --scan-memory-bytes 7", 256 << 20, 7),
+    ] {
+        let storage = crate::node::storage(&mut values::<Node>(line, "memory_limit_bytes = '32GiB'", &[]));
+        assert_eq!((storage.memory_bytes, storage.scan_memory_bytes), (rows, scans), "{line}");
+    }
+}
+
+#[test]
 fn sizes_have_units() {
     let sizes = ["7", "7B", "7KiB", "7 MiB", "7GiB", "7TiB"].map(|text| bytes(text).expect(text));
     assert_eq!(sizes, [7, 7, 7 << 10, 7 << 20, 7 << 30, 7 << 40]);

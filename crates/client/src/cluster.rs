@@ -360,8 +360,10 @@ impl Cluster {
     /// Chooses the node for this attempt: the last known leader, otherwise the replicas in turn, the preferred one
     /// first. Nodes that were silent are asked only if all were, or if they had refused at once and may be back.
     fn target(&self, group: GroupId, attempt: u32) -> Option<(NodeId, Arc<str>)> {
+        if let Some(leader) = self.known_leader(group) {
+            return Some(leader);
+        }
         let map = self.map();
-        let known = self.inner.leaders.lock().get(&group).copied();
         let candidates: Vec<NodeId> = match map.shards.get(&meridian_types::ShardId(group.0)) {
             Some(shard) => shard.preferred.into_iter().chain(shard.replicas.values().copied()).collect(),
             None => map.nodes.keys().copied().collect(),
@@ -371,8 +373,7 @@ impl Cluster {
         let heard: Vec<NodeId> =
             candidates.iter().copied().filter(|node| silent.get(node).is_none_or(may_be_back)).collect();
         let candidates = if heard.is_empty() { candidates } else { heard };
-        let turn = candidates.get(attempt as usize % candidates.len().max(1)).copied();
-        let node = known.filter(|node| map.nodes.contains_key(node)).or(turn)?;
+        let node = *candidates.get(attempt as usize % candidates.len().max(1))?;
         map.nodes.get(&node).map(|n| (node, Arc::clone(&n.data_address)))
     }
 

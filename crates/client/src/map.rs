@@ -84,7 +84,8 @@ pub struct Shard {
     pub placement: String,
 }
 
-type Fields = BTreeMap<String, Arc<BTreeMap<String, FieldType>>>;
+/// Fields by measurement, in a persistent map: a change copies a chunk of 32 measurements, and shares the others.
+type Fields = immutable_chunkmap::map::Map<String, Arc<BTreeMap<String, FieldType>>, 32>;
 
 /// One version of the catalogue. Wide because it has each of its sections.
 #[derive(Clone, Default, Debug)]
@@ -236,7 +237,7 @@ impl Map {
                 Ok::<_, ConvertError>((database.name.clone(), Arc::new(database)))
             };
             map.databases = Arc::new(list.databases.into_iter().map(database).collect::<Result<_, _>>()?);
-            let live: Vec<_> = map.databases.values().map(|d| d.id).collect();
+            let live: BTreeSet<_> = map.databases.values().map(|d| d.id).collect();
             Arc::make_mut(&mut map.fields).retain(|id, _| live.contains(id));
         }
         if let Some(list) = update.shards {
@@ -259,7 +260,7 @@ impl Map {
         for entry in list.fields {
             let field_type = FieldType::try_from(entry.r#type())?;
             let measurements = databases.entry(DatabaseId(entry.database)).or_default();
-            let fields = measurements.entry(entry.measurement).or_default();
+            let fields = measurements.get_or_default_cow(entry.measurement);
             Arc::make_mut(fields).insert(entry.field, field_type);
         }
         Ok(())
@@ -315,6 +316,26 @@ mod tests {
     use meridian_types::SLOTS;
 
     use super::*;
+
+    fn with_measurements(map: &Map, numbers: std::ops::Range<u32>) -> Map {
+        let fields = numbers.map(|number| v1::FieldEntry {
+            database: 1,
+            measurement: format!("m{number}"),
+            field: "v".into(),
+            r#type: v1::FieldType::from(FieldType::F64).into(),
+        });
+        let fields = Some(v1::FieldList { replace: false, fields: fields.collect() });
+        map.updated(v1::CatalogueUpdate { fields, ..<_>::default() }).expect("valid")
+    }
+
+    #[test]
+    fn a_new_measurement_copies_few_others() {
+        let before = with_measurements(&Map::default(), 0..5_000);
+        let after = with_measurements(&before, 5_000..5_001);
+        assert_eq!([&before, &after].map(|map| map.measurements(DatabaseId(1)).count()), [5_000, 5_001]);
+        let copied = before.measurements(DatabaseId(1)).filter(|(_, fields)| Arc::strong_count(fields) > 1).count();
+        assert!(copied < 200, "{copied}");
+    }
 
     /// A database that was just made is written before the map of this process has it.
     #[test]

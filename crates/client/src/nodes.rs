@@ -4,8 +4,9 @@ mod identity; // keeps calls within one cluster
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
-use meridian_env::{ChannelSettings, Env, NodeChannel, channel};
+use meridian_env::{ChannelSettings, ConnectionCount, Env, NodeChannel, channel};
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::backups_client::BackupsClient;
 use meridian_proto::v1::shards_client::ShardsClient;
@@ -27,8 +28,10 @@ pub fn connect(env: &Env, address: &str) -> Channel {
 /// scans.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Traffic {
-    Calls,
-    Scans,
+    /// By the index of the connection. All carry proposals, and the first one also the other calls.
+    Calls(usize),
+    /// By the index of the connection.
+    Scans(usize),
     /// Whole files, behind which no proposal should queue.
     Backups,
 }
@@ -48,13 +51,24 @@ const _: () = assert!(
 pub(crate) struct Channels {
     env: Env,
     open: Mutex<BTreeMap<(Arc<str>, Traffic), NodeChannel>>,
+    pub(crate) connections: ConnectionCount,
+    /// Number of streams for scans so far.
+    scan_streams: AtomicU32,
     pub(crate) idle: IdleStreams,
     cluster: OwnCluster,
 }
 
 impl Channels {
     pub(crate) fn new(env: Env) -> Self {
-        Self { env, open: Mutex::default(), idle: IdleStreams::default(), cluster: OwnCluster::default() }
+        let connections = ConnectionCount::for_threads(env.work.threads());
+        Self {
+            env,
+            open: Mutex::default(),
+            connections,
+            scan_streams: AtomicU32::new(0),
+            idle: IdleStreams::new(connections),
+            cluster: OwnCluster::default(),
+        }
     }
 
     /// Restricts all later calls to the nodes of this cluster. Has no effect if the text cannot be an id.
@@ -70,8 +84,8 @@ impl Channels {
 
     fn channel(&self, address: &Arc<str>, traffic: Traffic) -> NodeChannel {
         let settings = match traffic {
-            Traffic::Calls | Traffic::Backups => ChannelSettings::default(),
-            Traffic::Scans => ChannelSettings {
+            Traffic::Calls(_) | Traffic::Backups => ChannelSettings::default(),
+            Traffic::Scans(_) => ChannelSettings {
                 stream_window: SCAN_STREAM_WINDOW,
                 connection_window: SCAN_CONNECTION_WINDOW,
                 ..ChannelSettings::default()
@@ -84,14 +98,20 @@ impl Channels {
         self.open.lock().entry((Arc::clone(address), traffic)).or_insert_with(open).clone()
     }
 
-    /// Returns a client for proposals and the watch.
+    /// Returns a client for short calls and the watch.
     pub(crate) fn shards(&self, address: &Arc<str>) -> ShardsClient<NodeChannel> {
-        self.shards_over(address, Traffic::Calls)
+        self.shards_over(address, Traffic::Calls(0))
     }
 
-    /// Returns a client for scans.
+    /// Returns a client for proposals over the connection with this index.
+    pub(crate) fn proposals(&self, address: &Arc<str>, connection: usize) -> ShardsClient<NodeChannel> {
+        self.shards_over(address, Traffic::Calls(connection))
+    }
+
+    /// Returns a client for scans, over any of their connections.
     pub(crate) fn scans(&self, address: &Arc<str>) -> ShardsClient<NodeChannel> {
-        self.shards_over(address, Traffic::Scans)
+        let stream = self.scan_streams.fetch_add(1, Ordering::Relaxed);
+        self.shards_over(address, Traffic::Scans(self.connections.index_of(stream)))
     }
 
     fn shards_over(&self, address: &Arc<str>, traffic: Traffic) -> ShardsClient<NodeChannel> {
@@ -107,10 +127,10 @@ impl Channels {
 
     /// Returns a client that checks if a server answers.
     pub(crate) fn health(&self, address: &Arc<str>) -> HealthClient<NodeChannel> {
-        HealthClient::new(self.channel(address, Traffic::Calls))
+        HealthClient::new(self.channel(address, Traffic::Calls(0)))
     }
 
     pub(crate) fn admin(&self, address: &Arc<str>) -> AdminClient<NodeChannel> {
-        AdminClient::new(self.channel(address, Traffic::Calls))
+        AdminClient::new(self.channel(address, Traffic::Calls(0)))
     }
 }

@@ -1,4 +1,5 @@
-//! Proposals to shards. There is one long stream to each node, so that many small batches share a connection.
+//! Proposals to shards. Each connection to a node has one long stream, which many small batches share. The frames of a
+//! shard always take the same one, so they arrive in order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,7 +92,8 @@ impl Cluster {
             traceparent: context.traceparent().to_owned(),
             cluster_version: map.cluster_version.number(),
         };
-        let pipe = self.inner.pipes.to(self, node, &address);
+        let connection = self.inner.channels.connections.index_of(proposal.shard.0);
+        let pipe = self.inner.pipes.to(self, node, connection, &address);
         match pipe.call(frame).await? {
             Outcome::Written(written) => {
                 let missing = || Failure::new(Code::Internal, "a shard's reply has no witness");
@@ -107,9 +109,9 @@ impl Cluster {
     }
 }
 
-/// Open streams to nodes.
+/// Open streams, by node and index of the connection.
 #[derive(Debug, Default)]
-pub(crate) struct Pipes(Mutex<BTreeMap<NodeId, (Arc<str>, Pipe)>>);
+pub(crate) struct Pipes(Mutex<BTreeMap<(NodeId, usize), Pipe>>);
 
 #[derive(Clone, Debug)]
 struct Pipe {
@@ -119,27 +121,32 @@ struct Pipe {
 
 type Answer = oneshot::Sender<Result<Outcome, Failure>>;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct State {
+    address: Arc<str>,
     next: AtomicU64,
     /// `None` once the stream has ended.
     waiting: Mutex<Option<BTreeMap<u64, Answer>>>,
 }
 
 impl Pipes {
-    fn to(&self, cluster: &Cluster, node: NodeId, address: &Arc<str>) -> Pipe {
+    fn to(&self, cluster: &Cluster, node: NodeId, connection: usize, address: &Arc<str>) -> Pipe {
         let mut pipes = self.0.lock();
-        if let Some((opened_to, pipe)) = pipes.get(&node)
-            && opened_to == address
+        if let Some(pipe) = pipes.get(&(node, connection))
+            && pipe.state.address == *address
             && pipe.state.waiting.lock().is_some()
         {
             return pipe.clone();
         }
         let (frames, receiver) = mpsc::channel(PIPE_FRAMES_MAX);
-        let state = Arc::new(State { next: AtomicU64::new(0), waiting: Mutex::new(Some(BTreeMap::new())) });
+        let state = Arc::new(State {
+            address: Arc::clone(address),
+            next: AtomicU64::new(0),
+            waiting: Mutex::new(Some(BTreeMap::new())),
+        });
         let pipe = Pipe { frames, state: Arc::clone(&state) };
-        pipes.insert(node, (Arc::clone(address), pipe.clone()));
-        let mut client = cluster.inner.channels.shards(address);
+        pipes.insert((node, connection), pipe.clone());
+        let mut client = cluster.inner.channels.proposals(address, connection);
         tokio::spawn(async move {
             // tonic sends frames along with the call's headers. So even if the call fails, a frame that was taken from
             // the channel may have arrived.

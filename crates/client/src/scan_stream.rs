@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::FutureExt;
+use meridian_env::ConnectionCount;
 use meridian_proto::v1;
 use meridian_types::ClusterVersion;
 use parking_lot::Mutex;
@@ -15,14 +16,17 @@ use tonic::{Status, Streaming};
 
 use crate::cluster::Cluster;
 
-/// Most idle streams to one node.
+/// Most idle streams to one node, for each connection.
 const IDLE_MAX: usize = 32;
 /// A stream is closed after an answer of more bytes, because its buffers have grown to that size.
 const KEPT_BYTES_MAX: usize = 256 << 10;
 
 /// Streams that wait for a scan, by the address of their node. Clones share them.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct IdleStreams(Arc<Mutex<BTreeMap<Arc<str>, Vec<OpenStream>>>>);
+#[derive(Clone, Debug)]
+pub(crate) struct IdleStreams {
+    by_address: Arc<Mutex<BTreeMap<Arc<str>, Vec<OpenStream>>>>,
+    connections: ConnectionCount,
+}
 
 #[derive(Debug)]
 struct OpenStream {
@@ -79,14 +83,18 @@ impl OpenStream {
 }
 
 impl IdleStreams {
+    pub(crate) fn new(connections: ConnectionCount) -> Self {
+        Self { by_address: Arc::default(), connections }
+    }
+
     fn take(&self, address: &str) -> Option<OpenStream> {
-        self.0.lock().get_mut(address)?.pop()
+        self.by_address.lock().get_mut(address)?.pop()
     }
 
     fn keep(&self, address: &Arc<str>, open: OpenStream) {
-        let mut all = self.0.lock();
+        let mut all = self.by_address.lock();
         let idle = all.entry(Arc::clone(address)).or_default();
-        if idle.len() < IDLE_MAX {
+        if idle.len() < IDLE_MAX * self.connections.get() {
             idle.push(open);
         }
     }

@@ -1,10 +1,48 @@
-//! Compaction: merges small blocks into fewer ones, and removes deleted and expired rows from the disk.
+//! Compaction: merges small files into fewer ones, and removes deleted rows, expired rows and the names of series that
+//! are gone from the disk.
 //!
 //! `plan` chooses the blocks. `job` merges them series by series, and commits the result with one manifest.
-//! `merge_shared` is its fast way for chunks that several small series share.
+//! `merge_shared` is its fast way for chunks that several small series share. `series_files` merges the series table.
+//!
+//! Carries out only what the manifest holds already. Otherwise the files would be ahead of the state that is stored
+//! with them.
 
 mod job;
 mod merge_shared;
 mod plan;
+mod series_files;
 
-pub(crate) use job::CompactionOutput;
+use meridian_types::DatabaseId;
+
+use self::job::CompactionJob;
+use crate::Engine;
+use crate::task::{Outcome, Task, TaskOutput};
+
+impl Engine {
+    /// Returns the next compaction, if there is something to compact. `partition_max` gives the longest time partition,
+    /// in nanoseconds, in which old rows of a database may be merged.
+    pub fn upkeep(&mut self, partition_max: impl Fn(DatabaseId) -> i64) -> Option<Task> {
+        self.upkeep_within(u64::MAX, partition_max)
+    }
+
+    /// Like [`Engine::upkeep`]. In place of a merge of more than `room_bytes`, carries out the deletes in the smallest
+    /// block that has any, because that frees space.
+    pub fn upkeep_within(&mut self, room_bytes: u64, partition_max: impl Fn(DatabaseId) -> i64) -> Option<Task> {
+        // A compaction leaves out dropped series, so it waits for the flush that holds the drop.
+        let store = self.store.as_ref().filter(|_| !self.has_unflushed_drop())?;
+        if let Some(inputs) = series_files::plan(store, room_bytes) {
+            let store = store.clone();
+            return Some(Task::new(move || {
+                series_files::merge(&store, inputs).map(TaskOutput::Compacted).map(Outcome)
+            }));
+        }
+        let blocks = &store.manifest.blocks;
+        let merge = plan::plan(blocks, partition_max)
+            .filter(|merge| merge.blocks.iter().map(|index| blocks[*index].meta.bytes).sum::<u64>() <= room_bytes);
+        if merge.is_none() && store.manifest.tombstones.is_empty() {
+            return None;
+        }
+        let job = CompactionJob::new(self, store.clone());
+        Some(Task::new(move || job.run(merge).map(TaskOutput::Compacted).map(Outcome)))
+    }
+}

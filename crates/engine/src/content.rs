@@ -5,6 +5,8 @@
 //! Also leaves out series numbers, which follow from the log and not from the content. So equal content has an equal
 //! hash.
 
+use std::sync::Arc;
+
 use meridian_types::{DatabaseId, TimeRange, Value};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -13,10 +15,12 @@ use crate::block::Projection;
 use crate::database::{Database, Measurement};
 use crate::error::StoreError;
 use crate::field_column::FieldColumn;
+use crate::index::cold::ColdBatches;
 use crate::index::series_list::ViewedSeries;
 use crate::merge::MergedRows;
 use crate::read::pushdown::Pushdown;
 use crate::read::{SeriesReader, Sources};
+use crate::series_file::SeriesFile;
 
 /// The logical content of an engine at one moment, ready to be hashed on another thread. While it lives, the files
 /// stay, and writes copy the open rows of series that are not hashed yet.
@@ -24,6 +28,7 @@ use crate::read::{SeriesReader, Sources};
 pub struct Content {
     dropped: Vec<DatabaseId>,
     databases: Vec<DatabaseContent>,
+    series_files: Arc<[Arc<SeriesFile>]>,
 }
 
 #[derive(Debug)]
@@ -39,7 +44,9 @@ struct DatabaseContent {
 struct MeasurementContent {
     name: Box<str>,
     columns: Vec<(Box<str>, FieldColumn)>,
-    series: Vec<ViewedSeries>,
+    series_count: u32,
+    hot: Vec<ViewedSeries>,
+    cold: Option<ColdBatches>,
 }
 
 impl Engine {
@@ -48,7 +55,13 @@ impl Engine {
         let measurement = |(name, measurement): (&str, &Measurement)| MeasurementContent {
             name: name.into(),
             columns: measurement.columns().map(|(name, column)| (name.into(), column)).collect(),
-            series: measurement.postings().series().map(|number| self.series.view(number)).collect(),
+            series_count: measurement.counts.series,
+            hot: measurement
+                .hot_matching(&[], &self.series)
+                .into_iter()
+                .map(|number| self.series.view(number))
+                .collect(),
+            cold: self.cold_series(measurement, &[]).map(ColdBatches::new),
         };
         let database = |(id, db): (&DatabaseId, &Database)| DatabaseContent {
             id: *id,
@@ -59,6 +72,7 @@ impl Engine {
         Content {
             dropped: self.dropped.iter().copied().collect(),
             databases: self.databases.iter().map(database).collect(),
+            series_files: self.series_files(),
         }
     }
 }
@@ -68,6 +82,8 @@ impl Content {
     /// keys, times and values. The hash is equal on all replicas that applied the same log up to the same index. Reads
     /// every row, so it costs as much as a query for everything.
     pub fn hash(self) -> Result<u64, StoreError> {
+        // Hot series are not read from these files, so their damage would show only after the next start.
+        self.series_files.iter().try_for_each(|file| file.verify())?;
         let mut hash = ContentHasher(Xxh3::new());
         hash.number(self.dropped.len() as u64);
         self.dropped.iter().for_each(|database| hash.number(u64::from(database.0)));
@@ -77,8 +93,6 @@ impl Content {
             hash.number(database.range.map_or(0, |range| range.start().nanos().cast_unsigned()));
             hash.number(database.measurements.len() as u64);
             for measurement in database.measurements {
-                // Each measurement has a reader of its own. Its series are in order of their numbers, and a reader only
-                // goes forwards.
                 let reader = database.sources.clone().reader();
                 hash.measurement(measurement, reader, database.range)?;
             }
@@ -103,7 +117,7 @@ impl ContentHasher {
 
     fn measurement(
         &mut self,
-        measurement: MeasurementContent,
+        mut measurement: MeasurementContent,
         mut reader: SeriesReader,
         range: Option<TimeRange>,
     ) -> Result<(), StoreError> {
@@ -113,10 +127,15 @@ impl ContentHasher {
             self.bytes(name.as_bytes());
             self.number(column.field_type as u64);
         }
-        self.number(measurement.series.len() as u64);
+        self.number(measurement.series_count.into());
         // Each series is hashed by itself. The sum does not depend on the order of series numbers.
         let mut sum = 0_u64;
-        for series in measurement.series {
+        let mut batch = measurement.hot.into_iter();
+        loop {
+            if let Some(cold) = measurement.cold.as_mut().filter(|_| batch.as_slice().is_empty()) {
+                batch = cold.next(|cold| cold.numbers(Ok))?.into_iter();
+            }
+            let Some(series) = batch.next() else { break };
             let mut one = Self(Xxh3::new());
             one.bytes(series.identity().key().as_bytes());
             if let Some(range) = range {

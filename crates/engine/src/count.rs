@@ -8,6 +8,7 @@ use meridian_types::{DatabaseId, TimeRange};
 use crate::Engine;
 use crate::block::Projection;
 use crate::error::StoreError;
+use crate::index::cold::ColdBatches;
 use crate::index::series_list::ViewedSeries;
 use crate::read::SeriesReader;
 use crate::read::parts::{occupied_range, split};
@@ -31,6 +32,7 @@ pub struct CountResult {
 pub struct PendingCount {
     range: Option<TimeRange>,
     series: std::vec::IntoIter<ViewedSeries>,
+    cold: Option<ColdBatches>,
     /// The current series, its parts that are not counted yet, and the number of rows counted before it.
     open: Option<(ViewedSeries, std::vec::IntoIter<TimeRange>, u64)>,
     reader: SeriesReader,
@@ -38,13 +40,14 @@ pub struct PendingCount {
 }
 
 impl Engine {
-    /// True if a series of the measurement fulfils the condition, even one without rows.
+    /// True if a series of the measurement fulfils the condition, even one without rows. May read files, and is true
+    /// if that fails.
     pub fn has_series(&self, database: DatabaseId, measurement: &str, matcher: &Matcher) -> bool {
-        let found = self.databases.get(&database).and_then(|db| db.measurements.get(measurement));
-        let matching = |postings: &crate::index::postings::Postings| {
-            !postings.matching(std::slice::from_ref(matcher), &self.series.tag_values()).is_empty()
-        };
-        found.is_some_and(|measurement| matching(measurement.postings()))
+        let matchers = std::slice::from_ref(matcher);
+        self.measurement(database, measurement).is_some_and(|measurement| {
+            !measurement.hot_matching(matchers, &self.series).is_empty()
+                || !self.all_matching(measurement, matchers).is_ok_and(|series| series.is_empty())
+        })
     }
 
     /// Prepares to count the rows inside `range` of all series that fulfil the conditions. Copies no rows.
@@ -55,15 +58,14 @@ impl Engine {
         matchers: &[Matcher],
         range: TimeRange,
     ) -> PendingCount {
-        let db = self.databases.get(&database);
-        let numbers = db
-            .and_then(|db| db.measurements.get(measurement))
-            .map(|measurement| measurement.postings().matching(matchers, &self.series.tag_values()));
+        let measurement = self.measurement(database, measurement);
+        let numbers = measurement.map(|measurement| measurement.hot_matching(matchers, &self.series));
+        let cold = measurement.and_then(|measurement| self.cold_series(measurement, matchers)).map(ColdBatches::new);
         let range = self.visible_range(database, range);
         let sources = self.sources(database, range.unwrap_or(TimeRange::ALL));
         let series = numbers.into_iter().flatten().map(|number| self.series.view(number));
         let series = series.collect::<Vec<_>>().into_iter();
-        PendingCount { range, series, open: None, reader: sources.reader(), counted: CountResult::default() }
+        PendingCount { range, series, cold, open: None, reader: sources.reader(), counted: CountResult::default() }
     }
 }
 
@@ -81,6 +83,9 @@ impl PendingCount {
                     }
                 }
                 continue;
+            }
+            if let Some(cold) = self.cold.as_mut().filter(|_| self.series.as_slice().is_empty()) {
+                self.series = cold.next(|cold| cold.numbers(Ok))?.into_iter();
             }
             let Some(series) = self.series.next() else { return Ok(Some(self.counted)) };
             let extents = self.reader.extents(&series, true)?;

@@ -1,23 +1,23 @@
 //! A database in one shard: its measurements, their columns, and the numbers of their series.
-//!
-//! Never shows the order of its hash table: series are always listed by number or by key.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use hashbrown::HashTable;
 use meridian_frame::{Field, measurement_check};
-use meridian_types::{DatabaseId, FieldType, Map, MapHasher, SeriesKey, SeriesNumber, Timestamp};
+use meridian_query::Matcher;
+use meridian_types::{FieldType, Map, MapHasher, SeriesKey, SeriesNumber, Timestamp};
+use roaring::RoaringBitmap;
 use smol_str::SmolStr;
 
 use crate::Stats;
 use crate::field_column::FieldColumn;
 use crate::identity::MeasurementIdentity;
-use crate::index::postings::{Postings, ShortHash};
+use crate::index::eviction::NewestRows;
+use crate::index::hot::HotIndex;
 use crate::index::series_list::SeriesList;
 use crate::layouts::{Layout, Layouts};
 use crate::manifest::DatabaseState;
 use crate::memtable::row_buffer::RowBuffer;
+use crate::tags::SeriesCounts;
 
 #[derive(Debug, Default)]
 pub(crate) struct Database {
@@ -30,9 +30,18 @@ pub(crate) struct Database {
     pub(crate) stats: Stats,
     /// Rows before this time are expired.
     pub(crate) cutoff: Option<Timestamp>,
+    pub(crate) newest_rows: NewestRows,
 }
 
 impl Database {
+    /// Takes series whose rows were removed off the list for the next flush.
+    pub(crate) fn unlist_gone(&mut self, gone: &RoaringBitmap) {
+        self.memtable_series.retain(|number| !gone.contains(number.0));
+        if self.memtable_series.is_empty() {
+            self.buffer = RowBuffer::default();
+        }
+    }
+
     /// Returns the part that the manifest stores.
     pub(crate) fn state(&self) -> DatabaseState {
         let measurements = self.measurements.iter().map(|(name, measurement)| {
@@ -52,7 +61,7 @@ impl Database {
 pub(crate) struct Measurements {
     all: Vec<Measurement>,
     by_name: BTreeMap<SmolStr, usize>,
-    /// Measurements that have a series, by the number in their identity.
+    /// Measurements that have had a series, by the number in their identity.
     by_number: Map<SeriesNumber, u32>,
     /// One for each of `all`.
     summaries: Vec<MeasurementSummary>,
@@ -77,6 +86,14 @@ impl Measurements {
         self.by_number.get(&number).map(|index| *index as usize)
     }
 
+    pub(crate) fn by_number_mut(&mut self, number: SeriesNumber) -> Option<&mut Measurement> {
+        self.index_of_number(number).map(|index| &mut self.all[index])
+    }
+
+    pub(crate) fn hot_indexes_mut(&mut self) -> impl Iterator<Item = &mut HotIndex> {
+        self.all.iter_mut().filter_map(|measurement| measurement.hot.as_mut())
+    }
+
     pub(crate) fn summary(&self, index: usize) -> MeasurementSummary {
         self.summaries[index]
     }
@@ -90,21 +107,21 @@ impl Measurements {
     }
 
     /// Returns the index of a measurement, which is made if there is none of this name.
-    pub(crate) fn index_or_add(&mut self, name: &str, hasher: MapHasher) -> usize {
+    pub(crate) fn index_or_add(&mut self, name: &str) -> usize {
         let index = *self.by_name.entry(name.into()).or_insert(self.all.len());
         if index == self.all.len() {
-            self.all.push(Measurement::new(hasher));
+            self.all.push(Measurement::default());
             self.summaries.push(MeasurementSummary { layout: Layout::default(), check: measurement_check(name) });
         }
         index
     }
 
     /// Removes a measurement. Its index is not given again.
-    pub(crate) fn remove(&mut self, name: &str, hasher: MapHasher) -> Option<Measurement> {
+    pub(crate) fn remove(&mut self, name: &str) -> Option<Measurement> {
         let index = self.by_name.remove(name)?;
-        let gone = std::mem::replace(&mut self.all[index], Measurement::new(hasher));
-        if let Some(identity) = &gone.identity {
-            self.by_number.remove(&identity.number);
+        let gone = std::mem::take(&mut self.all[index]);
+        if let Some(number) = gone.number() {
+            self.by_number.remove(&number);
         }
         Some(gone)
     }
@@ -133,27 +150,20 @@ impl Measurements {
         self.all[index].add_column(name, field_type)
     }
 
-    /// Adds a series behind all `series` of the engine, and counts it. Returns its number. Database and name are those
-    /// of the measurement at `index`.
-    pub(crate) fn insert(
+    /// Returns the index in memory and the counts of a measurement. The first call gives it its identity.
+    pub(crate) fn series_mut(
         &mut self,
-        (index, database, name): (usize, DatabaseId, &str),
-        (key, hash): (&SeriesKey, ShortHash),
-        series: &mut SeriesList,
-        stats: &mut Stats,
-    ) -> SeriesNumber {
-        let Measurement { numbers, postings, identity, tag_bytes, .. } = &mut self.all[index];
-        let number = series.next_number();
-        numbers.insert_unique(hash.whole(), (hash, number), |(of, _)| of.whole());
-        let measurement = identity.get_or_insert_with(|| {
-            self.by_number.insert(number, index as u32); // measurements come with series, which have such numbers
-            Arc::new(MeasurementIdentity { database, name: name.into(), number, dictionary: Default::default() })
+        index: usize,
+        hasher: MapHasher,
+        identity: impl FnOnce() -> MeasurementIdentity,
+    ) -> (&mut HotIndex, &mut SeriesCounts) {
+        let Measurement { hot, counts, .. } = &mut self.all[index];
+        let hot = hot.get_or_insert_with(|| {
+            let identity = identity();
+            self.by_number.insert(identity.number, index as u32); // no more measurements than series numbers
+            HotIndex::new(identity, hasher)
         });
-        let (packed_key, bytes) = postings.insert((number, key), &measurement.dictionary, &series.tag_values());
-        stats.add_series(packed_key.len() + bytes);
-        *tag_bytes += packed_key.len() + bytes;
-        series.push(measurement, key, &packed_key);
-        number
+        (hot, counts)
     }
 
     /// Returns all measurements with their names, in order of these.
@@ -167,35 +177,19 @@ impl Measurements {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Measurement {
     /// By field name.
     columns: BTreeMap<SmolStr, FieldColumn>,
     /// Types of the columns, by column number.
     types: Vec<FieldType>,
-    hasher: MapHasher,
-    /// Series numbers by the hash of the series key. The keys themselves are in the list of series.
-    numbers: HashTable<(ShortHash, SeriesNumber)>,
-    postings: Postings,
-    /// Memory that the tags of its series take, in their keys and in the index.
-    pub(crate) tag_bytes: usize,
-    /// `None` until the measurement has a series.
-    identity: Option<Arc<MeasurementIdentity>>,
+    /// `None` until the measurement has had a series.
+    pub(crate) hot: Option<HotIndex>,
+    /// Counts hot and cold series.
+    pub(crate) counts: SeriesCounts,
 }
 
 impl Measurement {
-    fn new(hasher: MapHasher) -> Self {
-        Self {
-            columns: BTreeMap::new(),
-            types: Vec::new(),
-            hasher,
-            numbers: HashTable::new(),
-            postings: Postings::new(hasher),
-            tag_bytes: 0,
-            identity: None,
-        }
-    }
-
     pub(crate) fn column(&self, field: &str) -> Option<FieldColumn> {
         self.columns.get(field).copied()
     }
@@ -225,26 +219,26 @@ impl Measurement {
         })
     }
 
-    /// Returns the number of the series with this key, or else the hash with which it can be added. `series` are all of
-    /// the engine.
-    pub(crate) fn find(&self, key: &SeriesKey, series: &SeriesList) -> Result<SeriesNumber, ShortHash> {
-        let hash = ShortHash::of(self.hasher, key);
-        let is_it = |(of, number): &(ShortHash, SeriesNumber)| *of == hash && series.identity(*number).has_key(key);
-        self.numbers.find(hash.whole(), is_it).map(|(_, number)| *number).ok_or(hash)
-    }
-
     /// Returns the types of the columns, by column number.
     pub(crate) fn types(&self) -> &[FieldType] {
         &self.types
     }
 
-    /// Returns the index of all series by their tags.
-    pub(crate) fn postings(&self) -> &Postings {
-        &self.postings
+    /// Returns the number of the measurement, once it has had a series.
+    pub(crate) fn number(&self) -> Option<SeriesNumber> {
+        self.hot.as_ref().map(|hot| hot.identity.number)
     }
 
-    /// Returns the identity of the measurement, once there is a series.
-    pub(crate) fn identity(&self) -> Option<&Arc<MeasurementIdentity>> {
-        self.identity.as_ref()
+    pub(crate) fn has_cold_series(&self) -> bool {
+        self.hot.as_ref().is_some_and(|hot| hot.len() < self.counts.series as usize)
+    }
+
+    pub(crate) fn find_hot(&self, key: &SeriesKey, list: &SeriesList) -> Option<SeriesNumber> {
+        self.hot.as_ref()?.find(key, list)
+    }
+
+    /// Returns the hot series that fulfil all matchers, by number.
+    pub(crate) fn hot_matching(&self, matchers: &[Matcher], list: &SeriesList) -> Vec<SeriesNumber> {
+        self.hot.as_ref().map(|hot| hot.postings.matching(matchers, &list.tag_values())).unwrap_or_default()
     }
 }

@@ -5,17 +5,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_query::Selection;
-use meridian_types::{DatabaseId, MapHasher, Mutant, SeriesKey, TimeRange, Timestamp};
+use meridian_types::{DatabaseId, MapHasher};
 
 use crate::Stats;
-use crate::database::Database;
+use crate::database::{Database, Measurement};
+use crate::error::StoreError;
+use crate::index::forget::{LostRows, SeriesMark};
 use crate::index::series_list::SeriesList;
-use crate::memtable::MemtableRows;
+use crate::index::series_set::SeriesSet;
 use crate::memtable::frozen::FrozenMemtable;
 use crate::size::Size;
 use crate::store::Store;
-use crate::tombstone::Tombstone;
+use crate::tombstone::Tombstones;
 
 /// Rows of a sealed chunk, unless its bytes fill it before.
 const CHUNK_ROWS_MAX: usize = 1_024;
@@ -30,20 +31,33 @@ pub struct Engine {
     pub(crate) tail_rows_max: usize,
     pub(crate) databases: BTreeMap<DatabaseId, Database>,
     pub(crate) dropped: BTreeSet<DatabaseId>,
-    /// The series of all databases.
+    /// The number that the next series gets.
+    pub(crate) next_series: u32,
+    /// All series that exist. Each is either in `series` or in `cold`.
+    pub(crate) live: SeriesSet,
     pub(crate) series: SeriesList,
+    pub(crate) cold: SeriesSet,
+    /// Replaced together with `series`.
+    pub(crate) index_generation: Arc<()>,
+    pub(crate) mark: SeriesMark,
+    pub(crate) lost_rows: LostRows,
     /// Deletes that still hide rows of blocks, or of the frozen memtable.
-    pub(crate) tombstones: Vec<Tombstone>,
+    pub(crate) tombstones: Arc<Tombstones>,
     /// The memtable that is being flushed.
     pub(crate) frozen: Option<Arc<FrozenMemtable>>,
     /// Series below this number are in the series tables on disk.
     pub(crate) series_in_files: u32,
-    /// The last entry that has dropped a measurement since the files were opened, or 0.
-    pub(crate) measurement_dropped_at: u64,
+    /// True if a measurement or a database was dropped since the last flush began.
+    pub(crate) has_dropped_series: bool,
+    /// Seeds the hashes of keys in files.
+    pub(crate) hash_seed: u64,
     /// `None` for an engine without files.
     pub(crate) store: Option<Store>,
     /// True if a field takes both integers and floats.
     pub(crate) mixes_numbers: bool,
+    /// True if series can be forgotten or cold, which needs the second version of the files.
+    pub(crate) pages_series: bool,
+    pub(crate) fault: Option<StoreError>,
 }
 
 impl Engine {
@@ -57,12 +71,21 @@ impl Engine {
             databases: BTreeMap::new(),
             dropped: BTreeSet::new(),
             series: SeriesList::default(),
-            tombstones: Vec::new(),
+            next_series: 0,
+            live: SeriesSet::default(),
+            cold: SeriesSet::default(),
+            index_generation: Arc::default(),
+            mark: SeriesMark::default(),
+            lost_rows: LostRows::default(),
+            tombstones: Arc::default(),
             frozen: None,
             series_in_files: 0,
-            measurement_dropped_at: 0,
+            has_dropped_series: false,
+            hash_seed: seed,
             store: None,
             mixes_numbers: true,
+            pages_series: true,
+            fault: None,
         }
     }
 
@@ -72,42 +95,20 @@ impl Engine {
         self.mixes_numbers = mixes;
     }
 
-    /// Removes all points and series of a database. Every later write to this id is refused, because ids are never
-    /// reused. Views taken before still see what they saw. The files are removed by the next flush.
-    pub fn drop_database(&mut self, database: DatabaseId) {
-        self.dropped.insert(database);
-        self.tombstones.retain(|tombstone| tombstone.database != database);
-        let Some(gone) = self.databases.remove(&database) else { return };
-        for number in gone.memtable_series {
-            self.series.rows[number.0 as usize] = MemtableRows::NONE;
-        }
-        self.series.keys.remove(|measurement| measurement.database == database);
+    /// Sets whether series can be forgotten or cold from now on. The next flush then writes files that releases before
+    /// 0.3 cannot read. This must be the same on every replica.
+    pub fn page_series(&mut self, pages: bool) {
+        self.pages_series = pages;
     }
 
-    /// Removes a measurement with its rows, series and field types, as of the entry `index`. A later write begins a new
-    /// measurement of this name, whose series get new numbers.
-    pub fn drop_measurement(&mut self, index: u64, database: DatabaseId, name: &str) {
-        let Some(db) = self.databases.get_mut(&database) else { return };
-        let Some(gone) = db.measurements.remove(name, self.hasher) else { return };
-        for number in gone.postings().series() {
-            db.stats.replace(self.series.forget(number).size(), Size::default());
-        }
-        db.stats.remove_series(gone.postings().series().count(), gone.tag_bytes);
-        db.memtable_series.retain(|number| !self.series.rows[number.0 as usize].is_absent());
-        if db.memtable_series.is_empty() {
-            db.buffer = Default::default();
-        }
-        self.series.keys.remove(|measurement| measurement.database == database && *measurement.name == *name);
-        self.measurement_dropped_at = index;
-        // No query finds the rows in blocks any more. A tombstone makes compactions remove them.
-        if let Ok(all) = Selection::builder(TimeRange::ALL).measurement(Some(name.to_owned())).build() {
-            self.delete(index, database, all);
-        }
+    /// Returns the error because of which a change could not read the series table. That change is not applied, or only
+    /// in part. The owner must neither answer it nor go on, and every flush fails.
+    pub fn fault(&self) -> Option<&StoreError> {
+        self.fault.as_ref()
     }
 
-    /// True if the manifest may still list a measurement that is dropped.
-    pub(crate) fn has_unflushed_drop(&self) -> bool {
-        self.measurement_dropped_at > self.durable_index()
+    pub(crate) fn note_fault<T>(&mut self, result: Result<T, StoreError>) -> Option<T> {
+        result.map_err(|error| self.fault = Some(error)).ok()
     }
 
     /// True if the database was dropped. It has no points, and never will have any.
@@ -115,48 +116,21 @@ impl Engine {
         self.dropped.contains(&database)
     }
 
-    /// Deletes all fields of the rows that the selection covers. Only rows of log entries before `index` are deleted.
-    /// Rows in the memtable are removed at once. Rows in files or in the frozen memtable are hidden by a tombstone
-    /// until a compaction removes them.
-    pub fn delete(&mut self, index: u64, database: DatabaseId, selection: Selection) {
-        let Some(db) = self.databases.get_mut(&database) else { return };
-        for (_, measurement) in db.measurements.iter().filter(|(name, _)| selection.is_of(name)) {
-            let matching = measurement.postings().matching(&selection.matchers, &self.series.tag_values());
-            for number in matching {
-                let rows = &mut self.series.rows[number.0 as usize];
-                if rows.overlaps(&db.buffer, selection.range) {
-                    let before = rows.size();
-                    rows.make_own(number, &db.buffer).remove(selection.range);
-                    db.stats.replace(before, rows.size());
-                }
-            }
-        }
-        let tombstone = Tombstone { database, index, selection: Arc::new(selection) };
-        let waits = self.frozen.is_some()
-            || self.store.iter().flat_map(|store| &store.manifest.blocks).any(|block| tombstone.concerns(block));
-        if waits && !Mutant::ForgetDelete.is_planted() {
-            self.tombstones.push(tombstone);
-        }
-    }
-
-    /// Expires all rows before `cutoff`, now and from now on. A cutoff never goes back.
-    pub fn cut_off(&mut self, database: DatabaseId, cutoff: Timestamp) {
-        if self.dropped.contains(&database) {
-            return;
-        }
-        let db = self.databases.entry(database).or_default();
-        db.cutoff = db.cutoff.max(Some(cutoff));
-    }
-
     /// Returns the number of series of a database.
     pub fn series_of(&self, database: DatabaseId) -> u64 {
         self.databases.get(&database).map_or(0, |db| db.stats.series)
     }
 
-    /// True if a write to this series would not create it.
-    pub fn has_series_key(&self, database: DatabaseId, measurement: &str, key: &SeriesKey) -> bool {
-        let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(measurement));
-        measurement.is_some_and(|measurement| measurement.find(key, &self.series).is_ok())
+    pub(crate) fn measurement(&self, database: DatabaseId, name: &str) -> Option<&Measurement> {
+        self.databases.get(&database)?.measurements.get(name)
+    }
+
+    /// Returns the measurement of this name, or all of the database.
+    pub(crate) fn measurements(&self, database: DatabaseId, name: Option<&str>) -> Vec<&Measurement> {
+        match name {
+            Some(name) => self.measurement(database, name).into_iter().collect(),
+            None => self.databases.get(&database).iter().flat_map(|db| db.measurements.values()).collect(),
+        }
     }
 
     /// Returns how much the engine holds, over all databases.

@@ -6,7 +6,7 @@ use std::io;
 use crate::block::BlockError;
 
 /// The reason why files could not be read or written. Nothing of the failed work is in use.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum StoreError {
     /// The disk is full. The files of the failed job are removed, and the job may run again later.
     #[error("the disk is full: {0}")]

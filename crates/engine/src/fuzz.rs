@@ -2,6 +2,7 @@
 
 pub use crate::block::read_any as block;
 use crate::manifest::Manifest;
+pub use crate::series_file::fuzz::read_any as paged_names;
 use crate::series_table;
 
 /// Decodes a manifest. Returns its number of blocks.

@@ -9,10 +9,21 @@ use crate::index::packed_key;
 pub(crate) struct MeasurementIdentity {
     pub(crate) database: DatabaseId,
     pub(crate) name: Box<str>,
-    /// The number of the measurement's first series. No other measurement of this engine ever has it.
+    /// The number of the measurement's first series, which may be gone. No other measurement of this engine has it.
     pub(crate) number: SeriesNumber,
     /// Tags and names of tags that many of its series have.
     pub(crate) dictionary: Dictionary,
+}
+
+impl MeasurementIdentity {
+    pub(crate) fn new(database: DatabaseId, name: &str, number: SeriesNumber) -> Self {
+        Self { database, name: name.into(), number, dictionary: Dictionary::default() }
+    }
+
+    /// Returns the same measurement with an empty dictionary.
+    pub(crate) fn renewed(&self) -> Self {
+        Self::new(self.database, &self.name, self.number)
+    }
 }
 
 /// The identity of a series, borrowed from the page that has its key.

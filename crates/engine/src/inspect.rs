@@ -57,8 +57,13 @@ pub struct BlockInspection {
 pub fn inspect(disk: Arc<dyn Disk>, dir: &Path) -> Result<Option<Inspection>, StoreError> {
     let dir = ShardDir { disk, path: dir.to_owned() };
     let Some(manifest) = dir.read()? else { return Ok(None) };
-    let series_tables =
-        manifest.series_tables.iter().map(|record| (series_table_name(record), dir.read_series_table(record).err()));
+    let series_tables = manifest.series_tables.iter().map(|record| {
+        let damage = match manifest.series {
+            Some(_) => dir.open_series_file(record).and_then(|file| file.verify()).err(),
+            None => dir.read_series_table(record).err(),
+        };
+        (series_table_name(record), damage)
+    });
     Ok(Some(Inspection {
         owner: manifest.owner.clone(),
         applied: manifest.applied,

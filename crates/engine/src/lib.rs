@@ -1,15 +1,16 @@
 //! The storage engine of one shard. Frames of points are written in log order, and queries read the rows of one series
 //! after the other.
 //!
-//! The content of an engine is a pure function of the writes, deletes, cutoffs and drops that it was given, in their
+//! The content of an engine is a pure function of the writes and the other log entries that it was given, in their
 //! order. How rows are split into chunks and blocks is local to a replica, and no answer depends on it. The newest rows
 //! are in the memtable, and the log brings them back after a crash. All others are in immutable blocks, which a
 //! manifest lists.
 //!
 //! Writes go through the modules in this order:
 //!
-//! - `write` checks a frame and applies it.
+//! - `write` checks a frame and applies it. `delete` applies deletes, drops and cutoffs.
 //! - `database` knows the measurements and their columns. The `index` has all series by number, and finds them by tag.
+//!   Idle ones are only in a `series_file`.
 //! - `rows` lays out the rows of a frame. In the `memtable` they go to a `row_buffer`, or to the `tail` of a `series`.
 //! - `chunk` sorts the rows of a full tail into columns, and a `sealed_chunk` never changes again.
 //! - `memtable::frozen` is the memtable at the moment of a flush. `small_series` packs its series with only a few rows.
@@ -25,7 +26,7 @@
 //!
 //! `content` hashes everything, to compare replicas. `tags` lists the names of tags, `names` those of the series that a
 //! query reads, and `count` counts the rows that a delete would remove. `manifest` is the list of files, `store` has
-//! them open, and `open` loads an engine from them. `saved` passes them on to another owner.
+//! them open, and `open` and `load` make an engine of them. `saved` passes them on to another owner.
 //!
 //! The engine knows nothing of Raft, of other shards or of the network. It never reads a clock, never starts work by
 //! itself, and never shows the order of a hash map.
@@ -40,6 +41,7 @@ mod compact;
 mod content;
 mod count;
 mod database;
+mod delete;
 mod field_column;
 mod flush;
 #[doc(hidden)]
@@ -48,15 +50,18 @@ mod identity;
 mod index;
 mod inspect;
 mod layouts;
+mod load;
 mod manifest;
 mod memtable;
 mod merge;
 mod names;
+mod new_files;
 mod read;
 mod rechunk;
 mod rows;
 mod saved;
 mod sealed_chunk;
+mod series_file;
 mod series_table;
 mod shared_table;
 mod size;
@@ -73,6 +78,8 @@ pub use count::{CountResult, PendingCount};
 pub use engine::Engine;
 pub use error::StoreError;
 pub use flush::FlushPoint;
+pub use index::eviction::{Eviction, RebuiltIndex};
+pub use index::forget::{EmptySeriesSearch, SearchScope};
 pub use inspect::{BlockInspection, Inspection, inspect};
 pub use names::{NamesOf, PendingNames};
 pub use open::{SnapshotContent, SnapshotFile};

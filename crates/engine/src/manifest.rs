@@ -10,9 +10,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::block::BlockMeta;
 use crate::error::StoreError;
+use crate::index::forget::SeriesMark;
+use crate::index::series_set::SeriesSet;
+use crate::tags::SeriesCounts;
+use crate::tombstone::Tombstone;
 
 const MAGIC: [u8; 4] = *b"MMAN";
-const VERSION: u32 = 1;
+/// The newest version. Version 1 has no [`SeriesState`].
+const VERSION: u32 = 2;
 const HEADER_BYTES: usize = 16;
 /// A larger file is no manifest.
 pub(crate) const BYTES_MAX: u64 = 1 << 30;
@@ -38,6 +43,24 @@ pub(crate) struct Manifest {
     pub(crate) blocks: Vec<BlockRecord>,
     /// The number that the next file gets.
     pub(crate) next_file: u64,
+    /// Stored behind all the rest. With it, the files of the series table have version 2.
+    #[serde(skip)]
+    pub(crate) series: Option<SeriesState>,
+}
+
+/// All that a start needs to know of the series, without reading their keys.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct SeriesState {
+    pub(crate) hash_seed: u64,
+    /// The series that exist. Files may still have others.
+    pub(crate) live: SeriesSet,
+    pub(crate) mark: SeriesMark,
+    /// By the number of the measurement.
+    pub(crate) measurements: BTreeMap<SeriesNumber, (DatabaseId, Box<str>, SeriesCounts)>,
+    /// The series of each tombstone, in their order.
+    pub(crate) deleted: Vec<SeriesSet>,
+    /// Files of the series table below this number are older than a drop, and must lose all series that are gone.
+    pub(crate) purge_before: u64,
 }
 
 /// The state of one database.
@@ -96,15 +119,44 @@ impl BlockRecord {
 }
 
 impl Manifest {
+    /// Keeps those of the tombstones that may still hide rows of some block.
+    pub(crate) fn set_tombstones(&mut self, tombstones: &[Tombstone]) {
+        let applied = tombstones.iter().filter(|tombstone| tombstone.index <= self.applied);
+        let needed: Vec<_> = applied.filter(|one| self.blocks.iter().any(|block| one.concerns(block))).collect();
+        let states = needed.iter().map(|one| TombstoneState {
+            database: one.database,
+            index: one.index,
+            selection: one.selection.encode(),
+        });
+        self.tombstones = states.collect();
+        if let Some(series) = &mut self.series {
+            series.deleted = needed.iter().map(|one| one.series.clone()).collect();
+        }
+    }
+
+    /// Returns the time of the newest row in the blocks of each database.
+    pub(crate) fn newest_rows(&self) -> BTreeMap<DatabaseId, i64> {
+        let mut newest = BTreeMap::new();
+        for BlockRecord { meta, .. } in &self.blocks {
+            let time = newest.entry(meta.database).or_insert(meta.time_max);
+            *time = meta.time_max.max(*time);
+        }
+        newest
+    }
+
     /// Encodes as `"MMAN" version:u32 length:u32 crc:u32 | postcard`.
     pub(crate) fn encode(&self) -> Result<Vec<u8>, StoreError> {
-        let body = postcard::to_stdvec(self).map_err(|e| StoreError::Io(format!("encoding a manifest: {e}")))?;
+        let (version, body) = match &self.series {
+            None => (1, postcard::to_stdvec(self)),
+            Some(series) => (VERSION, postcard::to_stdvec(&(self, series))),
+        };
+        let body = body.map_err(|e| StoreError::Io(format!("encoding a manifest: {e}")))?;
         let length = u32::try_from(body.len()).ok().filter(|_| body.len() as u64 <= BYTES_MAX - HEADER_BYTES as u64);
         let length =
             length.ok_or_else(|| StoreError::Io(format!("a manifest of {} bytes is too large", body.len())))?;
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
         bytes.extend_from_slice(&MAGIC);
-        bytes.extend_from_slice(&VERSION.to_le_bytes());
+        bytes.extend_from_slice(&version.to_le_bytes());
         bytes.extend_from_slice(&length.to_le_bytes());
         bytes.extend_from_slice(&crc32c::crc32c_append(crc32c::crc32c(&bytes), &body).to_le_bytes());
         bytes.extend_from_slice(&body);
@@ -124,14 +176,18 @@ impl Manifest {
             return Err(damaged("has another checksum or length than it says"));
         }
         // Checked after the checksum, so that a flipped bit in the version is damage and not another version.
-        if number(4) != VERSION {
+        if !(1..=VERSION).contains(&number(4)) {
             let found = number(4);
             return Err(StoreError::Io(format!(
-                "the manifest has format version {found}, this binary reads version {VERSION}: run the version that \
-                 wrote it"
+                "the manifest has format version {found}, this binary reads versions 1 to {VERSION}: run the version \
+                 that wrote it"
             )));
         }
-        let manifest: Self = postcard::from_bytes(body).map_err(|e| damaged(&format!("cannot be read: {e}")))?;
+        let manifest = match number(4) {
+            1 => postcard::from_bytes(body),
+            _ => postcard::from_bytes(body).map(|(rest, series)| Self { series: Some(series), ..rest }),
+        };
+        let manifest = manifest.map_err(|e| damaged(&format!("cannot be read: {e}")))?;
         manifest.check().map_err(damaged)?;
         Ok(manifest)
     }
@@ -149,6 +205,13 @@ impl Manifest {
         }
         if !self.series_tables.is_sorted_by(|a, b| a.first < b.first) {
             return Err("has files of the series table out of order");
+        }
+        if let Some(series) = &self.series {
+            let counted: u64 = series.measurements.values().map(|(.., counts)| u64::from(counts.series)).sum();
+            let is_numbered = series.live.max().is_none_or(|last| last < self.next_series);
+            if !is_numbered || counted != series.live.len() || series.deleted.len() != self.tombstones.len() {
+                return Err("contradicts itself about its series");
+            }
         }
         Ok(())
     }
@@ -184,17 +247,31 @@ mod tests {
             series_tables: vec![SeriesTableRecord { file: 1, bytes: 80, hash: 5, first: SeriesNumber(0) }],
             blocks: vec![BlockRecord { meta, first: 1, last: 40, clean: 0, partition: 86_400_000_000_000 }],
             next_file: 4,
+            series: None,
         }
+    }
+
+    fn example_with_series() -> Manifest {
+        let live = SeriesSet::from(roaring::RoaringBitmap::from([1]));
+        let mut counts = SeriesCounts::default();
+        counts.add(&meridian_types::SeriesKey::from_tags(&mut [("host", "a")]).expect("valid"));
+        let measurements = [(SeriesNumber(0), (DatabaseId(1), "cpu".into(), counts))].into();
+        let deleted = vec![live.clone()];
+        let series =
+            SeriesState { hash_seed: 7, live, mark: SeriesMark::default(), measurements, deleted, purge_before: 2 };
+        Manifest { series: Some(series), ..example() }
     }
 
     #[test]
     fn golden() {
-        let golden = include_str!("../testdata/manifest_v1.txt");
-        let hex: String = golden.lines().filter(|line| !line.starts_with('#')).collect();
-        let bytes = example().encode().expect("encodes");
-        let found: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(found, hex);
-        assert_eq!(Manifest::decode(&bytes).expect("decodes"), example());
+        let goldens = [include_str!("../testdata/manifest_v1.txt"), include_str!("../testdata/manifest_v2.txt")];
+        for (manifest, golden) in [example(), example_with_series()].into_iter().zip(goldens) {
+            let hex: String = golden.lines().filter(|line| !line.starts_with('#')).collect();
+            let bytes = manifest.encode().expect("encodes");
+            let found: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+            assert_eq!(found, hex);
+            assert_eq!(Manifest::decode(&bytes).expect("decodes"), manifest);
+        }
     }
 
     #[test]

@@ -29,6 +29,8 @@ pub(crate) enum MemtableRows {
         /// True if the last flush took more rows than a buffer holds of one series. The next ones then skip the buffer,
         /// where rows that move on leave unused memory behind.
         were_many: bool,
+        /// Rounds that have ended since then.
+        rounds: u8,
     },
     Buffered(RowList),
     Own(Arc<Series>),
@@ -36,19 +38,31 @@ pub(crate) enum MemtableRows {
 
 impl MemtableRows {
     /// The rows of a new series.
-    pub(crate) const NONE: Self = Self::Absent { were_many: false };
+    pub(crate) const NONE: Self = Self::Absent { were_many: false, rounds: 0 };
 
     /// True if nothing was written to the series since the last flush began.
     pub(crate) fn is_absent(&self) -> bool {
         matches!(self, Self::Absent { .. })
     }
 
+    /// Counts the end of a round.
+    pub(crate) fn age(&mut self) {
+        if let Self::Absent { rounds, .. } = self {
+            *rounds = rounds.saturating_add(1);
+        }
+    }
+
+    /// True if there was no row for a whole round.
+    pub(crate) fn is_idle(&self) -> bool {
+        matches!(self, Self::Absent { rounds: 2.., .. })
+    }
+
     /// Returns the list to which further rows may be added, unless they belong in a `Series`.
     pub(crate) fn list(&self) -> Option<RowList> {
         match self {
-            Self::Absent { were_many: false } => Some(RowList::default()),
+            Self::Absent { were_many: false, .. } => Some(RowList::default()),
             Self::Buffered(list) => Some(*list),
-            Self::Absent { were_many: true } | Self::Own(_) => None,
+            Self::Absent { were_many: true, .. } | Self::Own(_) => None,
         }
     }
 
@@ -67,7 +81,7 @@ impl MemtableRows {
     /// Takes all rows out, for a flush.
     pub(crate) fn take(&mut self) -> Self {
         let were_many = matches!(self, Self::Own(series) if series.has_more_words_than(LIST_WORDS_MAX));
-        std::mem::replace(self, Self::Absent { were_many })
+        std::mem::replace(self, Self::Absent { were_many, rounds: 0 })
     }
 
     /// Returns the number of rows.

@@ -1,15 +1,21 @@
-//! Lists names of the stored data: tags, values of a tag, or series. Reads no rows. The engine is needed only to find
-//! the series, and their names are made afterwards, step by step.
+//! Lists names of the stored data: tags, values of a tag, or series. Reads no values. The engine is needed only to find
+//! the hot series. All else is done afterwards, step by step.
+
+use std::collections::BTreeSet;
 
 use meridian_query::Plan;
-use meridian_types::DatabaseId;
+use meridian_types::{DatabaseId, SeriesNumber, TimeRange};
 
 use crate::Engine;
+use crate::block::Precision;
+use crate::chunk::contains;
+use crate::database::Measurement;
+use crate::error::StoreError;
 use crate::identity::SeriesIdentity;
+use crate::index::cold::{BATCH_SERIES, ColdBatches};
+use crate::index::hot::HotIndex;
 use crate::index::series_list::ViewedSeries;
-
-/// Series that one step looks at.
-const STEP_SERIES: usize = 256;
+use crate::read::Sources;
 
 /// Kind of names.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,52 +33,118 @@ pub enum NamesOf {
 pub struct PendingNames {
     /// Names that the index had ready.
     known: Vec<String>,
-    series: std::vec::IntoIter<ViewedSeries>,
+    /// Tags of the measurement that are not listed yet. A list of tags ends with the last of them.
+    missing_tags: BTreeSet<String>,
+    hot: std::vec::IntoIter<ViewedSeries>,
+    cold: Option<ColdBatches>,
+    /// `None` if everything in the plan's range is expired.
+    range: Option<TimeRange>,
+    sources: Sources,
 }
 
 impl Engine {
-    /// Begins to list the names that the series of a plan have. A series counts if it may have rows in the plan's
-    /// range.
+    /// Begins to list the names that the series of a plan have. A series counts if it has a row in the plan's range.
+    /// For tags without any condition, it counts until it is forgotten.
     pub fn names(&self, database: DatabaseId, plan: &Plan, of: &NamesOf) -> PendingNames {
-        let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&plan.measurement));
-        let Some(postings) = measurement.map(|one| one.postings()) else { return PendingNames::default() };
-        let is_all = plan.matchers.is_empty() && plan.predicate.is_none();
-        let range = self.visible_range(database, plan.range);
-        let series = match of {
-            NamesOf::Tags if is_all => {
-                return PendingNames { known: postings.tags().map(str::to_owned).collect(), ..Default::default() };
-            }
-            // Files may have rows of every series, so the index alone answers.
-            NamesOf::Values(tag) if is_all && range.is_some_and(|range| !self.sources(database, range).is_empty()) => {
-                postings.one_series_per_value(tag).into_iter().map(|number| self.series.view(number)).collect()
-            }
-            _ => self.view_by_matchers(database, plan).series,
+        let found = self.measurement(database, &plan.measurement).zip(self.visible_range(database, plan.range));
+        let Some((measurement @ Measurement { hot: Some(hot), .. }, range)) = found else {
+            return PendingNames::default();
         };
-        PendingNames { known: Vec::new(), series: series.into_iter() }
+        let is_all = plan.matchers.is_empty() && plan.predicate.is_none();
+        let tags: Vec<String> = measurement.counts.tags().filter(|_| *of == NamesOf::Tags).map(str::to_owned).collect();
+        let numbers = match of {
+            NamesOf::Tags if is_all && (plan.range == TimeRange::ALL || self.are_in_use(hot, &tags, range)) => {
+                return PendingNames { known: tags, ..Default::default() };
+            }
+            NamesOf::Values(tag) if is_all => self.series_for_values(hot, tag, range),
+            _ => measurement.hot_matching(&plan.matchers, &self.series),
+        };
+        let cold = self.cold_series(measurement, &plan.matchers).filter(|_| self.has_cold_rows(measurement, range));
+        PendingNames {
+            known: Vec::new(),
+            missing_tags: tags.into_iter().collect(),
+            hot: numbers.into_iter().map(|number| self.series.view(number)).collect::<Vec<_>>().into_iter(),
+            cold: cold.map(ColdBatches::new),
+            range: Some(range),
+            sources: self.sources(database, range),
+        }
+    }
+
+    /// True if the memtable shows that each of the tags has a row inside `range`.
+    fn are_in_use(&self, hot: &HotIndex, tags: &[String], range: TimeRange) -> bool {
+        tags.iter().all(|tag| hot.postings.series_by_value(tag).flatten().any(|one| self.is_current(hot, one, range)))
+    }
+
+    /// Returns the hot series with a tag, by number. One whose row is certain stands for all with the same value.
+    fn series_for_values(&self, hot: &HotIndex, tag: &str, range: TimeRange) -> Vec<SeriesNumber> {
+        let mut numbers = Vec::new();
+        for series in hot.postings.series_by_value(tag) {
+            // A value of a single series needs no test here.
+            match series.clone().skip(1).find(|one| self.is_current(hot, *one, range)) {
+                Some(current) => numbers.push(current),
+                None => numbers.extend(series),
+            }
+        }
+        numbers.sort_unstable();
+        numbers
+    }
+
+    /// True if the newest row of a series in the memtable is inside `range`.
+    fn is_current(&self, hot: &HotIndex, series: SeriesNumber, range: TimeRange) -> bool {
+        let buffer = &self.databases[&hot.identity.database].buffer;
+        self.series.rows[self.series.position(series)].extent(buffer).is_some_and(|rows| contains(range, rows.last))
     }
 }
 
 impl PendingNames {
     /// True if all names are listed.
     pub fn is_done(&self) -> bool {
-        self.known.is_empty() && self.series.as_slice().is_empty()
+        self.known.is_empty() && self.hot.as_slice().is_empty() && self.cold.is_none()
+    }
+
+    /// True if the engine still uses all files of the listing.
+    pub fn has_only_files_of(&self, engine: &Engine) -> bool {
+        self.sources.are_used_by(engine) && self.cold.as_ref().is_none_or(|cold| cold.series.is_used_by(engine))
     }
 
     /// Passes some names to `take`, in no order and perhaps repeatedly. `plan` and `of` are those of the beginning.
-    pub fn step(&mut self, plan: &Plan, of: &NamesOf, mut take: impl FnMut(&str)) {
+    pub fn step(&mut self, plan: &Plan, of: &NamesOf, mut take: impl FnMut(&str)) -> Result<(), StoreError> {
         self.known.drain(..).for_each(|name| take(&name));
         let mut text = String::new();
-        for series in self.series.by_ref().take(STEP_SERIES) {
+        for series in self.next_with_rows(plan, of)? {
             let series = series.identity();
             match of {
                 _ if plan.predicate.is_some() && !plan.may_hold(&series.key()) => {}
-                NamesOf::Tags => series.tags().for_each(|tag| take(tag.name())),
+                NamesOf::Tags => {
+                    series.tags().filter(|tag| self.missing_tags.remove(tag.name())).for_each(|tag| take(tag.name()))
+                }
                 NamesOf::Values(name) => {
                     series.tags().filter(|tag| tag.is_named(name)).for_each(|tag| take(tag.value()))
                 }
                 NamesOf::Series => take(in_line_protocol(series, &mut text)),
             }
         }
+        if *of == NamesOf::Tags && self.missing_tags.is_empty() {
+            *self = Self::default();
+        }
+        Ok(())
+    }
+
+    fn next_with_rows(&mut self, plan: &Plan, of: &NamesOf) -> Result<Vec<ViewedSeries>, StoreError> {
+        let Some(range) = self.range else { return Ok(Vec::new()) };
+        let Some(cold) = self.cold.as_mut().filter(|_| self.hot.as_slice().is_empty()) else {
+            let mut series = self.hot.by_ref().take(BATCH_SERIES).collect();
+            return self.sources.keep_with_rows(&mut series, range).map(|()| series);
+        };
+        let series = cold.next(|cold| {
+            let mut numbers = cold.numbers(|all| self.sources.with_rows_in_blocks(all, range, Precision::Exact))?;
+            if let (NamesOf::Values(tag), None) = (of, &plan.predicate) {
+                cold.keep_one_per_value(tag, &mut numbers)?;
+            }
+            Ok(numbers)
+        })?;
+        self.cold.take_if(|_| series.is_empty());
+        Ok(series)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Loads an engine from files: its own at a start, or those of a snapshot from a peer.
+//! Opens the files of an engine: its own at a start, or those of a snapshot from a peer.
 //!
 //! Never uses the files of another owner. A snapshot is taken over in full or not at all, because one manifest switches
 //! to it.
@@ -9,18 +9,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use meridian_env::{Disk, File, Open};
-use meridian_types::{Mutant, Timestamp};
+use meridian_types::Mutant;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::Engine;
-use crate::database::Database;
 use crate::error::StoreError;
 use crate::flush::FlushPoint;
-use crate::manifest::{self, DatabaseState, Manifest};
-use crate::series_table::SeriesRecord;
+use crate::manifest::{self, Manifest};
 use crate::store::{MANIFEST, ShardDir, block_name, series_table_name};
 use crate::task::{Outcome, Task, TaskOutput};
-use crate::tombstone::Tombstone;
 
 /// One file of a snapshot.
 #[derive(Clone, Debug)]
@@ -46,7 +43,7 @@ pub enum SnapshotContent {
 
 impl Engine {
     /// Opens the engine whose files are in the directory `path`, which is made if absent. Refuses the files of another
-    /// owner than `owner`. Reads the series table, and of each block the header, the footer and the page table.
+    /// owner than `owner`. Reads only the ends of the files, except for a series table of version 1.
     pub fn open(disk: Arc<dyn Disk>, path: &Path, owner: &str, seed: u64) -> Result<Self, StoreError> {
         let dir = ShardDir { disk, path: path.to_owned() };
         let manifest = match dir.prepare()? {
@@ -77,49 +74,6 @@ impl Engine {
         }
         dir.prepare()?;
         dir.sweep(&BTreeSet::new())
-    }
-
-    fn load(dir: ShardDir, manifest: Manifest, seed: u64) -> Result<Self, StoreError> {
-        let mut engine = Self::new(seed);
-        engine.dropped = manifest.dropped.clone();
-        for (id, state) in &manifest.databases {
-            let database = restore(&engine, state)
-                .ok_or_else(|| StoreError::Damaged(format!("the manifest lists columns of {id} that cannot be")))?;
-            engine.databases.insert(*id, database);
-        }
-        for record in &manifest.series_tables {
-            for series in dir.read_series_table(record)? {
-                engine.restore_series(series, manifest.next_series)?;
-            }
-        }
-        engine.series.skip_to(manifest.next_series);
-        engine.series_in_files = manifest.next_series;
-        let tombstones = manifest.tombstones.iter();
-        engine.tombstones =
-            tombstones.map(|t| Tombstone::decode(t.database, t.index, &t.selection)).collect::<Result<_, _>>()?;
-        engine.store = Some(dir.open(manifest)?);
-        Ok(engine)
-    }
-
-    fn restore_series(&mut self, record: SeriesRecord, next: u32) -> Result<(), StoreError> {
-        let number = record.number;
-        let damaged = |what: &str| StoreError::Damaged(format!("the series table: series {number} {what}"));
-        if number.0 >= next || number < self.series.next_number() {
-            return Err(damaged("is out of order"));
-        }
-        self.series.skip_to(number.0);
-        let Some(db) = self.databases.get_mut(&record.database) else {
-            // The database was dropped after the file was written.
-            self.series.skip_to(number.0 + 1);
-            return Ok(());
-        };
-        let index = db.measurements.index_of(&record.measurement);
-        let index = index.ok_or_else(|| damaged("is of a measurement that the manifest does not list"))?;
-        let hash = db.measurements.at(index).find(&record.key, &self.series).err();
-        let hash = hash.ok_or_else(|| damaged("has the key of another one"))?;
-        let measurement = (index, record.database, &*record.measurement);
-        db.measurements.insert(measurement, (&record.key, hash), &mut self.series, &mut db.stats);
-        Ok(())
     }
 
     /// Returns the entry up to which everything is in files, and what the owner stored with it. Returns `None` before
@@ -180,20 +134,6 @@ impl Engine {
             adopt(dir, &base, files, seed)
         })
     }
-}
-
-fn restore(engine: &Engine, state: &DatabaseState) -> Option<Database> {
-    let mut database = Database::default();
-    if let Some(cutoff) = state.cutoff {
-        database.cutoff = Some(Timestamp::new(cutoff).ok()?);
-    }
-    for (name, columns) in &state.measurements {
-        let index = database.measurements.index_or_add(name, engine.hasher);
-        for (number, (field, field_type)) in (0..).zip(columns) {
-            database.measurements.restore_column(index, number, field, *field_type).then_some(())?;
-        }
-    }
-    Some(database)
 }
 
 fn adopt(dir: ShardDir, base: &Manifest, files: Vec<(String, PathBuf)>, seed: u64) -> Result<Outcome, StoreError> {

@@ -5,6 +5,7 @@
 
 pub(crate) mod conditions;
 pub(crate) mod parts;
+mod presence;
 pub(crate) mod pushdown;
 pub(crate) mod shard_slices;
 pub(crate) mod sliced_answer;
@@ -29,7 +30,7 @@ use crate::memtable::tail::overlaps;
 use crate::merge::VisibleChunk;
 use crate::sealed_chunk::{self, SealedChunk};
 use crate::store::StoredBlock;
-use crate::tombstone::{self, Tombstone};
+use crate::tombstone::Tombstones;
 
 /// Series whose rows are counted for an estimate. The others are assumed to be like them.
 const SAMPLE_SERIES: usize = 32;
@@ -42,7 +43,7 @@ pub(crate) struct Sources {
     blocks: Vec<Arc<StoredBlock>>,
     frozen: Option<Arc<FrozenMemtable>>,
     buffer: RowBuffer,
-    tombstones: Vec<Tombstone>,
+    tombstones: Arc<Tombstones>,
 }
 
 impl Engine {
@@ -50,12 +51,11 @@ impl Engine {
     pub(crate) fn sources(&self, database: DatabaseId, range: TimeRange) -> Sources {
         let blocks = self.store.iter().flat_map(|store| &store.blocks);
         let blocks = blocks.filter(|stored| stored.record.meta.database == database && stored.overlaps(range));
-        let tombstones = self.tombstones.iter().filter(|tombstone| tombstone.database == database);
         Sources {
             blocks: blocks.cloned().collect(),
             frozen: self.frozen.clone(),
             buffer: self.databases.get(&database).map(|db| db.buffer.clone()).unwrap_or_default(),
-            tombstones: tombstones.cloned().collect(),
+            tombstones: Arc::clone(&self.tombstones),
         }
     }
 
@@ -102,20 +102,20 @@ impl Sources {
     }
 
     /// True if the engine still uses all of these blocks.
-    fn are_used_by(&self, engine: &Engine) -> bool {
+    pub(crate) fn are_used_by(&self, engine: &Engine) -> bool {
         let used = engine.store.iter().flat_map(|store| &store.blocks);
         let used: BTreeSet<_> = used.map(|stored| Arc::as_ptr(&stored.block)).collect();
         self.blocks.iter().all(|stored| used.contains(&Arc::as_ptr(&stored.block)))
     }
 
-    /// Begins to read. Series must be read in increasing order of their numbers.
+    /// Begins to read. Series are read fastest in increasing order of their numbers.
     pub(crate) fn reader(self) -> SeriesReader {
         let cursors = self.blocks.iter().map(|stored| stored.block.cursor()).collect();
         SeriesReader { sources: self, cursors }
     }
 }
 
-/// Reads series in increasing order of their numbers.
+/// Reads one series after the other.
 pub(crate) struct SeriesReader {
     sources: Sources,
     /// One for each block.
@@ -265,8 +265,7 @@ impl SeriesReader {
         for (index, (stored, cursor)) in blocks.iter().zip(&mut self.cursors).enumerate() {
             let found = cursor.find(series.number, range, projection)?;
             if !found.is_empty() {
-                let hidden: Arc<[TimeRange]> =
-                    tombstone::hidden(tombstones, series.identity(), stored.record.deletes_after()).into();
+                let hidden = tombstones.hidden_in_block(series.number, &stored.record);
                 chunks.extend(found.into_iter().filter_map(|found| match found {
                     FoundChunk::Location(location) => Some(ReadChunk {
                         span: location.span(),
@@ -280,7 +279,7 @@ impl SeriesReader {
         if let Some(frozen) = frozen
             && let Some((rows, buffer)) = frozen.series(series.identity().measurement.database, series.number)
         {
-            let hidden: Arc<[TimeRange]> = tombstone::hidden(tombstones, series.identity(), frozen.last_entry).into();
+            let hidden = tombstones.hidden_in_frozen(series.number, frozen);
             chunks.extend(rows.sealed(buffer, range).into_iter().filter_map(|sealed| ReadChunk::of(sealed, &hidden)));
         }
         let newest = series.rows.sealed(buffer, range);

@@ -29,13 +29,20 @@ pub(crate) struct ChunkLimits {
     pub(crate) rows_max: usize,
     /// Length of the time partitions in nanoseconds. No chunk has rows of two partitions.
     pub(crate) partition: i64,
+    /// Start and end of a partition that is cut out of a longer one.
+    pub(crate) exempt: Option<(i64, i64)>,
 }
 
 impl ChunkLimits {
     /// Returns the start of the partition of a time. The first partition would start below `i64::MIN`, so its start is
     /// `i64::MIN`.
     pub(crate) fn partition_of(self, time: i64) -> i64 {
-        time.checked_sub(time.rem_euclid(self.partition)).unwrap_or(i64::MIN)
+        let start = time.checked_sub(time.rem_euclid(self.partition)).unwrap_or(i64::MIN);
+        match self.exempt {
+            Some((_, end)) if end <= time => start.max(end),
+            Some((exempt, _)) if exempt <= time => exempt,
+            _ => start,
+        }
     }
 }
 

@@ -1,7 +1,5 @@
-//! Files of the series table, which has the number of each series. Each flush adds its new series in a file, and small
-//! files are merged. Layout: docs/formats/names.md.
-//!
-//! No number is given to a second series. A series stays in the table until its database is dropped.
+//! Files of the series table in version 1, which a shard writes until its cluster has version 0.3. They are read whole
+//! at a start, and written from memory. Layout: docs/formats/names.md.
 
 use std::path::Path;
 

@@ -57,14 +57,13 @@ impl Engine {
 
     /// Returns the index of the measurement of each run, if all numbers are right.
     fn measurements_of(&self, table: &Table, all: &Measurements) -> Result<Vec<usize>, WriteRefused> {
-        let SeriesList { measurements, checks, .. } = &self.series;
+        let SeriesList { positions, checks, .. } = &self.series;
         let numbers = || table.runs().iter().filter_map(|run| run.series.number());
         let (mut indexes, mut seen) = (Vec::with_capacity(table.runs().len()), 0);
         for number in numbers() {
-            let measurement = measurements.get(number.0 as usize);
-            let index = measurement.and_then(|measurement| all.index_of_number(*measurement));
-            let index = index.ok_or_else(|| send_keys(Some(number)))?;
-            seen = series_check_after(seen, shared_series_check(all.summary(index).check, checks[number.0 as usize]));
+            let (position, measurement) = positions.find(number).ok_or_else(|| send_keys(Some(number)))?;
+            let index = all.index_of_number(measurement).ok_or_else(|| send_keys(Some(number)))?;
+            seen = series_check_after(seen, shared_series_check(all.summary(index).check, checks[position]));
             indexes.push(index);
         }
         match seen == table.numbers_check() {

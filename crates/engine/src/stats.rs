@@ -3,15 +3,7 @@
 //! Writes never depend on them: all replicas must answer alike. A node that is short of memory refuses a write before
 //! it enters the log, or not at all.
 
-use crate::memtable::MemtableRows;
 use crate::size::Size;
-
-/// Memory of a series in the arrays by number, without its rows: measurement, check value, end of the key, and run.
-const LIST_BYTES: usize = 3 * size_of::<u32>() + size_of::<u8>();
-/// Memory of a series in a hash table that is half full: hash, number and control byte of two slots.
-const TABLE_BYTES: usize = 2 * (2 * size_of::<u32>() + size_of::<u8>());
-/// Memory of a series without its key, its tags and its rows.
-const SERIES_BYTES: usize = size_of::<MemtableRows>() + LIST_BYTES + TABLE_BYTES;
 
 /// The size of all that an engine holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -37,18 +29,6 @@ impl Stats {
         self.points = (self.points + after.points).saturating_sub(before.points);
         self.bytes = (self.bytes + after.bytes).saturating_sub(before.bytes);
         self.row_bytes = (self.row_bytes + after.bytes).saturating_sub(before.bytes);
-    }
-
-    /// Counts a new series without rows. Its tags take `tag_bytes` in its key and in the index.
-    pub(crate) fn add_series(&mut self, tag_bytes: usize) {
-        self.series += 1;
-        self.bytes += (SERIES_BYTES + tag_bytes) as u64;
-    }
-
-    /// Stops counting some series, whose tags took `tag_bytes` together.
-    pub(crate) fn remove_series(&mut self, count: usize, tag_bytes: usize) {
-        self.series -= count as u64;
-        self.bytes = self.bytes.saturating_sub((count * SERIES_BYTES + tag_bytes) as u64);
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! A file that the manifest does not name is never used. A file is removed only after a manifest without it is durable.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use meridian_types::TimeRange;
 use crate::block::{Block, BlockMeta};
 use crate::error::StoreError;
 use crate::manifest::{self, BlockRecord, Manifest, SeriesTableRecord};
+use crate::series_file::SeriesFile;
 use crate::series_table;
 
 /// The file name of the manifest.
@@ -51,6 +52,42 @@ pub(crate) struct Store {
     pub(crate) blocks: Vec<Arc<StoredBlock>>,
     /// In the manifest's order.
     pub(crate) series_tables: Vec<Arc<dyn File>>,
+    /// The same files for reading pages. Empty while they have version 1.
+    pub(crate) series_files: Arc<[Arc<SeriesFile>]>,
+}
+
+impl Store {
+    /// Returns the files of another manifest. Opens only those that are not open yet.
+    pub(crate) fn with_manifest(&self, manifest: Manifest) -> Result<Self, StoreError> {
+        let open: BTreeMap<u64, _> =
+            self.blocks.iter().map(|stored| (stored.record.meta.number, &stored.block)).collect();
+        let blocks = manifest.blocks.iter().map(|record| match open.get(&record.meta.number) {
+            Some(block) => Ok(Arc::new(StoredBlock { record: record.clone(), block: Arc::clone(block) })),
+            None => self.dir.open_block(record),
+        });
+        let blocks = blocks.collect::<Result<_, _>>()?;
+        let mut series_tables = Vec::new();
+        let mut series_files = Vec::new();
+        for record in &manifest.series_tables {
+            if let Some(index) = self.manifest.series_tables.iter().position(|open| open == record) {
+                series_tables.push(Arc::clone(&self.series_tables[index]));
+                series_files.extend(self.series_files.get(index).cloned());
+            } else if manifest.series.is_some() {
+                let file = self.dir.open_series_file(record)?;
+                series_tables.push(Arc::clone(file.file()));
+                series_files.push(Arc::new(file));
+            } else {
+                series_tables.push(self.dir.open_series_table(record)?);
+            }
+        }
+        Ok(Self {
+            dir: self.dir.clone(),
+            manifest: Arc::new(manifest),
+            blocks,
+            series_tables,
+            series_files: series_files.into(),
+        })
+    }
 }
 
 /// Returns the name of a file: its number and a part of its hash. The number also seeds the checksums in the file. The
@@ -153,13 +190,14 @@ impl ShardDir {
 
     /// Opens all files of a manifest.
     pub(crate) fn open(self, manifest: Manifest) -> Result<Store, StoreError> {
-        let blocks = manifest.blocks.iter().map(|record| self.open_block(record)).collect::<Result<Vec<_>, _>>()?;
-        let series_tables = manifest
-            .series_tables
-            .iter()
-            .map(|record| self.open_series_table(record))
-            .collect::<Result<Vec<_>, _>>()?;
-        Ok(Store { dir: self, manifest: Arc::new(manifest), blocks, series_tables })
+        let empty = Store {
+            dir: self,
+            manifest: Arc::default(),
+            blocks: Vec::new(),
+            series_tables: Vec::new(),
+            series_files: Arc::default(),
+        };
+        empty.with_manifest(manifest)
     }
 
     pub(crate) fn open_block(&self, record: &BlockRecord) -> Result<Arc<StoredBlock>, StoreError> {
@@ -168,7 +206,11 @@ impl ShardDir {
         Ok(Arc::new(StoredBlock { record: record.clone(), block }))
     }
 
-    pub(crate) fn open_series_table(&self, record: &SeriesTableRecord) -> Result<Arc<dyn File>, StoreError> {
+    pub(crate) fn open_series_file(&self, record: &SeriesTableRecord) -> Result<SeriesFile, StoreError> {
+        SeriesFile::open(self.open_series_table(record)?, self.file(&series_table_name(record)), record)
+    }
+
+    fn open_series_table(&self, record: &SeriesTableRecord) -> Result<Arc<dyn File>, StoreError> {
         let path = self.file(&series_table_name(record));
         let file = self.disk.open(&path, Open::Read);
         let file = file.map_err(|error| StoreError::io(format_args!("opening {}", path.display()), &error))?;

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use meridian_types::DatabaseId;
+
 use crate::Engine;
-use crate::compact::CompactionOutput;
 use crate::error::StoreError;
-use crate::flush::FlushOutput;
 use crate::memtable::frozen::FrozenMemtable;
 use crate::store::Store;
 
@@ -34,8 +34,11 @@ impl std::fmt::Debug for Task {
 pub struct Outcome(pub(crate) TaskOutput);
 
 pub(crate) enum TaskOutput {
-    Flushed(FlushOutput),
-    Compacted(CompactionOutput),
+    Flushed {
+        store: Store,
+        oldest_rows: Vec<(DatabaseId, i64)>,
+    },
+    Compacted(Store),
     /// The engine loaded from a received snapshot.
     Adopted(Box<Engine>),
 }
@@ -53,7 +56,7 @@ impl Outcome {
 impl std::fmt::Debug for Outcome {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match &self.0 {
-            TaskOutput::Flushed(_) => "Flushed",
+            TaskOutput::Flushed { .. } => "Flushed",
             TaskOutput::Compacted(_) => "Compacted",
             TaskOutput::Adopted(_) => "Adopted",
         })
@@ -77,13 +80,24 @@ impl Engine {
     pub fn install(&mut self, outcome: Outcome) -> Replaced {
         let mut replaced = Replaced { frozen: self.frozen.clone(), store: self.store.clone(), engine: None };
         match outcome.0 {
-            TaskOutput::Flushed(flushed) => self.install_flush(flushed),
-            TaskOutput::Compacted(compacted) => self.install_compaction(compacted),
+            TaskOutput::Flushed { store, oldest_rows } => {
+                self.end_flush(&oldest_rows);
+                self.switch_to(store);
+            }
+            TaskOutput::Compacted(store) => self.switch_to(store),
             TaskOutput::Adopted(mut engine) => {
                 std::mem::swap(self, &mut engine);
                 replaced.engine = Some(engine);
             }
         }
         replaced
+    }
+
+    fn switch_to(&mut self, store: Store) {
+        let manifest = &store.manifest;
+        self.tombstones = Arc::new(self.tombstones.filtered(|tombstone| {
+            tombstone.index > manifest.applied || manifest.blocks.iter().any(|block| tombstone.concerns(block))
+        }));
+        self.store = Some(store);
     }
 }

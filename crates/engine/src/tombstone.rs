@@ -3,14 +3,18 @@
 //! A tombstone never hides a row that was written after the delete. It applies to a part of the data only if all log
 //! entries of that part are before the delete.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_query::Selection;
-use meridian_types::{DatabaseId, TimeRange};
+use meridian_types::{DatabaseId, SeriesNumber, TimeRange};
 
-use crate::error::StoreError;
-use crate::identity::SeriesIdentity;
+use crate::index::series_set::SeriesSet;
 use crate::manifest::BlockRecord;
+use crate::memtable::frozen::FrozenMemtable;
+
+/// A delete of up to this many series is listed under each of them.
+const LISTED_SERIES_MAX: u64 = if cfg!(test) { 1 } else { 1_024 };
 
 /// One delete, with its position in the log.
 #[derive(Clone, Debug)]
@@ -19,26 +23,8 @@ pub(crate) struct Tombstone {
     /// The log entry of the delete.
     pub(crate) index: u64,
     pub(crate) selection: Arc<Selection>,
-}
-
-impl Tombstone {
-    /// Decodes a tombstone of a manifest.
-    pub(crate) fn decode(database: DatabaseId, index: u64, bytes: &[u8]) -> Result<Self, StoreError> {
-        let selection = Selection::decode(bytes)
-            .map_err(|error| StoreError::Damaged(format!("the tombstone of entry {index}: {error}")))?;
-        Ok(Self { database, index, selection: Arc::new(selection) })
-    }
-
-    fn covers(&self, series: SeriesIdentity<'_>) -> bool {
-        self.database == series.measurement.database
-            && self.selection.matches(&series.measurement.name, |tag| series.tag(tag))
-    }
-}
-
-/// Returns the time ranges that deletes after entry `after` hide in a series.
-pub(crate) fn hidden(tombstones: &[Tombstone], series: SeriesIdentity<'_>, after: u64) -> Vec<TimeRange> {
-    let later = tombstones.iter().filter(|tombstone| tombstone.index > after && tombstone.covers(series));
-    later.map(|tombstone| tombstone.selection.range).collect()
+    /// The series that the selection has matched.
+    pub(crate) series: SeriesSet,
 }
 
 impl Tombstone {
@@ -49,5 +35,57 @@ impl Tombstone {
             && self.index > block.deletes_after()
             && block.meta.time_min < range.end().nanos()
             && range.start().nanos() <= block.meta.time_max
+    }
+}
+
+/// Tombstones in log order. Small deletes cost only the series that they match.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tombstones {
+    all: Vec<Tombstone>,
+    /// Series of small deletes, each with an index in `all`.
+    listed: BTreeSet<(u32, usize)>,
+    /// Indexes of the other deletes.
+    large: Vec<usize>,
+}
+
+impl Tombstones {
+    pub(crate) fn push(&mut self, tombstone: Tombstone) {
+        match tombstone.series.len() <= LISTED_SERIES_MAX {
+            true => self.listed.extend(tombstone.series.iter().map(|number| (number, self.all.len()))),
+            false => self.large.push(self.all.len()),
+        }
+        self.all.push(tombstone);
+    }
+
+    /// Returns a copy with the tombstones that are `kept`.
+    pub(crate) fn filtered(&self, kept: impl Fn(&Tombstone) -> bool) -> Self {
+        let mut filtered = Self::default();
+        self.all.iter().filter(|tombstone| kept(tombstone)).for_each(|tombstone| filtered.push(tombstone.clone()));
+        filtered
+    }
+
+    /// Returns the times at which the rows of a series in a block are deleted.
+    pub(crate) fn hidden_in_block(&self, series: SeriesNumber, block: &BlockRecord) -> Arc<[TimeRange]> {
+        self.hidden(series, |tombstone| tombstone.concerns(block))
+    }
+
+    /// Returns the times at which the frozen rows of a series are deleted.
+    pub(crate) fn hidden_in_frozen(&self, series: SeriesNumber, frozen: &FrozenMemtable) -> Arc<[TimeRange]> {
+        self.hidden(series, |tombstone| tombstone.index > frozen.last_entry)
+    }
+
+    fn hidden(&self, series: SeriesNumber, applies: impl Fn(&Tombstone) -> bool) -> Arc<[TimeRange]> {
+        let small = self.listed.range((series.0, 0)..=(series.0, usize::MAX)).map(|(_, index)| &self.all[*index]);
+        let large = self.large.iter().map(|index| &self.all[*index]);
+        let large = large.filter(|tombstone| applies(tombstone) && tombstone.series.contains(series.0));
+        small.filter(|tombstone| applies(tombstone)).chain(large).map(|tombstone| tombstone.selection.range).collect()
+    }
+}
+
+impl std::ops::Deref for Tombstones {
+    type Target = [Tombstone];
+
+    fn deref(&self) -> &[Tombstone] {
+        &self.all
     }
 }

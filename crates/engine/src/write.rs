@@ -10,7 +10,7 @@ use meridian_types::{Code, DatabaseId, FieldType, SeriesKey, SeriesNumber, limit
 
 use crate::Engine;
 use crate::database::{Database, Measurement, Measurements};
-use crate::index::series_list::SeriesList;
+use crate::identity::MeasurementIdentity;
 use crate::memtable::MemtableRows;
 use crate::shared_table::SharedTargets;
 use crate::table_writer::TableWriter;
@@ -84,6 +84,9 @@ pub enum WriteRefused {
         /// Number of series numbers that are given out.
         given: usize,
     },
+    /// No refusal: this replica cannot tell the outcome, because it has a [fault](Engine::fault).
+    #[error("the series table cannot be read")]
+    Unreadable,
 }
 
 impl WriteRefused {
@@ -94,6 +97,7 @@ impl WriteRefused {
             Self::SendKeys { .. } => Code::SendKeys,
             Self::TypeConflict { .. } => Code::TypeConflict,
             Self::TooManyFields { .. } | Self::TooManySeries { .. } => Code::OverLimit,
+            Self::Unreadable => Code::Unreachable,
         }
     }
 }
@@ -156,23 +160,24 @@ impl Engine {
     /// Does the first part of [`Engine::write`]: all that can be refused, in a fraction of the time. Accepted frames
     /// must be stored in this order, before anything else is done with the engine than accepting further frames.
     pub fn accept(&mut self, database: DatabaseId, frame: Frame) -> Result<Accepted, WriteRefused> {
+        let warmed = self.warm_up(database, &frame);
+        self.note_fault(warmed).ok_or(WriteRefused::Unreadable)?;
         let mut targets = self.check(database, &frame)?;
         if !targets.is_complete(&frame) {
             self.register(database, targets.split(&frame).1);
             targets = self.check(database, &frame).expect("it was checked, and has all its columns");
         }
-        let Self { databases, series, .. } = self;
-        let db = databases.get_mut(&database).expect("it has the measurements");
         let runs = frame.tables().iter().map(|table| table.runs().len()).sum();
         let mut written = Written { points: frame.points() as u64, series: Vec::with_capacity(runs) };
         let (shared, named) = targets.split(&frame);
         written.series.extend(shared.iter().flat_map(Table::runs).filter_map(|run| run.series.number()));
         for (table, index) in named.iter().zip(&targets.measurements) {
             written.series.extend(table.runs().iter().map(|run| match &run.series {
-                SeriesRef::Key(key) => number_of(key, (*index, database, table.measurement()), db, series),
+                SeriesRef::Key(key) => self.number_of(key, (*index, database, table.measurement())),
                 SeriesRef::Number(number) => *number,
             }));
         }
+        self.mark.note_written(&written.series);
         Ok(Accepted { database, frame, targets, written })
     }
 
@@ -182,12 +187,13 @@ impl Engine {
         let Self { tail_rows_max, databases, series, .. } = self;
         let Database { measurements, memtable_series, buffer, stats, .. } =
             databases.get_mut(database).expect("`accept` has made it");
-        let mut numbers = written.series.iter();
+        let positions: Vec<_> = written.series.iter().map(|number| (*number, series.position(*number))).collect();
+        let mut positions = positions.iter();
         let mut store = |writer: &mut TableWriter<'_>, runs: &[Run], types: &[FieldType]| {
             for run in runs {
-                prefetch_series(&series.rows, numbers.as_slice());
-                let number = *numbers.next().expect("each run has a number");
-                let rows = &mut series.rows[number.0 as usize];
+                prefetch_series(&series.rows, positions.as_slice());
+                let (number, position) = *positions.next().expect("each run has a number");
+                let rows = &mut series.rows[position];
                 if rows.is_absent() {
                     memtable_series.push(number);
                 }
@@ -221,11 +227,35 @@ impl Engine {
         }
     }
 
+    /// Returns the number of the series with this key, which is not cold, in the measurement of this index, database
+    /// and name. A new series gets its number here.
+    pub(crate) fn number_of(
+        &mut self,
+        key: &SeriesKey,
+        (index, database, name): (usize, DatabaseId, &str),
+    ) -> SeriesNumber {
+        let db = self.databases.get_mut(&database).expect("it has the measurement");
+        let next = SeriesNumber(self.next_series);
+        let (hot, counts) =
+            db.measurements.series_mut(index, self.hasher, || MeasurementIdentity::new(database, name, next));
+        if let Some(number) = hot.find(key, &self.series) {
+            return number;
+        }
+        db.stats.bytes -= hot.bytes;
+        hot.insert(next, key, &mut self.series);
+        db.stats.bytes += hot.bytes;
+        db.stats.series += 1;
+        counts.add(key);
+        self.live.insert(next.0);
+        self.next_series += 1;
+        next
+    }
+
     /// Makes the measurements and columns that checked tables need.
     fn register(&mut self, database: DatabaseId, tables: &[Table]) {
         let measurements = &mut self.databases.entry(database).or_default().measurements;
         for table in tables {
-            let index = measurements.index_or_add(table.measurement(), self.hasher);
+            let index = measurements.index_or_add(table.measurement());
             measurements.register(index, table.fields());
         }
     }
@@ -237,7 +267,7 @@ impl Engine {
             return Err(WriteRefused::DatabaseDropped { database });
         }
         let runs: usize = frame.tables().iter().map(|table| table.runs().len()).sum();
-        let given = self.series.next_number().0 as usize;
+        let given = self.next_series as usize;
         if given + runs > u32::MAX as usize {
             return Err(WriteRefused::TooManySeries { given });
         }
@@ -254,7 +284,7 @@ impl Engine {
             if let Some(measurement) = measurement {
                 check_fields(table, measurement, self.mixes_numbers, &mut targets.columns)?;
             }
-            self.check_numbers(table, measurement.and_then(Measurement::identity).map(|identity| identity.number))?;
+            self.check_numbers(table, measurement.and_then(Measurement::number))?;
             targets.measurements.extend(index);
         }
         Ok(targets)
@@ -263,13 +293,10 @@ impl Engine {
     /// Checks that each series number in the table is one of `measurement`, and that the sender means the same series
     /// by it.
     fn check_numbers(&self, table: &Table, measurement: Option<SeriesNumber>) -> Result<(), WriteRefused> {
-        let SeriesList { measurements, checks, .. } = &self.series;
         let mut seen = 0;
         for number in table.runs().iter().filter_map(|run| run.series.number()) {
-            // Series of a dropped database are of a measurement that does not exist any more.
-            let known = measurements.get(number.0 as usize).zip(checks.get(number.0 as usize));
-            match known.filter(|(other, _)| Some(**other) == measurement) {
-                Some((_, check)) => seen = series_check_after(seen, *check),
+            match self.series.positions.find(number).filter(|(_, other)| Some(*other) == measurement) {
+                Some((position, _)) => seen = series_check_after(seen, self.series.checks[position]),
                 None => return Err(send_keys(table, number)),
             }
         }
@@ -316,25 +343,13 @@ fn check_fields(
     Ok(())
 }
 
-/// Returns the number of the series with this key, in the measurement of this index, database and name. A new series
-/// gets its number here.
-fn number_of(
-    key: &SeriesKey,
-    measurement: (usize, DatabaseId, &str),
-    db: &mut Database,
-    series: &mut SeriesList,
-) -> SeriesNumber {
-    let found = db.measurements.at(measurement.0).find(key, series);
-    found.unwrap_or_else(|hash| db.measurements.insert(measurement, (key, hash), series, &mut db.stats))
-}
-
 /// Starts to load memory for later runs in three stages, of which each needs the one before: the pointer to a series,
-/// the series, and the end of its tail. `numbers` are those of the runs that are left.
-fn prefetch_series(series: &[MemtableRows], numbers: &[SeriesNumber]) {
-    if let Some(number) = numbers.get(3 * PREFETCH_RUNS) {
-        prefetch(&raw const series[number.0 as usize]);
+/// the series, and the end of its tail. `left` has the series of the runs that are left, with their positions.
+fn prefetch_series(series: &[MemtableRows], left: &[(SeriesNumber, usize)]) {
+    if let Some((_, position)) = left.get(3 * PREFETCH_RUNS) {
+        prefetch(&raw const series[*position]);
     }
-    let ahead = |runs: usize| match &series[numbers.get(runs)?.0 as usize] {
+    let ahead = |runs: usize| match &series[left.get(runs)?.1] {
         MemtableRows::Own(series) => Some(&**series),
         _ => None,
     };

@@ -44,7 +44,7 @@ pub use halt::Halt;
 pub use kv_store::{Change, KvStore, KvStores};
 pub use memory::MemoryFile;
 pub use net::{ChannelSettings, Conn, Identity, Io, Listener, Net, channel, incoming, listen_anywhere};
-pub use node_channel::{NodeChannel, ServerCheck};
+pub use node_channel::{ConnectionCount, NodeChannel, ServerCheck};
 pub use rng::{AmbientRng, Rng, ambient_rng};
 pub use secret::{Secret, SecretError, hash_secret};
 pub use tls::{Handshake, PeerCertificate, Plaintext, Tls, TlsEndpoint, TlsError, TlsPurpose};
@@ -68,6 +68,8 @@ pub struct Env {
     pub kv_stores: Arc<dyn KvStores>,
     /// Returns the resources that this process uses, or `None` where the system does not report them.
     pub usage: fn() -> Option<Usage>,
+    /// Returns the resident memory alone. Unlike `usage`, its cost does not grow with the number of open files.
+    pub resident_bytes: fn() -> Option<u64>,
     /// Record of deletes, administrative changes and refused credentials.
     pub audit: AuditLog,
 }

@@ -2,6 +2,7 @@
 //! only the task of the connection runs for it. The channel of tonic needs two writes and four tasks, which cost more
 //! than most of our calls.
 
+mod connections; // parallel connections to one node
 mod cork; // small writes that leave together
 
 use std::convert::Infallible;
@@ -25,6 +26,7 @@ use tokio_util::io::InspectReader;
 use tonic::metadata::MetadataMap;
 use tonic::{ConnectError, Status};
 
+pub use self::connections::ConnectionCount;
 use self::cork::Corked;
 use crate::{ChannelSettings, Clock, Env, Instant, Net, deadline};
 

@@ -243,7 +243,7 @@ async fn maintain(endpoint: Weak<EndpointState>, clock: Arc<dyn Clock>, work: Ar
     loop {
         clock.sleep(RELOAD_EVERY).await;
         let Some(endpoint) = endpoint.upgrade() else { return };
-        crate::run(&*work, Class::Scan, move || {
+        crate::run(&*work, Class::Control, move || {
             endpoint.tls.reload();
             endpoint.open.lock().retain(|peer| peer.strong_count() > 0);
             let open: Vec<_> = endpoint.open.lock().iter().filter_map(Weak::upgrade).collect();

@@ -16,21 +16,30 @@ pub enum Class {
     Answer,
     /// Applying all other entries.
     Apply,
-    /// Writing files in the background.
+    /// Flushing memtables, and other work on files that needs no order.
     Flush,
     /// Flushing memtables while neither memory nor the log is short of room.
     EarlyFlush,
     /// Merging files in the background.
     Compact,
-    /// Reading for queries, parsing large requests in routers, and reading old log entries.
+    /// Reading for queries. Nothing that a write or replication needs may queue here.
     Scan,
     /// Long-running reads for queries, so that they never delay short ones.
     LongScan,
+    /// Decompressing, parsing and encoding large writes in routers.
+    Parse,
+    /// Reading the state of replicas and old log entries, and planning.
+    Control,
+    /// Changing files in the order in which the jobs were queued, on one thread. A job outlives a caller that goes
+    /// away, so the next user of the same files must not overtake it.
+    Serial,
+    /// Hashing whole replicas.
+    Checksum,
 }
 
 impl Class {
     /// All classes.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 13] = [
         Self::Log,
         Self::Preallocate,
         Self::Answer,
@@ -40,6 +49,10 @@ impl Class {
         Self::Compact,
         Self::Scan,
         Self::LongScan,
+        Self::Parse,
+        Self::Control,
+        Self::Serial,
+        Self::Checksum,
     ];
 
     /// Returns the name of the class, in lower case, for thread names and metrics.
@@ -54,23 +67,35 @@ impl Class {
             Self::Compact => "compact",
             Self::Scan => "scan",
             Self::LongScan => "scan-long",
+            Self::Parse => "parse",
+            Self::Control => "control",
+            Self::Serial => "serial",
+            Self::Checksum => "checksum",
         }
     }
 
-    /// Returns the number of jobs of this class that run at the same time, on real threads and in a simulation. Jobs
-    /// start in the order in which they were queued. If the number is more than one, a later job may finish first.
+    /// Returns the number of threads that this class has at least. [`Work::width`] has that of a process.
     pub const fn width(self) -> usize {
         match self {
             // A log has one job of each under way at a time, and `meridian dev` has three logs.
             Self::Log | Self::Preallocate => 3,
-            Self::Answer | Self::Apply | Self::Scan | Self::LongScan => 2,
-            Self::Flush | Self::EarlyFlush | Self::Compact => 1,
+            Self::Answer | Self::Apply | Self::Scan | Self::LongScan | Self::Parse | Self::Control => 2,
+            Self::Flush | Self::EarlyFlush | Self::Compact | Self::Serial | Self::Checksum => 1,
         }
+    }
+
+    /// Returns the number of threads of this class in a process that is sized for `threads` cores.
+    pub(crate) fn width_for(self, threads: usize) -> usize {
+        self.width().max(match self {
+            Self::Answer | Self::Apply | Self::Scan | Self::LongScan | Self::Parse => threads,
+            Self::Flush | Self::EarlyFlush | Self::Compact | Self::Control => threads.div_ceil(2),
+            Self::Log | Self::Preallocate | Self::Serial | Self::Checksum => 1,
+        })
     }
 
     /// True if the threads of this class have a lower CPU priority, because no writer waits for their jobs.
     pub const fn gives_way(self) -> bool {
-        matches!(self, Self::Apply | Self::EarlyFlush | Self::Compact | Self::LongScan)
+        matches!(self, Self::Apply | Self::EarlyFlush | Self::Compact | Self::LongScan | Self::Checksum)
     }
 }
 
@@ -79,6 +104,22 @@ pub trait Work: Send + Sync + Debug + 'static {
     /// Queues `job` immediately. The future is ready after the job has run. Dropping the future does not stop the job,
     /// so jobs own their inputs.
     fn run(&self, class: Class, job: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()>;
+
+    /// Returns the number of cores for which the process is sized: the setting `threads`.
+    fn threads(&self) -> usize {
+        1
+    }
+
+    /// Returns the number of jobs of this class that run at the same time. Jobs start in the order in which they were
+    /// queued. If the number is more than one, a later job may finish first.
+    fn width(&self, class: Class) -> usize {
+        class.width_for(self.threads())
+    }
+
+    /// Returns the number of further jobs of this class that would start at once.
+    fn idle(&self, _: Class) -> usize {
+        0
+    }
 
     /// True if jobs of this class are waiting for a thread.
     fn has_waiting(&self, _: Class) -> bool {

@@ -60,6 +60,11 @@ pub trait Catalogue: std::fmt::Debug + Send + Sync {
         true
     }
 
+    /// True if shards leave series without rows out of their lists, as those of 0.2 do not.
+    fn forgets_series(&self) -> bool {
+        true
+    }
+
     /// Returns the queries of this router, by id.
     fn running_queries(&self) -> Vec<RunningQuery> {
         Vec::new()
@@ -106,4 +111,9 @@ pub enum NamesOf {
     Values(String),
     /// Series, as in line protocol, without the measurement.
     Series,
+    /// One name of any text, if there is a series.
+    AnySeries,
+    /// Those of these names that are or ever were tags of the measurement, whatever the rest of the plan. A request has
+    /// only such lists or none, and a name may be missing from all but one of them.
+    KnownTags(Arc<[String]>),
 }

@@ -349,7 +349,7 @@ impl Catalogue {
         let waiting = self.shards_of(&dropped.placement);
         self.dropped.insert(id, Dropped { id, name: dropped.name, waiting });
         let records = self.fields.forget(id);
-        self.counters.fields = self.fields.log().len() as u64;
+        self.counters.fields = self.fields.len() as u64;
         self.changed.extend(records.into_iter().map(Section::Field));
         self.change([Section::Databases, Section::Dropped]);
     }

@@ -321,23 +321,30 @@ impl Catalogue {
         &self.epochs
     }
 
-    /// Returns the field types of a database by measurement and field; `None` while it has none.
+    /// Returns the field types of a database by measurement and field; `None` while it has none. The first call after a
+    /// change of any field copies them all.
     pub fn fields(&self, database: DatabaseId) -> Option<&FieldTypes> {
-        self.fields.types(database)
+        self.fields.plain().types.get(&database)
     }
 
     /// Returns the type of a field, once it is decided. While its measurement lives, it can only change from integer
     /// to float.
     pub fn field_type(&self, database: DatabaseId, measurement: &str, field: &str) -> Option<FieldType> {
-        self.fields.types(database)?.get(measurement)?.get(field).copied()
+        self.fields.find(database, measurement, field).map(|record| record.field_type)
     }
 
-    /// Returns the field records numbered `cursor` and above, and the cursor for the next call. A watcher starts at 0.
+    /// Returns the field records numbered `cursor` and above. A watcher starts at 0.
     /// Numbers are the same on every replica.
     ///
     /// The log no longer has the records of dropped databases. A watcher that does not find a database's id in
     /// [`Catalogue::databases`] forgets its fields. It starts over only after a measurement was dropped.
+    pub fn field_records(&self, cursor: u64) -> impl Iterator<Item = &FieldRecord> {
+        self.fields.since(cursor)
+    }
+
+    /// Returns [`Catalogue::field_records`] as a slice, and the next cursor. Costs as much as [`Catalogue::fields`].
     pub fn fields_since(&self, cursor: u64) -> (&[FieldRecord], u64) {
-        (self.fields.since(cursor), self.counters.next_field)
+        let log = &self.fields.plain().log;
+        (&log[log.partition_point(|record| record.seq < cursor)..], self.counters.next_field)
     }
 }

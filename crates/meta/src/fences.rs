@@ -61,7 +61,7 @@ impl Catalogue {
         for database in databases {
             let records = self.fields.forget_measurement(*database, measurement);
             if !records.is_empty() {
-                self.counters.fields = self.fields.log().len() as u64;
+                self.counters.fields = self.fields.len() as u64;
                 self.changed.extend(records.into_iter().map(Section::Field));
                 self.fences.measurements_dropped += 1;
                 self.add_fence(*database, Some(measurement.to_owned()));

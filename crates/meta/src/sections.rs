@@ -128,7 +128,7 @@ impl Catalogue {
 
     /// Returns the whole catalogue as keys and values, for a store.
     pub fn sections(&self) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let fields = self.fields.log().iter().map(|r| Section::Field(r.seq));
+        let fields = self.fields.since(0).map(|r| Section::Field(r.seq));
         let all = Section::FIXED.into_iter().chain(Section::LATER).chain(fields);
         all.filter_map(|section| Some((section.key(), self.section(section)?))).collect()
     }
@@ -277,10 +277,9 @@ impl Catalogue {
         wrong.or_else(|| self.wrong_policy()).map_or(Ok(()), |wrong| Err(DecodeError::Inconsistent(wrong)))?;
         ensure(self.epochs.values().all(|e| e.range.start() < e.range.end()), "an epoch is empty")?;
         ensure(self.epochs.values().all(|e| e.table.shards().iter().all(known)), "a slot's owner is unknown")?;
-        let log = self.fields.log();
-        ensure(log.len() as u64 == fields, "field records are missing")?;
-        ensure(log.last().is_none_or(|r| r.seq < next_field), "a field number was never given")?;
-        ensure(log.iter().all(|r| self.databases.contains_key(&r.database)), "a field's database is unknown")
+        ensure(self.fields.len() as u64 == fields, "field records are missing")?;
+        ensure(self.fields.since(next_field).next().is_none(), "a field number was never given")?;
+        ensure(self.fields.since(0).all(|r| self.databases.contains_key(&r.database)), "a field's database is unknown")
     }
 
     fn check_replicas(&self) -> Result<(), DecodeError> {

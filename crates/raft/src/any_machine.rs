@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use meridian_env::{Class, Halt};
 
-use crate::background::Jobs;
+use crate::background::{EndReason, Jobs};
 use crate::machine::{Answer, AppliedMark, Entry, JobError, Machine, MachineSnapshot, ReceivedSnapshot};
 use crate::position::Position;
 use crate::types::Reply;
@@ -39,7 +39,12 @@ impl<M: Machine> AnyMachine for Jobs<M> {
     }
 
     fn apply(&self, run: &[Entry], applied: &AppliedMark, answer: &mut Answer<'_, Reply>) -> Result<(), Halt> {
-        apply(&mut *self.machine().write(), run, applied, answer)
+        let mut machine = self.machine().write();
+        let outcome = apply(&mut *machine, run, applied, answer);
+        if let Some(reason) = machine.damage() {
+            self.note_end(EndReason::Damaged(reason));
+        }
+        outcome
     }
 
     fn try_apply(
@@ -49,7 +54,7 @@ impl<M: Machine> AnyMachine for Jobs<M> {
         answer: &mut Answer<'_, Reply>,
     ) -> Option<Result<(), Halt>> {
         let mut machine = M::is_quick(run).then(|| self.machine().try_write())??;
-        Some(apply(&mut *machine, run, applied, answer))
+        (!machine.reads_files(run)).then(|| apply(&mut *machine, run, applied, answer))
     }
 
     fn snapshot(self: Arc<Self>) -> BoxFuture<'static, Option<MachineSnapshot>> {

@@ -61,6 +61,7 @@ mod lease;
 mod log;
 mod machine;
 mod membership;
+mod memory; // nodes that are short of memory
 mod network;
 mod pace;
 mod peers;
@@ -93,6 +94,7 @@ pub use machine::{
     ReceivedSnapshot,
 };
 pub use membership::{Members, MembershipError, MembershipId, Others, Successor};
+pub use memory::MemoryShortage;
 pub use read::{FailedRead, ReadError, UnconfirmedReads};
 pub use snapshot::{fuzz_offer, is_file_name};
 pub use succession::TransferError;

@@ -114,6 +114,17 @@ pub trait Machine: Send + Sync + 'static {
         false
     }
 
+    /// True if applying these entries in the present state may read files, although they [are quick](Self::is_quick).
+    fn reads_files(&self, _run: &[Entry]) -> bool {
+        false
+    }
+
+    /// Returns the damage to this replica's files because of which `apply` has failed. The replica then leaves service,
+    /// and the node goes on.
+    fn damage(&self) -> Option<String> {
+        None
+    }
+
     /// False if entries of this kind are small or free space, so that a node with a full disk takes them.
     fn adds_data(_kind: u8) -> bool {
         true

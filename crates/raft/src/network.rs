@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
-use meridian_env::{Clock, NodeChannel, Work, deadline};
+use meridian_env::{Clock, ConnectionCount, NodeChannel, Work, deadline};
 use meridian_proto::v1;
 use meridian_proto::v1::peer_client::PeerClient;
 use meridian_types::{GroupId, Incarnation, Mutant, NodeId, ReplicaId};
@@ -79,7 +79,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: u64, node: &Member) -> Link {
-        self.link(target, node, Purpose::Append)
+        let connections = ConnectionCount::for_threads(self.peers.env.work.threads());
+        self.link(target, node, Purpose::Append(connections.index_of(self.group.0)))
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> Link {
@@ -183,7 +184,7 @@ impl Link {
         outbound: impl Stream<Item = v1::AppendRequest> + Send + 'static,
         timeout: Duration,
     ) -> Result<tonic::Streaming<v1::AppendReply>, RpcError> {
-        let mut client = self.client(Purpose::Append)?;
+        let mut client = self.client(self.purpose)?;
         let call = client.append(self.request(outbound));
         self.bounded(RPCTypes::AppendEntries, timeout, call).await
     }

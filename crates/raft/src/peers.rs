@@ -1,4 +1,4 @@
-//! The other nodes: their addresses, their distances, and one connection to each for every purpose.
+//! The other nodes: their addresses, their distances, and the connections to each.
 
 use std::collections::btree_map::Entry as MapEntry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +17,7 @@ use tonic::metadata::MetadataMap;
 use crate::confirm::ConfirmTimes;
 use crate::disks::Disks;
 use crate::heartbeats::HeartbeatBatcher;
+use crate::memory::MemoryShortages;
 use crate::network::{RpcError, unreachable};
 use crate::pulses::Pulses;
 use crate::timing::Timing;
@@ -32,7 +33,8 @@ const FIRST_ANSWER_MAX: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Purpose {
     Control,
-    Append,
+    /// One of the parallel connections for entries, by its index. A group always uses the same.
+    Append(usize),
     Bulk,
 }
 
@@ -53,6 +55,7 @@ pub(crate) struct Peers {
     batcher: HeartbeatBatcher,
     pulses: Pulses,
     disks: Disks,
+    pub(crate) memory: MemoryShortages,
     /// Address of each node, and the time at which it became known.
     addresses: Mutex<BTreeMap<NodeId, (Arc<str>, Instant)>>,
     channels: Mutex<BTreeMap<(NodeId, Purpose), OpenChannel>>,
@@ -83,6 +86,7 @@ impl Peers {
             batcher: HeartbeatBatcher::new(timing.heartbeat_delay()),
             pulses: Pulses::default(),
             disks: Disks::new(),
+            memory: MemoryShortages::default(),
             addresses: Mutex::default(),
             channels: Mutex::default(),
             removed: Mutex::default(),
@@ -241,6 +245,7 @@ impl Peers {
         match deadline(clock, clock.now() + timeout, client.confirm(request)).await {
             Ok(Ok(reply)) if reply.get_ref().held.len() == count => {
                 self.disks.learn(to, reply.metadata());
+                self.memory.learn(to, reply.metadata());
                 Ok(reply.into_inner().held)
             }
             Ok(Ok(_)) => Err(unreachable(&format!("{to} does not say of each vote whether it holds"))),
@@ -267,6 +272,7 @@ impl Peers {
         let replies = client.heartbeats(request).await.map_err(|status| unreachable(&status.to_string()))?;
         self.pulses.learn(to, replies.metadata());
         self.disks.learn(to, replies.metadata());
+        self.memory.learn(to, replies.metadata());
         Ok(replies.into_inner())
     }
 

@@ -240,6 +240,7 @@ impl Peer for Service {
         let mut response = Response::new(futures::stream::iter(first).chain(replies).boxed());
         Pulses::tell(response.metadata_mut());
         self.peers.disks().tell(self.peers.node(), response.metadata_mut());
+        self.peers.memory.tell(self.peers.node(), response.metadata_mut());
         Ok(response)
     }
 
@@ -266,6 +267,7 @@ impl Peer for Service {
         let held = request.into_inner().leaderships.into_iter().map(|asked| held(asked).unwrap_or(false));
         let mut response = Response::new(v1::ConfirmReply { held: held.collect() });
         self.peers.disks().tell(self.peers.node(), response.metadata_mut());
+        self.peers.memory.tell(self.peers.node(), response.metadata_mut());
         Ok(response)
     }
 

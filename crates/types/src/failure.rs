@@ -133,8 +133,9 @@ codes! {
     /// TLS is missing on one side, or a certificate is not accepted.
     Tls = 35, NotAllowed, "Correct what the message names. Commands connect with `--ca-cert FILE`, `--tls` or \
         `--certs DIR`; see docs/security.md.";
-    /// The database has as many series as its limit allows.
-    SeriesLimit = 36, Fix, "Write to existing series, or raise the limit: `meridian db alter NAME --max-series N`.";
+    /// The database is at its limit of series, or a node is near its limit of memory.
+    SeriesLimit = 36, Fix, "Write to existing series, or raise the limit that the message names: `meridian db alter \
+        NAME --max-series N`, or the memory of the node.";
     /// There is no such backup, folder or bucket.
     NoBackup = 37, NotFound, "Check the URL; `meridian backup list URL` shows the backups.";
     /// A file of a backup is damaged or missing.

@@ -53,6 +53,8 @@ pub const SHARDS_MAX: u32 = 4_096;
 pub const PLACEMENTS_MAX: usize = 32;
 /// Copies of a shard that a placement can ask for.
 pub const VOTERS_MAX: u8 = 15;
+/// Cores for which one process can be sized, by the setting `threads`.
+pub const THREADS_MAX: usize = 1_024;
 /// Queries that one router runs at a time.
 pub const QUERIES_RUNNING_MAX: usize = 128;
 /// Queries that wait for their turn in one router. One counts again for each 64 KiB of its text.

@@ -80,6 +80,8 @@ mutants! {
     CatalogueFirst = "catalogue-first",
     /// The log of a restored shard starts at index 0.
     RestartLog = "restart-log",
+    /// A series is forgotten although it was written after its mark.
+    ForgetWritten = "forget-written",
 }
 
 impl Mutant {

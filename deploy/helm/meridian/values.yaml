@@ -41,7 +41,7 @@ nodes:
   domain: ""
   # An upgrade leaves pods with a lower number as they are.
   partition: 0
-  # Other settings of docs/config.md, such as log_bytes: 4GiB.
+  # Other settings of docs/config.md, such as log_bytes: 4GiB, or threads: 8 on a host with many more cores.
   settings: {}
   nodeSelector: {}
   tolerations: []

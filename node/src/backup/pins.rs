@@ -55,7 +55,7 @@ async fn flush_and_pin(node: &Node, shard: u32, incarnation: u32) -> Result<(Log
         return Err(not_ready(why));
     }
     let log = group.pin_log();
-    let snapshot = run(&*node.env.work, Class::Scan, move || group.machine().read().snapshot()).await;
+    let snapshot = run(&*node.env.work, Class::Control, move || group.machine().read().snapshot()).await;
     Ok((log, snapshot.unwrap_or_default()))
 }
 

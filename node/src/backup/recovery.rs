@@ -97,9 +97,9 @@ async fn seed(
     let log = node.raft.stopped_log(shard.id.into(), shard.incarnation);
     let last = if has_data { last_of(&stopped, &log).await? } else { None };
     while let Some(tail) = log.tail(stopped.machine().next_index(), last).await.map_err(unreadable)? {
-        stopped = run(&*node.env.work, Class::Flush, move || stopped.replay(&tail).map(|()| stopped)).await?;
+        stopped = run(&*node.env.work, Class::Serial, move || stopped.replay(&tail).map(|()| stopped)).await?;
     }
-    run(&*node.env.work, Class::Flush, move || {
+    run(&*node.env.work, Class::Serial, move || {
         stopped.seed(&next, &catalogue).map(|()| RecoveryStep::Seeded(next.preferred))
     })
     .await
@@ -114,7 +114,7 @@ pub(super) async fn open(node: &Node, shard: ShardId, incarnation: Incarnation) 
     let files = offline_files(node, shard);
     let shards = node.dir.join(SHARDS);
     let seed = node.env.rng.u64();
-    run(&*node.env.work, Class::Flush, move || match known.or(damage::load(&*files.disk, &shards, shard, replica)?) {
+    run(&*node.env.work, Class::Serial, move || match known.or(damage::load(&*files.disk, &shards, shard, replica)?) {
         Some(damage) if damage.replica >= replica => Err(JobError::Damaged(damage.why)),
         _ => OfflineShard::open(files, shard, incarnation, seed),
     })

@@ -80,7 +80,7 @@ pub(crate) async fn write(node: &Node, request: v1::UploadFileRequest) -> Result
         return Err(failure_of(node, JobError::Full("the disk is full".into())));
     }
     let disk = Arc::clone(&node.env.disk);
-    let written = run(&*node.env.work, Class::Flush, move || {
+    let written = run(&*node.env.work, Class::Serial, move || {
         write_part(&*disk, &path, &request).map_err(|error| io_failure(&path, &error))
     });
     let written = written.await;
@@ -148,6 +148,8 @@ async fn run_job(node: Node, job: SeedJob) {
     let shard = job.shard.id;
     let files = offline_files(&node, shard);
     let seed = node.env.rng.u64();
+    // A part whose caller has gone may still wait to be written.
+    run(&*node.env.work, Class::Serial, || {}).await;
     let phase = match run(&*node.env.work, Class::LongScan, move || job.run(files, seed)).await {
         Ok(cutoffs) => UploadPhase::Seeded(cutoffs),
         Err(error) => UploadPhase::Failed(failure_of(&node, error)),

@@ -24,7 +24,7 @@ impl Node {
     /// Computes something from the catalogue in a job, because planning for hundreds of nodes takes a while.
     pub(crate) async fn in_job<T: Send + 'static>(&self, job: impl FnOnce(&Catalogue) -> T + Send + 'static) -> T {
         let catalogue = self.catalogue();
-        meridian_env::run(&*self.env.work, Class::Scan, move || job(&catalogue)).await
+        meridian_env::run(&*self.env.work, Class::Control, move || job(&catalogue)).await
     }
 }
 
@@ -78,7 +78,7 @@ async fn steer(node: &Node, at_rest: &mut Option<Basis>) {
         return;
     }
     let job = move || next_commands(&catalogue, &reports, &voters);
-    let commands = meridian_env::run(&*node.env.work, Class::Scan, job).await;
+    let commands = meridian_env::run(&*node.env.work, Class::Control, job).await;
     *at_rest = commands.is_empty().then_some(basis);
     for command in commands {
         match node.command(&command, node.env.clock.now() + STEP_MAX).await {

@@ -12,6 +12,7 @@ use prometheus_client::metrics::counter::Counter;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ScanMetrics {
     pub(super) begun: Counter,
+    pub(crate) split: Counter,
     /// Number of reads that began at each moment.
     under_way: Arc<Mutex<BTreeMap<Instant, u64>>>,
 }

@@ -12,6 +12,9 @@ use prometheus_client::registry::{Registry, Unit};
 pub(crate) struct StorageMetrics {
     free_bytes: Gauge,
     row_bytes: Gauge,
+    series_bytes: Gauge,
+    memory_limit_bytes: Gauge,
+    memory_short: Gauge,
     file_bytes: Gauge,
     blocks: Gauge,
     flush: Histogram,
@@ -31,6 +34,9 @@ impl Default for StorageMetrics {
         Self {
             free_bytes: Gauge::default(),
             row_bytes: Gauge::default(),
+            series_bytes: Gauge::default(),
+            memory_limit_bytes: Gauge::default(),
+            memory_short: Gauge::default(),
             file_bytes: Gauge::default(),
             blocks: Gauge::default(),
             flush: Histogram::new(exponential_buckets(0.001, 2.0, 16)),
@@ -44,6 +50,9 @@ impl StorageMetrics {
         let mut gauge = |name: &str, help: &str, gauge: &Gauge| registry.register(name, help, gauge.clone());
         gauge("meridian_node_free_bytes", "Bytes that are free on the disk of this node's data", &self.free_bytes);
         gauge("meridian_node_row_bytes", "Memory of rows that are in no file yet", &self.row_bytes);
+        gauge("meridian_node_series_bytes", "Memory of the keys and the index of series", &self.series_bytes);
+        gauge("meridian_node_memory_limit_bytes", "Memory that this process may use", &self.memory_limit_bytes);
+        gauge("meridian_node_memory_short", "1 while new series are refused for lack of memory", &self.memory_short);
         gauge("meridian_node_file_bytes", "Bytes of blocks and series tables", &self.file_bytes);
         gauge("meridian_node_blocks", "Block files", &self.blocks);
         registry.register_with_unit("meridian_node_flush", "Time of a flush", Unit::Seconds, self.flush.clone());
@@ -52,17 +61,20 @@ impl StorageMetrics {
 
     /// Sets the gauges to the present use.
     pub(crate) fn set_levels(&self, levels: &StorageLevels) {
-        let set = |gauge: &Gauge, value: u64| {
-            gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
-        };
         set(&self.row_bytes, levels.row_bytes);
         set(&self.file_bytes, levels.file_bytes);
         set(&self.blocks, levels.blocks);
     }
 
+    pub(crate) fn set_memory(&self, series_bytes: u64, limit_bytes: u64, is_short: bool) {
+        set(&self.series_bytes, series_bytes);
+        set(&self.memory_limit_bytes, limit_bytes);
+        set(&self.memory_short, is_short.into());
+    }
+
     /// Sets the free space of the disk.
     pub(crate) fn set_free_bytes(&self, bytes: u64) {
-        self.free_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
+        set(&self.free_bytes, bytes);
     }
 
     pub(crate) fn flushed(&self, took: Duration) {
@@ -72,4 +84,8 @@ impl StorageMetrics {
     pub(crate) fn compacted(&self) {
         self.compactions.inc();
     }
+}
+
+fn set(gauge: &Gauge, value: u64) {
+    gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
 }

@@ -110,7 +110,7 @@ impl Admin for NodeService {
     ) -> Result<Response<v1::NodeStatusReply>, Status> {
         let service = self.clone();
         // `apply` may hold a machine's lock for long, so this runs in a job.
-        let status = meridian_env::run(&*self.env.work, Class::Scan, move || service.status()).await;
+        let status = meridian_env::run(&*self.env.work, Class::Control, move || service.status()).await;
         Ok(Response::new(status))
     }
 
@@ -432,7 +432,7 @@ impl Admin for NodeService {
     ) -> Result<Response<v1::CountSeriesReply>, Status> {
         let node = self.node()?;
         let count = move || node.count_series(&request.get_ref().databases);
-        Ok(Response::new(meridian_env::run(&*self.env.work, Class::Scan, count).await))
+        Ok(Response::new(meridian_env::run(&*self.env.work, Class::Control, count).await))
     }
 }
 

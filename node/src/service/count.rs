@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use meridian_engine::{CountResult, PendingCount, StoreError};
+use meridian_engine::{CountResult, PendingCount};
 use meridian_env::{Class, run};
 use meridian_proto::v1;
 use meridian_query::{MATCHERS_MAX, MatchOp, Matcher};
-use meridian_raft::JobError;
 use meridian_types::{Code, DatabaseId, Failure, ShardId, TimeRange};
 
 use super::proposal::FailureWithLeader;
@@ -55,7 +54,7 @@ pub(super) async fn serve(node: &Node, request: v1::ShardCount) -> Result<v1::Co
                 (counted, uncounted)
             };
             let (turned, left) = run(work, Class::LongScan, turn).await;
-            if let Some(counted) = turned.map_err(|error| plain(node.count_failed(shard, error)))? {
+            if let Some(counted) = turned.map_err(|error| plain(node.files_failed(shard, error, |_| true)))? {
                 break counted;
             }
             uncounted = left;
@@ -95,19 +94,5 @@ impl CountQuery {
         let unfulfilled = alone.filter(|(_, matcher)| !engine.has_series(*database, measurement, matcher));
         let uncounted = range.map(|range| engine.uncounted(*database, measurement, matchers, range));
         Ok((unfulfilled.map(|(number, _)| number).collect(), uncounted))
-    }
-}
-
-impl Node {
-    /// Returns the failure for the caller. Reports damaged files, and halts the node if its disk fails, as for any
-    /// other read.
-    fn count_failed(&self, shard: ShardId, error: StoreError) -> Failure {
-        let error = crate::shard::failed(error);
-        let message = format!("{} cannot read its replica of {shard}: {error}", self.id);
-        match error {
-            JobError::Halt(halt) => self.halt(halt),
-            error => self.report_damage(shard, &error.to_string()),
-        }
-        Failure::new(Code::Moved, message).retry_after_ms(100)
     }
 }

@@ -23,6 +23,7 @@ mod raise;
 mod scan;
 mod scan_plan;
 mod scan_shard;
+mod scan_split;
 mod scan_stream;
 mod scan_turns;
 mod series_limit; // refuses new series

@@ -14,7 +14,7 @@ use meridian_env::{Class, Instant, deadline, run};
 use meridian_proto::v1;
 use meridian_query::Plan;
 use meridian_raft::Group;
-use meridian_types::{Code, DatabaseId, Failure};
+use meridian_types::{Code, DatabaseId, Failure, ShardId};
 use tonic::Status;
 
 use super::proposal::FailureWithLeader;
@@ -77,6 +77,8 @@ struct Listing {
 struct OpenList {
     plan: Plan,
     of: NamesOf,
+    /// True if the list ends with the first name that is found.
+    any: bool,
     /// Number of shards that are begun.
     shards: usize,
     pending: PendingNames,
@@ -150,7 +152,14 @@ impl Listing {
             open.pending = machine.engine().names(self.database, &open.plan, &open.of);
             open.shards += 1;
         }
-        open.pending.step(&open.plan, &open.of, |name| self.found.add(name));
+        open.pending.step(&open.plan, &open.of, |name| self.found.add(name)).map_err(|error| {
+            let shard = ShardId(self.shards[open.shards - 1].shard);
+            self.node.files_failed(shard, error, |engine| open.pending.has_only_files_of(engine))
+        })?;
+        if open.any && !self.found.names.is_empty() {
+            open.pending = PendingNames::default();
+            open.shards = groups.len();
+        }
         Ok(true)
     }
 
@@ -170,7 +179,7 @@ impl Listing {
             v1::NamesOf::Unspecified => return Err(Failure::new(Code::BadRequest, "the names asked for have no kind")),
         };
         self.found.begin_list(number as u32, list.limit.unwrap_or(u64::MAX)); // a message has fewer lists
-        self.open = Some(OpenList { plan, of, shards: 0, pending: PendingNames::default() });
+        self.open = Some(OpenList { plan, of, any: list.any, shards: 0, pending: PendingNames::default() });
         Ok(true)
     }
 }

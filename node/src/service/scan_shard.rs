@@ -4,14 +4,16 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures::future::try_join_all;
 use meridian_engine::View;
 use meridian_env::{Class, Instant, run};
 use meridian_query::Plan;
 use meridian_raft::Group;
-use meridian_types::{Code, DatabaseId, Failure, Witness};
+use meridian_types::{Code, DatabaseId, Failure, ShardId, Witness};
 
 use super::scan_plan::{ScanPlan, ScanRun};
-use super::scan_turns::{ShardScan, check_time};
+use super::scan_split::{parts_max, split};
+use super::scan_turns::{ScanTurn, ShardScan, check_time};
 use crate::node::Node;
 use crate::scan_memory::SliceMemory;
 use crate::shard::Shard;
@@ -50,15 +52,15 @@ impl<'a> ShardReader<'a> {
         Self { node, database, plan, shards, deadline, inline_values: AtomicU64::new(INLINE_VALUES_MAX) }
     }
 
-    /// Returns the position in the log that the shard's result covers, and the result unless it is empty.
-    pub(super) async fn rows(&self, group: Group<Shard>) -> Result<(Witness, Option<ShardScan>), Failure> {
+    /// Returns the position in the log that the shard's result covers, and the parts of the result.
+    pub(super) async fn rows(&self, group: Group<Shard>) -> Result<(Witness, Vec<ShardScan>), Failure> {
         let _under_way = self.node.metrics.scans.begin(self.node.env.clock.now());
         let Some((witness, views)) = try_views(&group, self.database, self.plan).transpose()? else {
             return Box::pin(self.read_in_turns(group, None)).await;
         };
         // Most shards have none of the series that a short query asks for.
         if views.iter().all(View::is_empty) {
-            return Ok((witness, None));
+            return Ok((witness, Vec::new()));
         }
         check_time(self.node, self.deadline)?;
         let mut run = self.plan.run(views);
@@ -67,7 +69,7 @@ impl<'a> ShardReader<'a> {
         }
         let mut memory = SliceMemory::new(&self.node.scan_memory, self.shards);
         memory.hold(run.bytes());
-        Ok((witness, Some(ShardScan { shard: witness.shard, memory, run })))
+        Ok((witness, vec![ShardScan { shard: witness.shard, memory, run }]))
     }
 
     /// Returns the position in the log, and the tags of the plan's measurement at that position unless they are many.
@@ -99,23 +101,57 @@ impl<'a> ShardReader<'a> {
         &self,
         group: Group<Shard>,
         opened: Option<(Witness, ScanRun)>,
-    ) -> Result<(Witness, Option<ShardScan>), Failure> {
+    ) -> Result<(Witness, Vec<ShardScan>), Failure> {
         check_time(self.node, self.deadline)?;
-        let memory = SliceMemory::new(&self.node.scan_memory, self.shards);
-        let (node, database, plan) = (self.node.clone(), self.database, self.plan.clone());
+        let node = self.node.clone();
+        let database = self.database;
+        let plan = self.plan.clone();
+        let shards = self.shards;
         let first = run(&*self.node.env.work, Class::Scan, move || {
-            let (witness, run) = match opened {
-                Some(opened) => opened,
-                None => {
-                    let (witness, views) = open_views(&group.machine().read(), database, &plan)?;
-                    (witness, plan.run(views))
-                }
+            let parts_max = parts_max(&*node.env.work, &plan, shards);
+            // A run cannot be split, but its views were quick to open.
+            let (witness, runs) = match opened.filter(|_| parts_max == 1) {
+                Some((witness, run)) => (witness, vec![run]),
+                None => open_runs(&node, &group, database, &plan, parts_max)?,
             };
-            ShardScan { shard: witness.shard, memory, run }.run_turn(&node, Class::Scan).map(|turn| (witness, turn))
+            first_turns(&node, witness.shard, runs, shards).map(|turns| (witness, turns))
         });
-        let (witness, turn) = first.await?;
-        Ok((witness, Some(turn.finish(self.node, Some(self.deadline)).await?)))
+        let (witness, turns) = first.await?;
+        let scans = turns.into_iter().map(|turn| turn.finish(self.node, Some(self.deadline)));
+        Ok((witness, try_join_all(scans).await?))
     }
+}
+
+/// Opens the views of a shard, and starts a run over each of their parts. Reads files, but not under the shard's lock.
+fn open_runs(
+    node: &Node,
+    group: &Group<Shard>,
+    database: ScannedDatabase,
+    plan: &ScanPlan,
+    parts_max: usize,
+) -> Result<(Witness, Vec<ScanRun>), Failure> {
+    let (witness, mut views) = open_views(&group.machine().read(), database, plan)?;
+    for view in &mut views {
+        view.load_cold()
+            .map_err(|error| node.files_failed(witness.shard, error, |engine| view.has_only_files_of(engine)))?;
+    }
+    if let [view] = &views[..]
+        && let Some(parts) = split(&*node.env.work, view, parts_max)
+    {
+        node.metrics.scans.split.inc();
+        return Ok((witness, parts.into_iter().map(|part| plan.run(vec![part])).collect()));
+    }
+    Ok((witness, vec![plan.run(views)]))
+}
+
+/// Gives a single run its first turn. Parts are known to be long, so they leave the threads for short queries at once.
+/// They share the memory that their shard has as one of the scan's `shards`.
+fn first_turns(node: &Node, shard: ShardId, runs: Vec<ScanRun>, shards: usize) -> Result<Vec<ScanTurn>, Failure> {
+    let parts = runs.len();
+    runs.into_iter()
+        .map(|run| ShardScan { shard, memory: SliceMemory::new(&node.scan_memory, shards * parts), run })
+        .map(|scan| if parts == 1 { scan.run_turn(node, Class::Scan) } else { Ok(ScanTurn::Paused(scan)) })
+        .collect()
 }
 
 /// Opens views of the shard in place, if that takes no time: no entry is being applied, and there are few series to

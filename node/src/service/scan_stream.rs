@@ -31,7 +31,7 @@ type PartSender = mpsc::Sender<Result<v1::ScanReply, Status>>;
 /// Streams the witnesses and the batches.
 pub(super) fn stream(node: Node, start: v1::ScanStart, answer: ScanAnswer) -> ReplyStream {
     let parts = async move {
-        let (batch, left) = next_batch(&node, answer).await;
+        let (batch, left) = next_batch(&node, answer, Class::Scan).await;
         let first =
             stream::iter([Ok(v1::ScanReply { start: Some(start), batch, end: left.is_none(), at_work: false })]);
         let Some(answer) = left else { return first.left_stream() };
@@ -73,7 +73,7 @@ async fn send_rest(node: &Node, mut answer: ScanAnswer, sender: &PartSender) {
             }
             patience = PATIENCE + (clock.now() - began);
         }
-        let (batch, left) = next_batch(node, answer).await;
+        let (batch, left) = next_batch(node, answer, Class::LongScan).await;
         if !batch.is_empty() || left.is_none() {
             permit.send(Ok(v1::ScanReply { batch, end: left.is_none(), ..Default::default() }));
         }
@@ -85,15 +85,15 @@ async fn send_rest(node: &Node, mut answer: ScanAnswer, sender: &PartSender) {
 async fn next_slice(node: &Node, mut scan: ShardScan) -> Result<ShardScan, Failure> {
     let _under_way = node.metrics.scans.resume(node.env.clock.now());
     scan.memory.renew();
-    scan.take_turn(node, Class::Scan).await?.finish(node, None).await
+    scan.take_turn(node, Class::LongScan).await?.finish(node, None).await
 }
 
 /// Returns the next batch, which is empty if there is none yet, and the rest behind it.
-async fn next_batch(node: &Node, answer: ScanAnswer) -> (Bytes, Option<ScanAnswer>) {
+async fn next_batch(node: &Node, answer: ScanAnswer, class: Class) -> (Bytes, Option<ScanAnswer>) {
     if answer.rows_at_most().is_some_and(|rows| rows <= INLINE_ROWS_MAX) {
         return take_batch(answer);
     }
-    run(&*node.env.work, Class::Scan, || take_batch(answer)).await
+    run(&*node.env.work, class, || take_batch(answer)).await
 }
 
 fn take_batch(mut answer: ScanAnswer) -> (Bytes, Option<ScanAnswer>) {

@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
-use meridian_engine::{SliceError, StoreError};
+use meridian_engine::SliceError;
 use meridian_env::{Class, Instant, run};
-use meridian_raft::JobError;
 use meridian_types::{Code, Failure, ShardId};
 
 use super::scan_plan::ScanRun;
@@ -17,7 +16,7 @@ pub(super) const TURN_MAX: Duration = Duration::from_millis(5);
 /// Longest turn while no other query waits. After it, the query counts as long, and ends if its caller has gone.
 const ALONE_MAX: Duration = Duration::from_millis(25);
 
-/// One shard's part in a scan.
+/// The share of one shard in a scan, or of one part of its series.
 #[derive(Debug)]
 pub(super) struct ShardScan {
     pub(super) shard: ShardId,
@@ -59,7 +58,9 @@ impl ShardScan {
         match outcome {
             Ok(is_done) => Ok(if is_done { ScanTurn::Done(self) } else { ScanTurn::Paused(self) }),
             Err(SliceError::Plan(error)) => Err(Failure::new(error.code(), error.to_string())),
-            Err(SliceError::Files(error)) => Err(self.files_failed(node, error)),
+            Err(SliceError::Files(error)) => Err(node.files_failed(self.shard, error, |engine| {
+                self.run.readings().iter().all(|reading| reading.has_only_files_of(engine))
+            })),
         }
     }
 
@@ -87,23 +88,6 @@ impl ShardScan {
             }
         }
         Ok(false)
-    }
-
-    /// Returns the failure for the caller. Takes a replica with damaged files out of service, and halts the node if its
-    /// disk fails. A view may outlive its replica, so files that the shard no longer uses prove neither.
-    fn files_failed(&mut self, node: &Node, error: StoreError) -> Failure {
-        let error = crate::shard::failed(error);
-        let message = format!("{} cannot read its replica of {}: {error}", node.id, self.shard);
-        let group = node.shards.read().get(&self.shard).cloned();
-        let are_in_use = group.is_some_and(|group| {
-            self.run.readings().iter().all(|reading| reading.has_only_files_of(group.machine().read().engine()))
-        });
-        match error {
-            _ if !are_in_use => {}
-            JobError::Halt(halt) => node.halt(halt),
-            error => node.report_damage(self.shard, &error.to_string()),
-        }
-        Failure::new(Code::Moved, message).retry_after_ms(100)
     }
 }
 

@@ -1,30 +1,28 @@
-//! Refuses new series of a database that is at its limit. The leader decides before it proposes, so replicas apply
-//! whatever is in their log, and need not agree on a limit.
+//! Refuses new series while their database is at its limit, or a node of their shard is short of memory. The leader
+//! decides before it proposes, so replicas apply whatever is in their log, and need not agree on a limit.
 
 use bytes::Bytes;
 use meridian_env::{Class, run};
 use meridian_frame::Frame;
 use meridian_proto::v1;
 use meridian_raft::Group;
-use meridian_types::{Code, DatabaseId, Failure};
+use meridian_types::{Code, DatabaseId, Failure, ShardId};
 
 use super::proposal::FailureWithLeader;
 use super::tags::confirmed_group;
+use crate::memory::describe_shortage;
 use crate::node::Node;
 use crate::shard::Shard;
 
-/// Refuses a frame with a new series, if its database is at its limit.
+/// Refuses a frame with a new series, if its shard takes none.
 pub(super) async fn check(node: &Node, frame: &v1::ShardFrame) -> Result<(), FailureWithLeader> {
-    let catalogue = node.catalogue();
-    let Some((name, limit)) = catalogue.reached_series_limit(DatabaseId(frame.database)) else { return Ok(()) };
+    let Some(reason) = reason(node, ShardId(frame.shard), DatabaseId(frame.database)) else { return Ok(()) };
     let v1::ShardFrame { shard, incarnation, database, deadline_ms, .. } = *frame;
     let request = v1::RefusedSeriesRequest { shard, incarnation, database, frame: frame.frame.clone(), deadline_ms };
-    let new = Box::pin(serve(node, request)).await?.series.len();
-    if new == 0 {
+    if Box::pin(serve(node, request)).await?.series.is_empty() {
         return Ok(());
     }
-    let text = format!("database {name:?} is at its limit of {limit} series, and the rows would add {new}");
-    Err((Failure::new(Code::SeriesLimit, text), None))
+    Err((Failure::new(Code::SeriesLimit, reason), None))
 }
 
 /// Returns the series of a frame that [`check`] refuses.
@@ -33,7 +31,7 @@ pub(super) async fn serve(
     request: v1::RefusedSeriesRequest,
 ) -> Result<v1::RefusedSeriesReply, FailureWithLeader> {
     let database = DatabaseId(request.database);
-    if node.catalogue().reached_series_limit(database).is_none() {
+    if reason(node, ShardId(request.shard), database).is_none() {
         return Ok(v1::RefusedSeriesReply::default());
     }
     let group = node.shard(request.shard, request.incarnation).map_err(|failure| (failure, None))?;
@@ -44,6 +42,18 @@ pub(super) async fn serve(
         series = new_series(node, group, database, request.frame).await?;
     }
     Ok(v1::RefusedSeriesReply { series })
+}
+
+/// Returns the reason why a shard takes no new series of a database, if there is one.
+fn reason(node: &Node, shard: ShardId, database: DatabaseId) -> Option<String> {
+    if let Some((name, limit)) = node.catalogue().reached_series_limit(database) {
+        return Some(format!(
+            "database {name:?} is at its limit of {limit} series: write to existing ones, or raise it by `meridian db \
+             alter --max-series`"
+        ));
+    }
+    let (short, shortage) = node.shards.read().get(&shard)?.memory_shortage()?;
+    Some(describe_shortage(short, shortage))
 }
 
 /// Returns the positions of the new series among those that the frame names by key.

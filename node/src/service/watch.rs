@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use meridian_env::deadline;
-use meridian_meta::{Catalogue, FieldRecord};
+use meridian_meta::Catalogue;
 use meridian_proto::v1;
 use meridian_types::{Authentication, EpochId};
 use tokio::sync::watch;
@@ -54,19 +54,7 @@ impl Updates {
             self.fields = 0;
             self.measurements_dropped = catalogue.measurements_dropped();
         }
-        let (records, _) = catalogue.fields_since(self.fields);
-        let mut bytes = 0;
-        let fits = |record: &&FieldRecord| {
-            let first = bytes == 0;
-            bytes += record.measurement.len() + record.field.len() + 16;
-            first || bytes <= FIELDS_BYTES_MAX
-        };
-        let taken = records.iter().take_while(fits).count();
-        self.more = taken < records.len();
-        if let Some(last) = records[..taken].last() {
-            self.fields = last.seq + 1;
-        }
-        let fields = v1::FieldList { replace, fields: records[..taken].iter().map(convert::field).collect() };
+        let fields = v1::FieldList { replace, fields: self.next_fields(catalogue) };
         self.begun = true;
         let is_told = |placement: &str| placement.is_empty() || self.knows_placements;
         let mut databases = convert::databases(catalogue);
@@ -93,6 +81,23 @@ impl Updates {
             cluster_version: catalogue.cluster_version().number(),
             authentication,
         }
+    }
+
+    /// Returns the fields that the watcher lacks, as many as fit one update.
+    fn next_fields(&mut self, catalogue: &Catalogue) -> Vec<v1::FieldEntry> {
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        self.more = false;
+        for record in catalogue.field_records(self.fields) {
+            bytes += record.measurement.len() + record.field.len() + 16;
+            if bytes > FIELDS_BYTES_MAX && !entries.is_empty() {
+                self.more = true;
+                break;
+            }
+            entries.push(convert::field(record));
+            self.fields = record.seq + 1;
+        }
+        entries
     }
 }
 

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use meridian_frame::Frame;
 use meridian_raft::{Entry, Header, KIND_MACHINE_MIN};
-use meridian_types::{ClusterVersion, DatabaseId, LogIndex, Timestamp};
+use meridian_types::{ClusterVersion, DatabaseId, LogIndex, SeriesNumber, Timestamp};
 
 use super::batch;
 
@@ -18,6 +18,8 @@ const KIND_CHECKSUM: u8 = KIND_MACHINE_MIN + 4;
 const KIND_VERSION: u8 = KIND_MACHINE_MIN + 5;
 pub(super) const KIND_BATCH: u8 = KIND_MACHINE_MIN + 6;
 pub(super) const KIND_FENCE: u8 = KIND_MACHINE_MIN + 7;
+const KIND_MARK: u8 = KIND_MACHINE_MIN + 8;
+const KIND_FORGET: u8 = KIND_MACHINE_MIN + 9;
 
 /// A replicated change of a shard. The entry's header names the database and the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,6 +40,10 @@ pub(crate) enum ShardCommand {
     Version(ClusterVersion),
     /// Refuses routers whose catalogue is older than `version`, and drops the measurement, unless its name is empty.
     Fence { version: u64, measurement: String },
+    /// Marks series that seem to have no rows, until they are written.
+    Mark(Vec<SeriesNumber>),
+    /// Forgets those of the series that still have the mark of the entry `mark`.
+    Forget { mark: LogIndex, series: Vec<SeriesNumber> },
 }
 
 /// Reason why an entry is no command.
@@ -67,6 +73,10 @@ impl ShardCommand {
                 header.map_version = version;
                 (KIND_FENCE, measurement.into())
             }
+            Self::Mark(series) => (KIND_MARK, encode_series(series).collect()),
+            Self::Forget { mark, series } => {
+                (KIND_FORGET, mark.0.to_le_bytes().into_iter().chain(encode_series(series)).collect())
+            }
         };
         (Header { kind, ..header }, payload)
     }
@@ -92,8 +102,24 @@ impl ShardCommand {
             KIND_FENCE => {
                 Self::Fence { version: header.map_version, measurement: String::from_utf8_lossy(payload).into() }
             }
+            KIND_MARK => Self::Mark(decode_series(payload)?),
+            KIND_FORGET => {
+                let (mark, series) = payload.split_first_chunk().ok_or(CommandError::Refused("the mark is missing"))?;
+                Self::Forget { mark: LogIndex(u64::from_le_bytes(*mark)), series: decode_series(series)? }
+            }
             kind => return Err(CommandError::Kind(*index, kind)),
         })
+    }
+}
+
+fn encode_series(series: Vec<SeriesNumber>) -> impl Iterator<Item = u8> {
+    series.into_iter().flat_map(|number| number.0.to_le_bytes())
+}
+
+fn decode_series(bytes: &[u8]) -> Result<Vec<SeriesNumber>, CommandError> {
+    match bytes.as_chunks() {
+        (numbers, []) => Ok(numbers.iter().map(|number| SeriesNumber(u32::from_le_bytes(*number))).collect()),
+        _ => Err(CommandError::Refused("the series are no numbers of four bytes")),
     }
 }
 
@@ -124,6 +150,8 @@ mod tests {
             ShardCommand::Version(ClusterVersion::V0_3),
             ShardCommand::Batch(vec![(plain.header, "frame".into()); 2]),
             ShardCommand::Fence { version: 77, measurement: "cpu".into() },
+            ShardCommand::Mark(vec![SeriesNumber(3), SeriesNumber(70_000)]),
+            ShardCommand::Forget { mark: LogIndex(9), series: vec![SeriesNumber(3)] },
         ];
         for (kind, command) in (16..).zip(commands) {
             let (header, payload) = command.clone().encode(plain.header);

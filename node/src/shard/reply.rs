@@ -21,7 +21,7 @@ pub(crate) enum Reply {
     Deleted { witness: Witness },
     /// The rows before the cutoff were removed.
     Cut,
-    /// The content is hashed as of this entry, or other rules apply from here on.
+    /// An entry of the leader's own took effect at this index, such as a checksum, a version or a mark of series.
     Marked { index: LogIndex },
     /// The replies to the writes of a batch, in their order.
     Batch(Vec<Reply>),

@@ -25,6 +25,7 @@ impl Shard {
     pub(super) fn set_version(&mut self, version: ClusterVersion) {
         self.version = version;
         self.engine.mix_numbers(version >= ClusterVersion::V0_2);
+        self.engine.page_series(version >= ClusterVersion::V0_3);
         if let Some(files) = &self.files {
             files.versions.0.write().insert(self.id, version);
         }

@@ -3,9 +3,12 @@
 
 mod damage;
 mod joining;
+mod memory;
 mod nodes;
 mod outages;
 mod streams;
+mod table;
+mod threads;
 
 use std::path::Path;
 use std::time::Duration;

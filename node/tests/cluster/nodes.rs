@@ -9,6 +9,7 @@ use meridian_node::{Addresses, Config, LogSettings, RunError, StorageSettings, T
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::{failure_of, v1};
 use meridian_types::Failure;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
@@ -112,6 +113,24 @@ pub(crate) async fn until(
         }
         assert!(env.clock.now() < end, "it stays at {status:?}");
         env.clock.sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Scrapes until `holds` is true for the metric `meridian_node_NAME`.
+pub(crate) async fn until_metric(env: &Env, node: &Running, name: &str, holds: impl Fn(u64) -> bool) {
+    let end = env.clock.now() + PATIENCE;
+    loop {
+        let mut connection = env.net.connect(&node.at.http).await.expect("it listens");
+        connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.expect("sent");
+        let mut page = String::new();
+        connection.read_to_string(&mut page).await.expect("a page");
+        let value = page.lines().find_map(|line| line.strip_prefix(&format!("meridian_node_{name} ")));
+        let value = value.expect("the metric").parse().expect("a number");
+        if holds(value) {
+            return;
+        }
+        assert!(env.clock.now() < end, "{name} stays at {value}");
+        env.clock.sleep(Duration::from_millis(50)).await;
     }
 }
 

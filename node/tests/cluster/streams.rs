@@ -1,17 +1,14 @@
 //! Scans whose readers stall or leave, and lists of names.
 
-use std::time::Duration;
-
 use meridian_client::{Cluster, Proposal, Scan, Session};
 use meridian_env::{Env, real};
 use meridian_frame::FrameBuilder;
 use meridian_proto::v1;
 use meridian_query::{MatchOp, Matcher, Merge, Plan, PlanBuilder};
 use meridian_types::{Code, Failure, FieldType, SeriesKey, TimeRange, Timestamp, ValueRef};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::context;
-use crate::nodes::{PATIENCE, Running, anywhere, config, init, start, until};
+use crate::nodes::{Running, anywhere, config, init, start, until, until_metric};
 
 const BUDGET: u64 = 16 << 20;
 const HOSTS: i64 = 12;
@@ -76,23 +73,6 @@ async fn times(mut scan: Scan) -> Vec<i64> {
     times
 }
 
-async fn until_held(env: &Env, node: &Running, holds: fn(u64) -> bool) {
-    let end = env.clock.now() + PATIENCE;
-    loop {
-        let mut connection = env.net.connect(&node.at.http).await.expect("it listens");
-        connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.expect("sent");
-        let mut page = String::new();
-        connection.read_to_string(&mut page).await.expect("a page");
-        let held = page.lines().find_map(|line| line.strip_prefix("meridian_node_scan_memory_bytes "));
-        let held = held.expect("the gauge").parse().expect("a number");
-        if holds(held) {
-            return;
-        }
-        assert!(env.clock.now() < end, "scans still hold {held} bytes");
-        env.clock.sleep(Duration::from_millis(50)).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stalled_scans_give_way_and_lose_no_row() {
     let env = real::env().expect("the real world");
@@ -104,18 +84,18 @@ async fn stalled_scans_give_way_and_lose_no_row() {
     }
     let all = Vec::from_iter(0..90 * HOSTS);
     assert_eq!(times(export(&env, &cluster).await).await, all);
-    until_held(&env, &node, |held| 0 < held && held <= BUDGET * 3 / 4).await;
+    until_metric(&env, &node, "scan_memory_bytes", |held| 0 < held && held <= BUDGET * 3 / 4).await;
     for scan in stalled.drain(..3) {
         assert_eq!(times(scan).await, all);
     }
     drop(stalled);
-    until_held(&env, &node, |held| held == 0).await;
+    until_metric(&env, &node, "scan_memory_bytes", |held| held == 0).await;
     node.stop().await;
 }
 
 fn list(plan: PlanBuilder, of: v1::NamesOf, limit: Option<u64>, same_conditions: bool) -> v1::NameList {
     let plan = plan.build().expect("valid").encode().into();
-    v1::NameList { plan, of: of.into(), tag: "host".into(), limit, same_conditions }
+    v1::NameList { plan, of: of.into(), tag: "host".into(), limit, same_conditions, any: false }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

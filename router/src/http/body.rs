@@ -114,7 +114,7 @@ pub(super) async fn read(
         let bytes = if is_utf16(&bytes) { utf16_to_utf8(&bytes, &mut held)? } else { bytes };
         Ok((bytes, held))
     };
-    run(&*router.env.work, Class::Scan, job).await
+    run(&*router.env.work, Class::Parse, job).await
 }
 
 /// Converts UTF-16 to UTF-8, which takes up to one and a half times the bytes.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -15,7 +15,7 @@ use crate::auth::{Caller, Requirement, of_route};
 use crate::state::RouterState;
 
 /// Passes a request on with its [`Caller`] as an extension, or refuses it.
-pub(super) async fn guard(State(router): State<Arc<RouterState>>, mut request: Request, next: Next) -> Response {
+pub(super) async fn guard(router: &Arc<RouterState>, mut request: Request, next: Next) -> Response {
     let peer: Identity = request.extensions_mut().remove().expect("the server adds it to each request");
     let caller = Caller::new(peer, request.headers(), request.uri(), &router.config.allowed_origins);
     let uri = request.uri().clone();

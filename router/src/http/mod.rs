@@ -16,9 +16,9 @@ mod write; // POST /api/v2/write and /write
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Query, State};
+use axum::extract::{Query, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
-use axum::middleware::{from_fn_with_state, map_response};
+use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
@@ -64,9 +64,13 @@ fn paths(router: Arc<RouterState>) -> Router {
         .route("/metrics", get(metrics))
         .fallback(nothing_here)
         .method_not_allowed_fallback(nothing_here)
-        .layer(from_fn_with_state(Arc::clone(&router), guard::guard))
-        .layer(from_fn_with_state(Arc::clone(&router), unread_body::drain))
+        .layer(from_fn_with_state(Arc::clone(&router), around_handler))
         .with_state(router)
+}
+
+/// Does all that each request needs in one layer, because every layer is cloned and boxed for each of them.
+async fn around_handler(State(router): State<Arc<RouterState>>, request: Request, next: Next) -> Response {
+    unread_body::drain(&*router.env.clock, request, |request| guard::guard(&router, request, next)).await
 }
 
 /// Adds the headers that InfluxDB 1 puts into every response. Some of its clients fail without them.

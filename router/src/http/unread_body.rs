@@ -7,18 +7,15 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header;
-use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
-use meridian_env::deadline;
+use meridian_env::{Clock, deadline};
 use meridian_types::limits;
 use parking_lot::Mutex;
-
-use crate::state::RouterState;
 
 /// Longest body whose sender certainly gets the response: four times the largest one that is accepted.
 const BYTES_MAX: usize = 4 * limits::REQUEST_BYTES_MAX;
@@ -26,19 +23,23 @@ const BYTES_MAX: usize = 4 * limits::REQUEST_BYTES_MAX;
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Passes a request to its handler, and reads the rest of the body before the response is sent.
-pub(super) async fn drain(State(router): State<Arc<RouterState>>, request: Request, next: Next) -> Response {
+pub(super) async fn drain<F: Future<Output = Response>>(
+    clock: &dyn Clock,
+    request: Request,
+    handle: impl FnOnce(Request) -> F,
+) -> Response {
     if request.body().is_end_stream() {
-        return next.run(request).await;
+        return handle(request).await;
     }
     let expects_continue = request.headers().contains_key(header::EXPECT);
     let (parts, body) = request.into_parts();
     let shared = Arc::new(Mutex::new(SharedBody { body, was_read: false }));
-    let response = next.run(Request::from_parts(parts, Body::new(BodyHandle(Arc::clone(&shared))))).await;
+    let response = handle(Request::from_parts(parts, Body::new(BodyHandle(Arc::clone(&shared))))).await;
     // With `Expect: 100-continue`, a client sends its body only after the handler has begun to read it. Until then
     // there is nothing to discard, and the client reads the response at once.
     if shared.lock().was_read || !expects_continue {
-        let until = router.env.clock.now() + WAIT_MAX;
-        let _all_or_late = deadline(&*router.env.clock, until, discard(BodyHandle(shared))).await;
+        let until = clock.now() + WAIT_MAX;
+        let _all_or_late = deadline(clock, until, discard(BodyHandle(shared))).await;
     }
     response
 }

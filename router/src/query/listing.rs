@@ -1,11 +1,12 @@
 //! Lists tags, their values and series for a query.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::Map;
 use meridian_language::{NamesLeaf, NamesOf, QueryHandle};
 use meridian_proto::v1;
-use meridian_types::{Access, ClusterVersion, Code, Failure};
+use meridian_types::{Access, ClusterVersion, Code, Failure, TimeRange};
 
 use super::{QueryDriver, compute};
 
@@ -23,6 +24,9 @@ const HELD_BYTES_MAX: usize = 256 << 20;
 impl<T: Send> QueryDriver<'_, T> {
     /// Returns a sorted list for each leaf.
     pub(super) async fn names(&mut self, map: &Map, leaves: Vec<NamesLeaf>) -> Result<Vec<Vec<String>>, Failure> {
+        if let Some(NamesLeaf { of: NamesOf::KnownTags(names), .. }) = leaves.first() {
+            return Box::pin(self.known_tags(map, &leaves, names.iter().cloned().collect())).await;
+        }
         if let [leaf] = &leaves[..]
             && let Some(tags) = self.all_tags(map, leaf).await?
         {
@@ -63,9 +67,37 @@ impl<T: Send> QueryDriver<'_, T> {
         Ok(lists)
     }
 
+    /// Lists each name for the first leaf whose measurement has ever had it as a tag. Each database is asked as a whole
+    /// first, so that a misspelt name does not cost a call for each measurement.
+    async fn known_tags(
+        &mut self,
+        map: &Map,
+        leaves: &[NamesLeaf],
+        mut missing: BTreeSet<String>,
+    ) -> Result<Vec<Vec<String>>, Failure> {
+        let cluster = &self.router.cluster;
+        let context = self.context();
+        let mut by_database = BTreeMap::new();
+        let mut lists = Vec::new();
+        for leaf in leaves {
+            let database = self.database(map, &leaf.database, NAMES_ACCESS)?.id;
+            if let Entry::Vacant(entry) = by_database.entry(database) {
+                entry.insert(cluster.tags(&context, database, None, &missing).await?.known);
+            }
+            let mut known = &by_database[&database] & &missing;
+            if !known.is_empty() {
+                known = cluster.tags(&context, database, Some(&leaf.plan.measurement), &known).await?.known;
+                missing = &missing - &known;
+            }
+            lists.push(Vec::from_iter(known));
+        }
+        Ok(lists)
+    }
+
     /// Lists the tags of a whole measurement at the cost of a short scan. Returns `None` if that is not possible.
     async fn all_tags(&mut self, map: &Map, leaf: &NamesLeaf) -> Result<Option<Vec<String>>, Failure> {
-        if leaf.of != NamesOf::Tags || !leaf.plan.matchers.is_empty() || leaf.plan.predicate.is_some() {
+        let has_conditions = !leaf.plan.matchers.is_empty() || leaf.plan.predicate.is_some();
+        if leaf.of != NamesOf::Tags || has_conditions || leaf.plan.range != TimeRange::ALL {
             return Ok(None);
         }
         let database = self.database(map, &leaf.database, NAMES_ACCESS)?;
@@ -98,13 +130,14 @@ fn calls(leaves: Vec<(usize, NamesLeaf)>, call_bytes: usize) -> Vec<Vec<(usize, 
         } else {
             conditions = (plan.matchers.clone(), plan.predicate.clone());
         }
+        let any = of == NamesOf::AnySeries;
         let (of, tag) = match of {
-            NamesOf::Tags => (v1::NamesOf::Tags, String::new()),
+            NamesOf::Tags | NamesOf::KnownTags(_) => (v1::NamesOf::Tags, String::new()),
             NamesOf::Values(tag) => (v1::NamesOf::Values, tag),
-            NamesOf::Series => (v1::NamesOf::Series, String::new()),
+            NamesOf::Series | NamesOf::AnySeries => (v1::NamesOf::Series, String::new()),
         };
         let limit = limit.map(|limit| limit as u64);
-        let list = v1::NameList { plan: plan.encode().into(), of: of.into(), tag, limit, same_conditions };
+        let list = v1::NameList { plan: plan.encode().into(), of: of.into(), tag, limit, same_conditions, any };
         bytes += LIST_BYTES + list.plan.len() + list.tag.len();
         call.push((number, list));
         if bytes >= call_bytes {
@@ -119,7 +152,7 @@ fn calls(leaves: Vec<(usize, NamesLeaf)>, call_bytes: usize) -> Vec<Vec<(usize, 
 #[cfg(test)]
 mod tests {
     use meridian_query::{MatchOp, Matcher, Plan};
-    use meridian_types::{FieldType, TimeRange};
+    use meridian_types::FieldType;
 
     use super::*;
 

@@ -1,4 +1,4 @@
-//! Checks the names of tags in queries and deletes. A name that no series of the measurement has as a tag is refused. A
+//! Checks the names of tags in queries and deletes. A name that the measurement never had as a tag is refused. A
 //! missing tag counts as empty, so a condition on it would hold for all rows or for none.
 //!
 //! A name is refused only after all shards have just said that they do not have it, never because of this router's
@@ -51,7 +51,7 @@ impl<'a> TagRequest<'a> {
 }
 
 impl RouterState {
-    /// Refuses a request with a name that is no tag of any series of the measurement, if the measurement has series.
+    /// Refuses a request with a name that never was a tag of the measurement, if the measurement has series.
     /// Names that are in the cache cost no call.
     pub(crate) async fn check_tags(
         &self,

@@ -8,15 +8,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Pause that a client is told to make before it retries.
 const RETRY_AFTER_MS: u32 = 500;
+/// The budget is one part in so many of the router's memory.
+const MEMORY_SHARE: usize = 16;
 
 /// Budget of bytes, from which each request holds a part.
 #[derive(Clone, Debug)]
-pub(crate) struct Budget(Arc<Semaphore>);
-
-impl Default for Budget {
-    fn default() -> Self {
-        Self::of(limits::NODE_PROPOSAL_BYTES_MAX)
-    }
+pub(crate) struct Budget {
+    free: Arc<Semaphore>,
+    bytes: usize,
 }
 
 /// Part of the budget that one request holds. Dropping it returns the bytes.
@@ -27,8 +26,13 @@ pub(crate) struct Reservation {
 }
 
 impl Budget {
+    /// Returns the budget of a router that may use so much memory.
+    pub(crate) fn for_memory(limit_bytes: usize) -> Self {
+        Self::of((limit_bytes / MEMORY_SHARE).max(limits::NODE_PROPOSAL_BYTES_MAX))
+    }
+
     fn of(bytes: usize) -> Self {
-        Self(Arc::new(Semaphore::new(bytes)))
+        Self { free: Arc::new(Semaphore::new(bytes)), bytes }
     }
 
     /// Makes an empty part, which can grow.
@@ -45,11 +49,11 @@ impl Reservation {
         if more == 0 {
             return Ok(());
         }
-        let budget = Arc::clone(&self.budget.0);
+        let budget = Arc::clone(&self.budget.free);
         let Ok(permit) = budget.try_acquire_many_owned(more) else {
             let text = format!(
                 "writes of {} MiB in all are under way, the limit of this router: send again later, or through another",
-                limits::NODE_PROPOSAL_BYTES_MAX >> 20
+                self.budget.bytes >> 20
             );
             return Err(Failure::new(Code::Overloaded, text).retry_after_ms(RETRY_AFTER_MS));
         };

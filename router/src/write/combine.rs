@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};
-use meridian_env::{Class, Context, Instant, deadline, run};
+use meridian_env::{Context, Instant, deadline};
 use meridian_types::{Access, Kind, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -20,7 +20,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use super::company::Company;
 use super::prepare::{Prepared, Rules, prepare_together};
 use super::verdict::ShardOutcome;
-use super::{FailedWrite, INLINE_BYTES_MAX, RequestIds, Route, Source, WriteAttempts, WriteRequest, WriteSummary};
+use super::{FailedWrite, RequestIds, Route, Source, WriteAttempts, WriteRequest, WriteSummary};
 use crate::auth::RequestContext;
 use crate::state::{RouterState, database_in};
 
@@ -159,9 +159,7 @@ impl RouterState {
         let WriteBatch { requests, replies, context: Some(context), bytes } = batch else { return };
         let route = requests[0].0.route();
         let cache = Arc::clone(&self.series_cache);
-        let job = move || prepare_together(&requests, &cache);
-        let (frames, all) =
-            if bytes <= INLINE_BYTES_MAX { job() } else { run(&*self.env.work, Class::Scan, job).await };
+        let (frames, all) = self.run_job(bytes, move || prepare_together(&requests, &cache)).await;
         let proposal = |(shard, frames)| {
             let (router, context, under_way) = (Arc::clone(&self), context.clone(), under_way.clone());
             let proposing = async move {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_client::{Database, Map};
-use meridian_env::{Class, run};
 use meridian_frame::Frame;
 use meridian_proto::{request_id, v1};
 use meridian_types::{Code, Epoch, Failure, FieldType, SeriesNumber, ShardId, Timestamp, limits};
@@ -15,10 +14,7 @@ use super::prepare::not_one_frame;
 use super::refused::RefusedRows;
 use super::shard_batch::EncodedFrame;
 use super::verdict::AllStored;
-use super::{
-    INLINE_BYTES_MAX, NewFields, RequestIds, Route, WriteAttempts, WriteSummary, check_birth, earliest, latest,
-    no_owner,
-};
+use super::{NewFields, RequestIds, Route, WriteAttempts, WriteSummary, check_birth, earliest, latest, no_owner};
 use crate::auth::RequestContext;
 use crate::state::RouterState;
 
@@ -108,11 +104,6 @@ impl RouterState {
                 return Err(Failure::new(Code::OverLimit, text));
             }
         }
-    }
-
-    /// Runs a job on `bytes` bytes. Large jobs run on the threads for scans, so that they do not delay connections.
-    pub(super) async fn run_job<T: Send + 'static>(&self, bytes: usize, job: impl FnOnce() -> T + Send + 'static) -> T {
-        if bytes <= INLINE_BYTES_MAX { job() } else { run(&*self.env.work, Class::Scan, job).await }
     }
 }
 

@@ -9,7 +9,6 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use meridian_types::{Dictionary, DictionaryCode, Map, MapHasher};
-use parking_lot::Mutex;
 
 /// A piece enters the dictionary when this many new heads have had it.
 const COMMON_AFTER: u8 = 64;
@@ -74,7 +73,7 @@ fn pieces<'a>(mut packed: &'a [u8], dictionary: &'a Dictionary) -> impl Iterator
 #[derive(Debug)]
 pub(super) struct HeadPacker {
     dictionary: Arc<Dictionary>,
-    seen: Mutex<SeenPieces>,
+    seen: SeenPieces,
 }
 
 #[derive(Debug)]
@@ -90,14 +89,14 @@ impl HeadPacker {
     /// `hasher` must be seeded, because clients choose the pieces.
     pub(super) fn new(hasher: MapHasher) -> Self {
         let seen = SeenPieces { codes: Map::with_hasher(hasher), bytes: 0, counts: Map::with_hasher(hasher) };
-        Self { dictionary: Arc::default(), seen: Mutex::new(seen) }
+        Self { dictionary: Arc::default(), seen }
     }
 
-    pub(super) fn pack(&self, text: &str) -> Head {
-        let (mut bytes, mut seen) = (Vec::with_capacity(text.len()), self.seen.lock());
+    pub(super) fn pack(&mut self, text: &str) -> Head {
+        let mut bytes = Vec::with_capacity(text.len());
         // Returns true if the piece has a code.
         let mut put_code = |piece: &[u8], bytes: &mut Vec<u8>| {
-            let code = seen.code(piece, &self.dictionary);
+            let code = self.seen.code(piece, &self.dictionary);
             code.inspect(|code| code.put(bytes)).is_some()
         };
         for mut tag in text.as_bytes().chunk_by(|_, next| *next != b',') {
@@ -149,7 +148,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_packed_head_is_its_text_and_no_other(texts in prop::collection::vec("[aé,=\\\\]{0,5}", 1..400)) {
-            let packer = HeadPacker::new(MapHasher::seeded(7));
+            let mut packer = HeadPacker::new(MapHasher::seeded(7));
             let heads: Vec<Head> = texts.iter().map(|text| packer.pack(text)).collect();
             for (index, (head, text)) in heads.iter().zip(&texts).enumerate() {
                 prop_assert_eq!(&head.text(), text);
@@ -162,7 +161,7 @@ mod tests {
 
     #[test]
     fn only_what_few_heads_have_stays_in_them() {
-        let packer = HeadPacker::new(MapHasher::seeded(7));
+        let mut packer = HeadPacker::new(MapHasher::seeded(7));
         let text = |host: u32| format!("cpu,host=h{host},region=지역{},os=Debian GNU/Linux", host % 3);
         let last = (0..1_000).map(|host| packer.pack(&text(host))).fold(None, |_, head| Some(head)).expect("heads");
         assert_eq!((last.bytes().len(), last.text()), (1 + (1 + 3 + 4) + 1 + 1, text(999).into()));
@@ -170,12 +169,12 @@ mod tests {
 
     #[test]
     fn the_dictionary_is_bounded_and_long_pieces_come_back() {
-        let packer = HeadPacker::new(MapHasher::seeded(7));
+        let mut packer = HeadPacker::new(MapHasher::seeded(7));
         for number in 0..70 {
             let text = format!("{number}{}", "é".repeat(40_000));
             (0..=COMMON_AFTER).for_each(|_| assert!(packer.pack(&text).is(&text)));
         }
-        let bytes = packer.seen.lock().bytes;
+        let bytes = packer.seen.bytes;
         assert!((DICTIONARY_BYTES_MAX - 81_000..=DICTIONARY_BYTES_MAX).contains(&bytes), "{bytes}");
     }
 }

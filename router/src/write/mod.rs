@@ -230,7 +230,12 @@ impl RouterState {
             return prepare(rules, &self.series_cache, source);
         }
         let (rules, cache, source) = (rules.clone(), Arc::clone(&self.series_cache), source.clone());
-        run(&*self.env.work, Class::Scan, move || prepare(&rules, &cache, &source)).await
+        run(&*self.env.work, Class::Parse, move || prepare(&rules, &cache, &source)).await
+    }
+
+    /// Runs a job on `bytes` bytes. Large jobs run on the threads for parsing, so that they do not delay connections.
+    async fn run_job<T: Send + 'static>(&self, bytes: usize, job: impl FnOnce() -> T + Send + 'static) -> T {
+        if bytes <= INLINE_BYTES_MAX { job() } else { run(&*self.env.work, Class::Parse, job).await }
     }
 }
 

@@ -12,7 +12,7 @@ use meridian_types::{ClusterVersion, Failure, FieldType, ShardId, Timestamp, Val
 
 use super::new_fields::NewFields;
 use super::refused::{RefusedRows, RowError};
-use super::schemas::Schema;
+use super::schemas::{RequestSchemas, Schema};
 use super::series_cache::SeriesCache;
 use super::series_limit::RefusedSeries;
 use super::shard_batch::{EncodedFrame, Naming, ShardBatch};
@@ -40,20 +40,13 @@ pub(crate) struct Rules {
     pub(crate) by_number: bool,
     /// Set once the catalogue had no room for a new field: a field that the map still lacks is refused.
     pub(crate) registered: bool,
-    /// Series that each shard has refused for the limit of the database.
+    /// Series that each shard has refused for a limit.
     pub(crate) refused_series: Option<Arc<BTreeMap<ShardId, RefusedSeries>>>,
 }
 
 impl Rules {
     pub(super) fn route(&self) -> Route {
         Route { database: self.database.id, map_version: self.map.version }
-    }
-
-    #[cold]
-    fn series_limit(&self) -> RowError {
-        let database = self.map.policies().owner_of(&self.database.name);
-        let limit = self.map.limits().get(database).map_or(0, |limits| limits.series);
-        RowError::NewSeries { database: database.to_owned(), limit }
     }
 
     fn naming(&self) -> Naming {
@@ -145,7 +138,7 @@ fn read(
 ) -> Result<Prepared, Failure> {
     let mut rows = Rows::new(rules, cache, source.unit(), batches);
     let all_read = match source {
-        Source::Lines { body, precision } => rows.read_lines(body, *precision),
+        Source::Lines { body, precision } => rows.read_lines(cache, body, *precision),
         Source::Rows { rows: list, .. } => rows.read_list(list),
     };
     let Rows { refused, count, new_fields, may_be_outdated, .. } = rows;
@@ -166,7 +159,7 @@ fn replaced(frames: &Frames) -> u64 {
 #[derive(Debug)]
 struct Rows<'a> {
     rules: &'a Rules,
-    cache: &'a SeriesCache,
+    schemas: RequestSchemas<'a>,
     shards: &'a mut BTreeMap<ShardId, ShardBatch>,
     new_fields: NewFields,
     refused: RefusedRows,
@@ -228,7 +221,7 @@ impl<'a> Rows<'a> {
     ) -> Self {
         Self {
             rules,
-            cache,
+            schemas: RequestSchemas::new(&cache.schemas),
             shards,
             new_fields: NewFields::default(),
             refused: RefusedRows::default(),
@@ -242,10 +235,9 @@ impl<'a> Rows<'a> {
         }
     }
 
-    fn read_lines(&mut self, body: &[u8], precision: Precision) -> Result<(), Failure> {
-        let cache = self.cache;
-        let cached = cache.read();
-        let mut series = cached.reader(&self.rules.database);
+    fn read_lines(&mut self, cache: &SeriesCache, body: &[u8], precision: Precision) -> Result<(), Failure> {
+        let table = cache.table(&self.rules.database);
+        let mut series = cache.reader(&self.rules.database, &table);
         let mut lines = Lines::new(body, precision);
         while let Some(line) = lines.next(&mut series) {
             match line {
@@ -256,9 +248,7 @@ impl<'a> Rows<'a> {
                 Err(bad) => self.refuse(bad.number as u64, &bad.reason.into()),
             }
         }
-        let new = series.into_new();
-        drop(cached);
-        cache.add(&self.rules.database, new);
+        series.finish();
         Ok(())
     }
 
@@ -305,9 +295,9 @@ impl<'a> Rows<'a> {
         }
         let shard = self.shard_of(row, time)?;
         if let Some(refused) = &self.rules.refused_series
-            && refused.get(&shard).is_some_and(|series| series.has(row))
+            && let Some(error) = refused.get(&shard).and_then(|series| series.error_of(row))
         {
-            self.refused.add(number, &self.rules.series_limit());
+            self.refused.add(number, &error);
             return Ok(());
         }
         let batch = self.shards.entry(shard).or_insert_with(|| ShardBatch::new(shard, self.rules.naming()));
@@ -366,9 +356,9 @@ impl<'a> Rows<'a> {
     }
 
     /// Returns the schema of the measurement of a line, if the map has one.
-    fn schema_of(&self, row: &Row<'_>) -> Option<Schema> {
+    fn schema_of(&mut self, row: &Row<'_>) -> Option<Schema> {
         let Series::Cached(series) = row.series else { return None };
-        series.schema(&self.rules.map, self.rules.database.id, &self.cache.schemas)
+        series.schema(&self.rules.map, self.rules.database.id, &mut self.schemas)
     }
 
     fn check_time(&self, time: Timestamp) -> Result<(), RowError> {

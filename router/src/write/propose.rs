@@ -66,14 +66,18 @@ impl RouterState {
                 }
                 Err(failure) if failure.code == Code::SeriesLimit && ids == RequestIds::Router => {
                     frames.push_front(frame);
-                    let refused = Box::pin(self.refused_series(context, (shard, database), frames.into())).await;
+                    let refused =
+                        Box::pin(self.refused_series(context, (shard, database), frames.into(), &failure)).await;
                     outcome.failure = Some(refused.as_ref().err().cloned().unwrap_or(failure));
                     outcome.refused_series = refused.ok().map(Arc::new);
                     break;
                 }
                 Err(failure) => match (failure.code == Code::SendKeys).then(|| frame.by_keys(shard)).flatten() {
                     // The shard has certainly stored nothing of this frame, so its rows are sent again by key.
-                    Some(parts) => parts.into_iter().rev().for_each(|part| frames.push_front(part)),
+                    Some(parts) => {
+                        tracing::debug!(%shard, "a frame is sent again by key");
+                        parts.into_iter().rev().for_each(|part| frames.push_front(part));
+                    }
                     None => {
                         outcome.failure = Some(failure);
                         break;

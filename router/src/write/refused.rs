@@ -29,7 +29,7 @@ pub(crate) enum Cause {
     Type,
     /// The row is older than the retention of its database.
     Age,
-    /// The series is new, and its database is at its limit.
+    /// The series is new, and its database or a node is at its limit.
     Series,
     /// Any other cause: the row cannot be stored as it is written.
     Form,
@@ -135,12 +135,9 @@ pub(crate) enum RowError {
         max = limits::FIELDS_MAX
     )]
     NoRoom { measurement: String, field: String },
-    /// The database has no room for a new series.
-    #[error(
-        "the series is new, and database {database:?} is at its limit of {limit} series: write to existing ones, or \
-         raise it by `meridian db alter --max-series`"
-    )]
-    NewSeries { database: String, limit: u64 },
+    /// The shard takes no new series.
+    #[error("the series is new, and {reason}")]
+    NewSeries { reason: String },
     /// No frame can hold the row.
     #[error(transparent)]
     Push(#[from] PushError),

@@ -29,7 +29,7 @@ struct Numbered {
 
 impl Schemas {
     /// Returns the number of the schema with these fields. `None` once all numbers are used.
-    pub(crate) fn number(&self, fields: &Fields) -> Option<Schema> {
+    fn number(&self, fields: &Fields) -> Option<Schema> {
         let mut numbered = self.0.lock();
         if let Some(known) = numbered.by_fields.get(fields) {
             return Some(*known);
@@ -42,6 +42,23 @@ impl Schemas {
         numbered.fields += fields.len();
         numbered.by_fields.insert(Arc::clone(fields), schema);
         Some(schema)
+    }
+}
+
+/// The schemas that one request has looked up, so that it takes the lock of [`Schemas`] once for each.
+#[derive(Debug)]
+pub(crate) struct RequestSchemas<'a> {
+    all: &'a Schemas,
+    seen: BTreeMap<&'a Fields, Option<Schema>>,
+}
+
+impl<'a> RequestSchemas<'a> {
+    pub(crate) fn new(all: &'a Schemas) -> Self {
+        Self { all, seen: BTreeMap::new() }
+    }
+
+    pub(crate) fn number(&mut self, fields: &'a Fields) -> Option<Schema> {
+        *self.seen.entry(fields).or_insert_with(|| self.all.number(fields))
     }
 }
 

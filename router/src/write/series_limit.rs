@@ -1,6 +1,6 @@
-//! Series that a shard refuses because their database is at its limit. The shard refuses a whole frame. The router asks
-//! it which series are new, and sends the other rows again. It never does so for a request with a client's id, whose
-//! retry must have the same bytes.
+//! Series that a shard refuses for a limit of their database or a node. The shard refuses a whole frame. The router
+//! asks it which series are new, and sends the other rows again. It never does so for a request with a client's id,
+//! whose retry must have the same bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,27 +9,36 @@ use meridian_frame::Frame;
 use meridian_proto::v1;
 use meridian_types::{Code, DatabaseId, Failure, SeriesKey, ShardId};
 
+use super::refused::RowError;
 use super::shard_batch::EncodedFrame;
 use super::source::{Row, Series};
 use crate::state::RouterState;
 
-/// Series that one shard refuses, by measurement.
+/// Series that one shard refuses.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(crate) struct RefusedSeries(BTreeMap<String, BTreeSet<SeriesKey>>);
+pub(crate) struct RefusedSeries {
+    by_measurement: BTreeMap<String, BTreeSet<SeriesKey>>,
+    /// Message of the shard, with the limit and the remedy.
+    reason: String,
+}
 
 impl RefusedSeries {
     pub(super) fn extend(&mut self, other: &Self) {
-        for (measurement, keys) in &other.0 {
-            self.0.entry(measurement.clone()).or_default().extend(keys.iter().cloned());
+        self.reason.clone_from(&other.reason);
+        for (measurement, keys) in &other.by_measurement {
+            self.by_measurement.entry(measurement.clone()).or_default().extend(keys.iter().cloned());
         }
     }
 
-    /// True if the row is of one of these series.
-    pub(super) fn has(&self, row: &Row<'_>) -> bool {
-        self.0.get(row.measurement).is_some_and(|keys| match row.series {
+    /// Returns an error if the row is of one of these series.
+    #[cold]
+    pub(super) fn error_of(&self, row: &Row<'_>) -> Option<RowError> {
+        let keys = self.by_measurement.get(row.measurement)?;
+        let is_refused = match row.series {
             Series::Key(key) => keys.contains(key),
             Series::Cached(series) => keys.contains(&series.key()),
-        })
+        };
+        is_refused.then(|| RowError::NewSeries { reason: self.reason.clone() })
     }
 }
 
@@ -40,8 +49,9 @@ impl RouterState {
         context: &Context,
         (shard, database): (ShardId, DatabaseId),
         frames: Vec<EncodedFrame>,
+        refusal: &Failure,
     ) -> Result<RefusedSeries, Failure> {
-        let mut refused = RefusedSeries::default();
+        let mut refused = RefusedSeries { by_measurement: BTreeMap::new(), reason: refusal.message.clone() };
         for EncodedFrame { bytes, .. } in frames {
             let request = v1::RefusedSeriesRequest {
                 shard: shard.0,
@@ -54,7 +64,7 @@ impl RouterState {
             let frame = frame.map_err(|error| Failure::new(Code::Internal, error.to_string()))?;
             let keyed = frame.keyed_series().zip(0..);
             for ((measurement, key), _) in keyed.filter(|(_, position)| positions.binary_search(position).is_ok()) {
-                refused.0.entry(measurement.to_owned()).or_default().insert(key.clone());
+                refused.by_measurement.entry(measurement.to_owned()).or_default().insert(key.clone());
             }
         }
         Ok(refused)

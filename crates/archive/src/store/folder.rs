@@ -17,8 +17,8 @@ use crate::keys;
 use crate::parts::{PART_BYTES, PartStream};
 
 const READ: Class = Class::Scan;
-const WRITE: Class = Class::Flush;
-const _: () = assert!(WRITE.width() == 1, "the removal of a temporary file must follow the jobs that write it");
+/// The removal of a temporary file must follow the jobs that write it.
+const WRITE: Class = Class::Serial;
 
 #[derive(Clone)]
 pub(crate) struct FolderStore {

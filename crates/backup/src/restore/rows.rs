@@ -144,9 +144,9 @@ fn remove_tree(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     disk.remove_dir(dir)
 }
 
-/// All jobs share one thread, so the scratch folder is removed only after the last one that uses it.
+/// Runs a job after all earlier ones, so the scratch folder is removed only after the last one that uses it.
 async fn in_job<T: Send + 'static>(env: &Env, job: impl FnOnce() -> T + Send + 'static) -> T {
-    meridian_env::run(&*env.work, Class::Flush, job).await
+    meridian_env::run(&*env.work, Class::Serial, job).await
 }
 
 fn failure_of(shard: ShardId, scratch: &Path, error: JobError) -> Failure {

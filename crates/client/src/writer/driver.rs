@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use tonic::transport::Channel;
 
 use super::WriterSettings;
-use super::encode::Made;
+use super::encode::{Made, Misfit};
 use super::fate::{Fate, fate};
 use super::flight::{Flight, Turn};
 use super::report::{Report, Unstored};
@@ -158,6 +158,23 @@ impl Driver {
         self.flights.insert(pending.id, Flight::new(made, turns, pending, self.env.clock.now(), deadline));
     }
 
+    /// Gives the turn of a frame to its parts, which are certainly not stored.
+    fn board_parts(&mut self, parts: Vec<Result<Made, Misfit>>, turn: &[u64], deadline: Instant) {
+        let mut conflicts = Conflicts::default();
+        for (number, part) in (0..).zip(parts) {
+            match part {
+                Ok(made) => {
+                    let after = conflicts.admit(number, 0, &made.writes());
+                    self.board(made, [number, after].map(|part| [turn, &[part]].concat()), deadline);
+                }
+                Err((row, error)) => {
+                    let failure = Failure::new(error.code(), error.to_string());
+                    self.report.lock().refused.push(Unstored { rows: vec![row], failure });
+                }
+            }
+        }
+    }
+
     /// Returns the first turn that is not settled.
     fn oldest(&self) -> Option<Turn> {
         self.flights.values().map(|flight| &flight.turn).min().cloned()
@@ -183,9 +200,8 @@ impl Driver {
                     flight.due.is_some_and(|due| due <= now) && oldest.as_ref() >= Some(&flight.after)
                 };
                 for flight in self.flights.values_mut().filter(may_leave) {
-                    let Made { shard, bytes, .. } = &flight.made;
                     // A stream that takes no more will end, and the rest is sent on the next one.
-                    if room == 0 || stream.send(&flight.pending, *shard, bytes.clone()).is_err() {
+                    if room == 0 || stream.send(&flight.pending, flight.made.shard, flight.bytes()).is_err() {
                         break;
                     }
                     (flight.due, flight.tries, room) = (None, flight.tries + 1, room - 1);
@@ -247,12 +263,16 @@ impl Driver {
     fn answered(&mut self, mut reply: v1::FrameReply) {
         // A frame that was given up has been counted already.
         let flight = request_id(reply.request.as_ref()).ok().and_then(|id| self.flights.remove(&id));
-        let Some(flight) = flight else { return };
+        let Some(mut flight) = flight else { return };
         match reply.error.take() {
             Some(error) => self.failed(flight, error.into()),
             None => {
-                flight.made.learn(&reply);
-                self.report.lock().answered(flight.made.rows, reply);
+                let turn = std::mem::take(&mut flight.turn);
+                let deadline = flight.deadline;
+                let (made, rest) = flight.stored();
+                made.learn(&reply);
+                self.report.lock().answered(made.rows, reply);
+                self.board_parts(rest, &turn, deadline);
             }
         }
     }
@@ -265,29 +285,18 @@ impl Driver {
         if failure.code == Code::SendKeys {
             flight.made.forget();
         }
-        match fate(&failure, flight.made.shard.is_some(), flight.made.rows.len(), flight.may_be_stored()) {
+        match fate(&failure, flight.is_by_number(), flight.made.rows.len(), flight.may_be_stored()) {
             Fate::Again => {
                 let asked = failure.retry_after_ms.map(|ms| Duration::from_millis(ms.into()));
                 let wait = asked.unwrap_or_else(|| pause(&self.env, flight.tries - 1));
                 flight.again(failure, now, wait);
                 self.flights.insert(id, flight);
             }
-            Fate::Apart { rows_max } => {
-                let mut conflicts = Conflicts::default();
-                for (number, part) in (0..).zip(flight.made.by_keys(rows_max)) {
-                    match part {
-                        Ok(made) => {
-                            let after = conflicts.admit(number, 0, &made.writes());
-                            let turns = [number, after].map(|part| [&*flight.turn, &[part]].concat());
-                            self.board(made, turns, flight.deadline);
-                        }
-                        Err((row, error)) => {
-                            let failure = Failure::new(error.code(), error.to_string());
-                            self.report.lock().refused.push(Unstored { rows: vec![row], failure });
-                        }
-                    }
-                }
+            Fate::KeysUnderSameId => {
+                flight.switch_to_keys(now);
+                self.flights.insert(id, flight);
             }
+            Fate::Apart { rows_max } => self.board_parts(flight.made.by_keys(rows_max), &flight.turn, flight.deadline),
             Fate::Refused => self.report.lock().refused.push(Unstored { rows: flight.made.rows, failure }),
             Fate::Unknown => {
                 let (Made { rows, .. }, failure) = flight.unknown(failure);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_frame::{Frame, FrameBuilder, Place, PushError};
 use meridian_proto::v1;
-use meridian_types::{Map, SeriesNumber, ShardId, Timestamp, ValueRef, limits};
+use meridian_types::{Map, SeriesKey, SeriesNumber, ShardId, Timestamp, ValueRef, limits};
 
 use super::series::Series;
 use crate::conflicts::{Extent as _, Times};
@@ -232,7 +232,7 @@ impl ShardFrame {
         }
         let place = match number {
             Some(number) => self.frame.by_number(series.measurement(), number, series.check())?,
-            None => self.frame.by_key(series.measurement(), series.key().clone())?,
+            None => self.frame.by_key(series.measurement(), SeriesKey::clone(series.key()))?,
         };
         self.by_address.insert(address, self.runs.len());
         self.runs.push((place, Run { series: Arc::clone(series), number, times: Times::at(time) }));

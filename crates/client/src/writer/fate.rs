@@ -13,6 +13,9 @@ const PARTS: usize = 16;
 pub(super) enum Fate {
     /// Send the same frame again under the same id.
     Again,
+    /// Send the first rows by key to the same shard under the same id, and the others once those are stored. A shard
+    /// stores one frame for an id, so that proves that no earlier attempt is stored, or ever will be.
+    KeysUnderSameId,
     /// Send the rows again by key, in smaller frames with ids of their own. None of them is stored.
     Apart {
         /// Maximum number of rows in each frame.
@@ -31,6 +34,7 @@ pub(super) fn fate(failure: &Failure, by_number: bool, rows: usize, may_be_store
         // The shards have forgotten the outcome, or a part is stored. Another attempt would tell no more.
         (Code::SessionExpired | Code::PartlyRefused, _) | (_, Kind::Broken) => Fate::Unknown,
         (Code::SendKeys, _) if !may_be_stored && by_number => Fate::Apart { rows_max: usize::MAX },
+        (Code::SendKeys, _) if by_number => Fate::KeysUnderSameId,
         (code, kind) if code != Code::SendKeys && matches!(kind, Kind::Retry | Kind::Overloaded | Kind::Unknown) => {
             Fate::Again
         }
@@ -58,7 +62,7 @@ mod tests {
         for code in Code::ALL {
             for (by_number, rows) in [(true, 9), (false, 9), (true, 1), (false, 1)] {
                 let [_, after_another] = fates(*code, by_number, rows);
-                assert!(matches!(after_another, Fate::Again | Fate::Unknown), "{code}");
+                assert!(matches!(after_another, Fate::Again | Fate::KeysUnderSameId | Fate::Unknown), "{code}");
             }
         }
     }
@@ -78,8 +82,8 @@ mod tests {
 
     #[test]
     fn numbers_give_way_to_keys_once() {
-        assert_eq!(fates(Code::SendKeys, true, 9)[0], Fate::Apart { rows_max: usize::MAX });
-        assert_eq!(fates(Code::SendKeys, false, 9)[0], Fate::Refused);
+        assert_eq!(fates(Code::SendKeys, true, 9), [Fate::Apart { rows_max: usize::MAX }, Fate::KeysUnderSameId]);
+        assert_eq!(fates(Code::SendKeys, false, 9), [Fate::Refused, Fate::Unknown]);
     }
 
     #[test]

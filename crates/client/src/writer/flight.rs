@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use meridian_env::Instant;
 use meridian_types::{Code, Failure, Kind};
 
-use super::encode::Made;
+use super::encode::{Made, Misfit};
 use crate::session::Pending;
 
 /// Position of a frame in the order in which frames were made. If the frame was cut, the number of the part follows,
@@ -16,6 +17,8 @@ pub(super) type Turn = Vec<u64>;
 #[derive(Debug)]
 pub(super) struct Flight {
     pub(super) made: Made,
+    /// The same rows by key, if their first part is sent in place of `made`.
+    keyed: Vec<Result<Made, Misfit>>,
     pub(super) turn: Turn,
     /// All frames and parts before this turn must be settled when this one is sent, because they may write to the same
     /// points.
@@ -36,7 +39,39 @@ impl Flight {
     /// Makes a frame that may be sent now.
     pub(super) fn new(made: Made, [turn, after]: [Turn; 2], pending: Pending, now: Instant, deadline: Instant) -> Self {
         let last = Failure::new(Code::Unreachable, "no stream to a router was open in time");
-        Self { made, turn, after, pending, deadline, due: Some(now), tries: 0, last, may_be_stored: None }
+        Self {
+            made,
+            keyed: Vec::new(),
+            turn,
+            after,
+            pending,
+            deadline,
+            due: Some(now),
+            tries: 0,
+            last,
+            may_be_stored: None,
+        }
+    }
+
+    /// Returns the frame to send.
+    pub(super) fn bytes(&self) -> Bytes {
+        self.keyed.iter().flatten().next().unwrap_or(&self.made).bytes.clone()
+    }
+
+    pub(super) fn is_by_number(&self) -> bool {
+        self.made.shard.is_some() && self.keyed.is_empty()
+    }
+
+    /// Sends as many rows by key as fit one frame, from `now` on.
+    pub(super) fn switch_to_keys(&mut self, now: Instant) {
+        self.keyed = self.made.by_keys(usize::MAX);
+        self.due = Some(now);
+    }
+
+    /// Returns the frame that was sent, and the parts that it has left out.
+    pub(super) fn stored(mut self) -> (Made, Vec<Result<Made, Misfit>>) {
+        let first = self.keyed.extract_if(.., |part| part.is_ok()).flatten().next();
+        first.map_or((self.made, Vec::new()), |first| (first, self.keyed))
     }
 
     pub(super) fn is_away(&self) -> bool {

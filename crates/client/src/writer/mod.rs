@@ -6,6 +6,8 @@
 
 mod series; // series and their numbers
 
+mod cache; // series in use
+
 mod encode; // rows into frames
 
 mod stream; // frames to a router
@@ -33,8 +35,8 @@ pub use series::Series;
 pub use stream::FrameStream;
 
 use crate::credentials::BearerToken;
+use cache::{SeriesCache, evict_idle_forever};
 use driver::{Driver, Job};
-use series::SeriesCache;
 
 /// Limit on the refused and unknown rows that are not reported yet. Above it, the writer accepts no row.
 const UNSTORED_MAX: usize = 10_000;
@@ -48,7 +50,8 @@ pub struct WriterSettings {
     pub window: usize,
     /// Time for which a frame is retried before its rows are reported as refused or unknown.
     pub patience: Duration,
-    /// Number of series whose numbers are kept. With more, some are sent by key again.
+    /// Number of series whose numbers are kept. With more, some are sent by key again. So are those that had no row for
+    /// two minutes, unless the caller holds them.
     pub series: usize,
 }
 
@@ -73,7 +76,7 @@ impl Default for WriterSettings {
 /// If a writer is dropped without a flush, the outcome of the rows since the last flush stays unknown.
 #[derive(Debug)]
 pub struct Writer {
-    known: SeriesCache,
+    known: Arc<Mutex<SeriesCache>>,
     encoder: Encoder,
     /// A full frame for which the task has no room yet.
     leaving: Option<Made>,
@@ -97,11 +100,19 @@ impl Writer {
         database: &str,
         settings: WriterSettings,
     ) -> Self {
-        let (known, encoder) = (SeriesCache::new(&env.rng, settings.series), Encoder::new(settings.frame));
+        let known = Arc::new(Mutex::new(SeriesCache::new(&env.rng, settings.series)));
         let (jobs, receiver) = mpsc::channel(1);
         let report = Arc::<Mutex<Report>>::default();
-        tokio::spawn(Driver::new(env, (router, token), database, &settings, receiver, Arc::clone(&report)).run());
-        Self { known, encoder, leaving: None, jobs, report }
+        let driver = Driver::new(env, (router, token), database, &settings, receiver, Arc::clone(&report));
+        let evicting = evict_idle_forever(Arc::clone(&known), Arc::clone(&env.clock));
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                never = evicting => match never {},
+                () = driver.run() => {}
+            }
+        });
+        Self { known, encoder: Encoder::new(settings.frame), leaving: None, jobs, report }
     }
 
     /// Writes a row: the values `fields` of the series `key` of `measurement` at `time`. Waits while the window is
@@ -120,7 +131,7 @@ impl Writer {
 
     /// Returns the series, for callers that push many rows to it and want to avoid the lookup.
     pub fn series(&mut self, measurement: &str, key: &SeriesKey) -> Arc<Series> {
-        self.known.meet(measurement, key)
+        self.known.lock().meet(measurement, key)
     }
 
     /// Like [`Writer::push`], for a series that this writer returned.

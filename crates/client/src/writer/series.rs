@@ -2,13 +2,11 @@
 //!
 //! The number is only an assumption. The shard checks each one, so a wrong number is refused and never stored.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use meridian_env::Rng;
 use meridian_frame::series_check;
-use meridian_types::{Map, MapHasher, SeriesKey, SeriesNumber, ShardId};
+use meridian_types::{SeriesKey, SeriesNumber, ShardId};
 
 use crate::conflicts::hash_series;
 
@@ -66,7 +64,7 @@ impl Series {
         &self.measurement
     }
 
-    pub(super) fn key(&self) -> &SeriesKey {
+    pub(super) fn key(&self) -> &Arc<SeriesKey> {
         &self.key
     }
 
@@ -89,68 +87,12 @@ fn halves(shard: ShardId, number: SeriesNumber) -> u64 {
     u64::from(shard.0) << 32 | u64::from(number.0)
 }
 
-/// Cache of the series that a writer has used. When it is full it is emptied, and the series are sent by key once more.
-#[derive(Debug)]
-pub(super) struct SeriesCache {
-    hasher: MapHasher,
-    measurements: BTreeMap<Arc<str>, Map<Arc<SeriesKey>, Arc<Series>>>,
-    count: usize,
-    count_max: usize,
-}
-
-impl SeriesCache {
-    pub(super) fn new(rng: &Rng, count_max: usize) -> Self {
-        let hasher = MapHasher::seeded(rng.child("series").u64());
-        Self { hasher, measurements: BTreeMap::new(), count: 0, count_max }
-    }
-
-    /// Returns the cached series, or adds it.
-    pub(super) fn meet(&mut self, measurement: &str, key: &SeriesKey) -> Arc<Series> {
-        if let Some(known) = self.measurements.get(measurement).and_then(|series| series.get(key)) {
-            return Arc::clone(known);
-        }
-        if self.count >= self.count_max {
-            self.measurements.clear();
-            self.count = 0;
-        }
-        let name = self.measurements.get_key_value(measurement).map(|(name, _)| Arc::clone(name));
-        let name = name.unwrap_or_else(|| measurement.into());
-        let series = Arc::new(Series::new(Arc::clone(&name), key.clone()));
-        let of_measurement = self.measurements.entry(name).or_insert_with(|| Map::with_hasher(self.hasher));
-        of_measurement.insert(Arc::clone(&series.key), Arc::clone(&series));
-        self.count += 1;
-        series
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn key(host: &str) -> SeriesKey {
         SeriesKey::from_tags(&mut [("host", host)]).expect("valid")
-    }
-
-    #[test]
-    fn a_series_is_met_once_in_each_measurement() {
-        let mut known = SeriesCache::new(&Rng::from_seed(7), 10);
-        let first = known.meet("cpu", &key("a"));
-        assert!(Arc::ptr_eq(&first, &known.meet("cpu", &key("a"))));
-        for (measurement, host) in [("cpu", "b"), ("mem", "a")] {
-            assert!(!Arc::ptr_eq(&first, &known.meet(measurement, &key(host))));
-        }
-        assert_eq!((first.measurement(), first.key()), ("cpu", &key("a")));
-    }
-
-    #[test]
-    fn past_its_bound_it_begins_anew() {
-        let mut known = SeriesCache::new(&Rng::from_seed(7), 3);
-        let first = known.meet("cpu", &key("a"));
-        for host in ["b", "c", "d"] {
-            known.meet("cpu", &key(host));
-            assert!(known.count <= 3);
-        }
-        assert!(!Arc::ptr_eq(&first, &known.meet("cpu", &key("a"))));
     }
 
     #[test]

@@ -12,6 +12,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::*;
 
+mod stale_numbers;
+
 /// Longest wait for anything.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -430,55 +432,61 @@ fn later_rows_win_whatever_becomes_of_their_frames() {
     for seed in 0..6 {
         let rng = meridian_env::Rng::from_seed(seed);
         let frame = Bounds { rows: 1 + rng.below(5) as usize, ..WriterSettings::default().frame };
-        on_a_router(WriterSettings { window: 4, frame, ..WriterSettings::default() }, async |writer, router| {
-            let (mut expected, mut found, mut applied) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-            let write = async {
-                for value in 0..200 {
-                    let (host, at) = (rng.below(3) as u32, rng.below(6) as i64);
-                    expected.insert((host, at), value);
-                    let time = Timestamp::new(at).expect("in range");
-                    writer.push("cpu", &key(host), time, &[("v", ValueRef::I64(value))]).await.expect("taken");
-                }
-                writer.flush().await.expect("the task runs").all_stored().expect("all stored").rows
-            };
-            let serve = async {
-                let (env, mut waiting) = (router.env.clone(), Vec::new());
-                loop {
-                    let soon = env.clock.now() + Duration::from_millis(1);
-                    if let Ok(arrived) = deadline(&*env.clock, soon, router.arrivals.recv()).await {
-                        waiting.push(arrived.expect("the router runs"));
-                        continue;
+        on_a_router(
+            WriterSettings { window: 4, frame, series: 2, ..WriterSettings::default() },
+            async |writer, router| {
+                let (mut expected, mut found, mut applied) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+                let write = async {
+                    for value in 0..200 {
+                        let (host, at) = (rng.below(3) as u32, rng.below(6) as i64);
+                        expected.insert((host, at), value);
+                        let time = Timestamp::new(at).expect("in range");
+                        writer.push("cpu", &key(host), time, &[("v", ValueRef::I64(value))]).await.expect("taken");
                     }
-                    if waiting.is_empty() {
-                        continue;
-                    }
-                    let arrived: Arrived = waiting.swap_remove(rng.below(waiting.len() as u64) as usize);
-                    let id = arrived.request.request.map(|id| id.seq);
-                    match rng.below(8) {
-                        0 => arrived.fails(Failure::new(Code::Overloaded, "full").retry_after_ms(1)),
-                        1 if arrived.frame().rows() > 1 && !applied.contains_key(&id) => {
-                            arrived.fails(Failure::new(Code::OverLimit, "too much"));
+                    writer.flush().await.expect("the task runs").all_stored().expect("all stored").rows
+                };
+                let serve = async {
+                    let (env, mut waiting) = (router.env.clone(), Vec::new());
+                    loop {
+                        let soon = env.clock.now() + Duration::from_millis(1);
+                        if let Ok(arrived) = deadline(&*env.clock, soon, router.arrivals.recv()).await {
+                            waiting.push(arrived.expect("the router runs"));
+                            continue;
                         }
-                        2 if arrived.request.shard != 0 && !applied.contains_key(&id) => {
-                            arrived.fails(Failure::new(Code::SendKeys, "who is that?"));
+                        if waiting.is_empty() {
+                            continue;
                         }
-                        fate => {
-                            applied.entry(id).or_insert_with(|| apply(&mut found, &arrived.frame()));
-                            if fate == 3 {
-                                arrived.fails(Failure::new(Code::Unknown, "late").retry_after_ms(1));
-                            } else {
-                                arrived.stored();
+                        let arrived: Arrived = waiting.swap_remove(rng.below(waiting.len() as u64) as usize);
+                        let id = arrived.request.request.map(|id| id.seq);
+                        match rng.below(8) {
+                            0 => arrived.fails(Failure::new(Code::Overloaded, "full").retry_after_ms(1)),
+                            1 if arrived.frame().rows() > 1 && !applied.contains_key(&id) => {
+                                arrived.fails(Failure::new(Code::OverLimit, "too much"));
+                            }
+                            2 if arrived.frame().keyed_series().count() == 0 && !applied.contains_key(&id) => {
+                                arrived.fails(Failure::new(Code::SendKeys, "who is that?"));
+                            }
+                            4 if arrived.frame().rows() == 1 => {
+                                arrived.fails(Failure::new(Code::Unknown, "lost").retry_after_ms(1));
+                            }
+                            fate => {
+                                applied.entry(id).or_insert_with(|| apply(&mut found, &arrived.frame()));
+                                if fate == 3 {
+                                    arrived.fails(Failure::new(Code::Unknown, "late").retry_after_ms(1));
+                                } else {
+                                    arrived.stored();
+                                }
                             }
                         }
                     }
-                }
-            };
-            let rows = tokio::select! {
-                rows = write => rows,
-                () = serve => unreachable!("it goes on"),
-            };
-            assert_eq!((rows, found), (200, expected), "seed {seed}");
-        });
+                };
+                let rows = tokio::select! {
+                    rows = write => rows,
+                    () = serve => unreachable!("it goes on"),
+                };
+                assert_eq!((rows, found), (200, expected), "seed {seed}");
+            },
+        );
     }
 }
 

@@ -32,14 +32,14 @@ fn checksum(number: u64, offset: u64, part: &[u8]) -> u32 {
 }
 
 /// Ends a part with its checksum. The part begins at `start` of `buffer`, and at `offset` of file `number`.
-pub(super) fn put_checksum(number: u64, offset: u64, buffer: &mut Vec<u8>, start: usize) {
+pub(crate) fn put_checksum(number: u64, offset: u64, buffer: &mut Vec<u8>, start: usize) {
     let checksum = checksum(number, offset, &buffer[start..]);
     buffer.put_u32_le(checksum);
 }
 
 /// Compares the checksum of a part and returns the bytes before it. Returns `None` if these are not the bytes that were
 /// written there.
-pub(super) fn verify(number: u64, offset: u64, part: &[u8]) -> Option<&[u8]> {
+pub(crate) fn verify(number: u64, offset: u64, part: &[u8]) -> Option<&[u8]> {
     let (content, seen) = part.split_last_chunk()?;
     (u32::from_le_bytes(*seen) == checksum(number, offset, content)).then_some(content)
 }

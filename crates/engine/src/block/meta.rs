@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::body::Corruption;
 use super::layout::{self, FOOTER_BYTES, Footer, HEADER_BYTES, HeaderError};
-use super::{BlockError, writer::IO_BYTES};
+use super::{BlockError, buffered_file::IO_BYTES};
 
 /// The manifest's metadata of a block file. A block without series has a `time_min` above its `time_max`. Such a block
 /// is never put to use.
@@ -69,7 +69,7 @@ pub(super) fn read_header(file: &dyn File, name: &Path) -> Result<(u64, Database
 }
 
 /// Hashes the first `bytes` bytes.
-pub(super) fn hash(file: &dyn File, bytes: u64) -> io::Result<u128> {
+pub(crate) fn hash(file: &dyn File, bytes: u64) -> io::Result<u128> {
     let mut hasher = Xxh3::new();
     let mut buffer = vec![0; bytes.min(IO_BYTES as u64) as usize];
     let mut at = 0;

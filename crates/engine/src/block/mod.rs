@@ -4,7 +4,7 @@
 //! - `writer` writes blocks. `body` encodes and decodes the columns of a chunk, and `layout` the parts of fixed shape
 //!   around the chunks.
 //! - `reader` finds and reads the chunks of single series. `scan` reads all series, one after the other. Both read
-//!   through a `read_buffer`.
+//!   through a `read_buffer`. `presence` finds out which series have rows.
 //! - `open_chunk` is a verified chunk before its columns are decoded. An `encoded_chunk` is kept without being decoded.
 //! - A `shared_chunk` has the rows of many small series.
 //!
@@ -13,10 +13,12 @@
 //! [`BlockError`].
 
 mod body;
+mod buffered_file;
 mod encoded_chunk;
 mod layout;
 mod meta;
 mod open_chunk;
+mod presence;
 mod read_buffer;
 mod reader;
 mod scan;
@@ -29,9 +31,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pub(crate) use body::{Corruption, Projection};
+pub(crate) use buffered_file::BufferedFile;
 pub(crate) use encoded_chunk::EncodedChunk;
-pub(crate) use meta::BlockMeta;
+pub(crate) use layout::{put_checksum, verify as verify_part};
+pub(crate) use meta::{BlockMeta, hash as hash_file};
 pub(crate) use open_chunk::OpenChunk;
+pub(crate) use presence::{Precision, VisibleTimes};
 pub(crate) use reader::{Block, ChunkLocation, Cursor, FoundChunk};
 pub(crate) use scan::BlockScan;
 pub(crate) use shared_chunk::SharedRows;

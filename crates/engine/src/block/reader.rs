@@ -137,8 +137,13 @@ impl Block {
     }
 
     /// Returns the index page that can have the series.
-    fn page_of(&self, series: SeriesNumber) -> Option<usize> {
+    pub(super) fn page_of(&self, series: SeriesNumber) -> Option<usize> {
         self.first_numbers.partition_point(|first| *first <= series).checked_sub(1)
+    }
+
+    /// Returns the first series of an index page, if there is such a page.
+    pub(super) fn page_start(&self, page: usize) -> Option<SeriesNumber> {
+        self.first_numbers.get(page).copied()
     }
 
     /// Reads one index page. `page` must be below [`IndexLayout::pages`].
@@ -179,7 +184,7 @@ impl Block {
     }
 
     /// Finds the chunks of an entry that overlap `range`.
-    fn locations(
+    pub(super) fn locations(
         &self,
         entry: &IndexEntry,
         range: TimeRange,
@@ -206,6 +211,19 @@ impl Block {
         let part = self.read(buffer, location.offset, location.slot.bytes.into())?;
         let content = layout::verify(self.meta.number, location.offset, part);
         content.ok_or_else(|| self.damaged(location.offset, Corruption::Layout("the checksum of this chunk differs")))
+    }
+
+    /// Reads a chunk and returns the result of `take`, which may only decode columns of `projection`.
+    pub(super) fn open_chunk<T>(
+        &self,
+        location: &ChunkLocation,
+        buffer: &mut ReadBuffer,
+        projection: Projection<'_>,
+        take: impl FnOnce(&OpenChunk<'_>) -> Result<T, Corruption>,
+    ) -> Result<T, BlockError> {
+        let content = self.content(location, buffer)?;
+        let taken = OpenChunk::new(content, &location.slot, projection).and_then(|chunk| take(&chunk));
+        taken.map_err(|corruption| self.damaged(location.offset, corruption))
     }
 
     /// Reads the shared chunk of an entry, with the columns of `projection`.
@@ -319,9 +337,7 @@ impl Cursor {
         projection: Projection<'_>,
         take: impl FnOnce(&OpenChunk<'_>) -> Result<T, Corruption>,
     ) -> Result<T, BlockError> {
-        let content = self.block.content(location, &mut self.buffer)?;
-        let taken = OpenChunk::new(content, &location.slot, projection).and_then(|chunk| take(&chunk));
-        taken.map_err(|corruption| self.block.damaged(location.offset, corruption))
+        self.block.open_chunk(location, &mut self.buffer, projection, take)
     }
 
     /// Returns the times and the number of rows of a series, if the block has it. For a shared chunk, these are the

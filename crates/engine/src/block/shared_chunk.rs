@@ -81,6 +81,12 @@ impl SharedChunk {
         SharedRows { numbers: &self.numbers, chunk: &self.decoded.chunk, from }
     }
 
+    /// Returns each series with the times of its rows.
+    pub(super) fn times_by_series(&self) -> impl Iterator<Item = (SeriesNumber, &[i64])> {
+        let runs = std::iter::successors(Some(self.run(0)), |before| Some(self.run(before.end)));
+        runs.map_while(|rows| Some((self.number(rows.start)?, &self.decoded.chunk.times()[rows])))
+    }
+
     /// Returns the first and the last time of a series, if the chunk has it.
     pub(super) fn span_of(&self, series: SeriesNumber) -> Option<(i64, i64)> {
         let times = &self.decoded.chunk.times()[self.rows_of(series)];

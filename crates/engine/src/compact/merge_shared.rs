@@ -7,14 +7,15 @@ use std::ops::ControlFlow;
 
 use meridian_types::{FieldType, SeriesNumber, TimeRange};
 
+use super::job::MeasurementLookup;
 use crate::block::{BlockScan, BlockWriter, SharedRows};
 use crate::error::StoreError;
 
 /// Merges shared chunks of one measurement into a block.
 pub(super) struct SharedChunkMerger<'g> {
     pub(super) writer: &'g mut BlockWriter,
-    /// The measurement number of each series, by series number.
-    pub(super) measurement_of: &'g [SeriesNumber],
+    /// The number of the measurement.
+    pub(super) measurement: SeriesNumber,
     /// Column types of the measurement.
     pub(super) types: &'g [FieldType],
     pub(super) range: TimeRange,
@@ -23,19 +24,24 @@ pub(super) struct SharedChunkMerger<'g> {
 impl SharedChunkMerger<'_> {
     /// Writes the series from `first` on, as far as all of their rows are in shared chunks with the same columns, in
     /// order of time, and inside `range`. Some of the scans are at `first`. Returns true if a series was written.
-    pub(super) fn merge(&mut self, first: SeriesNumber, scans: &mut [BlockScan]) -> Result<bool, StoreError> {
+    pub(super) fn merge(
+        &mut self,
+        first: SeriesNumber,
+        scans: &mut [BlockScan],
+        measurements: &mut MeasurementLookup<'_>,
+    ) -> Result<bool, StoreError> {
         let Some((indices, end)) = find_chunks(scans, first, self.range)? else { return Ok(false) };
         let chunks: Vec<SharedRows<'_>> = indices.iter().filter_map(|index| scans[*index].shared_rows()).collect();
         if !chunks.iter().all(|rows| rows.chunk.is_alike(chunks[0].chunk)) {
             return Ok(false);
         }
-        let measurement = self.measurement_of[first.0 as usize];
+        let measurement = self.measurement;
         let next = chunks.iter().map(|rows| rows.from).collect();
         let mut order = RowOrder { next, rows: Vec::new(), numbers: Vec::new() };
         let room = self.writer.room_for_small_series(measurement);
         let room = room.map_err(|error| StoreError::io("writing a block", &error))?;
         while let Some(number) = order.next_series(&chunks).filter(|number| *number < end)
-            && self.measurement_of.get(number as usize) == Some(&measurement)
+            && measurements.of(SeriesNumber(number as u32))? == Some(measurement)
             && order.take(&chunks, number, room).is_continue()
         {}
         let RowOrder { next, rows, numbers } = order;

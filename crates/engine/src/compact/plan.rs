@@ -3,6 +3,8 @@
 //! Chosen blocks are always neighbours in log order. Of two values of the same time the later one in the log wins, and
 //! only the order of the blocks tells which one that is.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use meridian_types::DatabaseId;
 
 use crate::manifest::BlockRecord;
@@ -18,6 +20,8 @@ const SMALLEST_CLASS_BYTES: u64 = 256 << 10;
 /// The newest blocks of a database, which keep the partition length that they were written with. Older blocks are
 /// merged over longer partitions, so that a database of many years has few files.
 const RECENT_BLOCKS: usize = if cfg!(test) { 5 } else { 32 };
+/// A partition is sparse if another one of its database has this many times the rows for its length.
+const SPARSE_SHARE: f64 = 8.0;
 /// Partitions of old blocks grow by this factor.
 const PARTITION_GROWTH: i64 = 8;
 
@@ -30,59 +34,107 @@ pub(super) struct CompactionPlan {
     pub(super) partition: i64,
 }
 
-/// Chooses the next blocks to merge. `has_deletes` tells whether deletes wait to be carried out in a block, which is
-/// worth rewriting it alone. `partition_max` gives the longest partition that old rows of a database may have.
-pub(super) fn plan(
-    blocks: &[BlockRecord],
-    has_deletes: impl Fn(&BlockRecord) -> bool,
-    partition_max: impl Fn(DatabaseId) -> i64,
-) -> Option<CompactionPlan> {
-    let same_length = |run: Vec<usize>| CompactionPlan { partition: blocks[run[0]].partition, blocks: run };
-    plan_in_partition(blocks, has_deletes).map(same_length).or_else(|| plan_old_blocks(blocks, partition_max))
+/// Chooses the next blocks to merge. `partition_max` gives the longest partition that old rows of a database may have.
+pub(super) fn plan(blocks: &[BlockRecord], partition_max: impl Fn(DatabaseId) -> i64) -> Option<CompactionPlan> {
+    let mut order: Vec<usize> = (0..blocks.len()).collect();
+    order.sort_by_key(|at| (blocks[*at].meta.database, blocks[*at].meta.time_min));
+    let mut databases = order.chunk_by(|a, b| blocks[*a].meta.database == blocks[*b].meta.database);
+    let in_partition = databases.clone().filter_map(|all| plan_in_partition(blocks, all)).min();
+    let mut plan = match in_partition {
+        Some((_, run)) => CompactionPlan { partition: blocks[run[0]].partition, blocks: run },
+        None => databases.find_map(|all| {
+            let longest = partition_max(blocks[all[0]].meta.database);
+            plan_sparse_blocks(blocks, all, longest)
+                .or_else(|| plan_mixed_lengths(blocks, all))
+                .or_else(|| plan_old_blocks(blocks, all, longest))
+        })?,
+    };
+    plan.blocks.sort_by_key(|at| blocks[*at].first);
+    Some(plan)
 }
 
-/// Chooses blocks of the same partition that no overlapping block separates in the log. If there are none, chooses one
-/// block with waiting deletes.
-fn plan_in_partition(blocks: &[BlockRecord], has_deletes: impl Fn(&BlockRecord) -> bool) -> Option<Vec<usize>> {
-    let mut order: Vec<usize> = (0..blocks.len()).collect();
+/// Chooses blocks of the same partition, and returns them with their size class. Here and below, `all` are the blocks
+/// of one database in order of time.
+///
+/// Outside the partition that is being filled, two small blocks are enough. So late rows add one block to a partition,
+/// and its large ones are not rewritten for them.
+fn plan_in_partition(blocks: &[BlockRecord], all: &[usize]) -> Option<(u32, Vec<usize>)> {
+    let current = all.iter().map(|at| &blocks[*at]).max_by_key(|record| record.last).map(partition)?;
+    let mut order = all.to_vec();
     order.sort_by_key(|at| (partition(&blocks[*at]), blocks[*at].first));
-    let groups = || order.chunk_by(|a, b| partition(&blocks[*a]) == partition(&blocks[*b]));
-    let run = groups().filter_map(|group| smallest_run(blocks, group)).min_by_key(|(size_class, _)| *size_class);
-    if let Some((_, run)) = run {
-        return Some(run);
+    let groups = order.chunk_by(|a, b| partition(&blocks[*a]) == partition(&blocks[*b]));
+    let runs = groups.filter_map(|group| {
+        let is_current = partition(&blocks[group[0]]) == current;
+        smallest_run(blocks, group, |class, run| run.len() >= MERGE_BLOCKS_MIN || class == 0 && !is_current)
+    });
+    runs.min()
+}
+
+/// Chooses small blocks of partitions that are nearly empty, with no other block between them in time. Late rows and
+/// wrong clocks would otherwise leave a file in each partition that they hit.
+fn plan_sparse_blocks(blocks: &[BlockRecord], all: &[usize], longest: i64) -> Option<CompactionPlan> {
+    let mut densities: BTreeMap<(i64, i64), f64> = BTreeMap::new();
+    for record in all.iter().map(|at| &blocks[*at]) {
+        *densities.entry(partition(record)).or_default() += record.meta.rows as f64 / record.partition as f64;
     }
-    order.iter().copied().find(|at| has_deletes(&blocks[*at])).map(|at| vec![at])
+    let highest = densities.values().copied().fold(0.0, f64::max);
+    densities.retain(|_, density| *density * SPARSE_SHARE > highest);
+    // The partition behind a dense one may have just begun.
+    let stretches = all.split(|at| {
+        let (length, number) = partition(&blocks[*at]);
+        size_class(blocks[*at].meta.bytes) > 0
+            || densities.range((length, number.saturating_sub(1))..=(length, number)).next().is_some()
+    });
+    tails(blocks, stretches).find_map(|run| {
+        let start = blocks[run[0]].meta.time_min;
+        let spans = run.iter().map(|at| blocks[*at].meta.time_max.saturating_sub(start));
+        let fitting = spans.clone().take_while(|span| *span < longest).count();
+        let len = [fitting, 2].into_iter().find(|len| fitting >= 2 && is_span_free(blocks, &run[..*len]))?;
+        let partition = spans.take(len).fold(blocks[run[0]].partition, i64::max);
+        Some(CompactionPlan { blocks: run[..len].to_vec(), partition })
+    })
+}
+
+/// Chooses blocks of a long partition together with the shorter ones that separate them in the log.
+fn plan_mixed_lengths(blocks: &[BlockRecord], all: &[usize]) -> Option<CompactionPlan> {
+    let lengths: BTreeSet<i64> = all.iter().map(|at| blocks[*at].partition).collect();
+    lengths.into_iter().skip(1).find_map(|length| {
+        let mut groups: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
+        for at in all.iter().filter(|at| blocks[**at].partition <= length) {
+            groups.entry(blocks[*at].meta.time_min.div_euclid(length)).or_default().push(*at);
+        }
+        groups.into_values().filter(|group| is_mixed(blocks, group, length)).find_map(|mut group| {
+            group.sort_by_key(|at| blocks[*at].first);
+            let (_, run) = smallest_run(blocks, &group, |_, run| is_mixed(blocks, run, length))?;
+            Some(CompactionPlan { blocks: run, partition: length })
+        })
+    })
+}
+
+/// True for enough blocks, of which several have this length. A single long block takes in no others.
+fn is_mixed(blocks: &[BlockRecord], run: &[usize], length: i64) -> bool {
+    run.len() >= MERGE_BLOCKS_MIN && run.iter().filter(|at| blocks[**at].partition == length).count() > 1
 }
 
 /// Chooses old blocks of one database that are all in the same longer partition.
-fn plan_old_blocks(blocks: &[BlockRecord], partition_max: impl Fn(DatabaseId) -> i64) -> Option<CompactionPlan> {
-    let database = |at: &usize| blocks[*at].meta.database;
-    let mut order: Vec<usize> = (0..blocks.len()).collect();
-    order.sort_by_key(|at| (database(at), blocks[*at].meta.time_min));
-    order.chunk_by(|a, b| database(a) == database(b)).find_map(|all| {
-        let (old, recent) = all.split_at(all.len().saturating_sub(RECENT_BLOCKS));
-        let shortest = old.iter().map(|at| blocks[*at].partition).min()?;
-        let edge = blocks[*recent.first()?].meta.time_min;
-        let lengths = std::iter::successors(shortest.checked_mul(PARTITION_GROWTH), |length| {
-            length.checked_mul(PARTITION_GROWTH)
-        });
-        let longest = partition_max(database(recent.first()?));
-        lengths.take_while(|length| *length <= longest).find_map(|length| {
-            let start = |time: i64| time.div_euclid(length);
-            let fits = |at: &usize| {
-                let BlockRecord { meta, partition, .. } = &blocks[*at];
-                *partition < length
-                    && start(meta.time_min) == start(meta.time_max)
-                    && start(meta.time_max) < start(edge)
-            };
-            let of_one = old.chunk_by(|a, b| start(blocks[*a].meta.time_min) == start(blocks[*b].meta.time_min));
-            let mut runs = of_one.map(|one| one.iter().copied().filter(fits).collect::<Vec<_>>());
-            let mut run = runs.find(|run| {
-                run.len() >= MERGE_BLOCKS_MIN && within_limits(blocks, run) == run && is_span_free(blocks, run)
-            })?;
-            run.sort_by_key(|at| blocks[*at].first);
-            Some(CompactionPlan { blocks: run, partition: length })
-        })
+fn plan_old_blocks(blocks: &[BlockRecord], all: &[usize], longest: i64) -> Option<CompactionPlan> {
+    let (old, recent) = all.split_at(all.len().saturating_sub(RECENT_BLOCKS));
+    let shortest = old.iter().map(|at| blocks[*at].partition).min()?;
+    let edge = blocks[*recent.first()?].meta.time_min;
+    let lengths =
+        std::iter::successors(shortest.checked_mul(PARTITION_GROWTH), |length| length.checked_mul(PARTITION_GROWTH));
+    lengths.take_while(|length| *length <= longest).find_map(|length| {
+        let start = |time: i64| time.div_euclid(length);
+        let fits = |at: &usize| {
+            let BlockRecord { meta, partition, .. } = &blocks[*at];
+            *partition < length && start(meta.time_min) == start(meta.time_max) && start(meta.time_max) < start(edge)
+        };
+        let of_one = old.chunk_by(|a, b| start(blocks[*a].meta.time_min) == start(blocks[*b].meta.time_min));
+        let mut runs = of_one.map(|one| one.iter().copied().filter(fits).collect::<Vec<_>>());
+        let run = runs.find(|run| {
+            run.len() >= MERGE_BLOCKS_MIN && within_limits(blocks, run) == run && is_span_free(blocks, run)
+        })?;
+        Some(CompactionPlan { blocks: run, partition: length })
     })
 }
 
@@ -94,14 +146,13 @@ fn is_span_free(blocks: &[BlockRecord], run: &[usize]) -> bool {
         merged.meta.time_min = merged.meta.time_min.min(record.meta.time_min);
         merged.meta.time_max = merged.meta.time_max.max(record.meta.time_max);
     }
-    let mut others = blocks.iter().enumerate().filter(|(at, _)| !run.contains(at)).map(|(_, other)| other);
-    !others.any(|other| other.last >= merged.first && other.first <= merged.last && other.overlaps(&merged))
+    let between = blocks.iter().filter(|other| other.last >= merged.first && other.first <= merged.last);
+    between.filter(|other| other.overlaps(&merged)).nth(run.len()).is_none()
 }
 
-/// Returns the group of blocks that may be merged with each other: those of the same database and partition.
-fn partition(record: &BlockRecord) -> (u32, i64, i64) {
-    let start = record.meta.time_min.div_euclid(record.partition);
-    (record.meta.database.0, record.partition, start)
+/// Returns the length and the number of a block's partition.
+fn partition(record: &BlockRecord) -> (i64, i64) {
+    (record.partition, record.meta.time_min.div_euclid(record.partition))
 }
 
 /// Returns the size class of a block. Each class is four times as large as the one before.
@@ -109,27 +160,26 @@ fn size_class(bytes: u64) -> u32 {
     (bytes.max(SMALLEST_CLASS_BYTES) / SMALLEST_CLASS_BYTES).ilog(4)
 }
 
-/// Returns a run of neighbours of the smallest possible size class, and that class. Returns the first run of the class.
-fn smallest_run(blocks: &[BlockRecord], group: &[usize]) -> Option<(u32, Vec<usize>)> {
-    let classes = group.iter().map(|at| size_class(blocks[*at].meta.bytes));
-    let mut classes: Vec<u32> = classes.collect();
-    classes.sort_unstable();
-    classes.dedup();
-    let run_up_to = |largest: u32| {
-        let small = |at: &usize| size_class(blocks[*at].meta.bytes) <= largest;
-        let mut stretches = group.split(move |at| !small(at));
-        stretches.find_map(|run| mergeable_run(blocks, run))
-    };
-    classes.into_iter().find_map(|largest| Some((largest, run_up_to(largest)?.to_vec())))
+/// Returns the first run of neighbours of the smallest possible size class that `is_worth` a merge, and that class.
+fn smallest_run(
+    blocks: &[BlockRecord],
+    group: &[usize],
+    is_worth: impl Fn(u32, &[usize]) -> bool,
+) -> Option<(u32, Vec<usize>)> {
+    let classes: BTreeSet<u32> = group.iter().map(|at| size_class(blocks[*at].meta.bytes)).collect();
+    classes.into_iter().find_map(|class| {
+        let stretches = group.split(|at| size_class(blocks[*at].meta.bytes) > class);
+        let mut runs = tails(blocks, stretches).flat_map(|run| (2..=run.len()).rev().map(|len| &run[..len]));
+        Some((class, runs.find(|run| is_worth(class, run) && is_span_free(blocks, run))?.to_vec()))
+    })
 }
 
-/// Returns the first neighbours of a stretch that one compaction can merge. A block with another partition length may
-/// separate some of them in the log. Then those before or behind it are returned.
-fn mergeable_run<'a>(blocks: &[BlockRecord], stretch: &'a [usize]) -> Option<&'a [usize]> {
-    (0..stretch.len()).find_map(|from| {
-        let run = within_limits(blocks, &stretch[from..]);
-        (MERGE_BLOCKS_MIN..=run.len()).rev().map(|len| &run[..len]).find(|run| is_run_free(blocks, run))
-    })
+/// Returns the longest run that begins at each block of some stretches.
+fn tails<'a>(
+    blocks: &'a [BlockRecord],
+    stretches: impl Iterator<Item = &'a [usize]>,
+) -> impl Iterator<Item = &'a [usize]> {
+    stretches.flat_map(move |stretch| (0..stretch.len()).map(move |from| within_limits(blocks, &stretch[from..])))
 }
 
 /// Returns the first blocks of a run that are within the limits of one compaction.
@@ -140,15 +190,6 @@ fn within_limits<'a>(blocks: &[BlockRecord], run: &'a [usize]) -> &'a [usize] {
         bytes <= MERGE_BYTES_MAX
     });
     &run[..fits.count()]
-}
-
-/// True if no other block is between these in the log and overlaps one of them in time.
-fn is_run_free(blocks: &[BlockRecord], run: &[usize]) -> bool {
-    let (Some(first), Some(last)) = (run.first(), run.last()) else { return false };
-    let (from, to) = (blocks[*first].first, blocks[*last].last);
-    let others = blocks.iter().enumerate().filter(|(at, _)| !run.contains(at)).map(|(_, block)| block);
-    let mut between = others.filter(|block| block.last >= from && block.first <= to);
-    !between.any(|block| run.iter().any(|at| blocks[*at].overlaps(block)))
 }
 
 #[cfg(test)]
@@ -178,11 +219,11 @@ mod tests {
     #[test]
     fn four_small_neighbours_of_one_partition_are_merged() {
         let mut blocks: Vec<_> = (0..3).map(|n| block(n, (10 * n + 1, 10 * n + 10), (0, 9), 1_000, 100)).collect();
-        assert_eq!(plan_in_partition(&blocks, |_| false), None, "three are not worth it");
+        assert_eq!(chosen(&blocks), None, "three are not worth it");
         blocks.push(block(3, (31, 40), (200, 209), 1_000, 100));
-        assert_eq!(plan_in_partition(&blocks, |_| false), None, "the fourth is of another partition");
+        assert_eq!(chosen(&blocks), Some(vec![0, 1, 2]), "their partition is complete");
         blocks.push(block(4, (31, 40), (5, 99), 1_000, 100));
-        assert_eq!(plan_in_partition(&blocks, |_| false), Some(vec![0, 1, 2, 4]));
+        assert_eq!(chosen(&blocks), Some(vec![0, 1, 2, 4]));
     }
 
     #[test]
@@ -190,7 +231,7 @@ mod tests {
         let sizes = [1, 1, 1 << 30, 1, 1, 1, 1];
         let blocks: Vec<_> =
             sizes.iter().zip(0..).map(|(bytes, n)| block(n, (n + 1, n + 1), (0, 9), *bytes, 100)).collect();
-        assert_eq!(plan_in_partition(&blocks, |_| false), Some(vec![3, 4, 5, 6]));
+        assert_eq!(chosen(&blocks), Some(vec![3, 4, 5, 6]));
     }
 
     #[test]
@@ -198,19 +239,25 @@ mod tests {
         let mut blocks = vec![block(0, (1, 1), (0, 9), 1, 100), block(1, (2, 2), (0, 9), 1, 100)];
         blocks.push(block(2, (3, 3), (5, 150), 1, 200));
         blocks.extend((4..9).map(|n| block(n, (n, n), (0, 9), 1, 100)));
-        assert_eq!(plan_in_partition(&blocks, |_| false), Some(vec![3, 4, 5, 6, 7]));
+        assert_eq!(chosen(&blocks), Some(vec![3, 4, 5, 6, 7]));
     }
 
     #[test]
-    fn a_block_with_deletes_is_rewritten_alone() {
-        let blocks = [block(0, (1, 1), (0, 9), 1, 100), block(1, (2, 2), (0, 9), 1, 100)];
-        assert_eq!(plan_in_partition(&blocks, |record| record.meta.number == 1), Some(vec![1]));
+    fn blocks_of_mixed_lengths_are_merged() {
+        let mut blocks: Vec<_> =
+            (0..300).map(|n| block(n, (n, n), (0, 9), 1, if n % 3 == 0 { 800 } else { 100 })).collect();
+        compact_all(&mut blocks, 100);
+        assert!(blocks.len() < MERGE_BLOCKS_MIN, "{} blocks", blocks.len());
+    }
+
+    fn chosen(blocks: &[BlockRecord]) -> Option<Vec<usize>> {
+        plan(blocks, |_| i64::MAX).map(|plan| plan.blocks)
     }
 
     /// Compacts until there is nothing left to merge. Returns the number of blocks that were read.
     fn compact_all(blocks: &mut Vec<BlockRecord>, partition_max: i64) -> u64 {
         let mut read = 0;
-        while let Some(CompactionPlan { blocks: run, partition }) = plan(blocks, |_| false, |_| partition_max) {
+        while let Some(CompactionPlan { blocks: run, partition }) = plan(blocks, |_| partition_max) {
             let mut merged = blocks[run[0]].clone();
             for record in run.iter().map(|at| &blocks[*at]) {
                 merged.first = merged.first.min(record.first);
@@ -219,6 +266,7 @@ mod tests {
                 merged.meta.time_max = merged.meta.time_max.max(record.meta.time_max);
             }
             merged.partition = partition;
+            merged.meta.rows = run.iter().map(|at| blocks[*at].meta.rows).sum();
             merged.meta.bytes = run.iter().map(|at| blocks[*at].meta.bytes).sum();
             merged.meta.number = blocks.iter().map(|block| block.meta.number).max().unwrap_or(0) + 1;
             read += run.len() as u64;
@@ -252,11 +300,11 @@ mod tests {
     fn old_blocks_wait_for_one_that_overlaps_them_and_the_log_has_between_them() {
         let mut blocks: Vec<_> =
             (0..14).map(|n| block(n, (n + 1, n + 1), (n as i64 * 10, n as i64 * 10 + 9), 1, 10)).collect();
-        let chosen = plan(&blocks, |_| false, |_| 80);
+        let chosen = plan(&blocks, |_| 80);
         assert_eq!(chosen, Some(CompactionPlan { blocks: (0..8).collect(), partition: 80 }));
         blocks.push(block(20, (3, 3), (75, 95), 1, 100));
-        assert_eq!(plan(&blocks, |_| false, |_| 80), None);
-        assert_eq!(plan(&blocks, |_| false, |_| 79), None);
+        assert_eq!(plan(&blocks, |_| 80), None);
+        assert_eq!(plan(&blocks, |_| 79), None);
     }
 
     proptest! {
@@ -271,7 +319,7 @@ mod tests {
                 let end = (start + len - 1).min(start - start % partition + partition - 1);
                 block(n, (n, n), (*start, end), bytes << 18, partition)
             }).collect();
-            let Some(run) = plan_in_partition(&blocks, |_| false) else { return Ok(()) };
+            let Some(run) = chosen(&blocks) else { return Ok(()) };
             prop_assert!(run.is_sorted_by(|a, b| blocks[*a].last < blocks[*b].first));
             let (from, to) = (blocks[run[0]].first, blocks[run[run.len() - 1]].last);
             let min = run.iter().map(|at| blocks[*at].meta.time_min).min().unwrap_or(0);
@@ -279,7 +327,7 @@ mod tests {
             let merged = block(0, (from, to), (min, max), 1, 1);
             for (at, other) in blocks.iter().enumerate().filter(|(at, _)| !run.contains(at)) {
                 let ordered = other.last < from || other.first > to;
-                prop_assert!(ordered || !run.iter().any(|r| blocks[*r].overlaps(other)), "{at} {merged:?}");
+                prop_assert!(ordered || !merged.overlaps(other), "{at} {merged:?}");
             }
         }
     }

@@ -63,7 +63,7 @@ struct TagValue {
     list_or_series: u32,
 }
 
-/// The series that have a value, by number.
+/// The series that have a value.
 #[derive(Debug)]
 enum PostingList {
     Numbers(Vec<u32>),
@@ -117,36 +117,25 @@ impl Postings {
         (packed, bytes)
     }
 
-    /// True if there is a series.
-    pub(crate) fn has_series(&self) -> bool {
-        !self.all.is_empty()
+    /// Removes a series from all answers. It stays in the posting lists, so `value_of` must still know it.
+    pub(crate) fn remove(&mut self, number: SeriesNumber) {
+        self.all.remove(number.0);
     }
 
-    /// True if some series has the tag.
-    pub(crate) fn has_tag(&self, name: &str) -> bool {
-        self.tags.contains_key(name)
-    }
-
-    /// Returns the tags that some series has, by name.
-    pub(crate) fn tags(&self) -> impl Iterator<Item = &str> {
-        self.tags.keys().map(|name| &**name)
-    }
-
-    /// Returns the first series with each value of a tag, by number.
-    pub(crate) fn one_series_per_value(&self, tag: &str) -> Vec<SeriesNumber> {
-        let Some(values) = self.tags.get(tag) else { return Vec::new() };
-        let firsts = values.table.iter().filter_map(|value| match value.numbers(&values.lists) {
-            PostingsRef::Numbers(numbers) => numbers.first().copied(),
-            PostingsRef::Bitmap(numbers) => numbers.min(),
-        });
-        let mut numbers: Vec<_> = firsts.map(SeriesNumber).collect();
-        numbers.sort_unstable();
-        numbers
-    }
-
-    /// Returns all series, by number.
-    pub(crate) fn series(&self) -> impl Iterator<Item = SeriesNumber> {
-        self.all.iter().map(SeriesNumber)
+    /// Returns the series of each value of a tag, in no order.
+    pub(crate) fn series_by_value(
+        &self,
+        tag: &str,
+    ) -> impl Iterator<Item = impl Iterator<Item = SeriesNumber> + Clone> {
+        let values = self.tags.get(tag).into_iter();
+        values.flat_map(|values| values.table.iter().map(|value| value.numbers(&values.lists))).map(|list| {
+            let (listed, bitmap) = match list {
+                PostingsRef::Numbers(numbers) => (numbers, None),
+                PostingsRef::Bitmap(numbers) => (&[][..], Some(numbers)),
+            };
+            let numbers = listed.iter().copied().chain(bitmap.into_iter().flatten());
+            numbers.filter(|number| self.all.contains(*number)).map(SeriesNumber)
+        })
     }
 
     /// Returns the series that fulfil all matchers, by number.
@@ -192,7 +181,7 @@ impl Postings {
     ) -> Vec<TagFilter<'a>> {
         let lookup = |matcher: &'a Matcher| {
             let Some(values) = self.tags.get(matcher.tag()) else { return Lookup::Found(Vec::new()) };
-            match matcher.texts().filter(|texts| !texts.iter().any(String::is_empty)) {
+            match listed_values(matcher) {
                 Some(texts) => {
                     let find = |text: &String| {
                         let text_of = |first| value_of(SeriesNumber(first), matcher.tag());
@@ -209,6 +198,11 @@ impl Postings {
         });
         filters.collect()
     }
+}
+
+/// Returns the values that make a difference to a matcher, if they can be looked up instead of testing each.
+pub(crate) fn listed_values(matcher: &Matcher) -> Option<&[String]> {
+    matcher.texts().filter(|texts| !texts.iter().any(String::is_empty))
 }
 
 /// A matcher, and the tag values that make a difference to it: with them, a series is answered otherwise than without

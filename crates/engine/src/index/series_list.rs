@@ -1,11 +1,12 @@
-//! All series of an engine by number: their keys, the properties that frames are checked against, and their rows in
-//! the memtable.
+//! The hot series of an engine: their keys, the properties that frames are checked against, and their rows in the
+//! memtable.
 //!
-//! Numbers are never reused, so a series of a dropped database keeps its place.
+//! Each has a *position* in dense arrays, however far apart the numbers are. A series that is gone keeps its position
+//! and its key until an eviction makes a new list.
 
 use std::sync::Arc;
 
-use meridian_types::{SeriesKey, SeriesNumber};
+use meridian_types::{Map, SeriesKey, SeriesNumber};
 
 use crate::identity::{MeasurementIdentity, SeriesIdentity};
 use crate::index::key_pages::{KeyPage, KeyPages};
@@ -14,61 +15,90 @@ use crate::memtable::MemtableRows;
 /// Stands for the measurement of a series that is gone. No measurement has this number, because all series numbers are
 /// below it.
 const GONE: SeriesNumber = SeriesNumber(u32::MAX);
+/// Neighbouring numbers that share an entry of the map of positions. Frames mostly name series in order.
+const GROUP_SERIES: u32 = 16;
+
+/// Finds the position and the measurement of a series number.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SeriesPositions {
+    /// Each position plus one, or 0.
+    groups: Map<u32, [u32; GROUP_SERIES as usize]>,
+    /// The number of the measurement, by position.
+    measurements: Vec<SeriesNumber>,
+}
+
+impl SeriesPositions {
+    /// Returns the position of a series and the number of its measurement, unless it is cold or gone.
+    #[inline]
+    pub(crate) fn find(&self, number: SeriesNumber) -> Option<(usize, SeriesNumber)> {
+        let position = self.get(number)?;
+        Some((position, self.measurement(position)?))
+    }
+
+    /// Returns the number of the measurement at a position, unless the series is gone.
+    #[inline]
+    pub(crate) fn measurement(&self, position: usize) -> Option<SeriesNumber> {
+        Some(self.measurements[position]).filter(|measurement| *measurement != GONE)
+    }
+
+    #[inline]
+    fn get(&self, number: SeriesNumber) -> Option<usize> {
+        (self.groups.get(&(number.0 / GROUP_SERIES))?[(number.0 % GROUP_SERIES) as usize] as usize).checked_sub(1)
+    }
+}
 
 /// One array for each property, because frames and flushes need one of them for many series at a time.
 #[derive(Debug, Default)]
 pub(crate) struct SeriesList {
+    pub(crate) positions: SeriesPositions,
     pub(crate) keys: KeyPages,
-    /// The number of the measurement.
-    pub(crate) measurements: Vec<SeriesNumber>,
     /// The check value that a frame must carry when it names the series by number.
     pub(crate) checks: Vec<u32>,
     pub(crate) rows: Vec<MemtableRows>,
+    /// Number of series that are gone, or were idle at the last count.
+    pub(crate) unused: usize,
 }
 
 impl SeriesList {
-    /// Returns the number that the next series gets.
-    pub(crate) fn next_number(&self) -> SeriesNumber {
-        SeriesNumber(self.rows.len() as u32) // a write checks that there is room
-    }
-
-    /// Adds the next series.
-    pub(crate) fn push(&mut self, measurement: &Arc<MeasurementIdentity>, key: &SeriesKey, packed_key: &[u8]) {
-        self.keys.push(Some((measurement, packed_key)));
-        self.measurements.push(measurement.number);
+    /// Adds a series, and returns its position.
+    pub(crate) fn push(
+        &mut self,
+        measurement: &Arc<MeasurementIdentity>,
+        (number, key): (SeriesNumber, &SeriesKey),
+        packed_key: &[u8],
+    ) -> usize {
+        self.keys.push(measurement, number, packed_key);
         self.checks.push(meridian_frame::series_check(key));
         self.rows.push(MemtableRows::NONE);
+        self.positions.measurements.push(measurement.number);
+        let group = self.positions.groups.entry(number.0 / GROUP_SERIES).or_default();
+        group[(number.0 % GROUP_SERIES) as usize] = self.rows.len() as u32; // no more than series numbers
+        self.rows.len() - 1
     }
 
-    /// Marks all series from the next one to `number`, exclusive, as gone.
-    pub(crate) fn skip_to(&mut self, number: u32) {
-        for _ in self.next_number().0..number {
-            self.keys.push(None);
-            self.measurements.push(GONE);
-            self.checks.push(0);
-            self.rows.push(MemtableRows::NONE);
-        }
+    /// Marks a series as gone, and returns its rows in the memtable.
+    pub(crate) fn remove(&mut self, number: SeriesNumber) -> MemtableRows {
+        let position = self.position(number);
+        self.positions.measurements[position] = GONE;
+        self.unused += 1;
+        self.rows[position].take()
     }
 
-    /// Marks a series as gone, and returns its rows in the memtable. The caller removes its key.
-    pub(crate) fn forget(&mut self, number: SeriesNumber) -> MemtableRows {
-        self.measurements[number.0 as usize] = GONE;
-        self.rows[number.0 as usize].take()
+    /// Returns the position of a series, which must be in the list.
+    #[inline]
+    pub(crate) fn position(&self, number: SeriesNumber) -> usize {
+        self.positions.get(number).expect("the index has only series of the list")
     }
 
-    /// Returns the identity of a series, which must exist.
-    pub(crate) fn identity(&self, number: SeriesNumber) -> SeriesIdentity<'_> {
-        self.keys.get(number).expect("a measurement goes with its series")
-    }
-
-    /// Returns a function that gives the value of a tag of a series, which must exist.
+    /// Returns a function that gives the value of a tag of a series, which must be in the list.
     pub(crate) fn tag_values<'s>(&'s self) -> impl Fn(SeriesNumber, &str) -> &'s str + Copy {
-        |number, tag| self.identity(number).tag(tag)
+        |number, tag| self.keys.get(self.position(number)).tag(tag)
     }
 
-    /// Returns a series, which must exist, as it is at this moment.
+    /// Returns a series, which must be in the list, as it is at this moment.
     pub(crate) fn view(&self, number: SeriesNumber) -> ViewedSeries {
-        ViewedSeries { number, keys: Arc::clone(self.keys.page(number)), rows: self.rows[number.0 as usize].clone() }
+        let position = self.position(number);
+        ViewedSeries::new(number, (&self.keys, position), self.rows[position].clone())
     }
 }
 
@@ -76,12 +106,17 @@ impl SeriesList {
 #[derive(Clone, Debug)]
 pub(crate) struct ViewedSeries {
     pub(crate) number: SeriesNumber,
+    position: u32,
     keys: Arc<KeyPage>,
     pub(crate) rows: MemtableRows,
 }
 
 impl ViewedSeries {
+    pub(crate) fn new(number: SeriesNumber, (keys, position): (&KeyPages, usize), rows: MemtableRows) -> Self {
+        Self { number, position: position as u32, keys: Arc::clone(keys.page(position)), rows }
+    }
+
     pub(crate) fn identity(&self) -> SeriesIdentity<'_> {
-        self.keys.get(self.number).expect("it existed when it was viewed")
+        self.keys.get(self.position as usize)
     }
 }

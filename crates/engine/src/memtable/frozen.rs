@@ -11,12 +11,15 @@ use meridian_types::{DatabaseId, FieldType, Mutant, SeriesNumber, Timestamp};
 
 use crate::Engine;
 use crate::flush::FlushPoint;
+use crate::identity::SeriesIdentity;
 use crate::index::key_pages::KeyPages;
-use crate::manifest::DatabaseState;
+use crate::index::series_list::SeriesList;
+use crate::index::series_set::SeriesSet;
+use crate::manifest::{DatabaseState, SeriesState};
 use crate::memtable::MemtableRows;
 use crate::memtable::row_buffer::RowBuffer;
 use crate::size::Size;
-use crate::tombstone::Tombstone;
+use crate::tombstone::Tombstones;
 
 /// The memtable and the replicated state after the entry `last_entry`. Wide because it is the whole state at one
 /// moment.
@@ -29,12 +32,15 @@ pub(crate) struct FrozenMemtable {
     pub(crate) flush_point: FlushPoint,
     pub(crate) databases: BTreeMap<DatabaseId, DatabaseState>,
     pub(crate) dropped: BTreeSet<DatabaseId>,
-    pub(crate) tombstones: Vec<Tombstone>,
+    pub(crate) tombstones: Arc<Tombstones>,
     pub(crate) keys: KeyPages,
     /// Numbers of the series that are in no series table on disk yet. The next series gets the one at the end.
     pub(crate) new_series: Range<u32>,
-    /// True if the series tables on disk may have series of a dropped measurement, and are replaced.
-    pub(crate) rewrites_series: bool,
+    pub(crate) live: SeriesSet,
+    /// `None` while files have version 1.
+    pub(crate) series_state: Option<SeriesState>,
+    /// True if the series tables on disk may have series that were dropped.
+    pub(crate) has_dropped_series: bool,
     /// Column types of each measurement, by the measurement's number.
     pub(crate) types: BTreeMap<SeriesNumber, Arc<[FieldType]>>,
     /// Length of the time partitions of each database, in nanoseconds.
@@ -71,12 +77,8 @@ impl Engine {
         for (id, db) in self.databases.iter_mut().filter(|(_, db)| !db.memtable_series.is_empty()) {
             let mut numbers = std::mem::take(&mut db.memtable_series);
             numbers.sort(); // stable, because series that were filled in order are sorted in no time
-            let take = |number: SeriesNumber| FrozenSeries {
-                measurement: self.series.measurements[number.0 as usize],
-                number,
-                rows: self.series.rows[number.0 as usize].take(),
-            };
-            let mut series: Vec<FrozenSeries> = numbers.into_iter().map(take).collect();
+            let mut series: Vec<FrozenSeries> =
+                numbers.into_iter().map(|number| take_rows(&mut self.series, number)).collect();
             if Mutant::LoseFlushTail.is_planted() {
                 series.pop();
             }
@@ -85,6 +87,7 @@ impl Engine {
             size = size + taken + Size { points: 0, bytes: db.buffer.bytes() };
             rows.insert(*id, FrozenRows { series, buffer: std::mem::take(&mut db.buffer) });
         }
+        self.live.optimize();
         let measurements = self.databases.values().flat_map(|db| db.measurements.values());
         FrozenMemtable {
             last_entry: flush_point.index,
@@ -93,18 +96,46 @@ impl Engine {
             flush_point,
             databases: self.databases.iter().map(|(id, db)| (*id, db.state())).collect(),
             dropped: self.dropped.clone(),
-            tombstones: self.tombstones.clone(),
+            tombstones: Arc::clone(&self.tombstones),
             keys: self.series.keys.clone(),
-            new_series: self.series_in_files..self.series.next_number().0,
-            rewrites_series: self.has_unflushed_drop(),
-            types: measurements.filter_map(|m| Some((m.identity()?.number, m.types().into()))).collect(),
+            new_series: self.series_in_files..self.next_series,
+            live: self.live.clone(),
+            series_state: self.series_state(),
+            has_dropped_series: std::mem::take(&mut self.has_dropped_series),
+            types: measurements.filter_map(|m| Some((m.number()?, m.types().into()))).collect(),
             partitions: self.databases.keys().map(|id| (*id, partition(*id).max(1))).collect(),
             rows_max: self.chunk_rows_max,
         }
     }
+
+    fn series_state(&self) -> Option<SeriesState> {
+        let is_paged = self.pages_series || self.store.as_ref()?.manifest.series.is_some();
+        let measurements = self.databases.iter().flat_map(|(id, db)| {
+            db.measurements
+                .iter()
+                .filter_map(|(name, one)| Some((one.number()?, (*id, name.into(), one.counts.clone()))))
+        });
+        is_paged.then(|| SeriesState {
+            hash_seed: self.hash_seed,
+            live: self.live.clone(),
+            mark: self.mark.clone(),
+            measurements: measurements.collect(),
+            ..SeriesState::default()
+        })
+    }
+}
+
+fn take_rows(list: &mut SeriesList, number: SeriesNumber) -> FrozenSeries {
+    let (position, measurement) = list.positions.find(number).expect("a series with rows in the memtable is hot");
+    FrozenSeries { measurement, number, rows: list.rows[position].take() }
 }
 
 impl FrozenMemtable {
+    /// Returns the hot series from a number on. Those that were never cold are in order of their numbers.
+    pub(crate) fn series_from(&self, first: u32) -> impl Iterator<Item = SeriesIdentity<'_>> {
+        self.keys.iter().filter(move |series| series.number.0 >= first && self.live.contains(series.number.0))
+    }
+
     /// Returns the frozen rows of a series, with the buffer of its database.
     pub(crate) fn series(&self, database: DatabaseId, number: SeriesNumber) -> Option<(&MemtableRows, &RowBuffer)> {
         let FrozenRows { series, buffer } = self.rows.get(&database)?;

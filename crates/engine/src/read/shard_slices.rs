@@ -94,6 +94,7 @@ impl ShardSlices {
     /// Does a short piece of work on a slice of about `bytes_max` at most. Returns true once the slice is finished.
     pub fn step(&mut self, bytes_max: usize) -> Result<bool, SliceError> {
         let Some((reading, run)) = self.running.as_deref_mut() else {
+            self.view.load_cold()?;
             self.prepare();
             return Ok(false);
         };

@@ -5,14 +5,16 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
 use meridian_query::{NeededRange, Plan, SeriesQuota, SeriesRows};
 use meridian_types::{DatabaseId, FieldType, TimeRange};
 
 use crate::Engine;
-use crate::block::Projection;
+use crate::block::{Precision, Projection};
 use crate::error::StoreError;
 use crate::field_column::FieldColumn;
+use crate::index::cold::ColdSeries;
 use crate::index::series_list::ViewedSeries;
 use crate::merge::MergedRows;
 use crate::read::conditions::Conditions;
@@ -53,15 +55,19 @@ pub struct View {
     descending: bool,
     /// In order of their numbers, unless only subsets are read.
     pub(crate) series: Vec<ViewedSeries>,
+    /// Series that are not loaded yet, with the plan if its predicate may exclude some.
+    cold: Option<Arc<(ColdSeries, Option<Plan>)>>,
     sources: Sources,
 }
 
 impl Engine {
-    /// True if [`Engine::view`] looks at no more than this many series and tag values. Finds out without looking at
-    /// them.
+    /// True if [`Engine::view`] looks at no more than this many series and tag values, and has no cold ones to load.
+    /// Finds out without looking at them.
     pub fn is_view_at_most(&self, looks: usize, database: DatabaseId, plan: &Plan) -> bool {
-        let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&plan.measurement));
-        measurement.is_none_or(|m| m.postings().takes_at_most(looks, &plan.matchers, &self.series.tag_values()))
+        let Some(measurement) = self.measurement(database, &plan.measurement) else { return true };
+        let mut hot = measurement.hot.iter();
+        !self.has_cold_rows(measurement, plan.range)
+            && hot.all(|hot| hot.postings.takes_at_most(looks, &plan.matchers, &self.series.tag_values()))
     }
 
     /// Returns a field of the plan that has changed from integers to floats since the plan was made. The plan would
@@ -75,26 +81,19 @@ impl Engine {
     /// Takes what the plan needs: the series of its measurement that fulfil its matchers and may have rows in its
     /// range.
     ///
-    /// Looks at these series, and at all values of each tag that has a pattern. Copies no rows, so that a lock around
+    /// Looks at the hot ones, and at all values of each tag that has a pattern. Copies no rows, so that a lock around
     /// the engine is held for a short time only. A field of integers may be asked for as one of floats. A field that
     /// has another type here than in the plan has no values.
     pub fn view(&self, database: DatabaseId, plan: &Plan) -> View {
-        let mut view = self.view_by_matchers(database, plan);
-        if plan.predicate.is_some() {
-            view.series.retain(|series| plan.may_hold(&series.identity().key()));
-        }
-        view
-    }
-
-    /// Like [`Engine::view`], and keeps the series that only the plan's predicate excludes.
-    pub(crate) fn view_by_matchers(&self, database: DatabaseId, plan: &Plan) -> View {
-        let measurement = self.databases.get(&database).and_then(|db| db.measurements.get(&plan.measurement));
-        let matching =
-            measurement.map(|measurement| measurement.postings().matching(&plan.matchers, &self.series.tag_values()));
+        let Some(measurement) = self.measurement(database, &plan.measurement) else { return View::default() };
+        let matching = measurement.hot_matching(&plan.matchers, &self.series);
+        let has_cold_rows = self.has_cold_rows(measurement, plan.range);
         // Most shards have none of the series that a short query asks for.
-        let Some(matching) = matching.filter(|numbers| !numbers.is_empty()) else { return View::default() };
+        if matching.is_empty() && !has_cold_rows {
+            return View::default();
+        }
         let stored =
-            |name: &str, field_type: FieldType| measurement?.column(name).and_then(|column| column.read_as(field_type));
+            |name: &str, field_type: FieldType| measurement.column(name).and_then(|column| column.read_as(field_type));
         let fields: Vec<Option<FieldColumn>> = plan.read_fields().map(|(name, kind)| stored(name, kind)).collect();
         let conditions = plan
             .conditions
@@ -113,16 +112,52 @@ impl Engine {
             .filter(|_| has_values)
             .map(|number| self.series.view(number))
             .filter(may_have_rows)
+            .filter(|series| plan.predicate.is_none() || plan.may_hold(&series.identity().key()))
             .collect();
         let quota = SeriesQuota::of(plan, |field| fields[field].is_some());
-        View { range, fields, pushdown, quota, descending: plan.descending, series, sources }
+        let cold = (has_cold_rows && has_values).then(|| self.cold_series(measurement, &plan.matchers)).flatten();
+        let cold = cold.map(|cold| Arc::new((cold, plan.predicate.is_some().then(|| plan.clone()))));
+        View { range, fields, pushdown, quota, descending: plan.descending, series, cold, sources }
     }
 }
 
 impl View {
     /// True if there is no series to read.
     pub fn is_empty(&self) -> bool {
-        self.series.is_empty()
+        self.series.is_empty() && self.cold.is_none()
+    }
+
+    /// Reads the keys of the series that are not in memory. This waits for the disk, and needs no engine.
+    pub fn load_cold(&mut self) -> Result<(), StoreError> {
+        let Some(((cold, plan), range)) = self.cold.as_deref().zip(self.range) else { return Ok(()) };
+        let numbers = cold.numbers(|all| self.sources.with_rows_in_blocks(all, range, Precision::Superset))?;
+        let loaded = cold.read(numbers.into_iter())?.into_iter();
+        self.series.extend(loaded.filter(|one| plan.as_ref().is_none_or(|plan| plan.may_hold(&one.identity().key()))));
+        self.series.sort_by_key(|series| series.number);
+        self.cold = None;
+        Ok(())
+    }
+
+    /// True if the engine still uses all files of the view.
+    pub fn has_only_files_of(&self, engine: &Engine) -> bool {
+        self.sources.are_used_by(engine) && self.cold.as_deref().is_none_or(|(cold, _)| cold.is_used_by(engine))
+    }
+
+    /// Returns the number of series. Cold ones count once they are loaded.
+    pub fn series_count(&self) -> usize {
+        self.series.len()
+    }
+
+    /// Divides the series evenly among one view or more, up to `parts`.
+    pub fn split(mut self, parts: usize) -> Vec<Self> {
+        let mut views = Vec::new();
+        for left in (2..=parts.min(self.series.len())).rev() {
+            let series = self.series.split_off(self.series.len() - self.series.len() / left);
+            views.push(Self { series, ..self.subset(0..0, self.range) });
+        }
+        views.push(self);
+        views.reverse();
+        views
     }
 
     /// Returns a view of the series at some positions, for reading rows inside `range` only.
@@ -137,6 +172,7 @@ impl View {
             quota: self.quota.clone(),
             descending: self.descending,
             series,
+            cold: None,
             sources: self.sources.within(range),
         }
     }
@@ -162,7 +198,7 @@ impl View {
         let width = self.fields.len() as u64;
         let lookups = (self.series.len() * self.sources.blocks().max(1)) as u64 * LOOKUP_ROWS * width;
         // Texts may have any size.
-        if self.fields.iter().flatten().any(|column| column.field_type == FieldType::Str) {
+        if self.cold.is_some() || self.fields.iter().flatten().any(|column| column.field_type == FieldType::Str) {
             return None;
         }
         *values = values.checked_sub(lookups)?;
@@ -186,9 +222,10 @@ impl View {
         }
     }
 
-    /// Begins to read.
-    pub fn read(self) -> Reading {
-        let Self { range, fields, pushdown, quota, descending, series, sources } = self;
+    /// Begins to read. [Loads cold series](View::load_cold) first, and if that fails, so does every step.
+    pub fn read(mut self) -> Reading {
+        let failure = self.load_cold().err();
+        let Self { range, fields, pushdown, quota, descending, series, sources, .. } = self;
         let columns = fields.iter().flatten().flat_map(|column| column.columns());
         let mut numbers: Vec<u16> = columns.map(|(number, _)| number).collect();
         numbers.sort_unstable();
@@ -199,7 +236,7 @@ impl View {
         let newest_first = quota.as_ref().map_or(descending, |quota| quota.newest_first);
         let reader = FieldReader { reader: sources.reader(), fields, numbers, texts, pushdown, newest_first };
         let series = series.into_iter();
-        Reading { reader, range, quota, rows_max, bytes_max: STEP_BYTES_MAX, are_short, series, open: None }
+        Reading { reader, range, quota, rows_max, bytes_max: STEP_BYTES_MAX, are_short, series, open: None, failure }
     }
 }
 
@@ -217,6 +254,7 @@ pub struct Reading {
     /// Series that are not begun yet.
     series: std::vec::IntoIter<ViewedSeries>,
     open: Option<OpenSeries>,
+    failure: Option<StoreError>,
 }
 
 /// A series of which some parts are not read yet.
@@ -289,6 +327,7 @@ impl Reading {
     /// statistics only if the aggregates need no more. After an error there is no answer, and the rows that came before
     /// are incomplete.
     pub fn step(&mut self, needed: &NeededRange) -> Result<Step, StoreError> {
+        self.failure.clone().map_or(Ok(()), Err)?;
         let mut open = match self.open.take() {
             Some(open) => open,
             None => {

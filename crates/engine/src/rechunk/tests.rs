@@ -81,7 +81,7 @@ proptest! {
         let range = TimeRange::new(at(range.0), at(range.1)).expect("not empty");
         let hidden: Vec<TimeRange> =
             hidden.iter().map(|(start, len)| TimeRange::new(at(*start), at(start + len)).expect("not empty")).collect();
-        let limits = ChunkLimits { rows_max, partition };
+        let limits = ChunkLimits { rows_max, partition, exempt: None };
         let (mut given, mut expected) = (Vec::new(), VisibleValues::new());
         for (rows, is_encoded) in &parts {
             let mut rows = rows.clone();

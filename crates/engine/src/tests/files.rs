@@ -1,6 +1,8 @@
 //! Compares an engine with files with the same engine without. Blocks are flushed, compacted, reopened, lost by a
 //! crash, or adopted from another replica, and the answers must always be those of the log.
 
+mod churn;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,6 +24,8 @@ enum Entry {
     Cutoff(DatabaseId, i64),
     Drop(DatabaseId),
     DropMeasurement(DatabaseId, u8),
+    Mark(Vec<SeriesNumber>),
+    Forget(u64, Vec<SeriesNumber>),
 }
 
 /// A step of a test, in which files may change.
@@ -59,8 +63,8 @@ fn entry() -> impl Strategy<Value = Entry> {
     ]
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
-    let step = prop_oneof![
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
         8 => entry().prop_map(Step::Apply),
         6 => Just(Step::Flush),
         2 => prop::collection::vec(entry(), 1..4).prop_map(Step::FlushDuring),
@@ -68,8 +72,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         1 => Just(Step::Reopen),
         1 => any::<bool>().prop_map(|flush| Step::Crash { flush }),
         1 => Just(Step::Adopt),
-    ];
-    prop::collection::vec(step, 1..60)
+    ]
 }
 
 fn selection(measurement: Option<u8>, host: Option<u8>, start: i64, end: i64) -> Selection {
@@ -88,7 +91,10 @@ fn apply(engine: &mut Engine, index: u64, entry: &Entry) {
         Entry::Cutoff(database, cutoff) => engine.cut_off(*database, at(*cutoff)),
         Entry::Drop(database) => engine.drop_database(*database),
         Entry::DropMeasurement(database, m) => engine.drop_measurement(index, *database, &format!("m{m}")),
+        Entry::Mark(series) => engine.mark_series(index, series),
+        Entry::Forget(mark, series) => drop(engine.forget_series(*mark, series)),
     }
+    assert!(engine.fault().is_none(), "{:?}", engine.fault());
 }
 
 /// One replica on a simulated disk, and the log that it applies.
@@ -99,6 +105,8 @@ struct Replica {
     log: Vec<Entry>,
     /// An engine without files that applies the same log.
     plain: Engine,
+    /// The entry from which on the files have version 2.
+    paged_from: u64,
 }
 
 fn open(disk: &Arc<dyn Disk>) -> Engine {
@@ -111,12 +119,13 @@ impl Replica {
     fn new(seed: u64) -> Self {
         let host = SimHost::new("n1", &Rng::from_seed(seed));
         let disk = host.env_inline().disk;
-        Self { engine: open(&disk), host, disk, log: Vec::new(), plain: Engine::with_chunk_rows(5, 3) }
+        Self { engine: open(&disk), host, disk, log: Vec::new(), plain: Engine::with_chunk_rows(5, 3), paged_from: 0 }
     }
 
     fn apply(&mut self, entry: Entry) {
         self.log.push(entry);
         let (index, entry) = (self.log.len() as u64, &self.log[self.log.len() - 1]);
+        self.engine.page_series(index >= self.paged_from);
         apply(&mut self.engine, index, entry);
         apply(&mut self.plain, index, entry);
     }
@@ -147,6 +156,7 @@ impl Replica {
             assert_eq!((point.mark, point.state), (index.to_le_bytes().to_vec(), vec![index as u8]));
         }
         for (entry, at) in self.log.iter().zip(1..).skip(index as usize) {
+            self.engine.page_series(at >= self.paged_from);
             apply(&mut self.engine, at, entry);
         }
     }
@@ -201,6 +211,33 @@ impl Replica {
         self.replay();
     }
 
+    fn take(&mut self, step: Step) {
+        match step {
+            Step::Apply(entry) => self.apply(entry),
+            Step::Flush => {
+                let task = self.freeze();
+                self.run(task);
+                self.check_files();
+            }
+            Step::FlushDuring(entries) => {
+                let task = self.freeze();
+                let outcome = task.map(|task| task.run().expect("the disk is fine"));
+                entries.into_iter().for_each(|entry| self.apply(entry));
+                self.check();
+                if let Some(outcome) = outcome {
+                    self.engine.install(outcome);
+                }
+            }
+            Step::Upkeep => {
+                let task = self.engine.upkeep(|_| 1_000);
+                self.run(task);
+            }
+            Step::Reopen => self.reopen(),
+            Step::Crash { flush } => self.crash(flush),
+            Step::Adopt => self.adopt(),
+        }
+    }
+
     fn check(&self) {
         for database in [D1, D2] {
             for plan in [everything(0), everything(1)] {
@@ -228,33 +265,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn files_change_no_answer(seed in any::<u64>(), steps in steps()) {
+    fn files_change_no_answer(seed in any::<u64>(), steps in prop::collection::vec(step(), 1..60)) {
         let mut replica = Replica::new(seed);
         for step in steps {
-            match step {
-                Step::Apply(entry) => replica.apply(entry),
-                Step::Flush => {
-                    let task = replica.freeze();
-                    replica.run(task);
-                    replica.check_files();
-                }
-                Step::FlushDuring(entries) => {
-                    let task = replica.freeze();
-                    let outcome = task.map(|task| task.run().expect("the disk is fine"));
-                    entries.into_iter().for_each(|entry| replica.apply(entry));
-                    replica.check();
-                    if let Some(outcome) = outcome {
-                        replica.engine.install(outcome);
-                    }
-                }
-                Step::Upkeep => {
-                    let task = replica.engine.upkeep(|_| 1_000);
-                    replica.run(task);
-                }
-                Step::Reopen => replica.reopen(),
-                Step::Crash { flush } => replica.crash(flush),
-                Step::Adopt => replica.adopt(),
-            }
+            replica.take(step);
             replica.check();
         }
     }
@@ -307,7 +321,7 @@ fn deletes_leave_the_disk_and_take_their_tombstones_along() {
     let task = replica.freeze();
     replica.run(task);
     replica.check();
-    assert_eq!(compact(&mut replica), 3, "one for each partition");
+    assert_eq!(compact(&mut replica), 2, "one for each partition with a deleted row");
     assert!(replica.engine.tombstones.is_empty(), "nothing is left for it to hide");
     replica.check();
     replica.reopen();
@@ -511,8 +525,7 @@ fn a_dropped_measurement_frees_its_types_its_series_and_its_blocks() {
     let flush = replica.freeze();
     replica.run(flush);
     replica.engine = open(&replica.disk);
-    let compaction = replica.engine.upkeep(|_| 0);
-    replica.run(compaction);
+    compact(&mut replica);
     assert_eq!(replica.engine.stats(), Stats::default());
     assert_eq!(replica.engine.write(D1, &text), Ok(Written { points: 1, series: vec![SeriesNumber(1)] }));
 }

@@ -46,7 +46,8 @@ pub(super) fn check(engine: &Engine, database: DatabaseId) {
         assert_eq!(view.read_inline(&needed, &mut 0).is_some(), view.is_empty(), "each series has a cost");
         let Some(rows) = view.read_inline(&needed, &mut budget) else {
             // The simulated disk keeps few files open, and an inline read opens none.
-            assert!(engine.sources(database, plan.range).blocks() > 1, "the only file was read just now");
+            let needs_more = engine.has_cold_series() || engine.sources(database, plan.range).blocks() > 1;
+            assert!(needs_more, "the only file was read just now");
             continue;
         };
         let of_inline = execute(plan, rows.into_iter(), &needed).expect("small");

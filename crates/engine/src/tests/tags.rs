@@ -64,11 +64,11 @@ fn tags_that_many_series_share_take_their_memory_once() {
     assert_eq!(names(&engine, &plan, crate::NamesOf::Series)[499], format!(",host=h499,rack={rack}"));
 }
 
-fn names(engine: &Engine, plan: &Plan, of: crate::NamesOf) -> Vec<String> {
+pub(super) fn names(engine: &Engine, plan: &Plan, of: crate::NamesOf) -> Vec<String> {
     let mut pending = engine.names(D1, plan, &of);
     let mut names = std::collections::BTreeSet::new();
     while !pending.is_done() {
-        pending.step(plan, &of, |name| names.extend([name.to_owned()]));
+        pending.step(plan, &of, |name| names.extend([name.to_owned()])).expect("whole files");
     }
     names.into_iter().collect()
 }

@@ -4,6 +4,7 @@
 //! made there.
 
 mod audit;
+mod capacity;
 mod clock;
 mod disk;
 mod kv_store;
@@ -26,6 +27,7 @@ use rand::TryRng;
 use crate::{AuditLog, BoundedDisk, Clock, Disk, Env, KvStores, Rng, Secret};
 
 pub use audit::audit_file;
+pub use capacity::{available_cores, available_memory_bytes};
 pub use limits::{abort, make_files_private, open_files_limit};
 pub use memory::use_small_pages;
 pub use process::Process;
@@ -42,6 +44,11 @@ const OWN_FILES: u64 = 512;
 /// the threads of its [`crate::Work`]; they end when the last clone is dropped and their queues are empty. Fails if the
 /// limit cannot be read or a thread cannot be started.
 pub fn env() -> io::Result<Env> {
+    env_with_threads(available_cores())
+}
+
+/// Like [`env()`], with pools for so many cores instead of the available ones.
+pub fn env_with_threads(threads: usize) -> io::Result<Env> {
     let limit = limits::raise_open_files()?;
     let read_files = usize::try_from((limit / 8).min(READ_FILES_MAX)).map_err(io::Error::other)?;
     let connections = limit.saturating_sub(OWN_FILES).max(limit / 4);
@@ -50,9 +57,10 @@ pub fn env() -> io::Result<Env> {
         disk: Arc::new(BoundedDisk::new(disk(), read_files)),
         net: Arc::new(net::TcpNet::new(connections)),
         rng: Rng::from_system(),
-        work: Arc::new(work::ThreadPools::start()?),
+        work: Arc::new(work::ThreadPools::start(threads.max(1))?),
         kv_stores: catalogues(),
         usage: usage::usage,
+        resident_bytes: usage::resident_bytes,
         audit: AuditLog::new(clock(), Arc::new(audit::Stderr)),
     })
 }

@@ -1,14 +1,22 @@
 //! CPU priority of threads.
 #![expect(unsafe_code, reason = "to choose it is a C function")]
 
-/// Niceness that gives a thread a third of the weight of other threads.
-const LOWER: i32 = 5;
+use crate::Class;
 
-/// Lowers the priority of the calling thread: it yields where other threads want the same processor.
-pub(super) fn lower() {
+/// Sets the priority of the calling thread: with a lower one, it yields where other threads want the same processor.
+pub(super) fn set_for(class: Class) {
     // SAFETY: the call touches no memory. On Linux it affects the calling thread alone, and lowering a priority is
     // always allowed.
-    let _new = unsafe { libc::nice(LOWER) };
+    let _new = unsafe { libc::nice(added_niceness(class)) };
+}
+
+/// Five steps divide the weight of a thread by three. Long queries yield most, because writes never depend on them.
+fn added_niceness(class: Class) -> i32 {
+    match class {
+        Class::LongScan => 10,
+        _ if class.gives_way() => 5,
+        _ => 0,
+    }
 }
 
 #[cfg(test)]
@@ -26,7 +34,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         for class in Class::ALL {
             let seen = runtime.block_on(run(&*env.work, class, niceness));
-            let lower = if class.gives_way() { super::LOWER } else { 0 };
+            let lower = if class.gives_way() { super::added_niceness(class) } else { 0 };
             assert_eq!(seen, (niceness() + lower).min(19), "{class:?}");
         }
     }

@@ -11,16 +11,24 @@ const TICKS: u64 = 100;
 
 /// Returns the resources that this process uses now, or `None` if the kernel does not report them.
 pub(super) fn usage() -> Option<Usage> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB")?.trim().parse().ok());
     // Listing the directory opens it, so one descriptor is not counted.
     let open_files = std::fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1) as u64;
     Some(Usage {
         cpu: cpu(&std::fs::read_to_string("/proc/self/stat").ok()?)?,
-        resident_bytes: resident.map_or(0, |kibibytes: u64| kibibytes << 10),
+        resident_bytes: resident_bytes().unwrap_or(0),
         open_files,
         open_files_max: open_files_limit().ok()?,
     })
+}
+
+pub(super) fn resident_bytes() -> Option<u64> {
+    size_in(&std::fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+}
+
+/// Returns the bytes in a line such as `VmRSS:  12 kB`.
+pub(super) fn size_in(text: &str, label: &str) -> Option<u64> {
+    let kibibytes = text.lines().find_map(|line| line.strip_prefix(label)?.strip_suffix("kB"))?;
+    kibibytes.trim().parse::<u64>().ok()?.checked_mul(1 << 10)
 }
 
 /// Returns the CPU time in a line of `/proc/PID/stat`: the sum of fields 14 and 15. The second field is a name in

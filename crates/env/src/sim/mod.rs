@@ -113,6 +113,7 @@ impl SimHost {
             rng: rng.child("env"),
             kv_stores: self.kv_stores.mount(),
             usage: || None,
+            resident_bytes: || None,
             audit: AuditLog::new(Arc::new(self.clock.clone()), Arc::new(TraceSink)),
         }
     }

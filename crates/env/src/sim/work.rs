@@ -41,10 +41,14 @@ const STEPS_MAX: usize = 32;
 /// The same while long scans are delayed, so that a scan needs many turns: enough for one series and the end.
 const SLOW_STEPS_MAX: usize = 2;
 
+/// Values of the setting `threads`, of which each process draws one.
+const THREADS: [usize; 5] = [1, 2, 4, 8, 16];
+
 /// Job queues of one process on a host. A restart gets new ones.
 #[derive(Debug)]
 pub(super) struct SimWork {
     rng: Rng,
+    threads: usize,
     delays: Delays,
     queues: [Arc<Mutex<Queue>>; Class::ALL.len()],
 }
@@ -63,7 +67,8 @@ impl std::fmt::Debug for Queue {
 
 impl SimWork {
     pub(super) fn new(rng: Rng, delays: Delays) -> Self {
-        Self { rng, delays, queues: std::array::from_fn(|_| Arc::default()) }
+        let threads = THREADS[rng.child("threads").below(THREADS.len() as u64) as usize];
+        Self { rng, threads, delays, queues: std::array::from_fn(|_| Arc::default()) }
     }
 }
 
@@ -73,10 +78,10 @@ impl Work for SimWork {
         let queue = &self.queues[class as usize];
         let mut state = queue.lock();
         state.jobs.push_back((job, done));
-        if state.running < class.width() {
+        if state.running < self.width(class) {
             state.running += 1;
             let delays = match class {
-                Class::Log | Class::Preallocate | Class::Flush | Class::EarlyFlush | Class::Compact => {
+                Class::Log | Class::Preallocate | Class::Flush | Class::EarlyFlush | Class::Compact | Class::Serial => {
                     Some(Arc::clone(&self.delays.disk))
                 }
                 Class::LongScan => Some(Arc::clone(&self.delays.scans)),
@@ -85,6 +90,14 @@ impl Work for SimWork {
             tokio::spawn(serve(Arc::clone(queue), self.rng.clone(), latency_micros(class), delays));
         }
         Box::pin(async move { ended.await.expect("a host outlives its jobs unless one of them panics") })
+    }
+
+    fn threads(&self) -> usize {
+        self.threads
+    }
+
+    fn idle(&self, class: Class) -> usize {
+        self.width(class) - self.queues[class as usize].lock().running
     }
 
     fn allows_inline(&self) -> bool {
@@ -123,9 +136,9 @@ fn latency_micros(class: Class) -> Range<u64> {
     match class {
         Class::Log | Class::Preallocate => 100..700,
         Class::Answer | Class::Apply => 5..50,
-        Class::Scan => 20..200,
+        Class::Scan | Class::Parse | Class::Control | Class::Checksum => 20..200,
         Class::LongScan => 1_000..5_000,
-        Class::Flush | Class::EarlyFlush | Class::Compact => 1_000..5_000,
+        Class::Flush | Class::EarlyFlush | Class::Compact | Class::Serial => 1_000..5_000,
     }
 }
 

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 /// Runs a contract on real threads, on simulated ones in virtual time, and inline.
 fn on_both<F: Future<Output = ()>>(contract: impl Fn(Arc<dyn Work>) -> F) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    runtime.block_on(contract(crate::real().env.work));
+    runtime.block_on(contract(meridian_env::real::env_with_threads(8).expect("threads start").work));
     let paused =
         tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().expect("a runtime");
     paused.block_on(contract(crate::simulated().env.work));
@@ -28,13 +28,13 @@ fn every_job_runs_and_gives_back_its_value() {
 }
 
 #[test]
-fn jobs_of_a_class_of_width_one_run_in_order() {
+fn serial_jobs_run_in_order() {
     on_both(|work| async move {
-        assert_eq!(Class::Flush.width(), 1);
+        assert_eq!(work.width(Class::Serial), 1);
         let seen = Arc::new(Mutex::new(Vec::new()));
         let jobs = (0..100).map(|n| {
             let seen = Arc::clone(&seen);
-            work.run(Class::Flush, Box::new(move || seen.lock().push(n)))
+            work.run(Class::Serial, Box::new(move || seen.lock().push(n)))
         });
         futures::future::join_all(jobs.collect::<Vec<_>>()).await;
         assert_eq!(*seen.lock(), (0..100).collect::<Vec<_>>());
@@ -47,14 +47,14 @@ fn no_more_jobs_run_at_a_time_than_the_width() {
         let (running, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let jobs = (0..64).map(|_| {
             let (running, most) = (Arc::clone(&running), Arc::clone(&most));
-            run(&*work, Class::Log, move || {
+            run(&*work, Class::Scan, move || {
                 most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
                 std::thread::yield_now();
                 running.fetch_sub(1, Ordering::SeqCst);
             })
         });
         futures::future::join_all(jobs).await;
-        assert!(most.load(Ordering::SeqCst) <= Class::Log.width());
+        assert!(most.load(Ordering::SeqCst) <= work.width(Class::Scan));
     });
 }
 

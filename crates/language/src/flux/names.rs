@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::pipeline::PipelineSetup;
-use super::source::Source;
+use super::source::{Source, SourceLeaf};
 use super::stream::{ChunkQueue, Interrupt, Pulled, RunContext, StreamEvent, TableStream};
-use crate::budget::Budget;
-use crate::catalogue::{Catalogue, NamesLeaf, NamesOf};
+use crate::catalogue::{NamesLeaf, NamesOf};
 use crate::fault::Result;
 use crate::query_run::RunRequest;
 use crate::scalar::{Kind as Type, Scalar};
@@ -33,42 +32,55 @@ pub(crate) enum Kind {
 /// Columns that every stored table has besides its tags.
 const OTHER_COLUMNS: [&str; 4] = ["_field", "_measurement", "_start", "_stop"];
 
-impl Names {
-    /// Returns the names that the catalogue knows, and what the shards must be asked for the others.
-    fn plan(&self, catalogue: &dyn Catalogue, budget: &Budget) -> Result<(BTreeSet<String>, Vec<NamesLeaf>)> {
-        let leaves = self.source.leaves(catalogue, budget)?;
-        let mut known = BTreeSet::new();
-        let of = match &self.kind {
-            Kind::Measurements => {
-                known.extend(leaves.iter().map(|leaf| leaf.measurement.to_string()));
-                return Ok((known, Vec::new()));
-            }
-            Kind::Fields => {
-                known.extend(leaves.iter().flat_map(|leaf| leaf.fields.iter().map(|(name, _)| name.to_string())));
-                return Ok((known, Vec::new()));
-            }
-            Kind::Tags => NamesOf::Tags,
-            Kind::Values(tag) => NamesOf::Values(tag.to_string()),
-        };
-        if self.kind == Kind::Tags && !leaves.is_empty() {
-            known.extend(OTHER_COLUMNS.map(str::to_owned));
+impl Kind {
+    /// Returns the names that a leaf has if it has any series.
+    fn implied_by(&self, leaf: &SourceLeaf) -> Option<Vec<String>> {
+        match self {
+            Self::Measurements => Some(vec![leaf.measurement.to_string()]),
+            Self::Fields => Some(leaf.fields.iter().map(|(name, _)| name.to_string()).collect()),
+            Self::Tags => Some(OTHER_COLUMNS.map(str::to_owned).into()),
+            Self::Values(_) => None,
         }
-        Ok((known, leaves.iter().map(|leaf| self.source.names(leaf, of.clone())).collect::<Result<_>>()?))
+    }
+
+    /// Returns the names that only shards know.
+    fn stored(&self) -> Option<NamesOf> {
+        match self {
+            Self::Measurements | Self::Fields => None,
+            Self::Tags => Some(NamesOf::Tags),
+            Self::Values(tag) => Some(NamesOf::Values(tag.to_string())),
+        }
     }
 }
 
 /// The table of some names. It takes one request, however many measurements there are.
 pub(crate) struct NamesStream {
-    /// Names that the catalogue knows, until the table is made.
+    /// Names that need no shard, until the table is made.
     known: Option<BTreeSet<String>>,
     leaves: Vec<NamesLeaf>,
+    /// For each leaf, the names that take the place of its list unless that is empty.
+    implied: Vec<Option<Vec<String>>>,
     out: ChunkQueue,
 }
 
 impl NamesStream {
-    pub(crate) fn new(names: &Names, setup: &PipelineSetup) -> Result<Self> {
-        let (known, leaves) = names.plan(&*setup.graph.catalogue, &setup.held.scratch())?;
-        Ok(Self { known: Some(known), leaves, out: ChunkQueue::new(&setup.held) })
+    pub(crate) fn new(Names { kind, source }: &Names, setup: &PipelineSetup) -> Result<Self> {
+        let catalogue = &*setup.graph.catalogue;
+        let mut known = BTreeSet::new();
+        let mut asked = Vec::new();
+        for leaf in source.leaves(catalogue, &setup.held.scratch())? {
+            match kind.implied_by(&leaf) {
+                Some(names) if catalogue.forgets_series() => {
+                    asked.push((NamesLeaf { limit: Some(1), ..source.names(&leaf, NamesOf::AnySeries)? }, Some(names)));
+                }
+                names => known.extend(names.unwrap_or_default()),
+            }
+            if let Some(of) = kind.stored() {
+                asked.push((source.names(&leaf, of)?, None));
+            }
+        }
+        let (leaves, implied) = asked.into_iter().unzip();
+        Ok(Self { known: Some(known), leaves, implied, out: ChunkQueue::new(&setup.held) })
     }
 }
 
@@ -78,7 +90,9 @@ impl TableStream for NamesStream {
             return Err(Interrupt::Request(RunRequest::Names(std::mem::take(&mut self.leaves))));
         }
         if let Some(mut names) = self.known.take() {
-            names.extend(context.names.take().into_iter().flatten().flatten());
+            for (list, implied) in context.names.take().into_iter().flatten().zip(self.implied.drain(..)) {
+                names.extend(implied.filter(|_| !list.is_empty()).unwrap_or(list));
+            }
             let values = names.iter().map(|name| Scalar::text(name)).collect();
             self.out.push_whole(Table::new(vec![Column::each("_value", Type::Text, values)], names.len()))?;
         }

@@ -11,7 +11,7 @@ use super::reader::LeafReader;
 use super::source::{Shape, Source, SourceLeaf, is_tag};
 use super::steps::ColumnTest;
 use super::stream::{Chunk, HeldBytes, Interrupt, Partition, Pulled, RunContext, StreamEvent, TableStream};
-use crate::catalogue::{NamesLeaf, NamesOf};
+use crate::catalogue::NamesLeaf;
 use crate::fault::{Fault, Result};
 use crate::query_run::RunRequest;
 use crate::scalar::Scalar;
@@ -42,7 +42,7 @@ impl SourceStream {
     pub(crate) fn new(source: &Arc<Source>, setup: &PipelineSetup, preserved: Vec<ColumnTest>) -> Result<Self> {
         let leaves = source.leaves(&*setup.graph.catalogue, &setup.held.scratch())?;
         let listed = leaves.iter().filter(|_| setup.is_partitioned && source.group.is_none());
-        let tag_lists = listed.map(|leaf| source.names(leaf, NamesOf::Tags)).collect::<Result<_>>()?;
+        let tag_lists = listed.map(|leaf| source.possible_tags(leaf)).collect::<Result<_>>()?;
         Ok(Self {
             source: Arc::clone(source),
             held: setup.held.sibling(),

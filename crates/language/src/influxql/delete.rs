@@ -73,14 +73,21 @@ impl DeletePlanner {
 
     /// Returns the names that the shards must list next.
     pub(super) fn wanted(&self) -> Result<Vec<NamesLeaf>> {
-        let wanted = self.wanted.iter().map(|(index, of)| (&self.targets[*index].measurement, of.clone()));
-        wanted.map(|(measurement, of)| measurement.names_leaf(of, Vec::new(), TimeRange::ALL)).collect()
+        self.wanted.iter().map(|(index, of)| self.targets[*index].measurement.whole_leaf(of.clone())).collect()
     }
 
-    /// Takes the lists that were asked for.
+    /// Takes the lists that were asked for. Last of all, asks if the tags that no series has were ever written.
     pub(super) fn names(&mut self, lists: Vec<Vec<String>>) -> Result<()> {
         let asked = std::mem::take(&mut self.wanted);
-        asked.into_iter().zip(lists).try_for_each(|((index, of), names)| self.take_list(index, of, names))
+        if let Some((_, NamesOf::KnownTags(missing))) = asked.first() {
+            return self.check_were_tags(missing, &lists.concat());
+        }
+        asked.into_iter().zip(lists).try_for_each(|((index, of), names)| self.take_list(index, of, names))?;
+        let missing = self.missing_tags();
+        if self.wanted.is_empty() && !missing.is_empty() {
+            self.wanted.extend((0..self.targets.len()).map(|index| (index, NamesOf::KnownTags(Arc::clone(&missing)))));
+        }
+        Ok(())
     }
 
     fn take_list(&mut self, index: usize, of: NamesOf, names: Vec<String>) -> Result<()> {
@@ -99,7 +106,6 @@ impl DeletePlanner {
 
     /// Returns all that the statement deletes, once no names are wanted.
     pub(super) fn finish(&mut self) -> Result<Change> {
-        self.check_tags()?;
         let mut selections = Vec::new();
         let Some(range) = self.range else { return Ok(Change::Delete(selections)) };
         for target in &self.targets {
@@ -116,18 +122,27 @@ impl DeletePlanner {
         Ok(Change::Delete(selections))
     }
 
-    /// Refuses a tag that no measurement has. It counts as empty, so `hots != 'a'` would hold for every row. Over
-    /// several measurements, a test that then holds for no row is no mistake.
-    fn check_tags(&self) -> Result<()> {
-        let names: BTreeSet<&Name> = self.targets.iter().map(|target| &target.measurement.name).collect();
+    /// Returns the tags of the condition that no series has. Over several measurements, a test that then holds for no
+    /// row is no mistake, and is left out.
+    fn missing_tags(&self) -> Arc<[String]> {
+        let is_single = self.only_measurement().is_some();
         let tags: BTreeSet<&str> = self.targets.iter().flat_map(|target| &target.tags).map(String::as_str).collect();
-        let tests = self.clauses.iter().flatten();
-        let mut unknown = tests.filter(|test| &*test.tag != MEASUREMENT_NAME && !tags.contains(&*test.tag));
-        let (Some(name), Some(test)) = (names.first(), unknown.find(|test| names.len() == 1 || test.holds(""))) else {
-            return Ok(());
-        };
-        let owner = if names.len() == 1 { format!("{name:?}") } else { "any of these measurements".to_owned() };
-        Err(Fault::new(format!("{:?} is no tag of {owner}, so nothing was deleted: see SHOW TAG KEYS", test.tag)))
+        let tested = self.clauses.iter().flatten().filter(|test| is_single || test.holds("")).map(|test| &*test.tag);
+        let missing: BTreeSet<&str> = tested.filter(|tag| *tag != MEASUREMENT_NAME && !tags.contains(tag)).collect();
+        missing.into_iter().map(str::to_owned).collect()
+    }
+
+    /// Refuses a tag that no measurement ever had. It counts as empty, so `hots != 'a'` would hold for every row.
+    fn check_were_tags(&self, missing: &[String], former: &[String]) -> Result<()> {
+        let Some(tag) = missing.iter().find(|tag| !former.contains(tag)) else { return Ok(()) };
+        let owner = self.only_measurement().map_or("any of these measurements".to_owned(), |name| format!("{name:?}"));
+        Err(Fault::new(format!("{tag:?} is no tag of {owner}, so nothing was deleted: see SHOW TAG KEYS")))
+    }
+
+    /// Returns the name of all targets, if they differ only in their retention policy.
+    fn only_measurement(&self) -> Option<&Name> {
+        let mut names = self.targets.iter().map(|target| &target.measurement.name);
+        names.next().filter(|first| names.all(|name| name == *first))
     }
 }
 
@@ -137,7 +152,8 @@ impl DeleteTarget {
         let list_bytes_max = (LISTS_BYTES_MAX / clause.len().max(1)).max(limits::TAG_VALUE_BYTES_MAX);
         let mut selections = vec![Vec::new()];
         for test in clause {
-            if !self.tags.contains(&*test.tag) {
+            // A test that holds for a missing tag still goes to the shards, which may get series with it meanwhile.
+            if !self.tags.contains(&*test.tag) && (&*test.tag == MEASUREMENT_NAME || !test.holds("")) {
                 let value = if &*test.tag == MEASUREMENT_NAME { &*self.measurement.name } else { "" };
                 selections.retain(|_| test.holds(value));
                 continue;
@@ -161,9 +177,11 @@ impl DeleteTarget {
         if let Some(text) = test.only_exception() {
             return Ok(vec![Matcher::new(&*test.tag, MatchOp::NotEq, text).map_err(failed)?]);
         }
-        let values: Vec<&str> = match self.values.get(&*test.tag).filter(|_| test.needs_values()) {
-            Some(stored) => stored.iter().map(String::as_str).chain([""]).filter(|value| test.holds(value)).collect(),
-            None => test.texts().collect(),
+        let values: Vec<&str> = if test.needs_values() {
+            let stored = self.values.get(&*test.tag).into_iter().flatten();
+            stored.map(String::as_str).chain([""]).filter(|value| test.holds(value)).collect()
+        } else {
+            test.texts().collect()
         };
         let mut bytes = 0;
         let lists = values.chunk_by(|_, next| {

@@ -39,7 +39,8 @@ pub(super) struct ShowRun {
     shared: Option<Vec<Predicate>>,
     /// Measurements that are not asked for yet, with their tags if the statement needs these.
     left: VecDeque<(Measurement, Vec<String>)>,
-    wants_tags: bool,
+    /// The tags that are needed of each measurement before its lists.
+    wanted_tags: Option<NamesOf>,
     asked: Vec<(Name, ListPurpose)>,
     /// Rows by the name of their series.
     found: BTreeMap<Name, Vec<Vec<Scalar>>>,
@@ -78,7 +79,7 @@ impl ShowRun {
             range: times.range().map_err(|error| Fault::new(error.to_string()))?,
             shared: is_shared.then_some(conditions.pushed),
             left: VecDeque::new(),
-            wants_tags: false,
+            wanted_tags: None,
             asked: Vec::new(),
             found: BTreeMap::new(),
             counted: BTreeMap::new(),
@@ -88,10 +89,11 @@ impl ShowRun {
             Some(rows) => _ = run.found.insert(run.series_name(&Name::default()), rows),
             None => run.find_measurements(context)?,
         }
-        run.wants_tags = !run.left.is_empty()
+        let wants_tags = !run.left.is_empty()
             && (matches!(run.show.what, ShowKind::TagValues(..))
                 && (run.only_key().is_none() || tested.contains(LISTED_VALUE))
                 || run.fields_among(&tested).next().is_some());
+        run.wanted_tags = wants_tags.then_some(NamesOf::Tags);
         Ok(run)
     }
 
@@ -102,10 +104,11 @@ impl ShowRun {
         if let Some((names, is_among)) = &self.show.measurements {
             measurements.retain(|measurement| names.has(&measurement.name) == *is_among);
         }
+        let lists_all = self.show.condition.is_none() && self.range == TimeRange::ALL;
         for measurement in measurements {
             let Measurement { name, fields, .. } = &measurement;
             match self.show.what {
-                ShowKind::Measurements if self.show.condition.is_none() && self.range == TimeRange::ALL => {
+                ShowKind::Measurements if lists_all && !context.catalogue.forgets_series() => {
                     self.add(name, vec![name.to_string()], |name| vec![Scalar::text(name)])?;
                 }
                 ShowKind::FieldKeys => self.add(name, fields.keys().cloned().collect(), |field| {
@@ -131,8 +134,8 @@ impl ShowRun {
 
     /// Returns the lists that are needed next; none once the answer is complete.
     pub(super) fn wanted(&mut self) -> Result<Vec<NamesLeaf>> {
-        if self.wants_tags {
-            return self.left.iter().map(|(measurement, _)| measurement.tags_leaf()).collect();
+        if let Some(of) = &self.wanted_tags {
+            return self.left.iter().map(|(measurement, _)| measurement.whole_leaf(of.clone())).collect();
         }
         let terms = self.show.condition.as_ref().map_or(1, weight);
         let mut leaves = Vec::new();
@@ -171,7 +174,7 @@ impl ShowRun {
             ShowKind::Measurements => {
                 let conditions = self.conditions(measurement, None)?;
                 let (test, searches) = MeasurementTest::new(conditions, self.show.cardinality.is_some())?;
-                lists.extend(searches.into_iter().map(|conditions| (NamesOf::Series, conditions)));
+                lists.extend(searches.into_iter().map(|conditions| (NamesOf::AnySeries, conditions)));
                 purposes.push(ListPurpose::Test(test));
                 limit = 1;
             }
@@ -198,10 +201,10 @@ impl ShowRun {
 
     /// Takes the lists that were asked for.
     pub(super) fn names(&mut self, lists: Vec<Vec<String>>) -> Result<()> {
-        if std::mem::take(&mut self.wants_tags) {
-            self.held.add(lists.iter().map(|list| list_bytes(list)).sum(), STEP)?;
-            self.left.iter_mut().zip(lists).for_each(|((_, tags), list)| *tags = list);
-            return self.check_no_fields();
+        match self.wanted_tags.take() {
+            Some(NamesOf::KnownTags(fields)) => return check_were_tags(&fields, &lists.concat()),
+            Some(_) => return self.take_tags(lists),
+            None => {}
         }
         let mut lists = lists.into_iter();
         for (name, purpose) in std::mem::take(&mut self.asked) {
@@ -218,16 +221,19 @@ impl ShowRun {
         Ok(())
     }
 
-    /// Refuses a condition on a field, unless some measurement has a tag of that name.
-    fn check_no_fields(&self) -> Result<()> {
+    /// Takes the tags of each measurement. If the condition names fields that are no tags, asks if they ever were.
+    fn take_tags(&mut self, lists: Vec<Vec<String>>) -> Result<()> {
+        self.held.add(lists.iter().map(|list| list_bytes(list)).sum(), STEP)?;
+        self.left.iter_mut().zip(lists).for_each(|((_, tags), list)| *tags = list);
         let listed = matches!(self.show.what, ShowKind::TagValues(..)).then_some(LISTED_VALUE);
         let condition = self.show.condition.as_ref().map(|all| condition::for_listing(all, "", listed));
         let mut tested = untyped_columns(condition.as_ref());
         for tag in self.left.iter().flat_map(|(_, tags)| tags) {
             tested.remove(tag.as_str());
         }
-        let Some(field) = self.fields_among(&tested).next() else { return Ok(()) };
-        Err(Fault::new(format!("SHOW takes no condition on a field, and {field:?} is one: use SELECT with GROUP BY")))
+        let fields: BTreeSet<String> = self.fields_among(&tested).cloned().collect();
+        self.wanted_tags = (!fields.is_empty()).then(|| NamesOf::KnownTags(fields.into_iter().collect()));
+        Ok(())
     }
 
     /// Adds things of a measurement. `row` makes the row that lists one.
@@ -301,6 +307,12 @@ impl ShowRun {
         }
         parts
     }
+}
+
+/// Refuses a condition on a field, unless some measurement has had a tag of that name.
+fn check_were_tags(fields: &[String], tags: &[String]) -> Result<()> {
+    let Some(field) = fields.iter().find(|field| !tags.contains(field)) else { return Ok(()) };
+    Err(Fault::new(format!("SHOW takes no condition on a field, and {field:?} is one: use SELECT with GROUP BY")))
 }
 
 /// Returns the names in a condition that are not marked as tags.

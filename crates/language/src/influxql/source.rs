@@ -42,7 +42,12 @@ impl Measurement {
     }
 
     pub(super) fn tags_leaf(&self) -> Result<NamesLeaf> {
-        self.names_leaf(NamesOf::Tags, Vec::new(), TimeRange::ALL)
+        self.whole_leaf(NamesOf::Tags)
+    }
+
+    /// Returns the question for names of all series.
+    pub(super) fn whole_leaf(&self, of: NamesOf) -> Result<NamesLeaf> {
+        self.names_leaf(of, Vec::new(), TimeRange::ALL)
     }
 
     /// Returns the question for names of the series that fulfil some conditions.

@@ -2,6 +2,7 @@
 //! shard and on several.
 
 mod extremes; // questions with extreme times and numbers
+mod forgotten; // series and tags that are gone
 mod golden; // answers that were checked once, and stay
 mod influxql_costs; // memory, rows and requests of InfluxQL
 mod influxql_ways; // random InfluxQL, whose answer must not depend on push-down

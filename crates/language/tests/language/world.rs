@@ -26,6 +26,8 @@ pub(crate) struct Way {
 pub(crate) struct World {
     rows: BTreeMap<String, BTreeMap<(SeriesKey, i64), Values>>,
     fields: BTreeMap<String, Fields>,
+    /// Measurement and name of each tag that was ever written.
+    tags: BTreeSet<(String, String)>,
 }
 
 impl World {
@@ -35,6 +37,7 @@ impl World {
         while let Some(line) = lines.next(&mut NoHeadCache) {
             let line = line.expect("a good line");
             let (measurement, key) = (line.series.measurement.clone(), line.series.key.clone());
+            world.tags.extend(key.tags().map(|(name, _)| (measurement.clone(), name.to_owned())));
             let time = line.time.expect("a time").nanos();
             let row = world.rows.entry(measurement.clone()).or_default().entry((key, time)).or_default();
             let fields = Arc::make_mut(world.fields.entry(measurement).or_default());
@@ -44,6 +47,13 @@ impl World {
             }
         }
         world
+    }
+
+    /// Forgets the series that have a tag.
+    #[allow(dead_code, reason = "the conformance tests share this file, and forget nothing")]
+    pub(crate) fn without_series_of(mut self, tag: &str) -> Self {
+        self.rows.values_mut().for_each(|rows| rows.retain(|(key, _), _| key.tag(tag).is_empty()));
+        self
     }
 
     fn series(&self, plan: &Plan) -> Vec<&SeriesKey> {
@@ -103,6 +113,11 @@ impl World {
         let names: BTreeSet<String> = match &leaf.of {
             NamesOf::Tags => series.flat_map(|key| key.tags().map(|(name, _)| name.to_owned())).collect(),
             NamesOf::Values(tag) => series.map(|key| key.tag(tag).to_owned()).filter(|text| !text.is_empty()).collect(),
+            NamesOf::AnySeries => series.map(|_| "any".to_owned()).collect(),
+            NamesOf::KnownTags(names) => {
+                let own = self.tags.iter().filter(|(measurement, _)| *measurement == leaf.plan.measurement);
+                own.map(|(_, tag)| tag.clone()).filter(|tag| names.contains(tag)).collect()
+            }
             NamesOf::Series => {
                 let pairs = |key: &SeriesKey| key.tags().map(|(name, value)| format!(",{name}={value}")).collect();
                 series.map(pairs).collect()

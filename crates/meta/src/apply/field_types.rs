@@ -32,7 +32,7 @@ impl Catalogue {
             }
         }
         if first < self.counters.next_field {
-            self.counters.fields = self.fields.log().len() as u64;
+            self.counters.fields = self.fields.len() as u64;
             self.change((first..self.counters.next_field).map(Section::Field));
         }
         Ok(Reply::Fields { conflicts, over_limit })

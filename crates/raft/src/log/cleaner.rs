@@ -92,7 +92,7 @@ impl Cleaner {
     async fn copy(&self, moves: Vec<PendingCopy>) -> Result<(), Halt> {
         let entries = moves.len();
         let load = move || moves.into_iter().map(PendingCopy::load).collect::<Result<Vec<_>, Halt>>();
-        let moved = run(&*self.work, Class::Scan, load).await?;
+        let moved = run(&*self.work, Class::Control, load).await?;
         let (sender, done) = oneshot::channel();
         self.shared.submit_copies(moved, Box::new(move |result| drop(sender.send(result))));
         // An error means that the log has ended. The reason has been reported then.

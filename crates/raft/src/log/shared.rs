@@ -473,7 +473,7 @@ impl SharedLog {
         };
         let is_cached = sources.iter().all(|source| matches!(source, Source::Cached(_)));
         let load = move || sources.into_iter().map(Source::load).collect::<Result<Vec<_>, _>>();
-        let loaded = if is_cached { load() } else { run(&*self.work, Class::Scan, load).await };
+        let loaded = if is_cached { load() } else { run(&*self.work, Class::Control, load).await };
         loaded.inspect_err(|halt| self.fail(halt.clone(), Vec::new()))
     }
 }

@@ -284,7 +284,7 @@ impl SnapshotStaging {
             }
             done
         };
-        let result = run(&*self.env.work, Class::Flush, job).await;
+        let result = run(&*self.env.work, Class::Serial, job).await;
         result.map_err(|error| {
             if is_full(&error) {
                 return refuse(Code::Overloaded, format!("no space is left for the snapshot: {error}"));

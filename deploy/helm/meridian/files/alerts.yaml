@@ -80,6 +80,16 @@ groups:
           description: Once it is full, the node refuses writes, and deletes too.
           runbook_url: docs/runbook.md#meridiandiskfullsoon
 
+      - alert: MeridianMemoryShort
+        expr: max_over_time(meridian_node_memory_short[2m]) == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: The memory of {{ $labels.instance }} is near its limit
+          description: Its shards refuse new series. Known series are still written and read.
+          runbook_url: docs/runbook.md#meridianmemoryshort
+
       - alert: MeridianCertificateLastDay
         expr: meridian_certificate_expiry_timestamp_seconds - time() < 86400
         for: 5m

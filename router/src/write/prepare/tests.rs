@@ -19,7 +19,7 @@ fn prepare(rules: &Rules, source: &Source) -> Result<Prepared, Failure> {
 }
 
 fn empty_cache() -> SeriesCache {
-    SeriesCache::new(&Rng::from_seed(7))
+    SeriesCache::for_memory(&Rng::from_seed(7), 4 << 30)
 }
 
 /// A map with one database, two shards of every other slot each, and the given fields of `cpu`.

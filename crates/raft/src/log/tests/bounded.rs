@@ -168,7 +168,7 @@ struct GatedWork {
 
 impl Work for GatedWork {
     fn run(&self, class: Class, job: Box<dyn FnOnce() + Send>) -> futures::future::BoxFuture<'static, ()> {
-        if class != Class::Scan {
+        if class != Class::Control {
             return self.work.run(class, job);
         }
         let (work, gate) = (Arc::clone(&self.work), Arc::clone(&self.gate));

@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use super::Testbed;
 use super::cluster::TestCluster;
 use super::machines::{LATENCY_MAX, Machines};
-use super::testbed::Testbed;
 
 /// A fault of some hosts, or of the links between one host and others.
 #[derive(Clone, Debug)]
-pub(super) enum HostFault {
+pub(crate) enum HostFault {
     PowerLoss(Vec<String>),
     /// Each host loses power in the middle of a sync, after so many others.
     TornSync(Vec<String>, u64),
@@ -21,7 +21,7 @@ pub(super) enum HostFault {
 }
 
 impl HostFault {
-    pub(super) fn draw(cluster: &TestCluster<'_>) -> Self {
+    pub(crate) fn draw(cluster: &TestCluster<'_>) -> Self {
         let bed = cluster.bed;
         let node = bed.pick(&cluster.nodes);
         match bed.rng.below(12) {
@@ -38,14 +38,14 @@ impl HostFault {
     }
 
     /// Lets the fault last for a time that is drawn from the range.
-    pub(super) async fn last_ms(self, bed: &Testbed, range: Range<u64>) {
+    pub(crate) async fn last_ms(self, bed: &Testbed, range: Range<u64>) {
         self.set(bed, true).await;
         bed.sleep_ms(range).await;
         self.set(bed, false).await;
     }
 
     /// Begins or ends the fault.
-    pub(super) async fn set(&self, bed: &Testbed, is_on: bool) {
+    pub(crate) async fn set(&self, bed: &Testbed, is_on: bool) {
         tracing::info!(fault = ?self, is_on);
         if is_on {
             bed.count("fault");

@@ -1,7 +1,13 @@
 //! Runs a scenario inside a simulation, and gives it time, random choices and access to the machines.
 
+mod cluster; // one cluster, as its operator sees it
+mod command; // the subcommand of a scenario
+mod coverage; // situations that seeds have met
+mod events; // log events of shards
+mod faults; // faults of machines and links
+mod machines; // the simulated hosts
+
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,30 +17,36 @@ use meridian_env::{Env, Rng};
 use meridian_trial::{TrialError, Violation};
 use meridian_types::{Failure, Kind};
 
-use super::machines::Machines;
+pub(crate) use self::cluster::{ClusterPlan, TestCluster, hosts_by_id};
+pub(crate) use self::command::SeedOptions;
+use self::coverage::Coverage;
+pub(crate) use self::events::{ShardEvent, ShardEvents};
+pub(crate) use self::faults::HostFault;
+pub(crate) use self::machines::Machines;
 use crate::actions::WorldActions;
 use crate::{scenario, time};
 
 /// Host of the clients and the commands.
-pub(super) const OPERATOR: &str = "operator";
+pub(crate) const OPERATOR: &str = "operator";
 /// Longest time for anything that must succeed in a cluster without faults.
-pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
 /// A value, or the promise that was broken.
-pub(super) type Checked<T = ()> = Result<T, TrialError>;
+pub(crate) type Checked<T = ()> = Result<T, TrialError>;
 
 /// The simulation, as a scenario sees it.
-pub(super) struct Testbed {
-    pub(super) env: Env,
-    pub(super) rng: Rng,
+pub(crate) struct Testbed {
+    pub(crate) env: Env,
+    pub(crate) rng: Rng,
     /// Machine of the commands. Its disk has the archive.
-    pub(super) workstation: SimHost,
+    pub(crate) workstation: SimHost,
+    pub(crate) events: ShardEvents,
     machines: WorldActions<Machines>,
-    counts: RefCell<BTreeMap<&'static str, usize>>,
+    counts: RefCell<Coverage>,
 }
 
 /// Plays a scenario to its end, and returns a summary.
-pub(super) fn run(seed: u64, play: impl AsyncFnOnce(&Testbed) -> Checked + 'static) -> Checked<String> {
+fn run(seed: u64, events: ShardEvents, play: impl AsyncFnOnce(&Testbed) -> Checked + 'static) -> Checked<String> {
     time::set(Duration::ZERO);
     seed_ambient(seed);
     let rng = Rng::from_seed(seed);
@@ -44,6 +56,7 @@ pub(super) fn run(seed: u64, play: impl AsyncFnOnce(&Testbed) -> Checked + 'stat
         env: SimHost::new(OPERATOR, &rng).env(),
         rng: rng.child("scenario"),
         workstation: SimHost::new("workstation", &rng),
+        events,
         machines: actions.clone(),
         counts: RefCell::default(),
     };
@@ -57,42 +70,41 @@ pub(super) fn run(seed: u64, play: impl AsyncFnOnce(&Testbed) -> Checked + 'stat
         machines.step().map_err(|error| scenario::failed(&*error))?;
         actions.execute(&mut machines);
         if let Some(counts) = outcome.take() {
-            let counts: Vec<_> = counts?.iter().map(|(event, count)| format!("{event} ({count})")).collect();
             let seconds = machines.sim.elapsed().as_secs();
-            return Ok(format!("{}; {seconds} simulated s in {:.1?} of CPU", counts.join(", "), time::cpu()));
+            return Ok(format!("{}; {seconds} simulated s in {:.1?} of CPU", counts?, time::cpu()));
         }
     }
 }
 
 impl Testbed {
     /// Acts on the machines between two steps.
-    pub(super) async fn act<T: 'static>(&self, action: impl FnOnce(&mut Machines) -> T + 'static) -> T {
+    pub(crate) async fn act<T: 'static>(&self, action: impl FnOnce(&mut Machines) -> T + 'static) -> T {
         self.machines.act(action).await.expect("the machines outlive the scenario")
     }
 
     /// Acts on several hosts at the same instant.
-    pub(super) async fn act_on(&self, hosts: &[String], action: impl Fn(&mut Machines, &str) + 'static) {
+    pub(crate) async fn act_on(&self, hosts: &[String], action: impl Fn(&mut Machines, &str) + 'static) {
         let hosts = hosts.to_vec();
         self.act(move |machines| hosts.iter().for_each(|host| action(machines, host))).await;
     }
 
     /// Counts an event for the summary, which shows what a seed has covered.
-    pub(super) fn count(&self, event: &'static str) {
+    pub(crate) fn count(&self, event: &'static str) {
         tracing::info!(event);
-        *self.counts.borrow_mut().entry(event).or_default() += 1;
+        self.counts.borrow_mut().add(event, 1);
     }
 
-    pub(super) fn pick<T: Clone>(&self, choices: &[T]) -> T {
+    pub(crate) fn pick<T: Clone>(&self, choices: &[T]) -> T {
         choices[self.rng.below(choices.len() as u64) as usize].clone()
     }
 
     /// Sleeps for a time that is drawn from the range.
-    pub(super) async fn sleep_ms(&self, range: Range<u64>) {
+    pub(crate) async fn sleep_ms(&self, range: Range<u64>) {
         self.env.clock.sleep(Duration::from_millis(range.start + self.rng.below(range.end - range.start))).await;
     }
 
     /// Repeats a call while its failure is transient.
-    pub(super) async fn retry<T>(&self, step: &str, call: impl AsyncFn() -> Result<T, Failure>) -> Checked<T> {
+    pub(crate) async fn retry<T>(&self, step: &str, call: impl AsyncFn() -> Result<T, Failure>) -> Checked<T> {
         let end = self.env.clock.now() + PATIENCE;
         loop {
             match call().await {
@@ -104,17 +116,17 @@ impl Testbed {
 }
 
 /// True for the failures that faults of machines and links may cause.
-pub(super) fn is_transient(failure: &Failure) -> bool {
+pub(crate) fn is_transient(failure: &Failure) -> bool {
     matches!(failure.kind(), Kind::Retry | Kind::Overloaded | Kind::Unknown)
 }
 
-pub(super) fn must_succeed<T>(step: &str, outcome: Result<T, Failure>) -> Checked<T> {
+pub(crate) fn must_succeed<T>(step: &str, outcome: Result<T, Failure>) -> Checked<T> {
     outcome.map_err(|failure| {
         let message = format!("{step}: {}: {failure}", failure.code);
         if is_transient(&failure) { TrialError::Liveness(message) } else { violation(message) }
     })
 }
 
-pub(super) fn violation(message: String) -> TrialError {
+pub(crate) fn violation(message: String) -> TrialError {
     Violation::Other(message).into()
 }

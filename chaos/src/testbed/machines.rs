@@ -1,4 +1,4 @@
-//! The hosts of a simulation with several clusters. Hosts are added while it runs. Knows nothing of backups.
+//! The hosts of a simulation with several clusters. Hosts are added while it runs. Knows no scenario.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -13,13 +13,13 @@ use meridian_types::Code;
 use crate::time;
 
 /// Longest time of a message on a link that is not slow.
-pub(super) const LATENCY_MAX: Duration = Duration::from_millis(10);
+pub(crate) const LATENCY_MAX: Duration = Duration::from_millis(10);
 /// Length of a step. Most steps are idle, so longer ones make a seed cheaper.
 const TICK: Duration = Duration::from_millis(3);
 
 /// The simulation and its hosts.
-pub(super) struct Machines {
-    pub(super) sim: turmoil::Sim<'static>,
+pub(crate) struct Machines {
+    pub(crate) sim: turmoil::Sim<'static>,
     rng: Rng,
     hosts: BTreeMap<String, Machine>,
     nodes: BTreeMap<String, Rc<RefCell<NodeProcess>>>,
@@ -33,15 +33,15 @@ struct Machine {
 }
 
 /// Settings for the next start of a node, and the way in which it is to end.
-pub(super) struct NodeProcess {
-    pub(super) config: meridian_node::Config,
+pub(crate) struct NodeProcess {
+    pub(crate) config: meridian_node::Config,
     /// A node that ends in any other way fails the run.
-    pub(super) expected_refusal: Option<Code>,
-    pub(super) is_refused: bool,
+    pub(crate) expected_refusal: Option<Code>,
+    pub(crate) is_refused: bool,
 }
 
 impl Machines {
-    pub(super) fn new(rng: &Rng) -> Self {
+    pub(crate) fn new(rng: &Rng) -> Self {
         let sim = turmoil::Builder::new()
             .simulation_duration(Duration::from_mins(15))
             .tick_duration(TICK)
@@ -53,14 +53,14 @@ impl Machines {
         Self { sim, rng: rng.clone(), hosts: BTreeMap::new(), nodes: BTreeMap::new() }
     }
 
-    pub(super) fn add_node(&mut self, name: &str, config: meridian_node::Config) {
+    pub(crate) fn add_node(&mut self, name: &str, config: meridian_node::Config) {
         let host = self.add(name);
         let process = Rc::new(RefCell::new(NodeProcess { config, expected_refusal: None, is_refused: false }));
         self.nodes.insert(name.into(), Rc::clone(&process));
         self.sim.host(name, move || run_node(host.clone(), Rc::clone(&process)));
     }
 
-    pub(super) fn add_router(&mut self, name: &str, config: meridian_router::Config) {
+    pub(crate) fn add_router(&mut self, name: &str, config: meridian_router::Config) {
         let host = self.add(name);
         self.sim.host(name, move || {
             let running = meridian_router::run(host.env(), config.clone(), |_| {}, std::future::pending());
@@ -74,12 +74,12 @@ impl Machines {
         parts
     }
 
-    pub(super) fn node(&self, name: &str) -> std::cell::RefMut<'_, NodeProcess> {
+    pub(crate) fn node(&self, name: &str) -> std::cell::RefMut<'_, NodeProcess> {
         self.nodes[name].borrow_mut()
     }
 
     /// Makes one step, and cuts the power of the hosts whose sync has come.
-    pub(super) fn step(&mut self) -> turmoil::Result {
+    pub(crate) fn step(&mut self) -> turmoil::Result {
         time::set(self.sim.elapsed());
         self.sim.step()?;
         let mut died = Vec::new();
@@ -96,20 +96,20 @@ impl Machines {
     }
 
     /// Cuts the power in the middle of a sync, after at least `syncs` further ones, unless `power_on` comes first.
-    pub(super) fn power_off_in_sync(&mut self, name: &str, syncs: u64) {
+    pub(crate) fn power_off_in_sync(&mut self, name: &str, syncs: u64) {
         let host = self.hosts.get_mut(name).expect("a host that was added");
         host.last_sync = Some(host.parts.disk().syncs() + syncs);
     }
 
     /// Cuts the power: unsynced bytes are lost, kept or torn.
-    pub(super) fn power_off(&mut self, name: &str) {
+    pub(crate) fn power_off(&mut self, name: &str) {
         if self.switch(name, false) {
             self.sim.crash(name);
             self.hosts[name].parts.crash();
         }
     }
 
-    pub(super) fn power_on(&mut self, name: &str) {
+    pub(crate) fn power_on(&mut self, name: &str) {
         if self.switch(name, true) {
             self.sim.bounce(name);
         }

@@ -1,0 +1,26 @@
+//! Series that come and go under faults.
+
+use crate::{fresh_seeds, jobs, must_hold, must_repeat};
+
+#[test]
+fn churn_holds() {
+    must_hold(&["churn", "--seeds", "1..5", "--jobs", &jobs()]);
+}
+
+#[test]
+fn a_seed_repeats() {
+    must_repeat("churn", 5);
+}
+
+#[test]
+#[ignore = "long: .ci/full seeds"]
+fn fresh_seeds_hold_and_repeat() {
+    (1..5).for_each(|seed| must_repeat("churn", seed));
+    must_hold(&["churn", "--seeds", &fresh_seeds(500), "--jobs", &jobs()]);
+}
+
+#[test]
+#[ignore = "long: .ci/full mutants"]
+fn the_planted_fault_is_found() {
+    must_hold(&["mutants", "forget-written", "--seeds", "50"]);
+}

@@ -1,0 +1,113 @@
+//! Applies deletes, drops and cutoffs. Deletes and drops look up cold series, so they may wait for the disk and leave
+//! a [fault](Engine::fault).
+
+use std::sync::Arc;
+
+use meridian_query::{Matcher, Selection};
+use meridian_types::{DatabaseId, Mutant, SeriesNumber, TimeRange, Timestamp};
+use roaring::RoaringBitmap;
+
+use crate::Engine;
+use crate::error::StoreError;
+use crate::size::Size;
+use crate::tombstone::Tombstone;
+
+impl Engine {
+    /// Deletes all fields of the rows that the selection covers. Only rows of log entries before `index` are deleted.
+    /// Rows in the memtable are removed at once. Rows in files or in the frozen memtable are hidden by a tombstone
+    /// until a compaction removes them.
+    pub fn delete(&mut self, index: u64, database: DatabaseId, selection: Selection) {
+        let series = self.select(database, selection.measurement.as_deref(), &selection.matchers);
+        let Some((series, db)) = self.note_fault(series).zip(self.databases.get_mut(&database)) else { return };
+        for number in (&series - &*self.cold).into_iter().map(SeriesNumber) {
+            let position = self.series.position(number);
+            let rows = &mut self.series.rows[position];
+            if rows.overlaps(&db.buffer, selection.range) {
+                let before = rows.size();
+                rows.make_own(number, &db.buffer).remove(selection.range);
+                db.stats.replace(before, rows.size());
+            }
+        }
+        self.lost_rows.deleted |= &series;
+        self.add_tombstone(Tombstone { database, index, selection: Arc::new(selection), series: series.into() });
+    }
+
+    /// Removes all points and series of a database. Every later write to this id is refused, because ids are never
+    /// reused. Views taken before still see what they saw. The blocks are removed by the next flush, and the names of
+    /// the series by the compaction after it.
+    pub fn drop_database(&mut self, database: DatabaseId) {
+        self.drop_series(database, None);
+        self.dropped.insert(database);
+        if self.databases.remove(&database).is_some() {
+            self.tombstones = Arc::new(self.tombstones.filtered(|tombstone| tombstone.database != database));
+        }
+    }
+
+    /// Removes a measurement with its rows, series and field types, as of the entry `index`. A later write begins a new
+    /// measurement of this name, whose series get new numbers.
+    pub fn drop_measurement(&mut self, index: u64, database: DatabaseId, name: &str) {
+        let series = self.drop_series(database, Some(name));
+        let Some((series, db)) = series.zip(self.databases.get_mut(&database)) else { return };
+        let Some(gone) = db.measurements.remove(name) else { return };
+        db.stats.series -= u64::from(gone.counts.series);
+        db.stats.bytes -= gone.hot.map_or(0, |hot| hot.bytes);
+        db.unlist_gone(&series);
+        // No query finds the rows in blocks any more. A tombstone makes compactions remove them.
+        if let Ok(all) = Selection::builder(TimeRange::ALL).measurement(Some(name.to_owned())).build() {
+            self.add_tombstone(Tombstone { database, index, selection: Arc::new(all), series: series.into() });
+        }
+    }
+
+    /// Expires all rows before `cutoff`, now and from now on. A cutoff never goes back.
+    pub fn cut_off(&mut self, database: DatabaseId, cutoff: Timestamp) {
+        if self.dropped.contains(&database) {
+            return;
+        }
+        let db = self.databases.entry(database).or_default();
+        db.cutoff = db.cutoff.max(Some(cutoff));
+        let mut blocks = self.store.iter().flat_map(|store| &store.manifest.blocks);
+        self.lost_rows.has_expired |=
+            blocks.any(|block| block.meta.database == database && block.meta.time_min < cutoff.nanos());
+    }
+
+    /// True if the manifest may still have series that are dropped.
+    pub(crate) fn has_unflushed_drop(&self) -> bool {
+        self.has_dropped_series || self.frozen.as_ref().is_some_and(|frozen| frozen.has_dropped_series)
+    }
+
+    /// Returns the series that fulfil the matchers, of one measurement or of all.
+    pub(crate) fn select(
+        &self,
+        database: DatabaseId,
+        measurement: Option<&str>,
+        matchers: &[Matcher],
+    ) -> Result<RoaringBitmap, StoreError> {
+        let mut series = RoaringBitmap::new();
+        for measurement in self.measurements(database, measurement) {
+            series |= self.all_matching(measurement, matchers)?;
+        }
+        Ok(series)
+    }
+
+    /// Removes the series of one measurement or of all, and returns them.
+    fn drop_series(&mut self, database: DatabaseId, measurement: Option<&str>) -> Option<RoaringBitmap> {
+        self.has_dropped_series |= !self.measurements(database, measurement).is_empty();
+        let series = self.select(database, measurement, &[]);
+        let series = self.note_fault(series)?;
+        let db = self.databases.get_mut(&database)?;
+        for number in &series - &*self.cold {
+            db.stats.replace(self.series.remove(SeriesNumber(number)).size(), Size::default());
+        }
+        *self.live -= &series;
+        *self.cold -= &series;
+        Some(series)
+    }
+
+    fn add_tombstone(&mut self, tombstone: Tombstone) {
+        let waits = self.frozen.is_some()
+            || self.store.iter().flat_map(|store| &store.manifest.blocks).any(|block| tombstone.concerns(block));
+        if waits && !tombstone.series.is_empty() && !Mutant::ForgetDelete.is_planted() {
+            Arc::make_mut(&mut self.tombstones).push(tombstone);
+        }
+    }
+}

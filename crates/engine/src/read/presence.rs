@@ -1,0 +1,73 @@
+//! Finds out which series have a row that is not deleted, in a range of time. Reads no values.
+
+use meridian_types::TimeRange;
+use roaring::RoaringBitmap;
+
+use super::Sources;
+use crate::block::{Precision, Projection, VisibleTimes};
+use crate::error::StoreError;
+use crate::index::series_list::ViewedSeries;
+use crate::memtable::MemtableRows;
+use crate::memtable::row_buffer::RowBuffer;
+
+impl Sources {
+    /// Keeps the series that have a row inside `range`.
+    pub(crate) fn keep_with_rows(&self, series: &mut Vec<ViewedSeries>, range: TimeRange) -> Result<(), StoreError> {
+        let mut without = RoaringBitmap::new();
+        for series in series.iter() {
+            if !self.has_row_in_memory(series, range)? {
+                without.insert(series.number.0);
+            }
+        }
+        without -= self.with_rows_in_blocks(without.clone(), range, Precision::Exact)?;
+        series.retain(|series| !without.contains(series.number.0));
+        Ok(())
+    }
+
+    /// True if the memtable or the frozen one has a row of the series inside `range`.
+    pub(crate) fn has_row_in_memory(&self, series: &ViewedSeries, range: TimeRange) -> Result<bool, StoreError> {
+        if let Some(frozen) = &self.frozen
+            && let Some((rows, buffer)) = frozen.series(series.identity().measurement.database, series.number)
+            && has_row(
+                rows,
+                buffer,
+                &VisibleTimes { range, hidden: self.tombstones.hidden_in_frozen(series.number, frozen) },
+            )?
+        {
+            return Ok(true);
+        }
+        has_row(&series.rows, &self.buffer, &VisibleTimes { range, hidden: Default::default() })
+    }
+
+    /// Returns those of the `candidates` of which a block has a row inside `range`. Old blocks come first and leave
+    /// only higher numbers, so most of the index of a later one is skipped.
+    pub(crate) fn with_rows_in_blocks(
+        &self,
+        mut candidates: RoaringBitmap,
+        range: TimeRange,
+        precision: Precision,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let mut all = RoaringBitmap::new();
+        for stored in &self.blocks {
+            let found = stored.block.series_with_rows(&candidates, range, precision, |number| {
+                self.tombstones.hidden_in_block(number, &stored.record)
+            })?;
+            candidates -= &found;
+            all |= found;
+        }
+        Ok(all)
+    }
+}
+
+fn has_row(rows: &MemtableRows, buffer: &RowBuffer, visible: &VisibleTimes) -> Result<bool, StoreError> {
+    let Some(extent) = rows.extent(buffer) else { return Ok(false) };
+    if let Some(has_row) = visible.decide((extent.first, extent.last)) {
+        return Ok(has_row);
+    }
+    for sealed in rows.sealed(buffer, visible.range) {
+        if visible.has_any(sealed.chunk(Projection::Only(&[]))?.times()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,34 @@
+//! Computes the hashes that checksum entries ask for, one shard at a time.
+
+use meridian_env::{Class, Halt};
+use meridian_raft::{Group, JobError};
+
+use super::{UPKEEP_EVERY, shards};
+use crate::node::Node;
+use crate::shard::Shard;
+
+pub(super) async fn run(node: &Node) -> Halt {
+    loop {
+        for (shard, group) in shards(node) {
+            if group.machine().try_read().is_some_and(|machine| !machine.is_hash_due()) {
+                continue;
+            }
+            match meridian_env::run(&*node.env.work, Class::Checksum, move || hash(&group)).await {
+                Ok(()) => {}
+                Err(JobError::Halt(halt)) => return halt,
+                Err(error) => node.report_damage(shard, &error.to_string()),
+            }
+        }
+        node.env.clock.sleep(UPKEEP_EVERY).await;
+    }
+}
+
+fn hash(group: &Group<Shard>) -> Result<(), JobError> {
+    if !group.machine().read().is_hash_due() {
+        return Ok(());
+    }
+    let Some((index, content)) = group.machine().write().take_to_hash() else { return Ok(()) };
+    let hash = content.hash().map_err(crate::shard::failed)?;
+    group.machine().write().hashed(index, hash);
+    Ok(())
+}

@@ -1,0 +1,148 @@
+//! Merges the files of several shards side by side, one merge of each in turn.
+//!
+//! A merge reserves as much of the disk's room as it could write: the size of its shard, or all the room if that is
+//! less. So merges never exceed the room together, and a large one is not starved by small ones.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+
+use meridian_env::{Class, Halt, Instant, deadline};
+use meridian_raft::{Group, JobError};
+use meridian_types::ShardId;
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+use super::{FULL_WAIT, UPKEEP_EVERY, next_ended, shards, stats};
+use crate::looks::Looks;
+use crate::node::Node;
+use crate::shard::Shard;
+
+/// The compactions that are under way.
+#[derive(Debug, Default)]
+pub(super) struct RunningCompactions(Mutex<BTreeMap<ShardId, RunningCompaction>>);
+
+#[derive(Debug)]
+struct RunningCompaction {
+    began: Instant,
+    room_bytes: u64,
+}
+
+impl RunningCompactions {
+    /// True if a compaction of the shard is under way that had begun by that time.
+    pub(super) fn has_run_since(&self, shard: ShardId, time: Instant) -> bool {
+        self.0.lock().get(&shard).is_some_and(|running| running.began <= time)
+    }
+
+    /// Returns the room for a merge in a shard of this size, or `None` if it must wait for another one to end.
+    fn room_for(&self, shard_bytes: u64, room_bytes: u64) -> Option<u64> {
+        let reserved: u64 = self.0.lock().values().map(|running| running.room_bytes).sum();
+        let wanted = shard_bytes.min(room_bytes);
+        (reserved <= room_bytes - wanted).then_some(wanted)
+    }
+}
+
+struct Compactor<'a> {
+    node: &'a Node,
+    running: &'a RunningCompactions,
+    tasks: JoinSet<(ShardId, Result<bool, JobError>)>,
+    looks: Looks,
+    /// True if a merge has ended in this pass, after which there may be more to do.
+    has_worked: bool,
+}
+
+pub(super) async fn run(node: &Node, running: &RunningCompactions) -> Result<Infallible, Halt> {
+    let clock = &*node.env.clock;
+    let mut compactor = Compactor { node, running, tasks: JoinSet::new(), looks: Looks::default(), has_worked: false };
+    loop {
+        compactor.has_worked = compactor.looks.is_due(&node.meta, clock.now()) && compact_catalogue(node).await?;
+        for (shard, group) in shards(node) {
+            if let Some(why) = group.take_suspicion() {
+                node.report_damage(shard, &why);
+            } else if !running.has_run_since(shard, clock.now()) && compactor.looks.is_due(&group, clock.now()) {
+                compactor.start(shard, group).await?;
+            }
+        }
+        let next_pass = clock.now() + UPKEEP_EVERY;
+        while !compactor.has_worked
+            && let Ok(ended) = deadline(clock, next_pass, next_ended(&mut compactor.tasks)).await
+        {
+            compactor.record(ended).await?;
+        }
+    }
+}
+
+impl Compactor<'_> {
+    /// Starts the next merge of a shard once it has room. Returns when a thread is free for another one, because a
+    /// merge that waited for a thread would keep its shard from flushing.
+    async fn start(&mut self, shard: ShardId, group: Group<Shard>) -> Result<(), Halt> {
+        let room_bytes = loop {
+            // The merge may follow a flush of all that is in memory now.
+            let stats = stats(self.node, &group).await;
+            match self.running.room_for(stats.file_bytes + stats.bytes, self.node.disk.merge_room()) {
+                Some(room_bytes) => break room_bytes,
+                None => self.finish_one().await?,
+            }
+        };
+        self.running.0.lock().insert(shard, RunningCompaction { began: self.node.env.clock.now(), room_bytes });
+        self.tasks.spawn(async move { (shard, group.upkeep(room_bytes).await) });
+        if self.tasks.len() >= self.node.env.work.width(Class::Compact) {
+            self.finish_one().await?;
+        }
+        Ok(())
+    }
+
+    async fn finish_one(&mut self) -> Result<(), Halt> {
+        let ended = next_ended(&mut self.tasks).await;
+        self.record(ended).await
+    }
+
+    async fn record(&mut self, (shard, outcome): (ShardId, Result<bool, JobError>)) -> Result<(), Halt> {
+        self.running.0.lock().remove(&shard);
+        match outcome {
+            Ok(true) => {
+                self.has_worked = true;
+                self.looks.again(shard.into());
+                self.node.metrics.storage.compacted();
+            }
+            Ok(false) => {}
+            Err(JobError::Halt(halt)) => return Err(halt),
+            Err(JobError::Full(why)) => {
+                tracing::warn!(%shard, why, "no space to rewrite blocks: it is tried again");
+                self.node.env.clock.sleep(FULL_WAIT).await;
+            }
+            Err(JobError::Damaged(why)) => self.node.report_damage(shard, &why),
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if there was something to do.
+async fn compact_catalogue(node: &Node) -> Result<bool, Halt> {
+    match node.meta.upkeep(u64::MAX).await {
+        Ok(worked) => Ok(worked),
+        Err(JobError::Halt(halt)) => Err(halt),
+        // A node without its catalogue is of no use, and the catalogue's replica is not replaced by another one.
+        Err(JobError::Damaged(why)) => Err(Halt::new(format!("the catalogue on this node: {why}"))),
+        Err(JobError::Full(why)) => {
+            tracing::debug!(why, "the registry is made anew later");
+            node.env.clock.sleep(FULL_WAIT).await;
+            Ok(false)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn merges_share_the_room() {
+        let running = RunningCompactions::default();
+        assert_eq!(running.room_for(500, 100), Some(100), "a large shard gets all");
+        assert_eq!(running.room_for(500, 0), Some(0), "deletes go on while the disk is full");
+        let began = meridian_env::real::clock().now();
+        running.0.lock().insert(ShardId(1), RunningCompaction { began, room_bytes: 60 });
+        assert_eq!([40, 41, 500].map(|bytes| running.room_for(bytes, 100)), [Some(40), None, None]);
+        assert_eq!(running.room_for(1, 50), None, "the room has shrunk");
+    }
+}

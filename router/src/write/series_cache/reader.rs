@@ -1,0 +1,132 @@
+//! Finds the series of the lines of one body, without a lock.
+
+use std::borrow::Cow;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use hashbrown::HashTable;
+use meridian_client::Database;
+use meridian_dialect::line_protocol::HeadCache;
+use meridian_types::SeriesKey;
+use smol_str::SmolStr;
+
+use super::{CachedSeries, SeriesCache, SeriesTable};
+use crate::write::head::{Head, HeadPacker};
+
+/// Wrong guesses of the next series after which the lines of a body count as unordered, and no more guesses are made.
+const WRONG_GUESSES_MAX: u32 = 16;
+
+/// Looks series up in the table of their database, and collects those that it lacks.
+#[derive(Debug)]
+pub(crate) struct CacheReader<'a> {
+    cache: &'a SeriesCache,
+    database: &'a Database,
+    table: &'a SeriesTable,
+    /// The last series that was found in the table, as long as the next one is guessed from it.
+    last: Option<&'a CachedSeries>,
+    wrong_guesses: u32,
+    new: Vec<Arc<CachedSeries>>,
+    /// The hash of each new head, and its position in `new`.
+    new_positions: HashTable<(u32, usize)>,
+    packer: Option<HeadPacker>,
+}
+
+impl SeriesCache {
+    /// Returns a reader for the lines of one body.
+    pub(crate) fn reader<'a>(&'a self, database: &'a Database, table: &'a SeriesTable) -> CacheReader<'a> {
+        CacheReader {
+            cache: self,
+            database,
+            table,
+            last: None,
+            wrong_guesses: 0,
+            new: Vec::new(),
+            new_positions: HashTable::new(),
+            packer: None,
+        }
+    }
+}
+
+impl<'a> CacheReader<'a> {
+    /// Adds the new series to the cache.
+    pub(crate) fn finish(mut self) {
+        if !self.new.is_empty() {
+            self.cache.add(self.database, std::mem::take(&mut self.new));
+        }
+    }
+
+    /// Returns the series that followed the last one before, if it has this head.
+    fn guess(&self, head: &str) -> Option<&'a Arc<CachedSeries>> {
+        let position = self.last?.next.load(Ordering::Relaxed);
+        let series = self.table.get(position).filter(|series| series.head.is(head))?;
+        self.table.prefetch_after(position);
+        Some(series)
+    }
+
+    fn look_up(&mut self, head: &str, hash: u32) -> Option<&'a Arc<CachedSeries>> {
+        let position = self.table.position(hash, |other| other.is(head))?;
+        if let Some(last) = self.last {
+            last.next.store(position, Ordering::Relaxed);
+            self.wrong_guesses += 1;
+        }
+        self.table.get(position)
+    }
+
+    fn hit(&mut self, series: &'a Arc<CachedSeries>) -> Cow<'a, Arc<CachedSeries>> {
+        series.touch();
+        self.last = (self.wrong_guesses < WRONG_GUESSES_MAX).then_some(series);
+        Cow::Borrowed(series)
+    }
+
+    fn hash(&self, head: &str) -> u32 {
+        self.cache.hasher.hash_one(head) as u32 // the lower half
+    }
+}
+
+impl<'a> HeadCache for CacheReader<'a> {
+    /// Series from the cache are borrowed. Threads that clone them would all write to the same reference count, and
+    /// wait for each other at every line.
+    type Series = Cow<'a, Arc<CachedSeries>>;
+
+    fn known(&mut self, head: &str) -> Option<Self::Series> {
+        if let Some(series) = self.guess(head) {
+            return Some(self.hit(series));
+        }
+        let hash = self.hash(head);
+        if let Some(series) = self.look_up(head, hash) {
+            return Some(self.hit(series));
+        }
+        let found = self.new_positions.find(widened(hash), |(other, at)| *other == hash && self.new[*at].head.is(head));
+        found.map(|(_, at)| Cow::Owned(Arc::clone(&self.new[*at])))
+    }
+
+    fn learn(&mut self, head: &str, measurement: &str, key: SeriesKey) -> Self::Series {
+        if self.new.is_empty() {
+            self.packer = self.cache.take_packer();
+        }
+        let measurement = match self.new.last() {
+            Some(last) if last.measurement.as_str() == measurement => Arc::clone(&last.measurement),
+            _ => Arc::new(SmolStr::from(measurement)),
+        };
+        let hash = self.hash(head);
+        let head = self.packer.as_mut().map_or_else(|| Head::plain(head), |packer| packer.pack(head));
+        let series = Arc::new(CachedSeries::new(self.cache.hasher, self.database, measurement, &key, head, hash));
+        self.new_positions.insert_unique(widened(hash), (hash, self.new.len()), |(hash, _)| widened(*hash));
+        self.new.push(Arc::clone(&series));
+        Cow::Owned(series)
+    }
+}
+
+impl Drop for CacheReader<'_> {
+    fn drop(&mut self) {
+        if let Some(packer) = self.packer.take() {
+            self.cache.packers.lock().push(packer);
+        }
+    }
+}
+
+/// Returns a hash in both halves of 64 bits, because tables look at both ends.
+fn widened(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
+}
