@@ -1,13 +1,14 @@
-"""A router of the previous release ignores tokens, so nodes refuse it once authentication is on.
+"""A router and a Writer of the previous release, which know neither tokens nor that shards forget series.
 
 Needs MERIDIAN_OLD_BIN and MERIDIAN_BIN.
 """
 
 import os
-import tempfile
+import subprocess
 import unittest
-from pathlib import Path
+from concurrent.futures import ThreadPoolExecutor
 
+from pods import NOW, PodCase, pods
 from secured import SecuredCluster, wait_until
 
 WRITE = ("POST", "/write?db=a", "cpu value=1")
@@ -15,18 +16,73 @@ QUERY = ("GET", "/query?db=a&q=SELECT+*+FROM+cpu", "")
 DELETE = ("POST", "/api/v2/delete?bucket=a", '{"start": "1970-01-01T00:00:00Z", "stop": "1971-01-01T00:00:00Z"}')
 
 
-class OldRouter(unittest.TestCase):
+def downgrade(cluster, router):
+    cluster.end(router)
+    new, cluster.binary = cluster.binary, os.environ["MERIDIAN_OLD_BIN"]
+    http, grpc = cluster.routers[router]
+    cluster.start(router, "router", "--nodes", cluster.nodes["n1"][0], "--http", http, "--grpc", grpc)
+    cluster.binary = new
+    cluster.wait_for(router)
+
+
+class OldRouter(PodCase):
+    def test_its_stale_series_numbers_lose_and_misplace_nothing(self):
+        cluster = self.pod_cluster(nodes=3)
+        cluster.expect("db create plant")
+        downgrade(cluster, "r1")
+        kept = []
+        for generation in range(4):
+            at = NOW + generation
+            # New series come first, and would get the numbers of the forgotten ones if those were reused.
+            born = pods(f"app{generation}", 200, at)
+            cluster.put(born)
+            steady = pods("steady", 200, at)
+            returning = pods("job", 200, at)
+            mixed = [row for pair in zip(steady, returning, strict=True) for row in pair]
+            # Small requests share frames. In a large one, the later of two values must win.
+            with ThreadPoolExecutor(8) as pool:
+                list(pool.map(cluster.put, [[row] for row in mixed[:40]]))
+            cluster.put([(pod, at, -1) for pod, _, _ in mixed[40:]] + mixed[40:])
+            kept += born + steady
+            self.assert_rows(cluster, kept + returning)
+
+            cluster.execute("DELETE FROM pod WHERE app = 'job'")
+            cluster.wait_for_series(3 * len({pod for pod, _, _ in kept}))
+            if generation == 1:
+                for node in cluster.nodes:
+                    cluster.restart(node)
+        self.assert_rows(cluster, kept)
+
+    def test_the_stale_numbers_of_its_writer_lose_and_misplace_nothing(self):
+        cluster = self.pod_cluster(nodes=3)
+        cluster.expect("db create plant")
+        command = [os.environ["MERIDIAN_OLD_BIN"] + "-pipe", cluster.routers["r1"][1], "plant"]
+        writer = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.addCleanup(writer.communicate, timeout=60)
+        kept = []
+        for generation in range(4):
+            at = NOW + generation
+            staying = pods(f"app{generation}", 200, at) + pods("steady", 200, at)
+            returning = pods("job", 200, at)
+            # Several frames are under way at once, and the last value of each row must win.
+            rows = [(pod, at, -turn) for turn in range(100) for pod, _, _ in staying + returning] + staying + returning
+            lines = "".join(f"{pod.split('-')[0]} {pod} {at} {value}\n" for pod, _, value in rows)
+            print(lines, file=writer.stdin, flush=True)
+            self.assertEqual(writer.stdout.readline(), f"stored: {len(rows)}, refused: [], unknown: []\n")
+            kept += staying
+            self.assert_rows(cluster, kept + returning)
+
+            cluster.execute("DELETE FROM pod WHERE app = 'job'")
+            cluster.wait_for_series(3 * len({pod for pod, _, _ in kept}))
+            if generation == 1:
+                downgrade(cluster, "r1")
+
     def test_it_serves_nothing_once_authentication_is_on(self):
-        cluster = SecuredCluster(Path(self.enterContext(tempfile.TemporaryDirectory())), routers=2, secure=False)
+        cluster = SecuredCluster(self.folder, routers=2, secure=False)
         self.addCleanup(cluster.stop)
         cluster.launch()
         cluster.cli("db", "create", "a")
-        cluster.end("r2")
-        new, cluster.binary = cluster.binary, os.environ["MERIDIAN_OLD_BIN"]
-        http, grpc = cluster.routers["r2"]
-        cluster.start("r2", "router", "--nodes", cluster.nodes["n1"][0], "--http", http, "--grpc", grpc)
-        cluster.binary = new
-        cluster.wait_for("r2")
+        downgrade(cluster, "r2")
         for request in [WRITE, QUERY, DELETE]:
             self.assertIn(cluster.request("", *request, "r2").status, (200, 204))
 

@@ -1,0 +1,45 @@
+"""A node near its memory limit refuses new series, serves the known ones, and recovers once series are gone."""
+
+import re
+import unittest
+
+from backups import BackupCluster
+from pods import NOW, PodCase, pod_lines, pods
+from secured import send, wait_until
+
+BATCH = 10_000
+
+
+def post(cluster, rows):
+    return cluster.request("", "POST", "/write?db=plant&precision=s", pod_lines(rows))
+
+
+def resident_bytes(cluster):
+    page = send(cluster.nodes["n1"][2], None, ("GET", "/metrics", ""), {}).text
+    return int(re.search(r"^process_resident_memory_bytes (\d+)", page, re.MULTILINE)[1])
+
+
+class MemoryLimit(PodCase):
+    def test_only_new_series_are_refused_until_there_is_room(self):
+        cluster = self.pod_cluster()
+        cluster.expect("db create plant")
+        cluster.end("n1")
+        # With the default `flush_after`, no series leaves memory by itself.
+        BackupCluster.start_server(cluster, "n1", "--memory-limit-bytes=256MiB")
+        cluster.wait_for("n1")
+        cluster.put(pods("known", 10))
+        answers = (post(cluster, pods(f"flood{number}", BATCH)) for number in range(300))
+        refusal = next(answer for answer in answers if answer.status not in (204, 429, 503))
+        self.assertEqual(refusal.status, 400)
+        self.assertIn(f"memory_limit_bytes = {256 << 20}", refusal.text)
+
+        cluster.put(pods("known", 10, NOW + 1))
+        self.assertEqual(cluster.values("SELECT count(v) FROM pod WHERE app = 'known'"), [[0, 20]])
+        cluster.execute("DELETE FROM pod WHERE app != 'known'")
+        cluster.wait_for_series(10)
+        wait_until(lambda: post(cluster, pods("new", 1)).status == 204, "new series are taken again")
+        wait_until(lambda: resident_bytes(cluster) < 160 << 20, "the memory of the series is returned")
+
+
+if __name__ == "__main__":
+    unittest.main()
