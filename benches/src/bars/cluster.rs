@@ -1,29 +1,48 @@
-//! A cluster of four processes, plain or with TLS, set up by the commands that an operator types. `meridian dev` has no
-//! TLS.
+//! Nodes and a router as processes, plain or with TLS, set up by the commands that an operator types. `meridian dev`
+//! has no TLS, and is one process.
 
 use std::io::{self, Seek as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use hyper::Method;
 use meridian_client::{BearerToken, TlsSettings, connect, with_tls};
 use meridian_env::real::Process;
 use meridian_env::{Class, Env, listen_anywhere};
 use tempfile::TempDir;
 
 use super::writes::SHAPE;
-use crate::feed::Round;
+use crate::feed::{Feed, Round};
 use crate::frames::Stream;
+use crate::generate::Shape;
 use crate::lines::Connections;
 use crate::load::{Link, Mode};
 use crate::pace::{Pace, Tally};
-use crate::servers::DATABASE;
+use crate::servers::{DATABASE, demand};
 use crate::{cpu, soak};
 
 pub(super) type ClusterResult<T> = Result<T, Box<dyn std::error::Error>>;
 
 /// Requests that are under way at a time.
 pub(super) const CONCURRENCY: u32 = 8;
+/// Longest time for a node to start or to stop.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// Size and settings of a cluster.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ClusterSetup {
+    pub(super) nodes: usize,
+    pub(super) shards: u32,
+    pub(super) node_flags: &'static str,
+    pub(super) router_flags: &'static str,
+    pub(super) has_tls: bool,
+}
+
+impl ClusterSetup {
+    pub(super) const REPLICATED: Self = Self { nodes: 3, shards: 8, node_flags: "", router_flags: "", has_tls: false };
+    pub(super) const SINGLE: Self = Self { nodes: 1, ..Self::REPLICATED };
+}
 
 /// Time and peak resident memory of one command.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +53,7 @@ pub(super) struct CommandCost {
 
 /// A running cluster. Fields are dropped in their order: the processes before their files.
 pub(super) struct ProcessCluster {
-    /// Three nodes, then the router.
+    /// The nodes, then the router.
     processes: Vec<Process>,
     /// Environment of a client, with TLS if the cluster has it.
     pub(super) env: Env,
@@ -44,33 +63,51 @@ pub(super) struct ProcessCluster {
     secret: Option<String>,
     /// HTTP addresses of the nodes.
     node_http: Vec<String>,
+    /// Command line of each node.
+    node_flags: Vec<String>,
     has_tls: bool,
     program: PathBuf,
     dir: TempDir,
 }
 
 impl ProcessCluster {
-    /// Starts a cluster with the database of all runs. Authentication is still off.
+    /// Starts three nodes with default settings and the database of all runs. Authentication is still off.
     pub(super) async fn start(env: &Env, program: &Path, parent: &Path, has_tls: bool) -> ClusterResult<Self> {
-        let cluster = Self::start_empty(env, program, parent, has_tls).await?;
+        Self::start_with(env, program, parent, ClusterSetup { has_tls, ..ClusterSetup::REPLICATED }).await
+    }
+
+    /// Starts any cluster with the database of all runs.
+    pub(super) async fn start_with(
+        env: &Env,
+        program: &Path,
+        parent: &Path,
+        setup: ClusterSetup,
+    ) -> ClusterResult<Self> {
+        let cluster = Self::form(env, program, parent, setup).await?;
         cluster.ask(&format!("db create {DATABASE}")).await?;
         Ok(cluster)
     }
 
     /// Starts a cluster without databases.
     pub(super) async fn start_empty(env: &Env, program: &Path, parent: &Path, has_tls: bool) -> ClusterResult<Self> {
+        Self::form(env, program, parent, ClusterSetup { has_tls, ..ClusterSetup::REPLICATED }).await
+    }
+
+    async fn form(env: &Env, program: &Path, parent: &Path, setup: ClusterSetup) -> ClusterResult<Self> {
+        let ClusterSetup { nodes, shards, node_flags, router_flags, has_tls } = setup;
         let mut held = Vec::new();
-        for _ in 0..11 {
+        for _ in 0..3 * nodes + 2 {
             held.push(listen_anywhere(&*env.net, &env.rng).await?);
         }
         let addresses: Vec<String> = held.into_iter().map(|listener| listener.local_addr()).collect();
         let mut cluster = Self {
             processes: Vec::new(),
             env: env.clone(),
-            http: addresses[9].clone(),
-            grpc: addresses[10].clone(),
+            http: addresses[3 * nodes].clone(),
+            grpc: addresses[3 * nodes + 1].clone(),
             secret: None,
-            node_http: addresses[6..9].to_vec(),
+            node_http: addresses[2 * nodes..3 * nodes].to_vec(),
+            node_flags: Vec::new(),
             has_tls,
             program: std::path::absolute(program)?,
             dir: tempfile::Builder::new().prefix("meridian-benches-cluster-").tempdir_in(parent)?,
@@ -78,15 +115,19 @@ impl ProcessCluster {
         if has_tls {
             cluster.create_certificates().await?;
         }
-        let nodes = addresses[..3].join(",");
-        for (node, data) in addresses[..3].iter().enumerate() {
-            let (raft, http) = (&addresses[3 + node], &addresses[6 + node]);
-            let listen = format!("--listen-data {data} --listen-raft {raft} --listen-http {http}");
-            cluster.spawn("node", &format!("--data n{node} --region r{node} --join {nodes} {listen}"))?;
+        let seeds = addresses[..nodes].join(",");
+        for (node, data) in addresses[..nodes].iter().enumerate() {
+            let raft = &addresses[nodes + node];
+            let listen = format!("--listen-data {data} --listen-raft {raft} --listen-http {}", cluster.node_http[node]);
+            let flags = format!("--data n{node} --region r{node} --join {seeds} {listen} {node_flags}");
+            cluster.processes.push(cluster.spawn("node", &flags)?);
+            cluster.node_flags.push(flags);
         }
         let certs = if has_tls { "--certs node" } else { "" };
-        cluster.run(&format!("cluster init --server {} --nodes 3 --if-absent {certs}", addresses[0])).await?;
-        cluster.spawn("router", &format!("--nodes {nodes} --http {} --grpc {}", cluster.http, cluster.grpc))?;
+        let size = format!("--nodes {nodes} --shards {shards}");
+        cluster.run(&format!("cluster init --server {} {size} --if-absent {certs}", addresses[0])).await?;
+        let flags = format!("--nodes {seeds} --http {} --grpc {} {router_flags}", cluster.http, cluster.grpc);
+        cluster.processes.push(cluster.spawn("router", &flags)?);
         while env.net.connect(&cluster.grpc).await.is_err() && !cpu::has_ended(cluster.router_pid()) {
             env.clock.sleep(Duration::from_millis(20)).await;
         }
@@ -105,6 +146,35 @@ impl ProcessCluster {
         Ok(())
     }
 
+    /// Stops the first node with SIGTERM, so that it flushes. Returns the CPU seconds that it has taken for that.
+    pub(super) async fn stop_first_node(&mut self) -> ClusterResult<f64> {
+        let pid = self.processes[0].id();
+        let before = cpu::seconds_of(pid)?;
+        self.processes[0].terminate()?;
+        let end = self.env.clock.now() + WAIT_MAX;
+        while !cpu::has_ended(pid) {
+            if self.env.clock.now() > end {
+                return Err(format!("a node still runs {} s after SIGTERM", WAIT_MAX.as_secs()).into());
+            }
+            self.env.clock.sleep(Duration::from_millis(20)).await;
+        }
+        Ok(cpu::seconds_of(pid)? - before)
+    }
+
+    /// Stops the first node and starts it again. Returns the time from that start until it is ready.
+    pub(super) async fn restart_first_node(&mut self) -> ClusterResult<Duration> {
+        self.stop_first_node().await?;
+        self.processes[0] = self.spawn("node", &self.node_flags[0])?;
+        let start = self.env.clock.now();
+        while let Err(error) = demand(&self.env, &self.node_http[0], Method::GET, "/ready").await {
+            if self.env.clock.now() > start + WAIT_MAX || cpu::has_ended(self.processes[0].id()) {
+                return Err(format!("a node has not become ready after its restart: {error}").into());
+            }
+            self.env.clock.sleep(Duration::from_millis(2)).await;
+        }
+        Ok(self.env.clock.now() - start)
+    }
+
     /// Turns authentication on, if the cluster has TLS.
     pub(super) async fn require_tokens(&mut self) -> ClusterResult<()> {
         if self.has_tls {
@@ -117,7 +187,7 @@ impl ProcessCluster {
 
     /// Runs a command against the router, as an admin, and returns its output.
     pub(super) async fn ask(&self, line: &str) -> ClusterResult<String> {
-        self.output(self.admin_command(line)).await
+        output(&self.env, self.admin_command(line)).await
     }
 
     /// Runs an admin's command whose last argument is a folder. Its peak memory is read while it runs, because the
@@ -140,6 +210,14 @@ impl ProcessCluster {
         }
         let seconds = self.env.clock.now().saturating_duration_since(start).as_secs_f64();
         Ok(CommandCost { seconds, peak_mib: peak_bytes as f64 / f64::from(1 << 20) })
+    }
+
+    /// Makes a feed for rounds of so many points.
+    pub(super) async fn feed(&self, mode: Mode, shape: &Shape, points: &[u64]) -> ClusterResult<Feed> {
+        Ok(match mode {
+            Mode::Frames => Feed::frames(&self.env, connect(&self.env, &self.grpc), shape, points).await?,
+            Mode::Lines => Feed::lines(&self.env, shape, points)?,
+        })
     }
 
     /// Writes a round at `rate` points a second, and returns the p99 of its latencies.
@@ -200,6 +278,10 @@ impl ProcessCluster {
         self.dir.path()
     }
 
+    pub(super) fn node_pids(&self) -> Vec<u32> {
+        self.processes[..self.node_flags.len()].iter().map(Process::id).collect()
+    }
+
     pub(super) fn router_pid(&self) -> u32 {
         self.processes.last().map_or(0, Process::id)
     }
@@ -209,24 +291,14 @@ impl ProcessCluster {
         Ok(self.processes.iter().map(|process| cpu::seconds_of(process.id())).sum::<Result<f64, _>>()?)
     }
 
-    fn spawn(&mut self, role: &str, flags: &str) -> ClusterResult<()> {
+    fn spawn(&self, role: &str, flags: &str) -> io::Result<Process> {
         let mut command = self.command(&format!("{role} {flags}"));
         command.args(self.has_tls.then(|| format!("--certs={role}"))).stdout(Stdio::null()).stderr(Stdio::null());
-        self.processes.push(Process::start(command)?);
-        Ok(())
+        Process::start(command)
     }
 
     async fn run(&self, line: &str) -> ClusterResult<String> {
-        self.output(self.command(line)).await
-    }
-
-    async fn output(&self, mut command: Command) -> ClusterResult<String> {
-        let line = format!("{command:?}");
-        let output = meridian_env::run(&*self.env.work, Class::Scan, move || command.output()).await?;
-        match output.status.success() {
-            true => Ok(String::from_utf8(output.stdout)?),
-            false => Err(format!("{line}: {}", String::from_utf8_lossy(&output.stderr)).into()),
-        }
+        output(&self.env, self.command(line)).await
     }
 
     fn admin_command(&self, line: &str) -> Command {
@@ -239,5 +311,15 @@ impl ProcessCluster {
         let mut command = Command::new(&self.program);
         command.args(line.split_whitespace()).current_dir(self.dir.path()).env_clear().stdin(Stdio::null());
         command
+    }
+}
+
+/// Runs a command, and returns its output. Its messages become the error if it fails.
+pub(super) async fn output(env: &Env, mut command: Command) -> ClusterResult<String> {
+    let line = format!("{command:?}");
+    let output = meridian_env::run(&*env.work, Class::Scan, move || command.output()).await?;
+    match output.status.success() {
+        true => Ok(String::from_utf8(output.stdout)?),
+        false => Err(format!("{line}: {}", String::from_utf8_lossy(&output.stderr)).into()),
     }
 }

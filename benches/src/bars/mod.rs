@@ -5,16 +5,24 @@
 //! measurement fails, the others still count.
 
 mod backup; // backups and restores
+mod baseline; // CPU time against an earlier binary
+mod churn; // ten generations of series against one
 mod clients; // thousands of connections
 mod cluster; // clusters of real processes
+mod cores; // serial shares of the CPU time
+mod deletes; // a count after many deletes
 mod disk; // the disk alone
 mod idle; // a cluster without work
+mod isolation; // writes beside heavy queries
 mod latency; // writes at half load against the disk
 mod lines; // line protocol against VictoriaMetrics
+mod measurements; // the creation of many measurements
 mod million; // a million series, asked and started
+mod pods; // rows of pods, and checked queries
 mod security; // TLS, tokens and limits
-mod table; // the bars, and their report
+mod table; // figures, and their report
 mod tables; // many measurements against one
+mod targets; // the bars
 mod writes; // measurements of Meridian alone
 
 use std::path::{Path, PathBuf};
@@ -34,7 +42,8 @@ use crate::queries::peers::table::{Line, Table};
 use crate::queries::peers::{self, Engine, PeersError};
 use crate::servers::{ServerError, unless_interrupted};
 use crate::source::Source;
-use table::{BARS, Figure, Measure};
+use table::Figure;
+use targets::{BARS, Measure};
 
 /// Reason why a measurement has no figures.
 #[derive(Debug, thiserror::Error)]
@@ -82,6 +91,9 @@ pub(crate) struct Args {
     /// The Python that has the modules duckdb, chdb and pyarrow.
     #[arg(long, value_name = "PATH", default_value = "python3")]
     python: PathBuf,
+    /// An earlier `meridian`, with which the measure `baseline` compares.
+    #[arg(long, value_name = "PATH")]
+    baseline: Option<PathBuf>,
     /// Fewer points and runs: to see that it works, not to quote.
     #[arg(long)]
     quick: bool,
@@ -90,7 +102,7 @@ pub(crate) struct Args {
     json: bool,
 }
 
-/// Amount of work for each measurement.
+/// Amount of work for each measurement. Wide because it is one table of sizes for all of them.
 #[derive(Clone, Copy, Debug)]
 struct Effort {
     runs: u32,
@@ -111,6 +123,15 @@ struct Effort {
     syncs: u32,
     /// Executions of each query type.
     executions: u32,
+    generation_series: u64,
+    /// Least time for which the newest generation is written. Routers cache an unused series for up to 90 s.
+    newest_generation_seconds: u64,
+    /// Rows of each of the 1,000 series that heavy queries read.
+    queried_rows_per_pod: u64,
+    /// Rate of the writes beside these queries.
+    steady_points_per_second: u64,
+    /// The larger number of new measurements; a multiple of 200.
+    measurements: u64,
 }
 
 const FULL: Effort = Effort {
@@ -126,6 +147,11 @@ const FULL: Effort = Effort {
     client_seconds: 20,
     syncs: 1_000,
     executions: 20,
+    generation_series: 100_000,
+    newest_generation_seconds: 95,
+    queried_rows_per_pod: 1_000,
+    steady_points_per_second: 500_000,
+    measurements: 20_000,
 };
 const QUICK: Effort = Effort {
     runs: 2,
@@ -140,6 +166,11 @@ const QUICK: Effort = Effort {
     client_seconds: 5,
     syncs: 500,
     executions: 5,
+    generation_series: 10_000,
+    newest_generation_seconds: 0,
+    queried_rows_per_pod: 100,
+    steady_points_per_second: 100_000,
+    measurements: 2_000,
 };
 
 /// Runs the measurements. Returns the report, and an exit code that is 0 only if all bars hold.
@@ -157,6 +188,7 @@ pub(crate) fn start(args: &Args) -> Result<(String, ExitCode), CompareError> {
 async fn measure(env: &Env, args: &Args, program: &Path) -> Vec<Figure> {
     let effort = if args.quick { QUICK } else { FULL };
     let parent = args.bench.parent();
+    let earlier = args.baseline.as_deref();
     let mut figures = Vec::new();
     for measure in Measure::value_variants().iter().copied() {
         if !args.only.is_empty() && !args.only.contains(&measure) {
@@ -174,6 +206,18 @@ async fn measure(env: &Env, args: &Args, program: &Path) -> Vec<Figure> {
             Measure::Idle => idle::idle(env, program, &parent, &effort).await,
             Measure::Security => security::security(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
             Measure::Backup => backup::backup(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
+            Measure::Churn => churn::churn(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
+            Measure::Cores => cores::cores(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
+            Measure::Isolation => {
+                isolation::isolation(env, program, &parent, &effort).await.map_err(BarsError::Cluster)
+            }
+            Measure::Deletes => deletes::deletes(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
+            Measure::Measurements => {
+                measurements::measurements(env, program, &parent, &effort).await.map_err(BarsError::Cluster)
+            }
+            Measure::Baseline => {
+                baseline::baseline(env, program, earlier, &parent, &effort).await.map_err(BarsError::Cluster)
+            }
             Measure::Queries => queries(env, args, program, &effort).await,
         };
         figures.extend(made.unwrap_or_else(|error| missing(measure, &error.to_string())));

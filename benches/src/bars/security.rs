@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use meridian_client::connect;
 use meridian_env::{Conn, Env, listen_anywhere};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -51,10 +50,7 @@ async fn cpu_ratio(
 ) -> ClusterResult<Figure> {
     let mut sides = Vec::new();
     for mut cluster in clusters {
-        let feed = match mode {
-            Mode::Frames => Feed::frames(&cluster.env, connect(&cluster.env, &cluster.grpc), shape, turns).await?,
-            Mode::Lines => Feed::lines(&cluster.env, shape, turns)?,
-        };
+        let feed = cluster.feed(mode, shape, turns).await?;
         cluster.require_tokens().await?;
         sides.push((cluster, feed, Vec::new(), 0));
     }

@@ -20,7 +20,7 @@ use meridian_types::TimeRange;
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
-pub(crate) use ask::{Talk, path};
+pub(crate) use ask::{Talk, demand, path};
 pub(crate) use product::{PEERS, Place, Product};
 pub(crate) use settle::Settled;
 
@@ -28,7 +28,7 @@ use crate::check::{CheckError, Router};
 use crate::cpu::{self, CpuError};
 use crate::generate::Shape;
 use crate::lines::{Connections, LinesError};
-use ask::{AskError, ask, demand};
+use ask::{AskError, ask};
 
 /// The database of every run.
 pub(crate) const DATABASE: &str = "bench";
