@@ -18,8 +18,8 @@ unsafe extern "C" {
     safe fn mi_collect(force: bool);
 }
 
-/// Trims for as long as it is polled. mimalloc does so only in threads that go on allocating, so a node that refuses new
-/// series would stay near its memory limit after the old ones are gone.
+/// Trims for as long as it is polled. mimalloc does so only in threads that go on allocating, so a node that refuses
+/// new series would stay near its memory limit after the old ones are gone.
 pub(crate) async fn trim(env: Env) {
     loop {
         env.clock.sleep(TRIM_EVERY).await;
