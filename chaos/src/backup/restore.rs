@@ -49,7 +49,7 @@ pub(super) async fn everything(target: &TestCluster<'_>, id: &BackupId) -> Check
     let steps = [Step::Stage, Step::Load, Step::Replicate, Step::Publish];
     watch(target, bed.pick(&DATABASES[..2]), complete(target, &options, &steps, bed.rng.below(3))).await?;
     bed.count("full restore");
-    if target.nodes.len() == 1 || bed.rng.chance(0.6) {
+    if target.plan.replication == 1 || bed.rng.chance(0.6) {
         return read_all(target).await;
     }
     // The databases are replicated by now, so any node may fail.
