@@ -87,7 +87,7 @@ impl Work for SimWork {
                 Class::LongScan => Some(Arc::clone(&self.delays.scans)),
                 _ => None,
             };
-            tokio::spawn(serve(Arc::clone(queue), self.rng.clone(), latency_micros(class), delays));
+            tokio::spawn(serve(Arc::clone(queue), self.rng.clone(), class, delays));
         }
         Box::pin(async move { ended.await.expect("a host outlives its jobs unless one of them panics") })
     }
@@ -110,7 +110,7 @@ impl Work for SimWork {
 }
 
 /// Runs one simulated thread: takes jobs in order until the queue is empty.
-async fn serve(queue: Arc<Mutex<Queue>>, rng: Rng, micros: Range<u64>, delays: Option<Arc<AtomicU64>>) {
+async fn serve(queue: Arc<Mutex<Queue>>, rng: Rng, class: Class, delays: Option<Arc<AtomicU64>>) {
     loop {
         let next = {
             let mut state = queue.lock();
@@ -119,6 +119,7 @@ async fn serve(queue: Arc<Mutex<Queue>>, rng: Rng, micros: Range<u64>, delays: O
             next
         };
         let Some((job, done)) = next else { return };
+        let micros = latency_micros(class, &rng);
         wait(&rng, &micros).await;
         let longer = delays.as_ref().map_or(0, |millis| millis.load(Ordering::Relaxed));
         if longer > 0 {
@@ -132,12 +133,13 @@ async fn serve(queue: Arc<Mutex<Queue>>, rng: Rng, micros: Range<u64>, delays: O
 }
 
 /// Returns the range of each of a job's two waits, in microseconds.
-fn latency_micros(class: Class) -> Range<u64> {
+fn latency_micros(class: Class, rng: &Rng) -> Range<u64> {
     match class {
         Class::Log | Class::Preallocate => 100..700,
         Class::Answer | Class::Apply => 5..50,
-        Class::Scan | Class::Parse | Class::Control | Class::Checksum => 20..200,
-        Class::LongScan => 1_000..5_000,
+        // Some take a whole turn. Most are slices, which have only a few rows here.
+        Class::LongScan if rng.chance(0.05) => 1_000..5_000,
+        Class::Scan | Class::LongScan | Class::Parse | Class::Control | Class::Checksum => 20..200,
         Class::Flush | Class::EarlyFlush | Class::Compact | Class::Serial => 1_000..5_000,
     }
 }
