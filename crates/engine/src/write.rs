@@ -5,12 +5,13 @@
 //! alike.
 
 use meridian_frame::cpu::prefetch;
-use meridian_frame::{Frame, Run, SeriesRef, Table, series_check_after};
+use meridian_frame::{Frame, Run, SeriesRef, Table, series_check_of_all};
 use meridian_types::{Code, DatabaseId, FieldType, SeriesKey, SeriesNumber, limits};
 
 use crate::Engine;
 use crate::database::{Database, Measurement, Measurements};
 use crate::identity::MeasurementIdentity;
+use crate::index::series_list::SeriesList;
 use crate::memtable::MemtableRows;
 use crate::shared_table::SharedTargets;
 use crate::table_writer::TableWriter;
@@ -187,7 +188,9 @@ impl Engine {
         let Self { tail_rows_max, databases, series, .. } = self;
         let Database { measurements, memtable_series, buffer, stats, .. } =
             databases.get_mut(database).expect("`accept` has made it");
-        let positions: Vec<_> = written.series.iter().map(|number| (*number, series.position(*number))).collect();
+        let numbers = written.series.iter().copied();
+        let positions = series.positions.get_all(numbers.clone()).map(|at| at.expect("accepted series are hot"));
+        let positions: Vec<_> = numbers.zip(positions).collect();
         let mut positions = positions.iter();
         let mut store = |writer: &mut TableWriter<'_>, runs: &[Run], types: &[FieldType]| {
             for run in runs {
@@ -293,17 +296,16 @@ impl Engine {
     /// Checks that each series number in the table is one of `measurement`, and that the sender means the same series
     /// by it.
     fn check_numbers(&self, table: &Table, measurement: Option<SeriesNumber>) -> Result<(), WriteRefused> {
-        let mut seen = 0;
-        for number in table.runs().iter().filter_map(|run| run.series.number()) {
-            match self.series.positions.find(number).filter(|(_, other)| Some(*other) == measurement) {
-                Some((position, _)) => seen = series_check_after(seen, self.series.checks[position]),
-                None => return Err(send_keys(table, number)),
-            }
-        }
-        match table.runs().iter().find_map(|run| run.series.number()) {
-            Some(number) if seen != table.numbers_check() => Err(send_keys(table, number)),
-            _ => Ok(()),
-        }
+        let SeriesList { positions, checks, .. } = &self.series;
+        let mut numbers = table.runs().iter().filter_map(|run| run.series.number());
+        let mut wrong = None;
+        let found = positions.get_all(numbers.clone()).zip(numbers.clone()).map_while(|(position, number)| {
+            let position = position.filter(|at| measurement.is_some() && positions.measurement(*at) == measurement);
+            wrong = position.is_none().then_some(number);
+            Some(checks[position?])
+        });
+        let is_meant = series_check_of_all(found) == table.numbers_check();
+        wrong.or(numbers.next().filter(|_| !is_meant)).map_or(Ok(()), |number| Err(send_keys(table, number)))
     }
 }
 

@@ -161,8 +161,7 @@ impl FrameBuilder {
         time: Timestamp,
         fields: &[(&str, ValueRef<'_>)],
     ) -> Result<(), PushError> {
-        check_name("measurement", measurement)?;
-        let table = self.table(measurement);
+        let table = self.table(measurement)?;
         let series = match self.tables[table].by_key.get(key) {
             Some(series) => *series,
             None => {
@@ -177,16 +176,14 @@ impl FrameBuilder {
     /// Adds a series by key and returns its place, for callers that look series up themselves. Called twice for one
     /// series, it returns two places, and the frame holds the series twice.
     pub fn by_key(&mut self, measurement: &str, key: SeriesKey) -> Result<Place, PushError> {
-        check_name("measurement", measurement)?;
-        let table = self.table(measurement);
+        let table = self.table(measurement)?;
         Ok(self.add_series(table, SeriesRef::Key(key), 0))
     }
 
     /// Adds a series by number and returns its place. `check` is the [`crate::series_check`] of its key. Otherwise like
     /// [`FrameBuilder::by_key`].
     pub fn by_number(&mut self, measurement: &str, number: SeriesNumber, check: u32) -> Result<Place, PushError> {
-        check_name("measurement", measurement)?;
-        let table = self.table(measurement);
+        let table = self.table(measurement)?;
         Ok(self.add_series(table, SeriesRef::Number(number), check))
     }
 
@@ -251,13 +248,14 @@ impl FrameBuilder {
         Ok(())
     }
 
-    fn table(&mut self, measurement: &str) -> usize {
+    fn table(&mut self, measurement: &str) -> Result<usize, PushError> {
         if let Some(table) = self.by_measurement.get(measurement) {
-            return *table;
+            return Ok(*table);
         }
+        check_name("measurement", measurement)?;
         self.by_measurement.insert(measurement.into(), self.tables.len());
         self.tables.push(TableBuilder::new(measurement));
-        self.tables.len() - 1
+        Ok(self.tables.len() - 1)
     }
 
     fn add_series(&mut self, table: usize, series: SeriesRef, check: u32) -> Place {

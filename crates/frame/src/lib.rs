@@ -40,7 +40,8 @@ pub use check::FrameError;
 pub use column::{Column, Strings, Values};
 pub use split::SplitError;
 pub use table::{
-    Field, Frame, Run, SeriesRef, Table, measurement_check, series_check, series_check_after, shared_series_check,
+    Field, Frame, Run, SeriesRef, Table, measurement_check, series_check, series_check_after, series_check_of_all,
+    shared_series_check,
 };
 
 /// The version of frames that clients send.

@@ -6,6 +6,7 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use meridian_types::{FieldType, SeriesKey, SeriesNumber, ValueRef};
+use smallvec::SmallVec;
 use smol_str::SmolStr;
 
 use crate::column::{Column, List};
@@ -151,6 +152,11 @@ pub fn shared_series_check(measurement: u32, series: u32) -> u32 {
 /// sender believes.
 pub fn series_check_after(before: u32, check: u32) -> u32 {
     crc32c::crc32c_append(before, &check.to_le_bytes())
+}
+
+/// Returns what [`series_check_after`] gives for one series after the other. For many series this is faster.
+pub fn series_check_of_all(checks: impl Iterator<Item = u32>) -> u32 {
+    crc32c::crc32c(checks.map(u32::to_le_bytes).collect::<SmallVec<[_; 32]>>().as_flattened())
 }
 
 /// One field of a table: its name, and a value for some of the table's rows.

@@ -10,7 +10,7 @@ use crate::builder::{PushError, check_name};
 use crate::column::{Column, List};
 use crate::size::{HEADER_BYTES, TableSize};
 use crate::write::{self, FIELDS_INLINE, Selection};
-use crate::{Field, SeriesRef, replaced, series_check_after};
+use crate::{Field, SeriesRef, replaced, series_check_of_all};
 
 /// Rows of one table, in the order in which they were added.
 #[derive(Debug)]
@@ -217,7 +217,7 @@ impl TableBuilder {
         let selection = Selection {
             measurement: &self.measurement,
             runs: members().map(|member| (&member.series, member.rows)).collect(),
-            check: numbered.fold(0, |check, member| series_check_after(check, member.check)),
+            check: series_check_of_all(numbered.map(|member| member.check)),
             rows: self.rows_by(&order),
             times: &self.times,
             fields: self.by_name.iter().map(|slot| &self.fields[usize::from(*slot)]).collect(),

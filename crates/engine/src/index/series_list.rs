@@ -41,6 +41,18 @@ impl SeriesPositions {
         Some(self.measurements[position]).filter(|measurement| *measurement != GONE)
     }
 
+    /// Returns the position of each series, also of one that is gone. Neighbours share one look-up.
+    pub(crate) fn get_all(&self, numbers: impl Iterator<Item = SeriesNumber>) -> impl Iterator<Item = Option<usize>> {
+        let mut last = (u32::MAX, None);
+        numbers.map(move |SeriesNumber(number)| {
+            let group = number / GROUP_SERIES;
+            if last.0 != group {
+                last = (group, self.groups.get(&group));
+            }
+            (last.1?[(number % GROUP_SERIES) as usize] as usize).checked_sub(1)
+        })
+    }
+
     #[inline]
     fn get(&self, number: SeriesNumber) -> Option<usize> {
         (self.groups.get(&(number.0 / GROUP_SERIES))?[(number.0 % GROUP_SERIES) as usize] as usize).checked_sub(1)
