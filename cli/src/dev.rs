@@ -53,9 +53,8 @@ pub(crate) struct Args {
     /// Shards that the cluster is formed with [default: 8]
     #[arg(long, value_name = "N")]
     shards: Option<u32>,
-    /// Longest time of a query, without the waits for a client that is reading
-    #[arg(long, default_value = "60s", value_name = "SPAN", value_parser = crate::settings::span)]
-    query_timeout: Duration,
+    #[command(flatten)]
+    router: RouterSettings,
     #[command(flatten)]
     pub(crate) machine: MachineShare,
     /// Run each node and the router as a process of its own, as `meridian node` and `meridian router` do
@@ -64,15 +63,26 @@ pub(crate) struct Args {
     /// Turn authentication on, with the secret in this file as the token `admin`
     #[arg(long, env = "MERIDIAN_ADMIN_TOKEN_FILE", hide_env_values = true, value_name = "FILE")]
     admin_token_file: Option<String>,
-    /// Sites whose pages may send changes without an Authorization header; * is all
-    #[arg(long, value_delimiter = ',', value_name = "ORIGIN,…", value_parser = meridian_router::parse_origin)]
-    allowed_origins: Vec<String>,
     /// File to which the audit log is appended, in place of stderr
     #[arg(long, value_name = "FILE")]
     audit_log: Option<PathBuf>,
     /// Allow addresses that other machines can reach, although there is no TLS
     #[arg(long)]
     insecure_listen: bool,
+}
+
+// Settings that are passed on to the router. A doc comment would replace the help of the command.
+#[derive(Debug, clap::Args)]
+struct RouterSettings {
+    /// Longest time of a query, without the waits for a client that is reading
+    #[arg(long, default_value = "60s", value_name = "SPAN", value_parser = crate::settings::span)]
+    query_timeout: Duration,
+    /// Database of Prometheus and OpenTelemetry requests that name none
+    #[arg(long, default_value = "prometheus", value_name = "NAME", value_parser = crate::settings::database)]
+    prometheus_database: String,
+    /// Sites whose pages may send changes without an Authorization header; * is all
+    #[arg(long, value_delimiter = ',', value_name = "ORIGIN,…", value_parser = meridian_router::parse_origin)]
+    allowed_origins: Vec<String>,
 }
 
 // The part of the machine that the cluster may use. A doc comment would replace the help of the command.
@@ -183,9 +193,10 @@ async fn up(
         http: args.http.clone(),
         grpc: args.grpc.clone(),
         nodes: nodes.clone(),
-        allowed_origins: args.allowed_origins.clone(),
+        allowed_origins: args.router.allowed_origins.clone(),
         auto_create_databases: true,
-        query_timeout: args.query_timeout,
+        prometheus_database: args.router.prometheus_database.clone(),
+        query_timeout: args.router.query_timeout,
         ..sizing::router_defaults(memory_share(args, record))
     })?;
     watched(parts, serve::wait_ready(env, &args.http, READY_MAX)).await?;

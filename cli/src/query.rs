@@ -2,6 +2,7 @@
 //! breaks off is always an error.
 
 mod conditions;
+mod promql;
 mod rows;
 mod steps;
 #[cfg(test)]
@@ -26,15 +27,16 @@ pub(crate) use conditions::{All, matchers, written};
 const USAGE: &str = "\
 meridian query [OPTIONS] --db <DB> <MEASUREMENT>
        meridian query [OPTIONS] --flux <TEXT>
-       meridian query [OPTIONS] --db <DB> --influxql <TEXT>";
+       meridian query [OPTIONS] --db <DB> --influxql <TEXT>
+       meridian query [OPTIONS] --db <DB> --promql <TEXT>";
 
 /// Raw points, or aggregates of them, of one measurement.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP, override_usage = USAGE)]
-#[command(group(clap::ArgGroup::new("computed").args(["aggregates", "function"]).multiple(true)))]
+#[command(group(clap::ArgGroup::new("computed").args(["aggregates", "function", "promql"]).multiple(true)))]
 pub(crate) struct Args {
     /// Measurement to query; names are case-sensitive
-    #[arg(required_unless_present_any = ["flux", "influxql"])]
+    #[arg(required_unless_present_any = ["flux", "influxql", "promql"])]
     measurement: Option<String>,
     /// The database; Flux names its own
     #[arg(long, required_unless_present = "flux")]
@@ -68,14 +70,11 @@ pub(crate) struct Args {
 }
 
 /// Arguments that a query as text has no use for.
-const SELECT_ARGUMENTS: [&str; 21] = [
+const SELECT_ARGUMENTS: [&str; 18] = [
     "measurement",
     "fields",
     "conditions",
-    "start",
-    "end",
     "aggregates",
-    "every",
     "time_zone",
     "with_empty",
     "offset",
@@ -91,17 +90,24 @@ const SELECT_ARGUMENTS: [&str; 21] = [
     "group_limit",
     "limit",
 ];
+/// Arguments that Flux and InfluxQL have in their text.
+const TIME_ARGUMENTS: [&str; 3] = ["start", "end", "every"];
 
 /// A query as text, in place of the other arguments.
 #[derive(Debug, clap::Args)]
 struct Text {
     /// A query in Flux, in place of a measurement
-    #[arg(long, value_name = "TEXT", conflicts_with = "influxql", conflicts_with_all = SELECT_ARGUMENTS)]
+    #[arg(long, value_name = "TEXT", conflicts_with_all = SELECT_ARGUMENTS, conflicts_with_all = TIME_ARGUMENTS)]
+    #[arg(conflicts_with = "influxql")]
     flux: Option<String>,
     /// Statements in InfluxQL, in place of a measurement
-    #[arg(long, value_name = "TEXT", conflicts_with_all = SELECT_ARGUMENTS)]
+    #[arg(long, value_name = "TEXT", conflicts_with_all = SELECT_ARGUMENTS, conflicts_with_all = TIME_ARGUMENTS)]
     influxql: Option<String>,
-    /// Show what runs where, in place of the answer; for --flux and --influxql
+    /// A query in PromQL, in place of a measurement; --start and --every make it a range query
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = SELECT_ARGUMENTS, conflicts_with_all = ["flux", "influxql"])]
+    promql: Option<String>,
+    /// Show what runs where, in place of the answer; for --flux, --influxql and --promql
     #[arg(long, conflicts_with = "measurement")]
     explain: bool,
 }
@@ -112,7 +118,7 @@ struct Span {
     /// First instant: 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     start: Option<String>,
-    /// First instant that is no longer wanted
+    /// First instant that is no longer wanted; for --promql the last one that is
     #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     end: Option<String>,
 }
@@ -192,6 +198,9 @@ A step sees what the --period before it holds, up to its own time. Functions mea
 PromQL; newest is a plain selector, deriv the slope of a line through the values. Of a group's
 results, --agg makes one row; --top, --bottom, --quantile and --count-values are there, too.
 
+--promql is evaluated at --end, or now. With --start and --every, it is evaluated at each step from
+--start up to and including that time. There is one row for each series and step.
+
 Columns are time, tags, values. There is no time where one window has no start. A value that is
 missing is empty, and null in json. Floats that are no numbers are NaN, +Inf and -Inf, in json as
 strings. A tag that is called like a value or `time` is shown as tag:NAME, a field that is called
@@ -209,17 +218,15 @@ Examples:
   meridian query cpu --db metrics --start 2026-01-01 --every 1mo --time-zone Asia/Seoul --agg sum
   meridian query http --db metrics --start -1h --every 1m --function rate --period 5m --agg sum
   meridian query --flux 'from(bucket: \"metrics\") |> range(start: -1h) |> count()'
-  meridian query --db metrics --influxql 'SELECT mean(usage) FROM cpu GROUP BY host'";
+  meridian query --db metrics --influxql 'SELECT mean(usage) FROM cpu GROUP BY host'
+  meridian query --db prometheus --promql 'sum by (job) (rate(http_requests_total[5m]))'";
 
 /// Runs the command.
 pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     args.check_combinations()?;
     let format = args.format;
     let db = args.db.clone().unwrap_or_default();
-    if let Some((language, query)) = args.text.query() {
-        let (json, explain) = (format == Format::Json, args.text.explain);
-        let request =
-            v1::AskRequest { database: db, language: language.into(), text: query, json, explain, strict: true };
+    if let Some(request) = args.ask_request(server.env.clock.wall())? {
         return text::run(server, request, format).await;
     }
     let select = args.select(server.env.clock.wall())?;
@@ -302,6 +309,7 @@ impl Text {
     fn query(&self) -> Option<(v1::Language, String)> {
         let flux = self.flux.clone().map(|text| (v1::Language::Flux, text));
         flux.or_else(|| self.influxql.clone().map(|text| (v1::Language::Influxql, text)))
+            .or_else(|| self.promql.clone().map(|text| (v1::Language::Promql, text)))
     }
 }
 
@@ -317,6 +325,36 @@ impl Args {
             output::say("warning: --explain prints plain text, whatever --format says");
         }
         self.steps.check_ahead()
+    }
+
+    /// Returns the request for a query as text, if there is one.
+    fn ask_request(&self, now: Timestamp) -> Result<Option<v1::AskRequest>, CliError> {
+        let Some((language, text)) = self.text.query() else { return Ok(None) };
+        let step = match (&self.span.start, self.windows.every) {
+            (None, None) => 0,
+            (Some(_), Some(WindowLength::Nanos(nanos))) => nanos,
+            (_, Some(WindowLength::Months(_))) => {
+                return Err(CliError::usage("--every cannot be months or years in PromQL", "use days, such as 30d"));
+            }
+            _ => {
+                let help = "give both, as in --start -1h --every 1m; --end alone sets the time of an instant query";
+                return Err(CliError::usage("a range query in PromQL needs --start and --every", help));
+            }
+        };
+        let start = optional_time(self.span.start.as_deref(), now)?;
+        // Both ends of a range go by one clock.
+        let end = optional_time(self.span.end.as_deref(), now)?.or(start.map(|_| now));
+        Ok(Some(v1::AskRequest {
+            database: self.db.clone().unwrap_or_default(),
+            language: language.into(),
+            text,
+            json: self.format == Format::Json,
+            explain: self.text.explain,
+            strict: true,
+            start: start.map(Timestamp::nanos),
+            end: end.map(Timestamp::nanos),
+            step,
+        }))
     }
 
     fn select(self, now: Timestamp) -> Result<v1::Select, CliError> {
@@ -390,10 +428,16 @@ impl Span {
 
 /// Reads `--start` and `--end`. The range is open at an end that is not given.
 pub(crate) fn range(start: Option<&str>, end: Option<&str>, now: Timestamp) -> Result<TimeRange, CliError> {
-    let parsed = |text: Option<&str>, open| text.map_or(Ok(open), |text| parse_time(text, now));
+    let start = optional_time(start, now)?.unwrap_or(Timestamp::MIN);
+    let end = optional_time(end, now)?.unwrap_or(Timestamp::END);
+    TimeRange::new(start, end).map_err(bad_time)
+}
+
+fn optional_time(text: Option<&str>, now: Timestamp) -> Result<Option<Timestamp>, CliError> {
+    text.map(|text| parse_time(text, now)).transpose().map_err(bad_time)
+}
+
+fn bad_time(error: TimeError) -> CliError {
     let help = "--start and --end take 2026-01-31T12:00:00Z, 2026-01-31, 1700000000s, -1h or now";
-    let usage = |error: meridian_types::TimeError| CliError::usage(error.to_string(), help);
-    let start = parsed(start, Timestamp::MIN).map_err(usage)?;
-    let end = parsed(end, Timestamp::END).map_err(usage)?;
-    TimeRange::new(start, end).map_err(usage)
+    CliError::usage(error.to_string(), help)
 }

@@ -47,6 +47,12 @@ impl Program for Router {
             help: "Create a database or retention policy at its first write",
         },
         Setting {
+            key: "prometheus_database",
+            shape: Shape::One("NAME"),
+            default: Some("prometheus"),
+            help: "Database of Prometheus and OpenTelemetry requests that name none",
+        },
+        Setting {
             key: "request_timeout",
             shape: Shape::One("SPAN"),
             default: Some("10s"),
@@ -69,7 +75,7 @@ impl Program for Router {
             key: "query_memory_bytes",
             shape: Shape::One("SIZE"),
             default: Some(AUTO),
-            help: "Memory of queries in Flux and InfluxQL; beyond it large ones take turns; auto is 1/8 of the limit",
+            help: "Memory of queries in all languages; beyond it large ones take turns; auto is 1/8 of the limit",
         },
         security::CERTS,
         Setting {
@@ -135,6 +141,7 @@ fn config(values: &mut Values, security: &SecuritySettings) -> Config {
         grpc,
         nodes: values.take("nodes", settings::addresses),
         auto_create_databases: values.take("auto_create_databases", settings::switch),
+        prometheus_database: values.take("prometheus_database", settings::database),
         request_timeout: values.take("request_timeout", settings::span),
         query_timeout: values.take("query_timeout", settings::span),
         query_memory_bytes: values

@@ -16,12 +16,12 @@ use meridian_client::describe_toml_error;
 
 use crate::failure::CliError;
 
-pub(crate) use parse::{address, addresses, bytes, host, listens, optional_path, path, span, switch, text};
+pub(crate) use parse::{address, addresses, bytes, database, host, listens, optional_path, path, span, switch, text};
 
 /// The prefix of all variables.
 const PREFIX: &str = "MERIDIAN_";
 /// Variables with the prefix that are no settings: options of all commands, and some for people who work on Meridian.
-const OTHER_VARIABLES: [&str; 9] = [
+const OTHER_VARIABLES: [&str; 10] = [
     "MERIDIAN_SERVER",
     "MERIDIAN_LOG_FORMAT",
     "MERIDIAN_CA_CERT",
@@ -31,6 +31,7 @@ const OTHER_VARIABLES: [&str; 9] = [
     "MERIDIAN_BIN",
     "MERIDIAN_BLESS",
     "MERIDIAN_CONFORMANCE",
+    "MERIDIAN_PROMQL_TESTS",
 ];
 const OTHER_PREFIX: &str = "MERIDIAN_TEST_";
 

@@ -18,6 +18,9 @@ m,host=a,site=Łódź i=-9223372036854775808i,u=18446744073709551615u,b=false 17
 m,host=b f=1e308,i=0i,s="ä,\"" 1767225600
 m,host=b f=0 -9214560000
 m,host=b f=2 9214646399
+__metrics__,__name__=h,host=a,le=1 value=3 1767225600
+__metrics__,__name__=h,host=a,le=1 value=1 1767225630
+__metrics__,__name__=h,host=a,le=+Inf value=5 1767225630
 n,host=a,le=0.5 f=4 1767225600"#;
 
 /// Begins a query on the day after these rows, and takes its whole answer. The database is called `answers`.

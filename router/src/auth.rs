@@ -23,7 +23,7 @@ use crate::state::{RouterState, clip};
 pub(crate) use caller::Caller;
 pub use caller::parse_origin;
 pub(crate) use confirm::TokenConfirmation;
-pub(crate) use table::{Requirement, of_method, of_route};
+pub(crate) use table::{MetricsApi, Requirement, of_method, of_route};
 pub(crate) use unsecured::UnsecuredClients;
 
 /// The roles of an admin certificate, and of every caller while authentication is off.

@@ -10,7 +10,7 @@ use crate::state::RouterState;
 
 /// Key of a database in caches. A full restore brings back ids that this cluster may have used for other databases, but
 /// it always comes with new epochs.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct DatabaseKey(pub(crate) DatabaseId, pub(crate) Option<EpochId>);
 
 impl DatabaseKey {

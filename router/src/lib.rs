@@ -11,7 +11,7 @@ mod database_limits; // points and queries of each database
 mod databases; // changes of databases
 mod delete; // deletes, in all shards
 mod grpc; // gRPC services
-mod http; // HTTP paths for InfluxDB clients and operators
+mod http; // HTTP paths for clients and operators
 mod metrics; // counters and histograms
 mod policies; // changes of retention policies
 mod query; // queries
@@ -44,11 +44,13 @@ pub struct Config {
     pub nodes: Vec<String>,
     /// True if a write to a database or retention policy that does not exist creates it.
     pub auto_create_databases: bool,
+    /// Database of Prometheus and OpenTelemetry requests that name none.
+    pub prometheus_database: String,
     /// Longest time from the arrival of a write to its answer. Also limits the time to drain requests at shutdown.
     pub request_timeout: Duration,
     /// Longest time of a query, without the waits for its client. A gRPC client may set another.
     pub query_timeout: Duration,
-    /// Memory that all queries in Flux and InfluxQL may hold together.
+    /// Memory that all queries in Flux, InfluxQL and PromQL may hold together.
     pub query_memory_bytes: u64,
     /// Memory that the router may use. It sizes the cache of series and the budget for writes in progress.
     pub memory_limit_bytes: u64,
@@ -65,6 +67,7 @@ impl Default for Config {
             grpc: "127.0.0.1:7171".into(),
             nodes: Vec::new(),
             auto_create_databases: false,
+            prometheus_database: "prometheus".into(),
             request_timeout: Duration::from_secs(10),
             query_timeout: Duration::from_mins(1),
             query_memory_bytes: 512 << 20,

@@ -20,6 +20,8 @@ pub(crate) struct Metrics {
     pub(crate) points_written: Counter,
     pub(crate) points_replaced: Counter,
     pub(crate) lines_refused: Counter,
+    pub(crate) samples_refused: Counter,
+    pub(crate) exemplars_dropped: Counter,
     pub(crate) body_bytes: Counter,
     pub(crate) rows_read: Counter,
     pub(crate) queries_queued: Gauge,
@@ -47,6 +49,8 @@ impl Default for Metrics {
             points_written: Counter::default(),
             points_replaced: Counter::default(),
             lines_refused: Counter::default(),
+            samples_refused: Counter::default(),
+            exemplars_dropped: Counter::default(),
             body_bytes: Counter::default(),
             rows_read: Counter::default(),
             queries_queued: Gauge::default(),
@@ -69,6 +73,9 @@ impl Metrics {
         let replaced = "Field values acknowledged that a later row of their request replaced";
         registry.register("points_replaced", replaced, self.points_replaced.clone());
         registry.register("lines_refused", "Lines and rows refused", self.lines_refused.clone());
+        let refused = "Samples of remote write and data points of OTLP refused for good";
+        registry.register("samples_refused", refused, self.samples_refused.clone());
+        registry.register("exemplars_dropped", "Exemplars dropped", self.exemplars_dropped.clone());
         registry.register(
             "body_bytes",
             "Bytes of bodies and messages of writes, as they arrived",
@@ -81,7 +88,7 @@ impl Metrics {
         registry.register("in_flight", "Requests under way", self.in_flight.clone());
         registry.register("queries_queued", "Places taken in the queue of queries", self.queries_queued.clone());
         registry.register("map_version", "Version of the catalogue that this router knows", self.map_version.clone());
-        let reserved = "Memory that queries in Flux and InfluxQL have reserved";
+        let reserved = "Memory that queries in Flux, InfluxQL and PromQL have reserved";
         registry.register_with_unit("query_memory", reserved, Unit::Bytes, self.query_memory.clone());
     }
 

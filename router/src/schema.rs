@@ -1,5 +1,7 @@
-//! Schema of a database: its measurements, their fields with types, and their tags.
+//! Schema of a database: its measurements, their fields with types, and their tags. Metrics are listed as they
+//! are stored, and each can be asked for by its name.
 
+use meridian_language::fields_with_metric;
 use meridian_proto::v1;
 use meridian_types::{Access, Code, Failure};
 
@@ -20,6 +22,14 @@ impl RouterState {
         let mut tags = self.cluster.tags_by_measurement(context, database.id, named).await?;
         // Looking up the tags has fetched the newest map.
         let map = self.cluster.map();
+        if let Some(name) = named
+            && let Some(mut all_tags) = self.metric_tags(context, &database, name).await?
+        {
+            all_tags.extend(tags.remove(name).unwrap_or_default());
+            let fields = fields_with_metric(map.fields(database.id, name).cloned()).iter().map(column).collect();
+            let metric = v1::MeasurementSchema { name: name.to_owned(), fields, tags: all_tags.into_iter().collect() };
+            return Ok(v1::SchemaReply { measurements: vec![metric] });
+        }
         let measurements = map.measurements(database.id).filter(|(name, _)| named.is_none_or(|named| named == *name));
         let measurements: Vec<_> = measurements
             .map(|(name, fields)| v1::MeasurementSchema {

@@ -23,7 +23,7 @@ use crate::metrics::Metrics;
 use crate::query::QueryAdmission;
 use crate::ready::ReadyCache;
 use crate::tags::KnownTags;
-use crate::write::{Budget, Combiner, SeriesCache};
+use crate::write::{Budget, Combiners, MetadataCache, SeriesCache};
 
 /// Longest timeout that a client may set for a query.
 pub(crate) const QUERY_TIMEOUT_MAX: Duration = Duration::from_hours(24);
@@ -37,11 +37,12 @@ pub(crate) struct RouterState {
     /// Request ids for the requests that come without one.
     pub(crate) sessions: Sessions,
     pub(crate) series_cache: Arc<SeriesCache>,
+    pub(crate) metadata_cache: Arc<MetadataCache>,
     pub(crate) budget: Budget,
     pub(crate) buffers: BufferPool,
-    pub(crate) combiner: Combiner,
+    pub(crate) combiners: Combiners,
     pub(crate) queries: QueryAdmission,
-    /// Memory of the queries in Flux and InfluxQL.
+    /// Memory of the queries in Flux, InfluxQL and PromQL.
     pub(crate) query_memory: Arc<MemoryPool>,
     pub(crate) metrics: Metrics,
     pub(crate) ready: ReadyCache,
@@ -62,9 +63,10 @@ impl RouterState {
             cluster: Cluster::connect(&env, config.nodes.clone()),
             sessions: Sessions::new(&env),
             series_cache: Arc::new(SeriesCache::for_memory(&env.rng, memory_bytes)),
+            metadata_cache: Arc::new(MetadataCache::new(&env.rng)),
             budget: Budget::for_memory(memory_bytes),
             buffers: BufferPool::default(),
-            combiner: Combiner::default(),
+            combiners: Combiners::default(),
             queries: QueryAdmission::new(&env),
             query_memory: Arc::new(MemoryPool::new(usize::try_from(config.query_memory_bytes).unwrap_or(usize::MAX))),
             metrics: Metrics::default(),

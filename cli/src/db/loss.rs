@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use meridian_env::deadline;
 use meridian_proto::v1;
-use meridian_types::TimeRange;
+use meridian_types::{TimeRange, metrics};
 
 use crate::confirm::Confirmation;
 use crate::failure::CliError;
@@ -40,15 +40,29 @@ async fn count(server: &Server, databases: &[&str], range: TimeRange, rows: &mut
     let mut data = server.data().await?;
     for database in databases {
         let request = v1::SchemaRequest { database: (*database).to_owned(), measurement: None };
-        for measurement in server.ask(data.schema(request)).await?.into_inner().measurements {
+        let measurements = server.ask(data.schema(request)).await?.into_inner().measurements;
+        let has_metrics = measurements
+            .iter()
+            .any(|one| one.tags.iter().any(|tag| tag == metrics::NAME_TAG) && one.name == metrics::MEASUREMENT);
+        for measurement in measurements {
             let request = v1::CountRequest {
                 database: (*database).to_owned(),
                 measurement: measurement.name,
                 matchers: Vec::new(),
                 range: Some(range.into()),
             };
-            *rows += server.ask(data.count(request)).await?.into_inner().rows;
+            let mut own = server.ask(data.count(request.clone())).await?.into_inner().rows;
+            // A name also covers the metric of that name, whose samples are counted with all the others.
+            if has_metrics && request.measurement != metrics::MEASUREMENT {
+                own = own.saturating_sub(server.ask(data.count(only_metric(request))).await?.into_inner().rows);
+            }
+            *rows += own;
         }
     }
     Ok(())
+}
+
+fn only_metric(request: v1::CountRequest) -> v1::CountRequest {
+    let name = v1::Matcher { tag: metrics::NAME_TAG.into(), op: v1::MatchOp::Eq.into(), value: request.measurement };
+    v1::CountRequest { measurement: metrics::MEASUREMENT.into(), matchers: vec![name], ..request }
 }

@@ -112,6 +112,7 @@ impl Parts for Children {
             format!("--http={}", config.http),
             format!("--grpc={}", config.grpc),
             format!("--auto-create-databases={}", config.auto_create_databases),
+            format!("--prometheus-database={}", config.prometheus_database),
             format!("--request-timeout={}ms", config.request_timeout.as_millis()),
             format!("--query-timeout={}ms", config.query_timeout.as_millis()),
             format!("--memory-limit-bytes={}", config.memory_limit_bytes),

@@ -53,6 +53,11 @@ impl Layout {
         Self { has_time, is_aggregate, group_by: select.group_by.clone(), values: Vec::new() }
     }
 
+    /// Makes the layout for rows with one value, whose tags are all known.
+    pub(super) fn of_samples(tags: Vec<String>, is_number: bool) -> Self {
+        Self { has_time: true, is_aggregate: false, group_by: tags, values: vec![("value".into(), is_number)] }
+    }
+
     /// Adds the value columns, which the header of the answer names.
     pub(super) fn with(mut self, header: v1::QueryHeader) -> Self {
         let value = |column: v1::Column| {

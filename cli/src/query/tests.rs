@@ -235,3 +235,20 @@ fn bad_times_are_usage_errors() {
         assert_eq!(error.exit_code(), 2, "{line}");
     }
 }
+
+fn promql_times(flags: &str) -> Option<(Option<i64>, Option<i64>, i64)> {
+    let words = "query --db d --promql -up".split(' ').chain(flags.split_whitespace());
+    let line = <Line as clap::Parser>::try_parse_from(words).ok()?;
+    let request = line.args.ask_request(Timestamp::new(START).expect("in range")).ok()??;
+    Some((request.start, request.end, request.step))
+}
+
+#[test]
+fn promql_takes_times_and_no_other_part_of_a_select() {
+    assert_eq!(promql_times("--explain"), Some((None, None, 0)));
+    assert_eq!(promql_times("--end 4ms"), Some((None, Some(4_000_000), 0)));
+    assert_eq!(promql_times("--start -2ms --every 1ms"), Some((Some(START - 2_000_000), Some(START), 1_000_000)));
+    let refused = "--start -1h, --every 1m, --start -1h --every 1mo, --start -1h --every 1m --offset 1s, cpu, \
+                   --limit 1, --where a=b, --agg sum, --flux x, --influxql x";
+    refused.split(',').for_each(|flags| assert_eq!(promql_times(flags), None, "{flags}"));
+}

@@ -1,18 +1,20 @@
-//! `meridian query --flux` and `--influxql`: sends the text of a query, and prints the answer. For people, its CSV
-//! becomes tables.
+//! `meridian query --flux`, `--influxql` and `--promql`: sends the text of a query, and prints the answer. For people,
+//! CSV becomes tables.
 
 use meridian_proto::v1;
 use meridian_types::{Code, Failure};
 
+use super::promql;
 use super::rows::Format;
 use crate::failure::CliError;
 use crate::output;
 use crate::server::{Server, about_database};
 use crate::table;
 
-/// Runs a query. CSV and JSON are printed as they arrive, so only the exit code says that they are complete.
+/// Runs a query. CSV and JSON may be printed as they arrive, so only the exit code says that they are complete.
 pub(super) async fn run(server: &Server, request: v1::AskRequest, format: Format) -> Result<(), CliError> {
     let (database, explains) = (request.database.clone(), request.explain);
+    let has_samples = request.language() == v1::Language::Promql && !explains;
     let mut data = server.data().await?;
     let failed = |failure| about_database(failure, &database);
     let mut parts = server.ask(data.ask(server.timed(request))).await.map_err(failed)?.into_inner();
@@ -20,13 +22,13 @@ pub(super) async fn run(server: &Server, request: v1::AskRequest, format: Format
     loop {
         let cut = || Failure::new(Code::Unreachable, "the answer broke off before its end");
         let part = server.ask(parts.message()).await.map_err(failed)?.ok_or_else(|| failed(cut()))?;
-        if format == Format::Table && !explains {
+        if has_samples || format == Format::Table && !explains {
             text.extend_from_slice(&part.part);
         } else {
             output::print(&part.part)?;
         }
         if part.end {
-            return output::print(tables(&text));
+            return if has_samples { promql::print(&text, format) } else { output::print(tables(&text)) };
         }
     }
 }

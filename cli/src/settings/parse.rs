@@ -4,11 +4,16 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use meridian_types::parse_duration;
+use meridian_types::{DATABASE_NAMES, database_name_is_valid, parse_duration};
 
 /// Accepts any text that is not empty.
 pub(crate) fn text(text: &str) -> Result<String, String> {
     if text.is_empty() { Err("it must not be empty".into()) } else { Ok(text.to_owned()) }
+}
+
+/// Parses the name of a database.
+pub(crate) fn database(name: &str) -> Result<String, String> {
+    if database_name_is_valid(name) { Ok(name.to_owned()) } else { Err(format!("use {DATABASE_NAMES}")) }
 }
 
 /// Parses the path of a file or a directory.

@@ -2,7 +2,7 @@
 //! servers.
 
 use syn::visit::Visit;
-use syn::{Expr, ExprMethodCall, File, Item, ItemStruct, Lit, LitStr};
+use syn::{Expr, ExprMethodCall, File, Item, ItemFn, ItemStruct, Lit, LitStr};
 
 use super::rust::text;
 use super::{Lines, read};
@@ -10,9 +10,8 @@ use super::{Lines, read};
 pub(super) fn paths() -> Lines {
     let mut lines = Lines::new();
     for (server, folder, file) in [("router", "router/src/http", "mod"), ("node", "node/src", "http")] {
-        let mut routes = Routes { server, folder, file: parse(folder, file), lines: &mut lines };
-        let file = parse(folder, file);
-        routes.visit_file(&file);
+        let file = &parse(folder, file);
+        Routes { server, folder, file, prefix: "", lines: &mut lines }.visit_file(file);
     }
     lines
 }
@@ -22,26 +21,38 @@ fn parse(folder: &str, file: &str) -> File {
     syn::parse_file(&text).unwrap_or_else(|error| panic!("{folder}/{file}.rs: {error}"))
 }
 
-/// Finds each `.route("/path", get(handler))`.
+/// Finds each `.route("/path", get(handler))`, and follows each `.nest("/prefix", routes())`.
 struct Routes<'a> {
     server: &'static str,
     folder: &'static str,
-    file: File,
+    file: &'a File,
+    prefix: &'a str,
     lines: &'a mut Lines,
 }
 
 impl<'ast> Visit<'ast> for Routes<'_> {
     fn visit_expr_method_call(&mut self, call: &'ast ExprMethodCall) {
-        if call.method == "route" {
+        if call.method == "route" || call.method == "nest" {
             let Some(Expr::Lit(path)) = call.args.first() else { panic!("{} is no path in words", text(&call.args)) };
             let Lit::Str(path) = &path.lit else { panic!("{} is no path in words", text(path)) };
-            self.served(&path.value(), &call.args[1]);
+            let path = format!("{}{}", self.prefix, path.value());
+            if call.method == "nest" {
+                self.nested(&path, &call.args[1]);
+            } else {
+                self.served(&path, &call.args[1]);
+            }
         }
         syn::visit::visit_expr_method_call(self, call);
     }
 }
 
 impl Routes<'_> {
+    /// Adds the routes of a function of the same file under a prefix.
+    fn nested(&mut self, prefix: &str, routes: &Expr) {
+        let Expr::Call(call) = routes else { panic!("{prefix}: {} calls no function", text(routes)) };
+        Routes { prefix, lines: self.lines, ..*self }.visit_item_fn(function(self.file, &text(&call.func)));
+    }
+
     /// Adds a path with each method of `get(handler).post(other)`.
     fn served(&mut self, path: &str, methods: &Expr) {
         let (method, handler) = match methods {
@@ -56,7 +67,7 @@ impl Routes<'_> {
         if let Some(Expr::Path(handler)) = handler {
             let names: Vec<String> = handler.path.segments.iter().map(|part| part.ident.to_string()).collect();
             let parameters = match &names[..] {
-                [name] => parameters(&self.file, name),
+                [name] => parameters(self.file, name),
                 [.., module, name] => parameters(&parse(self.folder, module), name),
                 [] => Vec::new(),
             };
@@ -68,11 +79,7 @@ impl Routes<'_> {
 
 /// Returns the query parameters of a handler: the fields of the `T` in its argument of type `Query<T>`.
 fn parameters(file: &File, handler: &str) -> Vec<String> {
-    let takes = file.items.iter().find_map(|item| match item {
-        Item::Fn(one) if one.sig.ident == handler => Some(text(&one.sig.inputs)),
-        _ => None,
-    });
-    let mut takes = takes.unwrap_or_else(|| panic!("{handler} is not in the file that the route names"));
+    let mut takes = text(&function(file, handler).sig.inputs);
     for item in &file.items {
         if let Item::Type(alias) = item {
             takes = takes.replace(&format!(": {}", alias.ident), &format!(": {}", text(&alias.ty)));
@@ -84,6 +91,14 @@ fn parameters(file: &File, handler: &str) -> Vec<String> {
         _ => None,
     });
     names(of.unwrap_or_else(|| panic!("{handler} takes {}, which is not in its file", named.0)))
+}
+
+fn function<'f>(file: &'f File, name: &str) -> &'f ItemFn {
+    let found = file.items.iter().find_map(|item| match item {
+        Item::Fn(one) if one.sig.ident == name => Some(one),
+        _ => None,
+    });
+    found.unwrap_or_else(|| panic!("{name} is not in the file that the route names"))
 }
 
 /// Returns the names by which serde reads the fields.

@@ -1,10 +1,11 @@
 //! Reads a help page: the flags, what they take, and which are required.
 
-/// Flags that are not drawn. The first three take whole queries, for which the manual's examples are run; the next two
+/// Flags that are not drawn. The first four take whole queries, for which the manual's examples are run; the next two
 /// have tests of their own in the router, the next seven in `steps.rs`, and the credentials in `.ci/clients`.
-const NOT_DRAWN: [&str; 16] = [
+const NOT_DRAWN: [&str; 17] = [
     "--flux",
     "--influxql",
+    "--promql",
     "--explain",
     "--time-zone",
     "--with-empty",

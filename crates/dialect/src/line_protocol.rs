@@ -43,6 +43,7 @@ use std::borrow::Cow;
 use memchr::memrchr;
 use meridian_types::{SeriesKey, Timestamp, ValueRef, limits};
 
+pub(crate) use error::clip;
 pub use error::{BadLine, LineError, ValueError};
 
 /// Unit of the timestamps of one request.

@@ -32,7 +32,7 @@ pub struct CountResult {
 pub struct PendingCount {
     range: Option<TimeRange>,
     series: std::vec::IntoIter<ViewedSeries>,
-    cold: Option<ColdBatches>,
+    cold: Vec<ColdBatches>,
     /// The current series, its parts that are not counted yet, and the number of rows counted before it.
     open: Option<(ViewedSeries, std::vec::IntoIter<TimeRange>, u64)>,
     reader: SeriesReader,
@@ -40,17 +40,17 @@ pub struct PendingCount {
 }
 
 impl Engine {
-    /// True if a series of the measurement fulfils the condition, even one without rows. May read files, and is true
-    /// if that fails.
+    /// True if a series of the measurement or the metric of this name fulfils the condition, even one without rows. May
+    /// read files, and is true if that fails.
     pub fn has_series(&self, database: DatabaseId, measurement: &str, matcher: &Matcher) -> bool {
-        let matchers = std::slice::from_ref(matcher);
-        self.measurement(database, measurement).is_some_and(|measurement| {
-            !measurement.hot_matching(matchers, &self.series).is_empty()
-                || !self.all_matching(measurement, matchers).is_ok_and(|series| series.is_empty())
+        self.scopes(database, measurement, std::slice::from_ref(matcher), true).any(|scope| {
+            !scope.measurement.hot_matching(&scope.matchers, &self.series).is_empty()
+                || !self.all_matching(scope.measurement, &scope.matchers).is_ok_and(|series| series.is_empty())
         })
     }
 
-    /// Prepares to count the rows inside `range` of all series that fulfil the conditions. Copies no rows.
+    /// Prepares to count the rows inside `range` of all series that fulfil the conditions, in the measurement and the
+    /// metric of this name. Copies no rows.
     pub fn uncounted(
         &self,
         database: DatabaseId,
@@ -58,12 +58,15 @@ impl Engine {
         matchers: &[Matcher],
         range: TimeRange,
     ) -> PendingCount {
-        let measurement = self.measurement(database, measurement);
-        let numbers = measurement.map(|measurement| measurement.hot_matching(matchers, &self.series));
-        let cold = measurement.and_then(|measurement| self.cold_series(measurement, matchers)).map(ColdBatches::new);
+        let mut numbers = Vec::new();
+        let mut cold = Vec::new();
+        for scope in self.scopes(database, measurement, matchers, true) {
+            numbers.extend(scope.measurement.hot_matching(&scope.matchers, &self.series));
+            cold.extend(self.cold_series(scope.measurement, &scope.matchers).map(ColdBatches::new));
+        }
         let range = self.visible_range(database, range);
         let sources = self.sources(database, range.unwrap_or(TimeRange::ALL));
-        let series = numbers.into_iter().flatten().map(|number| self.series.view(number));
+        let series = numbers.into_iter().map(|number| self.series.view(number));
         let series = series.collect::<Vec<_>>().into_iter();
         PendingCount { range, series, cold, open: None, reader: sources.reader(), counted: CountResult::default() }
     }
@@ -84,8 +87,10 @@ impl PendingCount {
                 }
                 continue;
             }
-            if let Some(cold) = self.cold.as_mut().filter(|_| self.series.as_slice().is_empty()) {
+            if let Some(cold) = self.cold.last_mut().filter(|_| self.series.as_slice().is_empty()) {
                 self.series = cold.next(|cold| cold.numbers(Ok))?.into_iter();
+                self.cold.pop_if(|_| self.series.as_slice().is_empty());
+                continue;
             }
             let Some(series) = self.series.next() else { return Ok(Some(self.counted)) };
             let extents = self.reader.extents(&series, true)?;

@@ -17,7 +17,7 @@ impl Engine {
     /// Rows in the memtable are removed at once. Rows in files or in the frozen memtable are hidden by a tombstone
     /// until a compaction removes them.
     pub fn delete(&mut self, index: u64, database: DatabaseId, selection: Selection) {
-        let series = self.select(database, selection.measurement.as_deref(), &selection.matchers);
+        let series = self.covered_series(database, &selection);
         let Some((series, db)) = self.note_fault(series).zip(self.databases.get_mut(&database)) else { return };
         for number in (&series - &*self.cold).into_iter().map(SeriesNumber) {
             let position = self.series.position(number);
@@ -75,8 +75,24 @@ impl Engine {
         self.has_dropped_series || self.frozen.as_ref().is_some_and(|frozen| frozen.has_dropped_series)
     }
 
+    /// Returns the series of which a selection covers rows.
+    pub(crate) fn covered_series(
+        &self,
+        database: DatabaseId,
+        selection: &Selection,
+    ) -> Result<RoaringBitmap, StoreError> {
+        let name = selection.measurement.as_deref();
+        let mut series = self.select(database, name, &selection.matchers)?;
+        if let Some(name) = name.filter(|_| selection.includes_metric)
+            && let Some(metric) = self.metric_scope(database, name, &selection.matchers)
+        {
+            series |= self.all_matching(metric.measurement, &metric.matchers)?;
+        }
+        Ok(series)
+    }
+
     /// Returns the series that fulfil the matchers, of one measurement or of all.
-    pub(crate) fn select(
+    fn select(
         &self,
         database: DatabaseId,
         measurement: Option<&str>,

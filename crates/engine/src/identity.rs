@@ -1,6 +1,7 @@
 //! Identities of measurements and series: given once, and never changed.
 
-use meridian_types::{DatabaseId, Dictionary, EncodedTag, SeriesKey, SeriesNumber};
+use meridian_query::Plan;
+use meridian_types::{DatabaseId, Dictionary, EncodedTag, SeriesKey, SeriesNumber, metrics};
 
 use crate::index::packed_key;
 
@@ -49,6 +50,31 @@ impl<'k> SeriesIdentity<'k> {
     /// Unpacks the key.
     pub(crate) fn key(self) -> SeriesKey {
         SeriesKey::from_encoded_tags(self.tags())
+    }
+
+    /// True if the series is in the measurement of all metrics.
+    pub(crate) fn is_of_metric(self) -> bool {
+        &*self.measurement.name == metrics::MEASUREMENT
+    }
+
+    /// Returns the tags as a plan sees them.
+    pub(crate) fn tags_for(self, plan: &Plan) -> impl Iterator<Item = EncodedTag<'k>> + use<'k> {
+        let hides_name = self.hides_name(plan);
+        self.tags().filter(move |tag| !(hides_name && tag.is_named(metrics::NAME_TAG)))
+    }
+
+    /// Unpacks the key as a plan sees it.
+    pub(crate) fn key_for(self, plan: &Plan) -> SeriesKey {
+        if self.hides_name(plan) { self.key_without_name() } else { self.key() }
+    }
+
+    /// Unpacks the key without the tag `__name__`.
+    pub(crate) fn key_without_name(self) -> SeriesKey {
+        SeriesKey::from_encoded_tags(self.tags().filter(|tag| !tag.is_named(metrics::NAME_TAG)))
+    }
+
+    fn hides_name(self, plan: &Plan) -> bool {
+        plan.includes_metric && !plan.keeps_name_tag && self.is_of_metric()
     }
 
     /// True if this is the key of the series.

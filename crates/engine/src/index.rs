@@ -11,6 +11,7 @@ pub(crate) mod hot;
 pub(crate) mod key_pages;
 pub(crate) mod packed_key;
 pub(crate) mod postings;
+pub(crate) mod scope;
 pub(crate) mod series_list;
 pub(crate) mod series_set;
 pub(crate) mod warm_up;

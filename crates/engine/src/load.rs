@@ -84,7 +84,7 @@ impl Engine {
                     // The series of a dropped measurement are not known any more, and their rows must leave the blocks.
                     gone.insert_range(0..if selection.matchers.is_empty() { self.next_series } else { 0 });
                     gone -= &*self.live;
-                    (gone | self.select(database, selection.measurement.as_deref(), &selection.matchers)?).into()
+                    (gone | self.covered_series(database, &selection)?).into()
                 }
             };
             Arc::make_mut(&mut self.tombstones).push(Tombstone {

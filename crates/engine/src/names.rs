@@ -1,19 +1,21 @@
-//! Lists names of the stored data: tags, values of a tag, or series. Reads no values. The engine is needed only to find
-//! the hot series. All else is done afterwards, step by step.
+//! Lists names of the stored data: tags, values of a tag, series or fields. Reads values only to tell fields apart. The
+//! engine is needed only to find the hot series. All else is done afterwards, step by step.
+
+mod fields;
 
 use std::collections::BTreeSet;
 
 use meridian_query::Plan;
-use meridian_types::{DatabaseId, SeriesNumber, TimeRange};
+use meridian_types::{DatabaseId, EncodedTag, SeriesNumber, TimeRange};
 
+use self::fields::{FieldSearch, field_series};
 use crate::Engine;
 use crate::block::Precision;
 use crate::chunk::contains;
-use crate::database::Measurement;
 use crate::error::StoreError;
-use crate::identity::SeriesIdentity;
 use crate::index::cold::{BATCH_SERIES, ColdBatches};
 use crate::index::hot::HotIndex;
+use crate::index::scope::SeriesScope;
 use crate::index::series_list::ViewedSeries;
 use crate::read::Sources;
 
@@ -26,6 +28,11 @@ pub enum NamesOf {
     Values(String),
     /// Series, each as its tags in line protocol: `,host=a,region=b`.
     Series,
+    /// The fields of the plan that have a value. A plan for their last values reads the least.
+    Fields,
+    /// Each such field with each series that has a value of it: the field, then the names and values of the tags, all
+    /// joined by NUL.
+    FieldSeries,
 }
 
 /// The names of one moment that are not listed yet.
@@ -34,39 +41,61 @@ pub struct PendingNames {
     /// Names that the index had ready.
     known: Vec<String>,
     /// Tags of the measurement that are not listed yet. A list of tags ends with the last of them.
-    missing_tags: BTreeSet<String>,
+    missing_tags: Option<BTreeSet<String>>,
     hot: std::vec::IntoIter<ViewedSeries>,
     cold: Option<ColdBatches>,
     /// `None` if everything in the plan's range is expired.
     range: Option<TimeRange>,
     sources: Sources,
+    /// Takes the place of all the above if the list depends on values.
+    search: Option<Box<FieldSearch>>,
+    /// The listing of the next scope.
+    next: Option<Box<Self>>,
 }
 
 impl Engine {
     /// Begins to list the names that the series of a plan have. A series counts if it has a row in the plan's range.
     /// For tags without any condition, it counts until it is forgotten.
     pub fn names(&self, database: DatabaseId, plan: &Plan, of: &NamesOf) -> PendingNames {
-        let found = self.measurement(database, &plan.measurement).zip(self.visible_range(database, plan.range));
-        let Some((measurement @ Measurement { hot: Some(hot), .. }, range)) = found else {
+        if matches!(of, NamesOf::Fields | NamesOf::FieldSeries)
+            && let Some(search) = FieldSearch::new(self, database, plan)
+        {
+            return PendingNames { search: Some(Box::new(search)), ..Default::default() };
+        }
+        let listings = self.plan_scopes(database, plan).map(|scope| self.names_in(database, &scope, plan, of));
+        let listings = listings.filter(|listing| !listing.is_done());
+        listings.reduce(|first, next| PendingNames { next: Some(Box::new(next)), ..first }).unwrap_or_default()
+    }
+
+    fn names_in(&self, database: DatabaseId, scope: &SeriesScope<'_>, plan: &Plan, of: &NamesOf) -> PendingNames {
+        let SeriesScope { measurement, matchers, is_metric } = scope;
+        let Some((hot, range)) = measurement.hot.as_ref().zip(self.visible_range(database, plan.range)) else {
             return PendingNames::default();
         };
-        let is_all = plan.matchers.is_empty() && plan.predicate.is_none();
-        let tags: Vec<String> = measurement.counts.tags().filter(|_| *of == NamesOf::Tags).map(str::to_owned).collect();
+        let is_all = matchers.is_empty() && plan.predicate.is_none();
+        // The counts have the tags of all metrics, which say nothing about one of them.
+        let tags = measurement.counts.tags().take_while(|_| *of == NamesOf::Tags && !is_metric);
+        let tags: Vec<String> = tags.map(str::to_owned).collect();
         let numbers = match of {
             NamesOf::Tags if is_all && (plan.range == TimeRange::ALL || self.are_in_use(hot, &tags, range)) => {
                 return PendingNames { known: tags, ..Default::default() };
             }
             NamesOf::Values(tag) if is_all => self.series_for_values(hot, tag, range),
-            _ => measurement.hot_matching(&plan.matchers, &self.series),
+            _ => measurement.hot_matching(matchers, &self.series),
         };
-        let cold = self.cold_series(measurement, &plan.matchers).filter(|_| self.has_cold_rows(measurement, range));
+        let cold = self.cold_series(measurement, matchers).filter(|_| self.has_cold_rows(measurement, range));
+        if numbers.is_empty() && cold.is_none() {
+            return PendingNames::default();
+        }
         PendingNames {
             known: Vec::new(),
-            missing_tags: tags.into_iter().collect(),
+            missing_tags: (!is_metric).then(|| tags.into_iter().collect()),
             hot: numbers.into_iter().map(|number| self.series.view(number)).collect::<Vec<_>>().into_iter(),
             cold: cold.map(ColdBatches::new),
             range: Some(range),
             sources: self.sources(database, range),
+            search: None,
+            next: None,
         }
     }
 
@@ -99,33 +128,49 @@ impl Engine {
 impl PendingNames {
     /// True if all names are listed.
     pub fn is_done(&self) -> bool {
-        self.known.is_empty() && self.hot.as_slice().is_empty() && self.cold.is_none()
+        self.known.is_empty() && self.hot.as_slice().is_empty() && self.cold.is_none() && self.search.is_none()
     }
 
     /// True if the engine still uses all files of the listing.
     pub fn has_only_files_of(&self, engine: &Engine) -> bool {
-        self.sources.are_used_by(engine) && self.cold.as_ref().is_none_or(|cold| cold.series.is_used_by(engine))
+        self.sources.are_used_by(engine)
+            && self.cold.as_ref().is_none_or(|cold| cold.series.is_used_by(engine))
+            && self.search.as_ref().is_none_or(|search| search.has_only_files_of(engine))
     }
 
     /// Passes some names to `take`, in no order and perhaps repeatedly. `plan` and `of` are those of the beginning.
     pub fn step(&mut self, plan: &Plan, of: &NamesOf, mut take: impl FnMut(&str)) -> Result<(), StoreError> {
+        if let Some(search) = &mut self.search {
+            if !search.step(plan, of, &mut take)? {
+                self.search = None;
+            }
+            return Ok(());
+        }
         self.known.drain(..).for_each(|name| take(&name));
         let mut text = String::new();
         for series in self.next_with_rows(plan, of)? {
             let series = series.identity();
+            let tags = series.tags_for(plan);
             match of {
-                _ if plan.predicate.is_some() && !plan.may_hold(&series.key()) => {}
-                NamesOf::Tags => {
-                    series.tags().filter(|tag| self.missing_tags.remove(tag.name())).for_each(|tag| take(tag.name()))
+                _ if plan.predicate.is_some() && !plan.may_hold(&series.key_for(plan)) => {}
+                NamesOf::Tags => tags
+                    .filter(|tag| self.missing_tags.as_mut().is_none_or(|missing| missing.remove(tag.name())))
+                    .for_each(|tag| take(tag.name())),
+                NamesOf::Values(name) => tags.filter(|tag| tag.is_named(name)).for_each(|tag| take(tag.value())),
+                NamesOf::Series => take(in_line_protocol(tags, &mut text)),
+                NamesOf::Fields => {
+                    take(&plan.fields[0].0);
+                    *self = Self::default();
+                    break;
                 }
-                NamesOf::Values(name) => {
-                    series.tags().filter(|tag| tag.is_named(name)).for_each(|tag| take(tag.value()))
+                NamesOf::FieldSeries => {
+                    let tags = tags.map(|tag| (tag.name(), tag.value()));
+                    take(field_series(&plan.fields[0].0, tags, &mut text));
                 }
-                NamesOf::Series => take(in_line_protocol(series, &mut text)),
             }
         }
-        if *of == NamesOf::Tags && self.missing_tags.is_empty() {
-            *self = Self::default();
+        if self.is_done() || *of == NamesOf::Tags && self.missing_tags.as_ref().is_some_and(BTreeSet::is_empty) {
+            *self = self.next.take().map(|next| *next).unwrap_or_default();
         }
         Ok(())
     }
@@ -148,9 +193,9 @@ impl PendingNames {
     }
 }
 
-fn in_line_protocol<'t>(series: SeriesIdentity<'_>, text: &'t mut String) -> &'t str {
+fn in_line_protocol<'k>(tags: impl Iterator<Item = EncodedTag<'k>>, text: &mut String) -> &str {
     text.clear();
-    for tag in series.tags() {
+    for tag in tags {
         for (sign, part) in [(',', tag.name()), ('=', tag.value())] {
             text.push(sign);
             for character in part.chars() {

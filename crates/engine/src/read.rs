@@ -5,6 +5,7 @@
 
 pub(crate) mod conditions;
 pub(crate) mod parts;
+mod plan_columns;
 mod presence;
 pub(crate) mod pushdown;
 pub(crate) mod shard_slices;
@@ -14,7 +15,7 @@ pub(crate) mod view;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_query::RowStatistics;
+use meridian_query::{Grid, RowStatistics};
 use meridian_types::{DatabaseId, TimeRange, Timestamp};
 
 use self::parts::{Extent, timestamp};
@@ -44,6 +45,8 @@ pub(crate) struct Sources {
     frozen: Option<Arc<FrozenMemtable>>,
     buffer: RowBuffer,
     tombstones: Arc<Tombstones>,
+    /// If set, only chunks that these steps see are read.
+    grid: Option<Grid>,
 }
 
 impl Engine {
@@ -56,6 +59,7 @@ impl Engine {
             frozen: self.frozen.clone(),
             buffer: self.databases.get(&database).map(|db| db.buffer.clone()).unwrap_or_default(),
             tombstones: Arc::clone(&self.tombstones),
+            grid: None,
         }
     }
 
@@ -261,7 +265,7 @@ impl SeriesReader {
         projection: Projection<'_>,
     ) -> Result<Vec<ReadChunk>, StoreError> {
         let mut chunks = Vec::new();
-        let Sources { blocks, frozen, buffer, tombstones } = &self.sources;
+        let Sources { blocks, frozen, buffer, tombstones, grid } = &self.sources;
         for (index, (stored, cursor)) in blocks.iter().zip(&mut self.cursors).enumerate() {
             let found = cursor.find(series.number, range, projection)?;
             if !found.is_empty() {
@@ -284,6 +288,9 @@ impl SeriesReader {
         }
         let newest = series.rows.sealed(buffer, range);
         chunks.extend(newest.into_iter().filter_map(|sealed| ReadChunk::of(sealed, &Arc::default())));
+        if let Some(grid) = grid {
+            chunks.retain(|chunk| grid.sees(chunk.span));
+        }
         Ok(chunks)
     }
 

@@ -12,6 +12,7 @@ use proptest::prelude::*;
 mod count;
 mod files;
 mod integers_to_floats;
+mod metrics;
 mod needed;
 mod newest;
 mod replaced;

@@ -84,6 +84,11 @@ impl Budget {
         self.check()
     }
 
+    /// Returns the bytes counted so far.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Counts a number of values, without their texts.
     pub(crate) fn hold_values(&mut self, count: usize) -> Result<()> {
         self.hold(count.saturating_mul(size_of::<Scalar>()))

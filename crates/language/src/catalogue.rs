@@ -1,5 +1,7 @@
 //! The view of the catalogue that queries are planned with.
 
+pub(crate) mod metric_view; // metrics as measurements
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -65,6 +67,11 @@ pub trait Catalogue: std::fmt::Debug + Send + Sync {
         true
     }
 
+    /// True if all shards know metrics and the plans of PromQL, as those of 0.2 do not.
+    fn serves_promql(&self) -> bool {
+        true
+    }
+
     /// Returns the queries of this router, by id.
     fn running_queries(&self) -> Vec<RunningQuery> {
         Vec::new()
@@ -111,6 +118,11 @@ pub enum NamesOf {
     Values(String),
     /// Series, as in line protocol, without the measurement.
     Series,
+    /// The fields of the plan that have a value. A plan for their last values reads the least.
+    Fields,
+    /// Each such field with each series that has a value of it: the field, then the names and values of the tags, all
+    /// joined by NUL.
+    FieldSeries,
     /// One name of any text, if there is a series.
     AnySeries,
     /// Those of these names that are or ever were tags of the measurement, whatever the rest of the plan. A request has

@@ -40,16 +40,23 @@ impl Fault {
         self
     }
 
+    /// Returns the byte of the text that is to blame. None is for overload.
+    pub(crate) fn place(&self) -> Option<usize> {
+        self.at.filter(|_| self.code != Code::Overloaded)
+    }
+
     /// Returns the failure for the client, with line and column.
     pub(crate) fn in_text(self, text: &str) -> Failure {
-        // No place in the text is to blame for overload.
-        let at = self.at.filter(|_| self.code != Code::Overloaded);
-        let Some(at) = at else { return Failure::new(self.code, self.message) };
-        let before = &text[..text.floor_char_boundary(at)];
-        let line = before.matches('\n').count() + 1;
-        let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
+        let Some(at) = self.place() else { return Failure::new(self.code, self.message) };
+        let (line, column) = line_and_column(text, at);
         Failure::new(self.code, format!("line {line}, column {column}: {}", self.message))
     }
+}
+
+/// Returns the place of a byte. Both count from 1, and columns count characters.
+pub(crate) fn line_and_column(text: &str, at: usize) -> (usize, usize) {
+    let before = &text[..text.floor_char_boundary(at)];
+    (before.matches('\n').count() + 1, before.rsplit('\n').next().unwrap_or_default().chars().count() + 1)
 }
 
 impl From<Failure> for Fault {

@@ -11,6 +11,7 @@ mod influxql;
 mod memory_pool;
 mod moving;
 mod pattern;
+mod promql;
 mod query_run;
 mod scalar;
 mod span;
@@ -18,9 +19,12 @@ mod table;
 mod utc_writer; // times as text
 
 pub use budget::QueryHandle;
+pub use catalogue::metric_view::{fields_with_metric, may_be_metric, metric_plan};
 pub use catalogue::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, RunningQuery};
 pub use flux::{Dialect, FluxQuery};
 pub use influxql::{Format, InfluxqlQuery};
 pub use memory_pool::MemoryPool;
-pub use query_run::{Change, QueryRun, RunRequest};
+pub use promql::api::*;
+pub use promql::{PromqlQuery, PromqlTimes, format_promql, parse_promql_duration};
+pub use query_run::{Change, QueryRun, RunRequest, StepLeaf};
 pub use span::calendar_windows;

@@ -13,6 +13,8 @@ use crate::fault::{Fault, Result};
 
 /// Limit on the compiled bytes of patterns that count as small, as nearly all do.
 const SMALL_BYTES_MAX: usize = 128 << 10;
+/// Length up to which a pattern without repetitions is small.
+const SHORT_BYTES_MAX: usize = 100;
 /// Least bytes that a large pattern counts as. They are more than it takes, because compiling it takes milliseconds.
 const LARGE_COST: usize = 8 << 20;
 
@@ -64,13 +66,7 @@ impl Pattern {
 
     /// Counts the pattern against a budget.
     pub(crate) fn hold(&self, budget: &mut Budget) -> Result<()> {
-        let too_many = |fault: Fault| match fault.code {
-            Code::OverLimit => Fault::limit(
-                "the query has too many regular expressions, over 1,024 small or 32 large ones: join them by |",
-            ),
-            _ => fault,
-        };
-        budget.hold(self.cost).map_err(too_many)
+        hold_pattern(self.cost, budget)
     }
 
     pub(crate) fn is_match(&self, text: &str) -> bool {
@@ -98,6 +94,31 @@ impl PartialEq for Pattern {
     fn eq(&self, other: &Self) -> bool {
         self.text == other.text
     }
+}
+
+/// Rewrites a pattern of PromQL for a [`Matcher`], and counts it against a budget. A list stays one, also in the
+/// parentheses and anchors that dashboards put around it.
+pub(crate) fn whole_pattern(text: &str, budget: &mut Budget) -> Result<String> {
+    let pattern = go_syntax::translate(text);
+    let inner = pattern.trim_start_matches('^').trim_end_matches('$');
+    if let Some(list) = Some(ungrouped(inner).unwrap_or(inner)).filter(|list| Matcher::is_list(list)) {
+        return Ok(list.to_owned());
+    }
+    // Only counted repetitions, Unicode classes and length make a pattern large. Others need not be compiled to tell.
+    match text.len() > SHORT_BYTES_MAX || ["{", r"\p", r"\P"].iter().any(|sign| text.contains(sign)) {
+        true => Pattern::new(text)?.hold(budget)?,
+        false => hold_pattern(2 * SMALL_BYTES_MAX, budget)?,
+    }
+    Ok(if pattern.contains('.') { format!("(?s){pattern}") } else { pattern })
+}
+
+fn hold_pattern(cost: usize, budget: &mut Budget) -> Result<()> {
+    budget.hold(cost).map_err(|fault| match fault.code {
+        Code::OverLimit => Fault::limit(
+            "the query has too many regular expressions, over 1,024 small or 32 large ones: join them by |",
+        ),
+        _ => fault,
+    })
 }
 
 fn compile(text: &str, bytes_max: usize) -> Result<Regex, regex::Error> {

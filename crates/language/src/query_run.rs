@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use meridian_query::{RowBatch, Selection};
+use meridian_query::{RowBatch, Selection, StepQuery, StepSeries};
 use meridian_types::{Failure, PolicyChange};
 
 use crate::catalogue::{Leaf, NamesLeaf};
@@ -19,6 +19,8 @@ pub enum RunRequest {
     /// The next batch of a scan. The first request with an `Arc` starts its scan, and dropping the last clone of it
     /// cancels the rest. Several scans may be open at once.
     Rows(Arc<Leaf>),
+    /// The next series of a scan at steps. It is read to its end before another one begins.
+    Steps(Arc<StepLeaf>),
     /// Lists of names. Those of one database take one call to each node.
     Names(Vec<NamesLeaf>),
     /// A change, which must be made before the next request.
@@ -27,6 +29,15 @@ pub enum RunRequest {
     Part(Vec<u8>),
     /// Nothing: the answer is complete.
     End,
+}
+
+/// A scan at steps that an answer needs.
+#[derive(Clone, Debug)]
+pub struct StepLeaf {
+    /// Name of the database.
+    pub database: String,
+    /// The query that the shards run. The driver fills in its epochs.
+    pub query: StepQuery,
 }
 
 /// All that one statement changes.
@@ -56,6 +67,11 @@ pub trait QueryRun: Send {
 
     /// Takes the batch that was asked for. Only the last one of a scan may be empty.
     fn rows(&mut self, rows: RowBatch, is_last: bool) -> Result<(), Failure>;
+
+    /// Takes the series that were asked for. Only PromQL asks for any.
+    fn series(&mut self, _series: Vec<StepSeries>, _is_last: bool) -> Result<(), Failure> {
+        Ok(())
+    }
 
     /// Takes the lists that were asked for, in that order. Each is sorted, and has no name twice.
     fn names(&mut self, names: Vec<Vec<String>>) -> Result<(), Failure>;

@@ -4,6 +4,8 @@
 #![expect(clippy::print_stderr, reason = "a developer reads how many queries passed")]
 #![expect(clippy::disallowed_methods, reason = "reads files of a developer, which are not part of the repository")]
 
+#[path = "promql/foreign.rs"]
+mod foreign;
 #[path = "language/script.rs"]
 #[expect(dead_code, reason = "the other tests of the languages use the rest")]
 mod script;
@@ -12,7 +14,6 @@ mod world;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ fn main() -> ExitCode {
 
 /// Makes a test that checks the text of one recorded file.
 fn test(name: &str, file: &str, check: fn(&str)) -> Trial {
-    let path = folder().map(|folder| folder.join("influx").join(file));
+    let path = foreign::folder("influx").map(|folder| folder.join(file));
     let is_ignored = path.is_none();
     let trial = Trial::test(name, move || {
         let path = path.ok_or("no recorded answers were found: name their folder in MERIDIAN_CONFORMANCE")?;
@@ -42,18 +43,6 @@ fn test(name: &str, file: &str, check: fn(&str)) -> Trial {
         Ok(())
     });
     trial.with_ignored_flag(is_ignored)
-}
-
-/// Returns the folder that `MERIDIAN_CONFORMANCE` names, or else a folder `conformance` near the repository.
-fn folder() -> Option<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    if let Some(named) = std::env::var_os("MERIDIAN_CONFORMANCE") {
-        return Some(root.join(named));
-    }
-    let parent = root.join("..");
-    let neighbours = std::fs::read_dir(&parent).ok()?.flatten().map(|entry| entry.path());
-    let candidates = neighbours.chain([parent]).map(|folder| folder.join("conformance"));
-    candidates.filter(|folder| folder.join("influx").is_dir()).min()
 }
 
 fn recorded(text: &str) -> (World, Vec<Question>) {

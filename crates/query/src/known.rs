@@ -27,7 +27,7 @@ pub struct FieldStatistics {
 
 impl FieldStatistics {
     /// True if some value is NaN.
-    pub(crate) fn has_nan(&self) -> bool {
+    pub fn has_nan(&self) -> bool {
         self.numbers < self.count
     }
 }

@@ -1,6 +1,8 @@
 //! Conditions on tags. Patterns are compiled under limits, so that a match never costs more than the sizes of the
 //! pattern and of the tag allow.
 
+use std::sync::Arc;
+
 use meridian_types::{SeriesKey, limits, name_is_valid};
 use regex::{Regex, RegexBuilder};
 
@@ -10,6 +12,7 @@ use crate::PlanError;
 const LIST_BYTES_MAX: usize = 1 << 20;
 /// A longer list takes too long to sort in place.
 const SHORT_LIST_BYTES_MAX: usize = limits::TAG_VALUE_BYTES_MAX;
+const DOT_MATCHES_NEWLINE: &str = "(?s)";
 /// Characters with a meaning in patterns.
 const SPECIAL: [char; 14] = ['|', '\\', '.', '+', '*', '?', '(', ')', '[', ']', '{', '}', '^', '$'];
 
@@ -52,12 +55,12 @@ impl std::fmt::Display for MatchOp {
     }
 }
 
-/// A condition on one tag. A series without the tag has the empty string there.
+/// A condition on one tag. A series without the tag has the empty string there. Clones share texts and patterns.
 #[derive(Clone, Debug)]
 pub struct Matcher {
     tag: String,
     op: MatchOp,
-    value: String,
+    value: Arc<String>,
     test: Test,
 }
 
@@ -67,8 +70,12 @@ enum Test {
     /// Compares with the text itself.
     Same,
     /// Compares with each of some texts, in order. Most patterns only list texts, and these need no compiling.
-    OneOf(Vec<String>),
-    Pattern(Regex),
+    OneOf(Arc<[String]>),
+    /// Takes any text, as `(?s).*` does.
+    Any,
+    /// Takes any text but the empty one, as `(?s).+` does.
+    NotEmpty,
+    Pattern(Arc<Regex>),
 }
 
 impl Matcher {
@@ -92,7 +99,7 @@ impl Matcher {
             MatchOp::Eq | MatchOp::NotEq => Test::Same,
             MatchOp::Re | MatchOp::NotRe => Test::of(&tag, &value)?,
         };
-        Ok(Self { tag, op, value, test })
+        Ok(Self { tag, op, value: Arc::new(value), test })
     }
 
     /// Makes the condition that a tag has one of these texts. `None` if there are so many that they fit no pattern.
@@ -114,7 +121,7 @@ impl Matcher {
         texts.dedup();
         match &texts[..] {
             [text] => Self::new(tag, MatchOp::Eq, text),
-            _ => Ok(Self { test: Test::OneOf(texts), ..Self::new(tag, MatchOp::Eq, "")? }),
+            _ => Ok(Self { test: Test::OneOf(texts.into()), ..Self::new(tag, MatchOp::Eq, "")? }),
         }
     }
 
@@ -126,7 +133,8 @@ impl Matcher {
 
     /// True if making such a condition takes long, because a pattern must be compiled or is long.
     pub fn is_compiled(op: MatchOp, value: &str) -> bool {
-        matches!(op, MatchOp::Re | MatchOp::NotRe) && (value.len() > SHORT_LIST_BYTES_MAX || !Self::is_list(value))
+        matches!(op, MatchOp::Re | MatchOp::NotRe)
+            && (value.len() > SHORT_LIST_BYTES_MAX || Test::uncompiled(value).is_none())
     }
 
     /// Returns the name of the tag.
@@ -144,14 +152,19 @@ impl Matcher {
         &self.value
     }
 
-    /// Returns the texts that decide the condition, or `None` for a compiled pattern. The condition holds for exactly
+    /// Returns the texts that decide the condition, or `None` for other patterns. The condition holds for exactly
     /// these texts or, if it is negated, for all others.
     pub fn texts(&self) -> Option<&[String]> {
         match &self.test {
-            Test::Same => Some(std::slice::from_ref(&self.value)),
+            Test::Same => Some(std::slice::from_ref(&*self.value)),
             Test::OneOf(texts) => Some(texts),
-            Test::Pattern(_) => None,
+            Test::Any | Test::NotEmpty | Test::Pattern(_) => None,
         }
+    }
+
+    /// True if the value makes no difference: all series fulfil the condition, or none does.
+    pub fn ignores_value(&self) -> bool {
+        matches!(self.test, Test::Any)
     }
 
     /// True if the series fulfils the condition.
@@ -162,7 +175,9 @@ impl Matcher {
     /// True if a series with this value of the tag fulfils the condition. A missing tag is the empty string.
     pub fn matches_value(&self, value: &str) -> bool {
         let holds = match &self.test {
-            Test::Same => self.value == value,
+            Test::Same => *self.value == value,
+            Test::Any => true,
+            Test::NotEmpty => !value.is_empty(),
             Test::OneOf(texts) => texts.binary_search_by(|text| text.as_str().cmp(value)).is_ok(),
             Test::Pattern(regex) => regex.is_match(value),
         };
@@ -180,21 +195,39 @@ impl Eq for Matcher {}
 
 impl Test {
     fn of(tag: &str, pattern: &str) -> Result<Self, PlanError> {
-        let texts = (pattern.len() <= LIST_BYTES_MAX).then(|| listed_texts(pattern));
-        let limit = match texts {
-            Some(Some(mut texts)) => {
-                texts.sort_unstable();
-                texts.dedup();
-                return Ok(Self::OneOf(texts));
-            }
+        let limit = match (pattern.len() <= LIST_BYTES_MAX).then(|| Self::uncompiled(pattern)) {
+            Some(Some(test)) => return Ok(test),
             Some(None) if pattern.len() <= Matcher::PATTERN_BYTES_MAX => {
-                return compile(tag, pattern).map(Self::Pattern);
+                return compile(tag, pattern).map(Arc::new).map(Self::Pattern);
             }
             Some(None) => Matcher::PATTERN_BYTES_MAX,
             None => LIST_BYTES_MAX,
         };
         Err(PlanError::PatternTooLong { tag: tag.to_owned(), bytes: pattern.len(), limit })
     }
+
+    /// Recognizes what dashboards write for their variables: wildcards, and lists such as `a|b` and `^(a|b)$`.
+    fn uncompiled(pattern: &str) -> Option<Self> {
+        let with_newlines = pattern.strip_prefix(DOT_MATCHES_NEWLINE);
+        let layers = std::iter::successors(with_newlines.or(Some(pattern)), |outer| unwrapped(outer));
+        layers.take(4).find_map(|inner| match inner {
+            ".*" if with_newlines.is_some() => Some(Self::Any),
+            ".+" if with_newlines.is_some() => Some(Self::NotEmpty),
+            _ => {
+                let mut texts = listed_texts(inner)?;
+                texts.sort_unstable();
+                texts.dedup();
+                Some(Self::OneOf(texts.into()))
+            }
+        })
+    }
+}
+
+/// Removes anchors or parentheses from both ends. If they are no pair, as in `(a)|(b)`, the rest is no list.
+fn unwrapped(pattern: &str) -> Option<&str> {
+    [("^", '$'), ("(?:", ')'), ("(", ')')]
+        .into_iter()
+        .find_map(|(open, close)| pattern.strip_prefix(open)?.strip_suffix(close))
 }
 
 /// Returns the texts of a pattern, unless it does more than list some.
@@ -223,9 +256,12 @@ fn compile(tag: &str, pattern: &str) -> Result<Regex, PlanError> {
             .build()
             .map_err(|reason| PlanError::BadPattern { tag: tag.to_owned(), reason: Box::new(reason) })
     };
-    // Alone first: `a)(b` is not a valid pattern, but would become one between our own parentheses.
-    build(pattern)?;
-    build(&format!(r"\A(?:{pattern})\z"))
+    let whole = build(&format!(r"\A(?:{pattern})\z"));
+    // Alone too: `a)(b` becomes valid between our own parentheses, and an error should quote only the user's text.
+    if whole.is_err() || pattern.trim_start_matches(DOT_MATCHES_NEWLINE).contains(')') {
+        build(pattern)?;
+    }
+    whole
 }
 
 #[cfg(test)]
@@ -269,6 +305,19 @@ mod tests {
             let (list, regex) = (Matcher::new("host", MatchOp::Re, &*pattern), compile("host", &pattern));
             let (list, regex) = (list.expect("valid"), regex.expect("valid"));
             proptest::prop_assert_eq!(list.matches_value(&value), regex.is_match(&value));
+        }
+    }
+
+    #[test]
+    fn variables_of_dashboards_are_not_compiled() {
+        let plain = ["(a|b)", "^(a|b)$", "^((?:a|))$", "^a|b$", r"(a\$)", "()", "(?s).*", "(?s).+", "(?s)^(.*)$"];
+        for pattern in plain.into_iter().chain(["(a)|(b)", r"^a\$", "(?i:a)", ".*", ".+", "(a|b)+"]) {
+            assert_eq!(Matcher::is_compiled(MatchOp::Re, pattern), !plain.contains(&pattern), "{pattern}");
+            let matcher = Matcher::new("host", MatchOp::Re, pattern).expect("valid");
+            let regex = compile("host", pattern).expect("valid");
+            for value in ["", "a", "A", "b", "ab", "a$", "a\n"] {
+                assert_eq!(matcher.matches_value(value), regex.is_match(value), "{pattern} {value:?}");
+            }
         }
     }
 

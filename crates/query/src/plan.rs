@@ -5,7 +5,7 @@ mod downgrade; // plans for older nodes
 
 use std::sync::Arc;
 
-use meridian_types::{Duration, FieldType, SeriesKey, TimeRange, Timestamp, limits, name_is_valid};
+use meridian_types::{Duration, FieldType, SeriesKey, TimeRange, Timestamp, limits, metrics, name_is_valid};
 
 use crate::cell::ValueColumn;
 use crate::{Aggregate, Condition, Matcher, PlanError, PlanHints, Predicate, StatisticsRule};
@@ -89,6 +89,12 @@ pub struct Plan {
     pub limit: Option<u64>,
     /// Rows that the caller does not need. Since 0.3.
     pub hints: PlanHints,
+    /// True if the series of the metric that has the measurement's name are read as well. Since 0.3.
+    pub includes_metric: bool,
+    /// True if these series keep their tag `__name__` in the answer. Matchers never see it.
+    pub keeps_name_tag: bool,
+    /// True if the stale markers of metrics are values. Otherwise they are absent. Since 0.3.
+    pub keeps_stale_markers: bool,
 }
 
 impl Plan {
@@ -111,7 +117,15 @@ impl Plan {
             group_limit: None,
             limit: None,
             hints: PlanHints::default(),
+            includes_metric: false,
+            keeps_name_tag: false,
+            keeps_stale_markers: false,
         })
+    }
+
+    /// True if the plan reads metrics, and not their stale markers.
+    pub fn skips_stale_markers(&self) -> bool {
+        !self.keeps_stale_markers && (self.includes_metric || self.measurement == metrics::MEASUREMENT)
     }
 
     /// True if a series fulfils all matchers.
@@ -310,6 +324,27 @@ impl PlanBuilder {
         self
     }
 
+    /// Also reads the metric that has the measurement's name, if `includes_metric` is set.
+    #[must_use]
+    pub fn include_metric(mut self, includes_metric: bool) -> Self {
+        self.0.includes_metric = includes_metric;
+        self
+    }
+
+    /// Leaves the tag `__name__` on the series of that metric, if `keeps_name_tag` is set.
+    #[must_use]
+    pub fn keep_name_tag(mut self, keeps_name_tag: bool) -> Self {
+        self.0.keeps_name_tag = keeps_name_tag;
+        self
+    }
+
+    /// Returns stale markers like any other value.
+    #[must_use]
+    pub fn keep_stale_markers(mut self) -> Self {
+        self.0.keeps_stale_markers = true;
+        self
+    }
+
     /// Returns the plan if it can be answered, otherwise the first error in it.
     pub fn build(self) -> Result<Plan, PlanError> {
         let plan = self.0;
@@ -325,7 +360,7 @@ impl PlanBuilder {
         }
         check_conditions(&plan)?;
         check_picks(&plan)?;
-        if !plan.hints.suit(&plan) {
+        if !plan.hints.suit(&plan) || plan.includes_metric && plan.measurement == metrics::MEASUREMENT {
             return Err(PlanError::Contradiction);
         }
         if plan.has_windows() && plan.is_raw() {

@@ -5,10 +5,11 @@
 //! version:u8 measurement:str fields:[name:str type:u8] start:i64 end:i64 matchers:[tag:str op:u8 value:str]
 //! conditions:[field:str type:u8 op:u8 literal_type:u8 literal]
 //! has_window:u8 (every:i64 offset:i64)? aggregates:[u8] group_by:[str] descending:u8 group_limit:limit limit:limit
-//! (without:u8 picks:[field:u32 u8] borders:[i64] has_predicate:u8 predicate?)? hints?
+//! (without:u8 picks:[field:u32 u8] borders:[i64] has_predicate:u8 predicate?)?
+//! (hints includes_metric:u8 keeps_name_tag:u8 keeps_stale_markers:u8)?
 //! ```
-//! The last line is there from version 4 on, and its [hints](PlanHints) from 6 on. A plan is sent in the oldest version
-//! that can hold it: release 0.1 reads 3, and 0.2 reads 4.
+//! The last line, with the [hints](PlanHints), is there from version 6 on, and the one before from 4 on. A plan is sent
+//! in the oldest version that can hold it: release 0.1 reads 3, and 0.2 reads 4.
 //!
 //! Little-endian; `str` is `len:u32` and UTF-8, `[…]` is `count:u32` and the items; flags are 0 or 1. A literal is 8
 //! bytes for numbers, a flag for booleans, and a `str` for strings. A `limit` is a flag and, if it is set, a `u64`.
@@ -30,7 +31,8 @@ impl Plan {
     /// Encodes the plan for [`Plan::decode`].
     pub fn encode(&self) -> Vec<u8> {
         let is_plain = !self.without && self.picks.is_empty() && self.borders.is_empty() && self.predicate.is_none();
-        let version = if self.hints != PlanHints::default() {
+        let metric_flags = [self.includes_metric, self.keeps_name_tag, self.keeps_stale_markers];
+        let version = if self.hints != PlanHints::default() || metric_flags.contains(&true) {
             VERSION_WITH_HINTS
         } else if is_plain {
             VERSION
@@ -64,6 +66,7 @@ impl Plan {
         }
         if version >= VERSION_WITH_HINTS {
             self.hints.put(&mut out);
+            out.extend(metric_flags.map(u8::from));
         }
         out
     }
@@ -122,7 +125,13 @@ impl Plan {
             builder = read_newer_parts(reader, builder)?;
         }
         if version >= VERSION_WITH_HINTS {
-            builder = builder.hints(PlanHints::take(reader)?);
+            builder = builder
+                .hints(PlanHints::take(reader)?)
+                .include_metric(reader.flag("the metric")?)
+                .keep_name_tag(reader.flag("the metric")?);
+            if reader.flag("the stale markers")? {
+                builder = builder.keep_stale_markers();
+            }
         }
         reader.end("the plan")?;
         builder.build()
@@ -272,7 +281,13 @@ mod tests {
 
     #[test]
     fn reads_back_and_refuses_cuts_and_other_versions() {
-        for (plan, version) in [(example(), 3), (newer_example(), 4)] {
+        for (plan, version) in [
+            (example(), 3),
+            (newer_example(), 4),
+            (Plan { includes_metric: true, ..example() }, 6),
+            (Plan { keeps_name_tag: true, ..example() }, 6),
+            (Plan { keeps_stale_markers: true, ..example() }, 6),
+        ] {
             let bytes = plan.encode();
             assert_eq!(bytes[0], version, "no newer than what is needed");
             assert_eq!(Plan::decode(&bytes), Ok(plan));

@@ -4,6 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use meridian_types::metrics::is_stale;
 use meridian_types::{FieldType, SeriesKey, Value};
 
 use crate::RowStatistics;
@@ -51,6 +52,25 @@ pub struct SeriesRows {
 }
 
 impl SeriesRows {
+    /// Removes stale markers, and the rows that have no other value.
+    pub fn drop_stale_markers(&mut self) {
+        let mut has_dropped = false;
+        for column in &mut self.columns {
+            // Without an early exit, the search is vectorized.
+            if let Some(Column::F64(floats)) = column
+                && floats.values.iter().fold(false, |found, value| found | is_stale(*value))
+            {
+                *floats = (0..floats.len()).map(|row| floats.get(row).copied().filter(|v| !is_stale(*v))).collect();
+                column.take_if(|column| !column.has_any(0..column.len()));
+                has_dropped = true;
+            }
+        }
+        if has_dropped {
+            let kept: Vec<bool> = (0..self.times.len()).map(|row| self.has_value(row..row + 1)).collect();
+            self.keep(&kept);
+        }
+    }
+
     /// True if any field has a value in any of these rows.
     pub(crate) fn has_value(&self, rows: Range<usize>) -> bool {
         self.columns.iter().flatten().any(|column| column.has_any(rows.clone()))

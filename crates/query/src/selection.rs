@@ -9,7 +9,8 @@
 //! version:u8 has_measurement:u8 measurement:str? start:i64 end:i64 matchers:[tag:str op:u8 value:str]
 //! ```
 //! Little-endian; `str` is `len:u32` and UTF-8, `[…]` is `count:u32` and the items; flags are 0 or 1.
-//! From cluster version 0.3 on, a matcher may have a list: `tag:str 5:u8 values:[str]`.
+//! From cluster version 0.3 on, a matcher may have a list: `tag:str 5:u8 values:[str]`. And `has_measurement` is 2
+//! if the metric of that name is covered as well.
 
 use meridian_types::{Code, TimeRange, limits, name_is_valid};
 
@@ -20,6 +21,8 @@ use crate::{MATCHERS_MAX, MatchOp, Matcher};
 const VERSION: u8 = 1;
 /// Stored in place of the comparison of a matcher with a list of values.
 const AMONG: u8 = 5;
+/// Stored in place of the flag of a measurement whose name also stands for a metric.
+const WITH_METRIC: u8 = 2;
 
 /// Limit on the bytes of an encoded selection. Shards keep it as long as older points may be on disk.
 pub const SELECTION_BYTES_MAX: usize = 256 << 10;
@@ -37,6 +40,8 @@ const _: () = assert!(SELECTION_BYTES_MAX <= limits::PROPOSAL_BYTES_MAX, "a sele
 pub struct Selection {
     /// Name of the measurement, or `None` for the whole database.
     pub measurement: Option<String>,
+    /// True if the metric that has the measurement's name is covered as well. Matchers do not see its tag `__name__`.
+    pub includes_metric: bool,
     /// Conditions on tags, `=`, `!=` and [`Matcher::among`] only; all must hold. An empty list covers all series.
     pub matchers: Vec<Matcher>,
     /// Half-open range of data time.
@@ -46,7 +51,7 @@ pub struct Selection {
 impl Selection {
     /// Starts a selection that covers all series of all measurements in a range.
     pub fn builder(range: TimeRange) -> SelectionBuilder {
-        SelectionBuilder(Self { measurement: None, matchers: Vec::new(), range })
+        SelectionBuilder(Self { measurement: None, includes_metric: false, matchers: Vec::new(), range })
     }
 
     /// Refuses comparisons with a pattern. To be called before the pattern is compiled.
@@ -82,17 +87,24 @@ impl Selection {
                 .flat_map(|single| all.iter().map(move |before| [&before[..], std::slice::from_ref(&single)].concat()))
                 .collect();
         }
-        let Self { measurement, range, .. } = self;
+        let Self { measurement, includes_metric, range, .. } = self;
         Some(
             all.into_iter()
-                .map(|matchers| Self { measurement: measurement.clone(), matchers, range: *range })
+                .map(|matchers| Self {
+                    measurement: measurement.clone(),
+                    includes_metric: *includes_metric,
+                    matchers,
+                    range: *range,
+                })
                 .collect(),
         )
     }
 
     /// Encodes the selection for [`Selection::decode`]. Equal selections have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION, self.measurement.is_some().into()];
+        let has_measurement = self.measurement.is_some();
+        let mut out =
+            vec![VERSION, if has_measurement && self.includes_metric { WITH_METRIC } else { has_measurement.into() }];
         if let Some(measurement) = &self.measurement {
             put_bytes(&mut out, measurement.as_bytes());
         }
@@ -105,12 +117,17 @@ impl Selection {
     /// Decodes what [`Selection::encode`] wrote. Any other bytes are an error.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let reader = &mut Reader::new(bytes, VERSION)?;
-        let has_measurement = reader.flag("the measurement")?;
+        let scope = reader.u8("the measurement")?;
+        let has_measurement = reader.check((scope <= WITH_METRIC).then_some(scope > 0), "the measurement")?;
         let measurement = if has_measurement { Some(reader.str("the measurement")?.to_owned()) } else { None };
         let range = read_range(reader)?;
         let matchers = reader.list("the matchers", MATCHERS_MAX, read_matcher)?;
         reader.end("the selection")?;
-        let built = Self::builder(range).measurement(measurement).matchers(matchers).build();
+        let built = Self::builder(range)
+            .measurement(measurement)
+            .include_metric(scope == WITH_METRIC)
+            .matchers(matchers)
+            .build();
         reader.check(built.ok(), "the selection")
     }
 }
@@ -157,6 +174,13 @@ impl SelectionBuilder {
     #[must_use]
     pub fn measurement(mut self, measurement: Option<String>) -> Self {
         self.0.measurement = measurement;
+        self
+    }
+
+    /// Also covers the metric that has the measurement's name, if `includes_metric` is set.
+    #[must_use]
+    pub fn include_metric(mut self, includes_metric: bool) -> Self {
+        self.0.includes_metric = includes_metric;
         self
     }
 

@@ -6,6 +6,7 @@
 
 mod across; // aggregates over the series of a group
 mod answer; // the answer of a shard, and its batches
+mod cells; // states of a group at all steps
 mod ends; // first and last samples, and what happened in between
 mod execute; // run over the series of a shard
 mod expand; // series of the answer
@@ -15,9 +16,11 @@ mod many; // values that a group keeps one by one
 mod merge; // merge of the answers of all shards
 mod plan; // checked queries
 mod plan_bytes; // encoding of plans
+mod plan_text; // plans for people
 mod samples; // samples of the series that is being read
-mod state;
-mod trend; // the line through samples // state of a function, in parts
+mod sliding; // a function at one step after the other
+mod state; // state of a function, in parts
+mod trend; // the line through samples
 
 pub use across::Across;
 pub use answer::{StepAnswer, StepBatch};

@@ -10,6 +10,7 @@ mod failure;
 mod ids;
 pub mod limits;
 mod map;
+pub mod metrics;
 mod mutant;
 mod placement;
 mod policies;

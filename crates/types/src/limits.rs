@@ -69,6 +69,8 @@ pub const QUERY_WINDOWS_MAX: usize = 1_000_000;
 pub const QUERY_STEPS_MAX: usize = 11_000;
 /// Fields of one query for functions of series. Each has a list of all series while a shard is read.
 pub const QUERY_STEP_FIELDS_MAX: usize = 32;
+/// Fields, of all measurements, that one PromQL selector reads.
+pub const QUERY_STEP_SOURCES_MAX: usize = 10_000;
 /// Sessions that a shard keeps in its request table.
 pub const SESSIONS_MAX: usize = 10_000;
 /// Outcomes that a shard keeps for one session.

@@ -42,6 +42,9 @@ fn check(bytes: &[u8], version: ClusterVersion) -> Result<(), Failure> {
     if selection.has_lists() && version < ClusterVersion::V0_3 {
         return Err(Failure::new(Code::WrongVersion, format!("the formats of {version} have no lists of tag values")));
     }
+    if selection.includes_metric && version < ClusterVersion::V0_3 {
+        return Err(Failure::new(Code::WrongVersion, format!("the formats of {version} have no metrics")));
+    }
     Ok(())
 }
 
@@ -60,6 +63,8 @@ mod tests {
         let code = |bytes: &[u8]| check(bytes, ClusterVersion::V0_2).map_err(|failure| failure.code);
         let list = Selection::builder(TimeRange::ALL).matchers(Matcher::among("host", &["a", "b"])).build();
         assert_eq!(code(&list.expect("valid").encode()), Err(Code::WrongVersion));
+        let metric = Selection::builder(TimeRange::ALL).measurement(Some("up".to_owned())).include_metric(true).build();
+        assert_eq!(code(&metric.expect("valid").encode()), Err(Code::WrongVersion));
         assert_eq!(code(b"poison"), Err(Code::WrongVersion));
         assert_eq!(code(&selection.encode()[..9]), Err(Code::Internal));
         assert_eq!(code(&vec![1; SELECTION_BYTES_MAX + 1]), Err(Code::OverLimit));

@@ -24,6 +24,7 @@ mod scan;
 mod scan_plan;
 mod scan_shard;
 mod scan_split;
+mod scan_steps;
 mod scan_stream;
 mod scan_turns;
 mod series_limit; // refuses new series

@@ -176,6 +176,8 @@ impl Listing {
             v1::NamesOf::Tags => NamesOf::Tags,
             v1::NamesOf::Values => NamesOf::Values(list.tag),
             v1::NamesOf::Series => NamesOf::Series,
+            v1::NamesOf::Fields => NamesOf::Fields,
+            v1::NamesOf::FieldSeries => NamesOf::FieldSeries,
             v1::NamesOf::Unspecified => return Err(Failure::new(Code::BadRequest, "the names asked for have no kind")),
         };
         self.found.begin_list(number as u32, list.limit.unwrap_or(u64::MAX)); // a message has fewer lists

@@ -1,14 +1,14 @@
 //! Both kinds of plans that a scan can have: for rows and windows, or for functions of series at steps in time.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_engine::{Reading, ShardSlices, SliceError, SlicedAnswer, Step, StoreError, View};
+use meridian_engine::{Reading, ShardSlices, SliceError, SlicedAnswer, StoreError, View};
 use meridian_env::{Class, Work, run};
-use meridian_query::{Batches, Plan, StepAnswer, StepExecution, StepPlan};
+use meridian_query::{Batches, Plan, StepAnswer, StepPlan};
 use meridian_types::{Failure, ShardId};
 
+use super::scan_steps::StepRun;
 use super::scan_turns::ShardScan;
 use crate::scan_memory::SliceMemory;
 
@@ -26,16 +26,6 @@ pub(super) enum ScanRun {
     Steps(Box<StepRun>),
 }
 
-/// The run of a plan with steps. Its answer is one slice, which the limit on steps bounds.
-#[derive(Debug)]
-pub(super) struct StepRun {
-    /// Unread series, by the number of the plan that asks for them.
-    readings: VecDeque<(usize, Reading)>,
-    /// `None` once there is an answer.
-    execution: Option<StepExecution>,
-    answer: Option<StepAnswer>,
-}
-
 /// The answer of all shards of a scan.
 #[derive(Debug)]
 pub(super) enum ScanAnswer {
@@ -49,6 +39,9 @@ impl ScanPlan {
     pub(super) async fn decode(work: &dyn Work, bytes: &Bytes) -> Result<Self, Failure> {
         if let Some(plan) = Plan::decode_inline(bytes) {
             return Ok(Self::Rows(Arc::new(plan)));
+        }
+        if let Some(plan) = StepPlan::decode_inline(bytes) {
+            return Ok(Self::Steps(Arc::new(plan)));
         }
         let bytes = bytes.clone();
         let decode = move || match StepPlan::is_encoded(&bytes) {
@@ -72,11 +65,7 @@ impl ScanPlan {
             Self::Rows(plan) => {
                 ScanRun::Rows(Box::new(ShardSlices::new(Arc::clone(plan), views.pop().unwrap_or_default())))
             }
-            Self::Steps(plan) => ScanRun::Steps(Box::new(StepRun {
-                readings: views.into_iter().map(View::read).enumerate().collect(),
-                execution: Some(StepExecution::new(Arc::clone(plan))),
-                answer: None,
-            })),
+            Self::Steps(plan) => ScanRun::Steps(Box::new(StepRun::new(Arc::clone(plan), views))),
         }
     }
 
@@ -119,39 +108,29 @@ impl ScanRun {
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Rows(slices) => slices.bytes(),
-            Self::Steps(run) => {
-                run.execution.iter().map(StepExecution::bytes).chain(run.answer.iter().map(StepAnswer::bytes)).sum()
-            }
+            Self::Steps(run) => run.bytes(),
         }
     }
 
-    /// Returns the reads that are under way.
-    pub(super) fn readings(&mut self) -> Vec<&mut Reading> {
+    /// Computes the whole answer without waiting for the disk, if it costs no more than a budget of `values`.
+    pub(super) fn read_inline(&mut self, values: &mut u64) -> Option<()> {
         match self {
-            Self::Rows(slices) => slices.reading().into_iter().collect(),
-            Self::Steps(run) => run.readings.iter_mut().map(|(_, reading)| reading).collect(),
+            Self::Rows(slices) => slices.read_inline(values),
+            Self::Steps(run) => run.read_inline(values),
         }
     }
 
-    /// True if the rest of the slice will take long to read.
+    /// Returns the read that is under way.
+    pub(super) fn reading(&mut self) -> Option<&mut Reading> {
+        match self {
+            Self::Rows(slices) => slices.reading(),
+            Self::Steps(run) => run.reading(),
+        }
+    }
+
+    /// True if the rest of that read will take long.
     pub(super) fn is_long(&mut self) -> Result<bool, StoreError> {
-        self.readings().into_iter().try_fold(false, |is_long, reading| Ok(is_long || reading.is_long()?))
-    }
-}
-
-impl StepRun {
-    fn step(&mut self) -> Result<bool, SliceError> {
-        if let (Some((source, reading)), Some(execution)) = (self.readings.front_mut(), &mut self.execution) {
-            match reading.step(execution.needed())? {
-                Step::Rows(rows) => execution.push(*source, rows)?,
-                Step::Nothing => {}
-                Step::End => drop(self.readings.pop_front()),
-            }
-        }
-        if let Some(execution) = self.execution.take_if(|_| self.readings.is_empty()) {
-            self.answer = Some(execution.finish()?);
-        }
-        Ok(self.answer.is_some())
+        self.reading().map_or(Ok(false), Reading::is_long)
     }
 }
 
@@ -181,11 +160,11 @@ impl ScanAnswer {
         }
     }
 
-    /// Returns an upper bound on the number of rows that are still looked at, if one is known.
-    pub(super) fn rows_at_most(&self) -> Option<usize> {
+    /// Returns an upper bound on the cost of the batches that are left, in rows.
+    pub(super) fn cost_in_rows(&self) -> usize {
         match self {
-            Self::Rows(batches) => Some(batches.rows_at_most()),
-            Self::Steps { answer, .. } => answer.is_done().then_some(0),
+            Self::Rows(batches) => batches.rows_at_most(),
+            Self::Steps { answer, .. } => answer.cost_in_rows(),
         }
     }
 

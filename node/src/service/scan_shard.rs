@@ -89,10 +89,11 @@ impl<'a> ShardReader<'a> {
 
     /// Returns false if the read is too long, needs the disk, or fails. A read in turns then finds out which it is.
     fn read_inline(&self, run: &mut ScanRun) -> bool {
-        // The cost of functions at steps does not follow from the number of values.
-        let (ScanRun::Rows(slices), true) = (run, self.node.env.work.allows_inline()) else { return false };
+        if !self.node.env.work.allows_inline() {
+            return false;
+        }
         let mut values = self.inline_values.load(Ordering::Relaxed);
-        let read = slices.read_inline(&mut values);
+        let read = run.read_inline(&mut values);
         self.inline_values.store(values, Ordering::Relaxed);
         read.is_some()
     }
@@ -165,7 +166,7 @@ fn try_views(
     let sources = plan.sources();
     let is_quick =
         |source: &Arc<Plan>| machine.engine().is_view_at_most(INLINE_LOOKUPS_MAX / sources.len(), database.id, source);
-    sources.iter().all(is_quick).then(|| open_views(&machine, database, plan))
+    (sources.len() <= INLINE_LOOKUPS_MAX && sources.iter().all(is_quick)).then(|| open_views(&machine, database, plan))
 }
 
 /// Opens a view for each source of the plan, all of one moment.

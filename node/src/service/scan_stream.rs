@@ -90,7 +90,7 @@ async fn next_slice(node: &Node, mut scan: ShardScan) -> Result<ShardScan, Failu
 
 /// Returns the next batch, which is empty if there is none yet, and the rest behind it.
 async fn next_batch(node: &Node, answer: ScanAnswer, class: Class) -> (Bytes, Option<ScanAnswer>) {
-    if answer.rows_at_most().is_some_and(|rows| rows <= INLINE_ROWS_MAX) {
+    if answer.cost_in_rows() <= INLINE_ROWS_MAX {
         return take_batch(answer);
     }
     run(&*node.env.work, class, || take_batch(answer)).await

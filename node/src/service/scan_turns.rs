@@ -59,7 +59,7 @@ impl ShardScan {
             Ok(is_done) => Ok(if is_done { ScanTurn::Done(self) } else { ScanTurn::Paused(self) }),
             Err(SliceError::Plan(error)) => Err(Failure::new(error.code(), error.to_string())),
             Err(SliceError::Files(error)) => Err(node.files_failed(self.shard, error, |engine| {
-                self.run.readings().iter().all(|reading| reading.has_only_files_of(engine))
+                self.run.reading().is_none_or(|reading| reading.has_only_files_of(engine))
             })),
         }
     }

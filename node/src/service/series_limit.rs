@@ -22,7 +22,7 @@ pub(super) async fn check(node: &Node, frame: &v1::ShardFrame) -> Result<(), Fai
     if Box::pin(serve(node, request)).await?.series.is_empty() {
         return Ok(());
     }
-    Err((Failure::new(Code::SeriesLimit, reason), None))
+    Err((reason, None))
 }
 
 /// Returns the series of a frame that [`check`] refuses.
@@ -45,15 +45,17 @@ pub(super) async fn serve(
 }
 
 /// Returns the reason why a shard takes no new series of a database, if there is one.
-fn reason(node: &Node, shard: ShardId, database: DatabaseId) -> Option<String> {
+fn reason(node: &Node, shard: ShardId, database: DatabaseId) -> Option<Failure> {
     if let Some((name, limit)) = node.catalogue().reached_series_limit(database) {
-        return Some(format!(
+        let message = format!(
             "database {name:?} is at its limit of {limit} series: write to existing ones, or raise it by `meridian db \
              alter --max-series`"
-        ));
+        );
+        return Some(Failure::new(Code::SeriesLimit, message));
     }
     let (short, shortage) = node.shards.read().get(&shard)?.memory_shortage()?;
-    Some(describe_shortage(short, shortage))
+    // A shortage may pass, which the hint tells clients that would otherwise drop their samples.
+    Some(Failure::new(Code::SeriesLimit, describe_shortage(short, shortage)).retry_after_ms(5_000))
 }
 
 /// Returns the positions of the new series among those that the frame names by key.

@@ -27,8 +27,45 @@ impl Requirement {
     }
 }
 
+/// The APIs of Prometheus and OpenTelemetry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum MetricsApi {
+    RemoteWrite,
+    Otlp,
+    /// Queries, lists and remote read.
+    Read,
+    /// A part of Prometheus' API that is not served.
+    Other,
+}
+
+impl MetricsApi {
+    /// Returns the API of a path, with or without the prefix `/prometheus/NAME`.
+    pub(crate) fn of_path(path: &str) -> Option<Self> {
+        let path = match path.strip_prefix("/prometheus/") {
+            Some(named) => named.split_once('/')?.1,
+            None => path.strip_prefix('/')?,
+        };
+        let Some(name) = path.strip_prefix("api/v1/") else { return (path == "v1/metrics").then_some(Self::Otlp) };
+        Some(match name {
+            "write" | "prom/write" => Self::RemoteWrite,
+            "otlp/v1/metrics" => Self::Otlp,
+            "query" | "query_range" | "query_exemplars" | "format_query" | "read" | "prom/read" => Self::Read,
+            "series" | "labels" | "metadata" | "rules" | "alerts" | "status/buildinfo" => Self::Read,
+            _ if name.starts_with("label/") && name.ends_with("/values") => Self::Read,
+            _ => Self::Other,
+        })
+    }
+}
+
 /// Returns the requirement of an HTTP route.
 pub(crate) fn of_route(method: &Method, path: &str) -> Option<Requirement> {
+    if let Some(api) = MetricsApi::of_path(path) {
+        return match (method.as_str(), api) {
+            ("POST", MetricsApi::RemoteWrite | MetricsApi::Otlp) => Some(Role(Access::Write)),
+            ("GET" | "HEAD" | "POST", MetricsApi::Read) => Some(Role(Access::Read)),
+            _ => None,
+        };
+    }
     let is_bucket = path.strip_prefix("/api/v2/buckets/").is_some_and(|id| !id.is_empty() && !id.contains('/'));
     Some(match (method.as_str(), if is_bucket { "/api/v2/buckets/{id}" } else { path }) {
         ("GET" | "HEAD", "/health" | "/ready" | "/ping" | "/metrics") => Nothing,
@@ -47,6 +84,7 @@ pub(crate) fn of_method(path: &str) -> Option<Requirement> {
     Some(match path.rsplit_once('/')? {
         ("/grpc.health.v1.Health", _) => Nothing,
         ("/grpc.reflection.v1.ServerReflection" | "/grpc.reflection.v1alpha.ServerReflection", _) => AnyRole,
+        ("/opentelemetry.proto.collector.metrics.v1.MetricsService", "Export") => Role(Access::Write),
         ("/meridian.v1.Data", "Write" | "WriteFrames") => Role(Access::Write),
         ("/meridian.v1.Data", "Query" | "Schema") => Role(Access::Read),
         ("/meridian.v1.Data", "Delete") => Role(Access::Delete),

@@ -17,7 +17,7 @@ use tracing::Instrument;
 use crate::auth::RequestContext;
 use crate::metrics::outcome_of;
 use crate::state::{RouterState, clip};
-use crate::tags::TagRequest;
+use crate::tags::{TagRequest, may_have_metric};
 use crate::write::{RequestIds, check_birth};
 use verdict::{ShardOutcome, verdict};
 
@@ -25,18 +25,6 @@ pub(crate) use selection::selection;
 
 /// Limit on the bytes of a measurement's name in error texts and logs.
 const NAME_BYTES_MAX: usize = 512;
-
-/// Refuses a measurement that does not exist. The map must hold all measurements that were acknowledged before.
-pub(crate) fn check_measurement(map: &Map, database: DatabaseId, selection: &Selection) -> Result<(), Failure> {
-    match &selection.measurement {
-        Some(measurement) if map.fields(database, measurement).is_none() => {
-            let measurement = clip(measurement, NAME_BYTES_MAX);
-            let text = format!("measurement {measurement:?} does not exist in this database: names are case-sensitive");
-            Err(Failure::new(Code::NoMeasurement, text))
-        }
-        _ => Ok(()),
-    }
-}
 
 /// Describes the rows of a delete, for the audit log.
 fn described(database: &str, selection: &Selection) -> String {
@@ -100,10 +88,29 @@ impl RouterState {
         if !map.is_formed() {
             return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
         }
-        check_measurement(&map, database.id, selection)?;
+        let selection = &self.resolve_measurement(context, &map, &database, selection.clone()).await?;
         self.check_no_fields(context, &map, &database, selection).await?;
         self.check_tags(context, &database, TagRequest::Delete(selection)).await?;
         self.delete_checked(context, &database, selection, ids).await
+    }
+
+    /// Extends a selection to the metric of its measurement's name, and refuses a name that is neither. The map must
+    /// hold all measurements that were acknowledged before.
+    pub(crate) async fn resolve_measurement(
+        &self,
+        context: &Context,
+        map: &Map,
+        database: &Database,
+        mut selection: Selection,
+    ) -> Result<Selection, Failure> {
+        let Some(name) = &selection.measurement else { return Ok(selection) };
+        if map.fields(database.id, name).is_none() && !self.has_metric(context, database, name).await? {
+            let name = clip(name, NAME_BYTES_MAX);
+            let text = format!("measurement {name:?} does not exist in this database: names are case-sensitive");
+            return Err(Failure::new(Code::NoMeasurement, text));
+        }
+        selection.includes_metric = may_have_metric(map, database.id, name);
+        Ok(selection)
     }
 
     /// Deletes a selection whose names are checked, from every shard.

@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt, stream};
-use meridian_language::{FluxQuery, Format, InfluxqlQuery};
+use meridian_language::{FluxQuery, Format, InfluxqlQuery, PromqlQuery, PromqlTimes};
 use meridian_proto::{status_of, v1};
-use meridian_types::{Code, Failure};
+use meridian_types::{Code, Failure, Timestamp};
 use tonic::Status;
 
 use crate::auth::RequestContext;
 use crate::query::{TextQuery, TextReply};
 use crate::state::RouterState;
+
+const NANOS_PER_MILLI: i64 = 1_000_000;
 
 /// Answers a query. The last message says that the answer is complete.
 pub(super) async fn ask(
@@ -18,7 +20,7 @@ pub(super) async fn ask(
     context: RequestContext,
     request: v1::AskRequest,
 ) -> Result<impl Stream<Item = Result<v1::AskReply, Status>> + Send + 'static, Failure> {
-    let query = text_query(request)?;
+    let query = text_query(router, request)?;
     let (first, parts) = match router.query_text(context, query).await? {
         TextReply::Whole(bytes) => (vec![bytes.into()], None),
         TextReply::Parts(first, parts) => (first, Some(parts)),
@@ -29,9 +31,23 @@ pub(super) async fn ask(
     Ok(stream::iter(first.into_iter().map(part).map(Ok)).chain(rest).chain(end))
 }
 
-fn text_query(request: v1::AskRequest) -> Result<TextQuery, Failure> {
+fn text_query(router: &RouterState, request: v1::AskRequest) -> Result<TextQuery, Failure> {
     let explains = request.explain;
     match request.language() {
+        v1::Language::Promql => {
+            let times = promql_times(&request, router.env.clock.wall())?;
+            let query = PromqlQuery {
+                allows_missing_database: request.database == router.config.prometheus_database,
+                text: request.text,
+                database: request.database,
+                times,
+                ..PromqlQuery::default()
+            };
+            Ok(TextQuery::promql(query, explains))
+        }
+        _ if request.start.is_some() || request.end.is_some() || request.step != 0 => {
+            Err(Failure::new(Code::BadRequest, "start, end and step are for PromQL: put the times into the text"))
+        }
         v1::Language::Flux if request.json => {
             Err(Failure::new(Code::BadRequest, "Flux answers as CSV only: ask for it without json"))
         }
@@ -52,7 +68,19 @@ fn text_query(request: v1::AskRequest) -> Result<TextQuery, Failure> {
             Ok(TextQuery::influxql(query, explains))
         }
         v1::Language::Unspecified => {
-            Err(Failure::new(Code::BadRequest, "the request names no language: flux or influxql"))
+            Err(Failure::new(Code::BadRequest, "the request names no language: flux, influxql or promql"))
         }
+    }
+}
+
+fn promql_times(request: &v1::AskRequest, now: Timestamp) -> Result<PromqlTimes, Failure> {
+    let end = request.end.unwrap_or(now.nanos()).div_euclid(NANOS_PER_MILLI);
+    match (request.start, request.step) {
+        (None, 0) => Ok(PromqlTimes::Instant(request.end.and(Some(end)))),
+        (Some(start), step @ 1..) if step % NANOS_PER_MILLI == 0 => {
+            Ok(PromqlTimes::Range { start: start.div_euclid(NANOS_PER_MILLI), end, step: step / NANOS_PER_MILLI })
+        }
+        (None, _) => Err(Failure::new(Code::BadRequest, "the request has a step and no start: give both or neither")),
+        (_, step) => Err(Failure::new(Code::BadRequest, format!("the step is {step}ns: use 1ms or a multiple of it"))),
     }
 }

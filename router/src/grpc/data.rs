@@ -14,7 +14,7 @@ use super::{ask, context, query_context};
 use crate::auth::RequestContext;
 use crate::delete::selection;
 use crate::state::RouterState;
-use crate::write::{FailedWrite, Refusal, RequestIds, Source, WriteSummary, counted};
+use crate::write::{FailedWrite, Refusal, RequestIds, Source, WriteSummary, counted, write_span};
 
 /// Frames of one stream that are processed at a time. The client holds the others back.
 const FRAMES_MAX: usize = 64;
@@ -110,11 +110,6 @@ impl v1::data_server::Data for Data {
         let answer = ask::ask(&self.0, context, request.into_inner()).await;
         Ok(Response::new(Box::pin(answer.map_err(|failure| status_of(&failure))?)))
     }
-}
-
-fn write_span(endpoint: &'static str, context: &meridian_env::Context, database: &str) -> tracing::Span {
-    let trace = context.trace.as_ref().map(tracing::field::display);
-    tracing::info_span!("write", endpoint, database, trace)
 }
 
 async fn write_rows(

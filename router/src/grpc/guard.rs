@@ -7,7 +7,9 @@ use axum::http::request::Parts;
 use meridian_env::{CallGuard, Identity};
 use meridian_proto::status_of;
 use tonic::Status;
+use tonic::server::NamedService;
 
+use super::otlp::{self, OtlpService};
 use crate::auth::{Caller, Requirement, of_method};
 use crate::state::RouterState;
 
@@ -29,7 +31,8 @@ impl CallGuard for RouterGuard {
             router.note_unsecured(&caller);
         }
         let wait = if path.ends_with("/ClusterStatus") { STATUS_WAIT_MAX } else { router.config.request_timeout };
-        router.admit(&caller, required, path, wait).await.map_err(|failure| status_of(&failure))?;
+        let refusal = if path.contains(OtlpService::NAME) { otlp::refusal } else { status_of };
+        router.admit(&caller, required, path, wait).await.map_err(|failure| refusal(&failure))?;
         requirement.ok_or_else(|| Status::unimplemented("a router does not serve this method"))?;
         call.extensions.insert(Arc::new(caller));
         Ok(())

@@ -1,5 +1,5 @@
-//! The gRPC services: Data, Admin and Backups, with health and reflection. They only convert requests, replies and
-//! failures.
+//! The gRPC services: Data, Admin, Backups and OTLP, with health and reflection. They only convert requests, replies
+//! and failures.
 
 mod admin; // calls of operators
 mod ask; // queries as text
@@ -7,6 +7,7 @@ mod backups; // steps of backups, restores and recoveries
 mod data; // writes, deletes and queries
 mod guard; // admission of calls
 mod health; // health checks
+mod otlp; // metrics of OpenTelemetry
 mod status; // status of the cluster
 mod tokens; // tokens and their switch
 mod transfer; // transfer of leadership
@@ -72,6 +73,7 @@ pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>)
         .add_service(v1alpha.expect("the descriptors were generated with this program"))
         .add_service(data)
         .add_service(backups)
+        .add_service(otlp::OtlpService(Arc::clone(&router)))
         .add_service(AdminServer::new(admin::Admin(router)))
         .serve_with_incoming_shutdown(incoming(listener), stopped)
         .await?;

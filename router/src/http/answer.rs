@@ -88,7 +88,11 @@ pub(super) fn write_response(dialect: Dialect, database: &str, result: &Result<W
 /// Only these responses have a `Retry-After`. After a write, InfluxDB's own clients would wait for that time instead of
 /// backing off, and would give up after five attempts.
 pub(super) fn failure_response(failure: &Failure) -> Response {
-    let mut response = error_response(Dialect::V2, "", failure, &[]);
+    add_retry_after(error_response(Dialect::V2, "", failure, &[]), failure)
+}
+
+/// Tells the client when to ask again, if that can help.
+pub(super) fn add_retry_after(mut response: Response, failure: &Failure) -> Response {
     if matches!(failure.kind(), Kind::Retry | Kind::Overloaded) {
         let seconds = failure.retry_after_ms.unwrap_or_default().div_ceil(1_000).max(1);
         response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(seconds));

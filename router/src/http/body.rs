@@ -1,4 +1,4 @@
-//! Reads request bodies within their limits, and decompresses gzip. All limits are checked during decompression, not
+//! Reads request bodies within their limits, and decompresses them. All limits are checked during decompression, not
 //! afterwards. A client may announce any length, but only a few megabytes are allocated for that, and only once the
 //! body has begun.
 
@@ -10,6 +10,7 @@ use bytes::Bytes;
 use flate2::bufread::GzDecoder;
 use http_body_util::BodyExt;
 use meridian_dialect::encoding::{Utf16, is_utf16};
+use meridian_dialect::snappy;
 use meridian_env::{Class, Context, deadline, run};
 use meridian_types::{Code, Failure, limits};
 
@@ -17,6 +18,8 @@ use crate::buffers::BufferPool;
 use crate::state::{RouterState, clip};
 use crate::write::Reservation;
 
+/// Media type of protobuf messages.
+pub(super) const PROTOBUF: &str = "application/x-protobuf";
 /// First bytes of gzip data.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// Bytes that are decompressed between two checks of the limits.
@@ -91,6 +94,22 @@ pub(super) fn encoding(headers: &HeaderMap) -> Result<Encoding, BodyError> {
     }
 }
 
+/// Refuses any compression but snappy. Some senders do not declare it.
+pub(super) fn check_snappy(headers: &HeaderMap) -> Result<(), Failure> {
+    let name = headers.get(header::CONTENT_ENCODING).map_or(&[][..], |value| value.as_bytes().trim_ascii());
+    if name.is_empty() || name.eq_ignore_ascii_case(b"snappy") {
+        return Ok(());
+    }
+    let name = String::from_utf8_lossy(name);
+    Err(Failure::new(Code::BadRequest, format!("Content-Encoding {:?} is not served: use snappy", clip(&name, 64))))
+}
+
+/// Returns the content type in lower case. It is empty if there is none.
+pub(super) fn content_type(headers: &HeaderMap) -> String {
+    let value = headers.get(header::CONTENT_TYPE).map_or(&[][..], |value| value.as_bytes());
+    String::from_utf8_lossy(value).to_ascii_lowercase()
+}
+
 /// Reads and decompresses a whole body. Also returns its part of the byte budget.
 pub(super) async fn read(
     router: &RouterState,
@@ -99,11 +118,7 @@ pub(super) async fn read(
     body: Body,
 ) -> Result<(Bytes, Reservation), BodyError> {
     let encoding = encoding(headers)?;
-    let mut held = router.budget.hold();
-    let arriving = collect(content_length(headers), body, &router.buffers, &mut held);
-    let late = |_| BodyError::Cut("the time for the request was over before its end".into());
-    let bytes = deadline(&*router.env.clock, context.deadline, arriving).await.map_err(late)??;
-    router.metrics.body_bytes.inc_by(bytes.len() as u64);
+    let (bytes, mut held) = receive(router, context, headers, body).await?;
     // People send compressed files without the header. No line of line protocol begins like gzip.
     let is_gzip = encoding == Encoding::Gzip || bytes.starts_with(&GZIP_MAGIC);
     if !is_gzip && !is_utf16(&bytes) {
@@ -115,6 +130,36 @@ pub(super) async fn read(
         Ok((bytes, held))
     };
     run(&*router.env.work, Class::Parse, job).await
+}
+
+/// Like [`read`], for a body that is one snappy block.
+pub(super) async fn read_snappy(
+    router: &RouterState,
+    context: &Context,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<(Bytes, Reservation), Failure> {
+    let (block, mut held) = receive(router, context, headers, body).await?;
+    let decompressing = run(&*router.env.work, Class::Parse, move || {
+        let bytes = snappy::decompress(&block, &mut |bytes| held.add(bytes))?;
+        Ok((bytes.into(), held))
+    });
+    decompressing.await
+}
+
+/// Reads a whole body as it is sent. Also returns its part of the byte budget.
+pub(super) async fn receive(
+    router: &RouterState,
+    context: &Context,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<(Bytes, Reservation), BodyError> {
+    let mut held = router.budget.hold();
+    let arriving = collect(content_length(headers), body, &router.buffers, &mut held);
+    let late = |_| BodyError::Cut("the time for the request was over before its end".into());
+    let bytes = deadline(&*router.env.clock, context.deadline, arriving).await.map_err(late)??;
+    router.metrics.body_bytes.inc_by(bytes.len() as u64);
+    Ok((bytes, held))
 }
 
 /// Converts UTF-16 to UTF-8, which takes up to one and a half times the bytes.
@@ -165,7 +210,7 @@ async fn collect(
 /// Decompresses gzip. The budget counts both the compressed and the decompressed bytes, because both are in memory. A
 /// body that needs more than the whole budget takes just all of it: the largest allowed body must fit into an idle
 /// router.
-fn decompress(gzip: &[u8], held: &mut Reservation) -> Result<Bytes, BodyError> {
+pub(super) fn decompress(gzip: &[u8], held: &mut Reservation) -> Result<Bytes, BodyError> {
     inflate(gzip, |decoded| held.grow_to((gzip.len() + decoded).min(limits::NODE_PROPOSAL_BYTES_MAX)))
 }
 

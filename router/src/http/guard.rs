@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::Request;
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -10,8 +11,8 @@ use meridian_env::Identity;
 use meridian_types::Failure;
 
 use super::answer::{Dialect, failure_response, write_response};
-use super::{as_influxdb_1, influxql, nothing_here};
-use crate::auth::{Caller, Requirement, of_route};
+use super::{as_influxdb_1, influxql, nothing_here, otlp, prometheus, remote_write};
+use crate::auth::{Caller, MetricsApi, Requirement, of_route};
 use crate::state::RouterState;
 
 /// Passes a request on with its [`Caller`] as an extension, or refuses it.
@@ -25,7 +26,7 @@ pub(super) async fn guard(router: &Arc<RouterState>, mut request: Request, next:
         router.note_unsecured(&caller);
     }
     let mut response = match router.admit(&caller, required, uri.path(), router.config.request_timeout).await {
-        Err(failure) => refusal(&request, failure),
+        Err(failure) => refusal(&request.into_parts().0, failure),
         Ok(()) if requirement.is_none() => nothing_here(uri).await,
         Ok(()) => {
             request.extensions_mut().insert(Arc::new(caller));
@@ -39,11 +40,17 @@ pub(super) async fn guard(router: &Arc<RouterState>, mut request: Request, next:
     response
 }
 
-fn refusal(request: &Request, failure: Failure) -> Response {
-    match request.uri().path() {
+/// Returns the response to a request that is refused before its handler runs.
+pub(super) fn refusal(request: &Parts, failure: Failure) -> Response {
+    match request.uri.path() {
         "/write" => as_influxdb_1(write_response(Dialect::V1, "", &Err(failure.into()))),
         "/api/v2/write" => write_response(Dialect::V2, "", &Err(failure.into())),
-        "/query" => as_influxdb_1(influxql::refusal(&failure, influxql::accepted_format(request.headers()))),
-        _ => failure_response(&failure),
+        "/query" => as_influxdb_1(influxql::refusal(&failure, influxql::accepted_format(&request.headers))),
+        path => match MetricsApi::of_path(path) {
+            Some(MetricsApi::RemoteWrite) => remote_write::refusal(&failure),
+            Some(MetricsApi::Otlp) => otlp::refusal(&failure, &request.headers),
+            Some(MetricsApi::Read | MetricsApi::Other) => prometheus::refusal(failure),
+            None => failure_response(&failure),
+        },
     }
 }

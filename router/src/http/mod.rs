@@ -1,5 +1,5 @@
-//! The HTTP paths for InfluxDB clients and for operators. Answers in the format of each dialect. Decides nothing about
-//! data.
+//! The HTTP paths for clients of InfluxDB, Prometheus and OpenTelemetry, and for operators. Answers in the format of
+//! each dialect. Decides nothing about data.
 
 mod answer; // responses of InfluxDB 1 and 2
 mod body; // request bodies, bounded and decompressed
@@ -9,7 +9,10 @@ mod flux; // POST /api/v2/query
 mod guard; // admission of requests
 mod influxql; // /query
 mod key; // Idempotency-Key
+mod otlp; // POST /v1/metrics
 mod parameters; // names of parameters and JSON keys
+mod prometheus; // Prometheus' API for queries
+mod remote_write; // POST /api/v1/write
 mod unread_body; // bodies that a handler has not read
 mod write; // POST /api/v2/write and /write
 
@@ -29,6 +32,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::RunError;
+use crate::auth::MetricsApi;
 use crate::state::{RouterState, clip};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -59,6 +63,10 @@ fn paths(router: Arc<RouterState>) -> Router {
         .route("/api/v2/orgs", get(buckets::organisations))
         .route("/api/v2/buckets", get(buckets::list).post(buckets::create))
         .route("/api/v2/buckets/{id}", get(buckets::show).patch(buckets::change).delete(buckets::remove))
+        .merge(prometheus_paths())
+        .nest("/prometheus/{database}", prometheus_paths())
+        .route("/api/v1/prom/write", post(remote_write::write))
+        .route("/api/v1/prom/read", post(prometheus::read))
         .route("/health", get(health))
         .route("/ready", get(ready))
         .route("/metrics", get(metrics))
@@ -66,6 +74,26 @@ fn paths(router: Arc<RouterState>) -> Router {
         .method_not_allowed_fallback(nothing_here)
         .layer(from_fn_with_state(Arc::clone(&router), around_handler))
         .with_state(router)
+}
+
+/// The paths of Prometheus and OpenTelemetry, for one database.
+fn prometheus_paths() -> Router<Arc<RouterState>> {
+    Router::new()
+        .route("/v1/metrics", post(otlp::export))
+        .route("/api/v1/otlp/v1/metrics", post(otlp::export))
+        .route("/api/v1/write", post(remote_write::write))
+        .route("/api/v1/read", post(prometheus::read))
+        .route("/api/v1/query", get(prometheus::query).post(prometheus::query))
+        .route("/api/v1/query_range", get(prometheus::query_range).post(prometheus::query_range))
+        .route("/api/v1/query_exemplars", get(prometheus::query_exemplars).post(prometheus::query_exemplars))
+        .route("/api/v1/format_query", get(prometheus::format_query).post(prometheus::format_query))
+        .route("/api/v1/series", get(prometheus::series).post(prometheus::series))
+        .route("/api/v1/labels", get(prometheus::labels).post(prometheus::labels))
+        .route("/api/v1/label/{label}/values", get(prometheus::label_values).post(prometheus::label_values))
+        .route("/api/v1/metadata", get(prometheus::metadata).post(prometheus::metadata))
+        .route("/api/v1/rules", get(prometheus::rules).post(prometheus::rules))
+        .route("/api/v1/alerts", get(prometheus::alerts).post(prometheus::alerts))
+        .route("/api/v1/status/buildinfo", get(prometheus::build_info).post(prometheus::build_info))
 }
 
 /// Does all that each request needs in one layer, because every layer is cloned and boxed for each of them.
@@ -136,5 +164,9 @@ async fn nothing_here(uri: Uri) -> Response {
          POST /api/v2/query, GET /query and GET /health",
         clip(uri.path(), 100)
     );
-    answer::failure_response(&Failure::new(Code::NoSuchPath, message))
+    let failure = Failure::new(Code::NoSuchPath, message);
+    match MetricsApi::of_path(uri.path()) {
+        Some(_) => prometheus::refusal(failure),
+        None => answer::failure_response(&failure),
+    }
 }

@@ -17,6 +17,9 @@ const INERT: [&str; 6] = ["org", "orgID", "u", "p", "consistency", "_"];
 /// The keys of a JSON object that its struct has no field for.
 pub(super) type OtherKeys = BTreeMap<String, Json>;
 
+/// Names and values, in the order of their form.
+type FormPairs<'a> = Vec<(Cow<'a, str>, Cow<'a, str>)>;
+
 /// Parameters by name, without those that are empty.
 #[derive(Debug, Default)]
 pub(super) struct Parameters<'a>(BTreeMap<Cow<'a, str>, Cow<'a, str>>);
@@ -29,17 +32,11 @@ impl<'a> Parameters<'a> {
 
     /// Adds parameters in the encoding of forms. They take the place of those before, as in InfluxDB.
     pub(super) fn with_form(self, form: &'a [u8], known: &[&str]) -> Result<Self, Failure> {
-        let pairs: Vec<(Cow<'a, str>, Cow<'a, str>)> = serde_urlencoded::from_bytes(form)
-            .map_err(|error| bad_request(format!("the form is malformed: {error}")))?;
-        self.with_pairs(pairs, known)
+        self.with_pairs(form_pairs(form)?, known)
     }
 
     /// Adds names and values, likewise.
-    pub(super) fn with_pairs(
-        mut self,
-        pairs: Vec<(Cow<'a, str>, Cow<'a, str>)>,
-        known: &[&str],
-    ) -> Result<Self, Failure> {
+    pub(super) fn with_pairs(mut self, pairs: FormPairs<'a>, known: &[&str]) -> Result<Self, Failure> {
         let mut added = BTreeMap::new();
         for (name, value) in pairs.into_iter().filter(|(name, value)| !value.is_empty() && !INERT.contains(&&**name)) {
             if !known.contains(&&*name) {
@@ -67,6 +64,11 @@ impl<'a> Parameters<'a> {
             other => Err(bad_request(format!("{name} is {:?}: use true or false", clip(other, 32)))),
         }
     }
+}
+
+/// Decodes a query string or a form.
+pub(super) fn form_pairs(form: &[u8]) -> Result<FormPairs<'_>, Failure> {
+    serde_urlencoded::from_bytes(form).map_err(|error| bad_request(format!("the form is malformed: {error}")))
 }
 
 /// Refuses a key that has a value and is not among the `inert` ones. `known` are for the message.

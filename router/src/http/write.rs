@@ -97,7 +97,7 @@ async fn write(
     let (database, precision) = target(dialect, &params)?;
     let (parts, body) = request.into_parts();
     let ids = ids(&parts.headers)?;
-    let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
+    let traceparent = traceparent(&parts.headers);
     let context = router.context(caller, router.config.request_timeout, traceparent);
     tracing::Span::current().record("trace", context.trace.as_ref().map(tracing::field::display));
     let database = super::buckets::name_of(router, &context, database, Access::Write).await?;
@@ -148,6 +148,10 @@ pub(super) fn ids(headers: &HeaderMap) -> Result<RequestIds, Failure> {
         return Err(bad_request("Idempotency-Key is given twice: give one".into()));
     }
     Ok(RequestIds::IdempotencyKey(key::session(key.as_bytes().trim_ascii())?))
+}
+
+pub(super) fn traceparent(headers: &HeaderMap) -> Option<&str> {
+    headers.get("traceparent")?.to_str().ok()
 }
 
 pub(super) fn bad_request(text: String) -> Failure {

@@ -85,6 +85,10 @@ impl<T: Send> QueryDriver<'_, T> {
                 entry.insert(cluster.tags(&context, database, None, &missing).await?.known);
             }
             let mut known = &by_database[&database] & &missing;
+            // A metric has no former tags.
+            if map.fields(database, &leaf.plan.measurement).is_none() {
+                known.clear();
+            }
             if !known.is_empty() {
                 known = cluster.tags(&context, database, Some(&leaf.plan.measurement), &known).await?.known;
                 missing = &missing - &known;
@@ -97,7 +101,8 @@ impl<T: Send> QueryDriver<'_, T> {
     /// Lists the tags of a whole measurement at the cost of a short scan. Returns `None` if that is not possible.
     async fn all_tags(&mut self, map: &Map, leaf: &NamesLeaf) -> Result<Option<Vec<String>>, Failure> {
         let has_conditions = !leaf.plan.matchers.is_empty() || leaf.plan.predicate.is_some();
-        if leaf.of != NamesOf::Tags || has_conditions || leaf.plan.range != TimeRange::ALL {
+        if leaf.of != NamesOf::Tags || has_conditions || leaf.plan.includes_metric || leaf.plan.range != TimeRange::ALL
+        {
             return Ok(None);
         }
         let database = self.database(map, &leaf.database, NAMES_ACCESS)?;
@@ -134,6 +139,8 @@ fn calls(leaves: Vec<(usize, NamesLeaf)>, call_bytes: usize) -> Vec<Vec<(usize, 
         let (of, tag) = match of {
             NamesOf::Tags | NamesOf::KnownTags(_) => (v1::NamesOf::Tags, String::new()),
             NamesOf::Values(tag) => (v1::NamesOf::Values, tag),
+            NamesOf::Fields => (v1::NamesOf::Fields, String::new()),
+            NamesOf::FieldSeries => (v1::NamesOf::FieldSeries, String::new()),
             NamesOf::Series | NamesOf::AnySeries => (v1::NamesOf::Series, String::new()),
         };
         let limit = limit.map(|limit| limit as u64);

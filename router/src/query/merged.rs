@@ -2,16 +2,20 @@
 
 use std::sync::Arc;
 
-use meridian_client::Scan;
+use bytes::Bytes;
+use meridian_client::{Database, Scan};
 use meridian_env::Env;
-use meridian_query::{ExecError, Merge, Plan, Row};
-use meridian_types::{Failure, Witness};
+use meridian_query::{ExecError, Merge, Plan, Row, StepBatch, StepMerge, StepPlan, StepQuery, StepSeries};
+use meridian_types::{ClusterVersion, Failure, Timestamp, Witness};
 use parking_lot::Mutex;
 
-use super::compute;
+use super::{QueryDriver, compute};
+use crate::policies::needs_upgrade;
 
 /// More bytes of batches are decoded on another thread.
 pub(super) const INLINE_BYTES_MAX: usize = 64 << 10;
+/// A plan with more sources is encoded on another thread.
+const INLINE_SOURCES_MAX: usize = 256;
 
 /// The rows of several scans by one plan, in its order.
 #[derive(Debug)]
@@ -47,20 +51,15 @@ impl MergedRows {
         env: &Env,
         take: impl FnOnce(&mut Merge) -> Result<T, ExecError> + Send + 'static,
     ) -> Result<T, Failure> {
-        let (wanted, mut bytes) = {
+        let (wanted, bytes_left) = {
             let merge = self.merge.lock();
             (merge.wanted(), merge.bytes_left())
         };
-        let mut batches = Vec::new();
-        for input in wanted {
-            let batch = self.scans[input].next().await?;
-            bytes += batch.as_ref().map_or(0, |batch| batch.len());
-            batches.push((input, batch, self.scans[input].has_ended()));
-        }
+        let (batches, bytes) = receive(&mut self.scans, wanted).await?;
         let merge = Arc::clone(&self.merge);
         let job = move || {
             let mut merge = merge.lock();
-            for (input, batch, has_ended) in batches {
+            for ReceivedBatch { input, batch, has_ended } in batches {
                 batch.into_iter().for_each(|batch| merge.push(input, batch));
                 if has_ended {
                     merge.finish_input(input);
@@ -68,7 +67,106 @@ impl MergedRows {
             }
             take(&mut merge)
         };
-        let taken = compute(env, bytes <= INLINE_BYTES_MAX, job).await;
+        let taken = compute(env, bytes_left + bytes <= INLINE_BYTES_MAX, job).await;
         taken.map_err(|error| Failure::new(error.code(), error.to_string()))
     }
+}
+
+/// The series of all scans by one plan with steps, in its order.
+#[derive(Debug)]
+pub(super) struct MergedSteps {
+    plan: Arc<StepPlan>,
+    scans: Vec<Scan>,
+    /// Shared with one job at a time, which is awaited.
+    merge: Arc<Mutex<StepMerge>>,
+    bytes_received: usize,
+}
+
+impl MergedSteps {
+    /// Checks a query and starts its scans. The epochs are taken from the database.
+    pub(super) async fn start<T: Send>(
+        driver: &mut QueryDriver<'_, T>,
+        database: &Database,
+        mut query: StepQuery,
+    ) -> Result<Self, Failure> {
+        let starts = database.epochs.iter().map(|epoch| epoch.range.start());
+        let inside = starts.filter(|time| query.sources.first().is_some_and(|source| source.range.contains(*time)));
+        query.epochs = inside.map(Timestamp::nanos).collect();
+        let version = driver.map.map().cluster_version();
+        let is_quick = query.sources.len() <= INLINE_SOURCES_MAX;
+        let (plan, bytes) = compute(&driver.router.env, is_quick, move || encoded_plan(query, version)).await?;
+        let scans = driver.scan(database, plan.grid.range(), bytes).await?;
+        let merge = Arc::new(Mutex::new(StepMerge::new(Arc::clone(&plan), scans.len())));
+        Ok(Self { plan, scans, merge, bytes_received: 0 })
+    }
+
+    pub(super) fn plan(&self) -> &Arc<StepPlan> {
+        &self.plan
+    }
+
+    /// True if all series have been returned.
+    pub(super) fn is_done(&self) -> bool {
+        self.merge.lock().done()
+    }
+
+    /// Returns the positions up to which the shards see their logs.
+    pub(super) fn witnesses(&self) -> impl Iterator<Item = &Witness> {
+        self.scans.iter().flat_map(|scan| &scan.witnesses)
+    }
+
+    /// Waits for the batches that are needed, and returns the series that are certain then. There may be none yet.
+    pub(super) async fn next(&mut self, env: &Env) -> Result<Vec<StepSeries>, Failure> {
+        let wanted = self.merge.lock().wanted();
+        let (batches, bytes) = receive(&mut self.scans, wanted).await?;
+        self.bytes_received += bytes;
+        let plan = Arc::clone(&self.plan);
+        let merge = Arc::clone(&self.merge);
+        compute(env, self.bytes_received <= INLINE_BYTES_MAX, move || merge_steps(&plan, &mut merge.lock(), batches))
+            .await
+    }
+}
+
+fn encoded_plan(query: StepQuery, version: ClusterVersion) -> Result<(Arc<StepPlan>, Vec<u8>), Failure> {
+    let mut plan = StepPlan::new(query).map_err(|error| Failure::new(error.code(), error.to_string()))?;
+    if version < ClusterVersion::V0_3 {
+        plan = plan.downgraded().ok_or_else(|| needs_upgrade("this query"))?;
+    }
+    let bytes = plan.encode();
+    Ok((Arc::new(plan), bytes))
+}
+
+fn merge_steps(
+    plan: &StepPlan,
+    merge: &mut StepMerge,
+    batches: Vec<ReceivedBatch>,
+) -> Result<Vec<StepSeries>, Failure> {
+    for ReceivedBatch { input, batch, has_ended } in batches {
+        if let Some(bytes) = batch {
+            let batch = StepBatch::decode(plan, &bytes).map_err(|error| Failure::new(error.code(), error.to_string()));
+            merge.push(input, batch?);
+        }
+        if has_ended {
+            merge.finish_input(input);
+        }
+    }
+    merge.take().map_err(|error| Failure::new(error.code(), error.to_string()))
+}
+
+/// The next batch of a scan, its end, or both.
+struct ReceivedBatch {
+    input: usize,
+    batch: Option<Bytes>,
+    has_ended: bool,
+}
+
+/// Waits for the next batch of some scans. Also returns the bytes of all.
+async fn receive(scans: &mut [Scan], wanted: Vec<usize>) -> Result<(Vec<ReceivedBatch>, usize), Failure> {
+    let mut batches = Vec::new();
+    let mut bytes = 0;
+    for input in wanted {
+        let batch = scans[input].next().await?;
+        bytes += batch.as_ref().map_or(0, Bytes::len);
+        batches.push(ReceivedBatch { input, batch, has_ended: scans[input].has_ended() });
+    }
+    Ok((batches, bytes))
 }

@@ -13,15 +13,15 @@ use std::sync::Arc;
 use futures::{StreamExt, stream};
 use meridian_client::{Database, Map};
 use meridian_proto::v1;
-use meridian_query::{Matcher, Plan, StepPlan};
+use meridian_query::{Matcher, Plan};
 use meridian_types::{Access, Code, Failure, Mutant};
 use prost::Message;
 
-use super::merged::MergedRows;
+use super::merged::{MergedRows, MergedSteps};
 use super::{AnswerStream, Query, QueryDriver, QuerySummary, compute};
 use crate::auth::RequestContext;
 use crate::state::{RouterState, database_in};
-use crate::tags::TagRequest;
+use crate::tags::{TagRequest, may_have_metric};
 use empty::EmptyWindows;
 use gather::QueriedRows;
 use plan::CheckedQuery;
@@ -53,10 +53,14 @@ impl Query for v1::Select {
     async fn attempt(&self, driver: &mut SelectDriver<'_>) -> Result<(), Failure> {
         let (query, database, plan) = plan(driver, self.clone()).await?;
         driver.router.check_tags(&driver.context(), &database, TagRequest::Query(&plan)).await?;
-        let steps = query.steps.as_ref().map(|steps| steps.plan(&plan, &database.epochs)).transpose()?;
-        let empty = (self.with_empty && steps.is_none()).then(|| EmptyWindows::new(&plan)).transpose()?;
-        let scans =
-            driver.scan(&database, plan.range, steps.as_ref().map_or_else(|| plan.encode(), StepPlan::encode)).await?;
+        let rows = if let Some(steps) = &query.steps {
+            let merged = MergedSteps::start(driver, &database, steps.plan(&plan)?).await?;
+            QueriedRows::Steps(Box::new(StepRows::new(merged, self)))
+        } else {
+            let empty = self.with_empty.then(|| EmptyWindows::new(&plan)).transpose()?;
+            let scans = driver.scan(&database, plan.range, plan.encode()).await?;
+            QueriedRows::Windows(Box::new(MergedRows::new(Arc::clone(&plan), scans)), empty)
+        };
         driver.check_map().await?;
         // Scans carry the version of the map at hand, which may have passed a fence since the query was planned.
         let newer = driver.router.cluster.map();
@@ -67,10 +71,6 @@ impl Query for v1::Select {
             return Err(Failure::new(Code::StaleCatalogue, "the database has changed meanwhile: ask again"));
         }
         let header = query.steps.as_ref().map_or_else(|| gather::header(&plan), |steps| steps.header(&plan));
-        let rows = match steps {
-            Some(steps) => QueriedRows::Steps(Box::new(StepRows::new(steps, self, scans))),
-            None => QueriedRows::Windows(Box::new(MergedRows::new(Arc::clone(&plan), scans)), empty),
-        };
         let rows = rows.send_all(driver, plan, header).await?;
         driver.router.metrics.rows_read.inc_by(rows);
         tracing::debug!(rows, "answered");
@@ -86,10 +86,13 @@ async fn plan(
 ) -> Result<(CheckedQuery, Arc<Database>, Arc<Plan>), Failure> {
     driver.needs_newest_map = false;
     let has_patterns = select.matchers.iter().any(|m| match_op(m).is_ok_and(|op| Matcher::is_compiled(op, &m.value)));
-    let query = compute(&driver.router.env, !has_patterns, move || CheckedQuery::check(select)).await?;
+    let mut query = compute(&driver.router.env, !has_patterns, move || CheckedQuery::check(select)).await?;
     let map = driver.router.map_with(&driver.context(), &query.select.database, &[Access::Read]).await?;
     driver.map.advance(Arc::clone(&map));
     let database = driver.database(&map, &query.select.database, &[Access::Read])?;
+    if may_have_metric(&map, database.id, &query.select.measurement) && query.depends_on_metric(&map, &database) {
+        query.is_metric = driver.router.has_metric(&driver.context(), &database, &query.select.measurement).await?;
+    }
     let plan = query.plan(&map, &database);
     driver.needs_newest_map = (plan.is_err() || query.select.fields.is_empty()) && !Mutant::StaleMap.is_planted();
     Ok((query, database, Arc::new(plan?)))

@@ -11,8 +11,10 @@ mod open_scans; // scans that a query has begun
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_language::{Change, FluxQuery, InfluxqlQuery, QueryHandle, QueryRun, RunRequest};
-use meridian_query::RowBatch;
+use meridian_language::{
+    Change, FluxQuery, InfluxqlQuery, PrometheusRequest, PromqlQuery, QueryHandle, QueryRun, RunRequest,
+};
+use meridian_query::{RowBatch, StepSeries};
 use meridian_types::{Failure, Timestamp};
 
 use super::{AnswerStream, Query, QueryDriver, QuerySummary, compute};
@@ -38,6 +40,8 @@ enum QueryProgram {
     /// With the time that takes the place of the clock.
     Flux(FluxQuery, Option<Timestamp>),
     Influxql(InfluxqlQuery),
+    Promql(PromqlQuery),
+    PrometheusApi(PrometheusRequest),
 }
 
 /// The answer to a query.
@@ -51,6 +55,7 @@ pub(crate) enum TextReply {
 enum RunInput {
     Nothing,
     Rows(RowBatch, bool),
+    Series(Vec<StepSeries>, bool),
     Names(Vec<Vec<String>>),
     Failed(Failure),
 }
@@ -66,6 +71,14 @@ impl TextQuery {
         query.is_strict |= explains;
         query.may_change &= !explains;
         Self { program: QueryProgram::Influxql(query), explains }
+    }
+
+    pub(crate) fn promql(query: PromqlQuery, explains: bool) -> Self {
+        Self { program: QueryProgram::Promql(query), explains }
+    }
+
+    pub(crate) fn prometheus_api(request: PrometheusRequest) -> Self {
+        Self { program: QueryProgram::PrometheusApi(request), explains: false }
     }
 }
 
@@ -84,6 +97,20 @@ impl QueryProgram {
         match self {
             Self::Flux(query, _) => QuerySummary::new("flux", "", &query.text, query.text.len()),
             Self::Influxql(query) => QuerySummary::new("influxql", &query.database, &query.text, query.text.len()),
+            Self::Promql(query) => QuerySummary::new("promql", &query.database, &query.text, query.text.len()),
+            Self::PrometheusApi(request) => {
+                let text = request.describe();
+                QuerySummary::new("prometheus_api", &request.database, &text, text.len())
+            }
+        }
+    }
+
+    /// True if it is parsed and planned in no time.
+    fn is_short(&self) -> bool {
+        match self {
+            Self::Influxql(query) => query.is_short(),
+            Self::Promql(query) => query.is_short(),
+            Self::Flux(..) | Self::PrometheusApi(_) => false,
         }
     }
 
@@ -96,6 +123,8 @@ impl QueryProgram {
         match self {
             Self::Flux(query, asked_now) => query.start(catalogue, asked_now.unwrap_or(now), handle),
             Self::Influxql(query) => query.start(catalogue, now, handle),
+            Self::Promql(query) => query.start(catalogue, now, handle),
+            Self::PrometheusApi(request) => request.start(catalogue, handle),
         }
     }
 }
@@ -136,6 +165,7 @@ impl Query for TextQuery {
             scans.close_abandoned();
             let served = match request {
                 RunRequest::Rows(leaf) => scans.next_batch(driver, &catalogue.map(), leaf).await,
+                RunRequest::Steps(leaf) => Box::pin(scans.next_series(driver, &catalogue.map(), &leaf)).await,
                 RunRequest::Names(leaves) => driver.names(&catalogue.map(), leaves).await.map(RunInput::Names),
                 RunRequest::Change(asked) => {
                     driver.check_map().await?;
@@ -158,11 +188,12 @@ impl Query for TextQuery {
 }
 
 impl RunInput {
-    /// Returns the number of rows or names.
+    /// Returns the number of rows, values or names.
     fn len(&self) -> usize {
         match self {
             Self::Nothing | Self::Failed(_) => 0,
             Self::Rows(rows, _) => rows.len(),
+            Self::Series(all, _) => all.iter().map(|series| series.tags.len() + series.values.len()).sum(),
             Self::Names(lists) => lists.iter().map(Vec::len).sum(),
         }
     }
@@ -173,16 +204,16 @@ async fn start(
     program: QueryProgram,
     catalogue: Arc<MapCatalogue>,
 ) -> Result<Box<dyn QueryRun>, Failure> {
-    let is_short = matches!(&program, QueryProgram::Influxql(query) if query.is_short());
     let now = driver.router.env.clock.wall();
     let handle = driver.handle.clone();
-    compute(&driver.router.env, is_short, move || program.start(catalogue, now, handle)).await
+    compute(&driver.router.env, program.is_short(), move || program.start(catalogue, now, handle)).await
 }
 
 fn resume(mut run: Box<dyn QueryRun>, input: RunInput) -> Result<(Box<dyn QueryRun>, RunRequest), Failure> {
     match input {
         RunInput::Nothing => {}
         RunInput::Rows(rows, is_last) => run.rows(rows, is_last)?,
+        RunInput::Series(series, is_last) => run.series(series, is_last)?,
         RunInput::Names(lists) => run.names(lists)?,
         RunInput::Failed(failure) => run.failed(failure)?,
     }

@@ -7,7 +7,7 @@ use prost::Message;
 
 use super::TagRequest;
 use crate::auth::RequestContext;
-use crate::delete::{check_measurement, selection};
+use crate::delete::selection;
 use crate::metrics::outcome_of;
 use crate::query::QuerySummary;
 use crate::state::RouterState;
@@ -52,8 +52,7 @@ impl RouterState {
                 range,
                 ..Default::default()
             };
-            let selection = selection(&delete)?;
-            check_measurement(&map, database.id, &selection)?;
+            let selection = self.resolve_measurement(context, &map, &database, selection(&delete)?).await?;
             self.check_tags(context, &database, TagRequest::Delete(&selection)).await?;
         }
         let range = range.map(TryInto::try_into).transpose()?;

@@ -6,17 +6,19 @@
 
 mod count; // count of the rows of a delete
 mod known; // cache of known tags, bounded
+mod metric; // metrics that are named like measurements
 mod refusal; // text for an unknown tag, pure
 
 use meridian_client::{Database, Map};
 use meridian_env::Context;
 use meridian_query::{Matcher, Plan, Selection};
-use meridian_types::{Code, Failure};
+use meridian_types::{Code, Failure, metrics};
 
 use crate::databases::DatabaseKey;
 use crate::state::RouterState;
 
 pub(crate) use known::KnownTags;
+pub(crate) use metric::may_have_metric;
 
 /// A request that names tags.
 #[derive(Clone, Copy, Debug)]
@@ -66,20 +68,30 @@ impl RouterState {
         if unknown.is_empty() {
             return Ok(());
         }
-        let tags = match self.cluster.tags(context, database.id, measurement, &unknown).await {
+        let mut tags = match self.cluster.tags(context, database.id, measurement, &unknown).await {
             // A node of an earlier version does not have this call. A query removes no rows, so it may go on unchecked.
             Err(failure) if failure.code == Code::NoSuchPath && matches!(request, TagRequest::Query(_)) => {
                 return Ok(());
             }
             answer => answer?,
         };
+        let mut is_metric = false;
+        if let Some(name) = measurement.filter(|_| tags.known.len() < unknown.len())
+            && let Some(of_metric) = self.metric_tags(context, database, name).await?
+        {
+            is_metric = true;
+            tags.has_series = true;
+            tags.known.extend(&unknown & &of_metric);
+            tags.some.extend(of_metric);
+        }
         if let Some(measurement) = measurement {
             self.tags.remember(DatabaseKey::of(database), measurement, &tags.known);
         }
         let is_missing = |name: &&str| unknown.contains(*name) && !tags.known.contains(*name);
         let Some(name) = request.names().find(is_missing).filter(|_| tags.has_series) else { return Ok(()) };
         let map = self.cluster.map();
-        let is_field = measurement.is_some_and(|measurement| map.field_type(database.id, measurement, name).is_some());
+        let is_field = is_metric && name == metrics::VALUE_FIELD
+            || measurement.is_some_and(|measurement| map.field_type(database.id, measurement, name).is_some());
         Err(Failure::new(Code::BadQuery, refusal::text(request, name, is_field, &tags)))
     }
 
@@ -93,6 +105,10 @@ impl RouterState {
         selection: &Selection,
     ) -> Result<(), Failure> {
         for (measurement, fields) in map.measurements(database.id).filter(|_| selection.measurement.is_none()) {
+            // Its fields `type` and `unit` are common names of labels.
+            if measurement == metrics::METADATA_MEASUREMENT {
+                continue;
+            }
             let on_fields = selection.matchers.iter().filter(|matcher| fields.contains_key(matcher.tag()));
             let own = Selection::builder(selection.range).measurement(Some(measurement.clone()));
             let own = own.matchers(on_fields.cloned()).build();

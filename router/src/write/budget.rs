@@ -42,10 +42,14 @@ impl Budget {
 }
 
 impl Reservation {
+    /// Grows the part by `bytes`, but not beyond the smallest budget: the largest request must fit an idle router.
+    pub(crate) fn add(&mut self, bytes: usize) -> Result<(), Failure> {
+        self.grow_to(self.bytes().saturating_add(bytes).min(limits::NODE_PROPOSAL_BYTES_MAX))
+    }
+
     /// Grows the part to `bytes`, unless it is that large already. Fails if the budget has no room for that.
     pub(crate) fn grow_to(&mut self, bytes: usize) -> Result<(), Failure> {
-        let held = self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        let more = u32::try_from(bytes.saturating_sub(held)).unwrap_or(u32::MAX);
+        let more = u32::try_from(bytes.saturating_sub(self.bytes())).unwrap_or(u32::MAX);
         if more == 0 {
             return Ok(());
         }
@@ -62,6 +66,10 @@ impl Reservation {
             None => self.permit = Some(permit),
         }
         Ok(())
+    }
+
+    fn bytes(&self) -> usize {
+        self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
     }
 }
 

@@ -25,17 +25,36 @@ use crate::auth::RequestContext;
 use crate::state::{RouterState, database_in};
 
 /// Larger writes have frames of their own, and wait for no other.
-const SMALL_BYTES_MAX: usize = 64 << 10;
+pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
 /// Writes that wait together leave at once when they have this size.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Longest wait for the writes before. A disk syncs in this time, but a far majority does not answer.
-const WAIT_MAX: Duration = Duration::from_millis(5);
-/// Longest part of that wait in which clients that were just answered may join. Timers have no finer steps.
-const COMPANY_WAIT_MAX: Duration = Duration::from_millis(1);
+/// A disk syncs in the longer time, but a far majority does not answer. Timers have no finer steps than the shorter.
+const LINE_WAITS: CombinerWaits =
+    CombinerWaits { total: Duration::from_millis(5), for_company: Duration::from_millis(1) };
+/// Senders of samples queue them for seconds, and no program waits for their answers.
+const SAMPLE_WAITS: CombinerWaits =
+    CombinerWaits { total: Duration::from_millis(50), for_company: Duration::from_millis(10) };
 
-/// The small writes of a router that have not left yet.
-#[derive(Debug, Default)]
-pub(crate) struct Combiner {
+/// The longest times for which a write is held.
+#[derive(Debug)]
+struct CombinerWaits {
+    /// Counts from the departure of the writes before.
+    total: Duration,
+    /// The part of it in which clients that were just answered may join.
+    for_company: Duration,
+}
+
+/// The queues of a router's small writes. Samples have their own, so that lines never wait as long as they may.
+#[derive(Debug)]
+pub(crate) struct Combiners {
+    lines: Arc<Combiner>,
+    samples: Arc<Combiner>,
+}
+
+/// Small writes of one kind that have not left yet.
+#[derive(Debug)]
+struct Combiner {
+    waits: CombinerWaits,
     /// Writes that wait for those before them. `None` while none is on its way.
     waiting: Mutex<Option<WriteBatches>>,
     arrived: Notify,
@@ -104,9 +123,11 @@ impl RouterState {
 
     fn enqueue(self: &Arc<Self>, context: &Context, request: (Rules, Source)) -> oneshot::Receiver<CombinedWrite> {
         let (reply, combined) = oneshot::channel();
-        let mut waiting = self.combiner.waiting.lock();
+        let combiner =
+            if matches!(request.1, Source::Samples(_)) { &self.combiners.samples } else { &self.combiners.lines };
+        let mut waiting = combiner.waiting.lock();
         if waiting.is_none() {
-            tokio::spawn(Arc::clone(self).send_in_turn());
+            tokio::spawn(Arc::clone(self).send_in_turn(Arc::clone(combiner)));
         }
         let batch = waiting.get_or_insert_default().entry(request.0.route()).or_default();
         batch.context.get_or_insert_with(|| context.clone());
@@ -116,32 +137,32 @@ impl RouterState {
         if batch.bytes >= BATCH_BYTES_MAX {
             tokio::spawn(Arc::clone(self).send(std::mem::take(batch), None));
         }
-        self.combiner.arrived.notify_one();
+        combiner.arrived.notify_one();
         combined
     }
 
     /// Sends the waiting writes, then those that have arrived meanwhile, until none is left.
-    async fn send_in_turn(self: Arc<Self>) {
+    async fn send_in_turn(self: Arc<Self>, combiner: Arc<Combiner>) {
         loop {
             // Requests that are in their sockets already are read first.
             tokio::task::yield_now().await;
-            let Some(batches) = self.combiner.take() else { return };
+            let Some(batches) = combiner.take() else { return };
             let (sent, (under_way, mut ended)) = (writes(&batches), mpsc::channel(1));
             for batch in batches.into_values() {
                 tokio::spawn(Arc::clone(&self).send(batch, Some(under_way.clone())));
             }
             drop(under_way);
             // Proposals that take longer go on.
-            let until = self.env.clock.now() + WAIT_MAX;
+            let until = self.env.clock.now() + combiner.waits.total;
             if deadline(&*self.env.clock, until, ended.recv()).await.is_ok() {
-                self.wait_for_company(sent, until).await;
+                self.wait_for_company(&combiner, sent, until).await;
             }
         }
     }
 
     /// Waits briefly for the next writes of the clients that were just answered, and not beyond `until`.
-    async fn wait_for_company(&self, answered: usize, until: Instant) {
-        let Combiner { waiting, arrived, company } = &self.combiner;
+    async fn wait_for_company(&self, combiner: &Combiner, answered: usize, until: Instant) {
+        let Combiner { waits, waiting, arrived, company } = combiner;
         let count = || waiting.lock().as_ref().map_or(0, writes);
         let Some(expected) = company.lock().expected(answered, count()) else { return };
         let all = async {
@@ -150,7 +171,7 @@ impl RouterState {
             }
         };
         let have_come =
-            deadline(&*self.env.clock, until.min(self.env.clock.now() + COMPANY_WAIT_MAX), all).await.is_ok();
+            deadline(&*self.env.clock, until.min(self.env.clock.now() + waits.for_company), all).await.is_ok();
         company.lock().record(have_come);
     }
 
@@ -190,7 +211,17 @@ impl RouterState {
     }
 }
 
+impl Default for Combiners {
+    fn default() -> Self {
+        Self { lines: Combiner::new(LINE_WAITS), samples: Combiner::new(SAMPLE_WAITS) }
+    }
+}
+
 impl Combiner {
+    fn new(waits: CombinerWaits) -> Arc<Self> {
+        Arc::new(Self { waits, waiting: Mutex::default(), arrived: Notify::new(), company: Mutex::default() })
+    }
+
     /// Takes the waiting writes. If there are none, the next one that comes leaves at once.
     fn take(&self) -> Option<WriteBatches> {
         let mut waiting = self.waiting.lock();

@@ -1,5 +1,6 @@
-//! The text that names a series in line protocol, as the cache of series keeps it. A large cache packs these heads:
-//! pieces that many of them have, such as `,region=eu` or `,host=`, are stored once, in a dictionary.
+//! The bytes that name a series, as the cache of series keeps them: the head of a line, or encoded labels. A large
+//! cache packs these heads: pieces that many of them have, such as `,region=eu` or `,host=`, are stored once, in a
+//! dictionary.
 //!
 //! Layout of a packed head, for each piece: its code. The code of no bytes is followed by `len:u16` and the piece.
 //! Pieces mean nothing by themselves, so an escaped comma begins one as any other comma does.
@@ -8,7 +9,8 @@ use std::borrow::Cow;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use meridian_types::{Dictionary, DictionaryCode, Map, MapHasher};
+use meridian_dialect::{labels, line_protocol};
+use meridian_types::{Dictionary, DictionaryCode, Map, MapHasher, SeriesKey};
 
 /// A piece enters the dictionary when this many new heads have had it.
 const COMMON_AFTER: u8 = 64;
@@ -17,7 +19,7 @@ const COUNTED_MAX: usize = 1 << 16;
 /// Bytes of all pieces in the dictionary. It never forgets one, so later pieces stay in their heads.
 const DICTIONARY_BYTES_MAX: usize = 4 << 20;
 
-/// Measurement and tags as they are written in a line.
+/// Measurement and tags as they are written in a line, or the labels of a sample. The first byte tells which.
 #[derive(Debug)]
 pub(super) struct Head {
     bytes: Box<[u8]>,
@@ -27,8 +29,8 @@ pub(super) struct Head {
 
 impl Head {
     /// Keeps a text as it is, which is the fastest to compare.
-    pub(super) fn plain(text: &str) -> Self {
-        Self { bytes: text.as_bytes().into(), dictionary: None }
+    pub(super) fn plain(text: &[u8]) -> Self {
+        Self { bytes: text.into(), dictionary: None }
     }
 
     /// Returns the bytes that it has in memory.
@@ -38,21 +40,26 @@ impl Head {
 
     /// True if this is its text.
     #[inline]
-    pub(super) fn is(&self, text: &str) -> bool {
-        let Some(dictionary) = &self.dictionary else { return *self.bytes == *text.as_bytes() };
-        let rest = pieces(&self.bytes, dictionary).try_fold(text.as_bytes(), <[u8]>::strip_prefix);
+    pub(super) fn is(&self, text: &[u8]) -> bool {
+        let Some(dictionary) = &self.dictionary else { return *self.bytes == *text };
+        let rest = pieces(&self.bytes, dictionary).try_fold(text, <[u8]>::strip_prefix);
         rest.is_some_and(<[u8]>::is_empty)
     }
 
     /// Returns its text.
-    pub(super) fn text(&self) -> Cow<'_, str> {
-        let text = match &self.dictionary {
-            None => std::str::from_utf8(&self.bytes).ok().map(Cow::Borrowed),
-            Some(dictionary) => {
-                String::from_utf8(pieces(&self.bytes, dictionary).collect::<Vec<_>>().concat()).ok().map(Cow::Owned)
-            }
-        };
-        text.expect("it was made of a text")
+    pub(super) fn text(&self) -> Cow<'_, [u8]> {
+        match &self.dictionary {
+            None => Cow::Borrowed(&self.bytes),
+            Some(dictionary) => Cow::Owned(pieces(&self.bytes, dictionary).collect::<Vec<_>>().concat()),
+        }
+    }
+
+    /// Parses the series key. Returns `None` if the head is invalid.
+    pub(super) fn key(&self) -> Option<SeriesKey> {
+        match &*self.text() {
+            text @ [labels::FIRST_BYTE, ..] => labels::series_key(text).ok(),
+            text => Some(line_protocol::series(std::str::from_utf8(text).ok()?).ok()?.key),
+        }
     }
 }
 
@@ -92,29 +99,32 @@ impl HeadPacker {
         Self { dictionary: Arc::default(), seen }
     }
 
-    pub(super) fn pack(&mut self, text: &str) -> Head {
+    pub(super) fn pack(&mut self, text: &[u8]) -> Head {
         let mut bytes = Vec::with_capacity(text.len());
-        // Returns true if the piece has a code.
-        let mut put_code = |piece: &[u8], bytes: &mut Vec<u8>| {
-            let code = self.seen.code(piece, &self.dictionary);
-            code.inspect(|code| code.put(bytes)).is_some()
-        };
-        for mut tag in text.as_bytes().chunk_by(|_, next| *next != b',') {
-            if put_code(tag, &mut bytes) {
-                continue;
-            }
-            if let Some(sign) = tag.iter().position(|byte| *byte == b'=')
-                && put_code(&tag[..=sign], &mut bytes)
-            {
-                tag = &tag[sign + 1..];
-            }
-            for piece in tag.chunks(u16::MAX.into()) {
-                DictionaryCode::NONE.put(&mut bytes);
-                bytes.extend_from_slice(&(piece.len() as u16).to_le_bytes());
-                bytes.extend_from_slice(piece);
+        if text.first() == Some(&labels::FIRST_BYTE) {
+            labels::split(text).for_each(|(label, value_start)| self.put_tag(label, value_start, &mut bytes));
+        } else {
+            for tag in text.chunk_by(|_, next| *next != b',') {
+                self.put_tag(tag, tag.iter().position(|byte| *byte == b'=').map_or(0, |sign| sign + 1), &mut bytes);
             }
         }
         Head { bytes: bytes[..].into(), dictionary: Some(Arc::clone(&self.dictionary)) }
+    }
+
+    /// Appends a tag with a code for all of it, or for the part before its value, or without one.
+    fn put_tag(&mut self, mut tag: &[u8], value_start: usize, bytes: &mut Vec<u8>) {
+        for end in [tag.len(), value_start].into_iter().filter(|end| *end > 0) {
+            if let Some(code) = self.seen.code(&tag[..end], &self.dictionary) {
+                code.put(bytes);
+                tag = &tag[end..];
+                break;
+            }
+        }
+        for piece in tag.chunks(u16::MAX.into()) {
+            DictionaryCode::NONE.put(bytes);
+            bytes.extend_from_slice(&(piece.len() as u16).to_le_bytes());
+            bytes.extend_from_slice(piece);
+        }
     }
 }
 
@@ -149,11 +159,11 @@ mod tests {
         #[test]
         fn a_packed_head_is_its_text_and_no_other(texts in prop::collection::vec("[aé,=\\\\]{0,5}", 1..400)) {
             let mut packer = HeadPacker::new(MapHasher::seeded(7));
-            let heads: Vec<Head> = texts.iter().map(|text| packer.pack(text)).collect();
+            let heads: Vec<Head> = texts.iter().map(|text| packer.pack(text.as_bytes())).collect();
             for (index, (head, text)) in heads.iter().zip(&texts).enumerate() {
-                prop_assert_eq!(&head.text(), text);
+                prop_assert_eq!(head.text(), text.as_bytes());
                 for other in &texts[index.saturating_sub(20)..=index] {
-                    prop_assert_eq!(head.is(other), other == text);
+                    prop_assert_eq!(head.is(other.as_bytes()), other == text);
                 }
             }
         }
@@ -162,16 +172,30 @@ mod tests {
     #[test]
     fn only_what_few_heads_have_stays_in_them() {
         let mut packer = HeadPacker::new(MapHasher::seeded(7));
-        let text = |host: u32| format!("cpu,host=h{host},region=지역{},os=Debian GNU/Linux", host % 3);
+        let text = |host: u32| format!("cpu,host=h{host},region=지역{},os=Debian GNU/Linux", host % 3).into_bytes();
         let last = (0..1_000).map(|host| packer.pack(&text(host))).fold(None, |_, head| Some(head)).expect("heads");
         assert_eq!((last.bytes().len(), last.text()), (1 + (1 + 3 + 4) + 1 + 1, text(999).into()));
+    }
+
+    #[test]
+    fn labels_are_packed_as_tightly_as_tags() {
+        let mut packer = HeadPacker::new(MapHasher::seeded(7));
+        for host in 100..300 {
+            let mut text = Vec::new();
+            let instance = format!("h{host}");
+            let mut pairs = [("__name__", "up"), ("instance", &instance), ("path", &",=\n".repeat(50))];
+            pairs.iter().for_each(|(name, value)| labels::put(name.as_bytes(), value.as_bytes(), &mut text));
+            let head = packer.pack(&text);
+            assert!(head.is(&text) && head.key() == SeriesKey::from_tags(&mut pairs).ok());
+            assert!(host < 200 || head.bytes().len() == 1 + (1 + 3 + 4) + 1, "{head:?}");
+        }
     }
 
     #[test]
     fn the_dictionary_is_bounded_and_long_pieces_come_back() {
         let mut packer = HeadPacker::new(MapHasher::seeded(7));
         for number in 0..70 {
-            let text = format!("{number}{}", "é".repeat(40_000));
+            let text = format!("{number}{}", "é".repeat(40_000)).into_bytes();
             (0..=COMMON_AFTER).for_each(|_| assert!(packer.pack(&text).is(&text)));
         }
         let bytes = packer.seen.bytes;

@@ -10,10 +10,12 @@ mod combine; // small writes that share frames
 mod company; // whether small writes wait for others, pure
 mod frames; // frames that clients have encoded
 mod head; // texts that name series
+mod metadata; // descriptions of metrics
 mod new_fields; // fields that must be registered first, pure
 mod prepare; // rows to frames, pure
 mod propose; // sends frames to their shards
 mod refused; // refused rows with their reasons
+mod samples; // writes of Prometheus and OpenTelemetry
 mod schemas; // numbers for equal lists of fields
 mod series_cache; // parsed series
 mod series_limit; // series that shards refuse
@@ -40,10 +42,12 @@ use target::{Route, earliest, latest};
 use verdict::AllStored;
 
 pub(crate) use budget::{Budget, Reservation};
-pub(crate) use combine::Combiner;
+pub(crate) use combine::Combiners;
+pub(crate) use metadata::MetadataCache;
 #[cfg(test)]
 pub(crate) use refused::RowError;
 pub(crate) use refused::{Cause, Refusal, RefusedRows};
+pub(crate) use samples::{SampleSummary, is_retryable};
 pub(crate) use series_cache::SeriesCache;
 pub(crate) use source::Source;
 pub(crate) use verdict::badness;
@@ -99,6 +103,18 @@ pub(crate) struct WriteSummary {
     pub(crate) rows: u64,
     /// Numbers of the series that the frame names by key, each with its shard. For frames that the client has encoded.
     pub(crate) series: Vec<(ShardId, SeriesNumber)>,
+}
+
+/// The result of a write, as logs and metrics see it.
+pub(crate) trait WriteCounts {
+    /// Returns the numbers of stored field values and of refusals.
+    fn points_and_refusals(&self) -> (u64, u64);
+}
+
+impl WriteCounts for WriteSummary {
+    fn points_and_refusals(&self) -> (u64, u64) {
+        (self.points, self.refused.total())
+    }
 }
 
 /// A failed write, with the rows that were refused before it failed.
@@ -287,27 +303,33 @@ fn over_limit(text: String) -> Failure {
     Failure::new(Code::OverLimit, text)
 }
 
+pub(crate) fn write_span(endpoint: &'static str, context: &Context, database: &str) -> Span {
+    let trace = context.trace.as_ref().map(tracing::field::display);
+    tracing::info_span!("write", endpoint, peer = %context.principal, database, trace)
+}
+
 /// Counts and logs a write of any protocol.
-pub(crate) async fn counted<E: Into<FailedWrite>>(
+pub(crate) async fn counted<T: WriteCounts, E: Into<FailedWrite>>(
     router: &RouterState,
     endpoint: &'static str,
     span: Span,
-    writing: impl Future<Output = Result<WriteSummary, E>>,
-) -> Result<WriteSummary, FailedWrite> {
+    writing: impl Future<Output = Result<T, E>>,
+) -> Result<T, FailedWrite> {
     let mut in_flight = router.metrics.begin(endpoint);
     let started = router.env.clock.now();
     let result = writing.instrument(span.clone()).await.map_err(Into::into);
-    let outcome = match &result {
-        Ok(stored) if stored.refused.total() > 0 => "partial",
+    let counts = result.as_ref().map(T::points_and_refusals);
+    let outcome = match counts {
+        Ok((_, 1..)) => "partial",
         Ok(_) => "ok",
         Err(failed) => outcome_of(&failed.failure),
     };
-    span.in_scope(|| match &result {
+    span.in_scope(|| match counts {
         Err(FailedWrite { failure, refused, .. }) => {
             let (code, why, refused) = (failure.code, &*failure.message, refused.total());
             tracing::info!(outcome, %code, why, refused, "refused");
         }
-        Ok(stored) => tracing::debug!(outcome, points = stored.points, refused = stored.refused.total(), "stored"),
+        Ok((points, refused)) => tracing::debug!(outcome, points, refused, "stored"),
     });
     in_flight.done(outcome);
     router.metrics.write_took(router.env.clock.now() - started);

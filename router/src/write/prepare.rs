@@ -6,9 +6,12 @@ use std::sync::Arc;
 
 use meridian_client::{Database, Map};
 use meridian_dialect::line_protocol::{Line, Lines, Precision};
+use meridian_dialect::samples::{Sample, SampleBatch};
 use meridian_frame::PushError;
 use meridian_proto::v1;
-use meridian_types::{ClusterVersion, Failure, FieldType, ShardId, Timestamp, ValueRef, limits, name_is_valid};
+use meridian_types::{
+    ClusterVersion, Failure, FieldType, ShardId, Timestamp, ValueRef, limits, metrics, name_is_valid,
+};
 
 use super::new_fields::NewFields;
 use super::refused::{RefusedRows, RowError};
@@ -140,6 +143,7 @@ fn read(
     let all_read = match source {
         Source::Lines { body, precision } => rows.read_lines(cache, body, *precision),
         Source::Rows { rows: list, .. } => rows.read_list(list),
+        Source::Samples(batch) => rows.read_samples(cache, batch),
     };
     let Rows { refused, count, new_fields, may_be_outdated, .. } = rows;
     let points = batches.iter_mut().map(|(shard, batch)| (*shard, batch.end_request()));
@@ -265,6 +269,28 @@ impl<'a> Rows<'a> {
         Ok(())
     }
 
+    fn read_samples(&mut self, cache: &SeriesCache, batch: &SampleBatch) -> Result<(), Failure> {
+        let table = cache.table(&self.rules.database);
+        let mut reader = cache.reader(&self.rules.database, &table);
+        for sent in batch.series() {
+            let series = reader.by_labels(sent.labels).map_err(RowError::from);
+            for (index, Sample { time_ms, value }) in sent.samples.iter().enumerate() {
+                let number = sent.number(index);
+                match (&series, Timestamp::new(time_ms.saturating_mul(1_000_000)).ok()) {
+                    (Err(error), _) => self.refuse(number, error),
+                    (_, None) => self.refuse(number, &RowError::Millis(*time_ms)),
+                    (Ok(series), time) => {
+                        let fields = &[(metrics::VALUE_FIELD, ValueRef::F64(*value))];
+                        let series = Series::Cached(series);
+                        self.add(number, &Row { measurement: metrics::MEASUREMENT, series, time, fields, shape: 1 })?;
+                    }
+                }
+            }
+        }
+        reader.finish();
+        Ok(())
+    }
+
     fn refuse(&mut self, number: u64, error: &RowError) {
         self.count += 1;
         self.may_be_outdated |= error.depends_on_map();
@@ -355,9 +381,12 @@ impl<'a> Rows<'a> {
         Ok((time, new_fields))
     }
 
-    /// Returns the schema of the measurement of a line, if the map has one.
+    /// Returns the schema of the measurement of a line, if the map has one. Samples fill a table by themselves.
     fn schema_of(&mut self, row: &Row<'_>) -> Option<Schema> {
         let Series::Cached(series) = row.series else { return None };
+        if row.measurement == metrics::MEASUREMENT {
+            return None;
+        }
         series.schema(&self.rules.map, self.rules.database.id, &mut self.schemas)
     }
 

@@ -1,9 +1,10 @@
 //! Refused rows of a request, with the reasons. The first ones are listed one by one, the others are only counted.
 
+use meridian_dialect::labels::LabelError;
 use meridian_dialect::line_protocol::{LineError, Precision};
 use meridian_frame::PushError;
 use meridian_proto::ConvertError;
-use meridian_types::{Code, Duration, FieldType, KeyError, TimeError, Timestamp, limits};
+use meridian_types::{Code, Duration, Failure, FieldType, KeyError, TimeError, Timestamp, limits};
 
 use crate::state::clip;
 
@@ -13,7 +14,7 @@ const REASON_BYTES_MAX: usize = 512;
 /// One refused row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Refusal {
-    /// Number of the row in the request. Lines are counted from 1, rows of gRPC from 0.
+    /// Number of the row in the request. Lines are counted from 1, rows of gRPC and samples from 0.
     pub(crate) number: u64,
     /// Name of the field that caused the refusal. Empty if no single field did.
     pub(crate) field: String,
@@ -40,10 +41,19 @@ pub(crate) enum Cause {
 pub(crate) struct RefusedRows {
     first: Vec<Refusal>,
     total: u64,
+    last: Option<u64>,
+    transient: Option<Box<Failure>>,
 }
 
 impl RefusedRows {
+    /// Adds a row. Numbers rise, and rows that share one count once.
     pub(crate) fn add(&mut self, number: u64, error: &RowError) {
+        if let (None, RowError::NewSeries { retry_after_ms: Some(ms), .. }) = (&self.transient, error) {
+            self.transient = Some(Box::new(Failure::new(Code::Overloaded, error.to_string()).retry_after_ms(*ms)));
+        }
+        if self.last.replace(number) == Some(number) {
+            return;
+        }
         self.total += 1;
         if self.first.len() < limits::REJECTIONS_NAMED_MAX {
             let text = error.to_string();
@@ -56,6 +66,24 @@ impl RefusedRows {
     /// Returns the first refused rows in the order of the request, at most 100.
     pub(crate) fn first(&self) -> &[Refusal] {
         &self.first
+    }
+
+    /// Returns the number of the last refused row.
+    pub(super) fn last(&self) -> Option<u64> {
+        self.last
+    }
+
+    /// True if this row is listed, or lies among those that are only counted.
+    pub(super) fn may_contain(&self, number: u64) -> bool {
+        match self.first.binary_search_by_key(&number, |refusal| refusal.number) {
+            Ok(_) => true,
+            Err(position) => position == self.first.len() && Some(number) <= self.last,
+        }
+    }
+
+    /// Returns the first reason that may pass without a change of the row or of a setting.
+    pub(super) fn transient(&self) -> Option<&Failure> {
+        self.transient.as_deref()
     }
 
     /// Describes in one sentence how many of the request's rows are refused, and the first one. Returns `None` if there
@@ -88,12 +116,18 @@ pub(crate) enum RowError {
     /// The tags are no valid series key.
     #[error(transparent)]
     Key(#[from] KeyError),
+    /// The labels of a sample name no series.
+    #[error(transparent)]
+    Labels(#[from] LabelError),
     /// A part of the message is missing or unknown.
     #[error(transparent)]
     Part(#[from] ConvertError),
     /// The time is out of the range that can be stored.
     #[error(transparent)]
     Time(#[from] TimeError),
+    /// The same for the time of a sample.
+    #[error("timestamp {0} ms is outside 1678-01-01 to 2262-01-01: check its unit")]
+    Millis(i64),
     /// The time is too far in the future.
     #[error(
         "timestamp {time} is after {latest}, the last that the database's `future` setting allows now: check the \
@@ -137,7 +171,7 @@ pub(crate) enum RowError {
     NoRoom { measurement: String, field: String },
     /// The shard takes no new series.
     #[error("the series is new, and {reason}")]
-    NewSeries { reason: String },
+    NewSeries { reason: String, retry_after_ms: Option<u32> },
     /// No frame can hold the row.
     #[error(transparent)]
     Push(#[from] PushError),
@@ -156,14 +190,18 @@ impl RowError {
         match self {
             Self::Line(error) => error.code(),
             Self::Key(KeyError::TooMany(_) | KeyError::ValueTooLong { .. } | KeyError::KeyTooLong(_))
+            | Self::Labels(LabelError::TooMany(_))
             | Self::NoRoom { .. } => Code::OverLimit,
-            Self::Time(_) | Self::Ahead { .. } | Self::Old { .. } | Self::Gone { .. } | Self::Unit { .. } => {
-                Code::TimeOutOfRange
-            }
+            Self::Time(_)
+            | Self::Millis(_)
+            | Self::Ahead { .. }
+            | Self::Old { .. }
+            | Self::Gone { .. }
+            | Self::Unit { .. } => Code::TimeOutOfRange,
             Self::Type { .. } | Self::Whole { .. } => Code::TypeConflict,
             Self::Push(error) => error.code(),
             Self::NewSeries { .. } => Code::SeriesLimit,
-            Self::Key(_) | Self::Part(_) | Self::NoTime => Code::BadRequest,
+            Self::Key(_) | Self::Labels(_) | Self::Part(_) | Self::NoTime => Code::BadRequest,
         }
     }
 

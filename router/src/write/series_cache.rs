@@ -1,4 +1,4 @@
-//! Cache of the series that clients write, by the text that names them in line protocol. Tags are parsed, sorted,
+//! Cache of the series that clients write, by the bytes that name them in a request. Tags are parsed, sorted,
 //! checked and hashed once for each series. As soon as its shard has answered with the number of a series, the series
 //! is sent by that number.
 //!
@@ -211,7 +211,7 @@ mod tests {
             let order: Vec<usize> = if body % 2 == 0 { (0..40).map(any).collect() } else { (0..heads.len()).collect() };
             let order: Vec<&str> = order.into_iter().map(|n| heads[n].as_str()).collect();
             for (head, one) in order.iter().zip(find(&cache, &database, &order)) {
-                assert_eq!(one.head.text(), *head);
+                assert_eq!(one.head.text(), head.as_bytes());
                 assert_eq!(*ids.entry(head).or_insert(one.id), one.id, "{head}");
             }
         }

@@ -20,11 +20,14 @@ pub(crate) struct RefusedSeries {
     by_measurement: BTreeMap<String, BTreeSet<SeriesKey>>,
     /// Message of the shard, with the limit and the remedy.
     reason: String,
+    /// Set if the reason passes, as a shortage of memory does.
+    retry_after_ms: Option<u32>,
 }
 
 impl RefusedSeries {
     pub(super) fn extend(&mut self, other: &Self) {
         self.reason.clone_from(&other.reason);
+        self.retry_after_ms = self.retry_after_ms.or(other.retry_after_ms);
         for (measurement, keys) in &other.by_measurement {
             self.by_measurement.entry(measurement.clone()).or_default().extend(keys.iter().cloned());
         }
@@ -38,7 +41,7 @@ impl RefusedSeries {
             Series::Key(key) => keys.contains(key),
             Series::Cached(series) => keys.contains(&series.key()),
         };
-        is_refused.then(|| RowError::NewSeries { reason: self.reason.clone() })
+        is_refused.then(|| RowError::NewSeries { reason: self.reason.clone(), retry_after_ms: self.retry_after_ms })
     }
 }
 
@@ -51,7 +54,11 @@ impl RouterState {
         frames: Vec<EncodedFrame>,
         refusal: &Failure,
     ) -> Result<RefusedSeries, Failure> {
-        let mut refused = RefusedSeries { by_measurement: BTreeMap::new(), reason: refusal.message.clone() };
+        let mut refused = RefusedSeries {
+            by_measurement: BTreeMap::new(),
+            reason: refusal.message.clone(),
+            retry_after_ms: refusal.retry_after_ms,
+        };
         for EncodedFrame { bytes, .. } in frames {
             let request = v1::RefusedSeriesRequest {
                 shard: shard.0,

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hashbrown::HashTable;
 use meridian_frame::{Frame, FrameBuilder, Place, PushError};
 use meridian_types::{Map, SeriesNumber, ShardId, Timestamp, limits};
 use smol_str::SmolStr;
@@ -19,7 +20,7 @@ pub(crate) struct EncodedFrame {
     /// Number of values that a later row of the frame replaces.
     pub(crate) replaced: u64,
     /// Series of the frame's runs, in order, each with its number if the frame has that instead of the key. Empty for
-    /// rows that did not come as lines.
+    /// rows that came with their keys.
     series: Vec<(Arc<CachedSeries>, Option<SeriesNumber>)>,
 }
 
@@ -76,8 +77,8 @@ pub(super) struct ShardBatch {
     next: FrameBuilder,
     /// Series of `next` in the order in which they came, each with its place in the frame.
     series: Vec<(Place, Arc<CachedSeries>, Option<SeriesNumber>)>,
-    /// Position in `series` by the id of the series.
-    by_id: Map<u64, usize>,
+    /// Position in `series` by the id of the series, which is a hash already.
+    by_id: HashTable<(u64, usize)>,
     /// Position in `series` of the next row's series, if the rows repeat the order of the first ones, as they mostly
     /// do.
     expected: usize,
@@ -97,7 +98,7 @@ impl ShardBatch {
             full: Vec::new(),
             next,
             series: Vec::new(),
-            by_id: Map::default(),
+            by_id: HashTable::new(),
             expected: 0,
             first_of_schema: Map::default(),
             points: 0,
@@ -137,8 +138,8 @@ impl ShardBatch {
     /// Returns the place of a series. It has only one, whatever texts name it, so that its rows keep their order.
     fn place(&mut self, series: &Arc<CachedSeries>, schema: Option<Schema>) -> Result<Place, PushError> {
         let is_it = |at: &usize| self.series.get(*at).is_some_and(|(_, one, _)| Arc::ptr_eq(one, series));
-        let is_same = |at: &usize| is_it(at) || self.series[*at].1.is_same(series);
-        let found = Some(self.expected).filter(is_it).or_else(|| self.by_id.get(&series.id).copied().filter(is_same));
+        let is_same = |(id, at): &(u64, usize)| *id == series.id && (is_it(at) || self.series[*at].1.is_same(series));
+        let found = Some(self.expected).filter(is_it).or_else(|| Some(self.by_id.find(series.id, is_same)?.1));
         if let Some(at) = found {
             self.expected = if at + 1 == self.series.len() { 0 } else { at + 1 };
             return Ok(self.series[at].0);
@@ -156,7 +157,7 @@ impl ShardBatch {
             (Some(number), None) => self.next.by_number(&series.measurement, number, series.check)?,
             (None, _) => self.next.by_key(&series.measurement, series.key())?,
         };
-        self.by_id.insert(series.id, self.series.len());
+        self.by_id.insert_unique(series.id, (series.id, self.series.len()), |(id, _)| *id);
         self.series.push((place, Arc::clone(series), number));
         Ok(place)
     }

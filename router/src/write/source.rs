@@ -1,15 +1,21 @@
-//! The rows of a request, from line protocol or gRPC, in one form. They can be read again: a request is read twice if
-//! it has fields that must be registered first.
+//! The rows of a request of any protocol, in one form. They can be read again: a request is read twice if it has fields
+//! that must be registered first.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_dialect::line_protocol::Precision;
+use meridian_dialect::samples::SampleBatch;
 use meridian_proto::v1;
 use meridian_types::{SeriesKey, Timestamp, ValueRef};
 
 use super::refused::RowError;
 use super::series_cache::CachedSeries;
+
+/// A decoded sample is as much work as so many bytes of line protocol.
+const SAMPLE_BYTES: usize = 24;
+/// So many bytes of labels, which are only compared, are as much work as one byte of line protocol.
+const LABEL_BYTES_PER_BYTE: usize = 16;
 
 /// The rows of one request. Clones share them.
 #[derive(Clone, Debug)]
@@ -18,6 +24,8 @@ pub(crate) enum Source {
     Lines { body: Bytes, precision: Precision },
     /// Rows from gRPC, and their size on the wire.
     Rows { rows: Arc<Vec<v1::Row>>, bytes: usize },
+    /// Samples of Prometheus or OpenTelemetry.
+    Samples(Arc<SampleBatch>),
 }
 
 /// One row.
@@ -42,11 +50,14 @@ pub(crate) enum Series<'a> {
 }
 
 impl Source {
-    /// Returns the size of the request.
+    /// Returns the size of the request, as a measure of the work to encode it.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             Self::Lines { body, .. } => body.len(),
             Self::Rows { bytes, .. } => *bytes,
+            Self::Samples(batch) => {
+                (batch.sample_count() * SAMPLE_BYTES).max(batch.label_bytes() / LABEL_BYTES_PER_BYTE)
+            }
         }
     }
 
@@ -54,7 +65,7 @@ impl Source {
     pub(crate) fn unit(&self) -> Option<Precision> {
         match self {
             Self::Lines { precision, .. } => Some(*precision),
-            Self::Rows { .. } => None,
+            Self::Rows { .. } | Self::Samples(_) => None,
         }
     }
 }

@@ -69,7 +69,7 @@ impl FrameReader {
                     Step::End => self.open = None,
                 }
             } else if let Some((measurement, fields)) = self.unread.pop_first() {
-                let plan = Plan::builder(&measurement, TimeRange::ALL).fields(fields).build();
+                let plan = Plan::builder(&measurement, TimeRange::ALL).fields(fields).keep_stale_markers().build();
                 let plan = plan.map_err(|error| damaged(&measurement, error))?;
                 let reading = self.shard.engine().view(self.database, &plan).read();
                 self.open = Some((plan, reading));

@@ -202,6 +202,9 @@ impl Postings {
 
 /// Returns the values that make a difference to a matcher, if they can be looked up instead of testing each.
 pub(crate) fn listed_values(matcher: &Matcher) -> Option<&[String]> {
+    if matcher.ignores_value() {
+        return Some(&[]);
+    }
     matcher.texts().filter(|texts| !texts.iter().any(String::is_empty))
 }
 

@@ -18,6 +18,8 @@ pub(crate) struct Pushdown {
     /// Decides whether statistics are enough for the aggregates. Has the columns that these read. `None` if the
     /// aggregates always need single rows.
     pub(crate) rule: Option<(StatisticsRule, Vec<Option<FieldColumn>>)>,
+    /// True if stale markers are absent. Statistics count them like any NaN, so a chunk with a NaN is then decoded.
+    pub(crate) skips_stale_markers: bool,
 }
 
 /// The contribution of a chunk to an answer.
@@ -60,6 +62,9 @@ impl Pushdown {
             None => Some(None),
         };
         let columns: Vec<Option<FieldStatistics>> = columns.iter().map(statistics).collect::<Option<_>>()?;
+        if self.skips_stale_markers && columns.iter().flatten().any(FieldStatistics::has_nan) {
+            return None;
+        }
         let suffices = columns.iter().any(Option::is_some) && rule.suffices(&columns);
         suffices.then_some(RowStatistics { first, last, columns })
     }

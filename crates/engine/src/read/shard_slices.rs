@@ -100,7 +100,7 @@ impl ShardSlices {
         };
         reading.limit_bytes(bytes_max / 2);
         run.limit_bytes(bytes_max);
-        let needed = reading.next_series().map(|series| run.needed_of(|| series.identity().key()));
+        let needed = reading.next_series().map(|series| run.needed_of(|| series.identity().key_for(&self.plan)));
         if let Some(needed) = needed
             && let Step::Rows(rows) = reading.step(&needed)?
         {
@@ -156,7 +156,7 @@ impl ShardSlices {
     /// Does a step of the sort. Returns true if it was the last.
     fn sort(&mut self) -> bool {
         let next = self.view.series[self.sort_keys.len()..].iter().take(STEP_SERIES);
-        self.sort_keys.extend(next.map(|series| self.plan.group_sort_key(&series.identity().key())));
+        self.sort_keys.extend(next.map(|series| self.plan.group_sort_key(&series.identity().key_for(&self.plan))));
         if self.sort_keys.len() == self.series() {
             let mut all: Vec<_> =
                 std::mem::take(&mut self.sort_keys).into_iter().zip(self.view.series.drain(..)).collect();
@@ -193,7 +193,7 @@ impl ShardSlices {
     }
 
     fn group_of(&self, series: &ViewedSeries) -> SliceBound {
-        SliceBound::before_group(&self.plan, &series.identity().key())
+        SliceBound::before_group(&self.plan, &series.identity().key_for(&self.plan))
     }
 
     fn finish(&mut self) -> Result<(), SliceError> {

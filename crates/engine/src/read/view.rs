@@ -7,19 +7,17 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_query::{NeededRange, Plan, SeriesQuota, SeriesRows};
+use meridian_query::{Grid, NeededRange, Plan, SeriesQuota, SeriesRows};
 use meridian_types::{DatabaseId, FieldType, TimeRange};
 
 use crate::Engine;
 use crate::block::{Precision, Projection};
 use crate::error::StoreError;
-use crate::field_column::FieldColumn;
 use crate::index::cold::ColdSeries;
 use crate::index::series_list::ViewedSeries;
 use crate::merge::MergedRows;
-use crate::read::conditions::Conditions;
 use crate::read::parts::{occupied_range, split, split_newest_first, split_oldest_first};
-use crate::read::pushdown::Pushdown;
+use crate::read::plan_columns::PlanColumns;
 use crate::read::{ReadLimit, SeriesChunks, SeriesReader, Sources, after_cutoff};
 
 /// Values that are read of one series at a time, about. Their rows are in memory together.
@@ -45,18 +43,12 @@ const LOOKUP_ROWS: u64 = 256;
 pub struct View {
     /// `None` if everything in the plan's range is expired.
     range: Option<TimeRange>,
-    /// One for each field that the plan reads; `None` if the measurement has no such field of that type.
-    fields: Vec<Option<FieldColumn>>,
-    /// Has only conditions on columns that exist. The query tests the others.
-    pushdown: Pushdown,
-    /// The end of each series that is enough, if one is.
-    quota: Option<SeriesQuota>,
-    /// True if the answer begins with the newest rows.
-    descending: bool,
+    /// One for each scope of the plan that may have rows.
+    columns: Arc<[PlanColumns]>,
     /// In order of their numbers, unless only subsets are read.
     pub(crate) series: Vec<ViewedSeries>,
     /// Series that are not loaded yet, with the plan if its predicate may exclude some.
-    cold: Option<Arc<(ColdSeries, Option<Plan>)>>,
+    cold: Option<Arc<(Vec<ColdSeries>, Option<Plan>)>>,
     sources: Sources,
 }
 
@@ -64,10 +56,11 @@ impl Engine {
     /// True if [`Engine::view`] looks at no more than this many series and tag values, and has no cold ones to load.
     /// Finds out without looking at them.
     pub fn is_view_at_most(&self, looks: usize, database: DatabaseId, plan: &Plan) -> bool {
-        let Some(measurement) = self.measurement(database, &plan.measurement) else { return true };
-        let mut hot = measurement.hot.iter();
-        !self.has_cold_rows(measurement, plan.range)
-            && hot.all(|hot| hot.postings.takes_at_most(looks, &plan.matchers, &self.series.tag_values()))
+        self.plan_scopes(database, plan).all(|scope| {
+            let mut hot = scope.measurement.hot.iter();
+            !self.has_cold_rows(scope.measurement, plan.range)
+                && hot.all(|hot| hot.postings.takes_at_most(looks, &scope.matchers, &self.series.tag_values()))
+        })
     }
 
     /// Returns a field of the plan that has changed from integers to floats since the plan was made. The plan would
@@ -85,39 +78,36 @@ impl Engine {
     /// the engine is held for a short time only. A field of integers may be asked for as one of floats. A field that
     /// has another type here than in the plan has no values.
     pub fn view(&self, database: DatabaseId, plan: &Plan) -> View {
-        let Some(measurement) = self.measurement(database, &plan.measurement) else { return View::default() };
-        let matching = measurement.hot_matching(&plan.matchers, &self.series);
-        let has_cold_rows = self.has_cold_rows(measurement, plan.range);
-        // Most shards have none of the series that a short query asks for.
-        if matching.is_empty() && !has_cold_rows {
-            return View::default();
+        let mut columns = Vec::new();
+        let mut numbers = Vec::new();
+        let mut cold = Vec::new();
+        for scope in self.plan_scopes(database, plan) {
+            let matching = scope.measurement.hot_matching(&scope.matchers, &self.series);
+            let has_cold_rows = self.has_cold_rows(scope.measurement, plan.range);
+            // Most shards have none of the series that a short query asks for.
+            if (has_cold_rows || !matching.is_empty())
+                && let Some(bound) = PlanColumns::bind(plan, &scope)
+            {
+                columns.push(bound);
+                numbers.extend(matching);
+                cold.extend(has_cold_rows.then(|| self.cold_series(scope.measurement, &scope.matchers)).flatten());
+            }
         }
-        let stored =
-            |name: &str, field_type: FieldType| measurement.column(name).and_then(|column| column.read_as(field_type));
-        let fields: Vec<Option<FieldColumn>> = plan.read_fields().map(|(name, kind)| stored(name, kind)).collect();
-        let conditions = plan
-            .conditions
-            .iter()
-            .filter_map(|(condition, field_type)| Some((stored(&condition.field, *field_type)?, condition.clone())))
-            .filter(|(column, _)| column.integers.is_none());
-        let are_in_one = fields.iter().flatten().all(|column| column.integers.is_none());
-        let rule = plan.statistics_rule().filter(|_| are_in_one).map(|rule| (rule, fields.clone()));
-        let pushdown = Pushdown { conditions: Conditions::new(conditions.collect()), rule };
-        let range = self.visible_range(database, plan.range);
-        let sources = self.sources(database, range.unwrap_or(plan.range));
-        let may_have_rows = |series: &ViewedSeries| sources.may_have_rows(series, plan.range);
-        let has_values = range.is_some() && fields.iter().any(Option::is_some);
-        let series = matching
+        let Some(range) = self.visible_range(database, plan.range).filter(|_| !columns.is_empty()) else {
+            return View::default();
+        };
+        if columns.len() > 1 {
+            numbers.sort();
+        }
+        let sources = self.sources(database, range);
+        let series = numbers
             .into_iter()
-            .filter(|_| has_values)
             .map(|number| self.series.view(number))
-            .filter(may_have_rows)
-            .filter(|series| plan.predicate.is_none() || plan.may_hold(&series.identity().key()))
+            .filter(|series| sources.may_have_rows(series, plan.range))
+            .filter(|series| plan.predicate.is_none() || plan.may_hold(&series.identity().key_for(plan)))
             .collect();
-        let quota = SeriesQuota::of(plan, |field| fields[field].is_some());
-        let cold = (has_cold_rows && has_values).then(|| self.cold_series(measurement, &plan.matchers)).flatten();
-        let cold = cold.map(|cold| Arc::new((cold, plan.predicate.is_some().then(|| plan.clone()))));
-        View { range, fields, pushdown, quota, descending: plan.descending, series, cold, sources }
+        let cold = (!cold.is_empty()).then(|| Arc::new((cold, plan.predicate.is_some().then(|| plan.clone()))));
+        View { range: Some(range), columns: columns.into(), series, cold, sources }
     }
 }
 
@@ -130,9 +120,13 @@ impl View {
     /// Reads the keys of the series that are not in memory. This waits for the disk, and needs no engine.
     pub fn load_cold(&mut self) -> Result<(), StoreError> {
         let Some(((cold, plan), range)) = self.cold.as_deref().zip(self.range) else { return Ok(()) };
-        let numbers = cold.numbers(|all| self.sources.with_rows_in_blocks(all, range, Precision::Superset))?;
-        let loaded = cold.read(numbers.into_iter())?.into_iter();
-        self.series.extend(loaded.filter(|one| plan.as_ref().is_none_or(|plan| plan.may_hold(&one.identity().key()))));
+        let mut loaded = Vec::new();
+        for cold in cold {
+            let numbers = cold.numbers(|all| self.sources.with_rows_in_blocks(all, range, Precision::Superset))?;
+            loaded.append(&mut cold.read(numbers.into_iter())?);
+        }
+        loaded.retain(|one| plan.as_ref().is_none_or(|plan| plan.may_hold(&one.identity().key_for(plan))));
+        self.series.append(&mut loaded);
         self.series.sort_by_key(|series| series.number);
         self.cold = None;
         Ok(())
@@ -140,12 +134,20 @@ impl View {
 
     /// True if the engine still uses all files of the view.
     pub fn has_only_files_of(&self, engine: &Engine) -> bool {
-        self.sources.are_used_by(engine) && self.cold.as_deref().is_none_or(|(cold, _)| cold.is_used_by(engine))
+        self.sources.are_used_by(engine)
+            && self.cold.iter().flat_map(|cold| &cold.0).all(|cold| cold.is_used_by(engine))
     }
 
     /// Returns the number of series. Cold ones count once they are loaded.
     pub fn series_count(&self) -> usize {
         self.series.len()
+    }
+
+    /// Skips the chunks that lie between the windows of these steps. Rows outside the windows may then be outdated.
+    #[must_use]
+    pub fn only_seen_by(mut self, grid: Grid) -> Self {
+        self.sources.grid = (grid.every > grid.reach).then_some(grid);
+        self
     }
 
     /// Divides the series evenly among one view or more, up to `parts`.
@@ -167,10 +169,7 @@ impl View {
         series.sort_by_key(|series| series.number);
         Self {
             range: self.range.and_then(|all| after_cutoff(Some(all.start()), range)),
-            fields: self.fields.clone(),
-            pushdown: self.pushdown.clone(),
-            quota: self.quota.clone(),
-            descending: self.descending,
+            columns: Arc::clone(&self.columns),
             series,
             cold: None,
             sources: self.sources.within(range),
@@ -195,15 +194,15 @@ impl View {
     /// Reads all rows at once without waiting for the disk, and subtracts the cost from a budget of `values`. Returns
     /// `None` if the budget is too small, or if the page cache lacks good bytes. [`View::read`] then has the answer.
     pub fn read_inline(&self, needed: &NeededRange, values: &mut u64) -> Option<Vec<SeriesRows>> {
-        let width = self.fields.len() as u64;
+        let width = self.columns.first().map_or(0, |columns| columns.fields.len()) as u64;
         let lookups = (self.series.len() * self.sources.blocks().max(1)) as u64 * LOOKUP_ROWS * width;
         // Texts may have any size.
-        if self.cold.is_some() || self.fields.iter().flatten().any(|column| column.field_type == FieldType::Str) {
+        if self.cold.is_some() || self.columns.iter().any(|columns| !columns.texts.is_empty()) {
             return None;
         }
         *values = values.checked_sub(lookups)?;
         let mut reading = self.clone().read();
-        reading.reader.reader.read_cached_only();
+        reading.reader.read_cached_only();
         if reading.rows_left().ok()?.saturating_mul(width) > *values {
             return None;
         }
@@ -225,26 +224,30 @@ impl View {
     /// Begins to read. [Loads cold series](View::load_cold) first, and if that fails, so does every step.
     pub fn read(mut self) -> Reading {
         let failure = self.load_cold().err();
-        let Self { range, fields, pushdown, quota, descending, series, sources, .. } = self;
-        let columns = fields.iter().flatten().flat_map(|column| column.columns());
-        let mut numbers: Vec<u16> = columns.map(|(number, _)| number).collect();
-        numbers.sort_unstable();
-        let rows_max = (PART_CELLS / (numbers.len() as u64).max(1)).max(PART_ROWS_MIN);
+        let Self { range, columns, series, sources, .. } = self;
+        let width = columns.iter().map(|columns| columns.numbers.len()).max().unwrap_or(1);
+        let rows_max = (PART_CELLS / width as u64).max(PART_ROWS_MIN);
         let are_short = sources.rows() <= rows_max;
-        let texts = fields.iter().flatten().filter(|column| column.field_type == FieldType::Str);
-        let texts = texts.map(|column| column.number).collect();
-        let newest_first = quota.as_ref().map_or(descending, |quota| quota.newest_first);
-        let reader = FieldReader { reader: sources.reader(), fields, numbers, texts, pushdown, newest_first };
         let series = series.into_iter();
-        Reading { reader, range, quota, rows_max, bytes_max: STEP_BYTES_MAX, are_short, series, open: None, failure }
+        Reading {
+            reader: sources.reader(),
+            columns,
+            range,
+            rows_max,
+            bytes_max: STEP_BYTES_MAX,
+            are_short,
+            series,
+            open: None,
+            failure,
+        }
     }
 }
 
 /// A view that is being read, one part of one series at a time.
 pub struct Reading {
-    reader: FieldReader,
+    reader: SeriesReader,
+    columns: Arc<[PlanColumns]>,
     range: Option<TimeRange>,
-    quota: Option<SeriesQuota>,
     /// Bytes of one step, about.
     bytes_max: usize,
     /// Rows of one part, about.
@@ -285,7 +288,7 @@ impl Reading {
 
     /// True if the engine still uses all files of the view.
     pub fn has_only_files_of(&self, engine: &Engine) -> bool {
-        self.reader.reader.sources.are_used_by(engine)
+        self.reader.sources.are_used_by(engine)
     }
 
     /// Makes further steps read about so many bytes at most.
@@ -301,9 +304,10 @@ impl Reading {
     /// Estimates the cost of the rest, in rows.
     fn rows_left(&mut self) -> Result<u64, StoreError> {
         let Some(range) = self.range else { return Ok(0) };
-        let (series, reader) = (self.series.as_slice(), &mut self.reader.reader);
+        let (series, reader) = (self.series.as_slice(), &mut self.reader);
         let mut rows = SERIES_ROWS * series.len() as u64;
-        if self.quota.as_ref().and_then(SeriesQuota::rows).is_none_or(|rows| rows > END_ROWS) {
+        let quota = self.columns.first().and_then(|columns| columns.quota.as_ref());
+        if quota.and_then(SeriesQuota::rows).is_none_or(|rows| rows > END_ROWS) {
             rows += reader.estimate_rows(series, range)?;
             let open = self.open.iter().flat_map(|open| open.parts.iter().map(|part| (&open.series, *part)));
             for (series, part) in open {
@@ -319,7 +323,7 @@ impl Reading {
     /// The rows are sorted by time, inside the plan's range, and have the fields that the plan reads. Rows of the same
     /// time are merged field by field, and the later one in the log wins. These rows are left out:
     ///
-    /// - rows that have none of the fields,
+    /// - rows that have none of the fields, or only stale markers that the plan skips,
     /// - rows of times that are not `needed` any more,
     /// - rows beyond the end of the series that is enough for the plan.
     ///
@@ -337,7 +341,7 @@ impl Reading {
             }
         };
         let step = match std::iter::from_fn(|| open.parts.pop_front()).find_map(|part| needed.within(part)) {
-            Some(part) => self.reader.read(&mut open, part, self.bytes_max)?,
+            Some(part) => self.read_part(&mut open, part)?,
             None => Step::Nothing,
         };
         let is_done = match (&mut open.missing, &step) {
@@ -354,8 +358,9 @@ impl Reading {
     /// Splits the time of a series into parts. Returns `None` if nothing of the series is needed.
     fn begin(&mut self, series: ViewedSeries, needed: &NeededRange) -> Result<Option<OpenSeries>, StoreError> {
         let Some(range) = self.range.and_then(|range| needed.within(range)) else { return Ok(None) };
-        let FieldReader { reader, newest_first, .. } = &mut self.reader;
-        let parts = match self.quota.as_ref().map(SeriesQuota::rows) {
+        let reader = &mut self.reader;
+        let PlanColumns { quota, newest_first, .. } = PlanColumns::of_series(&self.columns, series.identity());
+        let parts = match quota.as_ref().map(SeriesQuota::rows) {
             Some(rows) => {
                 let newest_rows = rows.filter(|_| *newest_first);
                 let extents = reader.extents(&series, newest_rows.is_some())?;
@@ -380,45 +385,27 @@ impl Reading {
                 parts
             }
         };
-        let bytes_max = if self.quota.is_some() { END_BYTES } else { STEP_BYTES_MAX };
-        Ok(Some(OpenSeries { series, parts: parts.into(), missing: self.quota.clone(), bytes_max }))
+        let bytes_max = if quota.is_some() { END_BYTES } else { STEP_BYTES_MAX };
+        Ok(Some(OpenSeries { series, parts: parts.into(), missing: quota.clone(), bytes_max }))
     }
-}
 
-/// Reads the fields of a plan from one series after the other.
-struct FieldReader {
-    reader: SeriesReader,
-    fields: Vec<Option<FieldColumn>>,
-    /// The numbers of the columns of these fields, in order.
-    numbers: Vec<u16>,
-    /// Those of them that have text.
-    texts: Vec<u16>,
-    pushdown: Pushdown,
-    newest_first: bool,
-}
-
-impl FieldReader {
     /// Reads a part of a series. Whatever is beyond the limit on bytes becomes its next part.
-    fn read(&mut self, open: &mut OpenSeries, mut range: TimeRange, bytes_max: usize) -> Result<Step, StoreError> {
+    fn read_part(&mut self, open: &mut OpenSeries, mut range: TimeRange) -> Result<Step, StoreError> {
         let series = &open.series;
-        let limit =
-            ReadLimit { bytes_max: bytes_max.min(open.bytes_max), newest_first: self.newest_first, texts: &self.texts };
+        let columns = PlanColumns::of_series(&self.columns, series.identity());
+        let newest_first = columns.newest_first;
+        let limit = ReadLimit { bytes_max: self.bytes_max.min(open.bytes_max), newest_first, texts: &columns.texts };
         open.bytes_max = open.bytes_max.saturating_mul(2);
         let SeriesChunks { rows, statistics, stopped_at } =
-            self.reader.read_up_to(limit, series, range, Projection::Only(&self.numbers), &self.pushdown)?;
+            self.reader.read_up_to(limit, series, range, Projection::Only(&columns.numbers), &columns.pushdown)?;
         if let Some(time) = stopped_at {
             let older = TimeRange::new(range.start(), time).expect("a read stops inside its range");
             let newer = TimeRange::new(time, range.end()).expect("a read stops inside its range");
-            range = if self.newest_first { newer } else { older };
-            open.parts.push_front(if self.newest_first { older } else { newer });
+            range = if newest_first { newer } else { older };
+            open.parts.push_front(if newest_first { older } else { newer });
         }
-        let merged = MergedRows::new(rows, range, &self.numbers);
-        let times = merged.times();
-        if times.is_empty() && statistics.is_empty() {
-            return Ok(Step::Nothing);
-        }
-        let columns = self.fields.iter().map(|field| field.and_then(|column| merged.values(column))).collect();
-        Ok(Step::Rows(SeriesRows { key: series.identity().key(), columns, times, known: statistics }))
+        let merged = MergedRows::new(rows, range, &columns.numbers);
+        Ok(columns.rows(series.identity(), &merged, statistics).map_or(Step::Nothing, Step::Rows))
     }
 }
 
@@ -430,10 +417,9 @@ impl std::fmt::Debug for Reading {
 
 impl std::fmt::Debug for View {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (range, fields) = (&self.range, &self.fields);
         f.debug_struct("View")
-            .field("range", range)
-            .field("fields", fields)
+            .field("range", &self.range)
+            .field("columns", &self.columns)
             .field("series", &self.series.len())
             .finish()
     }

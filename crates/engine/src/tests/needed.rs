@@ -1,6 +1,6 @@
 //! Tests queries that leave out rows which their answer does not need. Each answer must be the same as with all rows.
 
-use meridian_query::{Aggregate, PlanBuilder, Window, execute};
+use meridian_query::{Aggregate, Grid, PlanBuilder, Window, execute};
 use meridian_types::Duration;
 
 use super::*;
@@ -52,5 +52,24 @@ pub(super) fn check(engine: &Engine, database: DatabaseId) {
         };
         let of_inline = execute(plan, rows.into_iter(), &needed).expect("small");
         assert_eq!(of_all, of_inline.collect::<Vec<_>>(), "{plan:?}");
+    }
+}
+
+#[test]
+fn chunks_between_steps_are_skipped() {
+    let mut engine = Engine::new(7);
+    let one: &[_] = &[("usage", ValueRef::I64(1))];
+    let given: Vec<RowInput<'_>> = (0..8_000).map(|time| ("cpu", "a", time, one)).collect();
+    engine.write(D1, &frame(&given)).expect("written");
+    // The windows meet the edges of chunks in every way.
+    for first in 1..1_030 {
+        let grid = Grid { first, every: 6_000, count: 2, reach: 2 };
+        let plan =
+            Plan::builder("cpu", grid.range()).fields([("usage".to_owned(), FieldType::I64)]).build().expect("valid");
+        let view = engine.view(D1, &plan).only_seen_by(grid);
+        let times: Vec<_> =
+            view.series(&NeededRange::of(&plan)).flat_map(|rows| rows.expect("no files").times).collect();
+        assert!(times.starts_with(&[first - 1, first]) && times.ends_with(&[first + 5_999, first + 6_000]), "{first}");
+        assert!(times.len() < 3_000, "{}", times.len());
     }
 }

@@ -29,6 +29,32 @@ pub(super) fn check(engine: &Engine, database: DatabaseId) {
 }
 
 #[test]
+fn a_field_is_listed_with_the_series_that_have_a_value_of_it() {
+    let mut engine = Engine::new(7);
+    let mut builder = FrameBuilder::new();
+    for (measurement, host, time, field) in
+        [("cpu", "a", 1, "load"), ("cpu", "a", 2, "user"), ("cpu", "b", 3, "user"), ("one", "c,\\", 1, "load")]
+    {
+        let key = SeriesKey::from_tags(&mut [("host", host)]).expect("valid");
+        builder.push(measurement, &key, at(time), &[(field, ValueRef::F64(f64::NAN))]).expect("valid");
+    }
+    engine.write(D1, &Frame::check(builder.finish()).expect("valid")).expect("valid");
+    let both = [("load", FieldType::F64), ("user", FieldType::F64)];
+    for (measurement, start, asked, fields, series) in [
+        ("cpu", 1, &both[..], "load user", "load/host/a user/host/a user/host/b"),
+        ("cpu", 2, &both[..], "user", "user/host/a user/host/b"),
+        ("cpu", 1, &both[..1], "load", "load/host/a"),
+        ("one", 1, &both[..1], "load", "load/host/c,\\"),
+        ("one", 2, &both[..1], "", ""),
+        ("one", 1, &both[1..], "", ""),
+    ] {
+        let plan = ask(measurement, TimeRange::new(at(start), at(9)).expect("valid"), asked, Vec::new());
+        assert_eq!(names(&engine, &plan, crate::NamesOf::Fields).join(" "), fields);
+        assert_eq!(names(&engine, &plan, crate::NamesOf::FieldSeries).join(" ").replace('\0', "/"), series);
+    }
+}
+
+#[test]
 fn a_view_of_few_series_is_known_to_be_small_before_it_is_taken() {
     let mut engine = Engine::new(7);
     for host in 0..300 {

@@ -1,6 +1,6 @@
 //! Conditions of `filter` that the shards can test. A function that says more than these is called for each row.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_query::{CompareOp, Condition, MatchOp, Matcher, PREDICATE_NODES_MAX, Predicate};
@@ -89,6 +89,22 @@ impl Test {
             Self::Not(test) => test.asks_existence(),
             Self::Constant(_) | Self::Compare(..) | Self::Text(_) => false,
         }
+    }
+
+    /// Returns the only texts of a column for which all tests can hold, if they name these.
+    pub(crate) fn named_texts<'t>(tests: &'t [Self], column: &str) -> Option<BTreeSet<&'t str>> {
+        let named = tests.iter().filter_map(|test| match test {
+            Self::Text(matcher) if matcher.tag() == column && matches!(matcher.op(), MatchOp::Eq | MatchOp::Re) => {
+                Some(matcher.texts()?.iter().map(String::as_str).collect())
+            }
+            Self::All(tests) => Self::named_texts(tests, column),
+            Self::Any(tests) => {
+                let each: Option<Vec<_>> = tests.chunks(1).map(|one| Self::named_texts(one, column)).collect();
+                Some(each?.into_iter().flatten().collect())
+            }
+            _ => None,
+        });
+        named.reduce(|a, b| &a & &b)
     }
 
     /// Returns what is left of the condition for one field. `None` if no row can fulfil it.

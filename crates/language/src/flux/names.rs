@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::pipeline::PipelineSetup;
 use super::source::{Source, SourceLeaf};
 use super::stream::{ChunkQueue, Interrupt, Pulled, RunContext, StreamEvent, TableStream};
+use crate::catalogue::metric_view::MetricView;
 use crate::catalogue::{NamesLeaf, NamesOf};
 use crate::fault::Result;
 use crate::query_run::RunRequest;
@@ -64,11 +65,11 @@ pub(crate) struct NamesStream {
 }
 
 impl NamesStream {
-    pub(crate) fn new(Names { kind, source }: &Names, setup: &PipelineSetup) -> Result<Self> {
+    pub(crate) fn new(Names { kind, source }: &Names, metrics: &MetricView, setup: &PipelineSetup) -> Result<Self> {
         let catalogue = &*setup.graph.catalogue;
         let mut known = BTreeSet::new();
         let mut asked = Vec::new();
-        for leaf in source.leaves(catalogue, &setup.held.scratch())? {
+        for leaf in source.leaves(catalogue, metrics, &setup.held.scratch())? {
             match kind.implied_by(&leaf) {
                 Some(names) if catalogue.forgets_series() => {
                     asked.push((NamesLeaf { limit: Some(1), ..source.names(&leaf, NamesOf::AnySeries)? }, Some(names)));

@@ -16,6 +16,7 @@ use super::steps::{ColumnTest, TableStep};
 use super::stream::{
     Chunk, ChunkQueue, HeldBytes, Interrupt, Partition, Pulled, RunContext, StreamEvent, StreamOperator, TableStream,
 };
+use crate::catalogue::metric_view::MetricView;
 use crate::fault::{Fault, Result};
 use crate::table::{Table, check_width};
 
@@ -97,7 +98,8 @@ impl Pipeline {
     }
 
     /// Starts the steps, and returns their input.
-    fn start(&mut self) -> Result<Box<dyn TableStream>> {
+    fn start(&mut self, context: &mut RunContext) -> Pulled<Box<dyn TableStream>> {
+        let metrics = &self.find_metrics(context)?;
         let setup = &self.setup.clone();
         let mut preserved = std::mem::take(&mut self.preserved);
         let mut node = self.node;
@@ -109,8 +111,8 @@ impl Pipeline {
                     preserved.push(Arc::clone(&step.preserves));
                     node = *input;
                 }
-                Node::Source(source) => break Box::new(SourceStream::new(source, setup, preserved)?),
-                Node::Names(names) => break Box::new(NamesStream::new(names, setup)?),
+                Node::Source(source) => break Box::new(SourceStream::new(source, metrics, setup, preserved)?),
+                Node::Names(names) => break Box::new(NamesStream::new(names, metrics, setup)?),
                 Node::Join(inputs, spec) => {
                     break Box::new(JoinStream::new(*inputs, spec, &self.setup_for("join"), preserved));
                 }
@@ -129,6 +131,20 @@ impl Pipeline {
         Ok(input)
     }
 
+    /// Returns the metrics of the input, if that is stored data.
+    fn find_metrics(&self, context: &mut RunContext) -> Pulled<MetricView> {
+        let graph = &self.setup.graph;
+        let mut node = self.node;
+        loop {
+            match graph.get(node) {
+                Node::Step(input, _) => node = *input,
+                Node::Source(source) => return source.find_metrics(&*graph.catalogue, context),
+                Node::Names(names) => return names.source.find_metrics(&*graph.catalogue, context),
+                Node::Join(..) | Node::Union(_) | Node::Tables(_) => return Ok(MetricView::default()),
+            }
+        }
+    }
+
     fn setup_for(&mut self, step: &'static str) -> PipelineSetup {
         let held = Arc::new(self.setup.held.for_step(step));
         self.holders.push(Arc::clone(&held));
@@ -137,7 +153,7 @@ impl Pipeline {
 
     /// Goes back to the last step that has output, and forward with that. A loop needs no stack for each step.
     fn next_event(&mut self, context: &mut RunContext) -> Pulled<StreamEvent> {
-        let input = self.input.take().map_or_else(|| self.start(), Ok)?;
+        let input = self.input.take().map_or_else(|| self.start(context), Ok)?;
         let input = self.input.insert(input);
         let mut at = self.steps.len();
         loop {

@@ -1,5 +1,7 @@
 //! Stored data in a Flux program: `from`, `range`, and what can be pushed down of the functions behind them.
 
+mod metrics; // metrics among the measurements
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -7,10 +9,12 @@ use meridian_query::{
     Aggregate, BORDERS_MAX, Borders, CandidateRule, MATCHERS_MAX, MatchOp, Plan, PlanBuilder, PlanHints, Predicate,
     Window,
 };
+use meridian_types::metrics::VALUE_FIELD;
 use meridian_types::{Duration, FieldType, TimeRange, Timestamp};
 
 use super::condition::{Test, matcher, predicate_bytes};
 use crate::budget::{Budget, COLUMNS_MAX};
+use crate::catalogue::metric_view::MetricView;
 use crate::catalogue::{Catalogue, Leaf, NamesLeaf, NamesOf};
 use crate::fault::{Fault, Result};
 use crate::scalar::Kind;
@@ -70,6 +74,7 @@ impl Shape {
 pub(crate) struct SourceLeaf {
     pub(crate) measurement: Name,
     pub(crate) fields: Vec<(Name, FieldType)>,
+    includes_metric: bool,
     range: TimeRange,
     /// All of these hold.
     conditions: Arc<Vec<Predicate>>,
@@ -80,6 +85,7 @@ impl SourceLeaf {
         Self {
             measurement: Arc::clone(&self.measurement),
             fields: vec![self.fields[field].clone()],
+            includes_metric: self.includes_metric,
             range: self.range,
             conditions: Arc::clone(&self.conditions),
         }
@@ -169,12 +175,24 @@ impl Source {
         if group.contains("_measurement") && group.contains("_field") {
             return Ok(true);
         }
-        Ok(self.fields(catalogue, budget)?.iter().map(|(_, fields)| fields.len()).sum::<usize>() <= 1)
+        if self.may_have_metrics(catalogue) && self.named_measurements().is_none() {
+            return Ok(false);
+        }
+        let all = self.fields(catalogue, &self.possible_metrics(catalogue), budget)?;
+        Ok(all.iter().map(|(_, fields)| fields.len()).sum::<usize>() <= 1)
     }
 
     /// Returns the fields that can fulfil the conditions, by measurement, with what is left of the conditions.
-    fn fields(&self, catalogue: &dyn Catalogue, budget: &Budget) -> Result<Vec<(String, Vec<FieldTest>)>> {
-        let measurements = catalogue.measurements(&self.database).ok_or_else(|| Fault {
+    fn fields(
+        &self,
+        catalogue: &dyn Catalogue,
+        metrics: &MetricView,
+        budget: &Budget,
+    ) -> Result<Vec<(String, Vec<FieldTest>)>> {
+        let measurements = metrics.measurements(catalogue, &self.database, |name| {
+            self.named_measurements().is_some_and(|names| names.contains(name))
+        });
+        let measurements = measurements.ok_or_else(|| Fault {
             code: meridian_types::Code::NoDatabase,
             ..Fault::new(format!("could not find bucket {:?}: meridian db create {}", self.database, self.database))
         })?;
@@ -191,12 +209,9 @@ impl Source {
                     of_measurement.push((field.clone(), *field_type, left));
                 }
             }
-            count += of_measurement.len();
-            if count > COLUMNS_MAX {
-                return Err(Fault::limit(format!(
-                    "the query reads more than {COLUMNS_MAX} fields: filter by _measurement and _field"
-                )));
-            }
+            // Any number of metrics can be listed. They count once they are read.
+            count += of_measurement.len().saturating_sub(metrics.is_metric(&self.database, &measurement).into());
+            check_field_count(count)?;
             if !of_measurement.is_empty() {
                 found.push((measurement, of_measurement));
             }
@@ -205,12 +220,15 @@ impl Source {
     }
 
     /// Returns the scans that the data needs. Fields with the same conditions are read together.
-    pub(crate) fn leaves(&self, catalogue: &dyn Catalogue, budget: &Budget) -> Result<Vec<SourceLeaf>> {
-        let (start, end) = self.range.unwrap_or_default();
-        let at = |nanos| Timestamp::default().saturating_add(nanos);
-        let Ok(range) = TimeRange::new(at(start), at(end)) else { return Ok(Vec::new()) };
+    pub(crate) fn leaves(
+        &self,
+        catalogue: &dyn Catalogue,
+        metrics: &MetricView,
+        budget: &Budget,
+    ) -> Result<Vec<SourceLeaf>> {
+        let Some(range) = self.time_range() else { return Ok(Vec::new()) };
         let mut leaves = Vec::new();
-        for (measurement, fields) in self.fields(catalogue, budget)? {
+        for (measurement, fields) in self.fields(catalogue, metrics, budget)? {
             let mut together: Vec<(Predicate, Vec<(String, FieldType)>)> = Vec::new();
             for (field, field_type, left) in fields {
                 budget.check()?;
@@ -224,12 +242,26 @@ impl Source {
                 }
             }
             for (left, fields) in together {
+                let includes_metric = metrics.is_metric(&self.database, &measurement)
+                    && fields.iter().any(|(name, _)| name == VALUE_FIELD);
                 let fields = fields.into_iter().map(|(name, field_type)| (name.into(), field_type)).collect();
                 let conditions = Arc::new(if let Predicate::All(parts) = left { parts } else { vec![left] });
-                leaves.push(SourceLeaf { measurement: measurement.as_str().into(), fields, range, conditions });
+                leaves.push(SourceLeaf {
+                    measurement: measurement.as_str().into(),
+                    fields,
+                    includes_metric,
+                    range,
+                    conditions,
+                });
             }
         }
         Ok(leaves)
+    }
+
+    /// Returns `None` if the range is empty.
+    fn time_range(&self) -> Option<TimeRange> {
+        let [start, end] = <[i64; 2]>::from(self.range?).map(|nanos| Timestamp::default().saturating_add(nanos));
+        TimeRange::new(start, end).ok()
     }
 
     fn check_type(&self, measurement: &str, field: &str, field_type: FieldType) -> Result<()> {
@@ -260,7 +292,7 @@ impl Source {
 
     /// Returns the request for a superset of a leaf's tags. Shards know those of a whole measurement without a search.
     pub(crate) fn possible_tags(&self, leaf: &SourceLeaf) -> Result<NamesLeaf> {
-        let range = if leaf.conditions.is_empty() { TimeRange::ALL } else { leaf.range };
+        let range = if leaf.conditions.is_empty() && !leaf.includes_metric { TimeRange::ALL } else { leaf.range };
         self.names(&SourceLeaf { range, ..leaf.clone() }, NamesOf::Tags)
     }
 
@@ -282,6 +314,7 @@ impl Source {
         }
         let tags = self.tag_order.clone().unwrap_or_else(|| self.group_tags().cloned().collect());
         let builder = Plan::builder(&*leaf.measurement, leaf.range)
+            .include_metric(leaf.includes_metric)
             .fields(fields.iter().map(|(name, field_type)| (name.to_string(), *field_type)))
             .matchers(matchers)
             .predicate((!others.is_empty()).then_some(Predicate::All(others)))
@@ -307,6 +340,16 @@ impl Source {
         let (window, borders) = self.plan_windows(window)?;
         Ok(builder.window(window).borders(borders))
     }
+}
+
+/// Refuses a source with too many fields, over all its measurements.
+pub(crate) fn check_field_count(count: usize) -> Result<()> {
+    if count > COLUMNS_MAX {
+        return Err(Fault::limit(format!(
+            "the query reads more than {COLUMNS_MAX} fields: filter by _measurement and _field"
+        )));
+    }
+    Ok(())
 }
 
 /// True for the columns of stored data that are tags.

@@ -8,10 +8,11 @@ use meridian_types::{Code, limits};
 
 use super::pipeline::PipelineSetup;
 use super::reader::LeafReader;
-use super::source::{Shape, Source, SourceLeaf, is_tag};
+use super::source::{Shape, Source, SourceLeaf, check_field_count, is_tag};
 use super::steps::ColumnTest;
 use super::stream::{Chunk, HeldBytes, Interrupt, Partition, Pulled, RunContext, StreamEvent, TableStream};
 use crate::catalogue::NamesLeaf;
+use crate::catalogue::metric_view::MetricView;
 use crate::fault::{Fault, Result};
 use crate::query_run::RunRequest;
 use crate::scalar::Scalar;
@@ -39,8 +40,14 @@ pub(crate) struct SourceStream {
 }
 
 impl SourceStream {
-    pub(crate) fn new(source: &Arc<Source>, setup: &PipelineSetup, preserved: Vec<ColumnTest>) -> Result<Self> {
-        let leaves = source.leaves(&*setup.graph.catalogue, &setup.held.scratch())?;
+    pub(crate) fn new(
+        source: &Arc<Source>,
+        metrics: &MetricView,
+        setup: &PipelineSetup,
+        preserved: Vec<ColumnTest>,
+    ) -> Result<Self> {
+        let leaves = source.leaves(&*setup.graph.catalogue, metrics, &setup.held.scratch())?;
+        check_field_count(leaves.iter().map(|leaf| leaf.fields.len()).sum())?;
         let listed = leaves.iter().filter(|_| setup.is_partitioned && source.group.is_none());
         let tag_lists = listed.map(|leaf| source.possible_tags(leaf)).collect::<Result<_>>()?;
         Ok(Self {

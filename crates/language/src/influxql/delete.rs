@@ -2,15 +2,18 @@
 //! values, all before the first row is deleted. Shards get only texts to compare.
 
 mod clauses; // the condition as alternatives
+mod metric_group; // many metrics in one selection
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
 use meridian_query::{MatchOp, Matcher, Selection};
+use meridian_types::metrics::NAME_TAG;
 use meridian_types::{TimeRange, limits};
 
 use self::clauses::{Clause, TagTest, clauses};
+use self::metric_group::MetricGroup;
 use super::condition::{self, MEASUREMENT_NAME};
 use super::policies::{PolicyScope, measurements_in};
 use super::select::Context;
@@ -42,6 +45,8 @@ pub(super) struct DeletePlanner {
 #[derive(Debug)]
 struct DeleteTarget {
     measurement: Measurement,
+    /// False if the name is only that of a metric.
+    is_stored: bool,
     tags: BTreeSet<String>,
     values: BTreeMap<String, Vec<String>>,
 }
@@ -63,7 +68,11 @@ impl DeletePlanner {
             wanted.extend((0..measurements.len()).map(|index| (index, NamesOf::Tags)));
         }
         let clauses = rest.as_ref().map_or_else(|| Ok(vec![Clause::new()]), clauses)?;
+        if measurements.iter().any(|one| one.is_metric) && clauses.iter().flatten().any(|test| &*test.tag == NAME_TAG) {
+            return Err(Fault::new("metrics have no tag __name__ here: name them after FROM, or use FROM __metrics__"));
+        }
         let targets = measurements.into_iter().map(|measurement| DeleteTarget {
+            is_stored: context.catalogue.fields(&measurement.database, &measurement.name).is_some(),
             measurement,
             tags: BTreeSet::new(),
             values: BTreeMap::new(),
@@ -108,15 +117,15 @@ impl DeletePlanner {
     pub(super) fn finish(&mut self) -> Result<Change> {
         let mut selections = Vec::new();
         let Some(range) = self.range else { return Ok(Change::Delete(selections)) };
+        let groups = MetricGroup::extract(&mut self.targets);
         for target in &self.targets {
-            let Measurement { database, name, .. } = &target.measurement;
             for clause in &self.clauses {
-                for matchers in target.matchers(clause, &mut self.budget)? {
-                    let built =
-                        Selection::builder(range).measurement(Some(name.to_string())).matchers(matchers).build();
-                    let selection = built.map_err(|error| Fault::with_code(error.code(), &error))?;
-                    selections.push((database.to_string(), selection));
-                }
+                selections.extend(target.selections(clause, range, &mut self.budget)?);
+            }
+        }
+        for group in groups {
+            for clause in self.clauses.iter().map(|clause| group.stored_clause(clause)) {
+                selections.extend(group.target.selections(&clause, range, &mut self.budget)?);
             }
         }
         Ok(Change::Delete(selections))
@@ -147,6 +156,17 @@ impl DeletePlanner {
 }
 
 impl DeleteTarget {
+    /// Returns the selections that together cover a clause, each with its database.
+    fn selections(&self, clause: &Clause, range: TimeRange, budget: &mut Budget) -> Result<Vec<(String, Selection)>> {
+        let Measurement { database, name, is_metric, .. } = &self.measurement;
+        let all = Selection::builder(range).measurement(Some(name.to_string())).include_metric(*is_metric);
+        let selections = self.matchers(clause, budget)?.into_iter().map(|matchers| {
+            let built = all.clone().matchers(matchers).build();
+            Ok((database.to_string(), built.map_err(|error| Fault::with_code(error.code(), &error))?))
+        });
+        selections.collect()
+    }
+
     /// Returns the matchers of the selections that together cover a clause.
     fn matchers(&self, clause: &Clause, budget: &mut Budget) -> Result<Vec<Vec<Matcher>>> {
         let list_bytes_max = (LISTS_BYTES_MAX / clause.len().max(1)).max(limits::TAG_VALUE_BYTES_MAX);

@@ -10,6 +10,7 @@ mod functions; // the functions over rows
 mod held; // memory of the steps
 mod math; // operators on single values
 mod merge; // several sources as one
+mod metrics; // the metrics that a statement may cover
 mod node; // compiled expressions
 mod parse; // text to tree: SELECT
 mod parse_other; // the other statements

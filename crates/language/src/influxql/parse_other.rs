@@ -183,7 +183,7 @@ impl Parser {
         self.refuse_clauses(not_taken)?;
         let database = if self.takes(&["on"]) { Some(self.name()?) } else { None };
         self.refuse_clauses(not_taken)?;
-        let sources = self.measured_list()?;
+        let mut sources = self.measured_list()?;
         let measurements = if self.takes(&["with", "measurement"]) { Some(self.compared_name()?) } else { None };
         self.refuse_clauses(not_taken)?;
         if let ShowKind::TagValues(keys, is_one_of) = &mut what {
@@ -210,6 +210,11 @@ impl Parser {
         let (limit, offset) = (self.count("limit")?, self.count("offset")?);
         if !sources.is_empty() || condition.is_some() || limit > 0 || offset > 0 {
             cardinality = cardinality.and(Some(Cardinality::Exact));
+        }
+        if sources.is_empty()
+            && let Some((name, true)) = &measurements
+        {
+            sources.push(MeasurementSource { database: None, policy: None, name: name.clone() });
         }
         Ok(Statement::Show(Show { what, cardinality, database, sources, measurements, condition, limit, offset }))
     }

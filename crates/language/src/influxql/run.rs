@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use meridian_query::RowBatch;
-use meridian_types::{Code, Duration, Failure, Kind, Timestamp, split_policy};
+use meridian_types::{Code, Duration, Failure, Kind, TimeRange, Timestamp, split_policy};
 use serde_json::Value as Json;
 
 use super::delete::DeletePlanner;
 use super::held::HeldBytes;
+use super::metrics;
 use super::parse::parse;
 use super::policies::{PolicyScope, stored_databases};
 use super::rows::{Pulled, RowSource, ScannedBatch};
@@ -19,6 +20,7 @@ use super::show::ShowRun;
 use super::syntax::{Source, Statement};
 use super::write::{AnswerWriter, Format, ResultEnd, SeriesLayout};
 use crate::budget::{Budget, QueryHandle};
+use crate::catalogue::metric_view::{MetricLookup, MetricView};
 use crate::catalogue::{Catalogue, Leaf, NamesLeaf};
 use crate::fault::{Fault, Result};
 use crate::query_run::{ANSWER_BYTES_MAX, Change, PART_BYTES_MAX, QueryRun, RunRequest};
@@ -81,6 +83,8 @@ struct InfluxqlRun {
 #[derive(Debug)]
 enum StatementRun {
     None,
+    /// A statement whose metrics are not known yet.
+    Parsed(Box<Statement>, MetricLookup),
     /// A `SELECT` whose columns are not known yet.
     Unresolved(Box<SelectTree>),
     Select(Box<SelectStream>),
@@ -127,6 +131,7 @@ impl InfluxqlRun {
         };
         let context = Context {
             catalogue,
+            metrics: MetricView::default(),
             now: now.nanos(),
             budget: Budget::new(&handle),
             held: HeldBytes::new(&Budget::new(&handle)),
@@ -167,6 +172,19 @@ impl InfluxqlRun {
             let text = self.query.text[place].trim_end();
             format!("deprecated use of '{text}' in a read only context, please use a POST request instead")
         });
+        let lookup = metrics::lookup(&self.context, &statement)?;
+        Ok(StatementRun::Parsed(Box::new(statement), lookup))
+    }
+
+    fn take_metrics(&mut self, lists: Vec<Vec<String>>) -> Result<()> {
+        if let StatementRun::Parsed(statement, lookup) = std::mem::replace(&mut self.current, StatementRun::None) {
+            self.context = Arc::new(self.context.with_metrics(lookup.finish(lists)));
+            self.current = self.plan(*statement)?;
+        }
+        Ok(())
+    }
+
+    fn plan(&mut self, statement: Statement) -> Result<StatementRun> {
         let mut budget = self.context.budget.clone();
         budget.check()?;
         let change = |change| Ok(StatementRun::Change(Some(change)));
@@ -214,6 +232,7 @@ impl InfluxqlRun {
                     self.is_done = true;
                 }
             },
+            StatementRun::Parsed(..) => self.take_metrics(Vec::new())?,
             StatementRun::Unresolved(_) => self.start_select(Vec::new())?,
             StatementRun::Select(select) => match select.pull(&mut self.arrived)? {
                 Pulled::Part(part) => self.writer.add(part),
@@ -238,6 +257,7 @@ impl InfluxqlRun {
 
     fn wanted_names(&mut self) -> Result<Vec<NamesLeaf>> {
         match &mut self.current {
+            StatementRun::Parsed(_, lookup) => Ok(lookup.leaves(TimeRange::ALL)),
             StatementRun::Unresolved(tree) => tree.wanted_tags(),
             StatementRun::Show(show) => show.wanted(),
             StatementRun::Delete(planner) => planner.wanted(),
@@ -299,6 +319,7 @@ impl QueryRun for InfluxqlRun {
 
     fn names(&mut self, names: Vec<Vec<String>>) -> Result<(), Failure> {
         let taken = match &mut self.current {
+            StatementRun::Parsed(..) => self.take_metrics(names),
             StatementRun::Unresolved(_) => self.start_select(names),
             StatementRun::Show(show) => show.names(names),
             StatementRun::Delete(planner) => planner.names(names),

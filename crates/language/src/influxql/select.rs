@@ -25,6 +25,7 @@ use super::subquery::SubquerySource;
 use super::syntax::{Dimension, Expression, Fill, Names, Select, Source};
 use super::times::{self, Times};
 use crate::budget::Budget;
+use crate::catalogue::metric_view::MetricView;
 use crate::catalogue::{Catalogue, NamesLeaf};
 use crate::fault::{Fault, Result};
 use crate::table::Name;
@@ -33,6 +34,8 @@ use crate::table::Name;
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) catalogue: Arc<dyn Catalogue>,
+    /// The metrics of the current statement.
+    pub(super) metrics: MetricView,
     /// Time at which the query began.
     pub(super) now: i64,
     /// Has counted nothing; each step counts with a clone.
@@ -79,6 +82,21 @@ pub(super) struct SelectPlan {
     pub(super) series: Range<usize>,
     /// The range that the outermost query reads. As in InfluxDB, no subquery looks ahead of it.
     pub(super) bounds: Times,
+}
+
+impl Context {
+    /// Returns the context for a statement that covers these metrics.
+    pub(super) fn with_metrics(&self, metrics: MetricView) -> Self {
+        Self {
+            catalogue: Arc::clone(&self.catalogue),
+            metrics,
+            budget: self.budget.clone(),
+            held: self.held.sibling(),
+            database: Arc::clone(&self.database),
+            policy: Arc::clone(&self.policy),
+            ..*self
+        }
+    }
 }
 
 impl SelectTree {

@@ -18,6 +18,8 @@ pub(super) struct Measurement {
     pub(super) database: Name,
     pub(super) name: Name,
     pub(super) fields: Fields,
+    /// True if the name stands for a metric, alone or as well.
+    pub(super) is_metric: bool,
 }
 
 pub(super) fn failed(error: meridian_query::PlanError) -> Fault {
@@ -28,17 +30,23 @@ impl Measurement {
     /// Returns the named measurements of a stored database, in the order of their names.
     pub(super) fn find(context: &Context, database: Name, names: &Names, budget: &mut Budget) -> Result<Vec<Self>> {
         budget.check()?;
+        let Context { catalogue, metrics, .. } = context;
         if let Names::One(name) = names {
-            let fields = context.catalogue.fields(&database, name);
-            return Ok(fields.map(|fields| Self { database, name: Arc::clone(name), fields }).into_iter().collect());
+            let fields = metrics.fields(&**catalogue, &database, name);
+            return Ok(fields
+                .map(|fields| Self::new(context, &database, Arc::clone(name), fields))
+                .into_iter()
+                .collect());
         }
-        let all = context.catalogue.measurements(&database).ok_or_else(|| no_database(&database))?;
+        let all = metrics.measurements(&**catalogue, &database, |_| false).ok_or_else(|| no_database(&database))?;
         let found = all.into_iter().filter(|(name, _)| names.has(name));
-        let measurement =
-            |(name, fields): (String, Fields)| Self { database: Arc::clone(&database), name: name.into(), fields };
-        let found: Vec<_> = found.map(measurement).collect();
+        let found: Vec<_> = found.map(|(name, fields)| Self::new(context, &database, name.into(), fields)).collect();
         budget.hold(found.iter().map(|found| size_of::<Self>() + found.name.len()).sum())?;
         Ok(found)
+    }
+
+    fn new(context: &Context, database: &Name, name: Name, fields: Fields) -> Self {
+        Self { is_metric: context.metrics.is_metric(database, &name), database: Arc::clone(database), name, fields }
     }
 
     pub(super) fn tags_leaf(&self) -> Result<NamesLeaf> {
@@ -54,7 +62,11 @@ impl Measurement {
     pub(super) fn names_leaf(&self, of: NamesOf, conditions: Vec<Predicate>, range: TimeRange) -> Result<NamesLeaf> {
         let fields = self.fields.iter().map(|(name, field_type)| (name.clone(), *field_type));
         let (matchers, rest) = split(conditions);
-        let plan = Plan::builder(&*self.name, range).fields(fields).matchers(matchers).predicate(rest);
+        let plan = Plan::builder(&*self.name, range)
+            .include_metric(self.is_metric)
+            .fields(fields)
+            .matchers(matchers)
+            .predicate(rest);
         Ok(NamesLeaf { database: self.database.to_string(), of, limit: None, plan: plan.build().map_err(failed)? })
     }
 }

@@ -79,7 +79,7 @@ fn rows() -> impl Strategy<Value = String> {
     prop::collection::vec(line, 1..70).prop_map(|lines| lines.concat())
 }
 
-fn statement() -> impl Strategy<Value = String> {
+pub(crate) fn statement() -> impl Strategy<Value = String> {
     let calls = prop::collection::vec(select(CALLS), 1..3).prop_map(|calls| calls.join(", "));
     let clauses = [
         select(vec!["", "AND time >= 30s", "AND time >= 0s AND f > 0", "AND abs(f) < 5", "AND host != 'b'"]),

@@ -20,7 +20,7 @@ k,host=a f=32 1767225840
 ";
 
 /// Steps that a pipeline may have behind its range.
-const STEPS: &[&str] = &[
+pub(crate) const STEPS: &[&str] = &[
     r#"filter(fn: (r) => r._measurement == "m")"#,
     r#"filter(fn: (r) => r._field == "f" or r._field == "n")"#,
     r#"filter(fn: (r) => r._field == "f")"#,
@@ -68,7 +68,7 @@ const STEPS: &[&str] = &[
 ];
 
 /// Returns an answer with the columns of each table in the order of their names. Its values contain no commas.
-fn by_name(csv: &str) -> String {
+pub(crate) fn by_name(csv: &str) -> String {
     let block = |block: &str| {
         let lines: Vec<Vec<&str>> = block.lines().map(|line| line.split(',').collect()).collect();
         let header = lines.iter().find(|line| line[0].is_empty()).expect("names of columns");

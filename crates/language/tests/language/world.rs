@@ -1,12 +1,13 @@
 //! Stored data in memory, which answers the scans of queries without a cluster.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use meridian_dialect::line_protocol::{Lines, NoHeadCache, Precision};
 use meridian_language::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, QueryRun, RunRequest};
 use meridian_query::{Column, Merge, NeededRange, Plan, RowBatch, SeriesRows, execute};
-use meridian_types::{Duration, Failure, FieldType, SeriesKey, Timestamp, Value};
+use meridian_types::{Duration, Failure, FieldType, SeriesKey, Timestamp, Value, metrics};
 
 type Values = BTreeMap<String, Value>;
 
@@ -56,6 +57,25 @@ impl World {
         self
     }
 
+    /// Returns the data as the shards show it to a plan: with the rows of a metric in the measurement of its name.
+    fn seen_by(&self, plan: &Plan) -> Cow<'_, Self> {
+        let Some(samples) = self.rows.get(metrics::MEASUREMENT).filter(|_| plan.includes_metric) else {
+            return Cow::Borrowed(self);
+        };
+        let mut rows = self.rows.get(&plan.measurement).cloned().unwrap_or_default();
+        for value in rows.values_mut().filter_map(|row| row.get_mut(metrics::VALUE_FIELD)) {
+            if let Value::I64(whole) = *value {
+                *value = Value::F64(whole as f64);
+            }
+        }
+        for ((key, time), row) in samples.iter().filter(|((key, _), _)| key.tag(metrics::NAME_TAG) == plan.measurement)
+        {
+            let mut tags: Vec<_> = key.tags().filter(|(name, _)| *name != metrics::NAME_TAG).collect();
+            rows.insert((SeriesKey::from_tags(&mut tags).expect("valid"), *time), row.clone());
+        }
+        Cow::Owned(Self { rows: [(plan.measurement.clone(), rows)].into(), ..Self::default() })
+    }
+
     fn series(&self, plan: &Plan) -> Vec<&SeriesKey> {
         let rows = self.rows.get(&plan.measurement).into_iter().flatten();
         let inside = rows.filter(|((key, time), _)| {
@@ -91,7 +111,7 @@ impl World {
         let mut merge = Merge::new(plan.clone(), shards);
         let failed = |error: meridian_query::ExecError| Failure::new(error.code(), error.to_string());
         for shard in 0..shards {
-            let series = self.shard(&plan, shard, shards).into_iter();
+            let series = self.seen_by(&plan).shard(&plan, shard, shards).into_iter();
             for batch in execute(&plan, series, &NeededRange::of(&plan)).map_err(failed)? {
                 merge.push(shard, batch.bytes);
             }
@@ -108,8 +128,9 @@ impl World {
         Ok(batches)
     }
 
-    fn names(&self, leaf: &NamesLeaf) -> Vec<String> {
-        let series = self.series(&leaf.plan).into_iter();
+    pub(crate) fn names(&self, leaf: &NamesLeaf) -> Vec<String> {
+        let seen = self.seen_by(&leaf.plan);
+        let series = seen.series(&leaf.plan).into_iter();
         let names: BTreeSet<String> = match &leaf.of {
             NamesOf::Tags => series.flat_map(|key| key.tags().map(|(name, _)| name.to_owned())).collect(),
             NamesOf::Values(tag) => series.map(|key| key.tag(tag).to_owned()).filter(|text| !text.is_empty()).collect(),
@@ -117,6 +138,16 @@ impl World {
             NamesOf::KnownTags(names) => {
                 let own = self.tags.iter().filter(|(measurement, _)| *measurement == leaf.plan.measurement);
                 own.map(|(_, tag)| tag.clone()).filter(|tag| names.contains(tag)).collect()
+            }
+            NamesOf::Fields | NamesOf::FieldSeries => {
+                let mut names = BTreeSet::new();
+                for rows in self.shard(&leaf.plan, 0, 1) {
+                    let tags = rows.key.tags().filter(|_| leaf.of == NamesOf::FieldSeries);
+                    let tags: String = tags.flat_map(|(name, value)| ["\0", name, "\0", value]).collect();
+                    let found = leaf.plan.fields.iter().zip(&rows.columns).filter(|(_, column)| column.is_some());
+                    names.extend(found.map(|((field, _), _)| format!("{field}{tags}")));
+                }
+                names
             }
             NamesOf::Series => {
                 let pairs = |key: &SeriesKey| key.tags().map(|(name, value)| format!(",{name}={value}")).collect();
@@ -161,6 +192,7 @@ impl World {
                 RunRequest::Names(leaves) => run.names(leaves.iter().map(|leaf| self.names(leaf)).collect())?,
                 RunRequest::Change(change) => take(format!("{change:?}").into_bytes()),
                 RunRequest::Part(part) => take(part),
+                RunRequest::Steps(_) => panic!("only PromQL asks for steps"),
                 RunRequest::End => return Ok(()),
             }
         }

@@ -48,7 +48,12 @@ impl ExactSum {
             return;
         }
         // Subnormals have no hidden bit and share the exponent of the smallest normal numbers.
-        let (position, mantissa) = if exponent == 0 { (0, fraction) } else { (exponent - 1, fraction | 1 << 52) };
+        let (position, mantissa) = match (exponent, fraction) {
+            // Zero would claim all digits down to the lowest.
+            (0, 0) => return,
+            (0, _) => (0, fraction),
+            _ => (exponent - 1, fraction | 1 << 52),
+        };
         let wide = u128::from(mantissa) << (position % 32);
         let sign = if negative { -1 } else { 1 };
         let at = self.cover(position / 32);

@@ -5,11 +5,13 @@ use super::ExactSum;
 use crate::wire::{DecodeError, Reader};
 
 const WHAT: &str = "sums of samples";
+/// Deviations below this share of the squares lose digits in [`without_means`].
+const CANCELLATION: f64 = 1e-15;
 
 /// Number, sum and squares of some floats. One NaN among them makes every result NaN.
 #[derive(Clone, Default, Debug)]
 pub struct Moments {
-    count: u64,
+    pub(super) count: u64,
     has_nan: bool,
     sum: ExactSum,
     /// Stays at zero if nobody needs it.
@@ -29,6 +31,13 @@ impl Moments {
         if squared {
             self.squares.add_product(value, value);
         }
+    }
+
+    /// Takes back a value that was added with its square, which must be finite.
+    pub(super) fn remove_squared(&mut self, value: f64) {
+        self.count -= 1;
+        self.sum.add(-value);
+        self.squares.add_product(-value, value);
     }
 
     pub(crate) fn join(&mut self, other: Self) {
@@ -69,8 +78,24 @@ impl Moments {
         }
         let count = self.count.max(1) as f64;
         let (sum, squares) = (self.sum.halves(), self.squares.halves());
-        let deviations = without_means(squares, sum, sum, count);
+        let mut deviations = without_means(squares, sum, sum, count);
+        if deviations < squares.0 * CANCELLATION {
+            deviations = self.deviations_of_near_values(sum, count);
+        }
         if deviations.is_nan() { f64::NAN } else { deviations.max(0.0) }
+    }
+
+    /// Subtracts the rounded mean before anything else is rounded, so that equal values give exactly zero.
+    fn deviations_of_near_values(&self, sum: (f64, f64), count: f64) -> f64 {
+        let mean = self.mean();
+        let mut excess = self.sum.clone();
+        excess.add_product(-mean, count);
+        let excess = excess.divided_by(1);
+        let mut squares = self.squares.clone();
+        for part in [sum.0, sum.1, excess] {
+            squares.add_product(-mean, part);
+        }
+        squares.divided_by(1) - excess * excess / count
     }
 
     /// Returns an upper bound on the bytes that [`Moments::put`] appends.
@@ -121,6 +146,17 @@ pub fn whole_mean(sum: i128, count: u64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn equal_and_adjacent_values_have_exact_variances(value in -1e12..1e12_f64, count in 1..40) {
+            let mut moments = Moments::default();
+            (0..count).for_each(|_| moments.add(value, true));
+            proptest::prop_assert_eq!(moments.variance(), 0.0);
+            (0..count).for_each(|_| moments.add(value.next_up(), true));
+            proptest::prop_assert_eq!(moments.variance().sqrt(), (value.next_up() - value) / 2.0);
+        }
+    }
 
     #[test]
     fn means_of_integers_are_rounded_once() {

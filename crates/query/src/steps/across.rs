@@ -1,10 +1,8 @@
 //! Aggregates over the values that the series of a group have at one step.
 
-use super::many::Many;
 use super::state::extreme;
-use crate::kernels::Moments;
+use crate::kernels::{CompactMoments, quantile};
 use crate::place::Group;
-use crate::wire::{DecodeError, Reader};
 
 /// An aggregate over the series of a group.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -64,6 +62,37 @@ impl Across {
         }
     }
 
+    /// Returns the aggregate of some values, as shards compute it, and may reorder them. NaN for an aggregate that
+    /// [gives several series](Across::gives_several).
+    pub fn evaluate(self, values: &mut [f64]) -> f64 {
+        match self {
+            Self::Count => values.len() as f64,
+            Self::Group => 1.0,
+            Self::Min | Self::Max => values.iter().fold(f64::NAN, |a, b| extreme(self == Self::Min, a, *b)),
+            Self::Sum | Self::Mean | Self::StdDev | Self::StdVar => {
+                let mut moments = CompactMoments::default();
+                values.iter().for_each(|value| moments.add(*value, self.needs_squares()));
+                self.value_of_moments(&moments)
+            }
+            Self::Quantile(share) if share.is_nan() || values.is_empty() => f64::NAN,
+            Self::Quantile(share) if share < 0.0 => f64::NEG_INFINITY,
+            Self::Quantile(share) if share > 1.0 => f64::INFINITY,
+            Self::Quantile(share) => quantile(values, share).unwrap_or(f64::NAN),
+            Self::Top(_) | Self::Bottom(_) | Self::CountValues => f64::NAN,
+        }
+    }
+
+    /// Returns the value of an aggregate whose state is of sums.
+    #[inline]
+    pub(super) fn value_of_moments(self, moments: &CompactMoments) -> f64 {
+        match self {
+            Self::Mean => moments.mean(),
+            Self::StdVar => moments.variance(),
+            Self::StdDev => moments.variance().sqrt(),
+            _ => moments.sum(),
+        }
+    }
+
     /// Returns the number that is sent, and the number that the aggregate takes. Never renumber.
     pub(super) fn to_sent(self) -> (u8, f64) {
         match self {
@@ -112,112 +141,10 @@ impl Across {
         matches!(self, Self::Top(_) | Self::Bottom(_) | Self::CountValues)
     }
 
-    fn needs_squares(self) -> bool {
+    pub(super) fn needs_squares(self) -> bool {
         matches!(self, Self::StdDev | Self::StdVar)
     }
 }
 
 /// A series: the number of its source, and its tags.
 pub(super) type SeriesPlace = (u32, Group);
-
-/// State of a group at one step. The aggregate decides the variant.
-#[derive(Clone, Debug)]
-pub(super) enum GroupState {
-    /// Value so far, which for `count` is the number of series. Without an aggregate, the value of the only series.
-    Value(f64),
-    Moments(Box<Moments>),
-    Many(Box<Many>),
-}
-
-impl GroupState {
-    /// Returns the state of a group of one series.
-    pub(super) fn of(across: Option<Across>, series: &SeriesPlace, value: f64) -> Self {
-        match across {
-            None | Some(Across::Min | Across::Max) => Self::Value(value),
-            Some(Across::Count | Across::Group) => Self::Value(1.0),
-            Some(across) if across.keeps_many() => Self::Many(Box::new(Many::of(across, series, value))),
-            Some(across) => {
-                let mut moments = Moments::default();
-                moments.add(value, across.needs_squares());
-                Self::Moments(Box::new(moments))
-            }
-        }
-    }
-
-    /// Adds a series.
-    pub(super) fn add(&mut self, across: Option<Across>, series: &SeriesPlace, value: f64) {
-        match (self, across) {
-            (Self::Moments(moments), Some(across)) => moments.add(value, across.needs_squares()),
-            (Self::Many(many), Some(across)) => many.add(across, series, value),
-            (state, across) => state.join(across, Self::of(across, series, value)),
-        }
-    }
-
-    /// Adds the series of another state.
-    pub(super) fn join(&mut self, across: Option<Across>, other: Self) {
-        match (self, other) {
-            (Self::Moments(moments), Self::Moments(other)) => moments.join(*other),
-            (Self::Many(many), Self::Many(other)) => many.join(across, *other),
-            (Self::Value(value), Self::Value(other)) => {
-                *value = match across {
-                    Some(Across::Count) => *value + other,
-                    Some(Across::Min | Across::Max) => extreme(across == Some(Across::Min), *value, other),
-                    _ => other,
-                }
-            }
-            (state, other) => unreachable!("states of one aggregate are of one kind: {state:?}, {other:?}"),
-        }
-    }
-
-    /// Returns the number of values that are held.
-    pub(super) fn len(&self) -> usize {
-        if let Self::Many(many) = self { many.len() } else { 1 }
-    }
-
-    /// Returns the series that the state names.
-    pub(super) fn series(&self) -> impl Iterator<Item = &SeriesPlace> {
-        let many = if let Self::Many(many) = self { Some(many) } else { None };
-        many.into_iter().flat_map(|many| many.series())
-    }
-
-    /// Returns the value that users see, if the group becomes one series.
-    pub(super) fn value(self, across: Option<Across>) -> f64 {
-        match self {
-            Self::Value(value) => value,
-            Self::Moments(moments) => match across {
-                Some(Across::Mean) => moments.mean(),
-                Some(Across::StdVar) => moments.variance(),
-                Some(Across::StdDev) => moments.variance().sqrt(),
-                _ => moments.sum(),
-            },
-            Self::Many(many) => {
-                let Some(Across::Quantile(share)) = across else { return f64::NAN };
-                many.quantile(share)
-            }
-        }
-    }
-
-    /// Appends the state for [`GroupState::take`]. `known` are all series that it names, sorted.
-    pub(super) fn put(&self, known: &[SeriesPlace], out: &mut Vec<u8>) {
-        match self {
-            Self::Value(value) => out.extend_from_slice(&value.to_le_bytes()),
-            Self::Moments(moments) => moments.put(out),
-            Self::Many(many) => many.put(known, out),
-        }
-    }
-
-    /// Reads the state of this aggregate that [`GroupState::put`] wrote.
-    pub(super) fn take(
-        across: Option<Across>,
-        known: &[SeriesPlace],
-        reader: &mut Reader<'_>,
-    ) -> Result<Self, DecodeError> {
-        Ok(match across {
-            Some(Across::Sum | Across::Mean | Across::StdDev | Across::StdVar) => {
-                Self::Moments(Box::new(Moments::take(reader)?))
-            }
-            Some(across) if across.keeps_many() => Self::Many(Box::new(Many::take(across, known, reader)?)),
-            _ => Self::Value(reader.f64("the value of a group")?),
-        })
-    }
-}

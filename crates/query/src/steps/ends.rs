@@ -1,6 +1,10 @@
 //! First and last samples of a span, and what happened between them: enough for counters.
 
-use super::samples::{Sample, Span};
+use std::ops::Range;
+
+use meridian_types::metrics::is_stale;
+
+use super::samples::{Sample, Samples, is_change};
 use super::{Grid, SeriesFunction};
 use crate::wire::{DecodeError, Reader, put_len};
 
@@ -9,35 +13,49 @@ const SECOND: f64 = 1e9;
 const GAP: f64 = 1.1;
 
 /// Returns the seconds between two times.
-fn seconds(from: i64, to: i64) -> f64 {
-    (i128::from(to) - i128::from(from)) as f64 / SECOND
+#[inline]
+pub(super) fn seconds(from: i64, to: i64) -> f64 {
+    to.checked_sub(from).map_or_else(|| to as f64 - from as f64, |nanos| nanos as f64) / SECOND
+}
+
+/// Returns the seconds since 1970. A float cannot hold the nanoseconds, so whole milliseconds are divided as such.
+fn unix_seconds(time: i64) -> f64 {
+    (time / 1_000_000) as f64 / 1e3 + (time % 1_000_000) as f64 / SECOND
 }
 
 /// The ends of some samples of one series. Can be joined with those of later samples.
 #[derive(Clone, Debug)]
-pub(super) struct Ends {
+pub(super) struct Ends<Drops = Vec<f64>> {
     count: u64,
     first: Sample,
     last: Sample,
     before_last: Option<Sample>,
     /// Values before each drop, in the order of time. A counter that drops has started again at zero.
-    before_drops: Vec<f64>,
+    before_drops: Drops,
     changes: u64,
 }
 
-impl Ends {
-    pub(super) fn of(span: &Span<'_>) -> Option<Self> {
-        let samples = span.samples();
-        Some(Self {
-            count: samples.len() as u64,
-            first: *samples.first()?,
-            last: *samples.last()?,
-            before_last: samples.len().checked_sub(2).map(|at| samples[at]),
-            before_drops: span.before_drops().collect(),
-            changes: span.changes(),
-        })
+impl<'a> Ends<&'a [f64]> {
+    /// Returns the ends of a window, which is not empty.
+    #[inline(always)]
+    pub(super) fn of(samples: &'a Samples, rows: &Range<usize>) -> Self {
+        Self {
+            count: rows.len() as u64,
+            first: samples.get(rows.start),
+            last: samples.get(rows.end - 1),
+            before_last: (rows.len() > 1).then(|| samples.get(rows.end - 2)),
+            before_drops: samples.before_drops(rows),
+            changes: samples.changes(rows),
+        }
     }
 
+    pub(super) fn into_owned(self) -> Ends {
+        let Self { count, first, last, before_last, before_drops, changes } = self;
+        Ends { count, first, last, before_last, before_drops: before_drops.to_vec(), changes }
+    }
+}
+
+impl Ends {
     /// Returns the time of the first sample.
     pub(super) fn start(&self) -> i64 {
         self.first.0
@@ -48,62 +66,13 @@ impl Ends {
         if later.first.1 < self.last.1 {
             self.before_drops.push(self.last.1);
         }
-        let both_nan = later.first.1.is_nan() && self.last.1.is_nan();
         // Saturating, because a peer can send anything.
-        let changed = u64::from(later.first.1 != self.last.1 && !both_nan);
+        let changed = u64::from(is_change(self.last.1, later.first.1));
         self.changes = self.changes.saturating_add(later.changes).saturating_add(changed);
         self.before_drops.extend(later.before_drops);
         self.count = self.count.saturating_add(later.count);
         self.before_last = later.before_last.or(Some(self.last));
         self.last = later.last;
-    }
-
-    /// Returns the value of a function at a step.
-    pub(super) fn value(&self, function: SeriesFunction, grid: &Grid, step: usize) -> Option<f64> {
-        use SeriesFunction as F;
-        match function {
-            F::First => Some(self.first.1),
-            F::Count => Some(self.count as f64),
-            F::Present => Some(1.0),
-            F::Changes => Some(self.changes as f64),
-            F::Resets => Some(self.before_drops.len() as f64),
-            F::Rate | F::Increase | F::Delta => self.difference(function, grid, step),
-            F::InstantRate | F::InstantDelta => {
-                let before = self.before_last?;
-                let is_reset = function == F::InstantRate && self.last.1 < before.1;
-                let difference = if is_reset { self.last.1 } else { self.last.1 - before.1 };
-                let is_rate = function == F::InstantRate;
-                Some(if is_rate { difference / seconds(before.0, self.last.0) } else { difference })
-            }
-            _ => Some(self.last.1),
-        }
-    }
-
-    /// Returns the difference between both ends, extended to the whole span. It is extended to an end of the span if
-    /// the samples reach near to it, and by half the average distance of two samples otherwise. A counter is never
-    /// extended to a time at which it would have been below zero.
-    fn difference(&self, function: SeriesFunction, grid: &Grid, step: usize) -> Option<f64> {
-        if self.count < 2 {
-            return None;
-        }
-        let is_counter = function != SeriesFunction::Delta;
-        let mut difference = self.last.1 - self.first.1;
-        if is_counter {
-            difference = self.before_drops.iter().fold(difference, |sum, value| sum + value);
-        }
-        let covered = seconds(self.first.0, self.last.0);
-        let distance = covered / (self.count - 1) as f64;
-        let extended = |gap: f64| if gap >= distance * GAP { distance / 2.0 } else { gap };
-        let mut before = extended(seconds(grid.time(step).saturating_sub(grid.reach), self.first.0));
-        if is_counter && difference > 0.0 && self.first.1 >= 0.0 {
-            before = before.min(covered * (self.first.1 / difference));
-        }
-        let after = extended(seconds(self.last.0, grid.time(step)));
-        let mut factor = (covered + before + after) / covered;
-        if function == SeriesFunction::Rate {
-            factor /= grid.reach as f64 / SECOND;
-        }
-        Some(difference * factor)
     }
 
     /// Returns the number of bytes that the drops take in [`Ends::put`].
@@ -133,5 +102,59 @@ impl Ends {
         let is_whole = count > 0 && changes < count && first.0 <= last.0 && before_last.0 <= last.0;
         reader.check(is_whole.then_some(()), WHAT)?;
         Ok(Self { count, first, last, before_last: (count > 1).then_some(before_last), before_drops, changes })
+    }
+}
+
+impl<Drops: AsRef<[f64]>> Ends<Drops> {
+    /// Returns the value of a function at a step.
+    #[inline(always)]
+    pub(super) fn value(&self, function: SeriesFunction, grid: &Grid, step: usize) -> Option<f64> {
+        use SeriesFunction as F;
+        match function {
+            F::Newest | F::Timestamp if is_stale(self.last.1) => None,
+            F::Timestamp => Some(unix_seconds(self.last.0)),
+            F::First => Some(self.first.1),
+            F::Count => Some(self.count as f64),
+            F::Present => Some(1.0),
+            F::Changes => Some(self.changes as f64),
+            F::Resets => Some(self.before_drops.as_ref().len() as f64),
+            F::Rate | F::Increase | F::Delta => self.difference(function, grid, step),
+            F::InstantRate | F::InstantDelta => {
+                let before = self.before_last?;
+                let is_reset = function == F::InstantRate && self.last.1 < before.1;
+                let difference = if is_reset { self.last.1 } else { self.last.1 - before.1 };
+                let is_rate = function == F::InstantRate;
+                Some(if is_rate { difference / seconds(before.0, self.last.0) } else { difference })
+            }
+            _ => Some(self.last.1),
+        }
+    }
+
+    /// Returns the difference between both ends, extended to the whole span. It is extended to an end of the span if
+    /// the samples reach near to it, and by half the average distance of two samples otherwise. A counter is never
+    /// extended to a time at which it would have been below zero.
+    #[inline(always)]
+    fn difference(&self, function: SeriesFunction, grid: &Grid, step: usize) -> Option<f64> {
+        if self.count < 2 {
+            return None;
+        }
+        let is_counter = function != SeriesFunction::Delta;
+        let mut difference = self.last.1 - self.first.1;
+        if is_counter {
+            difference = self.before_drops.as_ref().iter().fold(difference, |sum, value| sum + value);
+        }
+        let covered = seconds(self.first.0, self.last.0);
+        let distance = covered / (self.count - 1) as f64;
+        let extended = |gap: f64| if gap >= distance * GAP { distance / 2.0 } else { gap };
+        let mut before = extended(seconds(grid.time(step).saturating_sub(grid.reach), self.first.0));
+        if is_counter && difference > 0.0 && self.first.1 >= 0.0 {
+            before = before.min(covered * (self.first.1 / difference));
+        }
+        let after = extended(seconds(self.last.0, grid.time(step)));
+        let mut factor = (covered + before + after) / covered;
+        if function == SeriesFunction::Rate {
+            factor /= grid.reach as f64 / SECOND;
+        }
+        Some(difference * factor)
     }
 }

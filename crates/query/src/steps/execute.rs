@@ -1,47 +1,54 @@
 //! Runs a plan with steps over the series of one shard. Holds the samples of one series, as far as later steps see
 //! them, and the states of all groups.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_types::SeriesKey;
+use meridian_types::{Map, SeriesKey};
 
+use super::StepPlan;
 use super::answer::StepAnswer;
+use super::cells::Cells;
+use super::plan::GroupKey;
 use super::samples::Samples;
-use super::state::{SeriesState, is_stale};
-use super::{SeriesFunction, StepPlan};
+use super::sliding::{StepValue, slide};
+use super::state::SeriesState;
 use crate::condition::Filter;
-use crate::place::{Group, pairs_of};
-use crate::{Column, ExecError, NeededRange, SeriesRows};
+use crate::place::pairs_of;
+use crate::{ExecError, NeededRange, SeriesRows};
 
 /// A run that the caller may pause between two series, and go on with in another thread.
 #[derive(Debug)]
 pub struct StepExecution {
     plan: Arc<StepPlan>,
-    /// For each source, the conditions on its rows.
-    filters: Vec<Filter>,
+    /// The source that is being read, and the conditions on its rows.
+    source: u32,
+    filter: Filter,
     needed: NeededRange,
-    open: Option<OpenSeries>,
-    answer: StepAnswer,
-}
-
-/// The series that is being read.
-#[derive(Debug)]
-struct OpenSeries {
-    source: usize,
-    key: SeriesKey,
-    /// Names and values of its tags, in turn.
-    tags: Group,
+    /// The series that is being read, and its first step that is not answered yet.
+    open: Option<(SeriesKey, usize)>,
     samples: Samples,
-    /// The first step that is not answered yet.
-    next: usize,
+    /// Buffer for the values of one series.
+    values: Vec<StepValue>,
+    /// Groups by [`StepPlan::group_bytes`]. They go into the answer at the end.
+    groups: Map<Vec<u8>, (GroupKey, Cells)>,
+    answer: StepAnswer,
 }
 
 impl StepExecution {
     /// Starts a run that has seen no series yet.
     pub fn new(plan: Arc<StepPlan>) -> Self {
-        let filters = plan.sources.iter().map(|source| Filter::new(source)).collect();
-        let needed = NeededRange::of(&plan.sources[0]);
-        Self { filters, needed, open: None, answer: StepAnswer::new(Arc::clone(&plan)), plan }
+        Self {
+            source: 0,
+            filter: Filter::new(&plan.sources[0]),
+            needed: NeededRange::of(&plan.sources[0]),
+            open: None,
+            samples: Samples::new(plan.function),
+            values: Vec::new(),
+            groups: Map::default(),
+            answer: StepAnswer::new(Arc::clone(&plan)),
+            plan,
+        }
     }
 
     /// Returns the times of the rows that the steps see.
@@ -59,85 +66,73 @@ impl StepExecution {
     ///
     /// Panics if the rows break the contract of [`SeriesRows`] about the source's fields.
     pub fn push(&mut self, source: usize, rows: SeriesRows) -> Result<(), ExecError> {
-        let rows = self.filters[source].apply(rows);
-        if self.open.as_ref().is_none_or(|open| open.source != source || open.key != rows.key) {
-            self.close()?;
-            let tags = pairs_of(&rows.key, |_| true);
-            self.open = Some(OpenSeries { source, key: rows.key, tags, samples: Samples::default(), next: 0 });
+        if source != self.source as usize {
+            self.answer_before(i64::MAX)?;
+            self.source = source as u32;
+            self.filter = Filter::new(&self.plan.sources[source]);
+            self.open = None;
         }
-        let Some(open) = &mut self.open else { return Ok(()) };
-        let (Some(Some(column)), Some(newest)) = (rows.columns.first(), rows.times.last()) else { return Ok(()) };
-        let keeps_stale = self.plan.function == SeriesFunction::Newest;
-        for (row, time) in rows.times.iter().enumerate() {
-            if let Some(value) = number(column, row)
-                && (keeps_stale || !is_stale(value))
-            {
-                open.samples.push(*time, value);
-            }
+        let rows = self.filter.apply(rows);
+        let (Some(Some(column)), Some(oldest)) = (rows.columns.first(), rows.times.first()) else { return Ok(()) };
+        if self.open.as_ref().is_some_and(|(key, _)| *key == rows.key) {
+            self.answer_before(*oldest)?;
+        } else {
+            self.answer_before(i64::MAX)?;
+            self.open = Some((rows.key, 0));
         }
-        // All later samples have later times.
-        open.answer(&self.plan, &mut self.answer, |time| time <= *newest)
+        self.samples.append(&rows.times, column);
+        Ok(())
     }
 
     /// Returns the answer of the shard.
     pub fn finish(mut self) -> Result<StepAnswer, ExecError> {
-        self.close()?;
+        self.answer_before(i64::MAX)?;
+        self.answer.groups = self.groups.into_values().collect();
         Ok(self.answer)
     }
 
-    fn close(&mut self) -> Result<(), ExecError> {
-        match self.open.take() {
-            Some(mut open) => open.answer(&self.plan, &mut self.answer, |_| true),
-            None => Ok(()),
+    /// Answers the steps of the open series before a time, and forgets the samples that later steps do not see.
+    fn answer_before(&mut self, time: i64) -> Result<(), ExecError> {
+        let Some((key, next)) = &mut self.open else { return Ok(()) };
+        let plan = &*self.plan;
+        let steps = *next..plan.grid.steps_before(time);
+        *next = steps.end;
+        self.values.clear();
+        if !steps.is_empty() {
+            slide(&self.samples, plan.ahead, &plan.grid, steps.clone(), &mut self.values);
         }
-    }
-}
-
-impl OpenSeries {
-    /// Answers the next steps, as long as their times are complete.
-    fn answer(
-        &mut self,
-        plan: &StepPlan,
-        answer: &mut StepAnswer,
-        is_complete: impl Fn(i64) -> bool,
-    ) -> Result<(), ExecError> {
-        let (grid, function, source) = (&plan.grid, plan.function, self.source as u32);
-        let (mut values, mut states) = (Vec::new(), Vec::new());
-        while self.next < grid.count && is_complete(grid.time(self.next)) {
-            let step = self.next;
-            let mut span = self.samples.between(grid.start(step), grid.time(step));
-            let cuts = plan.cuts(step);
-            for cut in cuts {
-                let (before, after) = span.split(*cut);
-                states.extend(SeriesState::of(function, &before, grid.time(step)).map(|state| (step as u32, state)));
-                span = after;
-            }
-            if let Some(state) = SeriesState::of(function, &span, grid.time(step)) {
-                match cuts {
-                    [] => values.extend(state.value(function, plan.ahead, grid, step).map(|value| (step, value))),
-                    _ => states.push((step as u32, state)),
-                }
-            }
-            self.next += 1;
-        }
-        self.samples.forget();
-        if !values.is_empty() {
-            answer.add_values(&(source, Group::clone(&self.tags)), values)?;
-        }
+        let states = states_across_epochs(plan, &self.samples, steps);
+        self.samples.forget_up_to(if *next < plan.grid.count { plan.grid.start(*next) } else { i64::MAX });
         if !states.is_empty() {
-            answer.add_states(source, Group::clone(&self.tags), states)?;
+            self.values.retain(|(step, _)| plan.cuts(*step).is_empty());
+            self.answer.add_states(self.source, pairs_of(key, |_| true), states)?;
         }
-        Ok(())
+        if self.values.is_empty() {
+            return Ok(());
+        }
+        let mut held = 0;
+        let (_, cells) = self.groups.entry(plan.group_bytes(self.source, key)).or_insert_with(|| {
+            held = plan.grid.count;
+            (plan.place(pairs_of(key, |tag| plan.groups_by(|name| name == tag)), self.source), Cells::new(plan))
+        });
+        held += cells.add(&self.values, || (self.source, pairs_of(key, |_| true)));
+        self.answer.count_values(held)
     }
 }
 
-/// Returns the value of a row as a number. Booleans are 0 and 1.
-fn number(column: &Column, row: usize) -> Option<f64> {
-    match column {
-        Column::F64(values) => values.get(row).copied(),
-        Column::I64(values) => values.get(row).map(|value| *value as f64),
-        Column::U64(values) => values.get(row).map(|value| *value as f64),
-        Column::Bool(values) => values.get(row).map(|value| u8::from(*value).into()),
-        Column::Str(_) => None,
+/// Returns a state for each epoch of those steps that see several.
+fn states_across_epochs(plan: &StepPlan, samples: &Samples, steps: Range<usize>) -> Vec<(u32, SeriesState)> {
+    let mut states = Vec::new();
+    if plan.epochs.is_empty() {
+        return states;
     }
+    for (step, rows) in samples.windows(plan.grid, steps).filter(|(step, _)| !plan.cuts(*step).is_empty()) {
+        let cuts = plan.cuts(step).iter().map(|cut| samples.times.partition_point(|time| time < cut));
+        let mut from = rows.start;
+        for to in cuts.chain([rows.end]) {
+            states.extend(SeriesState::of(samples, from..to, plan.grid.time(step)).map(|state| (step as u32, state)));
+            from = to;
+        }
+    }
+    states
 }

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, btree_map};
 use std::sync::Arc;
 
-use super::across::GroupState;
-use super::answer::Cells;
+use super::cells::Cells;
 use super::plan::GroupKey;
 use super::{Across, StepPlan};
 use crate::place::Group;
@@ -24,10 +23,8 @@ pub struct StepSeries {
 
 impl StepSeries {
     /// Returns the series of a group that becomes one.
-    pub(super) fn of(plan: &StepPlan, place: GroupKey, cells: Cells) -> Self {
-        let value = |cell: Option<GroupState>| cell.map(|cell| cell.value(plan.across));
-        let values = cells.into_iter().map(value).collect();
-        Self { source: place.source as usize, tags: place.tags, counted: None, values }
+    pub(super) fn of(place: GroupKey, cells: Cells) -> Self {
+        Self { source: place.source as usize, tags: place.tags, counted: None, values: cells.into_values() }
     }
 }
 
@@ -46,11 +43,10 @@ impl GroupSeries {
     /// Returns the series of a group if its aggregate gives it several.
     pub(super) fn of(plan: &StepPlan, place: GroupKey, cells: Cells) -> Self {
         let (steps, GroupKey { tags, source, .. }) = (plan.grid.count, place);
-        let cells = cells.into_iter().enumerate().filter_map(|(step, cell)| Some((step, cell?)));
+        let cells = if let Cells::Many(_, cells) = cells { cells } else { Vec::new() };
+        let cells = cells.into_iter().enumerate();
         let mut series: BTreeMap<Name, Vec<(usize, f64)>> = BTreeMap::new();
         let mut counted = Vec::new();
-        let many = |(step, cell)| if let GroupState::Many(many) = cell { Some((step, many)) } else { None };
-        let cells = cells.filter_map(many);
         if let Some(across @ (Across::Top(_) | Across::Bottom(_))) = plan.across {
             for (step, many) in cells {
                 for ((source, tags), value) in many.best(across) {

@@ -1,4 +1,4 @@
-//! Functions of one series, by name and number. `state.rs` computes them.
+//! Functions of one series, by name and number. `sliding.rs` computes them.
 
 /// A function of the samples of one series that a step sees. Numbers are sent: never renumber.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -44,11 +44,13 @@ pub enum SeriesFunction {
     Slope = 19,
     /// Value of that line, a number of seconds after the step.
     Prediction = 20,
+    /// Time in seconds of the sample that [`SeriesFunction::Newest`] gives. Since 0.3.
+    Timestamp = 21,
 }
 
 impl SeriesFunction {
     /// All functions, in the order of their numbers.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::Newest,
         Self::Last,
         Self::First,
@@ -69,6 +71,7 @@ impl SeriesFunction {
         Self::Resets,
         Self::Slope,
         Self::Prediction,
+        Self::Timestamp,
     ];
 
     /// Returns the name that users write.
@@ -94,7 +97,17 @@ impl SeriesFunction {
             Self::Resets => "resets",
             Self::Slope => "deriv",
             Self::Prediction => "predict_linear",
+            Self::Timestamp => "timestamp",
         }
+    }
+
+    /// True if a stale marker ends the series. All other functions skip it.
+    pub fn sees_stale_markers(self) -> bool {
+        matches!(self, Self::Newest | Self::Timestamp)
+    }
+
+    pub(super) fn needs_squares(self) -> bool {
+        matches!(self, Self::StdDev | Self::StdVar)
     }
 
     /// Returns the function with this number, if there is one.

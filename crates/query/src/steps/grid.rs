@@ -9,7 +9,7 @@ pub struct Grid {
     pub first: i64,
     /// Distance of two steps in nanoseconds; above zero.
     pub every: i64,
-    /// Number of steps, from 1 to [`limits::QUERY_STEPS_MAX`].
+    /// Number of steps, in a plan from 1 to [`limits::QUERY_STEPS_MAX`].
     pub count: usize,
     /// Length of the span that a step sees in nanoseconds; above zero.
     pub reach: i64,
@@ -25,13 +25,29 @@ impl Grid {
     }
 
     /// Returns the time of a step.
+    #[inline]
     pub fn time(&self, step: usize) -> i64 {
-        self.first + self.every * step as i64
+        // The time fits, even where its distance from the first step does not.
+        self.first.wrapping_add(self.every.wrapping_mul(step as i64))
     }
 
     /// Returns the latest time that a step does not see any more.
     pub(super) fn start(&self, step: usize) -> i64 {
         self.time(step).saturating_sub(self.reach)
+    }
+
+    /// Returns the number of steps before a time.
+    pub(super) fn steps_before(&self, time: i64) -> usize {
+        if time <= self.first {
+            return 0;
+        }
+        time.abs_diff(self.first).div_ceil(self.every.unsigned_abs().max(1)).min(self.count as u64) as usize
+    }
+
+    /// True if a step sees any of the times from `first` to `last`.
+    pub fn sees(&self, (first, last): (i64, i64)) -> bool {
+        let step = self.steps_before(first);
+        step < self.count && self.start(step) < last
     }
 
     /// Returns the range of the samples that any step sees.

@@ -42,24 +42,23 @@ fn of_rising(number: u64) -> f64 {
 }
 
 /// Maps values to their order in `top` or `bottom`. NaN comes last in both.
-fn rank(across: Across, value: f64) -> u64 {
+#[inline]
+pub(super) fn rank(across: Across, value: f64) -> u64 {
     if matches!(across, Across::Top(_)) && !value.is_nan() { !rising(value) } else { rising(value) }
 }
 
-fn of_rank(across: Across, rank: u64) -> f64 {
+pub(super) fn of_rank(across: Across, rank: u64) -> f64 {
     if matches!(across, Across::Top(_)) && rank != u64::MAX { of_rising(!rank) } else { of_rising(rank) }
 }
 
 impl Many {
-    /// Returns the state of a group of one series.
-    pub(super) fn of(across: Across, series: &SeriesPlace, value: f64) -> Self {
-        let mut many = match across {
+    /// Returns the state of a group without series.
+    pub(super) fn new(across: Across) -> Self {
+        match across {
             Across::Top(_) | Across::Bottom(_) => Self::Best(BTreeSet::new()),
             Across::CountValues => Self::Counts(BTreeMap::new()),
             _ => Self::Values(Vec::new()),
-        };
-        many.add(across, series, value);
-        many
+        }
     }
 
     /// Adds a series.
@@ -83,7 +82,7 @@ impl Many {
     }
 
     /// Adds the series of another state.
-    pub(super) fn join(&mut self, across: Option<Across>, other: Self) {
+    pub(super) fn join(&mut self, across: Across, other: Self) {
         match (self, other) {
             (Self::Values(values), Self::Values(other)) => values.extend(other),
             (Self::Counts(counts), Self::Counts(other)) => {
@@ -95,7 +94,7 @@ impl Many {
             }
             (Self::Best(best), Self::Best(other)) => {
                 best.extend(other);
-                let Some(Across::Top(limit) | Across::Bottom(limit)) = across else { return };
+                let (Across::Top(limit) | Across::Bottom(limit)) = across else { return };
                 while best.len() > limit as usize {
                     best.pop_last();
                 }
@@ -113,15 +112,9 @@ impl Many {
         }
     }
 
-    /// Returns the quantile that PromQL defines. NaN counts as the least value there.
-    pub(super) fn quantile(self, share: f64) -> f64 {
-        let Self::Values(mut values) = self else { return f64::NAN };
-        match share {
-            _ if share.is_nan() || values.is_empty() => f64::NAN,
-            _ if share < 0.0 => f64::NEG_INFINITY,
-            _ if share > 1.0 => f64::INFINITY,
-            _ => crate::kernels::quantile(&mut values, share).unwrap_or(f64::NAN),
-        }
+    /// Returns the value of an aggregate that needs all values.
+    pub(super) fn value(self, across: Across) -> f64 {
+        if let Self::Values(mut values) = self { across.evaluate(&mut values) } else { f64::NAN }
     }
 
     /// Returns the best series with their values.
@@ -226,7 +219,7 @@ mod tests {
 
     #[test]
     fn quantiles_are_interpolated() {
-        let quantile = |share, values: &[f64]| Many::Values(values.to_vec()).quantile(share);
+        let quantile = |share, values: &[f64]| Many::Values(values.to_vec()).value(Across::Quantile(share));
         assert_eq!(quantile(0.5, &[3.0, 1.0, 2.0]), 2.0);
         assert_eq!(quantile(0.75, &[1.0, 2.0]), 1.75);
         assert_eq!(quantile(1.0, &[1.0, 2.0]), 2.0);

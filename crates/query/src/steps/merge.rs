@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::across::{GroupState, SeriesPlace};
-use super::answer::{BATCH_STEPS_MAX, Cells, GroupPart, StepBatch, VALUES_MAX, join};
+use super::across::SeriesPlace;
+use super::answer::{BATCH_STEPS_MAX, GroupPart, StepBatch, VALUES_MAX};
+use super::cells::Cells;
 use super::expand::{GroupSeries, StepSeries};
 use super::plan::GroupKey;
 use super::state::SeriesState;
@@ -58,7 +59,7 @@ impl StepMerge {
     pub fn push(&mut self, input: usize, batch: StepBatch) {
         let state = &mut self.inputs[input];
         let is_late = state.last.is_some() && !batch.states.is_empty();
-        if is_late || !batch.groups.into_iter().all(|part| state.push(self.plan.across, part)) {
+        if is_late || !batch.groups.into_iter().all(|part| state.push(part)) {
             self.failed = Some(ExecError::OutOfOrder { input });
             return;
         }
@@ -83,10 +84,10 @@ impl StepMerge {
         }
     }
 
-    /// Returns an input that must deliver a batch or finish before more groups are certain. `None` if
+    /// Returns the inputs that must deliver a batch or finish before more groups are certain. There are none if
     /// [`StepMerge::take`] has something to return, or if all is done.
-    pub fn wants(&self) -> Option<usize> {
-        if self.failed.is_some() || self.open.is_some() { None } else { self.waiting.first().copied() }
+    pub fn wanted(&self) -> Vec<usize> {
+        if self.failed.is_some() || self.open.is_some() { Vec::new() } else { self.waiting.iter().copied().collect() }
     }
 
     /// True if all groups have been taken. A failed merge is never done.
@@ -116,7 +117,7 @@ impl StepMerge {
             {
                 match self.plan.across.is_some_and(Across::gives_several) {
                     true => self.open = Some(GroupSeries::of(&self.plan, place, cells)),
-                    false => taken.push(StepSeries::of(&self.plan, place, cells)),
+                    false => taken.push(StepSeries::of(place, cells)),
                 }
             } else {
                 break;
@@ -135,7 +136,7 @@ impl StepMerge {
         for (number, input) in self.inputs.iter_mut().enumerate() {
             if let Some((_, more)) = input.groups.pop_front_if(|(place, _)| *place == first) {
                 match &mut cells {
-                    Some(cells) => join(plan.across, cells, more),
+                    Some(cells) => cells.join(more),
                     None => cells = Some(more),
                 }
                 if input.groups.is_empty() && !input.finished {
@@ -149,13 +150,13 @@ impl StepMerge {
 
 impl Input {
     /// Adds values of a group. Returns false if they are out of order.
-    fn push(&mut self, across: Option<Across>, part: GroupPart) -> bool {
+    fn push(&mut self, part: GroupPart) -> bool {
         let GroupPart { place, mut cells, has_more } = part;
         if let Some(mut known) = self.part.take() {
             if self.last.as_ref() != Some(&place) {
                 return false;
             }
-            join(across, &mut known, cells);
+            known.join(cells);
             cells = known;
         } else if self.last.as_ref().is_some_and(|last| *last >= place) {
             return false;
@@ -175,18 +176,16 @@ fn groups_of(plan: &StepPlan, states: BTreeMap<SeriesPlace, Vec<(u32, SeriesStat
     for (series, mut states) in states {
         states.sort_by_key(|(step, state)| (*step, state.start()));
         let mut states = states.into_iter().peekable();
+        let mut values = Vec::new();
         while let Some((step, mut state)) = states.next() {
             while let Some((_, later)) = states.next_if(|(other, _)| *other == step) {
                 state.join(plan.function, later);
             }
             let step = step as usize;
-            let Some(value) = state.value(plan.function, plan.ahead, &plan.grid, step) else { continue };
-            let place = plan.place_of(&series);
-            let cell = &mut groups.entry(place).or_insert_with(|| vec![None; plan.grid.count])[step];
-            match cell {
-                Some(state) => state.add(plan.across, &series, value),
-                none => *none = Some(GroupState::of(plan.across, &series, value)),
-            }
+            values.extend(state.value(plan.function, plan.ahead, &plan.grid, step).map(|value| (step, value)));
+        }
+        if !values.is_empty() {
+            groups.entry(plan.place_of(&series)).or_insert_with(|| Cells::new(plan)).add(&values, || series);
         }
     }
     groups

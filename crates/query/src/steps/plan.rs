@@ -3,9 +3,10 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use meridian_types::{FieldType, limits};
+use meridian_types::{FieldType, SeriesKey, limits};
 
 use super::across::SeriesPlace;
+use super::state::StateKind;
 use super::{Across, Grid, SeriesFunction};
 use crate::place::Group;
 use crate::{Plan, PlanError};
@@ -41,13 +42,17 @@ pub struct StepQuery {
 
 /// A checked [`StepQuery`].
 #[derive(Clone, PartialEq, Debug)]
-pub struct StepPlan(StepQuery);
+pub struct StepPlan {
+    query: StepQuery,
+    /// True if the plan and its answers have the formats of 0.2.
+    pub(super) is_downgraded: bool,
+}
 
 impl Deref for StepPlan {
     type Target = StepQuery;
 
     fn deref(&self) -> &StepQuery {
-        &self.0
+        &self.query
     }
 }
 
@@ -62,9 +67,9 @@ pub(super) struct GroupKey {
 
 impl StepPlan {
     /// Returns the plan if it can be answered, otherwise the first error in it.
-    pub fn new(query: StepQuery) -> Result<Self, PlanError> {
+    pub fn new(mut query: StepQuery) -> Result<Self, PlanError> {
         for (what, count, limit) in [
-            ("fields", query.sources.len(), limits::QUERY_STEP_FIELDS_MAX),
+            ("fields", query.sources.len(), limits::QUERY_STEP_SOURCES_MAX),
             ("tags to group by", query.group_by.len(), limits::TAGS_MAX),
             ("tags to sort by", query.order.len(), limits::TAGS_MAX),
             ("epochs", query.epochs.len(), EPOCHS_MAX),
@@ -89,21 +94,45 @@ impl StepPlan {
                 return Err(PlanError::Contradiction);
             }
         }
-        Ok(Self(query))
+        // Each function has its own rule for stale markers.
+        for source in query.sources.iter_mut().filter(|source| source.skips_stale_markers()) {
+            Arc::make_mut(source).keeps_stale_markers = true;
+        }
+        Ok(Self { query, is_downgraded: false })
     }
 
-    /// Returns the tags that all series of a group share, by the tags of one of them.
-    fn group_of(&self, tags: &Group) -> Group {
-        if self.across.is_none() {
-            return Group::clone(tags);
-        }
-        let is_shared = |tag: &String| self.group_by.contains(tag) != self.without;
-        tags.chunks_exact(2).filter(|pair| is_shared(&pair[0])).flatten().cloned().collect()
+    /// Returns the plan for nodes of 0.2, or `None` if they cannot run it.
+    pub fn downgraded(self) -> Option<Self> {
+        let is_known =
+            self.sources.len() <= limits::QUERY_STEP_FIELDS_MAX && self.function != SeriesFunction::Timestamp;
+        is_known.then_some(Self { is_downgraded: true, ..self })
+    }
+
+    /// True if a step of a series costs about as much as reading a sample, whatever the samples are.
+    pub fn has_cheap_steps(&self) -> bool {
+        matches!(StateKind::of(self.function), StateKind::Ends | StateKind::Extreme)
+            && self.across.is_none_or(|across| !across.keeps_many() && !across.needs_squares() && !self.is_downgraded)
+            && self.epochs.is_empty()
+    }
+
+    /// True if all series of a group share the tag with this name.
+    pub(super) fn groups_by(&self, is_named: impl Fn(&str) -> bool) -> bool {
+        self.across.is_none() || self.group_by.iter().any(|name| is_named(name)) != self.without
+    }
+
+    /// Returns bytes that exactly the series of one group share. They are quicker to make than its place.
+    pub(super) fn group_bytes(&self, source: u32, key: &SeriesKey) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(4 + key.as_bytes().len());
+        bytes.extend(self.source_of_group(source).to_le_bytes());
+        let shared = key.encoded_tags().filter(|tag| self.groups_by(|name| tag.is_named(name)));
+        shared.flat_map(|tag| tag.parts()).for_each(|part| bytes.extend_from_slice(part));
+        bytes
     }
 
     /// Returns the place of the group that a series belongs to.
     pub(super) fn place_of(&self, (source, tags): &SeriesPlace) -> GroupKey {
-        self.place(self.group_of(tags), *source)
+        let shared = tags.chunks_exact(2).filter(|pair| self.groups_by(|name| name == pair[0]));
+        self.place(shared.flatten().cloned().collect(), *source)
     }
 
     /// Returns the place of the group that has these tags, for a source.
@@ -112,8 +141,11 @@ impl StepPlan {
             let found = tags.chunks_exact(2).find(|pair| pair[0] == *tag);
             found.map(|pair| pair[1].clone()).unwrap_or_default()
         };
-        let source = if self.across.is_none() || self.by_source { source } else { 0 };
-        GroupKey { order: self.order.iter().map(value).collect(), tags, source }
+        GroupKey { order: self.order.iter().map(value).collect(), tags, source: self.source_of_group(source) }
+    }
+
+    fn source_of_group(&self, source: u32) -> u32 {
+        if self.across.is_none() || self.by_source { source } else { 0 }
     }
 
     /// Returns the times at which epochs begin inside the span that a step sees.

@@ -2,31 +2,50 @@
 //! again.
 //!
 //! ```text
-//! version:u8 sources:[plan:bytes] first:i64 every:i64 count:u32 reach:i64 function:u8 ahead:f64
+//! version:u8 matchers:[tag:str op:u8 value:str] sources:[plan:bytes matchers:[u32]]
+//! first:i64 every:i64 count:u32 reach:i64 function:u8 ahead:f64
 //! across:u8 argument:f64 group_by:[str] without:u8 by_source:u8 order:[str] epochs:[i64]
 //! ```
 //! The notation is that of `plan_bytes.rs`. `across` is 0 if there is no aggregate, and `argument` the number that it
 //! takes. The first byte differs from that of every other plan, so that a node can tell them apart.
+//!
+//! Each matcher is sent and compiled once, and sources name theirs by position. The version that 0.2 reads has neither
+//! list of matchers: there each plan has its own.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Across, Grid, SeriesFunction, StepPlan, StepQuery};
-use crate::wire::{Reader, put_bytes, put_len};
-use crate::{Plan, PlanError};
+use meridian_types::limits;
 
-const VERSION: u8 = 5;
+use super::{Across, Grid, SeriesFunction, StepPlan, StepQuery};
+use crate::plan_bytes::{matcher_of, put_matchers, read_matcher};
+use crate::wire::{Reader, put_bytes, put_len};
+use crate::{MATCHERS_MAX, Plan, PlanError};
+
+const VERSION_OF_0_2: u8 = 5;
+const VERSION: u8 = 64;
+/// A longer plan takes too long to decode in place.
+const INLINE_BYTES_MAX: usize = 8 << 10;
 
 impl StepPlan {
     /// True if these bytes are a plan with steps.
     pub fn is_encoded(bytes: &[u8]) -> bool {
-        bytes.first() == Some(&VERSION)
+        matches!(bytes, [VERSION | VERSION_OF_0_2, ..])
     }
 
     /// Encodes the plan for [`StepPlan::decode`].
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION];
-        put_len(&mut out, self.sources.len());
-        self.sources.iter().for_each(|source| put_bytes(&mut out, &source.encode()));
+        let mut out = Vec::new();
+        if self.is_downgraded {
+            out.push(VERSION_OF_0_2);
+            put_len(&mut out, self.sources.len());
+            for source in &self.sources {
+                put_bytes(&mut out, &Plan { keeps_stale_markers: false, ..Plan::clone(source) }.encode());
+            }
+        } else {
+            out.push(VERSION);
+            put_sources(&mut out, &self.sources);
+        }
         let Grid { first, every, count, reach } = self.grid;
         out.extend_from_slice(&first.to_le_bytes());
         out.extend_from_slice(&every.to_le_bytes());
@@ -47,10 +66,25 @@ impl StepPlan {
 
     /// Decodes what [`StepPlan::encode`] wrote. Any other bytes are an error.
     pub fn decode(bytes: &[u8]) -> Result<Self, PlanError> {
+        Self::read(bytes, false)
+    }
+
+    /// Decodes a plan in no time. Returns `None` if it is long, has regular expressions to compile, or is malformed.
+    pub fn decode_inline(bytes: &[u8]) -> Option<Self> {
+        (bytes.len() <= INLINE_BYTES_MAX).then(|| Self::read(bytes, true).ok())?
+    }
+
+    fn read(bytes: &[u8], refuses_patterns: bool) -> Result<Self, PlanError> {
         const WHAT: &str = "the steps";
-        let reader = &mut Reader::new(bytes, VERSION)?;
-        let sources = reader.list("the fields", bytes.len(), |reader| reader.bytes("a field").map(Plan::decode))?;
-        let sources = sources.into_iter().map(|plan| plan.map(Arc::new)).collect::<Result<_, _>>()?;
+        let is_downgraded = bytes.first() == Some(&VERSION_OF_0_2);
+        let reader = &mut Reader::new(bytes, if is_downgraded { VERSION_OF_0_2 } else { VERSION })?;
+        reader.refuses_patterns = refuses_patterns;
+        let sources = if is_downgraded {
+            let plans = reader.list("the fields", limits::QUERY_STEP_FIELDS_MAX, |reader| reader.bytes("a field"))?;
+            plans.into_iter().map(|plan| decode_source(reader, plan).map(Arc::new)).collect::<Result<_, _>>()?
+        } else {
+            read_sources(reader)?
+        };
         let (first, every) = (reader.i64(WHAT)?, reader.i64(WHAT)?);
         let grid = Grid { first, every, count: reader.u32(WHAT)? as usize, reach: reader.i64(WHAT)? };
         let function = SeriesFunction::from_number(reader.u8("a function")?);
@@ -67,8 +101,57 @@ impl StepPlan {
         let epochs = reader.list("the epochs", bytes.len(), |reader| reader.i64("an epoch"))?;
         reader.end("the plan")?;
         let query = StepQuery { sources, grid, function, ahead, across, group_by, without, by_source, order, epochs };
-        Self::new(query)
+        let plan = Self::new(query)?;
+        if is_downgraded { plan.downgraded().ok_or(PlanError::Contradiction) } else { Ok(plan) }
     }
+}
+
+fn put_sources(out: &mut Vec<u8>, sources: &[Arc<Plan>]) {
+    let mut matchers = Vec::new();
+    let mut by_text = BTreeMap::new();
+    // Clones share their text, which may be too long to compare for each source.
+    let mut by_address = BTreeMap::new();
+    let mut plans = Vec::new();
+    for source in sources {
+        put_bytes(&mut plans, &Plan { matchers: Vec::new(), ..Plan::clone(source) }.encode());
+        put_len(&mut plans, source.matchers.len());
+        for matcher in &source.matchers {
+            let address = (matcher.tag(), matcher.op(), matcher.value().as_ptr());
+            let position = by_address.entry(address).or_insert_with(|| {
+                *by_text.entry((matcher.tag(), matcher.op(), matcher.value())).or_insert_with(|| {
+                    matchers.push(matcher.clone());
+                    matchers.len() - 1
+                })
+            });
+            put_len(&mut plans, *position);
+        }
+    }
+    put_matchers(out, &matchers);
+    put_len(out, sources.len());
+    out.extend(plans);
+}
+
+fn read_sources(reader: &mut Reader<'_>) -> Result<Vec<Arc<Plan>>, PlanError> {
+    const WHAT: &str = "the matchers";
+    let matchers = reader.list(WHAT, limits::QUERY_STEP_SOURCES_MAX * MATCHERS_MAX, read_matcher)?;
+    let matchers = matchers.into_iter().map(|parts| matcher_of(reader, parts)).collect::<Result<Vec<_>, _>>()?;
+    let sources = reader.list("the fields", limits::QUERY_STEP_SOURCES_MAX, |reader| {
+        let plan = reader.bytes("a field")?;
+        let own = reader.list(WHAT, MATCHERS_MAX, |reader| {
+            let position = reader.u32(WHAT)?;
+            reader.check(matchers.get(position as usize).cloned(), WHAT)
+        })?;
+        Ok((plan, own))
+    })?;
+    let sources = sources.into_iter().map(|(plan, matchers)| match decode_source(reader, plan)? {
+        plan if plan.matchers.is_empty() => Ok(Arc::new(Plan { matchers, ..plan })),
+        _ => Err(PlanError::Contradiction),
+    });
+    sources.collect()
+}
+
+fn decode_source(reader: &Reader<'_>, bytes: &[u8]) -> Result<Plan, PlanError> {
+    if reader.refuses_patterns { Ok(reader.check(Plan::decode_inline(bytes), "a field")?) } else { Plan::decode(bytes) }
 }
 
 fn put_names(out: &mut Vec<u8>, names: &[String]) {

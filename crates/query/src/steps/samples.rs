@@ -1,102 +1,179 @@
-//! Samples of the series that is being read, as far as later steps still see them.
+//! Samples of the series that is being read, in columns, as far as later steps still see them.
 
 use std::ops::Range;
+
+use meridian_types::metrics::is_stale;
+
+use super::{Grid, SeriesFunction};
+use crate::Column;
 
 /// A time in nanoseconds, and the value.
 pub(super) type Sample = (i64, f64);
 
-/// Samples in the order of time. Positions count from the first sample of the series, also when that is gone.
-#[derive(Default, Debug)]
+/// The samples that a function sees, in the order of time.
+#[derive(Debug)]
 pub(super) struct Samples {
-    samples: Vec<Sample>,
-    /// Number of samples that were removed from the front.
-    removed: usize,
-    /// Positions of values that are lower than the one before.
+    pub(super) function: SeriesFunction,
+    pub(super) times: Vec<i64>,
+    pub(super) values: Vec<f64>,
+    /// Positions of values that are lower than the one before, if the function is for counters.
     drops: Vec<usize>,
-    /// Positions of values that differ from the one before.
+    /// The value before each drop.
+    before_drops: Vec<f64>,
+    /// Positions of values that differ from the one before, if the function counts them.
     changes: Vec<usize>,
-    /// Samples that the last step has seen. Later steps see none before them.
-    seen: Range<usize>,
 }
 
 impl Samples {
-    /// Adds a sample, which must be later than all others.
-    pub(super) fn push(&mut self, time: i64, value: f64) {
-        let at = self.removed + self.samples.len();
-        if let Some((_, last)) = self.samples.last() {
-            if value < *last {
-                self.drops.push(at);
-            }
-            if value != *last && !(value.is_nan() && last.is_nan()) {
-                self.changes.push(at);
-            }
+    pub(super) fn new(function: SeriesFunction) -> Self {
+        Self {
+            function,
+            times: Vec::new(),
+            values: Vec::new(),
+            drops: Vec::new(),
+            before_drops: Vec::new(),
+            changes: Vec::new(),
         }
-        self.samples.push((time, value));
     }
 
-    /// Returns the samples in `(start, end]`. Neither may be earlier than in the call before.
-    pub(super) fn between(&mut self, start: i64, end: i64) -> Span<'_> {
-        let time = |at: usize| self.samples.get(at - self.removed).map(|(time, _)| *time);
-        let Range { start: mut from, end: mut to } = self.seen;
-        while time(to).is_some_and(|time| time <= end) {
-            to += 1;
+    /// Adds rows, which must be later than all samples.
+    pub(super) fn append(&mut self, times: &[i64], column: &Column) {
+        if let Column::F64(values) = column
+            && let Some(values) = values.as_dense()
+            && (self.function.sees_stale_markers() || !has_nan(values))
+        {
+            let known = self.times.len();
+            self.times.extend_from_slice(times);
+            self.values.extend_from_slice(values);
+            self.mark_from(known);
+        } else {
+            self.extend(times.iter().enumerate().filter_map(|(row, time)| Some((*time, number(column, row)?))));
         }
-        while from < to && time(from).is_some_and(|time| time <= start) {
-            from += 1;
-        }
-        self.seen = from..to;
-        Span { samples: self, rows: from..to }
     }
 
-    /// Removes the samples that no later step sees, except the last one, with which the next one is compared.
-    pub(super) fn forget(&mut self) {
-        let gone = (self.seen.start - self.removed).min(self.samples.len().saturating_sub(1));
+    /// Adds samples, which must be later than all others.
+    pub(super) fn extend(&mut self, samples: impl Iterator<Item = Sample>) {
+        let known = self.times.len();
+        for (time, value) in samples.filter(|(_, value)| self.function.sees_stale_markers() || !is_stale(*value)) {
+            self.times.push(time);
+            self.values.push(value);
+        }
+        self.mark_from(known);
+    }
+
+    /// Removes the samples at and before a time.
+    pub(super) fn forget_up_to(&mut self, time: i64) {
+        let gone = self.times.partition_point(|other| *other <= time);
         // Moving the rest is worth it only if that is the smaller part.
-        if gone > self.samples.len() / 2 {
-            self.samples.drain(..gone);
-            self.removed += gone;
-            for positions in [&mut self.drops, &mut self.changes] {
-                positions.drain(..positions.partition_point(|at| *at <= self.removed));
+        if gone > self.times.len() / 2 {
+            self.times.drain(..gone);
+            self.values.drain(..gone);
+            self.drops.clear();
+            self.before_drops.clear();
+            self.changes.clear();
+            self.mark_from(0);
+        }
+    }
+
+    /// Returns those of the steps that see samples, each with the positions of these.
+    pub(super) fn windows(&self, grid: Grid, steps: Range<usize>) -> impl Iterator<Item = (usize, Range<usize>)> {
+        let times = &self.times[..];
+        let first = times.first().map_or(0, |time| grid.steps_before(*time));
+        let end = times.last().map_or(0, |time| grid.steps_before(time.saturating_add(grid.reach)));
+        let mut from = WindowEdge::default();
+        let mut to = WindowEdge::default();
+        (steps.start.max(first)..steps.end.min(end))
+            .map(move |step| (step, from.advance(times, grid.start(step))..to.advance(times, grid.time(step))))
+            .filter(|(_, rows)| !rows.is_empty())
+    }
+
+    #[inline]
+    pub(super) fn get(&self, row: usize) -> Sample {
+        (self.times[row], self.values[row])
+    }
+
+    /// Returns the values before each drop inside a window.
+    #[inline]
+    pub(super) fn before_drops(&self, rows: &Range<usize>) -> &[f64] {
+        &self.before_drops[inside(&self.drops, rows)]
+    }
+
+    /// Returns the number of changes inside a window.
+    #[inline]
+    pub(super) fn changes(&self, rows: &Range<usize>) -> u64 {
+        inside(&self.changes, rows).len() as u64
+    }
+
+    /// Notes the drops or changes from a position on.
+    fn mark_from(&mut self, position: usize) {
+        let first = position.max(1);
+        let Some(later) = self.values.get(first..) else { return };
+        let pairs = self.values[first - 1..].iter().zip(later);
+        match self.function {
+            SeriesFunction::Rate | SeriesFunction::Increase | SeriesFunction::Resets
+                if pairs.clone().fold(false, |any, (before, value)| any | (value < before)) =>
+            {
+                for (at, (before, _)) in pairs.enumerate().filter(|(_, (before, value))| value < before) {
+                    self.drops.push(first + at);
+                    self.before_drops.push(*before);
+                }
             }
+            SeriesFunction::Changes => {
+                let changes = pairs.enumerate().filter(|(_, (before, value))| is_change(**before, **value));
+                self.changes.extend(changes.map(|(at, _)| first + at));
+            }
+            _ => {}
         }
     }
 }
 
-/// Some samples that follow each other.
-#[derive(Clone, Debug)]
-pub(super) struct Span<'a> {
-    samples: &'a Samples,
-    rows: Range<usize>,
+/// One end of a sliding window. Samples mostly have equal distances, so the search begins one stride further.
+#[derive(Default)]
+struct WindowEdge {
+    position: usize,
+    stride: usize,
 }
 
-impl<'a> Span<'a> {
-    pub(super) fn samples(&self) -> &'a [Sample] {
-        let removed = self.samples.removed;
-        &self.samples.samples[self.rows.start - removed..self.rows.end - removed]
+impl WindowEdge {
+    /// Returns the number of samples up to a time, which is not earlier than in the call before.
+    #[inline(always)]
+    fn advance(&mut self, times: &[i64], time: i64) -> usize {
+        let mut at = (self.position + self.stride).min(times.len());
+        while at < times.len() && times[at] <= time {
+            at += 1;
+        }
+        while at > self.position && times[at - 1] > time {
+            at -= 1;
+        }
+        self.stride = at - self.position;
+        self.position = at;
+        at
     }
+}
 
-    /// Splits the span at a time, which belongs to the second part.
-    pub(super) fn split(&self, time: i64) -> (Self, Self) {
-        let at = self.rows.start + self.samples().partition_point(|sample| sample.0 < time);
-        let part = |rows| Self { samples: self.samples, rows };
-        (part(self.rows.start..at), part(at..self.rows.end))
-    }
+/// True if two values differ, where NaN equals itself.
+pub(super) fn is_change(before: f64, value: f64) -> bool {
+    value != before && !(value.is_nan() && before.is_nan())
+}
 
-    /// Returns the values before each drop inside the span.
-    pub(super) fn before_drops(&self) -> impl Iterator<Item = f64> {
-        let value = |at: &usize| self.samples.samples[at - 1 - self.samples.removed].1;
-        self.inside(&self.samples.drops).iter().map(value)
-    }
+/// Has no early exit, so that the compiler tests several values at once.
+fn has_nan(values: &[f64]) -> bool {
+    values.iter().fold(false, |any, value| any | value.is_nan())
+}
 
-    /// Returns the number of changes inside the span.
-    pub(super) fn changes(&self) -> u64 {
-        self.inside(&self.samples.changes).len() as u64
-    }
+/// Finds the positions behind the first sample of a window, which is not empty.
+#[inline(always)]
+fn inside(positions: &[usize], rows: &Range<usize>) -> Range<usize> {
+    positions.partition_point(|at| *at <= rows.start)..positions.partition_point(|at| *at < rows.end)
+}
 
-    /// Returns the positions behind the first sample of the span.
-    fn inside(&self, positions: &'a [usize]) -> &'a [usize] {
-        let from = positions.partition_point(|at| *at <= self.rows.start);
-        let to = positions.partition_point(|at| *at < self.rows.end);
-        &positions[from.min(to)..to]
+/// Returns the value of a row as a number. Booleans are 0 and 1.
+fn number(column: &Column, row: usize) -> Option<f64> {
+    match column {
+        Column::F64(values) => values.get(row).copied(),
+        Column::I64(values) => values.get(row).map(|value| *value as f64),
+        Column::U64(values) => values.get(row).map(|value| *value as f64),
+        Column::Bool(values) => values.get(row).map(|value| u8::from(*value).into()),
+        Column::Str(_) => None,
     }
 }

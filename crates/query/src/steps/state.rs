@@ -1,20 +1,14 @@
 //! State of a series function over some samples of one series. States of different times can be joined, so the samples
 //! that a step sees may lie in several shards.
 
+use std::ops::Range;
+
 use super::ends::Ends;
-use super::samples::Span;
+use super::samples::Samples;
 use super::trend::Trend;
 use super::{Grid, SeriesFunction};
-use crate::kernels::Moments;
+use crate::kernels::{CompactMoments, Moments};
 use crate::wire::{DecodeError, Reader};
-
-/// Bits of the NaN by which Prometheus says that a series has ended.
-const STALE_BITS: u64 = 0x7ff0_0000_0000_0002;
-
-/// True for the NaN by which Prometheus says that a series has ended.
-pub(super) fn is_stale(value: f64) -> bool {
-    value.to_bits() == STALE_BITS
-}
 
 /// See the module. The function decides the variant.
 #[derive(Clone, Debug)]
@@ -22,25 +16,38 @@ pub(super) enum SeriesState {
     Ends(Ends),
     /// Least or greatest value so far; NaN only if there is no other.
     Extreme(f64),
-    Moments(Box<Moments>),
+    Moments(CompactMoments),
     Trend(Box<Trend>),
 }
 
 /// Kind of state that a function needs.
-enum Kind {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StateKind {
     Ends,
     Extreme,
     Moments,
     Trend,
 }
 
-fn kind(function: SeriesFunction) -> Kind {
-    use SeriesFunction::{Max, Mean, Min, Prediction, Slope, StdDev, StdVar, Sum};
+impl StateKind {
+    pub(super) fn of(function: SeriesFunction) -> Self {
+        use SeriesFunction::{Max, Mean, Min, Prediction, Slope, StdDev, StdVar, Sum};
+        match function {
+            Min | Max => Self::Extreme,
+            Sum | Mean | StdDev | StdVar => Self::Moments,
+            Slope | Prediction => Self::Trend,
+            _ => Self::Ends,
+        }
+    }
+}
+
+/// Returns the value of a function whose state is of sums.
+pub(super) fn value_of_moments(function: SeriesFunction, moments: &CompactMoments) -> f64 {
     match function {
-        Min | Max => Kind::Extreme,
-        Sum | Mean | StdDev | StdVar => Kind::Moments,
-        Slope | Prediction => Kind::Trend,
-        _ => Kind::Ends,
+        SeriesFunction::Sum => moments.sum(),
+        SeriesFunction::Mean => moments.mean(),
+        SeriesFunction::StdVar => moments.variance(),
+        _ => moments.variance().sqrt(),
     }
 }
 
@@ -57,22 +64,21 @@ pub(super) fn extreme(least: bool, a: f64, b: f64) -> f64 {
 
 impl SeriesState {
     /// Returns `None` if there are no samples.
-    pub(super) fn of(function: SeriesFunction, span: &Span<'_>, step: i64) -> Option<Self> {
-        let samples = span.samples();
-        match kind(function) {
-            Kind::Ends => Ends::of(span).map(Self::Ends),
-            Kind::Extreme => {
-                let least = function == SeriesFunction::Min;
-                let values = samples.iter().map(|(_, value)| *value);
-                values.reduce(|a, b| extreme(least, a, b)).map(Self::Extreme)
+    pub(super) fn of(samples: &Samples, rows: Range<usize>, step: i64) -> Option<Self> {
+        let function = samples.function;
+        let values = &samples.values[rows.clone()];
+        match StateKind::of(function) {
+            _ if values.is_empty() => None,
+            StateKind::Ends => Some(Self::Ends(Ends::of(samples, &rows).into_owned())),
+            StateKind::Extreme => {
+                values.iter().copied().reduce(|a, b| extreme(function == SeriesFunction::Min, a, b)).map(Self::Extreme)
             }
-            Kind::Moments => {
-                let squared = matches!(function, SeriesFunction::StdDev | SeriesFunction::StdVar);
-                let mut moments = Moments::default();
-                samples.iter().for_each(|(_, value)| moments.add(*value, squared));
-                (!samples.is_empty()).then(|| Self::Moments(Box::new(moments)))
+            StateKind::Moments => {
+                let mut moments = CompactMoments::default();
+                values.iter().for_each(|value| moments.add(*value, function.needs_squares()));
+                Some(Self::Moments(moments))
             }
-            Kind::Trend => Trend::of(samples, step).map(|trend| Self::Trend(Box::new(trend))),
+            StateKind::Trend => Trend::of(&samples.times[rows], values, step).map(|trend| Self::Trend(Box::new(trend))),
         }
     }
 
@@ -88,7 +94,7 @@ impl SeriesState {
             (Self::Extreme(value), Self::Extreme(later)) => {
                 *value = extreme(function == SeriesFunction::Min, *value, later);
             }
-            (Self::Moments(moments), Self::Moments(later)) => moments.join(*later),
+            (Self::Moments(moments), Self::Moments(later)) => moments.join(later),
             (Self::Trend(trend), Self::Trend(later)) => trend.join(*later),
             (state, later) => unreachable!("states of one function are of one kind: {state:?}, {later:?}"),
         }
@@ -97,17 +103,9 @@ impl SeriesState {
     /// Returns the value of the function at a step.
     pub(super) fn value(&self, function: SeriesFunction, ahead: f64, grid: &Grid, step: usize) -> Option<f64> {
         match self {
-            Self::Ends(ends) => {
-                let value = ends.value(function, grid, step);
-                value.filter(|value| function != SeriesFunction::Newest || !is_stale(*value))
-            }
+            Self::Ends(ends) => ends.value(function, grid, step),
             Self::Extreme(value) => Some(*value),
-            Self::Moments(moments) => Some(match function {
-                SeriesFunction::Sum => moments.sum(),
-                SeriesFunction::Mean => moments.mean(),
-                SeriesFunction::StdVar => moments.variance(),
-                _ => moments.variance().sqrt(),
-            }),
+            Self::Moments(moments) => Some(value_of_moments(function, moments)),
             Self::Trend(trend) => {
                 let (slope, value) = trend.line()?;
                 Some(if function == SeriesFunction::Slope { slope } else { value + slope * ahead })
@@ -125,18 +123,18 @@ impl SeriesState {
         match self {
             Self::Ends(ends) => ends.put(out),
             Self::Extreme(value) => out.extend_from_slice(&value.to_le_bytes()),
-            Self::Moments(moments) => moments.put(out),
+            Self::Moments(moments) => moments.widened().put(out),
             Self::Trend(trend) => trend.put(out),
         }
     }
 
     /// Reads the state of this function that [`SeriesState::put`] wrote.
     pub(super) fn take(function: SeriesFunction, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(match kind(function) {
-            Kind::Ends => Self::Ends(Ends::take(reader)?),
-            Kind::Extreme => Self::Extreme(reader.f64("an extreme")?),
-            Kind::Moments => Self::Moments(Box::new(Moments::take(reader)?)),
-            Kind::Trend => Self::Trend(Box::new(Trend::take(reader)?)),
+        Ok(match StateKind::of(function) {
+            StateKind::Ends => Self::Ends(Ends::take(reader)?),
+            StateKind::Extreme => Self::Extreme(reader.f64("an extreme")?),
+            StateKind::Moments => Self::Moments(Moments::take(reader)?.into()),
+            StateKind::Trend => Self::Trend(Box::new(Trend::take(reader)?)),
         })
     }
 }

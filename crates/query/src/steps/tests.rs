@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meridian_types::metrics::STALE_MARKER as STALE;
 use meridian_types::{FieldType, SeriesKey, Timestamp, limits};
 use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::*;
-use crate::{Column, Plan, SeriesRows, Values};
+use crate::{Column, MatchOp, Matcher, Plan, SeriesRows, Values};
 
 const SECOND: i64 = 1_000_000_000;
-/// The NaN by which Prometheus says that a series has ended.
-const STALE: f64 = f64::from_bits(0x7ff0_0000_0000_0002);
 
 type Key = (usize, Vec<(&'static str, &'static str)>);
 /// Samples of each series, by seconds.
@@ -54,7 +53,9 @@ fn parts(plan: &StepQuery, (_, tags): &Key, samples: &BTreeMap<i64, f64>, rows_m
 
 /// Runs a query on shards that hold the data of each, and merges their answers as a router does.
 fn run(query: &StepQuery, shards: &[Data], rows_max: usize) -> Vec<StepSeries> {
-    let plan = Arc::new(StepPlan::new(query.clone()).expect("valid"));
+    let plan = StepPlan::new(query.clone()).expect("valid");
+    // An odd `rows_max` also chooses the formats of 0.2.
+    let plan = Arc::new(plan.clone().downgraded().filter(|_| rows_max % 2 == 1).unwrap_or(plan));
     assert_eq!(StepPlan::decode(&plan.encode()).as_ref(), Ok(&*plan));
     let answer = |data: &Data| {
         let mut execution = StepExecution::new(Arc::clone(&plan));
@@ -71,7 +72,7 @@ fn run(query: &StepQuery, shards: &[Data], rows_max: usize) -> Vec<StepSeries> {
     nodes.extend(others.iter().map(answer));
     let (mut merge, mut series) = (StepMerge::new(Arc::clone(&plan), nodes.len()), Vec::new());
     while !merge.done() {
-        if let Some(input) = merge.wants() {
+        for input in merge.wanted() {
             let batch = StepBatch::decode(&plan, &nodes[input].next_batch()).expect("what was encoded");
             merge.push(input, batch);
             if nodes[input].is_done() {
@@ -86,7 +87,7 @@ fn run(query: &StepQuery, shards: &[Data], rows_max: usize) -> Vec<StepSeries> {
 /// Returns the value that PromQL defines, computed from its definition.
 fn reference(function: SeriesFunction, span: &[(f64, f64)], (time, reach): (f64, f64)) -> Option<f64> {
     use SeriesFunction as F;
-    let is_newest = function == F::Newest;
+    let is_newest = matches!(function, F::Newest | F::Timestamp);
     let span: Vec<_> = span.iter().copied().filter(|(_, v)| is_newest || v.to_bits() != STALE.to_bits()).collect();
     let values: Vec<f64> = span.iter().map(|(_, value)| *value).collect();
     let (first, last, count) = (*span.first()?, *span.last()?, values.len() as f64);
@@ -113,6 +114,7 @@ fn reference(function: SeriesFunction, span: &[(f64, f64)], (time, reach): (f64,
     };
     Some(match function {
         F::Newest => Some(last.1).filter(|value| value.to_bits() != STALE.to_bits())?,
+        F::Timestamp => (last.1.to_bits() != STALE.to_bits()).then_some(last.0)?,
         F::Last => last.1,
         F::First => first.1,
         F::Count => count,
@@ -143,7 +145,7 @@ fn series_data() -> impl Strategy<Value = Data> {
     let value = prop_oneof![
         20 => (0..50_i32).prop_map(f64::from),
         5 => -1e3..1e3_f64,
-        1 => Just(f64::NAN),
+        1 => select(vec![f64::NAN, f64::INFINITY, f64::NEG_INFINITY, -0.0]),
         1 => Just(STALE),
     ];
     let key = (0..2_usize, select(vec!["a", "b"]), select(vec!["x", "y", "z"]));
@@ -184,7 +186,8 @@ fn bits(series: &[StepSeries]) -> Vec<(usize, Vec<String>, Vec<Option<u64>>)> {
 
 fn is_near(a: Option<f64>, b: Option<f64>) -> bool {
     match (a, b) {
-        (Some(a), Some(b)) => a.is_nan() && b.is_nan() || (a - b).abs() <= 1e-6 * (1.0 + a.abs().max(b.abs())),
+        (Some(a), Some(b)) if !a.is_finite() || !b.is_finite() => a == b || a.is_nan() && b.is_nan(),
+        (Some(a), Some(b)) => (a - b).abs() <= 1e-6 * (1.0 + a.abs().max(b.abs())),
         (a, b) => a.is_none() && b.is_none(),
     }
 }
@@ -217,6 +220,23 @@ proptest! {
         prop_assert_eq!(found.len(), expected);
     }
 
+    #[test]
+    fn routers_compute_what_shards_do(data in series_data(), query in step_query()) {
+        let across = query.across.filter(|across| !across.gives_several()).unwrap_or(Across::Sum);
+        let query = plan(query.grid, query.function, Some(across));
+        let series: Vec<_> = data
+            .values()
+            .map(|samples| samples.iter().map(|(second, value)| (second * SECOND, *value)).collect::<Vec<_>>())
+            .map(|samples| query.function.evaluate(query.ahead, &query.grid, &samples))
+            .collect();
+        let found = run(&query, &[data], 10);
+        for step in 0..query.grid.count {
+            let mut values: Vec<_> = series.iter().filter_map(|values| values[step]).collect();
+            let expected = (!values.is_empty()).then(|| across.evaluate(&mut values).to_string());
+            prop_assert_eq!(found.first().and_then(|one| one.values[step]).map(|value| value.to_string()), expected);
+        }
+    }
+
     /// Each part of a series between two epochs is on any shard.
     #[test]
     fn no_spread_over_shards_and_epochs_changes_the_answer(
@@ -242,7 +262,7 @@ proptest! {
     #[test]
     fn any_bytes_are_an_answer_or_an_error(query in step_query(), bytes: Vec<u8>, at: usize, byte: u8) {
         let plan = StepPlan::new(query).expect("valid");
-        drop(StepBatch::decode(&plan, &[&[1][..], &bytes].concat()));
+        drop(StepBatch::decode(&plan, &[&[2][..], &bytes].concat()));
         let mut bytes = plan.encode();
         let at = at % bytes.len();
         bytes[at] = byte;
@@ -361,10 +381,40 @@ fn what_cannot_be_answered_is_refused() {
     ] {
         assert!(StepPlan::new(StepQuery { grid, ..query.clone() }).is_err(), "{grid:?}");
     }
-    let many = StepQuery { sources: vec![Arc::clone(&query.sources[0]); 33], ..query.clone() };
-    let error = StepPlan::new(many).expect_err("33 fields");
-    assert_eq!(error.to_string(), "33 fields are over the limit of 32 a query: ask for fewer");
+    let many = StepQuery { sources: vec![Arc::clone(&query.sources[0]); 10_001], ..query.clone() };
+    let error = StepPlan::new(many).expect_err("too many");
+    assert_eq!(error.to_string(), "10001 fields are over the limit of 10000 a query: ask for fewer");
     let text = Plan::builder("m", grid.range()).fields([("s".to_owned(), FieldType::Str)]).build().expect("valid");
     let error = StepPlan::new(StepQuery { sources: vec![Arc::new(text)], ..query }).expect_err("text has no rate");
     assert_eq!(error.to_string(), "rate is for numbers, and field \"s\" has text: name another field");
+}
+
+#[test]
+fn sources_share_their_matchers() {
+    let grid = Grid { first: 0, every: SECOND, count: 10, reach: SECOND };
+    let pattern = Matcher::new("host", MatchOp::Re, format!("{}.+", "a".repeat(2_000))).expect("valid");
+    let sources = (0..limits::QUERY_STEP_SOURCES_MAX).map(|number| {
+        let own = Matcher::new("job", MatchOp::Eq, (number % 3).to_string()).expect("valid");
+        let plan = Plan::builder(format!("m{number}"), grid.range()).fields([("v".to_owned(), FieldType::F64)]);
+        Arc::new(plan.matchers([own, pattern.clone()]).build().expect("valid"))
+    });
+    let query = StepQuery { sources: sources.collect(), ..plan(grid, SeriesFunction::Rate, Some(Across::Sum)) };
+    let text = query.to_string();
+    assert!(text.starts_with("sum(rate over 1s) at 10 steps of 1s; \"m0\": v") && text.ends_with("9997 more"));
+    let plan = StepPlan::new(query).expect("valid");
+    let bytes = plan.encode();
+    assert!(bytes.len() < 1 << 20, "{}", bytes.len());
+    assert!(StepPlan::decode(&bytes).is_ok_and(|read| read == plan));
+    assert!(StepPlan::decode_inline(&bytes).is_none() && plan.downgraded().is_none());
+}
+
+#[test]
+fn timestamps_keep_their_milliseconds() {
+    let grid = Grid { first: 1_800_000_000 * SECOND, every: 1_000_000, count: 12_000, reach: 1 };
+    let samples: Vec<_> = (0..grid.count).map(|step| (grid.time(step), 1.0)).collect();
+    for (step, found) in SeriesFunction::Timestamp.evaluate(0.0, &grid, &samples).into_iter().enumerate() {
+        assert_eq!(found, format!("18000000{step:05}e-3").parse().ok());
+    }
+    let plan = StepPlan::new(plan(Grid { count: 1, ..grid }, SeriesFunction::Timestamp, None)).expect("valid");
+    assert_eq!(plan.downgraded(), None);
 }

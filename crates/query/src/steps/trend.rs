@@ -1,7 +1,7 @@
 //! The line that fits some samples best. Its sums are exact until the result is made of them, so that no cut of the
 //! data into shards or epochs can change it.
 
-use super::samples::Sample;
+use super::ends::seconds;
 use crate::kernels::{ExactSum, without_means};
 use crate::wire::{DecodeError, Reader};
 
@@ -21,20 +21,20 @@ pub(super) struct Trend {
 }
 
 impl Trend {
-    pub(super) fn of(samples: &[Sample], step: i64) -> Option<Self> {
-        let (_, first) = *samples.first()?;
+    pub(super) fn of(times: &[i64], values: &[f64], step: i64) -> Option<Self> {
+        let first = *values.first()?;
         let mut trend = Self {
-            count: samples.len() as u64,
-            has_nan: samples.iter().any(|(_, value)| value.is_nan()),
-            constant: samples.iter().all(|(_, value)| *value == first).then_some(first),
+            count: values.len() as u64,
+            has_nan: values.iter().any(|value| value.is_nan()),
+            constant: values.iter().all(|value| *value == first).then_some(first),
             times: ExactSum::default(),
             values: ExactSum::default(),
             squares: ExactSum::default(),
             products: ExactSum::default(),
         };
         if !trend.has_nan {
-            for (time, value) in samples {
-                let seconds = (i128::from(*time) - i128::from(step)) as f64 / 1e9;
+            for (time, value) in times.iter().zip(values) {
+                let seconds = seconds(step, *time);
                 trend.times.add(seconds);
                 trend.values.add(*value);
                 trend.squares.add_product(seconds, seconds);

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use meridian_client::{Database, Map};
-use meridian_language::calendar_windows;
+use meridian_language::{calendar_windows, fields_with_metric, may_be_metric};
 use meridian_proto::{ConvertError, v1};
 use meridian_query::{Aggregate, Borders, CompareOp, Condition, MatchOp, Matcher, Plan, PlanError, Window};
 use meridian_query::{BORDERS_MAX, CONDITIONS_MAX, MATCHERS_MAX};
-use meridian_types::{Code, Duration, Failure, FieldType, TimeRange, Timestamp, Value, limits};
+use meridian_types::metrics::VALUE_FIELD;
+use meridian_types::{ClusterVersion, Code, Duration, Failure, FieldType, TimeRange, Timestamp, Value, limits};
 
 use super::steps::CheckedSteps;
 use crate::state::clip;
@@ -75,6 +76,8 @@ pub(super) struct CheckedQuery {
     borders: Borders,
     /// Set if functions of series are asked for, in place of rows and windows.
     pub(super) steps: Option<CheckedSteps>,
+    /// True if the shards were asked for a metric of the measurement's name, and have it.
+    pub(super) is_metric: bool,
 }
 
 impl CheckedQuery {
@@ -102,6 +105,7 @@ impl CheckedQuery {
             range,
             borders,
             steps,
+            is_metric: false,
             aggregates: select.aggregates.iter().map(|number| aggregate(*number)).collect::<Result<_, _>>()?,
             window: if is_calendar { None } else { window(select.every, select.offset)? },
             matchers: select.matchers.iter().map(matcher).collect::<Result<_, _>>()?,
@@ -110,11 +114,23 @@ impl CheckedQuery {
         })
     }
 
+    /// True if a metric of the measurement's name would change the fields that the query reads.
+    pub(super) fn depends_on_metric(&self, map: &Map, database: &Database) -> bool {
+        let v1::Select { measurement, fields, .. } = &self.select;
+        let mut named = fields.iter().chain(self.conditions.iter().map(|condition| &condition.field));
+        map.fields(database.id, measurement).is_none_or(|stored| {
+            (fields.is_empty() || named.any(|field| field == VALUE_FIELD))
+                && stored.get(VALUE_FIELD) != Some(&FieldType::F64)
+        })
+    }
+
     /// Makes the plan of the query, with the types of the fields that it returns and compares. For functions of series,
     /// this is the plan of the rows from which they are computed.
     pub(super) fn plan(&self, map: &Map, database: &Database) -> Result<Plan, QueryError> {
         let select = &self.select;
-        let known = map.fields(database.id, &select.measurement);
+        let stored = map.fields(database.id, &select.measurement).cloned();
+        let has_stored_value = stored.as_ref().is_some_and(|stored| stored.contains_key(VALUE_FIELD));
+        let known = if self.is_metric { Some(fields_with_metric(stored)) } else { stored };
         let known = known.ok_or_else(|| QueryError::NoMeasurement(select.measurement.clone()))?;
         let type_of = |field: &String| known.get(field).copied().ok_or_else(|| self.no_field(field));
         let fields: Vec<(String, FieldType)> = match &*select.fields {
@@ -123,14 +139,20 @@ impl CheckedQuery {
         };
         let typed = |condition: &Condition| type_of(&condition.field).map(|t| (condition.clone(), t));
         let range = self.steps.as_ref().map_or(self.range, CheckedSteps::range);
+        // Also in a database without metrics, since the map may be older than the first of them.
+        let includes_metric = known.get(VALUE_FIELD) == Some(&FieldType::F64)
+            && map.cluster_version() >= ClusterVersion::V0_3
+            && may_be_metric(&select.measurement);
         let plan = Plan::builder(&select.measurement, range)
+            .include_metric(includes_metric)
             .fields(fields)
             .matchers(self.matchers.iter().cloned())
             .conditions(self.conditions.iter().map(typed).collect::<Result<Vec<_>, _>>()?)
             .group_by(select.group_by.iter().cloned());
         if self.steps.is_some() {
-            // The tags in the rows come with their names.
-            return Ok(plan.without(true).build()?);
+            // The tags in the rows come with their names. A function takes one stored series at a time, so those of the
+            // metric must differ from those of the measurement.
+            return Ok(plan.keep_name_tag(includes_metric && has_stored_value).without(true).build()?);
         }
         let plan = plan
             .window(self.window)

@@ -1,34 +1,27 @@
-//! Merges the answers of all nodes to a query for functions of series, and turns them into rows: one for each group and
-//! step, with a value for each field.
+//! Turns the answer to a query for functions of series into rows: one for each group and step, with a value for each
+//! field.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use meridian_client::Scan;
 use meridian_env::Env;
 use meridian_proto::v1;
-use meridian_query::{Across, Row, StepBatch, StepMerge, StepPlan, StepSeries, Tags};
+use meridian_query::{Across, Row, StepPlan, StepSeries, Tags};
 use meridian_types::{Failure, Timestamp, Value, Witness};
 
-use crate::query::compute;
-use crate::query::merged::INLINE_BYTES_MAX;
+use crate::query::merged::MergedSteps;
 
 /// The rows of several scans by one plan.
 #[derive(Debug)]
 pub(super) struct StepRows {
-    plan: Arc<StepPlan>,
-    scans: Vec<Scan>,
-    merge: StepMerge,
+    merged: MergedSteps,
     groups: GroupRows,
     /// True once the last group has become rows.
     is_merged: bool,
 }
 
 impl StepRows {
-    pub(super) fn new(plan: StepPlan, select: &v1::Select, scans: Vec<Scan>) -> Self {
-        let plan = Arc::new(plan);
-        let merge = StepMerge::new(Arc::clone(&plan), scans.len());
-        Self { groups: GroupRows::new(Arc::clone(&plan), select), plan, scans, merge, is_merged: false }
+    pub(super) fn new(merged: MergedSteps, select: &v1::Select) -> Self {
+        Self { groups: GroupRows::new(Arc::clone(merged.plan()), select), merged, is_merged: false }
     }
 
     /// True if all rows have been returned.
@@ -38,30 +31,18 @@ impl StepRows {
 
     /// Returns the positions up to which the shards see their logs.
     pub(super) fn witnesses(&self) -> impl Iterator<Item = &Witness> {
-        self.scans.iter().flat_map(|scan| &scan.witnesses)
+        self.merged.witnesses()
     }
 
     /// Waits for a batch if one is needed, and returns the rows that are certain then. There may be none yet.
     pub(super) async fn next(&mut self, env: &Env) -> Result<Vec<Row>, Failure> {
-        if let Some(input) = self.merge.wants() {
-            match self.scans[input].next().await? {
-                None => self.merge.finish_input(input),
-                Some(bytes) => self.merge.push(input, self.decode(env, bytes).await?),
-            }
-        }
-        let series = self.merge.take().map_err(|error| Failure::new(error.code(), error.to_string()))?;
+        let series = self.merged.next(env).await?;
         let mut rows: Vec<Row> = series.into_iter().flat_map(|series| self.groups.push(series)).collect();
-        if self.merge.done() {
+        if self.merged.is_done() {
             rows.extend(self.groups.finish());
             self.is_merged = true;
         }
         Ok(rows)
-    }
-
-    async fn decode(&self, env: &Env, bytes: Bytes) -> Result<StepBatch, Failure> {
-        let plan = Arc::clone(&self.plan);
-        let batch = compute(env, bytes.len() <= INLINE_BYTES_MAX, move || StepBatch::decode(&plan, &bytes)).await;
-        batch.map_err(|error| Failure::new(error.code(), error.to_string()))
     }
 }
 

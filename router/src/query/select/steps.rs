@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use meridian_proto::v1::steps::Across as Sent;
 use meridian_proto::{ConvertError, v1};
-use meridian_query::{Across, Grid, Plan, PlanError, SeriesFunction, StepPlan, StepQuery};
-use meridian_types::{Epoch, TimeRange, Timestamp, limits};
+use meridian_query::{Across, Grid, Plan, PlanError, SeriesFunction, StepQuery};
+use meridian_types::{TimeRange, Timestamp, limits};
 
 use super::plan::QueryError;
 
@@ -23,7 +23,7 @@ impl CheckedSteps {
     /// Returns `None` if the query asks for rows or windows.
     pub(super) fn check(select: &v1::Select, range: TimeRange) -> Result<Option<Self>, QueryError> {
         let Some(steps) = select.steps else { return Ok(None) };
-        let number = u8::try_from(steps.function).ok();
+        let number = v1::SeriesFunction::try_from(steps.function).ok().map(|function| function as u8);
         let function = number.and_then(SeriesFunction::from_number);
         let function = function.ok_or(ConvertError::Unknown("function of series", steps.function.into()))?;
         for (what, nanos) in [("every", select.every), ("period", steps.period), ("ahead", steps.ahead)] {
@@ -44,22 +44,30 @@ impl CheckedSteps {
         self.grid.range()
     }
 
-    /// Makes the plan for the shards from one for the rows that the steps see.
-    pub(super) fn plan(&self, rows: &Plan, epochs: &[Epoch]) -> Result<StepPlan, QueryError> {
-        let values = rows.fields.len() * self.grid.count;
-        if values > limits::QUERY_WINDOWS_MAX {
-            let what = "values of one group (fields times steps)";
-            return Err(PlanError::TooMany { what, count: values, limit: limits::QUERY_WINDOWS_MAX }.into());
+    /// Makes the query for the shards from a plan for the rows that the steps see.
+    pub(super) fn plan(&self, rows: &Plan) -> Result<StepQuery, QueryError> {
+        for (what, count, limit) in [
+            (
+                "values of one group (fields times steps)",
+                rows.fields.len() * self.grid.count,
+                limits::QUERY_WINDOWS_MAX,
+            ),
+            ("fields", rows.fields.len(), limits::QUERY_STEP_FIELDS_MAX),
+        ] {
+            if count > limit {
+                return Err(PlanError::TooMany { what, count, limit }.into());
+            }
         }
         let source = |field: &(String, _)| {
             let plan = Plan::builder(&rows.measurement, rows.range)
                 .fields([field.clone()])
+                .include_metric(rows.includes_metric)
+                .keep_name_tag(rows.keeps_name_tag)
                 .matchers(rows.matchers.iter().cloned())
                 .conditions(rows.conditions.iter().cloned());
             plan.build().map(Arc::new)
         };
-        let begins = epochs.iter().map(|epoch| epoch.range.start());
-        let plan = StepPlan::new(StepQuery {
+        Ok(StepQuery {
             sources: rows.fields.iter().map(source).collect::<Result<_, _>>()?,
             grid: self.grid,
             function: self.function,
@@ -69,9 +77,8 @@ impl CheckedSteps {
             without: false,
             by_source: true,
             order: rows.group_by.clone(),
-            epochs: begins.filter(|time| rows.range.contains(*time)).map(Timestamp::nanos).collect(),
-        });
-        Ok(plan?)
+            epochs: Vec::new(),
+        })
     }
 
     /// Returns the names and types of the values in the rows.
@@ -168,11 +175,11 @@ mod tests {
 
     #[test]
     fn functions_have_the_numbers_and_names_of_the_protocol() {
-        for function in SeriesFunction::ALL {
+        for function in SeriesFunction::ALL.into_iter().filter(|function| *function != SeriesFunction::Timestamp) {
             let named = v1::SeriesFunction::try_from(i32::from(function as u8)).expect("the protocol has it");
             assert_eq!(named.as_str_name(), format!("SERIES_FUNCTION_{}", function.name().to_ascii_uppercase()));
         }
-        assert!(v1::SeriesFunction::try_from(SeriesFunction::ALL.len() as i32 + 1).is_err(), "both lists are whole");
+        assert!(v1::SeriesFunction::try_from(SeriesFunction::ALL.len() as i32).is_err(), "the last is for PromQL");
     }
 
     #[test]

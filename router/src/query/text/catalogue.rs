@@ -62,6 +62,10 @@ impl Catalogue for MapCatalogue {
         self.map.read().cluster_version() >= ClusterVersion::V0_3
     }
 
+    fn serves_promql(&self) -> bool {
+        self.map.read().cluster_version() >= ClusterVersion::V0_3
+    }
+
     fn running_queries(&self) -> Vec<RunningQuery> {
         match self.router.roles_of(&self.caller, &self.router.cluster.map()) {
             Ok(roles) => self.router.queries.list(self.caller.token.filter(|_| !roles.is_admin)),

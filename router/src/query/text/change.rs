@@ -10,6 +10,7 @@ use meridian_types::{Access, ClusterVersion, Code, Failure, PolicyAction, Policy
 use crate::auth::{Caller, RequestContext};
 use crate::policies::{described, needs_upgrade};
 use crate::state::{RouterState, database_in};
+use crate::tags::may_have_metric;
 use crate::write::RequestIds;
 
 /// Selections of one statement that are deleted at a time.
@@ -38,11 +39,15 @@ impl RouterState {
                 let dropping = self.cluster.drop_measurement(context, &ids, &measurement);
                 self.audited(&context.caller, "drop measurement", &object, dropping).await?;
                 tracing::info!(?databases, measurement, peer = %context.principal, "dropped");
-                Ok(())
+                let with_metrics =
+                    databases.into_iter().zip(ids).filter(|(_, id)| may_have_metric(map, *id, &measurement));
+                let selections = with_metrics
+                    .map(|(name, _)| Ok((name, all_rows(&measurement, true)?)))
+                    .collect::<Result<_, Failure>>()?;
+                self.delete_each(context, map, selections).await.map_err(|failure| done_in_part(&failure))
             }
             Change::DropMeasurement { databases, measurement } => {
-                let all = Selection::builder(TimeRange::ALL).measurement(Some(measurement)).build();
-                let all = all.map_err(|error| Failure::new(error.code(), error.to_string()))?;
+                let all = all_rows(&measurement, false)?;
                 self.delete_each(context, map, databases.into_iter().map(|name| (name, all.clone())).collect()).await
             }
             Change::Delete(selections) if is_upgraded => self.delete_each(context, map, selections).await,
@@ -84,10 +89,7 @@ impl RouterState {
             match join_all(deletes).await.into_iter().find_map(Result::err) {
                 None => {}
                 Some(failure) if selections.len() == 1 => return Err(failure),
-                Some(failure) => {
-                    let text = format!("the delete may be done in part: send it again; {failure}");
-                    return Err(Failure::new(Code::Unknown, text));
-                }
+                Some(failure) => return Err(done_in_part(&failure)),
             }
         }
         Ok(())
@@ -104,6 +106,16 @@ impl RouterState {
         let deleting = self.delete_checked(context, &database, selection, RequestIds::Router);
         self.log_delete("influxql", context, (name, selection), deleting).await.map(drop)
     }
+}
+
+fn done_in_part(failure: &Failure) -> Failure {
+    Failure::new(Code::Unknown, format!("the delete may be done in part: send it again; {failure}"))
+}
+
+/// Selects all rows of a measurement, and perhaps those of the metric with its name.
+fn all_rows(measurement: &str, includes_metric: bool) -> Result<Selection, Failure> {
+    let all = Selection::builder(TimeRange::ALL).measurement(Some(measurement.to_owned()));
+    all.include_metric(includes_metric).build().map_err(|error| Failure::new(error.code(), error.to_string()))
 }
 
 fn without_lists(selections: Vec<(String, Selection)>) -> Result<Vec<(String, Selection)>, Failure> {

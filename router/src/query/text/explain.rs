@@ -1,9 +1,7 @@
 //! Describes how a query was answered: what the shards did, and what was left to the router.
 
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::time::Duration;
-
-use meridian_query::Plan;
 
 /// The parts of a query so far.
 #[derive(Default, Debug)]
@@ -13,8 +11,8 @@ pub(super) struct Explanation {
 }
 
 impl Explanation {
-    /// Adds a scan.
-    pub(super) fn scanned(&mut self, plan: &Plan, shards: usize, rows: usize, took: Duration) {
+    /// Adds a scan. In one at steps, each series is a row.
+    pub(super) fn scanned(&mut self, plan: &dyn Display, shards: usize, rows: usize, took: Duration) {
         self.rows += rows;
         let millis = took.as_secs_f64() * 1e3;
         writeln!(self.text, "{shards} shards  {plan}\n          {rows} rows in {millis:.1} ms")

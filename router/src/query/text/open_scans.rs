@@ -5,18 +5,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_client::Map;
-use meridian_language::Leaf;
+use meridian_env::Instant;
+use meridian_language::{Leaf, StepLeaf};
 use meridian_query::Merge;
 use meridian_types::{Access, ClusterVersion, Code, Failure, limits};
 
 use super::RunInput;
 use super::explain::Explanation;
 use crate::query::QueryDriver;
-use crate::query::merged::MergedRows;
+use crate::query::merged::{MergedRows, MergedSteps};
 
 /// See the module.
 pub(super) struct OpenScans {
     scans: Vec<OpenScan>,
+    step_scan: Option<OpenStepScan>,
     /// Describes the scans that have ended, if the client asks for that.
     explanation: Option<Explanation>,
 }
@@ -30,9 +32,15 @@ struct OpenScan {
     took: Duration,
 }
 
+struct OpenStepScan {
+    merged: MergedSteps,
+    series: usize,
+    began: Instant,
+}
+
 impl OpenScans {
     pub(super) fn new(explains: bool) -> Self {
-        Self { scans: Vec::new(), explanation: explains.then(Explanation::default) }
+        Self { scans: Vec::new(), step_scan: None, explanation: explains.then(Explanation::default) }
     }
 
     /// Returns the next rows of a scan, which is started unless it is open.
@@ -64,6 +72,43 @@ impl OpenScans {
         scan.took += env.clock.now() - began;
         self.scans.push(scan);
         Ok(RunInput::Rows(batch, is_last))
+    }
+
+    /// Returns the next series of a scan at steps, which is started unless one is open.
+    pub(super) async fn next_series(
+        &mut self,
+        driver: &mut QueryDriver<'_, Bytes>,
+        map: &Map,
+        leaf: &StepLeaf,
+    ) -> Result<RunInput, Failure> {
+        let env = &driver.router.env;
+        let mut scan = match self.step_scan.take() {
+            Some(open) => open,
+            None => {
+                let began = env.clock.now();
+                let database = driver.database(map, &leaf.database, &[Access::Read])?;
+                OpenStepScan {
+                    merged: MergedSteps::start(driver, &database, leaf.query.clone()).await?,
+                    series: 0,
+                    began,
+                }
+            }
+        };
+        let series = scan.merged.next(env).await?;
+        driver.router.metrics.rows_read.inc_by(series.len() as u64);
+        scan.series += series.len();
+        let is_last = scan.merged.is_done();
+        if !is_last {
+            self.step_scan = Some(scan);
+        } else if let Some(explanation) = &mut self.explanation {
+            explanation.scanned(
+                &leaf.query,
+                scan.merged.witnesses().count(),
+                scan.series,
+                env.clock.now() - scan.began,
+            );
+        }
+        Ok(RunInput::Series(series, is_last))
     }
 
     /// Closes the scans that have ended, and cancels those that the language has dropped.

@@ -11,6 +11,7 @@ use meridian_types::{Code, SeriesNumber};
 
 use super::*;
 
+mod samples;
 mod shared_tables;
 
 /// Prepares the rows with an empty cache.

@@ -1,4 +1,4 @@
-//! Finds the series of the lines of one body, without a lock.
+//! Finds the series of the lines or samples of one body, without a lock.
 
 use std::borrow::Cow;
 use std::hash::BuildHasher;
@@ -7,8 +7,9 @@ use std::sync::atomic::Ordering;
 
 use hashbrown::HashTable;
 use meridian_client::Database;
+use meridian_dialect::labels::{self, LabelError};
 use meridian_dialect::line_protocol::HeadCache;
-use meridian_types::SeriesKey;
+use meridian_types::{SeriesKey, metrics};
 use smol_str::SmolStr;
 
 use super::{CachedSeries, SeriesCache, SeriesTable};
@@ -56,15 +57,51 @@ impl<'a> CacheReader<'a> {
         }
     }
 
+    /// Returns the series of a sample. Parses its labels only if they are new.
+    pub(crate) fn by_labels(&mut self, labels: &[u8]) -> Result<Cow<'a, Arc<CachedSeries>>, LabelError> {
+        match self.find(labels) {
+            Some(series) => Ok(series),
+            None => Ok(self.insert(labels, metrics::MEASUREMENT, &labels::series_key(labels)?)),
+        }
+    }
+
+    fn find(&mut self, head: &[u8]) -> Option<Cow<'a, Arc<CachedSeries>>> {
+        if let Some(series) = self.guess(head) {
+            return Some(self.hit(series));
+        }
+        let hash = self.hash(head);
+        if let Some(series) = self.look_up(head, hash) {
+            return Some(self.hit(series));
+        }
+        let found = self.new_positions.find(widened(hash), |(other, at)| *other == hash && self.new[*at].head.is(head));
+        found.map(|(_, at)| Cow::Owned(Arc::clone(&self.new[*at])))
+    }
+
+    fn insert(&mut self, head: &[u8], measurement: &str, key: &SeriesKey) -> Cow<'a, Arc<CachedSeries>> {
+        if self.new.is_empty() {
+            self.packer = self.cache.take_packer();
+        }
+        let measurement = match self.new.last() {
+            Some(last) if last.measurement.as_str() == measurement => Arc::clone(&last.measurement),
+            _ => Arc::new(SmolStr::from(measurement)),
+        };
+        let hash = self.hash(head);
+        let head = self.packer.as_mut().map_or_else(|| Head::plain(head), |packer| packer.pack(head));
+        let series = Arc::new(CachedSeries::new(self.cache.hasher, self.database, measurement, key, head, hash));
+        self.new_positions.insert_unique(widened(hash), (hash, self.new.len()), |(hash, _)| widened(*hash));
+        self.new.push(Arc::clone(&series));
+        Cow::Owned(series)
+    }
+
     /// Returns the series that followed the last one before, if it has this head.
-    fn guess(&self, head: &str) -> Option<&'a Arc<CachedSeries>> {
+    fn guess(&self, head: &[u8]) -> Option<&'a Arc<CachedSeries>> {
         let position = self.last?.next.load(Ordering::Relaxed);
         let series = self.table.get(position).filter(|series| series.head.is(head))?;
         self.table.prefetch_after(position);
         Some(series)
     }
 
-    fn look_up(&mut self, head: &str, hash: u32) -> Option<&'a Arc<CachedSeries>> {
+    fn look_up(&mut self, head: &[u8], hash: u32) -> Option<&'a Arc<CachedSeries>> {
         let position = self.table.position(hash, |other| other.is(head))?;
         if let Some(last) = self.last {
             last.next.store(position, Ordering::Relaxed);
@@ -79,7 +116,7 @@ impl<'a> CacheReader<'a> {
         Cow::Borrowed(series)
     }
 
-    fn hash(&self, head: &str) -> u32 {
+    fn hash(&self, head: &[u8]) -> u32 {
         self.cache.hasher.hash_one(head) as u32 // the lower half
     }
 }
@@ -90,31 +127,11 @@ impl<'a> HeadCache for CacheReader<'a> {
     type Series = Cow<'a, Arc<CachedSeries>>;
 
     fn known(&mut self, head: &str) -> Option<Self::Series> {
-        if let Some(series) = self.guess(head) {
-            return Some(self.hit(series));
-        }
-        let hash = self.hash(head);
-        if let Some(series) = self.look_up(head, hash) {
-            return Some(self.hit(series));
-        }
-        let found = self.new_positions.find(widened(hash), |(other, at)| *other == hash && self.new[*at].head.is(head));
-        found.map(|(_, at)| Cow::Owned(Arc::clone(&self.new[*at])))
+        self.find(head.as_bytes())
     }
 
     fn learn(&mut self, head: &str, measurement: &str, key: SeriesKey) -> Self::Series {
-        if self.new.is_empty() {
-            self.packer = self.cache.take_packer();
-        }
-        let measurement = match self.new.last() {
-            Some(last) if last.measurement.as_str() == measurement => Arc::clone(&last.measurement),
-            _ => Arc::new(SmolStr::from(measurement)),
-        };
-        let hash = self.hash(head);
-        let head = self.packer.as_mut().map_or_else(|| Head::plain(head), |packer| packer.pack(head));
-        let series = Arc::new(CachedSeries::new(self.cache.hasher, self.database, measurement, &key, head, hash));
-        self.new_positions.insert_unique(widened(hash), (hash, self.new.len()), |(hash, _)| widened(*hash));
-        self.new.push(Arc::clone(&series));
-        Cow::Owned(series)
+        self.insert(head.as_bytes(), measurement, &key)
     }
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use meridian_client::{Database, Map as Cluster};
-use meridian_dialect::line_protocol;
 use meridian_frame::series_check;
 use meridian_types::{DatabaseId, MapHasher, SeriesKey, SeriesNumber, ShardId, Slot, Timestamp, slot_of};
 use smol_str::SmolStr;
@@ -67,7 +66,7 @@ impl CachedSeries {
 
     /// Parses the series key from the text again.
     pub(crate) fn key(&self) -> SeriesKey {
-        line_protocol::series(&self.head.text()).expect("only valid heads are cached").key
+        self.head.key().expect("only valid heads are cached")
     }
 
     /// True if both are the same series of a database, by whatever text.

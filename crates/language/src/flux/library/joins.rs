@@ -144,7 +144,8 @@ fn pivot(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         spec.row_key == ["_time".into()] && spec.column_key == ["_field".into()] && &*spec.value_column == "_value";
     if let Some(source) = arguments.tables()?.open_source().filter(|source| is_of_fields && source.group.is_none()) {
         // A scan has its fields side by side already.
-        let leaves = source.leaves(&*Arc::clone(&machine.graph()?.catalogue), &machine.budget);
+        let catalogue = Arc::clone(&machine.graph()?.catalogue);
+        let leaves = source.leaves(&*catalogue, &source.possible_metrics(&*catalogue), &machine.budget);
         if leaves.is_ok_and(|leaves| leaves.is_sorted_by(|a, b| a.measurement != b.measurement)) {
             return Ok(Value::Tables(Tables::stored(Source { shape: Shape::Pivoted, ..source.clone() })));
         }

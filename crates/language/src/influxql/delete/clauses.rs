@@ -29,6 +29,11 @@ pub(super) struct TagTest {
 }
 
 impl TagTest {
+    /// Makes the test that a tag has one of some texts.
+    pub(super) fn among(tag: &str, equal: BTreeSet<Name>) -> Self {
+        Self { tag: tag.into(), equal, ..Self::default() }
+    }
+
     /// True if a value passes. A missing tag has the empty value.
     pub(super) fn holds(&self, value: &str) -> bool {
         self.equal.contains(value)

@@ -69,6 +69,7 @@ pub(super) fn plan_scan(
     };
     let (matchers, predicate) = split(conditions.pushed);
     let mut builder = Plan::builder(&*measurement.name, range)
+        .include_metric(measurement.is_metric)
         .fields(layout.fields.iter().cloned())
         .matchers(matchers)
         .predicate(predicate)

@@ -1,0 +1,31 @@
+//! PromQL, as Prometheus 3 answers it for floats. Shards compute selectors, range functions and the aggregation right
+//! above them. The rest runs here, on whole series. `docs/design/promql.md` gives the reasons.
+
+mod aggregate; // aggregations in the router
+mod annotations; // warnings and infos
+mod answer; // the result as JSON
+pub(crate) mod api; // listings, metadata and remote read
+mod binary; // operators on vectors
+mod compile; // the tree as instructions, and push-down
+mod evaluate; // instructions that read nothing
+mod format; // the tree as text
+mod functions; // names and signatures
+mod histogram; // classic histograms
+mod json; // texts, times and values in JSON
+mod labels; // label sets and groupings
+mod operator; // operators on numbers
+mod parse; // text to tree
+mod range; // range functions in the router
+mod relabel; // `label_replace` and `label_join`
+mod run; // the stack machine
+mod samples; // raw samples of a selector
+mod scanner; // words, signs and literals
+mod selector; // the stored fields that a selector reads
+mod series; // instant vectors
+mod step_scan; // a selector with what shards compute of it
+mod steps; // times of evaluation
+mod syntax; // the tree
+
+pub use format::format_promql;
+pub use run::{PromqlQuery, PromqlTimes};
+pub use scanner::parse_promql_duration;

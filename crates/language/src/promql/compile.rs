@@ -1,0 +1,316 @@
+//! Turns a syntax tree into instructions for a stack machine, and decides what shards compute. All limits that do not
+//! depend on the data are checked here, before anything is read.
+
+use std::collections::BTreeMap;
+use std::f64::consts::PI;
+
+use meridian_query::{Across, MatchOp, SeriesFunction};
+use meridian_types::{Code, limits};
+
+use super::annotations::Annotations;
+use super::evaluate::Computation;
+use super::functions::Function;
+use super::labels::{Grouping, Labels};
+use super::operator::Operator;
+use super::range::{RangeCall, RangeFunction};
+use super::relabel::{Relabelling, label_name};
+use super::run::PromqlQuery;
+use super::samples::SampleReader;
+use super::scanner::DURATION_MS_MAX;
+use super::selector::{MetricSource, NAMING_LABELS, Selector, stored_database};
+use super::step_scan::StepScan;
+use super::steps::{EvaluationSteps, SampleWindows};
+use super::syntax::{Aggregator, BinaryOperation, Expression, ExpressionKind, FixedTime, TimeShift, ValueType};
+use crate::budget::Budget;
+use crate::catalogue::Catalogue;
+use crate::fault::{Fault, Result};
+
+/// Limit on the selectors of a query. One in a long subquery counts once for each plan that it takes.
+const SCANS_MAX: usize = 1_024;
+/// Age up to which a sample is the current value of its series, unless the query says otherwise.
+const LOOKBACK_MS: i64 = 300_000;
+/// Step of a subquery that names none: Prometheus' default evaluation interval.
+const SUBQUERY_STEP_MS: i64 = 60_000;
+
+/// Takes its inputs from the stack, and leaves its result there.
+#[derive(Debug)]
+pub(super) struct Instruction {
+    pub(super) steps: EvaluationSteps,
+    pub(super) inputs: usize,
+    pub(super) kind: InstructionKind,
+}
+
+#[derive(Debug)]
+pub(super) enum InstructionKind {
+    Scan(StepScan),
+    /// Without a function, the samples are the answer.
+    Samples(SampleReader, Option<RangeCall>),
+    Compute(Computation),
+}
+
+/// See the module.
+pub(super) struct PromqlCompiler<'a> {
+    pub(super) query: &'a PromqlQuery,
+    pub(super) catalogue: &'a dyn Catalogue,
+    /// The times that `@ start()` and `@ end()` mean.
+    pub(super) span: [i64; 2],
+    pub(super) budget: Budget,
+    pub(super) program: Vec<Instruction>,
+    pub(super) notes: Annotations,
+    pub(super) scans: usize,
+}
+
+impl PromqlCompiler<'_> {
+    /// Adds the instructions that leave the value of an expression on the stack. Strings take none.
+    pub(super) fn expression(&mut self, expression: &Expression, steps: EvaluationSteps) -> Result<()> {
+        let compiled = match &expression.kind {
+            ExpressionKind::Text(_) => Ok(()),
+            ExpressionKind::Number(number) => self.compute(steps, 0, Computation::Constant(*number)),
+            ExpressionKind::Selector { range: None, .. } => self.kernel(SeriesFunction::Newest, expression, steps),
+            ExpressionKind::Selector { .. } | ExpressionKind::Subquery { .. } => {
+                self.range(None, expression, &[], steps)
+            }
+            ExpressionKind::Parentheses(inner) | ExpressionKind::Sign { is_negative: false, inner } => {
+                self.expression(inner, steps)
+            }
+            ExpressionKind::Sign { inner, .. } => {
+                self.expression(inner, steps)?;
+                self.compute(steps, 0, Computation::Constant(-1.0))?;
+                self.compute(steps, 2, Computation::Binary(BinaryOperation::plain(Operator::Multiply)))
+            }
+            ExpressionKind::Chain(first, rest) => {
+                self.expression(first, steps)?;
+                rest.iter().try_for_each(|(operation, right)| {
+                    self.expression(right, steps)?;
+                    self.compute(steps, 2, Computation::Binary(operation.clone()))
+                })
+            }
+            ExpressionKind::Call { function, arguments, .. } => self.call(expression.at, *function, arguments, steps),
+            ExpressionKind::Aggregation { aggregator, grouping, arguments, .. } => {
+                self.aggregation(*aggregator, grouping.clone(), arguments, steps)
+            }
+        };
+        compiled.map_err(|fault| {
+            if matches!(fault.code, Code::BadQuery | Code::OverLimit) { fault.or_at(expression.at) } else { fault }
+        })
+    }
+
+    fn call(&mut self, at: usize, function: Function, arguments: &[Expression], steps: EvaluationSteps) -> Result<()> {
+        let computation = match (function, arguments) {
+            (Function::Range(function), _) => {
+                let range = &arguments[usize::from(function == RangeFunction::Quantile)];
+                return self.range(Some(function), range, arguments, steps);
+            }
+            (Function::Timestamp, [vector]) if matches!(vector.bare().kind, ExpressionKind::Selector { .. }) => {
+                return self.kernel(SeriesFunction::Timestamp, vector, steps);
+            }
+            (Function::AbsentOverTime, _) => {
+                self.kernel(SeriesFunction::Present, &arguments[0], steps)?;
+                return self.absent(&arguments[0], steps);
+            }
+            (Function::Absent, _) => {
+                self.expression(&arguments[0], steps)?;
+                return self.absent(&arguments[0], steps);
+            }
+            (Function::Date(part), []) => {
+                self.compute(steps, 0, Computation::Time)?;
+                self.compute(steps, 1, Computation::ToVector)?;
+                return self.compute(steps, 1, Computation::Math(part));
+            }
+            (Function::Sort { .. }, [vector]) if steps.count() > 1 => {
+                self.notes.warn(
+                    at,
+                    "sort is ineffective for range queries since results are always ordered by labels".into(),
+                );
+                return self.expression(vector, steps);
+            }
+            (Function::Math(function) | Function::Date(function), _) => Computation::Math(function),
+            (Function::Round, _) => Computation::Round,
+            (Function::Clamp { has_min, has_max }, _) => Computation::Clamp { has_min, has_max },
+            (Function::HistogramQuantile, _) => Computation::HistogramQuantile { at: arguments[1].at },
+            (Function::HistogramFraction, _) => Computation::HistogramFraction { at: arguments[2].at },
+            (Function::LabelReplace, _) => Computation::Relabel(Relabelling::replace(arguments, &mut self.budget)?),
+            (Function::LabelJoin, _) => Computation::Relabel(Relabelling::join(arguments)?),
+            (Function::Sort { descending }, _) => Computation::Sort { descending },
+            (Function::Timestamp, _) => Computation::Timestamp,
+            (Function::Time, _) => Computation::Time,
+            (Function::Pi, _) => Computation::Constant(PI),
+            (Function::ToScalar, _) => Computation::ToScalar,
+            (Function::ToVector, _) => Computation::ToVector,
+        };
+        let inputs = self.arguments(arguments, matches!(function, Function::HistogramQuantile), steps)?;
+        self.compute(steps, inputs, computation)
+    }
+
+    /// Compiles the scalars and instant vectors among some arguments, and returns their number.
+    fn arguments(&mut self, arguments: &[Expression], takes_quantile: bool, steps: EvaluationSteps) -> Result<usize> {
+        let mut count = 0;
+        for argument in arguments {
+            if matches!(argument.value_type, ValueType::Scalar | ValueType::InstantVector) {
+                self.expression(argument, steps)?;
+                count += 1;
+            }
+            if takes_quantile && argument.value_type == ValueType::Scalar {
+                self.compute(steps, 1, Computation::CheckQuantile { at: argument.at })?;
+            }
+        }
+        Ok(count)
+    }
+
+    fn aggregation(
+        &mut self,
+        aggregator: Aggregator,
+        grouping: Grouping,
+        arguments: &[Expression],
+        steps: EvaluationSteps,
+    ) -> Result<()> {
+        let inputs = self.arguments(arguments, aggregator == Aggregator::Quantile, steps)?;
+        let across = match (aggregator, arguments[0].constant()) {
+            (Aggregator::Plain(across), _) => Some(across),
+            (Aggregator::Quantile, share) => share.map(Across::Quantile),
+            (Aggregator::TopK, Some(count @ 1.0..)) => Some(Across::Top(count as u32)),
+            (Aggregator::BottomK, Some(count @ 1.0..)) => Some(Across::Bottom(count as u32)),
+            _ => None,
+        };
+        let is_pushed_down = across.is_some_and(|across| self.push_down(across, &grouping));
+        let computation = match aggregator {
+            // The few series that the shards have selected are still to be ordered.
+            Aggregator::TopK => Computation::Select { grouping, descending: true },
+            Aggregator::BottomK => Computation::Select { grouping, descending: false },
+            _ if is_pushed_down => Computation::Identity,
+            Aggregator::Plain(across) => Computation::Reduce(across, grouping),
+            Aggregator::Quantile => Computation::Quantile(grouping),
+            Aggregator::CountValues => Computation::CountValues { grouping, label: label_name(&arguments[0])? },
+        };
+        self.compute(steps, inputs, computation)
+    }
+
+    /// Makes an aggregation part of the last instruction, if that is a scan that can take it.
+    fn push_down(&mut self, across: Across, grouping: &Grouping) -> bool {
+        match self.program.last_mut().map(|last| &mut last.kind) {
+            Some(InstructionKind::Scan(scan)) if scan.can_group(grouping) && !self.query.is_plain => {
+                scan.aggregation = Some((across, grouping.clone()));
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Ends `absent` and `absent_over_time`. The result has the labels that a selector fixes.
+    fn absent(&mut self, argument: &Expression, steps: EvaluationSteps) -> Result<()> {
+        self.push_down(Across::Group, &Grouping::default());
+        let mut fixed = BTreeMap::new();
+        if let ExpressionKind::Selector { selector, .. } = &argument.bare().kind {
+            for matcher in selector.matchers.iter().map(|own| &own.matcher) {
+                let entry = fixed.entry(matcher.tag()).and_modify(|value| *value = "");
+                if matcher.op() == MatchOp::Eq && !NAMING_LABELS.contains(&matcher.tag()) {
+                    entry.or_insert(matcher.value());
+                }
+            }
+        }
+        self.compute(steps, 1, Computation::Absent(Labels::of_sorted(fixed)))
+    }
+
+    fn kernel(&mut self, function: SeriesFunction, of: &Expression, steps: EvaluationSteps) -> Result<()> {
+        self.range(Some(RangeFunction::Kernel(function)), of, &[], steps)
+    }
+
+    /// Compiles a function of a selector or a subquery. Without one, their samples are the answer.
+    fn range(
+        &mut self,
+        function: Option<RangeFunction>,
+        of: &Expression,
+        arguments: &[Expression],
+        steps: EvaluationSteps,
+    ) -> Result<()> {
+        let inputs = self.arguments(arguments, function == Some(RangeFunction::Quantile), steps)?;
+        match &of.bare().kind {
+            ExpressionKind::Subquery { inner, range, step, shift } => {
+                let windows = self.windows(*range, *shift, steps)?;
+                let Some(inner_steps) = windows.subquery_steps(step.unwrap_or(SUBQUERY_STEP_MS))? else {
+                    return self.compute(steps, inputs, Computation::Identity);
+                };
+                self.expression(inner, inner_steps)?;
+                let Some(function) = function else { return Ok(()) };
+                let call = RangeCall { function, windows, steps };
+                self.compute(steps, inputs + 1, Computation::Subquery { call, inner: inner_steps })
+            }
+            ExpressionKind::Selector { selector, range, shift } => {
+                let lookback = self.query.lookback.filter(|ms| *ms > 0).unwrap_or(LOOKBACK_MS).min(DURATION_MS_MAX);
+                let windows = self.windows(range.unwrap_or(lookback), *shift, steps)?;
+                let (database, sources) = self.sources(selector, windows)?;
+                let kind = match on_shards(function, arguments, *shift).filter(|_| !self.query.is_plain) {
+                    Some((function, ahead)) => InstructionKind::Scan(StepScan {
+                        database,
+                        sources,
+                        windows,
+                        function,
+                        ahead,
+                        aggregation: None,
+                    }),
+                    None => InstructionKind::Samples(
+                        SampleReader::new(&database, sources, function.is_some_and(RangeFunction::sees_stale_markers))?,
+                        function.map(|function| RangeCall { function, windows, steps }),
+                    ),
+                };
+                self.add(Instruction { steps, inputs, kind })
+            }
+            _ => Err(Fault::at(of.at, "this is no selector and no subquery")),
+        }
+    }
+
+    fn windows(&self, length: i64, shift: TimeShift, steps: EvaluationSteps) -> Result<SampleWindows> {
+        let ends = match shift.at {
+            None => steps,
+            Some(FixedTime::Start) => EvaluationSteps::single(self.span[0])?,
+            Some(FixedTime::End) => EvaluationSteps::single(self.span[1])?,
+            Some(FixedTime::Millis(time)) => EvaluationSteps::single(time)?,
+        };
+        Ok(SampleWindows { ends: ends.earlier_by(shift.offset.unwrap_or(0))?, length })
+    }
+
+    /// Returns the stored database, and the fields of it that a selector reads.
+    fn sources(&mut self, selector: &Selector, windows: SampleWindows) -> Result<(String, Vec<MetricSource>)> {
+        let plans = windows.ends.count().div_ceil(limits::QUERY_STEPS_MAX);
+        self.scans += plans;
+        if self.scans > SCANS_MAX {
+            return Err(Fault::limit(format!(
+                "the query needs more than the limit of {SCANS_MAX} scans: use fewer selectors"
+            )));
+        }
+        let database = match stored_database(self.catalogue, &self.query.database) {
+            Err(fault) if fault.code == Code::NoDatabase && self.query.allows_missing_database => {
+                return Ok(Default::default());
+            }
+            database => database?,
+        };
+        let sources = selector.sources(self.catalogue, &database, windows.grid().range())?;
+        self.budget.hold((plans + 1) * sources.len() * selector.source_bytes())?;
+        Ok((database, sources))
+    }
+
+    fn compute(&mut self, steps: EvaluationSteps, inputs: usize, computation: Computation) -> Result<()> {
+        self.add(Instruction { steps, inputs, kind: InstructionKind::Compute(computation) })
+    }
+
+    fn add(&mut self, instruction: Instruction) -> Result<()> {
+        self.program.push(instruction);
+        self.budget.hold(size_of::<Instruction>())
+    }
+}
+
+/// Returns the function by which shards can compute a call, and the seconds that it predicts ahead.
+fn on_shards(
+    function: Option<RangeFunction>,
+    arguments: &[Expression],
+    shift: TimeShift,
+) -> Option<(SeriesFunction, f64)> {
+    match function? {
+        RangeFunction::Kernel(kernel) => Some((kernel, 0.0)),
+        // A prediction counts from the step, wherever its window is.
+        RangeFunction::Prediction if shift.at.is_none() => {
+            Some((SeriesFunction::Prediction, arguments[1].constant()? + shift.offset.unwrap_or(0) as f64 / 1e3))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,325 @@
+//! Runs the instructions of a PromQL query on a stack, and pauses wherever one of them needs stored data.
+
+use std::sync::Arc;
+
+use meridian_query::{RowBatch, StepSeries};
+use meridian_types::{Failure, Timestamp, limits};
+
+use super::annotations::Annotations;
+use super::answer::{PromqlAnswer, PromqlResult};
+use super::compile::{Instruction, InstructionKind, PromqlCompiler};
+use super::evaluate::{Computation, Operand, by_type};
+use super::parse;
+use super::range::RangeCall;
+use super::samples::{SampleReader, SampledSeries};
+use super::series::VectorSeries;
+use super::step_scan::StepReader;
+use super::steps::{EvaluationSteps, NANOS_PER_MS};
+use super::syntax::{Expression, ValueType};
+use crate::budget::{Budget, QueryHandle};
+use crate::catalogue::Catalogue;
+use crate::fault::{Fault, Result};
+use crate::query_run::{QueryRun, RunRequest};
+
+/// Longest text that is parsed in no time.
+const SHORT_BYTES_MAX: usize = 4 << 10;
+/// Up to so many instructions cost about as much as writing their values.
+const LIGHT_INSTRUCTIONS_MAX: usize = 16;
+/// Values that cost about as much as one row of the other languages, with its time and columns.
+const VALUES_PER_ROW: usize = 4;
+
+/// A PromQL query, as a client sends it. Times and durations are in milliseconds.
+#[derive(Clone, Default, Debug)]
+pub struct PromqlQuery {
+    /// The expression.
+    pub text: String,
+    /// The database, or `database/policy`.
+    pub database: String,
+    /// True if a database that does not exist reads as an empty one.
+    pub allows_missing_database: bool,
+    /// Times at which the expression is evaluated.
+    pub times: PromqlTimes,
+    /// Age up to which a sample is the current value of its series. Five minutes by default.
+    pub lookback: Option<i64>,
+    /// Number of series that are enough.
+    pub limit: Option<usize>,
+    /// True if shards only return samples, and everything is computed here. The answer is the same.
+    pub is_plain: bool,
+}
+
+/// The times of an instant or a range query, in milliseconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PromqlTimes {
+    /// One time; `None` is now.
+    Instant(Option<i64>),
+    /// Steps at equal distances.
+    Range {
+        /// The first step.
+        start: i64,
+        /// No step is later.
+        end: i64,
+        /// Distance of two steps.
+        step: i64,
+    },
+}
+
+#[derive(Debug)]
+struct PromqlRun {
+    query: PromqlQuery,
+    program: std::vec::IntoIter<Instruction>,
+    /// The steps of the instruction that began last.
+    steps: EvaluationSteps,
+    /// Results that are still needed, each with its bytes.
+    stack: Vec<(Operand, usize)>,
+    phase: RunPhase,
+    notes: Annotations,
+    /// Counts the program.
+    program_budget: Budget,
+    /// Also counts the stack, and what the current instruction has made.
+    budget: Budget,
+    is_matrix: bool,
+    /// True if the work follows the number of values.
+    is_light: bool,
+}
+
+#[derive(Debug)]
+enum RunPhase {
+    /// Between two instructions.
+    Ready,
+    Scanning(StepReader),
+    /// A function is applied to each series as it arrives.
+    Applying {
+        reader: SampleReader,
+        call: RangeCall,
+        parameters: Vec<Vec<f64>>,
+        results: Vec<VectorSeries>,
+    },
+    /// The samples are the answer.
+    Collecting {
+        reader: SampleReader,
+        results: Vec<SampledSeries>,
+    },
+    Answering(PromqlAnswer),
+}
+
+impl Default for PromqlTimes {
+    fn default() -> Self {
+        Self::Instant(None)
+    }
+}
+
+impl PromqlQuery {
+    /// True if the text is parsed and planned in no time: it is short, has no pattern, and names all its metrics.
+    pub fn is_short(&self) -> bool {
+        let mut before_braces = self.text.rsplit('{').skip(1);
+        self.text.len() <= SHORT_BYTES_MAX
+            && !self.text.contains('~')
+            && !self.text.contains("label_replace")
+            && before_braces.all(|text| text.ends_with(char::is_alphanumeric))
+    }
+
+    /// Refuses what is wrong with the request itself, whatever is stored.
+    pub fn check_syntax(&self) -> Result<(), Failure> {
+        self.parse(Timestamp::default(), &mut Budget::default()).map(drop)
+    }
+
+    /// Parses and plans the query, which begins at `now`.
+    pub fn start(
+        self,
+        catalogue: Arc<dyn Catalogue>,
+        now: Timestamp,
+        handle: QueryHandle,
+    ) -> Result<Box<dyn QueryRun>, Failure> {
+        let mut budget = Budget::new(&handle);
+        let (tree, steps) = self.parse(now, &mut budget)?;
+        let (span, is_matrix) = match self.times {
+            PromqlTimes::Instant(_) => ([steps.last(); 2], tree.value_type == ValueType::RangeVector),
+            PromqlTimes::Range { start, end, .. } => ([start, end], true),
+        };
+        let mut compiler = PromqlCompiler {
+            query: &self,
+            catalogue: &*catalogue,
+            span,
+            budget,
+            program: Vec::new(),
+            notes: Annotations::default(),
+            scans: 0,
+        };
+        compiler.expression(&tree, steps).map_err(|fault| fault.in_text(&self.text))?;
+        let PromqlCompiler { program, notes, budget, .. } = compiler;
+        let mut run = PromqlRun {
+            is_light: program.len() <= LIGHT_INSTRUCTIONS_MAX && program.iter().all(|next| is_light(next, steps)),
+            program: program.into_iter(),
+            query: self,
+            steps,
+            stack: Vec::new(),
+            phase: RunPhase::Ready,
+            notes,
+            program_budget: budget.clone(),
+            budget,
+            is_matrix,
+        };
+        if tree.value_type == ValueType::Text {
+            run.answer(PromqlResult::Single { result_type: "string", time: steps.last(), text: tree.text().into() });
+        }
+        Ok(Box::new(run))
+    }
+
+    fn parse(&self, now: Timestamp, budget: &mut Budget) -> Result<(Expression, EvaluationSteps), Failure> {
+        let tree = parse::query(&self.text, budget).map_err(|fault| parse::failure(fault, &self.text))?;
+        let steps = self.steps(now, tree.value_type).map_err(|fault| fault.in_text(&self.text))?;
+        Ok((tree, steps))
+    }
+
+    fn steps(&self, now: Timestamp, value_type: ValueType) -> Result<EvaluationSteps> {
+        let steps = match self.times {
+            // Rounded up, so that a point from this very millisecond is seen.
+            PromqlTimes::Instant(time) => {
+                return EvaluationSteps::single(
+                    time.unwrap_or((now.nanos() + NANOS_PER_MS - 1).div_euclid(NANOS_PER_MS)),
+                );
+            }
+            PromqlTimes::Range { start, end, step } => EvaluationSteps::between(start, end, step)?,
+        };
+        if matches!(value_type, ValueType::Text | ValueType::RangeVector) {
+            return Err(Fault::new(format!("a range query needs a scalar or an instant vector, not {value_type}")));
+        }
+        // Prometheus does not count the start, and Grafana goes by that.
+        let count = steps.count() - 1;
+        let limit = limits::QUERY_STEPS_MAX;
+        if count > limit {
+            return Err(Fault::limit(format!(
+                "the range has {count} steps, over the limit of {limit}: use a larger step"
+            )));
+        }
+        Ok(steps)
+    }
+}
+
+fn is_light(instruction: &Instruction, steps: EvaluationSteps) -> bool {
+    instruction.steps == steps
+        && match &instruction.kind {
+            InstructionKind::Scan(scan) => scan.windows.ends.count() == steps.count(),
+            InstructionKind::Samples(..) => false,
+            InstructionKind::Compute(computation) => !matches!(
+                computation,
+                Computation::Subquery { .. } | Computation::Relabel(_) | Computation::CountValues { .. }
+            ),
+        }
+}
+
+impl PromqlRun {
+    fn resume(&mut self) -> Result<RunRequest> {
+        loop {
+            let request = match &mut self.phase {
+                RunPhase::Ready => None,
+                RunPhase::Scanning(reader) => reader.request(),
+                RunPhase::Applying { reader, .. } | RunPhase::Collecting { reader, .. } => reader.request(),
+                RunPhase::Answering(answer) => Some(answer.next_part().map_or(RunRequest::End, RunRequest::Part)),
+            };
+            if let Some(request) = request {
+                return Ok(request);
+            }
+            match std::mem::replace(&mut self.phase, RunPhase::Ready) {
+                RunPhase::Ready | RunPhase::Answering(_) => self.begin_next()?,
+                RunPhase::Scanning(reader) => {
+                    let vector = reader.finish(self.steps.count(), &mut self.budget)?;
+                    self.push(Operand::Vector(vector))?;
+                }
+                RunPhase::Applying { mut results, .. } => {
+                    results.sort_by(|a, b| a.labels.cmp(&b.labels));
+                    self.push(Operand::Vector(results))?;
+                }
+                RunPhase::Collecting { mut results, .. } => {
+                    results.sort_by(|a, b| a.labels.cmp(&b.labels));
+                    self.answer(PromqlResult::Samples(results));
+                }
+            }
+        }
+    }
+
+    /// Begins the next instruction, or the answer.
+    fn begin_next(&mut self) -> Result<()> {
+        let Some(Instruction { steps, inputs, kind }) = self.program.next() else {
+            let (operand, _) = self.stack.pop().expect("a program leaves its result");
+            return PromqlResult::of(operand, self.steps, self.is_matrix).map(|result| self.answer(result));
+        };
+        self.steps = steps;
+        let operands = self.stack.drain(self.stack.len() - inputs..).map(|(operand, _)| operand).collect();
+        self.phase = match kind {
+            InstructionKind::Scan(scan) => RunPhase::Scanning(scan.start()),
+            InstructionKind::Samples(reader, None) => RunPhase::Collecting { reader, results: Vec::new() },
+            InstructionKind::Samples(reader, Some(call)) => {
+                RunPhase::Applying { reader, call, parameters: by_type(operands).0, results: Vec::new() }
+            }
+            InstructionKind::Compute(computation) => {
+                let result = computation.evaluate(operands, steps, &mut self.notes, &mut self.budget)?;
+                return self.push(result);
+            }
+        };
+        Ok(())
+    }
+
+    /// Ends an instruction. Its inputs are freed by now.
+    fn push(&mut self, mut operand: Operand) -> Result<()> {
+        if let Operand::Vector(vector) = &mut operand {
+            vector.retain(|series| !series.is_empty());
+        }
+        let bytes = operand.bytes();
+        self.stack.push((operand, bytes));
+        self.budget = self.program_budget.clone();
+        self.budget.hold(self.stack.iter().map(|(_, bytes)| bytes).sum())
+    }
+
+    fn answer(&mut self, result: PromqlResult) {
+        self.phase = RunPhase::Answering(PromqlAnswer::new(result, &self.query, std::mem::take(&mut self.notes)));
+    }
+
+    fn take_rows(&mut self, rows: &RowBatch, is_last: bool) -> Result<()> {
+        match &mut self.phase {
+            RunPhase::Applying { reader, call, parameters, results } => {
+                for series in reader.rows(rows, is_last, &self.budget)? {
+                    results.push(call.apply(series, parameters, &mut self.budget)?);
+                }
+            }
+            RunPhase::Collecting { reader, results } => {
+                for series in reader.rows(rows, is_last, &self.budget)? {
+                    self.budget.hold(series.bytes())?;
+                    results.push(series);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+impl QueryRun for PromqlRun {
+    fn next(&mut self) -> Result<RunRequest, Failure> {
+        self.resume().map_err(|fault| fault.in_text(&self.query.text))
+    }
+
+    fn rows(&mut self, rows: RowBatch, is_last: bool) -> Result<(), Failure> {
+        self.take_rows(&rows, is_last).map_err(|fault| fault.in_text(&self.query.text))
+    }
+
+    fn series(&mut self, series: Vec<StepSeries>, is_last: bool) -> Result<(), Failure> {
+        let RunPhase::Scanning(reader) = &mut self.phase else { return Ok(()) };
+        reader.series(series, is_last, &mut self.budget).map_err(|fault| fault.in_text(&self.query.text))
+    }
+
+    fn names(&mut self, names: Vec<Vec<String>>) -> Result<(), Failure> {
+        if let RunPhase::Applying { reader, .. } | RunPhase::Collecting { reader, .. } = &mut self.phase {
+            reader.names(&names);
+        }
+        Ok(())
+    }
+
+    fn work_for(&self, values: usize) -> Option<usize> {
+        if matches!(&self.phase, RunPhase::Answering(answer) if answer.is_done()) {
+            return Some(0);
+        }
+        let held = (self.budget.bytes() - self.program_budget.bytes()) / size_of::<Option<f64>>();
+        self.is_light.then(|| (values + held + self.steps.count()) / VALUES_PER_ROW)
+    }
+}

@@ -1,0 +1,128 @@
+//! A selector with all that shards compute of it: a function of each series, and perhaps an aggregation of the results.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use meridian_query::{Across, SeriesFunction, StepQuery, StepSeries};
+use meridian_types::metrics::NAME_TAG;
+use meridian_types::{limits, name_is_valid};
+
+use super::labels::{Grouping, Labels};
+use super::range::RangeFunction;
+use super::selector::{MetricSource, collision, may_collide};
+use super::series::{VectorBuilder, VectorSeries};
+use super::steps::SampleWindows;
+use crate::budget::Budget;
+use crate::fault::Result;
+use crate::query_run::{RunRequest, StepLeaf};
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct StepScan {
+    pub(super) database: String,
+    pub(super) sources: Vec<MetricSource>,
+    pub(super) windows: SampleWindows,
+    pub(super) function: SeriesFunction,
+    /// Seconds after the end of a window for which a prediction is made.
+    pub(super) ahead: f64,
+    pub(super) aggregation: Option<(Across, Grouping)>,
+}
+
+/// Runs a [`StepScan`]. One with more steps than a plan may have takes several.
+#[derive(Debug)]
+pub(super) struct StepReader {
+    scan: StepScan,
+    /// The plans that have not ended, each with its first step.
+    leaves: VecDeque<(usize, Arc<StepLeaf>)>,
+    /// Series that came whole.
+    vector: Vec<VectorSeries>,
+    /// Takes its place if a series may come in parts: from several plans, or from several sources.
+    parts: Option<VectorBuilder>,
+}
+
+impl StepScan {
+    /// True if shards can group the series. They do not know the metric names of line protocol, and would count a
+    /// series twice that is stored in two ways.
+    pub(super) fn can_group(&self, grouping: &Grouping) -> bool {
+        self.aggregation.is_none()
+            && grouping.names.len() < limits::TAGS_MAX
+            && grouping.names.iter().all(|name| name_is_valid(name))
+            && !may_collide(&self.sources)
+            && (!grouping.includes(NAME_TAG) || self.sources.iter().all(|source| source.name.is_none()))
+    }
+
+    pub(super) fn start(self) -> StepReader {
+        let count = self.windows.ends.count();
+        let firsts = (0..count).step_by(limits::QUERY_STEPS_MAX).filter(|_| !self.sources.is_empty());
+        let leaves: VecDeque<_> = firsts.map(|first| (first, Arc::new(self.leaf(first)))).collect();
+        let parts = (leaves.len() > 1 || may_collide(&self.sources)).then(|| VectorBuilder::new(count));
+        StepReader { scan: self, leaves, vector: Vec::new(), parts }
+    }
+
+    fn leaf(&self, first: usize) -> StepLeaf {
+        let grid = self.windows.part(first, limits::QUERY_STEPS_MAX).grid();
+        let sources = self.sources.iter().map(|source| {
+            let mut plan = source.plan.clone();
+            plan.range = grid.range();
+            Arc::new(plan)
+        });
+        let (across, grouping) = self.aggregation.clone().unzip();
+        let Grouping { mut names, without } = grouping.unwrap_or_default();
+        names.extend(without.then(|| NAME_TAG.to_owned()));
+        let query = StepQuery {
+            sources: sources.collect(),
+            grid,
+            function: self.function,
+            ahead: self.ahead,
+            across,
+            group_by: Vec::from_iter(names),
+            without,
+            by_source: false,
+            order: Vec::new(),
+            epochs: Vec::new(),
+        };
+        StepLeaf { database: self.database.clone(), query }
+    }
+}
+
+impl StepReader {
+    /// Returns what to ask of the driver, or `None` at the end.
+    pub(super) fn request(&self) -> Option<RunRequest> {
+        self.leaves.front().map(|(_, leaf)| RunRequest::Steps(Arc::clone(leaf)))
+    }
+
+    /// Takes the series that were asked for.
+    pub(super) fn series(&mut self, batch: Vec<StepSeries>, is_last: bool, budget: &mut Budget) -> Result<()> {
+        let StepScan { sources, function, aggregation, .. } = &self.scan;
+        let first = self.leaves.front().map_or(0, |(first, _)| *first);
+        let drops_name = RangeFunction::Kernel(*function).drops_name();
+        let are_stored = aggregation.as_ref().is_none_or(|(across, _)| across.gives_several());
+        for StepSeries { source, tags, values, .. } in batch {
+            let labels = match sources.get(source).filter(|_| are_stored) {
+                Some(source) => source.labels(tags),
+                None => Labels::of_tags(tags),
+            };
+            let series = VectorSeries { labels, drops_name, values };
+            let Some(parts) = &mut self.parts else {
+                budget.hold(series.bytes())?;
+                self.vector.push(series);
+                continue;
+            };
+            let whole = parts.values(series.labels.clone(), drops_name, budget)?;
+            if series.present().any(|(step, value)| whole[first + step].replace(value).is_some()) {
+                return Err(collision(sources, &series.labels));
+            }
+        }
+        self.leaves.pop_front_if(|_| is_last);
+        Ok(())
+    }
+
+    /// Returns the series by their labels. Under `@`, the one value of each is repeated for all `steps`.
+    pub(super) fn finish(self, steps: usize, budget: &mut Budget) -> Result<Vec<VectorSeries>> {
+        let mut vector = self.parts.map_or(self.vector, VectorBuilder::finish);
+        vector.sort_by(|a, b| a.labels.cmp(&b.labels));
+        budget.hold(vector.len() * (steps - self.scan.windows.ends.count()) * size_of::<Option<f64>>())?;
+        vector.iter_mut().for_each(|series| series.values.resize(steps, series.values[0]));
+        Ok(vector)
+    }
+}

@@ -1,0 +1,124 @@
+//! OpenTelemetry's `MetricsService`. It takes the request as bytes: the generated server would decode all of it before
+//! the caller's role or the memory budget is checked.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use axum::http;
+use bytes::{Buf, Bytes};
+use meridian_dialect::otlp::{self, OtlpEncoding};
+use meridian_proto::status_of;
+use meridian_types::{Code, Failure};
+use opentelemetry_proto::tonic::collector::metrics::v1::{ExportMetricsServiceResponse, metrics_service_server};
+use prost::Message;
+use tonic::body::Body;
+use tonic::codec::{Codec, CompressionEncoding, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codegen::{BoxFuture, Service};
+use tonic::server::{Grpc, NamedService, UnaryService};
+use tonic::{Request, Response, Status};
+
+use super::{DATA_BYTES_MAX, context};
+use crate::state::RouterState;
+use crate::write::{counted, is_retryable, write_span};
+
+/// The service. Only calls of its one method, `Export`, pass the guard.
+#[derive(Clone, Debug)]
+pub(super) struct OtlpService(pub(super) Arc<RouterState>);
+
+impl NamedService for OtlpService {
+    const NAME: &str = metrics_service_server::SERVICE_NAME;
+}
+
+impl Service<http::Request<Body>> for OtlpService {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let method = ExportMethod(Arc::clone(&self.0));
+        let mut grpc = Grpc::new(ExportCodec)
+            .accept_compressed(CompressionEncoding::Gzip)
+            .max_decoding_message_size(DATA_BYTES_MAX);
+        Box::pin(async move { Ok(grpc.unary(method, request).await) })
+    }
+}
+
+/// Returns the status of a failed export. Exporters retry `UNAVAILABLE`, but not the usual code of overload.
+pub(super) fn refusal(failure: &Failure) -> Status {
+    let status = status_of(failure);
+    if is_retryable(failure) { Status::unavailable(status.message()) } else { status }
+}
+
+struct ExportMethod(Arc<RouterState>);
+
+impl UnaryService<Bytes> for ExportMethod {
+    type Response = ExportMetricsServiceResponse;
+    type Future = BoxFuture<Response<Self::Response>, Status>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        let router = Arc::clone(&self.0);
+        Box::pin(async move { export(&router, request).await.map(Response::new).map_err(|failure| refusal(&failure)) })
+    }
+}
+
+async fn export(router: &Arc<RouterState>, request: Request<Bytes>) -> Result<ExportMetricsServiceResponse, Failure> {
+    let context = context(router, &request, router.config.request_timeout);
+    let database = match request.metadata().get_all("database").iter().collect::<Vec<_>>()[..] {
+        [] => router.config.prometheus_database.clone(),
+        [name] => String::from_utf8_lossy(name.as_bytes()).into(),
+        _ => return Err(Failure::new(Code::BadRequest, "the metadata `database` is given twice: give one")),
+    };
+    let body = request.into_inner();
+    let result = counted(router, "otlp_grpc", write_span("otlp_grpc", &context, &database), async {
+        router.admit_samples(&context, &database).await?;
+        let mut held = router.budget.hold();
+        held.add(body.len())?;
+        router.metrics.body_bytes.inc_by(body.len() as u64);
+        let writing = router.write_samples(&context, &database, held, move |held| {
+            Ok(otlp::decode(OtlpEncoding::Protobuf, &body, &mut |bytes| held.add(bytes))?)
+        });
+        writing.await
+    });
+    result.await.map(Into::into).map_err(|failed| failed.failure)
+}
+
+/// Leaves the request encoded.
+struct ExportCodec;
+
+impl Codec for ExportCodec {
+    type Encode = ExportMetricsServiceResponse;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Decoder for ExportCodec {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(message.copy_to_bytes(message.remaining())))
+    }
+}
+
+impl Encoder for ExportCodec {
+    type Item = ExportMetricsServiceResponse;
+    type Error = Status;
+
+    fn encode(&mut self, reply: Self::Item, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        reply.encode(buffer).map_err(|error| Status::internal(error.to_string()))
+    }
+}

@@ -1,0 +1,100 @@
+//! `POST /v1/metrics`: OpenTelemetry's metrics as protobuf or JSON. Answers in the encoding of the request.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Extension, Request, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use meridian_dialect::otlp::{self, OtlpEncoding};
+use meridian_types::Failure;
+use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceResponse;
+use prost::Message;
+use serde_json::json;
+
+use super::body::{self, Encoding, PROTOBUF};
+use super::prometheus::MetricsDatabase;
+use super::remote_write::with_status_of;
+use super::write::{bad_request, traceparent};
+use crate::auth::Caller;
+use crate::state::{RouterState, clip};
+use crate::write::{counted, write_span};
+
+/// The part of `google.rpc.Status` that OTLP uses.
+#[derive(Message)]
+struct RpcStatus {
+    #[prost(string, tag = "2")]
+    message: String,
+}
+
+pub(super) async fn export(
+    State(router): State<Arc<RouterState>>,
+    Extension(caller): Extension<Arc<Caller>>,
+    MetricsDatabase(database): MetricsDatabase,
+    request: Request,
+) -> Response {
+    let (parts, body) = request.into_parts();
+    let headers = &parts.headers;
+    let context = router.context(caller, router.config.request_timeout, traceparent(headers));
+    let format = encoding(headers).and_then(|encoding| Ok((encoding, body::encoding(headers)?)));
+    let result = counted(&router, "otlp_http", write_span("otlp_http", &context, &database), async {
+        let (encoding, compression) = format.clone()?;
+        check_database_header(headers, &database)?;
+        router.admit_samples(&context, &database).await?;
+        let (body, held) = body::receive(&router, &context, headers, body).await?;
+        let writing = router.write_samples(&context, &database, held, move |held| {
+            let body = if compression == Encoding::Gzip { body::decompress(&body, held)? } else { body };
+            Ok(otlp::decode(encoding, &body, &mut |bytes| held.add(bytes))?)
+        });
+        writing.await
+    });
+    match (result.await, format) {
+        (_, Err(failure)) => (StatusCode::UNSUPPORTED_MEDIA_TYPE, refusal(&failure, headers)).into_response(),
+        (Err(failed), _) => refusal(&failed.failure, headers),
+        (Ok(summary), Ok((encoding, _))) => answer(encoding, &summary.into()),
+    }
+}
+
+/// Returns the response to a request of which nothing is confirmed.
+pub(super) fn refusal(failure: &Failure, headers: &HeaderMap) -> Response {
+    let message = format!("{}: {failure}", failure.code);
+    match encoding(headers) {
+        Ok(OtlpEncoding::Protobuf) => with_status_of(failure, protobuf(&RpcStatus { message })),
+        _ => with_status_of(failure, Json(json!({"message": message}))),
+    }
+}
+
+fn answer(encoding: OtlpEncoding, reply: &ExportMetricsServiceResponse) -> Response {
+    let json = match (encoding, &reply.partial_success) {
+        (OtlpEncoding::Protobuf, _) => return protobuf(reply),
+        (OtlpEncoding::Json, None) => json!({}),
+        (OtlpEncoding::Json, Some(partial)) => json!({"partialSuccess": {
+            "rejectedDataPoints": partial.rejected_data_points.to_string(),
+            "errorMessage": partial.error_message,
+        }}),
+    };
+    Json(json).into_response()
+}
+
+fn protobuf(message: &impl Message) -> Response {
+    ([(header::CONTENT_TYPE, PROTOBUF)], message.encode_to_vec()).into_response()
+}
+
+fn encoding(headers: &HeaderMap) -> Result<OtlpEncoding, Failure> {
+    match body::content_type(headers).split(';').next().unwrap_or_default().trim() {
+        PROTOBUF => Ok(OtlpEncoding::Protobuf),
+        "application/json" => Ok(OtlpEncoding::Json),
+        other => Err(bad_request(format!(
+            "Content-Type {:?} is not served: use {PROTOBUF} or application/json",
+            clip(other, 100)
+        ))),
+    }
+}
+
+/// An exporter that changes from gRPC to HTTP keeps its headers, and would write to another database unnoticed.
+fn check_database_header(headers: &HeaderMap, database: &str) -> Result<(), Failure> {
+    if headers.get_all("database").iter().all(|named| named == database) {
+        return Ok(());
+    }
+    Err(bad_request("the header `database` is for gRPC: over HTTP, send to /prometheus/NAME/v1/metrics".into()))
+}

@@ -1,0 +1,53 @@
+//! Finds the database that a request of Prometheus or OpenTelemetry names. Does not check that it exists.
+
+use std::sync::Arc;
+
+use axum::extract::{FromRequestParts, RawPathParams};
+use axum::http::request::Parts;
+use axum::response::Response;
+use meridian_types::Failure;
+
+use crate::http::guard;
+use crate::http::parameters::Parameters;
+use crate::http::write::bad_request;
+use crate::state::RouterState;
+
+/// Start of the paths at which InfluxDB 1 serves remote write and read.
+const INFLUXDB_PREFIX: &str = "/api/v1/prom/";
+
+/// The database of a request whose body is a message. Extracting it refuses all parameters that do not name it.
+#[derive(Debug)]
+pub(in crate::http) struct MetricsDatabase(pub(in crate::http) String);
+
+impl FromRequestParts<Arc<RouterState>> for MetricsDatabase {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, router: &Arc<RouterState>) -> Result<Self, Response> {
+        database_of_url(router, parts).await.map(Self).map_err(|failure| guard::refusal(parts, failure))
+    }
+}
+
+async fn database_of_url(router: &RouterState, parts: &mut Parts) -> Result<String, Failure> {
+    if !parts.uri.path().starts_with(INFLUXDB_PREFIX) {
+        Parameters::of_uri(&parts.uri, &[])?;
+        return database_of_path(router, parts).await;
+    }
+    let parameters = Parameters::of_uri(&parts.uri, &["db", "rp"])?;
+    match (parameters.text("db"), parameters.text("rp")) {
+        ("", _) => Err(bad_request("parameter \"db\" is missing: add ?db=NAME to the URL".into())),
+        (database, "") => Ok(database.to_owned()),
+        (database, policy) => Ok(format!("{database}/{policy}")),
+    }
+}
+
+/// Returns the database of the prefix `/prometheus/NAME`, or else that of the settings.
+pub(super) async fn database_of_path(router: &RouterState, parts: &mut Parts) -> Result<String, Failure> {
+    Ok(path_segment(parts, "database").await?.unwrap_or_else(|| router.config.prometheus_database.clone()))
+}
+
+/// Returns the decoded segment of the path that its route calls `name`.
+pub(super) async fn path_segment(parts: &mut Parts, name: &str) -> Result<Option<String>, Failure> {
+    let segments = RawPathParams::from_request_parts(parts, &()).await;
+    let segments = segments.map_err(|error| bad_request(format!("the path is malformed: {error}")))?;
+    Ok(segments.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_owned()))
+}

@@ -1,0 +1,149 @@
+//! Receives a request to Prometheus' API, and runs its query within its timeout.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{FromRequest, Request};
+use axum::http::request::Parts;
+use axum::http::{Uri, header};
+use axum::response::IntoResponse;
+use bytes::Bytes;
+use meridian_env::{Class, run};
+use meridian_language::{PrometheusLookup, PrometheusRequest, PromqlQuery, PromqlTimes};
+use meridian_types::{Access, Code, Failure};
+use serde_json::json;
+
+use super::ApiResponse;
+use super::database::{database_of_path, path_segment};
+use super::envelope::{ApiError, QueryStage, reply_body};
+use super::form::ApiForm;
+use crate::auth::{Caller, RequestContext};
+use crate::http::body;
+use crate::http::write::bad_request;
+use crate::query::{TextQuery, TextReply};
+use crate::state::RouterState;
+use crate::write::Reservation;
+
+const FORM: &str = "application/x-www-form-urlencoded";
+const JSON: &str = "application/json";
+/// Limit on a form. The longest query fits, even if each of its bytes is escaped.
+const FORM_BYTES_MAX: usize = 4 << 20;
+
+/// A request whose parameters are in its URL or in a form.
+#[derive(Debug)]
+pub(in crate::http) struct ApiRequest {
+    /// The label that the path names, if any.
+    pub(super) label: String,
+    database: String,
+    router: Arc<RouterState>,
+    context: RequestContext,
+    uri: Uri,
+    body: Bytes,
+    _held: Reservation,
+}
+
+impl FromRequest<Arc<RouterState>> for ApiRequest {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, router: &Arc<RouterState>) -> Result<Self, ApiError> {
+        let (mut parts, body) = request.into_parts();
+        let context = context_of(router, &parts);
+        let database = database_of_path(router, &mut parts).await?;
+        let label = path_segment(&mut parts, "label").await?.unwrap_or_default();
+        let (body, held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
+        check_form(&parts, &body)?;
+        Ok(Self { label, database, router: Arc::clone(router), context, uri: parts.uri, body, _held: held })
+    }
+}
+
+impl ApiRequest {
+    /// Returns the parameters of a path that takes those `known`.
+    pub(super) fn form(&self, known: &[&str]) -> Result<ApiForm<'_>, Failure> {
+        ApiForm::new(self.uri.query().unwrap_or_default(), &self.body, known)
+    }
+
+    /// Answers the PromQL of a form.
+    pub(super) async fn evaluate(&self, form: &ApiForm<'_>, times: PromqlTimes) -> ApiResponse {
+        let explains = form.parameters.switch("explain")?;
+        let query = PromqlQuery {
+            text: form.query()?,
+            database: self.database.clone(),
+            times,
+            lookback: form.lookback()?,
+            limit: form.limit()?,
+            allows_missing_database: self.database == self.router.config.prometheus_database,
+            ..PromqlQuery::default()
+        };
+        let content_type = if explains { "text/plain; charset=utf-8" } else { JSON };
+        let answer = self.answer(form, TextQuery::promql(query.clone(), explains), content_type).await;
+        // Bad syntax has a status of its own. Only a query that has failed is parsed twice for that.
+        if answer.as_ref().is_err_and(|error| matches!(error.failure.code, Code::BadQuery | Code::OverLimit)) {
+            self.parse(move || query.check_syntax()).await?;
+        }
+        answer
+    }
+
+    /// Answers with a list, or with metadata.
+    pub(super) async fn look_up(&self, form: &ApiForm<'_>, lookup: PrometheusLookup) -> ApiResponse {
+        self.answer(form, lookup_query(&self.router, self.database.clone(), lookup), JSON).await
+    }
+
+    /// Answers with something that does not depend on stored data.
+    pub(super) async fn answer_with(&self, data: serde_json::Value) -> ApiResponse {
+        self.router.map_with(&self.context, &self.database, &[Access::Read]).await?;
+        Ok(Json(json!({"status": "success", "data": data})).into_response())
+    }
+
+    /// Runs a parser on a thread for which no write waits. Even a short pattern may take long to compile.
+    pub(super) async fn parse<T: Send + 'static>(&self, parser: impl FnOnce() -> T + Send + 'static) -> T {
+        run(&*self.router.env.work, Class::LongScan, parser).await
+    }
+
+    async fn answer(&self, form: &ApiForm<'_>, query: TextQuery, content_type: &'static str) -> ApiResponse {
+        let timeout = form.duration("timeout")?.map_or(Duration::MAX, |ms| Duration::from_millis(ms.unsigned_abs()));
+        let deadline = self.router.env.clock.now() + timeout.min(self.router.config.query_timeout);
+        let context = self.context.until(deadline);
+        // Grafana's health check reads nothing, and must still fail with the token of another database.
+        self.router.map_with(&context, &self.database, &[Access::Read]).await?;
+        let reply = run_query(&self.router, context, query).await?;
+        Ok(([(header::CONTENT_TYPE, content_type)], reply_body(reply)).into_response())
+    }
+}
+
+pub(super) fn context_of(router: &RouterState, parts: &Parts) -> RequestContext {
+    let caller: &Arc<Caller> = parts.extensions.get().expect("the guard adds it to each request");
+    let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
+    router.context(Arc::clone(caller), router.config.query_timeout, traceparent)
+}
+
+pub(super) fn lookup_query(router: &RouterState, database: String, lookup: PrometheusLookup) -> TextQuery {
+    let allows_missing_database = database == router.config.prometheus_database;
+    TextQuery::prometheus_api(PrometheusRequest { database, allows_missing_database, lookup })
+}
+
+pub(super) async fn run_query(
+    router: &Arc<RouterState>,
+    context: RequestContext,
+    query: TextQuery,
+) -> Result<TextReply, ApiError> {
+    let deadline = context.deadline;
+    router.query_text(context, query).await.map_err(|failure| {
+        // Nodes get the time that is left in whole milliseconds, and may give up that much earlier.
+        let is_late = router.env.clock.now() + Duration::from_millis(1) >= deadline;
+        ApiError { failure, stage: if is_late { QueryStage::PastDeadline } else { QueryStage::Running } }
+    })
+}
+
+/// An empty body may have any type: vmalert calls it JSON.
+fn check_form(parts: &Parts, body: &[u8]) -> Result<(), Failure> {
+    let content_type = parts.headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes().to_ascii_lowercase());
+    if !body.is_empty() && content_type.is_some_and(|name| !name.starts_with(FORM.as_bytes())) {
+        return Err(bad_request(format!("the body is no form: send it with Content-Type {FORM}")));
+    }
+    if body.len() > FORM_BYTES_MAX {
+        let text = format!("the form has {} bytes, and the limit is {FORM_BYTES_MAX}: shorten it", body.len());
+        return Err(Failure::new(Code::OverLimit, text));
+    }
+    Ok(())
+}
