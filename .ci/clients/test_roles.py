@@ -33,6 +33,24 @@ ROUTES = {
     ("POST", "/api/v2/delete"): ("delete", "?bucket=a", ALL_TIME),
     ("POST", "/api/v2/query"): ("read", "", '{"query": "from(bucket: \\"a\\") |> range(start: 0)"}'),
 }
+# An empty message, compressed by snappy.
+SNAPPY = "\0"
+PROMETHEUS_FORMS = {name: "?query=1" for name in ["query", "query_exemplars", "format_query"]}
+PROMETHEUS_FORMS |= {"query_range": "?query=m_v&start=0&end=1&step=1", "series": "?match[]=absent"}
+PROMETHEUS_FORMS |= dict.fromkeys(["labels", "label/{label}/values", "metadata"], "")
+PROMETHEUS_FORMS |= dict.fromkeys(["rules", "alerts", "status/buildinfo"], "")
+METRICS_ROUTES = {
+    **{
+        (method, f"/api/v1/{name}"): ("read", query, "")
+        for name, query in PROMETHEUS_FORMS.items()
+        for method in ["GET", "POST"]
+    },
+    **{("POST", f"/api/v1/{role}"): (role, "", SNAPPY) for role in ["read", "write"]},
+    **{("POST", path): ("write", "", "{}") for path in ["/v1/metrics", "/api/v1/otlp/v1/metrics"]},
+}
+ROUTES |= METRICS_ROUTES
+ROUTES |= {(method, "/prometheus/{database}" + path): route for (method, path), route in METRICS_ROUTES.items()}
+ROUTES |= {("POST", f"/api/v1/prom/{role}"): (role, "?db=a", SNAPPY) for role in ["read", "write"]}
 DATA = {"Ask": "read", "Query": "read", "Schema": "read", "Count": "read"}
 DATA |= {"Write": "write", "WriteFrames": "write", "Delete": "delete"}
 FOR_CLIENTS = """AlterDatabase ApplyPlacement ChangePolicy CreateDatabase CreateToken DrainNode DropDatabase
@@ -56,7 +74,7 @@ class Roles(unittest.TestCase):
         folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
         cls.cluster = cluster = SecuredCluster(folder, routers=2)
         cls.addClassCleanup(cluster.stop)
-        cluster.launch("--auto-create-databases", "--allowed-origins", "https://friend.example")
+        cluster.launch("--auto-create-databases", "--allowed-origins=https://friend.example", "--prometheus-database=a")
         cls.messages = data_messages(Path(cls.enterClassContext(tempfile.TemporaryDirectory())))
         for database in ["a", "hidden"]:
             cluster.request("root", "POST", f"/write?db={database}&precision=s", f"m,owner={database} v=7 100")
@@ -90,16 +108,17 @@ class Roles(unittest.TestCase):
                         self.assertIn(answer.status, (200, 204))
                         self.assertNotIn("hidden", answer.text)
                     continue
-                target = path.replace("{id}", ids["doomed" if method == "DELETE" else "a"]) + query
+                target = path.format(id=ids["doomed" if method == "DELETE" else "a"], database="a", label="x") + query
+                content_type = "application/x-protobuf" if body == SNAPPY else "application/json"
                 weak = {"read", "write", "delete", "other"} - {least}
                 if least == "other":
                     weak = set()
                 elif (method, path) == ("GET", "/api/v2/buckets/{id}"):
                     weak = {"other"}
                 for token, status in [("", 401), ("wrong", 401), *((token, 403) for token in weak)]:
-                    answer = self.cluster.request(token, method, target, body, content_type="application/json")
+                    answer = self.cluster.request(token, method, target, body, content_type=content_type)
                     self.assertEqual(answer.status, status, f"{token}: {answer.text}")
-                answer = self.cluster.request(least, method, target, body, content_type="application/json")
+                answer = self.cluster.request(least, method, target, body, content_type=content_type)
                 self.assertIn(answer.status, (200, 201, 204), answer.text)
 
     def data_request(self, name):
@@ -145,6 +164,22 @@ class Roles(unittest.TestCase):
                     # The router's answer to a method that its table lacks.
                     _, text = call(channel, f"/meridian.v1.{method}", message, self.bearer("root"))
                     self.assertNotEqual(text, "a router does not serve this method")
+
+    def test_metrics_over_grpc(self) -> None:
+        channel = self.enterContext(self.cluster.channel(self.cluster.routers["r1"][1]))
+        export = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export"
+        expected = {"": "UNAUTHENTICATED", "wrong": "UNAUTHENTICATED", "write": "OK"}
+        expected |= dict.fromkeys(["read", "delete", "other"], "PERMISSION_DENIED")
+        self.assertEqual({token: call(channel, export, b"", self.bearer(token))[0] for token in expected}, expected)
+        foreign = [*self.bearer("write"), ("database", "hidden")]
+        self.assertEqual(call(channel, export, b"", foreign)[0], "PERMISSION_DENIED")
+        for token, code in {"read": 0, "write": 5, "delete": 5, "other": 5}.items():
+            self.assertEqual(self.cluster.attempt_as(token, "query", "--db", "a", "--promql", "m_v").returncode, code)
+
+    def test_prometheus_api_refuses_in_its_envelope(self) -> None:
+        for token, error_type in {"": "unauthorized", "write": "forbidden", "read": "forbidden"}.items():
+            answer = json.loads(self.cluster.request(token, "GET", "/prometheus/hidden/api/v1/labels").text)
+            self.assertEqual((answer["status"], answer["errorType"]), ("error", error_type))
 
     def test_each_method_of_a_node(self):
         cluster = self.cluster
@@ -231,6 +266,7 @@ class Roles(unittest.TestCase):
         requests = [("POST", "/write?db={}", "m v=1"), ("POST", "/api/v2/write?bucket={}/week", "")]
         requests += [("POST", "/api/v2/delete?bucket={}", ALL_TIME), ("GET", "/api/v2/buckets?name={}&org=o", "")]
         requests += [("GET", "/query?db={}&q=SELECT+*+FROM+m", ""), ("POST", "/query?db={}&q=DELETE+FROM+m", "")]
+        requests += [("GET", "/prometheus/{}/api/v1/" + name, "") for name in ["query?query=m_v", "labels", "rules"]]
         for (method, target, body), encoding in itertools.product(requests, ["identity", "gzip"]):
             hidden, absent = (
                 self.cluster.request("other", method, target.format(name), body, content_encoding=encoding)

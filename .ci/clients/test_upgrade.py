@@ -24,6 +24,7 @@ PEAK_SECONDS = 6
 READY_SECONDS = 60
 SLOWEST_SECONDS = 1.0
 BASE = 1_790_000_000
+EMPTY_SNAPPY_BLOCK = b"\0"
 
 
 class Writer(threading.Thread):
@@ -110,15 +111,30 @@ class Upgrade(unittest.TestCase):
         which = "old" if binary == self.old else "new"
         print(f"  n{node + 1} runs the {which} release after {time.monotonic() - began:.1f} s", file=sys.stderr)
 
+    def functions_of_series(self):
+        """Their plans and partial sums have a newer encoding from 0.3 on."""
+        query = f"query cpu --db {BUCKET} --where writer=w0 --start {BASE + 100}s --end {BASE + 500}s --every 100s --period 250s"
+        ways = ["rate --agg sum", "mean --agg mean", "stddev --top 2", "newest --quantile 0.5", "deriv --agg max", "max"]
+        return [self.cluster.meridian(*f"{query} --format csv --function {way}".split()) for way in ways]
+
+    def remote_write_status(self):
+        connection = http.client.HTTPConnection(self.cluster.http, timeout=5)
+        self.addCleanup(connection.close)
+        connection.request("POST", f"/prometheus/{BUCKET}/api/v1/write", EMPTY_SNAPPY_BLOCK)
+        return connection.getresponse().status
+
     def test_nobody_notices_an_upgrade(self):
         peak = self.write(0)
         time.sleep(PEAK_SECONDS)
         took = self.end(peak)
         every = 2 * PEAK_SECONDS * WRITERS / len(took)
+        answers = self.functions_of_series()
+        self.assertTrue(all(len(answer.splitlines()) > 3 for answer in answers), answers)
         writers = self.write(every, WRITERS)
         for binary in (self.new, self.old, self.new):
             for node in range(3):
                 self.exchange(node, binary)
+                self.assertEqual(self.functions_of_series(), answers)
         second = f"127.0.0.1:{free_port()}"
         self.cluster.start("second", "router", "--nodes", self.cluster.addresses(), "--http", second, "--grpc", f"127.0.0.1:{free_port()}")
         time.sleep(2)
@@ -126,10 +142,12 @@ class Upgrade(unittest.TestCase):
         self.cluster.end("router", in_order=True)
         self.cluster.start("router", "router", "--nodes", self.cluster.addresses(), "--http", self.cluster.http, "--grpc", self.cluster.grpc)
         self.cluster.wait_ready()
+        self.assertEqual((self.functions_of_series(), self.remote_write_status()), (answers, 503))
         self.cluster.meridian("cluster", "upgrade", "--yes")
         self.cluster.meridian("db", "alter", BUCKET, "--retention", "3650d")
         time.sleep(2)
         took = self.end(writers)
+        self.assertEqual((self.functions_of_series(), self.remote_write_status()), (answers, 204))
         answer = self.cluster.meridian("query", "cpu", "--db", BUCKET, "--agg", "count", "--format", "csv")
         self.assertEqual(int(answer.split()[-1].split(",")[-1]), self.batches * LINES)
         self.assertLess(took[-1], SLOWEST_SECONDS)
