@@ -74,6 +74,10 @@ pub(crate) struct Connections {
     authorization: Option<String>,
     /// False if a batch that is refused for overload is given up.
     retries: bool,
+    /// Further headers of each request.
+    headers: &'static [(&'static str, &'static str)],
+    /// Status by which the server asks for a retry, beside 429.
+    retry_status: Option<StatusCode>,
 }
 
 impl Connections {
@@ -88,12 +92,30 @@ impl Connections {
             open.push(sender);
         }
         let path = format!("/api/v2/write?bucket={database}&precision=ns");
-        Ok(Self { open, host: address.to_owned(), path, authorization: None, retries: true })
+        Ok(Self {
+            open,
+            host: address.to_owned(),
+            path,
+            authorization: None,
+            retries: true,
+            headers: &[],
+            retry_status: None,
+        })
     }
 
     /// Changes the path of the requests, for servers that do not know the default one.
     pub(crate) fn by_path(self, path: String) -> Self {
         Self { path, ..self }
+    }
+
+    /// Sends the bodies as Prometheus' remote write 1, in place of lines.
+    pub(crate) fn for_remote_write(self) -> Self {
+        let headers = &[
+            ("content-encoding", "snappy"),
+            ("content-type", "application/x-protobuf"),
+            ("x-prometheus-remote-write-version", "0.1.0"),
+        ];
+        Self { headers, retry_status: Some(StatusCode::SERVICE_UNAVAILABLE), ..self }
     }
 
     /// Sends this token with each request.
@@ -122,13 +144,16 @@ impl Connections {
                         .authorization
                         .iter()
                         .fold(request, |request, value| request.header("authorization", value));
+                    let request =
+                        self.headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
                     let request = request.body(Full::new(batch.body.clone()));
                     let request = request.map_err(|error| LinesError::Request(self.host.clone(), error))?;
                     connection.ready().await?;
                     match post(env, &mut connection, request).await {
-                        // The server is overloaded now, and has certainly not stored the batch.
-                        Err(LinesError::Refused { status: StatusCode::TOO_MANY_REQUESTS, .. })
-                            if env.clock.now() < patience =>
+                        // The server is overloaded now. It has stored no line, and samples may be sent twice.
+                        Err(LinesError::Refused { status, .. })
+                            if (status == StatusCode::TOO_MANY_REQUESTS || Some(status) == self.retry_status)
+                                && env.clock.now() < patience =>
                         {
                             tally.borrow_mut().put_off += 1;
                             if !self.retries {

@@ -19,6 +19,7 @@ mod lines; // line protocol against VictoriaMetrics
 mod measurements; // the creation of many measurements
 mod million; // a million series, asked and started
 mod pods; // rows of pods, and checked queries
+mod prometheus; // remote write and PromQL
 mod security; // TLS, tokens and limits
 mod table; // figures, and their report
 mod tables; // many measurements against one
@@ -94,6 +95,12 @@ pub(crate) struct Args {
     /// An earlier `meridian`, with which the measure `baseline` compares.
     #[arg(long, value_name = "PATH")]
     baseline: Option<PathBuf>,
+    /// The VictoriaMetrics for the measures of `prometheus`, in place of the installed one.
+    #[arg(long, value_name = "PATH")]
+    victoria_metrics: Option<PathBuf>,
+    /// The Prometheus that checks the answers of `promql`, in place of the installed one.
+    #[arg(long, value_name = "PATH")]
+    prometheus: Option<PathBuf>,
     /// Fewer points and runs: to see that it works, not to quote.
     #[arg(long)]
     quick: bool,
@@ -191,7 +198,7 @@ async fn measure(env: &Env, args: &Args, program: &Path) -> Vec<Figure> {
     let earlier = args.baseline.as_deref();
     let mut figures = Vec::new();
     for measure in Measure::value_variants().iter().copied() {
-        if !args.only.is_empty() && !args.only.contains(&measure) {
+        if !args.only.is_empty() && !args.only.iter().any(|asked| asked.includes(measure)) {
             continue;
         }
         let made = match measure {
@@ -218,6 +225,10 @@ async fn measure(env: &Env, args: &Args, program: &Path) -> Vec<Figure> {
             Measure::Baseline => {
                 baseline::baseline(env, program, earlier, &parent, &effort).await.map_err(BarsError::Cluster)
             }
+            Measure::Prometheus => continue,
+            Measure::RemoteWrite => prometheus::remote_write(env, args, program).await.map_err(BarsError::Cluster),
+            Measure::Promql => prometheus::promql(env, args, program).await.map_err(BarsError::Cluster),
+            Measure::ActiveSeries => prometheus::active_series(env, args, program).await.map_err(BarsError::Cluster),
             Measure::Queries => queries(env, args, program, &effort).await,
         };
         figures.extend(made.unwrap_or_else(|error| missing(measure, &error.to_string())));

@@ -46,6 +46,22 @@ pub(crate) enum Measure {
     Measurements,
     /// Writes with default settings, against the binary of --baseline.
     Baseline,
+    /// All of remote-write, promql and active-series.
+    Prometheus,
+    /// Remote write of many metrics, against VictoriaMetrics.
+    RemoteWrite,
+    /// Ten queries of dashboards, against VictoriaMetrics. Prometheus checks the answers.
+    Promql,
+    /// Memory with a million series of remote write, against VictoriaMetrics.
+    ActiveSeries,
+}
+
+impl Measure {
+    /// True if asking for this measurement also asks for the other.
+    pub(crate) fn includes(self, other: Self) -> bool {
+        self == other
+            || self == Self::Prometheus && matches!(other, Self::RemoteWrite | Self::Promql | Self::ActiveSeries)
+    }
 }
 
 /// A limit that a figure must reach, and a better one that is aimed at.
@@ -63,7 +79,7 @@ pub(crate) struct Bar {
 }
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 54] = [
+pub(crate) const BARS: [Bar; 58] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
@@ -398,6 +414,42 @@ pub(crate) const BARS: [Bar; 54] = [
     BASELINE,
     Bar { key: "baseline_lines_cpu_ratio", name: "the same, lines of 10,000 rows a request", ..BASELINE },
     Bar { key: "baseline_10_cpu_ratio", name: "the same, lines of 10 rows a request", ..BASELINE },
+    Bar {
+        key: "remote_write_cpu_ratio",
+        name: "remote write: CPU by VictoriaMetrics'",
+        rule: Rule::AtMost,
+        bar: 1.0,
+        aim: 0.5,
+        measure: Measure::RemoteWrite,
+        command: "bars --only remote-write",
+    },
+    Bar {
+        key: "promql_mean_ratio",
+        name: "PromQL: latency by VictoriaMetrics', mean",
+        rule: Rule::AtMost,
+        bar: 1.0,
+        aim: 0.5,
+        measure: Measure::Promql,
+        command: "bars --only promql",
+    },
+    Bar {
+        key: "promql_worst_ratio",
+        name: "the same of the worst query",
+        rule: Rule::AtMost,
+        bar: 2.0,
+        aim: 1.0,
+        measure: Measure::Promql,
+        command: "bars --only promql",
+    },
+    Bar {
+        key: "active_series_memory_ratio",
+        name: "1 M active series: memory by VictoriaMetrics'",
+        rule: Rule::AtMost,
+        bar: 1.5,
+        aim: 1.0,
+        measure: Measure::ActiveSeries,
+        command: "bars --only active-series",
+    },
 ];
 
 // Each of these is the first of several bars with the same limits.

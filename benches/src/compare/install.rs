@@ -34,11 +34,20 @@ pub(crate) fn find(peers: &[Product], install: bool) -> Result<Found, CompareErr
 /// Returns the version that the program prints, or else that of its package.
 pub(crate) fn version(product: Product, program: &Path) -> String {
     let own = said(product.asks_version(program));
-    let packaged = || product.package().and_then(|package| said_of_package(package).map(|v| format!("package {v}")));
+    let packaged =
+        || product.package().and_then(|package| said_of_package(package, program).map(|v| format!("package {v}")));
     own.or_else(packaged).unwrap_or_else(|| "of no version that it tells".to_owned())
 }
 
-fn said_of_package(package: &str) -> Option<String> {
+fn said_of_package(package: &str, program: &Path) -> Option<String> {
+    let program = program.canonicalize().ok()?;
+    let prefix = program.parent()?.parent()?;
+    // The package was only unpacked, and the installed one may be another.
+    if prefix != Path::new("/usr") {
+        let mut command = Command::new("gzip");
+        command.arg("-dc").arg(prefix.join(format!("share/doc/{package}/changelog.Debian.gz")));
+        return said(command)?.split(['(', ')']).nth(1).map(str::to_owned);
+    }
     let mut command = Command::new("dpkg-query");
     command.args(["-W", "-f", "${Version}", package]);
     said(command)

@@ -16,7 +16,7 @@ use std::time::Duration;
 use hyper::Method;
 use meridian_env::real::Process;
 use meridian_env::{Env, listen_anywhere};
-use meridian_types::TimeRange;
+use meridian_types::{TimeRange, metrics};
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -182,19 +182,12 @@ impl Server {
             Product::Meridian => {
                 let mut points = 0;
                 for field in shape.field_names() {
-                    points += self.count_of(shape, &field, range).await?;
+                    points += self.count_of(shape.source.measurement(), &field, range).await?;
                 }
                 Ok(points)
             }
-            Product::VictoriaMetrics => {
-                // Its windows include their end and not their start, and its times are in milliseconds. A range of
-                // whole seconds is therefore one window.
-                let query = format!("sum(count_over_time({{db=\"{DATABASE}\"}}[{}s]))", (end - start) / 1_000_000_000);
-                let last = end / 1_000_000 - 1;
-                let time = format!("{}.{:03}", last / 1_000, last % 1_000);
-                let path =
-                    path("/api/v1/query", &[("query", &query), ("time", &time), ("nocache", "1"), ("timeout", "10m")]);
-                Ok(ask::prometheus_count(&demand(&self.env, &self.place.http, Method::GET, &path).await?)?)
+            Product::VictoriaMetrics | Product::Prometheus => {
+                self.count_by_promql(&format!("db={DATABASE:?}"), range).await
             }
             Product::InfluxDb => {
                 let query = format!(
@@ -204,6 +197,22 @@ impl Server {
                 let path = path("/query", &[("db", DATABASE), ("q", &query)]);
                 Ok(ask::influx_count(&demand(&self.env, &self.place.http, Method::GET, &path).await?)?)
             }
+        }
+    }
+
+    /// Returns the path of an endpoint of Prometheus' API.
+    pub(crate) fn prometheus_path(&self, endpoint: &str) -> String {
+        match self.product {
+            Product::Meridian => format!("/prometheus/{DATABASE}/api/v1/{endpoint}"),
+            _ => format!("/api/v1/{endpoint}"),
+        }
+    }
+
+    /// Counts the samples of remote write within `range`, which has whole seconds.
+    pub(crate) async fn count_samples(&self, range: TimeRange) -> Result<u64, ServerError> {
+        match self.product {
+            Product::Meridian => self.count_of(metrics::MEASUREMENT, metrics::VALUE_FIELD, range).await,
+            _ => self.count_by_promql("job!=\"\"", range).await,
         }
     }
 
@@ -231,7 +240,7 @@ impl Server {
                 self.settle().await?;
                 Ok(0.0)
             }
-            Product::InfluxDb => self.settle().await.map(|_| 0.0),
+            Product::InfluxDb | Product::Prometheus => self.settle().await.map(|_| 0.0),
         }
     }
 
@@ -259,8 +268,8 @@ impl Server {
 
     /// Counts the values of one field in Meridian. A cluster under load may exceed its own time limit, so the count is
     /// tried again, which is safe for a read.
-    async fn count_of(&self, shape: &Shape, field: &str, range: TimeRange) -> Result<u64, ServerError> {
-        let (router, rows) = (self.router(), (DATABASE, shape.source.measurement()));
+    async fn count_of(&self, measurement: &str, field: &str, range: TimeRange) -> Result<u64, ServerError> {
+        let (router, rows) = (self.router(), (DATABASE, measurement));
         for _ in 1..COUNT_TRIES {
             match router.count(rows, field, range).await {
                 Err(CheckError::Failed { .. }) => self.env.clock.sleep(CALM).await,
@@ -268,6 +277,18 @@ impl Server {
             }
         }
         Ok(router.count(rows, field, range).await?)
+    }
+
+    async fn count_by_promql(&self, matcher: &str, range: TimeRange) -> Result<u64, ServerError> {
+        let start = range.start().nanos();
+        let end = range.end().nanos();
+        // Its windows include their end and not their start, and its times are in milliseconds. A range of
+        // whole seconds is therefore one window.
+        let query = format!("sum(count_over_time({{{matcher}}}[{}s]))", (end - start) / 1_000_000_000);
+        let last = end / 1_000_000 - 1;
+        let time = format!("{}.{:03}", last / 1_000, last % 1_000);
+        let path = path("/api/v1/query", &[("query", &query), ("time", &time), ("nocache", "1"), ("timeout", "10m")]);
+        Ok(ask::prometheus_count(&demand(&self.env, &self.place.http, Method::GET, &path).await?)?)
     }
 
     fn router(&self) -> Router {

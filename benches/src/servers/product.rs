@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A database that takes line protocol.
+/// A database that a benchmark starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum Product {
     /// A whole cluster: `meridian dev`.
@@ -16,6 +16,9 @@ pub(crate) enum Product {
     /// One server of InfluxDB 1.x.
     #[value(name = "influxdb")]
     InfluxDb,
+    /// One server of Prometheus, which takes only remote write.
+    #[value(skip)]
+    Prometheus,
 }
 
 /// Products that Meridian is compared with.
@@ -43,6 +46,7 @@ impl Product {
             Self::Meridian => "Meridian",
             Self::VictoriaMetrics => "VictoriaMetrics",
             Self::InfluxDb => "InfluxDB",
+            Self::Prometheus => "Prometheus",
         }
     }
 
@@ -52,6 +56,7 @@ impl Product {
             Self::Meridian => "three copies, acknowledged after fsync on a majority",
             Self::VictoriaMetrics => "one copy, acknowledged from memory",
             Self::InfluxDb => "one copy, acknowledged after fsync of its log",
+            Self::Prometheus => "one copy, acknowledged before fsync of its log",
         }
     }
 
@@ -66,6 +71,7 @@ impl Product {
             Self::Meridian => None,
             Self::VictoriaMetrics => Some("victoria-metrics"),
             Self::InfluxDb => Some("influxdb"),
+            Self::Prometheus => Some("prometheus"),
         }
     }
 
@@ -80,6 +86,7 @@ impl Product {
             Self::Meridian => "meridian",
             Self::VictoriaMetrics => "victoria-metrics",
             Self::InfluxDb => "influxd",
+            Self::Prometheus => "prometheus",
         }
     }
 
@@ -87,7 +94,7 @@ impl Product {
     pub(crate) fn asks_version(self, program: &Path) -> Command {
         let mut command = Command::new(program);
         command.arg(match self {
-            Self::Meridian => "--version",
+            Self::Meridian | Self::Prometheus => "--version",
             Self::VictoriaMetrics => "-version",
             Self::InfluxDb => "version",
         });
@@ -121,6 +128,11 @@ impl Product {
                 command.args(["-search.maxUniqueTimeseries=20000000", "-search.latencyOffset=1ms"]);
             }
             Self::InfluxDb => influx(&mut command, place),
+            Self::Prometheus => {
+                command.arg(format!("--storage.tsdb.path={data}")).arg(format!("--web.listen-address={}", place.http));
+                // Without a configuration it scrapes nothing.
+                command.args(["--config.file=/dev/null", "--web.enable-remote-write-receiver"]);
+            }
         }
         command
     }
@@ -131,6 +143,7 @@ impl Product {
             Self::Meridian => "/ready",
             Self::VictoriaMetrics => "/health",
             Self::InfluxDb => "/ping",
+            Self::Prometheus => "/-/ready",
         }
     }
 
@@ -142,7 +155,7 @@ impl Product {
             Self::Meridian if path.ends_with("reserve") => return true,
             Self::Meridian => "log",
             Self::VictoriaMetrics => return false,
-            Self::InfluxDb => "wal",
+            Self::InfluxDb | Self::Prometheus => "wal",
         };
         path.parent().is_some_and(|parents| parents.iter().any(|part| part == folder))
     }
@@ -180,10 +193,11 @@ mod tests {
     fn every_address_of_a_server_is_the_one_that_was_handed_in() {
         let (http, other) = ("127.0.0.1:1".into(), "127.0.0.1:2".into());
         let place = Place { data: "/d".into(), http, other, nodes: Vec::new(), flags: Vec::new() };
-        for product in [Product::Meridian, Product::VictoriaMetrics, Product::InfluxDb] {
+        for product in [Product::Meridian, Product::VictoriaMetrics, Product::InfluxDb, Product::Prometheus] {
             let command = format!("{:?}", product.serves(Path::new("/p"), &place));
             assert!(command.contains("127.0.0.1:1"), "{command}");
-            assert!(product == Product::VictoriaMetrics || command.contains("127.0.0.1:2"), "{command}");
+            let has_one = matches!(product, Product::VictoriaMetrics | Product::Prometheus);
+            assert!(has_one || command.contains("127.0.0.1:2"), "{command}");
         }
     }
 }
