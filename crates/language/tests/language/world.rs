@@ -6,7 +6,10 @@ use std::sync::Arc;
 
 use meridian_dialect::line_protocol::{Lines, NoHeadCache, Precision};
 use meridian_language::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, QueryRun, RunRequest};
-use meridian_query::{Column, Merge, NeededRange, Plan, RowBatch, SeriesRows, execute};
+use meridian_query::{
+    Column, ExecError, Merge, NeededRange, Plan, RowBatch, SeriesRows, StepBatch, StepExecution, StepMerge, StepPlan,
+    StepQuery, StepSeries, execute,
+};
 use meridian_types::{Duration, Failure, FieldType, SeriesKey, Timestamp, Value, metrics};
 
 type Values = BTreeMap<String, Value>;
@@ -109,7 +112,6 @@ impl World {
     fn scan(&self, leaf: &Leaf, Way { shards, batch_rows, .. }: Way) -> Result<VecDeque<RowBatch>, Failure> {
         let plan = Plan::decode(&leaf.plan.encode()).expect("what was encoded");
         let mut merge = Merge::new(plan.clone(), shards);
-        let failed = |error: meridian_query::ExecError| Failure::new(error.code(), error.to_string());
         for shard in 0..shards {
             let series = self.seen_by(&plan).shard(&plan, shard, shards).into_iter();
             for batch in execute(&plan, series, &NeededRange::of(&plan)).map_err(failed)? {
@@ -126,6 +128,26 @@ impl World {
             batches.push_back(all.slice(0..0));
         }
         Ok(batches)
+    }
+
+    /// Runs on one shard, because these plans need each series whole.
+    fn steps(&self, query: &StepQuery) -> Result<Vec<StepSeries>, ExecError> {
+        let plan = Arc::new(StepPlan::new(query.clone()).expect("a valid query"));
+        let mut execution = StepExecution::new(Arc::clone(&plan));
+        for (number, source) in plan.sources.iter().enumerate() {
+            self.shard(source, 0, 1).into_iter().try_for_each(|rows| execution.push(number, rows))?;
+        }
+        let mut answer = execution.finish()?;
+        let mut merge = StepMerge::new(Arc::clone(&plan), 1);
+        while !answer.is_done() {
+            merge.push(0, StepBatch::decode(&plan, &answer.next_batch()).expect("what was encoded"));
+        }
+        merge.finish_input(0);
+        let mut series = Vec::new();
+        while !merge.done() {
+            series.extend(merge.take()?);
+        }
+        Ok(series)
     }
 
     pub(crate) fn names(&self, leaf: &NamesLeaf) -> Vec<String> {
@@ -192,7 +214,7 @@ impl World {
                 RunRequest::Names(leaves) => run.names(leaves.iter().map(|leaf| self.names(leaf)).collect())?,
                 RunRequest::Change(change) => take(format!("{change:?}").into_bytes()),
                 RunRequest::Part(part) => take(part),
-                RunRequest::Steps(_) => panic!("only PromQL asks for steps"),
+                RunRequest::Steps(leaf) => run.series(self.steps(&leaf.query).map_err(failed)?, true)?,
                 RunRequest::End => return Ok(()),
             }
         }
@@ -208,6 +230,10 @@ impl Catalogue for World {
         let all = self.fields.iter().map(|(name, fields)| (name.clone(), Arc::clone(fields)));
         (database == "answers").then(|| all.collect())
     }
+}
+
+fn failed(error: ExecError) -> Failure {
+    Failure::new(error.code(), error.to_string())
 }
 
 fn column(field_type: FieldType, values: &[Option<&Value>]) -> Column {
