@@ -54,11 +54,11 @@ impl SeriesSamples<'_> {
 pub struct MetricMetadata<Text> {
     /// Name of the family.
     pub name: Text,
-    /// Its type, as Prometheus' API names it.
+    /// Metric type, as Prometheus' API names it.
     pub metric_type: &'static str,
-    /// Its help text.
+    /// Help text of the family.
     pub help: Text,
-    /// Its unit.
+    /// Unit of the samples.
     pub unit: Text,
 }
 

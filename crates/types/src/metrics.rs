@@ -9,9 +9,9 @@ pub const VALUE_FIELD: &str = "value";
 
 /// The measurement with the descriptions of metrics.
 pub const METADATA_MEASUREMENT: &str = "__metadata__";
-/// Its tag with the name of a metric family.
+/// The tag of a metadata row, which names the metric family.
 pub const METADATA_TAG: &str = "metric";
-/// Its text fields, in the order of their names. Each row has all of them.
+/// The text fields of a metadata row, in the order of their names. Each row has all of them.
 pub const METADATA_FIELDS: [&str; 3] = ["help", "type", "unit"];
 
 /// The NaN by which Prometheus says that a series has ended.
