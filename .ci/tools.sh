@@ -30,6 +30,13 @@ use_npm() {
     export NODE_PATH="$MERIDIAN_TEST_TOOLS/npm/node_modules"
 }
 
+# use_package_json: puts the tools of package.json on the PATH. ES modules find packages only through `node_modules`.
+use_package_json() {
+    install_once console "$(cat package.json)" install_package_json
+    ln -sfT "$MERIDIAN_TEST_TOOLS/console/node_modules" node_modules
+    export PATH="$MERIDIAN_TEST_TOOLS/console/node_modules/.bin:$PATH"
+}
+
 # use_crate NAME VERSION: puts the programs of a crate on the PATH.
 use_crate() {
     install_once "$1" "$2" install_crate "$1@$2"
@@ -86,7 +93,11 @@ install_conda() {
 }
 
 install_npm() {
-    timeout 120 npm install --prefix "$1" --loglevel=error --no-package-lock --no-audit --no-fund "$2"
+    timeout 120 npm install --prefix "$1" --loglevel=error --no-package-lock --no-audit --no-fund "${@:2}"
+}
+
+install_package_json() {
+    cp package.json "$1" && install_npm "$1" --include=dev
 }
 
 install_crate() {

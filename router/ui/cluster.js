@@ -1,0 +1,139 @@
+// The Cluster page: the verdict, and then nodes, moves and shards, with problems first.
+
+import { requestJson } from "./api.js";
+import { pageHeading } from "./cards.js";
+import { shardGrid } from "./cluster/grid.js";
+import { movesCard } from "./cluster/moves.js";
+import { nodesCard } from "./cluster/nodes.js";
+import { CATALOGUE, largest, sum } from "./cluster/status.js";
+import { element, update } from "./dom.js";
+import { counted, formatCount, formatSize } from "./format.js";
+import { Poll, POLL_TIMEOUT_MS } from "./poll.js";
+
+/** @typedef {import("./cluster/status.js").ClusterStatus} ClusterStatus */
+
+/** @type {import("./main.js").ConsolePage["mount"]} */
+export function mount(root, parameters, signal) {
+  const poll = new Poll();
+  const verdict = element("p", { role: "status", class: "notice verdict" }, "Asking the nodes…");
+  const details = element("div", { class: "stack" });
+  /** @type {ClusterStatus} */
+  let status;
+  root.className = "stack";
+  root.append(pageHeading("Cluster", poll.age), poll.failure, verdict, details);
+  poll.run(async () => {
+    try {
+      status = await requestJson("api/status", { signal, timeoutMs: POLL_TIMEOUT_MS });
+    } catch (error) {
+      showVerdict(verdict, "", status ? `unknown; last seen as: ${status.verdict}` : "unknown");
+      throw error;
+    }
+    showVerdict(verdict, toneOf(status), status.verdict);
+    update(details, sections(status, parameters));
+    return status.age_ms;
+  }, signal);
+  return (changed) => {
+    parameters = changed;
+    if (status) update(details, sections(status, parameters));
+  };
+}
+
+/**
+ * @param {HTMLElement} verdict
+ * @param {import("./dom.js").Tone} tone
+ * @param {string} text
+ * @returns {void}
+ */
+function showVerdict(verdict, tone, text) {
+  verdict.className = `notice verdict ${tone}`;
+  update(verdict, text);
+}
+
+/**
+ * @param {ClusterStatus} status
+ * @returns {import("./dom.js").Tone}
+ */
+function toneOf({ healthy, verdict }) {
+  if (healthy) return "good";
+  return verdict.startsWith("writes and reads work") ? "warning" : "danger";
+}
+
+/**
+ * @param {ClusterStatus} status
+ * @param {URLSearchParams} parameters
+ * @returns {import("./dom.js").Child[]}
+ */
+function sections(status, parameters) {
+  const isNodeDown = status.nodes.some((node) => !node.reachable);
+  const isMoving = status.moves?.some((move) => !move.ended);
+  const identity = `Cluster ${status.cluster} · map version ${status.map_version} · formats of ${status.writes}`;
+  return [
+    totals(status),
+    isNodeDown && nodesCard(status),
+    isMoving && movesCard(status.moves),
+    shardGrid(status, parameters),
+    !isNodeDown && nodesCard(status),
+    !isMoving && movesCard(status.moves),
+    element("p", { class: "muted" }, identity),
+  ];
+}
+
+/**
+ * @param {ClusterStatus} status
+ * @returns {HTMLElement}
+ */
+function totals({ nodes, groups }) {
+  const shards = groups.filter((group) => group.id !== CATALOGUE);
+  const replicas = shards.flatMap((shard) => shard.replicas);
+  const reporting = replicas.filter((replica) => replica.term !== null);
+  const regions = new Set(nodes.map((node) => node.region));
+  const series = shards.map((shard) => largest(shard, "series"));
+  const points = sum(shards.map((shard) => largest(shard, "points")));
+  const bound = series.includes(null) ? "≥ " : "";
+  return element(
+    "dl",
+    { class: "totals" },
+    tile(
+      "Nodes up",
+      share(
+        nodes.filter((node) => node.reachable),
+        nodes,
+      ),
+      `in ${counted(regions.size, "region")}`,
+    ),
+    tile(
+      "Shards with quorum",
+      share(
+        shards.filter((shard) => shard.has_majority),
+        shards,
+      ),
+      `${share(reporting, replicas)} replicas answer`,
+    ),
+    tile("Series", bound + formatCount(sum(series)), bound + counted(points, "point")),
+    tile(
+      "Flushed to files",
+      formatSize(sum(replicas.map((replica) => replica.file_bytes))),
+      `by ${counted(reporting.length, "replica")}`,
+    ),
+  );
+}
+
+/**
+ * @param {unknown[]} part
+ * @param {unknown[]} whole
+ * @returns {string}
+ */
+function share(part, whole) {
+  return `${formatCount(part.length)} of ${formatCount(whole.length)}`;
+}
+
+/**
+ * @param {string} name
+ * @param {string} figure
+ * @param {string} remark
+ * @returns {HTMLElement}
+ */
+function tile(name, figure, remark) {
+  const value = element("dd", {}, element("strong", {}, figure), remark);
+  return element("div", { class: "card" }, element("dt", {}, name), value);
+}

@@ -1,0 +1,159 @@
+// The grid of shards against nodes. The shards in the worst state come first.
+
+import { card, paginate } from "../cards.js";
+import { badge, element } from "../dom.js";
+import { formatCount } from "../format.js";
+import { CATALOGUE, largest } from "./status.js";
+
+/** @import { ClusterStatus, GroupStatus, NodeStatus, ReplicaMove } from "./status.js" */
+/** @typedef {{group: GroupStatus, moves: ReplicaMove[], state: keyof typeof STATE_TONES}} GridRow */
+
+/** States of a group, the worst first. */
+const STATE_TONES = /** @type {const} */ ({
+  "no quorum": "danger",
+  "no leader": "danger",
+  degraded: "warning",
+  moving: "",
+  ok: "good",
+});
+const STATES = Object.keys(STATE_TONES);
+const VOTING_ROLES = ["leader", "follower", "candidate"];
+/** Beyond this many nodes a cell has only the sign of its role, and a legend has the words. */
+const WORDED_NODES_MAX = 6;
+
+/** @type {Record<string, string>} */
+const ROLE_SIGNS = {
+  leader: "★",
+  follower: "●",
+  learner: "○",
+  candidate: "◆",
+  isolated: "☆",
+  recovering: "↻",
+  missing: "?",
+  failed: "!",
+  unreachable: "✕",
+};
+
+/**
+ * @param {ClusterStatus} status
+ * @param {URLSearchParams} parameters
+ * @returns {HTMLElement}
+ */
+export function shardGrid(status, parameters) {
+  const regions = Map.groupBy(status.nodes, (node) => node.region);
+  const nodes = [...regions.values()].flat();
+  const { rows, footer } = paginate(worstFirst(status), "#/cluster", parameters);
+  const isDense = nodes.length > WORDED_NODES_MAX;
+  const grid = element(
+    "table",
+    { class: isDense ? "shard-grid dense" : "shard-grid" },
+    heading(regions, nodes),
+    element(
+      "tbody",
+      {},
+      rows.map((row) => shardRow(row, nodes)),
+    ),
+  );
+  const roles = new Set(rows.flatMap(({ group }) => group.replicas.map((replica) => roleOf(group, replica))));
+  const legend = element("p", { class: "row" }, isDense && [...roles].sort().map(roleMark), "Lag is in log entries");
+  return card("Shards", legend, grid, footer);
+}
+
+/**
+ * @param {ClusterStatus} status
+ * @returns {GridRow[]}
+ */
+function worstFirst(status) {
+  const moving = Map.groupBy(status.moves?.filter((move) => !move.ended) ?? [], (move) => move.shard);
+  return status.groups
+    .map((group) => ({ group, moves: moving.get(group.id) ?? [], state: stateOf(group, moving.has(group.id)) }))
+    .sort((a, b) => STATES.indexOf(a.state) - STATES.indexOf(b.state));
+}
+
+/**
+ * @param {GroupStatus} group
+ * @param {boolean} isMoving
+ * @returns {GridRow["state"]}
+ */
+function stateOf(group, isMoving) {
+  if (!group.has_majority) return "no quorum";
+  if (!group.leader) return "no leader";
+  const voting = group.replicas.filter((replica) => VOTING_ROLES.includes(replica.role)).map((replica) => replica.node);
+  if (group.voters.some((node) => !voting.includes(node))) return "degraded";
+  return isMoving ? "moving" : "ok";
+}
+
+/**
+ * A leader that has lost its quorum goes on reporting that it leads.
+ * @param {GroupStatus} group
+ * @param {import("./status.js").ReplicaStatus} replica
+ * @returns {string}
+ */
+function roleOf(group, { role, node }) {
+  return role === "leader" && group.leader !== node ? "isolated" : role;
+}
+
+/**
+ * @param {Map<string, NodeStatus[]>} regions
+ * @param {NodeStatus[]} nodes
+ * @returns {HTMLElement}
+ */
+function heading(regions, nodes) {
+  const first = element(
+    "tr",
+    {},
+    ["Shard", "State"].map((title) => element("th", { scope: "col", rowspan: 2 }, title)),
+    [...regions].map(([region, { length }]) =>
+      element("th", { scope: "colgroup", colspan: length, class: "replica" }, `Region ${region}`),
+    ),
+    element("th", { scope: "col", rowspan: 2 }, "Placement"),
+    element("th", { scope: "col", rowspan: 2, class: "number" }, "Series"),
+  );
+  const second = nodes.map((node) => element("th", { scope: "col", class: "replica" }, node.id));
+  return element("thead", {}, first, element("tr", {}, second));
+}
+
+/**
+ * @param {GridRow} row
+ * @param {NodeStatus[]} nodes
+ * @returns {HTMLElement}
+ */
+function shardRow(row, nodes) {
+  const { group, state } = row;
+  const series = group.id === CATALOGUE ? null : largest(group, "series");
+  return element(
+    "tr",
+    {},
+    element("th", { scope: "row" }, group.id),
+    element("td", {}, badge(STATE_TONES[state], state)),
+    nodes.map((node) => replicaCell(row, node.id)),
+    element("td", { class: "muted" }, group.placement),
+    element("td", { class: "number" }, series === null ? "–" : formatCount(series)),
+  );
+}
+
+/**
+ * @param {GridRow} row
+ * @param {string} node
+ * @returns {HTMLElement}
+ */
+function replicaCell({ group, moves }, node) {
+  const replica = group.replicas.findLast((replica) => replica.node === node);
+  return element(
+    "td",
+    { class: "replica" },
+    replica && roleMark(roleOf(group, replica)),
+    moves.some((move) => move.from === node) && badge("", "leaving"),
+    moves.some((move) => move.to === node) && badge("", "arriving"),
+    replica?.lag ? element("small", { class: "muted" }, `lag ${formatCount(replica.lag)}`) : null,
+  );
+}
+
+/**
+ * @param {string} role
+ * @returns {HTMLElement}
+ */
+function roleMark(role) {
+  const sign = element("i", { "aria-hidden": "true" }, ROLE_SIGNS[role] ?? "?");
+  return element("span", { "data-role": role, title: role }, sign, element("span", {}, role));
+}

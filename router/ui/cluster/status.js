@@ -1,0 +1,77 @@
+// The answer of `/api/status`, as far as the page reads it. A figure that no node reports is null.
+
+/**
+ * @typedef {object} ClusterStatus
+ * @property {string} verdict
+ * @property {boolean} healthy
+ * @property {number} age_ms
+ * @property {string} cluster
+ * @property {number} map_version
+ * @property {string} writes
+ * @property {NodeStatus[]} nodes
+ * @property {GroupStatus[]} groups
+ * @property {ReplicaMove[] | null} moves
+ */
+
+/**
+ * @typedef {object} NodeStatus
+ * @property {string} id
+ * @property {string} region
+ * @property {string | null} zone
+ * @property {string} address
+ * @property {boolean} reachable
+ * @property {string | null} error
+ * @property {string | null} version
+ * @property {string | null} drained_until
+ * @property {"leaves" | "lost" | null} departure
+ */
+
+/**
+ * @typedef {object} GroupStatus
+ * @property {string} id
+ * @property {string} placement
+ * @property {string | null} leader
+ * @property {boolean} has_majority
+ * @property {string[]} voters
+ * @property {ReplicaStatus[]} replicas
+ */
+
+/** @typedef {"term" | "lag" | "series" | "points" | "file_bytes"} ReplicaFigure */
+/** @typedef {{node: string, role: string} & Record<ReplicaFigure, number | null>} ReplicaStatus */
+
+/**
+ * @typedef {object} ReplicaMove
+ * @property {string} id
+ * @property {string} shard
+ * @property {string | null} from
+ * @property {string | null} to
+ * @property {string} phase
+ * @property {string} reason
+ * @property {number | null} arrived_bytes
+ * @property {number | null} arriving_bytes
+ * @property {number | null} lag
+ * @property {string} begun
+ * @property {string | null} ended
+ */
+
+/** Id of the group that replicates the catalogue. All other groups are shards. */
+export const CATALOGUE = "g0";
+
+/**
+ * Returns the largest value among the replicas of a group.
+ * @param {GroupStatus} group
+ * @param {ReplicaFigure} figure
+ * @returns {number | null}
+ */
+export function largest(group, figure) {
+  const known = group.replicas.map((replica) => replica[figure]).filter((value) => value !== null);
+  return known.length > 0 ? Math.max(...known) : null;
+}
+
+/**
+ * @param {(number | null)[]} values
+ * @returns {number}
+ */
+export function sum(values) {
+  return values.filter((value) => value !== null).reduce((total, value) => total + value, 0);
+}
