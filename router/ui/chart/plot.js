@@ -1,0 +1,182 @@
+// Lays out the axes and paints them and the lines. Coordinates are CSS pixels.
+
+import { clamp, interpolate, LinearScale } from "./scale.js";
+import { clip, pointNear, timeOf, valueExtent, valueOf } from "./series.js";
+import { styleOf } from "./styles.js";
+import { timeTicks } from "./time_axis.js";
+import { traceLine } from "./trace.js";
+import { valueAxis } from "./value_axis.js";
+
+/** @import {ChartLine, ChartPoint} from "./series.js" */
+
+const MARGIN = { top: 10, right: 12, bottom: 40 };
+const LABEL_GAP = 8;
+const TICK_SPACING = { time: 84, value: 32 };
+const MARKER_SPACING = 200;
+
+/** With more lines or samples than this, lines are one device pixel wide. Wider ones take far longer to rasterize. */
+const CROWDED = { lines: 20, samples: 20_000 };
+
+/** One picture of the chart. Any change of data, range, size or theme makes another. */
+export class Plot {
+  pixelRatio = devicePixelRatio;
+  #theme;
+  #size;
+
+  /**
+   * Paints the picture.
+   * @param {HTMLCanvasElement} canvas
+   * @param {ChartLine[]} lines
+   * @param {import("./scale.js").Interval} range
+   * @param {boolean} utc
+   */
+  constructor(canvas, lines, range, utc) {
+    this.lines = lines;
+    this.utc = utc;
+    this.#theme = getComputedStyle(canvas);
+    this.#size = canvas.getBoundingClientRect();
+    const context = this.#clear(canvas);
+    const clipped = lines.map((line) => clip(line, range));
+    const extent = valueExtent(clipped);
+    const bottom = this.#size.height - MARGIN.bottom;
+    const { domain, ticks } = valueAxis(extent ?? [0, 1], Math.max(5, bottom / TICK_SPACING.value));
+    const left = Math.ceil(Math.max(...ticks.map(({ label }) => context.measureText(label).width))) + 2 * LABEL_GAP;
+    this.x = new LinearScale(range, [left, this.#size.width - MARGIN.right]);
+    this.y = new LinearScale(domain, [bottom, MARGIN.top]);
+    this.isEmpty = !extent;
+    if (this.isEmpty) return;
+
+    this.#paintValueAxis(context, ticks);
+    this.#paintTimeAxis(context);
+    const samples = clipped.reduce((sum, { times }) => sum + times.length, 0);
+    context.lineWidth = lines.length > CROWDED.lines || samples > CROWDED.samples ? 1 / this.pixelRatio : 1.5;
+    lines.forEach((line, index) => this.#paintLine(context, line, clipped[index]));
+  }
+
+  /**
+   * Paints one line in bold and fades the others, on a canvas that lies over the picture.
+   * @param {HTMLCanvasElement} overlay
+   * @param {ChartLine} line
+   * @returns {void}
+   */
+  paintEmphasis(overlay, line) {
+    const context = this.#clear(overlay);
+    context.globalAlpha = this.lines.length > CROWDED.lines ? 0.7 : 0.45;
+    context.fillStyle = this.#theme.getPropertyValue("--surface");
+    context.fillRect(this.x.pixels[0] - LABEL_GAP / 2, 0, this.#size.width, this.y.pixels[0] + LABEL_GAP / 2);
+    context.globalAlpha = 1;
+    context.lineWidth = 2;
+    this.#paintLine(context, line, clip(line, this.x.domain));
+  }
+
+  /**
+   * @param {ChartPoint} point
+   * @returns {[x: number, y: number]}
+   */
+  positionOf(point) {
+    return [this.x.toPixel(timeOf(point)), this.y.toPixel(valueOf(point))];
+  }
+
+  /**
+   * @param {HTMLCanvasElement} canvas
+   * @returns {CanvasRenderingContext2D}
+   */
+  #clear(canvas) {
+    canvas.width = Math.round(this.#size.width * this.pixelRatio);
+    canvas.height = Math.round(this.#size.height * this.pixelRatio);
+    const context = /** @type {CanvasRenderingContext2D} */ (canvas.getContext("2d"));
+    context.scale(this.pixelRatio, this.pixelRatio);
+    context.font = `${this.#theme.fontSize} ${this.#theme.fontFamily}`;
+    context.textBaseline = "middle";
+    context.lineJoin = "bevel";
+    context.fillStyle = this.#theme.getPropertyValue("--text-muted");
+    context.strokeStyle = this.#theme.getPropertyValue("--border");
+    context.lineWidth = 1 / this.pixelRatio;
+    return context;
+  }
+
+  /**
+   * @param {CanvasRenderingContext2D} context
+   * @param {{value: number, label: string}[]} ticks
+   * @returns {void}
+   */
+  #paintValueAxis(context, ticks) {
+    const [left, right] = this.x.pixels;
+    context.textAlign = "right";
+    for (const { value, label } of ticks) {
+      const y = this.#snap(this.y.toPixel(value));
+      context.strokeRect(left, y, right - left, 0);
+      context.fillText(label, left - LABEL_GAP, y);
+    }
+  }
+
+  /**
+   * @param {CanvasRenderingContext2D} context
+   * @returns {void}
+   */
+  #paintTimeAxis(context) {
+    const [left, right] = this.x.pixels;
+    const [bottom, top] = this.y.pixels;
+    const freeFrom = [0, 0];
+    context.textAlign = "left";
+    for (const tick of timeTicks(this.x.domain, Math.max(4, (right - left) / TICK_SPACING.time), this.utc)) {
+      const x = this.#snap(this.x.toPixel(tick.timeMs));
+      context.strokeRect(x, top, 0, bottom - top + LABEL_GAP / 2);
+      for (const [row, text] of [tick.label, tick.context].entries()) {
+        const { width } = context.measureText(text);
+        const start = clamp(x - width / 2, 0, this.#size.width - width);
+        if (start < freeFrom[row]) continue;
+        context.fillText(text, start, bottom + (row + 1) * 2 * LABEL_GAP);
+        freeFrom[row] = start + width + LABEL_GAP / 2;
+      }
+    }
+    context.strokeStyle = this.#theme.getPropertyValue("--border-strong");
+    context.strokeRect(left, this.#snap(bottom), right - left, 0);
+  }
+
+  /**
+   * @param {CanvasRenderingContext2D} context
+   * @param {ChartLine} line
+   * @param {import("./series.js").Samples} clipped
+   * @returns {void}
+   */
+  #paintLine(context, line, clipped) {
+    const { stroke, fill, shape } = styleOf(line.id);
+    context.strokeStyle = context.fillStyle = this.#theme.getPropertyValue(stroke);
+    context.beginPath();
+    const isolated = traceLine(clipped, this, context);
+    context.stroke();
+    for (const [x, y] of isolated) context.fillRect(x - 1.5, y - 1.5, 3, 3);
+
+    const marker = new Path2D(shape);
+    context.fillStyle = this.#theme.getPropertyValue(fill);
+    for (const point of this.#markedPoints(line)) {
+      context.save();
+      context.translate(...this.positionOf(point));
+      context.fill(marker);
+      context.stroke(marker);
+      context.restore();
+    }
+  }
+
+  /**
+   * Returns a few points along a line. Multiples of the golden ratio keep the markers of different lines apart.
+   * @param {ChartLine} line
+   * @returns {ChartPoint[]}
+   */
+  #markedPoints(line) {
+    if (this.lines.length === 1 && line.times.length > 1) return [];
+    const count = this.lines.length > CROWDED.lines ? 1 : Math.ceil(this.#size.width / MARKER_SPACING);
+    const phase = (0.5 + line.id * 0.618) % 1;
+    const times = Array.from({ length: count }, (_, index) => interpolate(this.x.domain, (index + phase) / count));
+    return times.flatMap((timeMs) => pointNear(line, timeMs, this.x.domain) ?? []);
+  }
+
+  /**
+   * @param {number} coordinate
+   * @returns {number} The middle of its device pixel, where a thin line is sharp.
+   */
+  #snap(coordinate) {
+    return (Math.floor(coordinate * this.pixelRatio) + 0.5) / this.pixelRatio;
+  }
+}

@@ -1,0 +1,44 @@
+// Reduces a series to the first, least, greatest and last value of each pixel column, so that no spike is lost.
+
+import { isValue } from "./series.js";
+
+/** @import {LinearScale} from "./scale.js" */
+
+/**
+ * Adds the line to a path.
+ * @param {import("./series.js").Samples} samples
+ * @param {{x: LinearScale, y: LinearScale, pixelRatio: number}} scales
+ * @param {Pick<CanvasPath, "moveTo" | "lineTo">} path
+ * @returns {[x: number, y: number][]} Points that no line joins to another column, and that need a mark to be seen.
+ */
+export function traceLine({ times, values }, { x, y, pixelRatio }, path) {
+  /** @type {[number, number][]} */
+  const isolated = [];
+  for (let index = 0; index < times.length;) {
+    const first = values[index];
+    if (!isValue(first)) {
+      index++;
+      continue;
+    }
+    const isJoined = isValue(values[index - 1]);
+    const left = x.toPixel(times[index]);
+    const columnEnd = (Math.floor(left * pixelRatio) + 1) / pixelRatio;
+    let min = first;
+    let max = first;
+    let last = first;
+    for (index++; index < times.length && x.toPixel(times[index]) < columnEnd; index++) {
+      const value = values[index];
+      if (!isValue(value)) continue;
+      min = Math.min(min, value);
+      max = Math.max(max, value);
+      last = value;
+    }
+    if (isJoined) path.lineTo(left, y.toPixel(first));
+    else path.moveTo(left, y.toPixel(first));
+    if (min < Math.min(first, last)) path.lineTo(left, y.toPixel(min));
+    if (max > Math.max(first, last)) path.lineTo(left, y.toPixel(max));
+    if (min < max) path.lineTo(left, y.toPixel(last));
+    if (!isJoined && !(isValue(values[index - 1]) && isValue(values[index]))) isolated.push([left, y.toPixel(first)]);
+  }
+  return isolated;
+}
