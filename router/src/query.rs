@@ -6,6 +6,7 @@
 
 mod admission; // the queue, and the list of running queries
 mod answer_channel; // parts of an answer, its end and its timeout
+mod cardinality; // the largest counts of series and tag values
 mod checked_map; // the newest map, asked for while the query runs
 mod listing; // lists of tags, values and series
 mod merged; // merge of the batches of all nodes
@@ -35,6 +36,7 @@ use checked_map::CheckedMap;
 
 pub(crate) use admission::{QueryAdmission, QuerySummary};
 pub(crate) use answer_channel::AnswerStream;
+pub(crate) use cardinality::{CardinalityQuery, CardinalityReport};
 pub(crate) use select::match_op;
 pub(crate) use text::{TextQuery, TextReply};
 

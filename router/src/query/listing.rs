@@ -19,7 +19,7 @@ const CALL_BYTES: usize = 8 << 20;
 /// Bytes of a list in a call, besides its plan and its tag.
 const LIST_BYTES: usize = 32;
 /// Limit on the memory of all lists of one request.
-const HELD_BYTES_MAX: usize = 256 << 20;
+pub(super) const HELD_BYTES_MAX: usize = 256 << 20;
 
 impl<T: Send> QueryDriver<'_, T> {
     /// Returns a sorted list for each leaf.
@@ -47,8 +47,7 @@ impl<T: Send> QueryDriver<'_, T> {
                 sources.entry((database.id, range.start(), range.end())).or_insert_with(|| database.shards_in(range));
             by_shards.entry((database.id, shards.clone())).or_default().push((number, leaf));
         }
-        // Nodes of 0.2 take one list a call.
-        let call_bytes = if is_upgraded { CALL_BYTES } else { 0 };
+        let call_bytes = list_call_bytes(map);
         let context = self.context();
         let mut held = 0;
         for ((database, shards), leaves) in by_shards {
@@ -121,8 +120,13 @@ fn hold(handle: &QueryHandle, bytes: usize) -> Result<(), Failure> {
     Err(Failure::new(Code::OverLimit, text))
 }
 
+/// Returns the size of a call for lists. Nodes of 0.2 take one list a call.
+pub(super) fn list_call_bytes(map: &Map) -> usize {
+    if map.cluster_version() >= ClusterVersion::V0_3 { CALL_BYTES } else { 0 }
+}
+
 /// Encodes numbered leaves as calls of about `call_bytes`. Conditions that repeat are sent, and compiled, once a call.
-fn calls(leaves: Vec<(usize, NamesLeaf)>, call_bytes: usize) -> Vec<Vec<(usize, v1::NameList)>> {
+pub(super) fn calls(leaves: Vec<(usize, NamesLeaf)>, call_bytes: usize) -> Vec<Vec<(usize, v1::NameList)>> {
     let mut calls = Vec::new();
     let mut call = Vec::new();
     let mut bytes = 0;

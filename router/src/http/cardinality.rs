@@ -1,0 +1,58 @@
+//! `GET /api/cardinality`: checks the parameters, and runs the count as a query.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, Uri};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use meridian_types::Failure;
+
+use super::answer::failure_response;
+use super::openapi::ErrorsV2;
+use super::parameters::Parameters;
+use super::write::bad_request;
+use crate::auth::Caller;
+use crate::query::{CardinalityQuery, CardinalityReport};
+use crate::state::{RouterState, clip};
+
+const LIMIT_DEFAULT: usize = 20;
+const LIMIT_MAX: usize = 1_000;
+
+/// Lists the measurements with the most series, and the tags with the most values.
+#[utoipa::path(
+    get, path = "/api/cardinality", operation_id = "cardinality", tag = "Databases",
+    params(
+        ("db" = String, Query, description = "The database, as `NAME` or `NAME/POLICY`."),
+        ("limit" = Option<u32>, Query, minimum = 1, maximum = 1000, description = "Length of each list; default 20."),
+    ),
+    responses((status = 200, description = "The largest counts.", body = CardinalityReport), ErrorsV2),
+)]
+pub(super) async fn cardinality(
+    State(router): State<Arc<RouterState>>,
+    Extension(caller): Extension<Arc<Caller>>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response {
+    let traceparent = headers.get("traceparent").and_then(|value| value.to_str().ok());
+    let context = router.context(caller, router.config.query_timeout, traceparent);
+    let counting = async { router.cardinality(context, parse_query(&uri)?).await };
+    match counting.await {
+        Ok(report) => Json(report).into_response(),
+        Err(failure) => failure_response(&failure),
+    }
+}
+
+fn parse_query(uri: &Uri) -> Result<CardinalityQuery, Failure> {
+    let parameters = Parameters::of_uri(uri, &["db", "limit"])?;
+    let limit = match parameters.text("limit") {
+        "" => LIMIT_DEFAULT,
+        text => text.parse().ok().filter(|limit| (1..=LIMIT_MAX).contains(limit)).ok_or_else(|| {
+            bad_request(format!("limit is {:?}: use a whole number from 1 to {LIMIT_MAX}", clip(text, 32)))
+        })?,
+    };
+    match parameters.text("db") {
+        "" => Err(bad_request("parameter \"db\" is missing: add ?db=NAME to the URL".into())),
+        database => Ok(CardinalityQuery { database: database.to_owned(), limit }),
+    }
+}
