@@ -1,0 +1,139 @@
+// The result of a query in any language, and its forms as tables and as the lines of a chart.
+
+import { inZone } from "./time.js";
+
+/** @typedef {string | number | bigint | boolean | null} ResultCell */
+
+/**
+ * @typedef {object} ResultSeries
+ * @property {string[]} columns The names of the cells of a row, followed by those of `key`.
+ * @property {ResultCell[][]} rows
+ * @property {ResultCell[]} key Cells that all rows share, such as tags.
+ * @property {number[]} timeColumns These hold RFC 3339 in UTC. The first is the axis of a chart.
+ * @property {string[]} labels Parts of the name in a legend.
+ * @property {number} [stepMs] The distance between rows, if that is fixed.
+ */
+
+/** @typedef {{series: ResultSeries[], warnings: string[], error: string}} QueryResult */
+
+/**
+ * Decodes an answer as it arrives. `finish` keeps the whole rows of a cut-off answer, and returns false for one.
+ * @typedef {{result: QueryResult, push(text: string): void, finish(): boolean}} ResultDecoder
+ */
+
+/** @typedef {{columns: string[], rows: ResultCell[][]}} ResultTable */
+/** @typedef {{times: number[], values: (number | null)[]}} LinePoints */
+
+export const NUMERIC_TYPES = ["float", "integer", "unsigned"];
+export const LINES_MAX = 100;
+/** A pause breaks a line if it is this many times as long as the distances before and after it. */
+const GAP_FACTOR = 10;
+
+/** @returns {QueryResult} */
+export function emptyResult() {
+  return { series: [], warnings: [], error: "" };
+}
+
+/**
+ * @param {ResultCell} cell
+ * @returns {boolean}
+ */
+export function isNumber(cell) {
+  return typeof cell === "number" || typeof cell === "bigint";
+}
+
+/**
+ * @param {string} text A float of Flux or PromQL, which may be `+Inf`, `-Inf` or `NaN`.
+ * @returns {number}
+ */
+export function parseFloatCell(text) {
+  return Number(text.replace(/Inf$/, "Infinity"));
+}
+
+/**
+ * @param {ResultSeries[]} series
+ * @returns {number}
+ */
+export function countRows(series) {
+  return series.reduce((count, { rows }) => count + rows.length, 0);
+}
+
+/**
+ * Returns the rows from `start` up to `end`. Neighbouring series with the same columns share a table.
+ * @param {ResultSeries[]} series
+ * @param {boolean} isUtc
+ * @param {number} start
+ * @param {number} end
+ * @returns {ResultTable[]}
+ */
+export function toTables(series, isUtc, start, end) {
+  /** @type {ResultTable[]} */
+  const tables = [];
+  let passed = 0;
+  for (const { columns, rows, key, timeColumns } of series) {
+    if (passed >= end) break;
+    const wanted = rows.slice(Math.max(start - passed, 0), end - passed);
+    passed += rows.length;
+    if (wanted.length === 0) continue;
+    if (JSON.stringify(tables.at(-1)?.columns) !== JSON.stringify(columns)) tables.push({ columns, rows: [] });
+    for (const row of wanted) {
+      const cells = row.concat(key);
+      for (const column of timeColumns) cells[column] &&= inZone(String(cells[column]), isUtc);
+      tables[tables.length - 1].rows.push(cells);
+    }
+  }
+  return tables;
+}
+
+/**
+ * Makes a line of each column of numbers over time, up to `LINES_MAX`. Labels leave out what all lines share.
+ * @param {ResultSeries[]} all
+ * @returns {{lines: (LinePoints & {label: string})[], total: number}}
+ */
+export function toLines(all) {
+  const found = all.flatMap((series) => numericColumns(series).map((column) => ({ series, column })));
+  const shown = found.slice(0, LINES_MAX);
+  const names = shown.map(({ series, column }) => [...series.labels, series.columns[column]]);
+  const lines = shown.map(({ series, column }, line) => {
+    const distinct = names[line].filter((part, index) => names.some((other) => other[index] !== part));
+    const parts = distinct.length > 0 ? distinct : names[line].filter((part) => !/^(_?value|_result)$/.test(part));
+    return { label: parts.join(" ").trim() || "value", ...linePoints(series, column) };
+  });
+  return { lines, total: found.length };
+}
+
+/**
+ * @param {ResultSeries} series
+ * @returns {number[]}
+ */
+function numericColumns({ rows, timeColumns }) {
+  if (timeColumns.length === 0 || rows.length === 0) return [];
+  return [...rows[0].keys()].filter((column) => rows.some((row) => isNumber(row[column])));
+}
+
+/**
+ * @param {ResultSeries} series
+ * @param {number} column
+ * @returns {LinePoints}
+ */
+function linePoints({ rows, key, timeColumns: [time], stepMs }, column) {
+  const points = rows
+    .map((row) => ({ ms: Date.parse(String(row[time] ?? key[time - row.length])), cell: row[column] }))
+    .filter(({ ms }) => !Number.isNaN(ms))
+    .sort((a, b) => a.ms - b.ms);
+  /** @type {LinePoints} */
+  const line = { times: [], values: [] };
+  for (const [index, { ms, cell }] of points.entries()) {
+    // Distances beyond the ends are NaN, which makes no gap.
+    const previousMs = points[index - 1]?.ms;
+    const usualMs = Math.max(previousMs - points[index - 2]?.ms, points[index + 1]?.ms - ms);
+    const pauseMsMax = stepMs ?? GAP_FACTOR * usualMs;
+    if (pauseMsMax > 0 && ms - previousMs > pauseMsMax) {
+      line.times.push((previousMs + ms) / 2);
+      line.values.push(null);
+    }
+    line.times.push(ms);
+    line.values.push(isNumber(cell) && Number.isFinite(Number(cell)) ? Number(cell) : null);
+  }
+  return line;
+}

@@ -1,0 +1,133 @@
+// Lists the names in databases through InfluxQL, and remembers them for a short time.
+
+import { fetchResult } from "./fetch_result.js";
+import { prepare, quote } from "./influxql.js";
+
+/** @import { SchemaColumn } from "./languages.js" */
+/** @import { ResultSeries } from "./result.js" */
+
+const CACHE_AGE_MS_MAX = 60_000;
+/** A generated query looks at this many tags for one to group by. */
+const GROUP_CANDIDATES_MAX = 6;
+const GROUPS_MAX = 12;
+
+export class SchemaCache {
+  /** @type {Map<string, Promise<ResultSeries[]>>} */
+  #listings = new Map();
+  #clearedAtMs = Date.now();
+  #signal;
+
+  /** @param {AbortSignal} signal */
+  constructor(signal) {
+    this.#signal = signal;
+  }
+
+  clear() {
+    this.#listings.clear();
+    this.#clearedAtMs = Date.now();
+  }
+
+  /** @returns {Promise<string[]>} */
+  async databases() {
+    return columnOf(await this.#list("", "SHOW DATABASES"), "name");
+  }
+
+  /**
+   * @param {string} database
+   * @returns {Promise<{name: string, isDefault: boolean}[]>}
+   */
+  async policies(database) {
+    const listing = await this.#list(database, "SHOW RETENTION POLICIES");
+    const defaults = columnOf(listing, "default");
+    return columnOf(listing, "name").map((name, index) => ({ name, isDefault: defaults[index] === "true" }));
+  }
+
+  /**
+   * @param {string} database
+   * @returns {Promise<string[]>} Measurements and metrics.
+   */
+  async measurements(database) {
+    return columnOf(await this.#list(database, "SHOW MEASUREMENTS"), "name");
+  }
+
+  /**
+   * @param {string} database
+   * @param {string} [measurement] Without it, all measurements are listed.
+   * @returns {Promise<SchemaColumn[]>} Fields, then tags.
+   */
+  async columns(database, measurement) {
+    const from = measurement ? ` FROM ${quote(measurement)}` : "";
+    const listing = await this.#list(database, `SHOW FIELD KEYS${from}; SHOW TAG KEYS${from}`);
+    return listing.flatMap(({ rows, key }) =>
+      rows.map(([name, type = "tag"]) => ({ database, measurement: `${key[0]}`, name: `${name}`, type: `${type}` })),
+    );
+  }
+
+  /**
+   * @param {SchemaColumn} tag
+   * @param {number} limit
+   * @param {string} part Text that the values must contain, in any case.
+   * @returns {Promise<string[]>}
+   */
+  async tagValues({ database, measurement, name }, limit, part = "") {
+    const where = part && `WHERE value =~ /(?i)${part.replace(/[\\/^$.*+?()[\]{}|]/g, "\\$&")}/`;
+    const statement = `SHOW TAG VALUES FROM ${quote(measurement)} WITH KEY = ${quote(name)} ${where} LIMIT ${limit}`;
+    return columnOf(await this.#list(database, statement), "value");
+  }
+
+  /**
+   * @param {SchemaColumn} field
+   * @returns {Promise<string | undefined>} A tag with several values, but few enough for a line each.
+   */
+  async groupingTag({ database, measurement }) {
+    const tags = (await this.columns(database, measurement)).filter(({ type }) => type === "tag");
+    for (const tag of tags.slice(0, GROUP_CANDIDATES_MAX)) {
+      const { length } = await this.tagValues(tag, GROUPS_MAX + 1);
+      if (length > 1 && length <= GROUPS_MAX) return tag.name;
+    }
+    return undefined;
+  }
+
+  /**
+   * @param {SchemaColumn} field
+   * @returns {Promise<number>} The time of the newest value, or NaN.
+   */
+  async newestMs({ database, measurement, name }) {
+    const listing = await this.#fetch(database, `SELECT last(${quote(name)}) FROM ${quote(measurement)}`);
+    return Date.parse(columnOf(listing, "time")[0]);
+  }
+
+  /**
+   * @param {string} database
+   * @param {string} statement
+   * @returns {Promise<ResultSeries[]>}
+   */
+  #list(database, statement) {
+    if (Date.now() - this.#clearedAtMs > CACHE_AGE_MS_MAX) this.clear();
+    const key = `${database}\n${statement}`;
+    const listing = this.#listings.get(key) ?? this.#fetch(database, statement);
+    this.#listings.set(key, listing);
+    listing.catch(() => this.#listings.delete(key));
+    return listing;
+  }
+
+  /**
+   * @param {string} database
+   * @param {string} statement
+   * @returns {Promise<ResultSeries[]>}
+   */
+  async #fetch(database, statement) {
+    const { series, warnings, error } = await fetchResult(prepare(statement, database), this.#signal);
+    if (error || warnings.length > 0) throw new Error(`${statement}: ${error || warnings[0]}`);
+    return series;
+  }
+}
+
+/**
+ * @param {ResultSeries[]} listing
+ * @param {string} name
+ * @returns {string[]}
+ */
+function columnOf(listing, name) {
+  return listing.flatMap(({ columns, rows }) => rows.map((row) => String(row[columns.indexOf(name)])));
+}

@@ -1,0 +1,70 @@
+// Time ranges, the windows that suit them, and times as text. It reads no clock.
+
+/** @typedef {{from: string, to: string, startMs: number, endMs: number, windowMs: number}} TimeRange */
+
+/** @type {Record<string, number>} */
+const UNITS_MS = { w: 604_800_000, d: 86_400_000, h: 3_600_000, m: 60_000, s: 1000, ms: 1 };
+const WINDOWS = "1ms 10ms 100ms 1s 5s 10s 30s 1m 2m 5m 10m 30m 1h 2h 6h 12h 1d".split(" ");
+const WINDOWS_PER_RANGE_MAX = 360;
+/** A timestamp is a signed 64-bit count of nanoseconds. */
+const TIME_MS_MAX = 2 ** 63 / 1e6;
+
+/**
+ * @param {{from: string, to: string}} bounds Each is `now`, such as `now-1h`, or a time in RFC 3339.
+ * @param {number} nowMs
+ * @returns {TimeRange}
+ */
+export function resolveRange({ from, to }, nowMs) {
+  const startMs = parseBound(from, nowMs);
+  const endMs = parseBound(to, nowMs);
+  if (startMs >= endMs) throw new Error(`The range must start before it ends, but goes from ${from} to ${to}.`);
+  const shortestMs = (endMs - startMs) / WINDOWS_PER_RANGE_MAX;
+  const windowMs = WINDOWS.map(parseDuration).find((ms) => ms >= shortestMs);
+  return { from, to, startMs, endMs, windowMs: windowMs ?? Math.ceil(shortestMs / UNITS_MS.d) * UNITS_MS.d };
+}
+
+/**
+ * @param {number} ms
+ * @returns {string} RFC 3339 in UTC.
+ */
+export function toRfc3339(ms) {
+  return new Date(ms).toISOString().replace(".000", "");
+}
+
+/**
+ * Moves a time to the chosen zone, and keeps the nanoseconds that a `Date` would lose.
+ * @param {string} time RFC 3339 in UTC.
+ * @param {boolean} isUtc
+ * @returns {string} RFC 3339.
+ */
+export function inZone(time, isUtc) {
+  const parts = isUtc ? null : /^(.{19})(\.\d+)?Z$/.exec(time);
+  if (!parts) return time;
+  const date = new Date(`${parts[1]}Z`);
+  const offsetMs = -Math.round(date.getTimezoneOffset()) * UNITS_MS.m;
+  const offset = (offsetMs < 0 ? "-" : "+") + toRfc3339(Math.abs(offsetMs)).slice(11, 16);
+  return toRfc3339(date.getTime() + offsetMs).slice(0, 19) + (parts[2] ?? "") + offset;
+}
+
+/**
+ * @param {string} bound
+ * @param {number} nowMs
+ * @returns {number}
+ */
+function parseBound(bound, nowMs) {
+  let ms = NaN;
+  if (bound === "now") ms = nowMs;
+  else if (bound.startsWith("now-")) ms = nowMs - parseDuration(bound.slice("now-".length));
+  else if (/^\d{4}-\d\d-\d\dT.+(Z|[+-]\d\d:\d\d)$/.test(bound)) ms = Date.parse(bound);
+  if (Math.abs(ms) < TIME_MS_MAX) return ms;
+  throw new Error(`"${bound}" is no time from 1678 to 2261, such as now-1h or 2026-01-01T00:00:00Z.`);
+}
+
+/**
+ * @param {string} duration Such as `5m`.
+ * @returns {number} Milliseconds, or NaN.
+ */
+function parseDuration(duration) {
+  const [, count, unit] = /^(\d+)(ms|[smhdw])$/.exec(duration) ?? [];
+  return Number(count) * UNITS_MS[unit];
+}
