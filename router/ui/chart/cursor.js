@@ -167,18 +167,19 @@ function band(className, plot, times) {
 }
 
 /**
- * Puts a box on the side of a point that has more room. If it does not fit there, it goes above or below.
+ * Puts a box diagonally beside a point, where it covers little of the point's line.
  * @param {HTMLElement} box
  * @param {number} x
  * @param {number} y
  * @param {HTMLElement} bounds
  * @returns {void}
  */
-function placeBeside(box, x, y, { clientWidth, clientHeight }) {
+function placeBeside(box, x, y, bounds) {
+  const { clientWidth } = bounds;
   const { offsetWidth: width, offsetHeight: height } = box;
   const beside = x < clientWidth / 2 ? x + TOOLTIP_GAP : x - TOOLTIP_GAP - width;
   const left = clamp(beside, 0, clientWidth - width);
-  const aboveOrBelow = y > height + TOOLTIP_GAP ? y - TOOLTIP_GAP - height : y + TOOLTIP_GAP;
-  const top = left === beside ? clamp(y - height / 2, 0, clientHeight - height) : aboveOrBelow;
+  const below = Math.min(y + TOOLTIP_GAP, innerHeight - bounds.getBoundingClientRect().top - height);
+  const top = y > height + TOOLTIP_GAP ? y - TOOLTIP_GAP - height : below;
   box.style.translate = `${Math.round(left)}px ${Math.round(top)}px`;
 }

@@ -34,18 +34,19 @@ export class ChartLegend {
   }
 
   /**
-   * The user's choice stays as long as one of the chosen labels does.
+   * An isolated series stays isolated, and hidden ones stay hidden.
    * @param {ChartLine[]} lines
    * @returns {void}
    */
   setLines(lines) {
-    const chosen = new Set(this.visible.length < this.#lines.length ? this.visible.map(({ label }) => label) : []);
+    const wasVisible = new Map(this.#lines.map((line) => [line.label, this.visible.includes(line)]));
+    const isIsolated = this.visible.length === 1 && this.#lines.length > 1;
     if (lines.length !== this.#lines.length || lines.some(({ id, label }) => label !== this.#lines[id].label)) {
       this.#buttons = lines.map((line) => this.#button(line));
       this.element.replaceChildren(...this.#buttons);
     }
     this.#lines = lines;
-    this.#choose(lines.filter(({ label }) => chosen.has(label)));
+    this.#choose(lines.filter(({ label }) => wasVisible.get(label) ?? !isIsolated));
   }
 
   /**

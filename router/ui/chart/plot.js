@@ -11,8 +11,11 @@ import { valueAxis } from "./value_axis.js";
 
 const MARGIN = { top: 10, right: 12, bottom: 40 };
 const LABEL_GAP = 8;
-const TICK_SPACING = { time: 84, value: 32 };
+const TICK_SPACING = { time: 96, value: 32 };
 const MARKER_SPACING = 200;
+
+/** A line with more isolated points than this shows them as small dots. */
+const ISOLATED_MARKERS_MAX = 100;
 
 /** With more lines or samples than this, lines are one device pixel wide. Wider ones take far longer to rasterize. */
 const CROWDED = { lines: 20, samples: 20_000 };
@@ -61,7 +64,7 @@ export class Plot {
    */
   paintEmphasis(overlay, line) {
     const context = this.#clear(overlay);
-    context.globalAlpha = this.lines.length > CROWDED.lines ? 0.7 : 0.45;
+    context.globalAlpha = this.lines.length > CROWDED.lines ? 0.6 : 0.4;
     context.fillStyle = this.#theme.getPropertyValue("--surface");
     context.fillRect(this.x.pixels[0] - LABEL_GAP / 2, 0, this.#size.width, this.y.pixels[0] + LABEL_GAP / 2);
     context.globalAlpha = 1;
@@ -127,7 +130,7 @@ export class Plot {
         const start = clamp(x - width / 2, 0, this.#size.width - width);
         if (start < freeFrom[row]) continue;
         context.fillText(text, start, bottom + (row + 1) * 2 * LABEL_GAP);
-        freeFrom[row] = start + width + LABEL_GAP / 2;
+        freeFrom[row] = start + width + LABEL_GAP;
       }
     }
     context.strokeStyle = this.#theme.getPropertyValue("--border-strong");
@@ -146,13 +149,15 @@ export class Plot {
     context.beginPath();
     const isolated = traceLine(clipped, this, context);
     context.stroke();
-    for (const [x, y] of isolated) context.fillRect(x - 1.5, y - 1.5, 3, 3);
+    const marked = this.#markedPoints(line).map((point) => this.positionOf(point));
+    if (isolated.length <= ISOLATED_MARKERS_MAX) marked.push(...isolated);
+    else for (const [x, y] of isolated) context.fillRect(x - 1.5, y - 1.5, 3, 3);
 
     const marker = new Path2D(shape);
     context.fillStyle = this.#theme.getPropertyValue(fill);
-    for (const point of this.#markedPoints(line)) {
+    for (const [x, y] of marked) {
       context.save();
-      context.translate(...this.positionOf(point));
+      context.translate(x, y);
       context.fill(marker);
       context.stroke(marker);
       context.restore();
@@ -165,7 +170,7 @@ export class Plot {
    * @returns {ChartPoint[]}
    */
   #markedPoints(line) {
-    if (this.lines.length === 1 && line.times.length > 1) return [];
+    if (this.lines.length === 1) return [];
     const count = this.lines.length > CROWDED.lines ? 1 : Math.ceil(this.#size.width / MARKER_SPACING);
     const phase = (0.5 + line.id * 0.618) % 1;
     const times = Array.from({ length: count }, (_, index) => interpolate(this.x.domain, (index + phase) / count));

@@ -4,16 +4,19 @@ import { isValue } from "./series.js";
 
 /** @import {LinearScale} from "./scale.js" */
 
+const VISIBLE_WIDTH_MIN = 2;
+
 /**
  * Adds the line to a path.
  * @param {import("./series.js").Samples} samples
  * @param {{x: LinearScale, y: LinearScale, pixelRatio: number}} scales
  * @param {Pick<CanvasPath, "moveTo" | "lineTo">} path
- * @returns {[x: number, y: number][]} Points that no line joins to another column, and that need a mark to be seen.
+ * @returns {[x: number, y: number][]} The positions of single points, and of pieces too short to be seen.
  */
 export function traceLine({ times, values }, { x, y, pixelRatio }, path) {
   /** @type {[number, number][]} */
   const isolated = [];
+  let pieceStart = 0;
   for (let index = 0; index < times.length;) {
     const first = values[index];
     if (!isValue(first)) {
@@ -22,6 +25,7 @@ export function traceLine({ times, values }, { x, y, pixelRatio }, path) {
     }
     const isJoined = isValue(values[index - 1]);
     const left = x.toPixel(times[index]);
+    if (!isJoined) pieceStart = left;
     const columnEnd = (Math.floor(left * pixelRatio) + 1) / pixelRatio;
     let min = first;
     let max = first;
@@ -38,7 +42,8 @@ export function traceLine({ times, values }, { x, y, pixelRatio }, path) {
     if (min < Math.min(first, last)) path.lineTo(left, y.toPixel(min));
     if (max > Math.max(first, last)) path.lineTo(left, y.toPixel(max));
     if (min < max) path.lineTo(left, y.toPixel(last));
-    if (!isJoined && !(isValue(values[index - 1]) && isValue(values[index]))) isolated.push([left, y.toPixel(first)]);
+    const continues = isValue(values[index - 1]) && isValue(values[index]);
+    if (!continues && left - pieceStart < VISIBLE_WIDTH_MIN) isolated.push([left, y.toPixel(first)]);
   }
   return isolated;
 }
