@@ -3,7 +3,7 @@
 
 mod drain;
 mod init;
-pub(crate) mod moves;
+mod moves;
 pub(crate) mod node_name;
 mod nodes;
 pub(crate) mod plan;

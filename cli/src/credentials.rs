@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 use meridian_client::{BearerToken, TlsSettings, with_tls};
 use meridian_env::{Class, Env, Secret, real};
-use meridian_types::TokenHash;
 
 use crate::GLOBAL;
 use crate::failure::CliError;
@@ -81,10 +80,10 @@ async fn read_secret(env: &Env, file: PathBuf) -> Result<Secret, CliError> {
     meridian_env::run(&*env.work, Class::Scan, read).await.map_err(|why| CliError::usage(why, HELP))
 }
 
-/// Returns the hash of the secret in the file of `--admin-token-file`, if that is given.
-pub(crate) async fn admin_token(env: &Env, option: &Option<String>) -> Result<Option<TokenHash>, CliError> {
+/// Returns the secret in the file of `--admin-token-file`, if that is given.
+pub(crate) async fn admin_token(env: &Env, option: &Option<String>) -> Result<Option<Secret>, CliError> {
     let Some(file) = path(option) else { return Ok(None) };
-    Ok(Some(adopt_secret(env, file).await?.hash()))
+    Ok(Some(adopt_secret(env, file).await?))
 }
 
 /// Reads a secret that somebody else has chosen, and warns if it is easy to guess.

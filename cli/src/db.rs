@@ -3,14 +3,12 @@
 mod limits; // series, points and queries
 mod loss; // rows that a command discards
 
-use std::collections::BTreeMap;
-
 use meridian_proto::{policies_from_wire, v1};
+use meridian_router::report::DatabaseRecord;
 use meridian_types::{
     Code, DATABASE_NAMES, DatabaseId, DatabasePolicies, Duration, Failure, Policies, PolicyAction, PolicyChange,
     TimeRange, Timestamp, database_name_is_valid, parse_duration, split_policy,
 };
-use serde::Serialize;
 
 use self::limits::LimitArgs;
 use crate::confirm::Confirmation;
@@ -165,7 +163,7 @@ fn warn_of_other_settings(args: &Create, found: &v1::Database) {
     let mut shard_by = args.shard_by.clone();
     shard_by.sort();
     shard_by.dedup();
-    let View { name, retention, future, placement, .. } = found.clone().into();
+    let DatabaseRecord { name, retention, future, placement, .. } = found.clone().into();
     let asked_retention = if args.retention.nanos() == 0 { "0".to_owned() } else { args.retention.to_string() };
     for (flag, has, asked, can_change) in [
         ("retention", retention.unwrap_or_else(|| "0".to_owned()), asked_retention, true),
@@ -295,7 +293,7 @@ async fn alter_settings(args: Alter, server: &Server) -> Result<(), CliError> {
         _ => failure.into(),
     })?;
     made.iter().for_each(|made| output::say(made));
-    let View { name, retention, future, .. } = reply.into_inner().database.unwrap_or_default().into();
+    let DatabaseRecord { name, retention, future, .. } = reply.into_inner().database.unwrap_or_default().into();
     let retention = retention.unwrap_or_else(|| "for ever".into());
     output::say(&format!(
         "database {name:?} keeps points {retention}, and takes them up to {future} ahead of the clock"
@@ -342,49 +340,14 @@ async fn drop_database(args: Drop, server: &Server) -> Result<(), CliError> {
     Ok(())
 }
 
-/// A database as `--json` prints it. Durations have the form in which they are typed, such as `30d`. A retention of
-/// null means for ever.
-#[derive(Debug, Serialize)]
-struct View {
-    name: String,
-    id: String,
-    retention: Option<String>,
-    future: String,
-    /// Tags that decide the shard of a series; null if all tags do.
-    shard_by: Option<Vec<String>>,
-    placement: String,
-    /// The limits that are set, by the names of their flags.
-    #[serde(flatten)]
-    limits: BTreeMap<&'static str, u64>,
-}
-
-impl From<v1::Database> for View {
-    fn from(database: v1::Database) -> Self {
-        let span = |nanos: i64| Duration::from_nanos(nanos).unwrap_or_default();
-        Self {
-            name: database.name,
-            id: DatabaseId(database.id).to_string(),
-            retention: (database.retention > 0).then(|| span(database.retention).to_string()),
-            future: span(database.future).to_string(),
-            shard_by: database.shard_by_some.then_some(database.shard_by),
-            placement: if database.placement.is_empty() { "default".into() } else { database.placement },
-            limits: BTreeMap::new(),
-        }
-    }
-}
-
 fn json(databases: Vec<v1::Database>, all_limits: &[v1::DatabaseLimits]) -> String {
-    let views = databases.into_iter().map(|database| {
-        let own = all_limits.iter().find(|limits| limits.database == database.name);
-        View { limits: own.map(limits::by_name).unwrap_or_default(), ..database.into() }
-    });
-    views.map(|view| serde_json::to_string(&view).expect("strings are always JSON") + "\n").collect()
+    DatabaseRecord::with_limits(databases, all_limits).iter().map(output::json_line).collect()
 }
 
 fn plain(databases: Vec<v1::Database>) -> String {
     let headings = ["name", "id", "retention", "future", "shard by", "placement"].map(table::text);
     let row = |database| {
-        let view = View::from(database);
+        let view = DatabaseRecord::from(database);
         let retention = view.retention.unwrap_or_else(|| "for ever".into());
         let shard_by = view.shard_by.map_or_else(|| "all tags".into(), |tags| tags.join(","));
         vec![view.name, view.id, retention, view.future, shard_by, view.placement]

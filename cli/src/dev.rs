@@ -2,6 +2,7 @@
 //! It replicates and fsyncs like any other cluster, and its data is there again at the next start.
 
 mod children; // one process for each part
+mod demo; // data of simulated sensors
 mod here; // all parts in this process
 mod record; // settings and addresses that are kept in the directory
 
@@ -10,13 +11,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use meridian_client::{Cluster, connect};
-use meridian_env::{Context, Env, Listener, deadline, listen_anywhere};
+use meridian_env::{Context, Env, Listener, Secret, deadline, listen_anywhere};
 use meridian_node::{Addresses, LogSettings, StorageSettings, Timing};
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::{failure_of, v1};
 use meridian_types::{Code, Failure, NodeId, TokenHash};
 
 use crate::dev::children::Children;
+use crate::dev::demo::DemoWriter;
 use crate::dev::here::LocalCluster;
 use crate::dev::record::{NodeRecord, Record};
 use crate::failure::CliError;
@@ -35,9 +37,14 @@ const ASK_EVERY: Duration = Duration::from_millis(20);
 ///
 /// The data is in --data and is there again at the next start. Ctrl-C stops it.
 ///
+/// With --demo and --processes, kill the process of a node and watch the console: the others run on.
+///
 /// Example: meridian dev --data ./meridian-data
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
+    /// Write 100 simulated sensors to the database `demo`: a day of history, then a row each every second
+    #[arg(long)]
+    demo: bool,
     /// Where all data goes
     #[arg(long, default_value = "./meridian-data", value_name = "DIR")]
     data: PathBuf,
@@ -101,7 +108,7 @@ pub(crate) struct MachineShare {
 /// All that is put into the catalogue at each start.
 #[derive(Debug)]
 struct StartupChanges {
-    admin_token: Option<TokenHash>,
+    admin_token: Option<Secret>,
     setup: Option<Setup>,
 }
 
@@ -116,6 +123,9 @@ trait Parts {
 
     /// Resolves when a part ends that was not asked to stop. A node that was removed from the cluster may end.
     async fn ended(&mut self) -> Failure;
+
+    /// Lets the cluster run on when the process of a node ends, so that people can try an outage.
+    fn tolerate_node_exits(&mut self) {}
 
     /// Stops one part after the other, and waits for each. The router goes first, so that its last requests still reach
     /// the nodes.
@@ -186,8 +196,8 @@ async fn up(
         form(env, args, record, parts).await?;
     }
     let nodes: Vec<_> = record.nodes.iter().map(|node| node.data.clone()).collect();
-    if let Some(hash) = changes.admin_token {
-        watched(parts, enable_authentication(env, nodes.clone(), hash)).await?;
+    if let Some(secret) = &changes.admin_token {
+        watched(parts, enable_authentication(env, nodes.clone(), secret.hash())).await?;
     }
     parts.start_router(meridian_router::Config {
         http: args.http.clone(),
@@ -205,11 +215,28 @@ async fn up(
     if let Some(setup) = changes.setup {
         watched(parts, setup.create(env, nodes)).await?;
     }
+    let demo = if args.demo { Some(start_demo(env, args, changes.admin_token.as_ref(), parts).await?) } else { None };
     welcome(args, record)?;
     if changes.admin_token.is_some() {
         output::say("authentication is on: add -H 'Authorization: Token SECRET' to curl, and --token-file to commands");
     }
-    Err(parts.ended().await.into())
+    let Some(demo) = demo else { return Err(parts.ended().await.into()) };
+    parts.tolerate_node_exits();
+    Ok(watched(parts, async { Ok(demo.run().await) }).await?)
+}
+
+/// Stores the history of the demo.
+async fn start_demo(
+    env: &Env,
+    args: &Args,
+    secret: Option<&Secret>,
+    parts: &mut impl Parts,
+) -> Result<DemoWriter, CliError> {
+    output::say("writing a day of demo data …");
+    watched(parts, DemoWriter::start(env, &args.grpc, secret)).await.map_err(|failure| {
+        let failure = Failure { message: format!("the history of --demo is incomplete: {failure}"), ..failure };
+        CliError::with_help(failure, "start without --demo, or with another --data")
+    })
 }
 
 /// Starts the nodes one after the other, so that each gets the id after which its directory is named.
@@ -346,12 +373,15 @@ fn welcome(args: &Args, record: &Record) -> Result<(), CliError> {
     let server = if grpc == "127.0.0.1:7171" { String::new() } else { format!(" --server {grpc}") };
     // The program as it was typed to start this process, so that the example works in the same place.
     let meridian = std::env::args().next().unwrap_or_else(|| "meridian".into());
+    let demo = if args.demo { "demo    100 devices write `sensors` in the database `demo` every second\n" } else { "" };
     let text = format!(
         "Meridian {version} takes writes.\n\n\
+         console http://{http}/ui/\n\
          http    http://{http}    (InfluxDB line protocol: /api/v2/write, /write; /health, /ready, /metrics)\n\
          grpc    {grpc}           (meridian.v1.Data and Admin)\n\
          data    {data}\n\
-         nodes   {nodes} in regions {regions}, {shards} shards, {copies} copies of each, fsync on\n\n\
+         nodes   {nodes} in regions {regions}, {shards} shards, {copies} copies of each, fsync on\n\
+         {demo}\n\
          Write a point and read it back:\n\n\
          \x20 curl -i 'http://{http}/api/v2/write?bucket=demo' --data-binary 'weather,city=oslo temperature=3.5'\n\
          \x20 {meridian} query weather --db demo{server}\n\n\

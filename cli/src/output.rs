@@ -3,6 +3,7 @@
 use std::io::{self, Write as _};
 
 use meridian_types::Timestamp;
+use serde::Serialize;
 
 use crate::failure::CliError;
 
@@ -28,6 +29,11 @@ pub(crate) fn say(text: &str) {
 pub(crate) fn draw(text: &str) {
     let mut stderr = io::stderr().lock();
     drop(write!(stderr, "{text}").and_then(|()| stderr.flush()));
+}
+
+/// Renders a record as a line of JSON.
+pub(crate) fn json_line(record: &impl Serialize) -> String {
+    serde_json::to_string(record).expect("strings and numbers are always JSON") + "\n"
 }
 
 /// A time without its fraction of a second.

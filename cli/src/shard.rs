@@ -2,14 +2,12 @@
 
 mod list;
 
-use std::collections::BTreeMap;
-
 use meridian_proto::v1;
+use meridian_router::report::MoveRecord;
 use meridian_types::{NodeId, ShardId};
 use serde::Serialize;
 
 use crate::cluster::ask_status;
-use crate::cluster::moves::MoveRecord;
 use crate::cluster::node_name::NodeName;
 use crate::failure::CliError;
 use crate::output;
@@ -139,9 +137,9 @@ async fn move_copy(args: &MoveArgs, server: &Server) -> Result<(), CliError> {
     let mut admin = server.admin().await?;
     let request = v1::MoveReplicaRequest { shard: args.shard.0, from_node: from.0, to_node: to.0 };
     let reply = server.change(admin.move_replica(request), server.deadline()).await.map_err(about_shard)?;
-    let record = MoveRecord::new(&reply.into_inner().r#move.unwrap_or_default(), &BTreeMap::new());
+    let record = MoveRecord::from(&reply.into_inner().r#move.unwrap_or_default());
     output::say(&record.text());
-    if args.json { output::print(record.json()) } else { Ok(()) }
+    if args.json { output::print(output::json_line(&record)) } else { Ok(()) }
 }
 
 async fn transfer_leader(args: &TransferArgs, server: &Server) -> Result<(), CliError> {

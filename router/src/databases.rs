@@ -1,9 +1,9 @@
-//! Creates, changes and drops databases for any protocol, and writes each to the audit log. The caller is authorized
-//! already.
+//! Lists, creates, changes and drops databases for any protocol. Each change is authorized already, and is written to
+//! the audit log.
 
 use meridian_client::Database;
-use meridian_proto::v1;
-use meridian_types::{DatabaseId, Duration, EpochId, Failure};
+use meridian_proto::{limits_to_wire, policies_to_wire, v1};
+use meridian_types::{DatabaseId, Duration, EpochId, Failure, Timestamp};
 
 use crate::auth::RequestContext;
 use crate::state::RouterState;
@@ -20,6 +20,22 @@ impl DatabaseKey {
 }
 
 impl RouterState {
+    /// Lists the databases on which the caller has a role.
+    pub(crate) async fn list_databases(&self, context: &RequestContext) -> Result<v1::ListDatabasesReply, Failure> {
+        let caller = &context.caller;
+        let map = &self.cluster.refresh(context).await?;
+        self.authenticate(caller, "list databases")?;
+        let databases = map.databases.values().filter(|database| self.lists(caller, map, &database.name));
+        let mut policies = policies_to_wire(map.policies());
+        policies.retain(|policies| self.lists(caller, map, &policies.database));
+        let limits = map.limits().iter().filter(|(database, _)| self.lists(caller, map, database));
+        Ok(v1::ListDatabasesReply {
+            databases: databases.map(|database| database_to_proto(database)).collect(),
+            policies,
+            limits: limits.map(|(database, limits)| limits_to_wire(database, *limits)).collect(),
+        })
+    }
+
     pub(crate) async fn create_database(
         &self,
         context: &RequestContext,
@@ -58,5 +74,18 @@ impl RouterState {
         let limits = limits.into_iter().filter_map(|(name, limit)| Some(format!(", {name} {}", limit?)));
         let object = request.database.clone() + &limits.collect::<String>();
         self.audited(&context.caller, "set limits", &object, self.cluster.set_limits(context, request)).await
+    }
+}
+
+fn database_to_proto(database: &Database) -> v1::Database {
+    v1::Database {
+        id: database.id.0,
+        name: database.name.clone(),
+        shard_by_some: database.shard_by.is_some(),
+        shard_by: database.shard_by.clone().unwrap_or_default(),
+        retention: database.retention.nanos(),
+        future: database.future.nanos(),
+        kept_from: (database.kept_from > Timestamp::MIN).then(|| database.kept_from.nanos()),
+        placement: database.placement.clone(),
     }
 }

@@ -5,10 +5,12 @@
 //! restart would lose. Uses network, clock and threads only through `Env`, so that [`run`] is the same in production
 //! and in simulation.
 
+pub mod report; // records for operators
+
 mod auth; // who may do what
 mod buffers; // buffers of large request bodies
 mod database_limits; // points and queries of each database
-mod databases; // changes of databases
+mod databases; // lists and changes of databases
 mod delete; // deletes, in all shards
 mod grpc; // gRPC services
 mod http; // HTTP paths for clients and operators
@@ -18,6 +20,7 @@ mod query; // queries
 mod ready; // readiness check
 mod schema; // measurements, fields and tags
 mod state; // state that all requests share
+mod status; // status of the cluster
 mod tags; // check of tag names
 mod write; // writes
 
@@ -32,6 +35,7 @@ use tokio::sync::watch;
 use crate::state::RouterState;
 
 pub use auth::parse_origin;
+pub use http::openapi_document;
 
 /// Settings of a router.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -24,6 +24,7 @@ pub(crate) struct Metrics {
     pub(crate) exemplars_dropped: Counter,
     pub(crate) body_bytes: Counter,
     pub(crate) rows_read: Counter,
+    pub(crate) node_status_calls: Counter,
     pub(crate) queries_queued: Gauge,
     write_seconds: Histogram,
     query_seconds: Histogram,
@@ -53,6 +54,7 @@ impl Default for Metrics {
             exemplars_dropped: Counter::default(),
             body_bytes: Counter::default(),
             rows_read: Counter::default(),
+            node_status_calls: Counter::default(),
             queries_queued: Gauge::default(),
             write_seconds: seconds(),
             query_seconds: seconds(),
@@ -82,6 +84,8 @@ impl Metrics {
             self.body_bytes.clone(),
         );
         registry.register("rows_read", "Rows of answers", self.rows_read.clone());
+        let calls = "Calls to nodes for the status of the cluster";
+        registry.register("node_status_calls", calls, self.node_status_calls.clone());
         let (write, query) = (self.write_seconds.clone(), self.query_seconds.clone());
         registry.register_with_unit("write", "From arrival to answer of a write", Unit::Seconds, write);
         registry.register_with_unit("query", "From arrival to the last row of a query", Unit::Seconds, query);

@@ -22,6 +22,7 @@ use crate::database_limits::DatabaseUsage;
 use crate::metrics::Metrics;
 use crate::query::QueryAdmission;
 use crate::ready::ReadyCache;
+use crate::status::SharedPoll;
 use crate::tags::KnownTags;
 use crate::write::{Budget, Combiners, MetadataCache, SeriesCache};
 
@@ -46,6 +47,7 @@ pub(crate) struct RouterState {
     pub(crate) query_memory: Arc<MemoryPool>,
     pub(crate) metrics: Metrics,
     pub(crate) ready: ReadyCache,
+    pub(crate) status_poll: SharedPoll,
     /// Tags that are known to exist, so that no shard is asked about them.
     pub(crate) tags: KnownTags,
     pub(crate) confirmation: TokenConfirmation,
@@ -71,6 +73,7 @@ impl RouterState {
             query_memory: Arc::new(MemoryPool::new(usize::try_from(config.query_memory_bytes).unwrap_or(usize::MAX))),
             metrics: Metrics::default(),
             ready: ReadyCache::default(),
+            status_poll: SharedPoll::default(),
             tags: KnownTags::default(),
             confirmation: TokenConfirmation::default(),
             unsecured: UnsecuredClients::default(),

@@ -55,7 +55,7 @@ pub(super) async fn run(args: InitArgs, server: &Server) -> Result<(), CliError>
     server.check_address()?;
     let clock = &*server.env.clock;
     let end = clock.now() + Duration::from_nanos(args.wait.nanos().unsigned_abs());
-    let token = credentials::admin_token(&server.env, &args.admin_token_file).await?;
+    let token = credentials::admin_token(&server.env, &args.admin_token_file).await?.map(|secret| secret.hash());
     let begun = match args.if_absent {
         true => begin_if_absent(&args, token, server, end).await?,
         false => begin(&args, token, server).await?,

@@ -2,6 +2,7 @@
 //! are.
 
 use meridian_proto::v1;
+use meridian_router::report::move_reason;
 use meridian_types::{NodeId, ShardId};
 use serde::Serialize;
 
@@ -52,7 +53,7 @@ pub(crate) struct PlannedRecord {
 impl From<&v1::PlannedMove> for PlannedRecord {
     fn from(planned: &v1::PlannedMove) -> Self {
         let (from, to) = (node(planned.from_node), node(planned.to_node));
-        Self { shard: ShardId(planned.shard).to_string(), from, to, reason: reason(planned.reason()) }
+        Self { shard: ShardId(planned.shard).to_string(), from, to, reason: move_reason(planned.reason()) }
     }
 }
 
@@ -86,22 +87,6 @@ fn node(id: u32) -> Option<String> {
     (id > 0).then(|| NodeId(id).to_string())
 }
 
-/// Returns the reason for a move in words.
-pub(super) fn reason(reason: v1::MoveReason) -> &'static str {
-    match reason {
-        v1::MoveReason::Unspecified => "unknown",
-        v1::MoveReason::Asked => "asked for",
-        v1::MoveReason::Leaves => "its node leaves",
-        v1::MoveReason::Silent => "its node is silent",
-        v1::MoveReason::Balance => "balance",
-        v1::MoveReason::Rules => "its placement",
-    }
-}
-
-fn line(record: &impl Serialize) -> String {
-    serde_json::to_string(record).expect("strings and numbers are always JSON") + "\n"
-}
-
 /// Runs `meridian cluster plan`.
 pub(super) async fn plan(args: PlanArgs, server: &Server) -> Result<(), CliError> {
     let reply = ask_plan(server).await?;
@@ -111,7 +96,9 @@ pub(super) async fn plan(args: PlanArgs, server: &Server) -> Result<(), CliError
         output::say("no further move is planned: `meridian cluster moves` shows those under way");
     }
     if args.json {
-        return output::print(moves.iter().map(line).chain(stuck.iter().map(line)).collect::<String>());
+        return output::print(
+            moves.iter().map(output::json_line).chain(stuck.iter().map(output::json_line)).collect::<String>(),
+        );
     }
     stuck.iter().for_each(|stuck| output::say(&stuck.text()));
     let headings = ["shard", "from", "to", "reason"].map(text);
@@ -148,7 +135,7 @@ pub(super) async fn explain(args: ExplainArgs, server: &Server) -> Result<(), Cl
     };
     let records = verdicts.into_iter().map(record);
     if args.json {
-        return output::print(records.map(|record| line(&record)).collect::<String>());
+        return output::print(records.map(|record| output::json_line(&record)).collect::<String>());
     }
     let row = |record: VerdictRecord| vec![record.node, if record.has_copy { "yes" } else { "no" }.into(), record.why];
     output::print(table::render(&["node", "copy", "why"].map(text), records.map(row)))

@@ -6,11 +6,12 @@ use std::time::Duration;
 use meridian_client::health::{group_names, list};
 use meridian_env::Instant;
 use meridian_proto::v1;
+use meridian_router::report::MoveRecord;
 use meridian_types::{Code, Failure, GroupId, Kind, NodeId};
 use serde::Serialize;
 
 use crate::cluster::ask_status;
-use crate::cluster::moves::{self, MoveRecord};
+use crate::cluster::moves;
 use crate::cluster::node_name::NodeName;
 use crate::cluster::plan::{PlannedRecord, StuckRecord};
 use crate::cluster::status::Status;

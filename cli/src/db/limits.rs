@@ -1,7 +1,5 @@
 //! The limits of a database, as `meridian db` sets and shows them.
 
-use std::collections::BTreeMap;
-
 use meridian_proto::v1;
 
 use crate::failure::CliError;
@@ -55,14 +53,4 @@ pub(super) fn describe(limits: &v1::DatabaseLimits) -> String {
     let set = all.into_iter().filter(|(limit, _)| *limit > 0);
     let set: Vec<String> = set.map(|(limit, what)| format!("{} {what}", output::grouped(limit))).collect();
     format!("limits of {:?}: {}", limits.database, if set.is_empty() { "none".into() } else { set.join(", ") })
-}
-
-/// Returns the limits that are set, by their names in JSON.
-pub(super) fn by_name(limits: &v1::DatabaseLimits) -> BTreeMap<&'static str, u64> {
-    let all = [
-        ("max_series", limits.series),
-        ("max_points_per_second", limits.points_per_second),
-        ("max_queries", limits.queries),
-    ];
-    all.into_iter().filter(|(_, limit)| *limit > 0).collect()
 }

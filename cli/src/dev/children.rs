@@ -21,6 +21,8 @@ struct Child {
     /// Data directory; empty for the router.
     data: PathBuf,
     process: Process,
+    /// Shell command that starts it again.
+    command_line: String,
 }
 
 /// All child processes. Dropping this kills them.
@@ -32,6 +34,7 @@ pub(super) struct Children {
     log: Vec<String>,
     router: Option<Child>,
     nodes: Vec<Child>,
+    tolerates_node_exits: bool,
 }
 
 impl Children {
@@ -40,7 +43,7 @@ impl Children {
         let binary = std::env::current_exe();
         let binary = binary.map_err(|error| Failure::new(Code::Internal, format!("where is this binary? {error}")))?;
         let log = log.arguments().chain(audit_log.map(|file| format!("--audit-log={}", file.display()))).collect();
-        Ok(Self { env: env.clone(), binary, log, router: None, nodes: Vec::new() })
+        Ok(Self { env: env.clone(), binary, log, router: None, nodes: Vec::new(), tolerates_node_exits: false })
     }
 
     fn start(&self, name: &str, arguments: &[String], at: &str) -> Result<Child, Failure> {
@@ -51,10 +54,11 @@ impl Children {
         for (variable, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("MERIDIAN_")) {
             command.env_remove(variable);
         }
+        let command_line = command_line(&command);
         let process = Process::start(command)
             .map_err(|error| Failure::new(Code::Internal, format!("{name} cannot be started: {error}")))?;
         output::say(&format!("{name} is process {}: {at}", process.id()));
-        Ok(Child { name: name.to_owned(), data: PathBuf::new(), process })
+        Ok(Child { name: name.to_owned(), data: PathBuf::new(), process, command_line })
     }
 
     fn all(&mut self) -> impl Iterator<Item = &mut Child> {
@@ -90,7 +94,7 @@ impl Parts for Children {
         let host = config.advertise.data.rsplit_once(':').map_or("127.0.0.1", |(host, _)| host);
         let arguments = [
             "node".to_owned(),
-            format!("--data={}", config.data.display()),
+            format!("--data={}", std::path::absolute(&config.data).as_ref().unwrap_or(&config.data).display()),
             format!("--region={}", config.region),
             format!("--join={}", config.join.join(",")),
             format!("--listen-data={}", listen.data),
@@ -129,7 +133,12 @@ impl Parts for Children {
             let ended = self.all().find_map(|child| child.ended().map(|failure| (child.data.clone(), failure)));
             if let Some((data, failure)) = ended {
                 if !record::is_removed(&self.env, &data).await {
-                    return failure;
+                    let node = self.nodes.iter().find(|node| self.tolerates_node_exits && node.data == data);
+                    let Some(Child { name, command_line, .. }) = node else { return failure };
+                    output::say(&format!(
+                        "{name} has ended. To bring it back, restart `meridian dev`, or run in another terminal:\n  \
+                         {command_line}"
+                    ));
                 }
                 self.nodes.retain(|node| node.data != data);
             }
@@ -137,10 +146,35 @@ impl Parts for Children {
         }
     }
 
+    fn tolerate_node_exits(&mut self) {
+        self.tolerates_node_exits = true;
+    }
+
     async fn stop(&mut self) {
         let env = self.env.clone();
         for child in self.all() {
             child.stop(&env).await;
         }
+    }
+}
+
+/// Renders a command for a POSIX shell.
+fn command_line(command: &Command) -> String {
+    let words = std::iter::once(command.get_program()).chain(command.get_args()).map(|word| {
+        let word = word.to_string_lossy();
+        let is_plain = word.chars().all(|letter| letter.is_alphanumeric() || "-_=/.,:".contains(letter));
+        if is_plain { word.into_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_can_be_pasted_into_a_shell() {
+        let line = command_line(Command::new("/bin/meridian").args(["--join=a:1,b:2", "--data=it's $HOME"]));
+        assert_eq!(line, r"/bin/meridian --join=a:1,b:2 '--data=it'\''s $HOME'");
     }
 }

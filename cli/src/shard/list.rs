@@ -1,9 +1,10 @@
 //! Shows the shards to operators, one row per shard. Pure. It shows only what nodes report, and never guesses the state
 //! of a node that does not answer.
 
+use meridian_router::report::{GroupRecord, ReplicaRecord};
 use serde::Serialize;
 
-use crate::cluster::status::{Group, Replica, Status};
+use crate::cluster::status::Status;
 use crate::output::counted;
 use crate::table::{self, number, text};
 
@@ -18,14 +19,14 @@ struct Shard<'a> {
     /// Series of the leader. Without a leader, the most that any replica has; the same holds for `points`.
     series: Option<u64>,
     points: Option<u64>,
-    replicas: &'a [Replica],
+    replicas: &'a [ReplicaRecord],
 }
 
-impl<'a> From<&'a Group> for Shard<'a> {
-    fn from(group: &'a Group) -> Self {
+impl<'a> From<&'a GroupRecord> for Shard<'a> {
+    fn from(group: &'a GroupRecord) -> Self {
         let leader = group.replicas.iter().filter(|replica| Some(&replica.node) == group.leader.as_ref());
         let leader = leader.max_by_key(|replica| replica.term);
-        let of = |what: fn(&Replica) -> Option<u64>| match leader {
+        let of = |what: fn(&ReplicaRecord) -> Option<u64>| match leader {
             Some(leader) => what(leader),
             None => group.replicas.iter().filter_map(what).max(),
         };
@@ -70,8 +71,8 @@ pub(super) fn table(status: &Status) -> String {
     table::render(&headings, status.shards().map(row))
 }
 
-fn replica(replica: &Replica) -> String {
-    let Replica { node, role, lag, .. } = replica;
+fn replica(replica: &ReplicaRecord) -> String {
+    let ReplicaRecord { node, role, lag, .. } = replica;
     match lag {
         Some(lag) if *lag > 0 && role != "leader" => format!("{node} {role} {lag} behind"),
         _ => format!("{node} {role}"),

@@ -3,17 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_client::{Database, Map};
-use meridian_proto::{limits_to_wire, policies_to_wire, status_of, v1};
-use meridian_types::{ClusterVersion, Code, Failure, MoveId, NodeId, ShardId, Timestamp};
+use meridian_proto::{status_of, v1};
+use meridian_types::{ClusterVersion, Code, Failure, MoveId, NodeId, ShardId};
 use tonic::{Request, Response, Status};
 
-use super::{context, context_until, status, tokens, transfer};
-use crate::auth::{Caller, RequestContext};
+use super::{context, context_until, tokens, transfer};
+use crate::auth::RequestContext;
 use crate::state::RouterState;
-
-/// Longest wait for the status of one node. A node that is down must not delay the status of the others.
-pub(super) const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+use crate::status;
 
 /// Longest time for raising the version of the cluster. Every node is asked first, and a silent one is waited for.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -100,8 +97,7 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::ListDatabasesRequest>,
     ) -> Result<Response<v1::ListDatabasesReply>, Status> {
-        let context = self.context(&request);
-        respond(self.0.cluster.refresh(&context).await.and_then(|map| list_databases(&self.0, &context.caller, &map)))
+        respond(self.0.list_databases(&self.context(&request)).await)
     }
 
     async fn change_policy(
@@ -313,32 +309,5 @@ impl v1::admin_server::Admin for Admin {
 
     async fn count_series(&self, _: Request<v1::CountSeriesRequest>) -> Result<Response<v1::CountSeriesReply>, Status> {
         refuse_node_call()
-    }
-}
-
-/// Lists the databases on which the caller has a role.
-fn list_databases(router: &RouterState, caller: &Caller, map: &Map) -> Result<v1::ListDatabasesReply, Failure> {
-    router.authenticate(caller, "list databases")?;
-    let databases = map.databases.values().filter(|database| router.lists(caller, map, &database.name));
-    let mut policies = policies_to_wire(map.policies());
-    policies.retain(|policies| router.lists(caller, map, &policies.database));
-    let limits = map.limits().iter().filter(|(database, _)| router.lists(caller, map, database));
-    Ok(v1::ListDatabasesReply {
-        databases: databases.map(|database| database_to_proto(database)).collect(),
-        policies,
-        limits: limits.map(|(database, limits)| limits_to_wire(database, *limits)).collect(),
-    })
-}
-
-fn database_to_proto(database: &Database) -> v1::Database {
-    v1::Database {
-        id: database.id.0,
-        name: database.name.clone(),
-        shard_by_some: database.shard_by.is_some(),
-        shard_by: database.shard_by.clone().unwrap_or_default(),
-        retention: database.retention.nanos(),
-        future: database.future.nanos(),
-        kept_from: (database.kept_from > Timestamp::MIN).then(|| database.kept_from.nanos()),
-        placement: database.placement.clone(),
     }
 }

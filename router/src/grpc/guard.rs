@@ -1,7 +1,6 @@
 //! Admits each gRPC call before its service sees it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::http::request::Parts;
 use meridian_env::{CallGuard, Identity};
@@ -12,9 +11,7 @@ use tonic::server::NamedService;
 use super::otlp::{self, OtlpService};
 use crate::auth::{Caller, Requirement, of_method};
 use crate::state::RouterState;
-
-/// Longest wait for the catalogue before the status of the cluster, by which operators find out what is wrong.
-const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
+use crate::status::STATUS_WAIT_MAX;
 
 /// Passes a call on with its [`Caller`] as an extension, or refuses it.
 #[derive(Clone, Debug)]

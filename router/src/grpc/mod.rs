@@ -8,7 +8,6 @@ mod data; // writes, deletes and queries
 mod guard; // admission of calls
 mod health; // health checks
 mod otlp; // metrics of OpenTelemetry
-mod status; // status of the cluster
 mod tokens; // tokens and their switch
 mod transfer; // transfer of leadership
 

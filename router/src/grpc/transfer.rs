@@ -9,8 +9,8 @@ use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, NodeId, ShardId};
 
-use super::admin::NODE_TIMEOUT;
 use crate::state::RouterState;
+use crate::status::NODE_TIMEOUT;
 
 /// Limit on the log entries by which the new leader may be behind. It catches up with so many within a fraction of a
 /// second.

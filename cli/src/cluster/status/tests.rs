@@ -108,7 +108,7 @@ fn a_voter_of_a_new_shard_counts_before_it_has_heard_of_its_vote() {
     let nodes = states.map(|state| node_at(state.replica as u32, "a", "", vec![state])).into();
     let shards = vec![v1::Shard { id: 1, ..Default::default() }];
     let status = Status::from(v1::ClusterStatusReply { nodes, shards, ..Default::default() });
-    let roles: Vec<_> = status.groups[0].replicas.iter().map(|replica| &*replica.role).collect();
+    let roles: Vec<_> = status.record.groups[0].replicas.iter().map(|replica| &*replica.role).collect();
     assert_eq!(roles, ["leader", "follower", "follower", "learner"]);
     let fates = status.without(&["node=n1".parse().unwrap()]).expect("there is such a node");
     assert!(!fates[0].stops());

@@ -6,10 +6,11 @@ use std::fmt;
 use std::str::FromStr;
 
 use meridian_client::health::list;
+use meridian_router::report::{GroupRecord, NodeRecord, ReplicaRecord};
 use meridian_types::GroupId;
 use serde::Serialize;
 
-use super::{Group, Node, Replica, Status, names, serves};
+use super::{Status, names, serves};
 use crate::cluster::node_name::NodeName;
 use crate::output::counted;
 use crate::table::{self, text};
@@ -53,7 +54,7 @@ impl fmt::Display for Gone {
 }
 
 impl Gone {
-    fn has(&self, node: &Node) -> bool {
+    fn has(&self, node: &NodeRecord) -> bool {
         match self {
             Self::Region(name) => node.region == *name,
             Self::Zone(name) => node.zone.as_ref() == Some(name),
@@ -89,22 +90,22 @@ impl Status {
     /// Returns what becomes of each placement without some nodes. Nodes that are missing already count as gone, too.
     /// Fails if no node is meant.
     pub(crate) fn without(&self, gone: &[Gone]) -> Result<Vec<Fate>, String> {
-        if let Some(unknown) = gone.iter().find(|gone| !self.nodes.iter().any(|node| gone.has(node))) {
+        if let Some(unknown) = gone.iter().find(|gone| !self.record.nodes.iter().any(|node| gone.has(node))) {
             return Err(match unknown {
                 Gone::Node(name) => format!("there is no node {name}"),
                 part => format!("no node is in {part}"),
             });
         }
-        let is_catalogue = |group: &Group| group.id == GroupId::META.to_string();
+        let is_catalogue = |group: &GroupRecord| group.id == GroupId::META.to_string();
         let placements: BTreeSet<_> =
-            self.groups.iter().map(|group| (is_catalogue(group), &*group.placement)).collect();
+            self.record.groups.iter().map(|group| (is_catalogue(group), &*group.placement)).collect();
         Ok(placements.into_iter().map(|(_, placement)| self.fate(placement, gone)).collect())
     }
 
     fn fate(&self, placement: &str, gone: &[Gone]) -> Fate {
-        let groups = || self.groups.iter().filter(|group| group.placement == placement);
+        let groups = || self.record.groups.iter().filter(|group| group.placement == placement);
         let next: Vec<Option<NextLeader>> = groups().map(|group| self.next_leader(group, gone)).collect();
-        let stopped: Vec<&Group> =
+        let stopped: Vec<&GroupRecord> =
             groups().zip(&next).filter(|(_, next)| next.is_none()).map(|(group, _)| group).collect();
         let (leaders, waits): (BTreeSet<_>, Vec<_>) = next.into_iter().flatten().unzip();
         let longest = waits.into_iter().collect::<Option<Vec<f64>>>();
@@ -117,26 +118,27 @@ impl Status {
         }
     }
 
-    fn node(&self, id: &str) -> Option<&Node> {
-        self.nodes.iter().find(|node| node.id == id)
+    fn node(&self, id: &str) -> Option<&NodeRecord> {
+        self.record.nodes.iter().find(|node| node.id == id)
     }
 
     /// Returns the voters of a group that would be left.
-    fn left<'a>(&'a self, group: &'a Group, gone: &[Gone]) -> Vec<&'a Node> {
-        let node = |replica: &Replica| self.node(&replica.node).filter(|node| !gone.iter().any(|gone| gone.has(node)));
+    fn left<'a>(&'a self, group: &'a GroupRecord, gone: &[Gone]) -> Vec<&'a NodeRecord> {
+        let node =
+            |replica: &ReplicaRecord| self.node(&replica.node).filter(|node| !gone.iter().any(|gone| gone.has(node)));
         group.voting().filter(|replica| serves(&replica.role)).filter_map(node).collect()
     }
 
     /// Returns who would lead a group; `None` if it has no majority. That is the present leader, if it is left, unless
     /// the placement wants another region.
-    fn next_leader(&self, group: &Group, gone: &[Gone]) -> Option<NextLeader> {
+    fn next_leader(&self, group: &GroupRecord, gone: &[Gone]) -> Option<NextLeader> {
         let voters = group.voters.len();
         let left = self.left(group, gone);
         if 2 * left.len() <= voters {
             return None;
         }
         // The leader has its own copy, and waits for the nearest others until there is a majority.
-        let wait = |leader: &Node| {
+        let wait = |leader: &NodeRecord| {
             let others = left.iter().filter(|other| other.id != leader.id);
             let ways = others
                 .map(|other| leader.round_trips.get(&other.id).or_else(|| other.round_trips.get(&leader.id)).copied());
@@ -145,17 +147,18 @@ impl Status {
             Some(if voters < 2 { 0.0 } else { ways[voters / 2 - 1] })
         };
         let lead = self.reply.placements.iter().find(|rules| rules.name == group.placement).map(|rules| &rules.lead);
-        let rank = |node: &Node| lead.and_then(|lead| lead.iter().position(|region| *region == node.region));
+        let rank = |node: &NodeRecord| lead.and_then(|lead| lead.iter().position(|region| *region == node.region));
         let best = left.iter().min_by(|a, b| {
-            let by_wish = |node: &Node| (rank(node).unwrap_or(usize::MAX), group.leader.as_ref() != Some(&node.id));
-            let by_wait = |node: &Node| wait(node).unwrap_or(f64::MAX);
+            let by_wish =
+                |node: &NodeRecord| (rank(node).unwrap_or(usize::MAX), group.leader.as_ref() != Some(&node.id));
+            let by_wait = |node: &NodeRecord| wait(node).unwrap_or(f64::MAX);
             by_wish(a).cmp(&by_wish(b)).then(by_wait(a).total_cmp(&by_wait(b)))
         });
         best.map(|leader| (leader.region.clone(), wait(leader)))
     }
 
     /// Says which groups would stop, and for lack of which nodes.
-    fn reason_to_stop(&self, stopped: &[&Group], gone: &[Gone]) -> String {
+    fn reason_to_stop(&self, stopped: &[&GroupRecord], gone: &[Gone]) -> String {
         let what = match stopped {
             [] => return String::new(),
             [group] if group.number == GroupId::META => "the catalogue".to_owned(),

@@ -1,5 +1,7 @@
 //! Collects the status of the cluster from its nodes. Passes on what they report, and judges nothing.
 
+mod poll; // one poll for all viewers
+
 use std::time::Duration;
 
 use futures::future::{join, join_all};
@@ -8,14 +10,19 @@ use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, NodeId, ShardId, Timestamp};
 
-use super::admin::NODE_TIMEOUT;
 use crate::state::RouterState;
 
+pub(crate) use poll::SharedPoll;
+
+/// Longest wait for the catalogue before the status of the cluster, by which operators find out what is wrong.
+pub(crate) const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Longest wait for the status of one node. A node that is down must not delay the status of the others.
+pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest wait for the newest map before the status of the cluster.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Serves `ClusterStatus`.
-pub(super) async fn cluster_status(router: &RouterState, context: &Context) -> Result<v1::ClusterStatusReply, Failure> {
+/// Asks every node for its state. Needs no majority.
+pub(crate) async fn cluster_status(router: &RouterState, context: &Context) -> Result<v1::ClusterStatusReply, Failure> {
     // The guard has waited for the first map.
     let known = router.cluster.map();
     // The node that this router watches may lag behind. Without the catalogue's group, what is known must do.
@@ -35,6 +42,11 @@ pub(super) async fn cluster_status(router: &RouterState, context: &Context) -> R
     })
 }
 
+/// Returns the moves under way and the last ones that have ended; `None` if the catalogue does not answer in time.
+pub(crate) async fn moves(router: &RouterState, context: &Context) -> Option<Vec<v1::Move>> {
+    router.cluster.moves(&within(router, context, REFRESH_TIMEOUT + NODE_TIMEOUT)).await.ok()
+}
+
 fn within(router: &RouterState, context: &Context, timeout: Duration) -> Context {
     Context { deadline: context.deadline.min(router.env.clock.now() + timeout), ..context.clone() }
 }
@@ -48,6 +60,7 @@ async fn node_state(
     id: NodeId,
     node: &Node,
 ) -> (v1::NodeState, u32) {
+    router.metrics.node_status_calls.inc();
     let status = router.cluster.node_status(context, id).await;
     let node = v1::Node {
         id: id.0,

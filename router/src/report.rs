@@ -1,0 +1,10 @@
+//! Records for operators, made of the replies of the Admin service. Pure. The HTTP API serves them and the command line
+//! prints them with `--json`, so that both say the same.
+
+mod cluster; // nodes, groups and replicas
+mod database; // settings and limits of databases
+mod moves; // moves of replicas
+
+pub use cluster::{ClusterRecord, GroupRecord, NodeRecord, ReplicaRecord};
+pub use database::DatabaseRecord;
+pub use moves::{MoveRecord, move_reason};
