@@ -20,6 +20,9 @@ ALL_TIME = '{"start": "1970-01-01T00:00:00Z", "stop": "1970-01-01T00:00:00Z"}'
 # The least token that is served, a query string and a body. `other` has all roles but admin, on another database.
 ROUTES = {
     **{("GET", path): ("", "", "") for path in ["/health", "/metrics", "/ping", "/ready"]},
+    ("GET", "/api/status"): ("root", "", ""),
+    ("GET", "/api/databases"): ("other", "", ""),
+    ("GET", "/api/cardinality"): ("read", "?db=a", ""),
     ("GET", "/api/v2/orgs"): ("other", "", ""),
     ("GET", "/api/v2/buckets"): ("other", "", ""),
     ("GET", "/api/v2/buckets/{id}"): ("read", "", ""),
@@ -33,6 +36,8 @@ ROUTES = {
     ("POST", "/api/v2/delete"): ("delete", "?bucket=a", ALL_TIME),
     ("POST", "/api/v2/query"): ("read", "", '{"query": "from(bucket: \\"a\\") |> range(start: 0)"}'),
 }
+# Paths that need TLS but no token, with their statuses.
+PUBLIC = {"/": 307, "/ui": 307, "/ui/": 200, "/ui/{path}": 200, "/api/openapi.json": 200}
 # An empty message, compressed by snappy.
 SNAPPY = "\0"
 PROMETHEUS_FORMS = {name: "?query=1" for name in ["query", "query_exemplars", "format_query"]}
@@ -99,6 +104,8 @@ class Roles(unittest.TestCase):
         self.cluster.cli("db", "create", "doomed")
         ids = self.buckets("root")
         for process, method, path in surface_routes():
+            if method == "GET" and path in PUBLIC:
+                continue
             with self.subTest(f"{process} {method} {path}"):
                 least, query, body = ROUTES[method, path]
                 if not least:
@@ -120,6 +127,14 @@ class Roles(unittest.TestCase):
                     self.assertEqual(answer.status, status, f"{token}: {answer.text}")
                 answer = self.cluster.request(least, method, target, body, content_type=content_type)
                 self.assertIn(answer.status, (200, 201, 204), answer.text)
+
+    def test_the_console_needs_tls_and_no_token(self):
+        for path, status in PUBLIC.items():
+            target = path.format(path="main.js")
+            for token in ["", "wrong", "other"]:
+                self.assertEqual(self.cluster.request(token, "GET", target).status, status, target)
+            self.assertEqual(send(self.cluster.routers["r1"][0], None, ("GET", target, ""), {}).status, 403, target)
+        self.assertEqual(self.cluster.request("", "GET", "/ui/../api/status").status, 404)
 
     def data_request(self, name):
         messages = self.messages
@@ -256,6 +271,7 @@ class Roles(unittest.TestCase):
         ]
         listings += [cluster.attempt_as("read", "db", "list").stdout, str(self.buckets("read"))]
         listings += [cluster.request("read", "GET", f"/api/v2/buckets?id={ids['hidden']}").text]
+        listings += [cluster.request("read", "GET", "/api/databases").text]
         self.assertEqual([listing for listing in listings if "hidden" in listing], [])
         self.assertEqual(set(self.buckets("read")), {"a", "a.week"})
         self.assertEqual(cluster.influxql("read", "SELECT * FROM a.week.m").status, 200)
@@ -267,6 +283,7 @@ class Roles(unittest.TestCase):
         requests += [("POST", "/api/v2/delete?bucket={}", ALL_TIME), ("GET", "/api/v2/buckets?name={}&org=o", "")]
         requests += [("GET", "/query?db={}&q=SELECT+*+FROM+m", ""), ("POST", "/query?db={}&q=DELETE+FROM+m", "")]
         requests += [("GET", "/prometheus/{}/api/v1/" + name, "") for name in ["query?query=m_v", "labels", "rules"]]
+        requests += [("GET", "/api/cardinality?db={}", "")]
         for (method, target, body), encoding in itertools.product(requests, ["identity", "gzip"]):
             hidden, absent = (
                 self.cluster.request("other", method, target.format(name), body, content_encoding=encoding)

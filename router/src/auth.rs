@@ -77,6 +77,9 @@ impl RouterState {
                         start the router with --plaintext clients";
             return Err(Failure::new(Code::Tls, text));
         }
+        if requirement == Requirement::Public {
+            return Ok(());
+        }
         if requirement.is_change() {
             caller.check_site()?;
         }
@@ -93,7 +96,7 @@ impl RouterState {
         let roles = self.roles_of(caller, &map)?;
         match requirement {
             _ if roles.is_admin => Ok(()),
-            Requirement::Nothing | Requirement::AnyRole => Ok(()),
+            Requirement::Nothing | Requirement::Public | Requirement::AnyRole => Ok(()),
             Requirement::Role(access) if !roles.databases(access).is_empty() => Ok(()),
             Requirement::Role(access) => Err(self.forbidden(caller, &map, &format!("--{}", access.name()))),
             Requirement::Admin | Requirement::Unserved => Err(self.forbidden(caller, &map, "--admin")),

@@ -3,13 +3,15 @@
 use axum::http::Method;
 use meridian_types::Access;
 
-use self::Requirement::{Admin, AnyRole, Nothing, Role, Unserved};
+use self::Requirement::{Admin, AnyRole, Nothing, Public, Role, Unserved};
 
 /// The least that a caller must have. Look-ups of databases demand more.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Requirement {
     /// Neither TLS nor a token, so that probes work. The answer must not name a database.
     Nothing,
+    /// No token, but TLS if the router requires it, so that nobody signs in on a page that came as plaintext.
+    Public,
     /// A valid token.
     AnyRole,
     /// This role on some database.
@@ -21,7 +23,7 @@ pub(crate) enum Requirement {
 }
 
 impl Requirement {
-    /// True if every such request by HTTP changes something.
+    /// True if such a request by HTTP counts as a change, which a browser may not send for another site.
     pub(super) fn is_change(self) -> bool {
         matches!(self, Admin | Role(Access::Write | Access::Delete))
     }
@@ -69,6 +71,11 @@ pub(crate) fn of_route(method: &Method, path: &str) -> Option<Requirement> {
     let is_bucket = path.strip_prefix("/api/v2/buckets/").is_some_and(|id| !id.is_empty() && !id.contains('/'));
     Some(match (method.as_str(), if is_bucket { "/api/v2/buckets/{id}" } else { path }) {
         ("GET" | "HEAD", "/health" | "/ready" | "/ping" | "/metrics") => Nothing,
+        ("GET" | "HEAD", "/" | "/ui" | "/api/openapi.json") => Public,
+        ("GET" | "HEAD", _) if path.starts_with("/ui/") => Public,
+        ("GET" | "HEAD", "/api/status") => Admin,
+        ("GET" | "HEAD", "/api/databases") => AnyRole,
+        ("GET" | "HEAD", "/api/cardinality") => Role(Access::Read),
         ("GET" | "HEAD" | "POST", "/query") => AnyRole,
         ("GET" | "HEAD", "/api/v2/orgs" | "/api/v2/buckets" | "/api/v2/buckets/{id}") => AnyRole,
         ("POST", "/write" | "/api/v2/write") => Role(Access::Write),

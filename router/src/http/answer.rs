@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use meridian_proto::http_status;
 use meridian_types::{Code, Failure, Kind};
 use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::write::{Cause, FailedWrite, Refusal, WriteSummary};
 
@@ -38,23 +39,32 @@ impl Dialect {
     }
 }
 
-#[derive(Debug, Serialize)]
-struct BodyV2<'a> {
+/// An error in the format of InfluxDB 2.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ErrorV2)]
+pub(super) struct BodyV2<'a> {
+    /// The kind of the error, as InfluxDB 2 names it.
+    #[schema(example = "invalid")]
     code: &'static str,
+    /// Meridian's error code, such as `E0002`, and the reason.
     message: &'a str,
+    /// The first refused lines of a write.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     lines: Vec<LineV2<'a>>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = RefusedLine)]
 struct LineV2<'a> {
     line: u64,
     reason: &'a str,
 }
 
-#[derive(Debug, Serialize)]
-struct BodyV1<'a> {
-    error: &'a str,
+/// An error in the format of InfluxDB 1.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = ErrorV1)]
+pub(super) struct BodyV1<'a> {
+    pub(super) error: &'a str,
 }
 
 /// Header with the number of values that were replaced by later lines of the same write. Omitted if there are none.

@@ -1,71 +1,96 @@
 //! Buckets and organisations, as clients of InfluxDB 2 manage them. A bucket is one retention policy of a database.
 //! There is one organisation, which has any name that a client gives it.
 
+mod answers; // the JSON of responses
+
 use std::sync::Arc;
 
+use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{Extension, Path, Query, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, body::Bytes};
 use meridian_client::{Database, Map};
 use meridian_proto::v1;
-use meridian_types::{Access, Code, Duration, Failure, PolicyAction, PolicyChange, Timestamp, split_policy};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use meridian_types::{Access, Code, Duration, Failure, PolicyAction, PolicyChange, split_policy};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
-use super::answer::failure_response;
+use self::answers::{BucketAnswer, BucketLinks, BucketPage, OrganisationList};
+use super::answer::{BodyV2, failure_response};
+use super::openapi::ErrorsV2;
 use super::parameters::{OtherKeys, Parameters, check_keys};
 use super::write::bad_request;
 use crate::auth::{Caller, RequestContext};
 use crate::state::{RouterState, clip, database_in};
 
-/// Id of the organisation.
-const ORGANISATION: u64 = 1;
 /// Buckets in one answer, if the client names no other number.
 const LIMIT_DEFAULT: usize = 20;
 const SECOND_NANOS: i64 = 1_000_000_000;
 /// Keys of a bucket that are not kept. Clients send back what they have read, with their own defaults.
 const INERT_KEYS: [&str; 9] = ["id", "orgID", "type", "description", "rp", "createdAt", "updatedAt", "labels", "links"];
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 pub(super) struct BucketFilter {
+    /// Lists only the bucket of this name.
+    #[param(example = "demo")]
     name: Option<String>,
+    /// Lists only the bucket with this id.
     id: Option<String>,
+    /// Most buckets in the answer.
+    #[param(default = json!(LIMIT_DEFAULT))]
     limit: Option<usize>,
+    /// Buckets to skip.
     offset: Option<usize>,
+    /// Lists only buckets with a greater id.
     after: Option<String>,
+    /// With any organisation, an unknown `name` is an error.
     org: Option<String>,
+    /// The same as `org`.
     #[serde(rename = "orgID")]
     org_id: Option<String>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 pub(super) struct Organisation {
+    /// The name to answer with.
     org: Option<String>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = BucketRequest)]
 #[serde(rename_all = "camelCase")]
 struct Bucket {
+    /// `database` or `database/policy`. Required to create a bucket.
     name: Option<String>,
+    /// At most one rule.
     retention_rules: Option<Vec<Rule>>,
+    /// Only `implicit` is served.
     schema_type: Option<String>,
     #[serde(flatten)]
+    #[schema(value_type = BTreeMap<String, Value>)]
     others: OtherKeys,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, Serialize, ToSchema)]
+#[schema(as = RetentionRule)]
 #[serde(rename_all = "camelCase")]
 struct Rule {
+    /// The retention; 0 is for ever.
     every_seconds: i64,
+    /// Only `expire` is served.
     #[serde(rename = "type")]
     kind: Option<String>,
     #[serde(flatten)]
+    #[schema(value_type = BTreeMap<String, Value>)]
     others: OtherKeys,
 }
 
 type Router = State<Arc<RouterState>>;
 type Peer = Extension<Arc<Caller>>;
+type ReceivedBody = Result<Bytes, BytesRejection>;
 
 fn id(number: u64) -> String {
     format!("{number:016x}")
@@ -79,41 +104,31 @@ fn respond(result: Result<Response, Failure>) -> Response {
     result.unwrap_or_else(|failure| failure_response(&failure))
 }
 
-fn described(database: &Database) -> Value {
-    described_as(database, &database.name)
-}
-
-/// A bucket has several names, such as `plant` and `plant/autogen`. Clients expect the one that they have used.
-fn described_as(database: &Database, name: &str) -> Value {
-    let seconds = database.retention.nanos() / SECOND_NANOS;
-    let rules = if seconds == 0 { json!([]) } else { json!([{"type": "expire", "everySeconds": seconds}]) };
-    let unknown = Timestamp::default().to_string();
-    json!({
-        "id": id(database.id.0.into()),
-        "orgID": id(ORGANISATION),
-        "type": "user",
-        "name": name,
-        "retentionRules": rules,
-        "createdAt": unknown,
-        "updatedAt": unknown,
-        "labels": [],
-        "links": {"self": format!("/api/v2/buckets/{}", id(database.id.0.into()))},
-    })
-}
-
 /// Lists organisations: the one that the client names.
-pub(super) async fn organisations(Query(asked): Query<Organisation>) -> Response {
-    let name = asked.org.filter(|name| !name.is_empty()).unwrap_or_else(|| "meridian".into());
-    Json(json!({"orgs": [{"id": id(ORGANISATION), "name": name, "status": "active"}]})).into_response()
+#[utoipa::path(
+    get, path = "/api/v2/orgs", operation_id = "organisations", tag = "Databases", params(Organisation),
+    responses((status = 200, description = "One organisation.", body = OrganisationList), ErrorsV2),
+)]
+pub(super) async fn organisations(asked: Result<Query<Organisation>, QueryRejection>) -> Response {
+    respond(asked.map_err(|error| bad_request(error.body_text())).map(|Query(asked)| {
+        let name = asked.org.filter(|name| !name.is_empty()).unwrap_or_else(|| "meridian".into());
+        Json(OrganisationList::new(name)).into_response()
+    }))
 }
 
+/// Lists the buckets on which the caller has a role.
+#[utoipa::path(
+    get, path = "/api/v2/buckets", operation_id = "buckets", tag = "Databases", params(BucketFilter),
+    responses((status = 200, description = "A page of buckets, sorted by id.", body = BucketPage), ErrorsV2),
+)]
 pub(super) async fn list(
     State(router): Router,
     Extension(caller): Peer,
-    Query(asked): Query<BucketFilter>,
+    asked: Result<Query<BucketFilter>, QueryRejection>,
     uri: Uri,
 ) -> Response {
     let listed = async {
+        let Query(asked) = asked.map_err(|error| bad_request(error.body_text()))?;
         Parameters::of_uri(&uri, &["name", "id", "limit", "offset", "after"])?;
         let context = context(&router, caller);
         let map = router.cluster.refresh(&context).await?;
@@ -138,20 +153,23 @@ pub(super) async fn list(
         let (offset, limit) = (asked.offset.unwrap_or(0), asked.limit.unwrap_or(LIMIT_DEFAULT));
         let page = databases.iter().skip(offset).take(limit);
         let buckets: Vec<_> =
-            page.map(|database| described_as(database, asked.name.as_ref().unwrap_or(&database.name))).collect();
-        let mut links = json!({"self": "/api/v2/buckets"});
-        // Clients read on for as long as there is this link.
-        if databases.len() > offset.saturating_add(limit) {
-            links["next"] = format!("/api/v2/buckets?limit={limit}&offset={}", offset + limit).into();
-        }
-        Ok(Json(json!({"links": links, "buckets": buckets})).into_response())
+            page.map(|database| BucketAnswer::new(database, asked.name.as_ref().unwrap_or(&database.name))).collect();
+        let has_more = databases.len() > offset.saturating_add(limit);
+        let next = has_more.then(|| format!("/api/v2/buckets?limit={limit}&offset={}", offset + limit));
+        Ok(Json(BucketPage { links: BucketLinks { own: "/api/v2/buckets".into(), next }, buckets }).into_response())
     };
     respond(listed.await)
 }
 
-fn parse(body: &Bytes) -> Result<Bucket, Failure> {
+fn parse(body: ReceivedBody) -> Result<Bucket, Failure> {
+    let body = body.map_err(|error| match error.status() {
+        StatusCode::PAYLOAD_TOO_LARGE => {
+            Failure::new(Code::OverLimit, "the body is over the limit of 2 MiB: send only name and retentionRules")
+        }
+        _ => bad_request(error.body_text()),
+    })?;
     let bucket: Bucket =
-        serde_json::from_slice(body).map_err(|error| bad_request(format!("the body is no bucket: {error}")))?;
+        serde_json::from_slice(&body).map_err(|error| bad_request(format!("the body is no bucket: {error}")))?;
     check_keys(&bucket.others, &["name", "retentionRules"], &INERT_KEYS)?;
     match bucket.schema_type.as_deref() {
         None | Some("" | "implicit") => Ok(bucket),
@@ -177,10 +195,19 @@ fn converted(database: v1::Database) -> Result<Database, Failure> {
     Database::try_from(database).map_err(|error| Failure::new(Code::Internal, error.to_string()))
 }
 
-pub(super) async fn create(State(router): Router, Extension(caller): Peer, uri: Uri, body: Bytes) -> Response {
+/// Creates a bucket.
+#[utoipa::path(
+    post, path = "/api/v2/buckets", operation_id = "bucket", tag = "Databases", request_body = Bucket,
+    responses(
+        (status = 201, description = "The bucket is created.", body = BucketAnswer),
+        (status = 422, description = "A bucket of this name exists.", body = BodyV2),
+        ErrorsV2,
+    ),
+)]
+pub(super) async fn create(State(router): Router, Extension(caller): Peer, uri: Uri, body: ReceivedBody) -> Response {
     let created = async {
         Parameters::of_uri(&uri, &[])?;
-        let bucket = parse(&body)?;
+        let bucket = parse(body)?;
         let retention = retention(&bucket)?.unwrap_or(0);
         let name = bucket.name.ok_or_else(|| bad_request("the bucket has no name".into()))?;
         let context = context(&router, caller);
@@ -190,7 +217,7 @@ pub(super) async fn create(State(router): Router, Extension(caller): Peer, uri: 
         } else {
             create_policy(&router, &context, &name, retention).await?
         };
-        Ok((StatusCode::CREATED, Json(described_as(&database, &name))).into_response())
+        Ok((StatusCode::CREATED, Json(BucketAnswer::new(&database, &name))).into_response())
     };
     let created = created.await;
     let exists = created.as_ref().is_err_and(|failure: &Failure| failure.code == Code::DatabaseExists);
@@ -268,12 +295,23 @@ fn find_in(
     found.ok_or_else(|| Failure::new(Code::NoDatabase, format!("no bucket has the id {wanted:?}")))
 }
 
+/// Returns a bucket.
+#[utoipa::path(
+    get, path = "/api/v2/buckets/{id}", operation_id = "bucket", tag = "Databases",
+    params(("id" = String, Path, description = "The id of the bucket.")),
+    responses((status = 200, description = "The bucket.", body = BucketAnswer), ErrorsV2),
+)]
 pub(super) async fn show(State(router): Router, Extension(caller): Peer, Path(wanted): Path<String>) -> Response {
     let found = find(&router, &context(&router, caller), &wanted).await;
-    respond(found.map(|database| Json(described(&database)).into_response()))
+    respond(found.map(|database| Json(BucketAnswer::new(&database, &database.name)).into_response()))
 }
 
 /// Drops a bucket. Other policies of its database are other buckets, and stay.
+#[utoipa::path(
+    delete, path = "/api/v2/buckets/{id}", operation_id = "bucket", tag = "Databases",
+    params(("id" = String, Path, description = "The id of the bucket.")),
+    responses((status = 204, description = "The bucket is dropped."), ErrorsV2),
+)]
 pub(super) async fn remove(
     State(router): Router,
     Extension(caller): Peer,
@@ -297,17 +335,22 @@ pub(super) async fn remove(
 }
 
 /// Changes the retention of a bucket. Its name stays.
+#[utoipa::path(
+    patch, path = "/api/v2/buckets/{id}", operation_id = "bucket", tag = "Databases", request_body = Bucket,
+    params(("id" = String, Path, description = "The id of the bucket.")),
+    responses((status = 200, description = "The changed bucket.", body = BucketAnswer), ErrorsV2),
+)]
 pub(super) async fn change(
     State(router): Router,
     Extension(caller): Peer,
     Path(wanted): Path<String>,
     uri: Uri,
-    body: Bytes,
+    body: ReceivedBody,
 ) -> Response {
     let context = context(&router, caller);
     let changed = async {
         Parameters::of_uri(&uri, &[])?;
-        let (bucket, database) = (parse(&body)?, find(&router, &context, &wanted).await?);
+        let (bucket, database) = (parse(body)?, find(&router, &context, &wanted).await?);
         if bucket.name.as_ref().is_some_and(|name| router.cluster.map().policies().find(name) != Ok(&database.name)) {
             return Err(bad_request("a bucket keeps its name: create another one".into()));
         }
@@ -317,7 +360,7 @@ pub(super) async fn change(
             ..Default::default()
         };
         let database = converted(router.alter_database(&context, request).await?)?;
-        Ok(Json(described(&database)).into_response())
+        Ok(Json(BucketAnswer::new(&database, &database.name)).into_response())
     };
     respond(changed.await)
 }

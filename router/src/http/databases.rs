@@ -23,7 +23,7 @@ struct DatabaseList {
     databases: Vec<DatabaseRecord>,
 }
 
-/// List the databases with their retention, placement and limits
+/// Lists the databases with their retention, placement and limits.
 #[utoipa::path(
     get,
     path = "/api/databases",

@@ -10,9 +10,12 @@ use meridian_dialect::delete_predicate;
 use meridian_query::{MATCHERS_MAX, MatchOp, Matcher, Selection, SelectionError};
 use meridian_types::{Access, Code, Failure, TimeError, TimeRange, Timestamp, parse_time};
 use serde::Deserialize;
+use utoipa::{IntoParams, ToSchema};
 
 use super::answer;
 use super::buckets;
+use super::openapi::ErrorsV2;
+use super::openapi::headers::{GzipHeader, IdempotencyHeader, TraceHeader};
 use super::parameters::Parameters;
 use super::write::ids;
 use super::{body, write};
@@ -26,9 +29,13 @@ const BODY_BYTES_MAX: usize = 2 << 20;
 const TEXT_BYTES_MAX: usize = 1_024;
 
 /// Parameters of the query string.
-#[derive(Default, Debug, Deserialize)]
+#[derive(Default, Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 pub(super) struct Params {
+    /// The database, by name or id. Either this or `bucketID` is required.
+    #[param(example = "demo")]
     bucket: Option<String>,
+    /// The id of the database.
     #[serde(rename = "bucketID")]
     bucket_id: Option<String>,
 }
@@ -52,11 +59,16 @@ impl Params {
 }
 
 /// JSON body of the request.
-#[derive(Default, Debug, Deserialize)]
+#[derive(Default, Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct DeleteBody {
+    /// The first time to delete.
+    #[schema(value_type = String, format = DateTime)]
     start: Option<String>,
+    /// The last time to delete.
+    #[schema(value_type = String, format = DateTime)]
     stop: Option<String>,
+    /// Conditions `name="value"` on `_measurement` and tags, joined by `AND`. Without any, all rows in the range go.
     predicate: Option<String>,
 }
 
@@ -92,7 +104,12 @@ impl From<DeleteBodyError> for Failure {
     }
 }
 
-/// Delete of InfluxDB 2.
+/// Deletes rows, as InfluxDB 2 does.
+#[utoipa::path(
+    post, path = "/api/v2/delete", operation_id = "delete", tag = "Write",
+    params(Params, IdempotencyHeader, GzipHeader, TraceHeader), request_body = DeleteBody,
+    responses((status = 204, description = "The rows are deleted."), ErrorsV2),
+)]
 pub(super) async fn v2(
     State(router): State<Arc<RouterState>>,
     Extension(caller): Extension<Arc<Caller>>,

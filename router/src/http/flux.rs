@@ -12,9 +12,12 @@ use meridian_language::{Dialect, FluxQuery};
 use meridian_types::{Code, Failure, Timestamp, parse_time};
 use serde::Deserialize;
 use serde_json::Value as Json;
+use utoipa::ToSchema;
 
 use super::answer::failure_response;
 use super::body;
+use super::openapi::ErrorsV2;
+use super::openapi::headers::{GzipHeader, TraceHeader};
 use super::parameters::{OtherKeys, Parameters, check_keys};
 use super::write::bad_request;
 use crate::auth::Caller;
@@ -22,30 +25,46 @@ use crate::query::{TextQuery, TextReply};
 use crate::state::{RouterState, clip};
 
 /// The body of a request in JSON.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(as = FluxRequest)]
 struct QueryBody {
+    /// The program.
+    #[schema(value_type = String, example = "from(bucket: \"demo\") |> range(start: -1m)")]
     query: Option<String>,
+    /// Only `flux` is served.
     #[serde(rename = "type")]
     language: Option<String>,
     dialect: Option<AskedDialect>,
+    /// Options as a syntax tree, as InfluxDB's clients send them.
+    #[schema(value_type = Option<Object>)]
     #[serde(default, rename = "extern")]
     options: Json,
+    /// Values that the program finds as `params`.
+    #[schema(value_type = Option<Object>)]
     #[serde(default)]
     params: Json,
+    /// The time of `now()` and of relative ranges.
+    #[schema(format = DateTime)]
     now: Option<String>,
     #[serde(flatten)]
+    #[schema(value_type = BTreeMap<String, Value>)]
     others: OtherKeys,
 }
 
-#[derive(Default, Debug, Deserialize)]
+#[derive(Default, Debug, Deserialize, ToSchema)]
+#[schema(as = CsvDialect)]
 #[serde(rename_all = "camelCase")]
 struct AskedDialect {
+    /// False leaves out the names of columns.
     header: Option<bool>,
+    /// One character, by default a comma.
     delimiter: Option<String>,
+    /// Any of `datatype`, `group` and `default`.
     annotations: Option<Vec<String>>,
     comment_prefix: Option<String>,
     date_time_format: Option<String>,
     #[serde(flatten)]
+    #[schema(value_type = BTreeMap<String, Value>)]
     others: OtherKeys,
 }
 
@@ -73,6 +92,15 @@ fn check_choices(key: &str, values: &[String], choices: &[&str]) -> Result<(), F
     }
 }
 
+/// Runs a query in Flux.
+///
+/// An answer that breaks off ends with a table of the columns `error` and `reference`.
+#[utoipa::path(
+    post, path = "/api/v2/query", operation_id = "flux", tag = "Query",
+    params(("explain" = Option<bool>, Query, description = "Answers with the plan."), GzipHeader, TraceHeader),
+    request_body(content((QueryBody = "application/json"), (String = "application/vnd.flux"))),
+    responses((status = 200, description = "Annotated CSV.", body = String, content_type = "text/csv"), ErrorsV2),
+)]
 pub(super) async fn query(
     State(router): State<Arc<RouterState>>,
     Extension(caller): Extension<Arc<Caller>>,

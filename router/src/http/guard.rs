@@ -14,6 +14,7 @@ use super::answer::{Dialect, failure_response, write_response};
 use super::{as_influxdb_1, influxql, nothing_here, otlp, prometheus, remote_write};
 use crate::auth::{Caller, MetricsApi, Requirement, of_route};
 use crate::state::RouterState;
+use crate::status::STATUS_WAIT_MAX;
 
 /// Passes a request on with its [`Caller`] as an extension, or refuses it.
 pub(super) async fn guard(router: &Arc<RouterState>, mut request: Request, next: Next) -> Response {
@@ -22,10 +23,12 @@ pub(super) async fn guard(router: &Arc<RouterState>, mut request: Request, next:
     let uri = request.uri().clone();
     let requirement = of_route(request.method(), uri.path());
     let required = requirement.unwrap_or(Requirement::Unserved);
-    if required != Requirement::Nothing {
+    if !matches!(required, Requirement::Nothing | Requirement::Public) {
         router.note_unsecured(&caller);
     }
-    let mut response = match router.admit(&caller, required, uri.path(), router.config.request_timeout).await {
+    // The status is wanted most when the catalogue does not answer.
+    let wait = if uri.path() == "/api/status" { STATUS_WAIT_MAX } else { router.config.request_timeout };
+    let mut response = match router.admit(&caller, required, uri.path(), wait).await {
         Err(failure) => refusal(&request.into_parts().0, failure),
         Ok(()) if requirement.is_none() => nothing_here(uri).await,
         Ok(()) => {

@@ -12,11 +12,13 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header}
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
 use meridian_language::{Format, InfluxqlQuery};
-use meridian_types::{Failure, Kind};
-use serde_json::json;
+use meridian_types::{Code, Failure, Kind};
 
-use super::answer::failure_status;
+use super::answer::{BodyV1, failure_status};
 use super::body;
+use super::openapi::InfluxqlErrors;
+use super::openapi::headers::TraceHeader;
+use super::openapi::influxql::{InfluxqlAnswer, InfluxqlParameters};
 use super::parameters::Parameters;
 use super::write::bad_request;
 use crate::auth::Caller;
@@ -24,7 +26,7 @@ use crate::query::{TextQuery, TextReply};
 use crate::state::RouterState;
 
 const JSON: &str = "application/json";
-const MESSAGE_PACK: &str = "application/x-msgpack";
+pub(super) const MESSAGE_PACK: &str = "application/x-msgpack";
 
 /// The last three mean nothing for a query, in InfluxDB too. Some clients send them with every request.
 const PARAMETERS: [&str; 13] = [
@@ -43,37 +45,41 @@ const PARAMETERS: [&str; 13] = [
     "node_id",
 ];
 
+/// Runs statements in InfluxQL.
+///
+/// Each statement needs the role for what it does. Send changes by `POST`, whose form may also be multipart.
+#[utoipa::path(
+    method(get, post), path = "/query", operation_id = "influxql", tag = "Query",
+    params(InfluxqlParameters, TraceHeader),
+    responses(
+        (status = 200, description = "The results, in the format that `Accept` asks for. Each may have an `error`.",
+            content(
+                (InfluxqlAnswer = "application/json"), (String = "text/csv"), ("application/x-msgpack"),
+                (String = "text/plain"),
+            )),
+        InfluxqlErrors,
+    ),
+)]
 pub(super) async fn query(
     State(router): State<Arc<RouterState>>,
     Extension(caller): Extension<Arc<Caller>>,
     request: Request,
 ) -> Response {
     let accepted = accepted_format(request.headers());
-    match answer(&router, caller, request).await {
-        Ok((reply, format, is_pretty)) => {
-            let kind = match format {
-                Format::Json | Format::Chunks(_) => JSON,
-                Format::Csv => "text/csv",
-                Format::MessagePack | Format::MessagePackChunks(_) => MESSAGE_PACK,
-            };
-            ([(header::CONTENT_TYPE, kind)], body_of(reply, format, is_pretty)).into_response()
-        }
-        Err(failure) => refusal(&failure, accepted),
-    }
+    answer(&router, caller, request).await.unwrap_or_else(|failure| refusal(&failure, accepted))
 }
 
 /// Returns the response to a request of which nothing was run.
 pub(super) fn refusal(failure: &Failure, accepted: Format) -> Response {
+    let is_syntax =
+        failure.kind() == Kind::Fix && failure.code != Code::Killed && !failure.message.starts_with("missing");
     // Clients look for these words.
-    let text = match failure.kind() {
-        Kind::Fix if !failure.message.starts_with("missing") => format!("error parsing query: {}", failure.message),
-        _ => failure.message.clone(),
-    };
+    let text = if is_syntax { format!("error parsing query: {}", failure.message) } else { failure.message.clone() };
     let status = failure_status(failure.code);
     let mut response = if accepted == Format::MessagePack {
         (status, [(header::CONTENT_TYPE, MESSAGE_PACK)], accepted.error_text(&text)).into_response()
     } else {
-        (status, axum::Json(json!({"error": text}))).into_response()
+        (status, axum::Json(BodyV1 { error: &text })).into_response()
     };
     let line: String = text.chars().map(|c| if c.is_ascii_graphic() { c } else { ' ' }).take(1_000).collect();
     if let Ok(value) = HeaderValue::from_str(&line) {
@@ -85,11 +91,7 @@ pub(super) fn refusal(failure: &Failure, accepted: Format) -> Response {
     response
 }
 
-async fn answer(
-    router: &Arc<RouterState>,
-    caller: Arc<Caller>,
-    request: Request,
-) -> Result<(TextReply, Format, bool), Failure> {
+async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request) -> Result<Response, Failure> {
     let (parts, body) = request.into_parts();
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
     let context = router.context(caller, router.config.query_timeout, traceparent);
@@ -104,10 +106,17 @@ async fn answer(
     let mut query = parse(&parameters, &parts.headers, &parts.method)?;
     query.may_change &= !is_read_only;
     let format = query.format;
-    let is_pretty = parameters.switch("pretty")? && matches!(format, Format::Json | Format::Chunks(_));
-    let reply = router.query_text(context, TextQuery::influxql(query, parameters.switch("explain")?)).await?;
+    let explains = parameters.switch("explain")?;
+    let is_pretty = parameters.switch("pretty")? && !explains && matches!(format, Format::Json | Format::Chunks(_));
+    let reply = router.query_text(context, TextQuery::influxql(query, explains)).await?;
     let format = format.of_answer(reply.start());
-    Ok((reply, format, is_pretty))
+    let kind = match format {
+        _ if explains => "text/plain; charset=utf-8",
+        Format::Json | Format::Chunks(_) => JSON,
+        Format::Csv => "text/csv",
+        Format::MessagePack | Format::MessagePackChunks(_) => MESSAGE_PACK,
+    };
+    Ok(([(header::CONTENT_TYPE, kind)], body_of(reply, format, is_pretty)).into_response())
 }
 
 fn parse(parameters: &Parameters<'_>, headers: &HeaderMap, method: &Method) -> Result<InfluxqlQuery, Failure> {
@@ -273,6 +282,13 @@ mod tests {
             "q=x&chunk_size=many",
         ] {
             assert!(parsed(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_killed_query_is_no_syntax_error() {
+        for (code, text) in [(Code::Killed, "why"), (Code::BadQuery, "error parsing query: why")] {
+            assert_eq!(refusal(&Failure::new(code, "why"), Format::Json).headers()["x-influxdb-error"], text);
         }
     }
 

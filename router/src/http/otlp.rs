@@ -10,9 +10,12 @@ use meridian_dialect::otlp::{self, OtlpEncoding};
 use meridian_types::Failure;
 use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceResponse;
 use prost::Message;
-use serde_json::json;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use super::body::{self, Encoding, PROTOBUF};
+use super::openapi::OtlpErrors;
+use super::openapi::headers::{GzipHeader, TraceHeader};
 use super::prometheus::MetricsDatabase;
 use super::remote_write::with_status_of;
 use super::write::{bad_request, traceparent};
@@ -21,12 +24,41 @@ use crate::state::{RouterState, clip};
 use crate::write::{counted, write_span};
 
 /// The part of `google.rpc.Status` that OTLP uses.
-#[derive(Message)]
-struct RpcStatus {
+#[derive(Message, Serialize, ToSchema)]
+pub(super) struct RpcStatus {
     #[prost(string, tag = "2")]
     message: String,
 }
 
+/// An `ExportMetricsServiceResponse` in JSON.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct OtlpAnswer {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partial_success: Option<OtlpPartialSuccess>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct OtlpPartialSuccess {
+    /// A number as text, like all integers of 64 bits in OTLP.
+    rejected_data_points: String,
+    error_message: String,
+}
+
+/// Writes metrics by OTLP.
+#[utoipa::path(
+    post, path = "/v1/metrics", operation_id = "otlp_metrics", tag = "OpenTelemetry", params(GzipHeader, TraceHeader),
+    request_body(
+        description = "An `ExportMetricsServiceRequest` of OpenTelemetry.",
+        content((Object = "application/json"), ("application/x-protobuf")),
+    ),
+    responses(
+        (status = 200, description = "The points are stored, apart from those that the answer counts.",
+            content((OtlpAnswer = "application/json"), ("application/x-protobuf"))),
+        OtlpErrors,
+    ),
+)]
 pub(super) async fn export(
     State(router): State<Arc<RouterState>>,
     Extension(caller): Extension<Arc<Caller>>,
@@ -60,20 +92,19 @@ pub(super) fn refusal(failure: &Failure, headers: &HeaderMap) -> Response {
     let message = format!("{}: {failure}", failure.code);
     match encoding(headers) {
         Ok(OtlpEncoding::Protobuf) => with_status_of(failure, protobuf(&RpcStatus { message })),
-        _ => with_status_of(failure, Json(json!({"message": message}))),
+        _ => with_status_of(failure, Json(RpcStatus { message })),
     }
 }
 
 fn answer(encoding: OtlpEncoding, reply: &ExportMetricsServiceResponse) -> Response {
-    let json = match (encoding, &reply.partial_success) {
-        (OtlpEncoding::Protobuf, _) => return protobuf(reply),
-        (OtlpEncoding::Json, None) => json!({}),
-        (OtlpEncoding::Json, Some(partial)) => json!({"partialSuccess": {
-            "rejectedDataPoints": partial.rejected_data_points.to_string(),
-            "errorMessage": partial.error_message,
-        }}),
-    };
-    Json(json).into_response()
+    if matches!(encoding, OtlpEncoding::Protobuf) {
+        return protobuf(reply);
+    }
+    let partial_success = reply.partial_success.as_ref().map(|partial| OtlpPartialSuccess {
+        rejected_data_points: partial.rejected_data_points.to_string(),
+        error_message: partial.error_message.clone(),
+    });
+    Json(OtlpAnswer { partial_success }).into_response()
 }
 
 fn protobuf(message: &impl Message) -> Response {

@@ -15,42 +15,104 @@ use meridian_dialect::remote_read::{self, ReadQuery, ReadRequestError};
 use meridian_language::{PrometheusList, PrometheusLookup, PromqlTimes, SampleQuery, format_promql};
 use meridian_query::MatchOp;
 use meridian_types::{Code, Failure};
+use serde::Serialize;
 use serde_json::json;
+use utoipa::ToSchema;
 
 use self::envelope::{ApiError, reply_body};
 use self::form::{SELECTORS, unescape_label};
 use self::request::{ApiRequest, context_of, lookup_query, run_query};
+use super::openapi::PrometheusErrors;
+use super::openapi::headers::TraceHeader;
+use super::openapi::prometheus::{
+    ActiveAlerts, EmptyList, EvaluationOptions, EvaluationSteps, EvaluationTime, Expression, LabelList, LabelSets,
+    MetadataFilter, MetricMetadata, PrometheusAnswer, PromqlValue, QueryTimeout, ResultLimit, RuleGroups, SampleRange,
+    SeriesFilter, SeriesSelectors,
+};
 use super::write::bad_request;
 use super::{VERSION, body};
 use crate::state::RouterState;
 
 pub(super) use database::MetricsDatabase;
-pub(super) use envelope::refusal;
+pub(super) use envelope::{PrometheusError, refusal};
 
 /// Version of Prometheus that this server reports. Clients choose what they send by it.
 const PROMETHEUS_VERSION: &str = "3.5.0";
 
 type ApiResponse = Result<Response, ApiError>;
 
+/// Has no `features`: with them, Grafana would take this server for Mimir.
+#[derive(Debug, Default, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct BuildInfo {
+    version: &'static str,
+    revision: String,
+    branch: &'static str,
+    build_user: &'static str,
+    build_date: &'static str,
+    go_version: &'static str,
+}
+
+/// Evaluates PromQL at one time.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/query", operation_id = "promql", tag = "Prometheus",
+    params(Expression, EvaluationTime, EvaluationOptions, ResultLimit, QueryTimeout, TraceHeader),
+    responses(
+        (status = 200, description = "The value, or text with `explain`.",
+            content((PrometheusAnswer<PromqlValue> = "application/json"), (String = "text/plain"))),
+        PrometheusErrors,
+    ),
+)]
 pub(super) async fn query(request: ApiRequest) -> ApiResponse {
     // vmalert adds `step`, which means nothing here, as in Prometheus.
     let form = request.form(&["query", "time", "limit", "lookback_delta", "explain", "step"])?;
     request.evaluate(&form, PromqlTimes::Instant(form.time("time")?)).await
 }
 
+/// Evaluates PromQL at each step of a range.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/query_range", operation_id = "promql_range", tag = "Prometheus",
+    params(Expression, EvaluationSteps, EvaluationOptions, ResultLimit, QueryTimeout, TraceHeader),
+    responses(
+        (status = 200, description = "A matrix, or text with `explain`.",
+            content((PrometheusAnswer<PromqlValue> = "application/json"), (String = "text/plain"))),
+        PrometheusErrors,
+    ),
+)]
 pub(super) async fn query_range(request: ApiRequest) -> ApiResponse {
     let form = request.form(&["query", "start", "end", "step", "limit", "lookback_delta", "explain"])?;
     request.evaluate(&form, form.steps()?).await
 }
 
+/// Lists series.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/series", tag = "Prometheus",
+    params(SeriesSelectors, SampleRange, ResultLimit, QueryTimeout, TraceHeader),
+    responses((status = 200, description = "The series.", body = PrometheusAnswer<LabelSets>), PrometheusErrors),
+)]
 pub(super) async fn series(request: ApiRequest) -> ApiResponse {
     list(&request, PrometheusList::Series).await
 }
 
+/// Lists the names of labels.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/labels", tag = "Prometheus",
+    params(SeriesFilter, SampleRange, ResultLimit, QueryTimeout, TraceHeader),
+    responses((status = 200, description = "The names.", body = PrometheusAnswer<LabelList>), PrometheusErrors),
+)]
 pub(super) async fn labels(request: ApiRequest) -> ApiResponse {
     list(&request, PrometheusList::LabelNames).await
 }
 
+/// Lists the values of a label.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/label/{label}/values", tag = "Prometheus",
+    params(
+        ("label" = String, Path, description = "The name, plain or escaped as in `U__my_2e_tag`.", example = "city"),
+        SeriesFilter, SampleRange, ResultLimit, QueryTimeout, TraceHeader,
+    ),
+    responses((status = 200, description = "The values.", body = PrometheusAnswer<LabelList>), PrometheusErrors),
+)]
 pub(super) async fn label_values(request: ApiRequest) -> ApiResponse {
     let name = unescape_label(&request.label).unwrap_or_else(|| request.label.clone());
     if name.is_empty() {
@@ -66,6 +128,12 @@ async fn list(request: &ApiRequest, of: PrometheusList) -> ApiResponse {
     request.look_up(&form, lookup).await
 }
 
+/// Lists the type, help and unit of metrics.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/metadata", tag = "Prometheus",
+    params(MetadataFilter, QueryTimeout, TraceHeader),
+    responses((status = 200, description = "The metadata.", body = PrometheusAnswer<MetricMetadata>), PrometheusErrors),
+)]
 pub(super) async fn metadata(request: ApiRequest) -> ApiResponse {
     let form = request.form(&["metric", "limit", "limit_per_metric"])?;
     // Each metric has one description, which is within any such limit.
@@ -76,13 +144,24 @@ pub(super) async fn metadata(request: ApiRequest) -> ApiResponse {
     request.look_up(&form, PrometheusLookup::Metadata { metric, limit }).await
 }
 
+/// Returns an expression in its canonical form.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/format_query", tag = "Prometheus",
+    params(Expression),
+    responses((status = 200, description = "The expression.", body = PrometheusAnswer<String>), PrometheusErrors),
+)]
 pub(super) async fn format_query(request: ApiRequest) -> ApiResponse {
     let text = request.form(&["query"])?.query()?;
     let formatted = request.parse(move || format_promql(&text)).await?;
     request.answer_with(json!(formatted)).await
 }
 
-/// No exemplars are stored.
+/// Lists exemplars. None are stored.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/query_exemplars", tag = "Prometheus",
+    params(Expression, SampleRange),
+    responses((status = 200, description = "No exemplars.", body = PrometheusAnswer<EmptyList>), PrometheusErrors),
+)]
 pub(super) async fn query_exemplars(request: ApiRequest) -> ApiResponse {
     let form = request.form(&["query", "start", "end"])?;
     form.range()?;
@@ -91,29 +170,43 @@ pub(super) async fn query_exemplars(request: ApiRequest) -> ApiResponse {
     request.answer_with(json!([])).await
 }
 
-/// Has no `features`: with them, Grafana would take this server for Mimir.
+/// Returns the version of Prometheus that Meridian stands in for.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/status/buildinfo", tag = "Prometheus",
+    responses((status = 200, description = "The version.", body = PrometheusAnswer<BuildInfo>), PrometheusErrors),
+)]
 pub(super) async fn build_info(request: ApiRequest) -> ApiResponse {
-    let data = json!({
-        "version": PROMETHEUS_VERSION,
-        "revision": format!("meridian-{VERSION}"),
-        "branch": "",
-        "buildUser": "",
-        "buildDate": "",
-        "goVersion": "",
-    });
-    request.answer_with(data).await
+    let revision = format!("meridian-{VERSION}");
+    request.answer_with(json!(BuildInfo { version: PROMETHEUS_VERSION, revision, ..BuildInfo::default() })).await
 }
 
-/// There is no rule engine, so every filter gives this answer.
+/// Lists rules. There is no rule engine, so every filter gives the same answer.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/rules", tag = "Prometheus",
+    responses((status = 200, description = "No rules.", body = PrometheusAnswer<RuleGroups>), PrometheusErrors),
+)]
 pub(super) async fn rules(request: ApiRequest) -> ApiResponse {
     request.answer_with(json!({"groups": []})).await
 }
 
+/// Lists alerts. There is no rule engine to raise any.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/alerts", tag = "Prometheus",
+    responses((status = 200, description = "No alerts.", body = PrometheusAnswer<ActiveAlerts>), PrometheusErrors),
+)]
 pub(super) async fn alerts(request: ApiRequest) -> ApiResponse {
     request.answer_with(json!({"alerts": []})).await
 }
 
-/// Remote read.
+/// Reads samples by Prometheus' remote read.
+#[utoipa::path(
+    post, path = "/api/v1/read", operation_id = "remote_read", tag = "Prometheus", params(TraceHeader),
+    request_body(description = "A `ReadRequest`, compressed by snappy.", content(("application/x-protobuf"))),
+    responses(
+        (status = 200, description = "A `ReadResponse`, compressed by snappy.", content(("application/x-protobuf"))),
+        PrometheusErrors,
+    ),
+)]
 pub(super) async fn read(
     State(router): State<Arc<RouterState>>,
     MetricsDatabase(database): MetricsDatabase,

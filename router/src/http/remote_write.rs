@@ -13,12 +13,27 @@ use meridian_proto::http_status;
 use meridian_types::{Code, Failure};
 
 use super::body;
+use super::openapi::RemoteWriteErrors;
+use super::openapi::headers::TraceHeader;
 use super::prometheus::MetricsDatabase;
 use super::write::{bad_request, traceparent};
 use crate::auth::Caller;
 use crate::state::{RouterState, clip};
 use crate::write::{SampleSummary, counted, is_retryable, write_span};
 
+/// Writes samples by Prometheus' remote write, version 1 or 2.
+#[utoipa::path(
+    post, path = "/api/v1/write", operation_id = "remote_write", tag = "Prometheus", params(TraceHeader),
+    request_body(
+        description = "A `prometheus.WriteRequest`, or the message that `proto` names, compressed by snappy.",
+        content(("application/x-protobuf"), ("application/x-protobuf;proto=io.prometheus.write.v2.Request")),
+    ),
+    responses(
+        (status = 204, description = "All samples are stored.",
+            headers(("X-Prometheus-Remote-Write-Samples-Written" = u64, description = "Only for version 2."))),
+        RemoteWriteErrors,
+    ),
+)]
 pub(super) async fn write(
     State(router): State<Arc<RouterState>>,
     Extension(caller): Extension<Arc<Caller>>,

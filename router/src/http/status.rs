@@ -36,7 +36,7 @@ struct StatusResponse {
     age_ms: u64,
 }
 
-/// Show the state of the cluster
+/// Returns the status of the cluster.
 ///
 /// Answers without a majority, too. All callers share one poll of the nodes every two seconds.
 #[utoipa::path(

@@ -11,8 +11,11 @@ use meridian_dialect::encoding;
 use meridian_dialect::line_protocol::Precision;
 use meridian_types::{Access, Code, Failure, split_policy};
 use serde::Deserialize;
+use utoipa::{IntoParams, IntoResponses};
 
 use super::answer::{self, Dialect};
+use super::openapi::headers::{GzipHeader, IdempotencyHeader, TraceHeader};
+use super::openapi::{ErrorsV1, ErrorsV2};
 use super::parameters::Parameters;
 use super::{body, key};
 use crate::auth::Caller;
@@ -20,11 +23,20 @@ use crate::state::{RouterState, clip};
 use crate::write::{FailedWrite, RequestIds, Source, WriteSummary, counted};
 
 /// Parameters of the query string of both paths.
-#[derive(Default, Debug, Deserialize)]
+#[derive(Default, Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 pub(super) struct Params {
+    /// The database, by name or id. Either this or `db` is required.
+    #[param(example = "demo")]
     bucket: Option<String>,
+    /// The same as `bucket`, in the words of InfluxDB 1.
+    #[param(example = "demo")]
     db: Option<String>,
+    /// The retention policy, if not the default one.
+    #[param(example = "autogen")]
     rp: Option<String>,
+    /// The unit of times: `ns`, `us`, `ms` or `s`. `/write` also takes `n`, `u`, `m` and `h`.
+    #[param(default = "ns")]
     precision: Option<String>,
 }
 
@@ -45,9 +57,20 @@ impl Params {
     }
 }
 
+/// Every line is on the disks of a majority, and visible to the next query.
+#[derive(IntoResponses)]
+#[response(status = 204, headers(("Meridian-Replaced" = u64, description = "Values that later lines have replaced.")))]
+struct LinesStored;
+
 type ParsedParams = Result<Query<Params>, QueryRejection>;
 
-/// Write of InfluxDB 2.
+/// Writes line protocol, as InfluxDB 2 does.
+#[utoipa::path(
+    post, path = "/api/v2/write", operation_id = "write_v2", tag = "Write",
+    params(Params, IdempotencyHeader, GzipHeader, TraceHeader),
+    request_body(content = String, example = "sensors,city=oslo temperature=3.5"),
+    responses(LinesStored, ErrorsV2),
+)]
 pub(super) async fn v2(
     State(router): State<Arc<RouterState>>,
     Extension(caller): Extension<Arc<Caller>>,
@@ -57,7 +80,13 @@ pub(super) async fn v2(
     handle(Dialect::V2, router, caller, params, request).await
 }
 
-/// Write of InfluxDB 1.
+/// Writes line protocol, as InfluxDB 1 does.
+#[utoipa::path(
+    post, path = "/write", operation_id = "write_v1", tag = "Write",
+    params(Params, IdempotencyHeader, GzipHeader, TraceHeader),
+    request_body(content = String, example = "sensors,city=oslo temperature=3.5"),
+    responses(LinesStored, ErrorsV1),
+)]
 pub(super) async fn v1(
     State(router): State<Arc<RouterState>>,
     Extension(caller): Extension<Arc<Caller>>,

@@ -6,7 +6,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
 use meridian_types::{Code, Failure, Kind};
-use serde_json::json;
+use serde::Serialize;
+use utoipa::ToSchema;
 
 use crate::http::answer::add_retry_after;
 use crate::query::TextReply;
@@ -16,6 +17,17 @@ use crate::query::TextReply;
 pub(in crate::http) struct ApiError {
     pub(super) failure: Failure,
     pub(super) stage: QueryStage,
+}
+
+/// An error in the format of Prometheus.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+pub(in crate::http) struct PrometheusError<'a> {
+    #[schema(pattern = "^error$")]
+    status: &'static str,
+    #[schema(example = "bad_data")]
+    error_type: &'static str,
+    error: &'a str,
 }
 
 /// The point at which a request has failed.
@@ -48,7 +60,7 @@ impl From<Failure> for ApiError {
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let (status, error_type) = classify(self.failure.code, self.stage);
-        let body = json!({"status": "error", "errorType": error_type, "error": self.failure.message});
+        let body = PrometheusError { status: "error", error_type, error: &self.failure.message };
         add_retry_after((status, Json(body)).into_response(), &self.failure)
     }
 }
