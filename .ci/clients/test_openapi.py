@@ -64,7 +64,7 @@ class OpenApi(unittest.TestCase):
         self.cluster.influxql("root", "DROP DATABASE made; CREATE DATABASE doomed")
         buckets = json.loads(self.cluster.request("root", "GET", "/api/v2/buckets").text)["buckets"]
         ids = {bucket["name"]: bucket["id"] for bucket in buckets}
-        self.values = {"db": "demo", "id": ids["doomed"], "bucketID": ids["demo"], "path": "main.js"}
+        self.values = {"db": "demo", "id": ids["doomed"], "bucketID": ids["demo"], "path": "index.html"}
 
     def examples(self, operation, place):
         """Returns a value for each parameter of the path or the query."""

@@ -130,7 +130,7 @@ class Roles(unittest.TestCase):
 
     def test_the_console_needs_tls_and_no_token(self):
         for path, status in PUBLIC.items():
-            target = path.format(path="main.js")
+            target = path.format(path="index.html")
             for token in ["", "wrong", "other"]:
                 self.assertEqual(self.cluster.request(token, "GET", target).status, status, target)
             self.assertEqual(send(self.cluster.routers["r1"][0], None, ("GET", target, ""), {}).status, 403, target)
