@@ -109,8 +109,9 @@ class ExplorePage {
   #change(change) {
     if (change.view || change.tz) return this.#navigate(change, this.#editor.text);
     const q = this.#editor.text;
-    if (change.lang && this.#generated?.q === q && canRead(change.lang, this.#generated.column)) {
-      return this.#pick({ ...this.#generated.column, database: this.#state.db }, change.lang);
+    const { db, lang } = { ...this.#state, ...change };
+    if ((change.db || change.lang) && this.#generated?.q === q && canRead(lang, this.#generated.column)) {
+      return this.#pick({ ...this.#generated.column, database: db }, lang);
     }
     this.#navigate({ ...change, q });
     if (change.lang) this.#showIntroduction();

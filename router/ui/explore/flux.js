@@ -25,8 +25,8 @@ export const WORDS = {
     from group increase join keep last limit map max mean median min movingAverage pivot quantile range reduce rename
     sort spread stddev sum tail top union unique window yield`.split(/\s+/),
 };
-/** These columns say least, so they come last. */
-const LAST_COLUMNS = ["_start", "_stop", "result", "table"];
+/** Orders columns: the time first, and last those that say least. All others have the rank 0. */
+const COLUMN_RANKS = new Map(Object.entries({ _time: -1, _start: 1, _stop: 2, result: 3, table: 4 }));
 
 /**
  * @param {string} name
@@ -137,7 +137,7 @@ class FluxDecoder {
       isKey: index <= 2 || this.#annotations.get("#group")?.[index] === "true",
       fallback: this.#annotations.get("#default")?.[index] ?? "",
     }));
-    columns.sort((a, b) => LAST_COLUMNS.indexOf(a.name) - LAST_COLUMNS.indexOf(b.name));
+    columns.sort((a, b) => (COLUMN_RANKS.get(a.name) ?? 0) - (COLUMN_RANKS.get(b.name) ?? 0));
     const values = columns.filter(({ isKey }) => !isKey);
     this.#header = { values, key: columns.filter(({ isKey }) => isKey), isError: names[1] === "error" };
   }
@@ -164,7 +164,6 @@ class FluxDecoder {
 function startSeries(record, values, key) {
   const columns = [...values, ...key];
   const times = columns.filter(({ type }) => type.startsWith("dateTime"));
-  times.sort((a, b) => Number(b.name === "_time") - Number(a.name === "_time"));
   const named = key.filter((column) => column.name !== "table" && !times.includes(column));
   return {
     columns: columns.map(({ name }) => name),

@@ -22,7 +22,7 @@ import { inZone } from "./time.js";
  */
 
 /** @typedef {{columns: string[], rows: ResultCell[][]}} ResultTable */
-/** @typedef {{times: number[], values: (number | null)[]}} LinePoints */
+/** @typedef {{times: number[], rows: (ResultCell[] | null)[]}} TimeAxis Rows by ascending time. Null is a gap. */
 
 export const NUMERIC_TYPES = ["float", "integer", "unsigned"];
 export const LINES_MAX = 100;
@@ -86,20 +86,41 @@ export function toTables(series, isUtc, start, end) {
 }
 
 /**
- * Makes a line of each column of numbers over time, up to `LINES_MAX`. Labels leave out what all lines share.
+ * Makes a line of each column of numbers over time, up to `LINES_MAX`.
  * @param {ResultSeries[]} all
- * @returns {{lines: (LinePoints & {label: string})[], total: number}}
+ * @returns {{lines: import("../chart/series.js").ChartSeries[], total: number}}
  */
 export function toLines(all) {
   const found = all.flatMap((series) => numericColumns(series).map((column) => ({ series, column })));
   const shown = found.slice(0, LINES_MAX);
-  const names = shown.map(({ series, column }) => [...series.labels, series.columns[column]]);
-  const lines = shown.map(({ series, column }, line) => {
-    const distinct = names[line].filter((part, index) => names.some((other) => other[index] !== part));
-    const parts = distinct.length > 0 ? distinct : names[line].filter((part) => !/^(_?value|_result)$/.test(part));
-    return { label: parts.join(" ").trim() || "value", ...linePoints(series, column) };
+  const labels = shortLabels(shown.map(({ series, column }) => [...series.labels, series.columns[column]]));
+  /** @type {Map<ResultSeries, TimeAxis>} */
+  const axes = new Map();
+  const lines = shown.map(({ series, column }, index) => {
+    const axis = axes.get(series) ?? timeAxis(series);
+    axes.set(series, axis);
+    return { label: labels[index], times: axis.times, values: axis.rows.map((row) => row && drawnValue(row[column])) };
   });
   return { lines, total: found.length };
+}
+
+/**
+ * Leaves out the parts that all names share, and the name of a tag if they differ in nothing else.
+ * @param {string[][]} names
+ * @returns {string[]}
+ */
+function shortLabels(names) {
+  const distinct = names.map((parts) => parts.filter((part, index) => names.some((other) => other[index] !== part)));
+  const tag = /^\w+=/.exec(distinct[0]?.[0] ?? "")?.[0];
+  if (tag && distinct.every((parts) => parts.length === 1 && parts[0].startsWith(tag))) {
+    // A bare number would say too little.
+    const values = distinct.map(([part]) => part.slice(tag.length));
+    if (values.every((value) => /^\p{L}/u.test(value))) return values;
+  }
+  return distinct.map((parts, index) => {
+    const kept = parts.length > 0 ? parts : names[index].filter((part) => !/^(_?value|_result)$/.test(part));
+    return kept.join(" ").trim() || "value";
+  });
 }
 
 /**
@@ -113,27 +134,34 @@ function numericColumns({ rows, timeColumns }) {
 
 /**
  * @param {ResultSeries} series
- * @param {number} column
- * @returns {LinePoints}
+ * @returns {TimeAxis}
  */
-function linePoints({ rows, key, timeColumns: [time], stepMs }, column) {
+function timeAxis({ rows, key, timeColumns: [time], stepMs }) {
   const points = rows
-    .map((row) => ({ ms: Date.parse(String(row[time] ?? key[time - row.length])), cell: row[column] }))
+    .map((row) => ({ ms: Date.parse(String(row[time] ?? key[time - row.length])), row }))
     .filter(({ ms }) => !Number.isNaN(ms))
     .sort((a, b) => a.ms - b.ms);
-  /** @type {LinePoints} */
-  const line = { times: [], values: [] };
-  for (const [index, { ms, cell }] of points.entries()) {
-    // Distances beyond the ends are NaN, which makes no gap.
-    const previousMs = points[index - 1]?.ms;
-    const usualMs = Math.max(previousMs - points[index - 2]?.ms, points[index + 1]?.ms - ms);
+  /** @type {TimeAxis} */
+  const axis = { times: [], rows: [] };
+  points.forEach(({ ms, row }, index) => {
+    const previousMs = index > 0 ? points[index - 1].ms : ms;
+    const isInner = index > 1 && index + 1 < points.length;
+    const usualMs = isInner ? Math.max(previousMs - points[index - 2].ms, points[index + 1].ms - ms) : 0;
     const pauseMsMax = stepMs ?? GAP_FACTOR * usualMs;
     if (pauseMsMax > 0 && ms - previousMs > pauseMsMax) {
-      line.times.push((previousMs + ms) / 2);
-      line.values.push(null);
+      axis.times.push((previousMs + ms) / 2);
+      axis.rows.push(null);
     }
-    line.times.push(ms);
-    line.values.push(isNumber(cell) && Number.isFinite(Number(cell)) ? Number(cell) : null);
-  }
-  return line;
+    axis.times.push(ms);
+    axis.rows.push(row);
+  });
+  return axis;
+}
+
+/**
+ * @param {ResultCell} cell
+ * @returns {number | null}
+ */
+function drawnValue(cell) {
+  return isNumber(cell) && Number.isFinite(Number(cell)) ? Number(cell) : null;
 }
