@@ -7,6 +7,7 @@ two releases that follow each other; the standard library is enough:
 """
 
 import http.client
+import json
 import os
 import sys
 import tempfile
@@ -16,6 +17,7 @@ import unittest
 import urllib.request
 
 from cluster import Cluster, free_port
+from influx_http import add_router, post
 
 BUCKET = "upgrade"
 WRITERS, LINES = 4, 2_000
@@ -72,6 +74,7 @@ class Upgrade(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.old, self.new = os.environ["MERIDIAN_OLD_BIN"], os.environ["MERIDIAN_BIN"]
         os.environ["MERIDIAN_BIN"] = self.old
+        self.addCleanup(os.environ.update, MERIDIAN_BIN=self.new)
         self.cluster = Cluster(folder.name)
         self.addCleanup(self.cluster.stop)
         self.routers = [self.cluster.http]
@@ -122,6 +125,13 @@ class Upgrade(unittest.TestCase):
         self.addCleanup(connection.close)
         connection.request("POST", f"/prometheus/{BUCKET}/api/v1/write", EMPTY_SNAPPY_BLOCK)
         return connection.getresponse().status
+
+    def test_a_new_router_counts_the_series_of_old_nodes(self):
+        self.cluster.binary = self.new
+        router = add_router(self.cluster, "--auto-create-databases")
+        self.assertEqual(post(f"{router}/write", 'm,t=a text="x"\nm,t=b on=true', db=BUCKET), (204, ""))
+        report = json.loads(post(f"{router}/api/cardinality", "", "GET", db=BUCKET)[1])
+        self.assertEqual((report["series"], report["tags"]), (2, [{"measurement": "m", "name": "t", "values": 2}]))
 
     def test_nobody_notices_an_upgrade(self):
         peak = self.write(0)

@@ -213,13 +213,18 @@ impl CardinalityCounter<'_, '_> {
     }
 
     fn plan(&self, measurement: &CountedMeasurement) -> Result<Plan, Failure> {
-        // A plan needs a field, although these lists read none.
+        let is_old = self.map.cluster_version() < ClusterVersion::V0_3;
+        // Nodes of 0.2 list only the series that have a field of the plan. For later ones any field will do.
+        let fields = match self.map.fields(self.database.id, &measurement.name).filter(|_| is_old) {
+            Some(stored) => stored.iter().map(|(name, field_type)| (name.clone(), *field_type)).collect(),
+            None => vec![(metrics::VALUE_FIELD.to_owned(), FieldType::F64)],
+        };
         let mut plan = Plan::builder(&*measurement.name, TimeRange::ALL)
             .include_metric(measurement.is_metric)
-            .fields([(metrics::VALUE_FIELD.to_owned(), FieldType::F64)])
+            .fields(fields)
             .build()
             .map_err(|error| Failure::new(error.code(), error.to_string()))?;
-        if self.map.cluster_version() < ClusterVersion::V0_3 {
+        if is_old {
             plan.downgrade();
         }
         Ok(plan)
