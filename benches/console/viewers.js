@@ -9,13 +9,22 @@ import { mediansInTurns } from "./turns.js";
 
 const TURNS = 3;
 const TURN_MS = 20_000;
+const STAGGER_MS = 100;
 
 /** A page refreshes 2 s after each answer. */
 const REFRESHES_MIN = 8;
 
 /** @type {import("./main.js").Benchmark} */
 export async function measureViewers(harness) {
-  const [one, twenty] = await mediansInTurns(TURNS, [1, 20], (viewers) => callsCausedBy(harness, viewers));
+  const first = await harness.open("#/none");
+  const tabs = [first];
+  while (tabs.length < 20) {
+    // Tabs with an opener share its process, which leaves the cores to the cluster.
+    const [tab] = await Promise.all([first.waitForEvent("popup"), first.evaluate(() => void open(location.href))]);
+    await tab.waitForLoadState();
+    tabs.push(tab);
+  }
+  const [one, twenty] = await mediansInTurns(TURNS, [[first], tabs], (viewers) => callsCausedBy(harness, viewers));
   const detail = `${twenty} and ${one} calls in ${TURN_MS / 1000} s`;
   return [{ name: "node calls of 20 viewers against one", value: twenty / one, limit: 1.5, detail }];
 }
@@ -23,17 +32,17 @@ export async function measureViewers(harness) {
 /**
  * Pages open one after the other, so their requests do not coincide.
  * @param {ConsoleHarness} harness
- * @param {number} viewers
+ * @param {import("playwright-core").Page[]} tabs
  * @returns {Promise<number>}
  */
-async function callsCausedBy(harness, viewers) {
-  const refreshes = Array.from({ length: viewers }, () => 0);
-  for (const viewer of refreshes.keys()) {
-    const page = await harness.open();
-    await page.getByText("map version").waitFor();
-    page.on("response", (response) => {
+async function callsCausedBy(harness, tabs) {
+  const refreshes = tabs.map(() => 0);
+  for (const [viewer, tab] of tabs.entries()) {
+    tab.on("response", (response) => {
       if (response.ok() && response.url().endsWith("/api/status")) refreshes[viewer]++;
     });
+    await tab.evaluate(() => location.assign("#/cluster"));
+    await sleep(STAGGER_MS);
   }
   const before = await nodeCalls(harness);
   refreshes.fill(0);
@@ -41,7 +50,7 @@ async function callsCausedBy(harness, viewers) {
   const calls = (await nodeCalls(harness)) - before;
   assert.ok(Math.min(...refreshes) >= REFRESHES_MIN, `the viewers refreshed only ${refreshes} times`);
   assert.ok(calls >= 3 * REFRESHES_MIN, `${calls} calls do not keep the status of three nodes fresh`);
-  await harness.closePages();
+  for (const tab of tabs) await tab.removeAllListeners("response").evaluate(() => location.assign("#/none"));
   return calls;
 }
 
