@@ -99,7 +99,12 @@ fn check_choices(key: &str, values: &[String], choices: &[&str]) -> Result<(), F
     post, path = "/api/v2/query", operation_id = "flux", tag = "Query",
     params(("explain" = Option<bool>, Query, description = "Answers with the plan."), GzipHeader, TraceHeader),
     request_body(content((QueryBody = "application/json"), (String = "application/vnd.flux"))),
-    responses((status = 200, description = "Annotated CSV.", body = String, content_type = "text/csv"), ErrorsV2),
+    responses(
+        (status = 200, description = "Annotated CSV, or the plan.", content(
+            (String = "text/csv"), (String = "text/plain"),
+        )),
+        ErrorsV2,
+    ),
 )]
 pub(super) async fn query(
     State(router): State<Arc<RouterState>>,
@@ -107,7 +112,7 @@ pub(super) async fn query(
     request: Request,
 ) -> Response {
     match answer(&router, caller, request).await {
-        Ok(body) => ([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], body).into_response(),
+        Ok(response) => response,
         Err(failure) => {
             let mut response = failure_response(&failure);
             let code = match failure.code {
@@ -125,7 +130,7 @@ pub(super) async fn query(
     }
 }
 
-async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request) -> Result<Body, Failure> {
+async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request) -> Result<Response, Failure> {
     let (parts, body) = request.into_parts();
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
     let context = router.context(caller, router.config.query_timeout, traceparent);
@@ -133,7 +138,9 @@ async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request
     let (query, now) = parse(&parts.headers, &body)?;
     let explains = Parameters::of_uri(&parts.uri, &["explain"])?.switch("explain")?;
     let dialect = query.dialect.clone();
-    Ok(body_of(router.query_text(context, TextQuery::flux(query, now, explains)).await?, dialect))
+    let body = body_of(router.query_text(context, TextQuery::flux(query, now, explains)).await?, dialect);
+    let content_type = if explains { "text/plain; charset=utf-8" } else { "text/csv; charset=utf-8" };
+    Ok(([(header::CONTENT_TYPE, content_type)], body).into_response())
 }
 
 /// Reads the query of a body, which is JSON or the program itself, and the time that it gives for `now()`.
