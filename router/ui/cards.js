@@ -7,7 +7,7 @@ import { formatCount } from "./format.js";
 
 /**
  * @template Row
- * @typedef {{title: string, kind?: "number" | "wrap", cell: (row: Row) => Child | Child[]}} TableColumn
+ * @typedef {{title: string, kind?: "number" | "wrap" | "prose", cell: (row: Row) => Child | Child[]}} TableColumn
  */
 
 const PAGE_ROWS = 50;

@@ -7,7 +7,7 @@ import { movesCard } from "./cluster/moves.js";
 import { nodesCard } from "./cluster/nodes.js";
 import { CATALOGUE, largest, sum } from "./cluster/status.js";
 import { element, update } from "./dom.js";
-import { counted, formatCount, formatSize } from "./format.js";
+import { counted, formatCount } from "./format.js";
 import { Poll, POLL_TIMEOUT_MS } from "./poll.js";
 
 /** @typedef {import("./cluster/status.js").ClusterStatus} ClusterStatus */
@@ -89,6 +89,7 @@ function totals({ nodes, groups }) {
   const regions = new Set(nodes.map((node) => node.region));
   const series = shards.map((shard) => largest(shard, "series"));
   const points = sum(shards.map((shard) => largest(shard, "points")));
+  const lags = groups.map((group) => largest(group, "lag")).filter((lag) => lag !== null);
   const bound = series.includes(null) ? "≥ " : "";
   return element(
     "dl",
@@ -110,11 +111,7 @@ function totals({ nodes, groups }) {
       `${share(reporting, replicas)} replicas answer`,
     ),
     tile("Series", bound + formatCount(sum(series)), bound + counted(points, "point")),
-    tile(
-      "Flushed to files",
-      formatSize(sum(replicas.map((replica) => replica.file_bytes))),
-      `by ${counted(reporting.length, "replica")}`,
-    ),
+    tile("Largest lag", lags.length > 0 ? formatCount(Math.max(...lags)) : "unknown", "log entries to apply"),
   );
 }
 

@@ -48,7 +48,7 @@ function queriesCard(queries, outcome) {
     { title: "State", cell: ({ status }) => badge(status === "running" ? "" : "warning", status) },
     { title: "Duration", kind: "number", cell: ({ duration }) => duration },
     { title: "Database", cell: ({ database }) => database },
-    { title: "Query", kind: "wrap", cell: ({ text }) => element("code", {}, text) },
+    { title: "Query", kind: "prose", cell: ({ text }) => element("code", {}, text) },
     { title: "Action", cell: (query) => element("button", { onclick: () => cancel(query, outcome) }, "Cancel") },
   ];
   return card(

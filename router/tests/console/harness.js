@@ -23,6 +23,8 @@ const ENVIRONMENT = Object.fromEntries(Object.entries(process.env).filter(([name
 export class ConsoleHarness {
   /** All that `meridian dev` has printed. */
   output = "";
+  /** The router, as the proxy serves it. */
+  url = "";
   problems = [];
   #killed = new Set();
 
@@ -76,7 +78,10 @@ export class ConsoleHarness {
     assert.deepEqual(this.problems, []);
   }
 
-  /** Returns a blank tab with storage of its own. `options` are those of Playwright's `newPage`. */
+  /**
+   * Returns a blank tab with storage of its own. `options` are those of Playwright's `newPage`.
+   * @returns {Promise<import("playwright-core").Page>}
+   */
   async newPage(options = {}) {
     const page = await this.browser.newPage({ viewport: { width: 1280, height: 800 }, ...options });
     page.on("pageerror", (error) => this.problems.push(error.stack));

@@ -18,8 +18,8 @@ const STATE_TONES = /** @type {const} */ ({
 });
 const STATES = Object.keys(STATE_TONES);
 const VOTING_ROLES = ["leader", "follower", "candidate"];
-/** Beyond this many nodes a cell has only the sign of its role, and a legend has the words. */
-const WORDED_NODES_MAX = 6;
+/** With less of the window for each node, a cell has only the sign of its role, and a legend has the words. */
+const WORDED_NODE_PX = 210;
 
 /** @type {Record<string, string>} */
 const ROLE_SIGNS = {
@@ -43,7 +43,7 @@ export function shardGrid(status, parameters) {
   const regions = Map.groupBy(status.nodes, (node) => node.region);
   const nodes = [...regions.values()].flat();
   const { rows, footer } = paginate(worstFirst(status), "#/cluster", parameters);
-  const isDense = nodes.length > WORDED_NODES_MAX;
+  const isDense = nodes.length * WORDED_NODE_PX > innerWidth;
   const grid = element(
     "table",
     { class: isDense ? "shard-grid dense" : "shard-grid" },
@@ -55,7 +55,7 @@ export function shardGrid(status, parameters) {
     ),
   );
   const roles = new Set(rows.flatMap(({ group }) => group.replicas.map((replica) => roleOf(group, replica))));
-  const legend = element("p", { class: "row" }, isDense && [...roles].sort().map(roleMark), "Lag is in log entries");
+  const legend = isDense && element("p", { class: "row" }, [...roles].sort().map(roleMark));
   return card("Shards", legend, grid, footer);
 }
 

@@ -28,7 +28,7 @@ export function nodesCard({ nodes, groups }) {
     { title: "Replicas", kind: "number", cell: (node) => formatCount(held.get(node.id)?.length ?? 0) },
     { title: "Leaders", kind: "number", cell: (node) => formatCount(led.get(node.id)?.length ?? 0) },
   ];
-  if (nodes.some((node) => node.error)) columns.push({ title: "Error", kind: "wrap", cell: (node) => node.error });
+  if (nodes.some((node) => node.error)) columns.push({ title: "Error", kind: "prose", cell: (node) => node.error });
   const downFirst = nodes.toSorted((a, b) => Number(a.reachable) - Number(b.reachable));
   return card(
     "Nodes",

@@ -36,7 +36,7 @@
  * @property {ReplicaStatus[]} replicas
  */
 
-/** @typedef {"term" | "lag" | "series" | "points" | "file_bytes"} ReplicaFigure */
+/** @typedef {"term" | "lag" | "series" | "points"} ReplicaFigure */
 /** @typedef {{node: string, role: string} & Record<ReplicaFigure, number | null>} ReplicaStatus */
 
 /**

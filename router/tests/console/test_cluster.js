@@ -1,0 +1,107 @@
+// The Cluster page while nodes, the quorum and the router go away, and while a replica moves.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { assertAccessible, ConsoleHarness, tabTo, until } from "./harness.js";
+
+async function start(context, options) {
+  const harness = await ConsoleHarness.start(options);
+  context.after(() => harness.stop());
+  return harness;
+}
+
+async function cliStatus(harness) {
+  return JSON.parse((await harness.meridian("cluster", "status", "--json")).stdout);
+}
+
+function rows(page, card) {
+  return page.getByRole("region", { name: card }).locator("tbody tr");
+}
+
+for (const signal of ["SIGKILL", "SIGSTOP"]) {
+  test(`a fresh page has the verdict of the CLI after ${signal} for one node, and for two`, async (context) => {
+    const harness = await start(context);
+    for (const [node, beginning, state] of [
+      ["n3", "writes and reads work", /degraded/],
+      ["n1", "no majority", /no quorum/],
+    ]) {
+      harness.signal(node, signal);
+      // Leaders notice one after the other that a follower is gone.
+      const verdict = await until(async () => {
+        const { verdict } = await cliStatus(harness);
+        return verdict.startsWith(beginning) && verdict.includes("g0, s1 to s8: start") && verdict;
+      });
+      const page = await harness.open();
+      await page.getByRole("status").getByText(verdict, { exact: true }).waitFor({ timeout: 10_000 });
+      assert.match(await rows(page, "Nodes").first().innerText(), new RegExp(`${node}\\s+unreachable`));
+      assert.match(await rows(page, "Shards").first().innerText(), state);
+      await assertAccessible(page);
+      await harness.closePages();
+    }
+  });
+}
+
+test("a silent router is named, and the last data stays with its age", async (context) => {
+  const harness = await start(context, { flags: ["--processes"] });
+  const page = await harness.open();
+  const healthy = page.getByRole("status").getByText(/^healthy/);
+  await healthy.waitFor();
+  harness.signal("router", "SIGSTOP");
+  await page
+    .getByRole("alert")
+    .getByText(/The data below is \d+ s old/)
+    .waitFor();
+  assert.match(await page.getByRole("alert").innerText(), /^The router does not answer/);
+  assert.match(await page.getByRole("status").innerText(), /^unknown/);
+  assert.equal(await rows(page, "Shards").count(), 9);
+  harness.signal("router", "SIGCONT");
+  await healthy.waitFor();
+  assert.equal(await page.getByRole("alert").count(), 0);
+});
+
+test("a move appears and ends", async (context) => {
+  const harness = await start(context, { flags: ["--processes", "--regions=a,b,c,d", "--shards=1"] });
+  const { nodes, groups } = await cliStatus(harness);
+  const { voters, leader } = groups.find((group) => group.id === "s1");
+  const from = voters.find((node) => node !== leader);
+  const to = nodes.find((node) => !voters.includes(node.id)).id;
+  const page = await harness.open();
+  // The move cannot end while its target is paused.
+  harness.signal(to, "SIGSTOP");
+  const begun = await harness.meridian("shard", "move", "s1", `--from=${from}`, `--to=${to}`);
+  assert.equal(begun.code, 0, begun.stderr);
+  await rows(page, "Moves")
+    .filter({ hasText: `copyings1${from}${to}` })
+    .waitFor();
+  await rows(page, "Shards").filter({ hasText: "leaving" }).filter({ hasText: "arriving" }).waitFor();
+  await assertAccessible(page);
+  harness.signal(to, "SIGCONT");
+  await rows(page, "Moves")
+    .filter({ hasText: `dones1${from}${to}` })
+    .waitFor();
+  await page.getByText("0 under way").waitFor();
+});
+
+test("of 1,024 shards the broken one is first, and the keyboard reaches the others", async (context) => {
+  const harness = await start(context, { flags: ["--shards=1"] });
+  const json = await (await harness.fetch("api/status")).json();
+  const shard = { ...json.groups[1], leader: "n1" };
+  json.groups = Array.from({ length: 1024 }, (_, at) => ({ ...shard, id: `s${at + 1}`, has_majority: at !== 899 }));
+  json.nodes[0].region = `<img src=x>, "서울"`;
+  const page = await harness.newPage();
+  await page.route("**/api/status", (route) => route.fulfill({ json }));
+  await page.goto(harness.url);
+  assert.match(await rows(page, "Shards").first().innerText(), /^s900\s+no quorum/);
+  await page.getByRole("columnheader", { name: json.nodes[0].region }).waitFor();
+
+  await tabTo(page.getByRole("link", { name: "Next" }));
+  await page.keyboard.press("Enter");
+  await page.getByText("51 to 100 of 1,024").waitFor();
+  json.map_version = 4242;
+  await page.getByText("map version 4242").waitFor();
+  await page.keyboard.press("Enter");
+  await page.getByText("101 to 150 of 1,024").waitFor();
+  await page.goBack();
+  await page.getByText("51 to 100 of 1,024").waitFor();
+});
