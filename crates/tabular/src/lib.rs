@@ -1,2 +1,25 @@
 //! Reads and writes rows as files: CSV, annotated CSV, JSON Lines and Parquet. Opens no file and knows no cluster: the
 //! caller hands in the bytes.
+
+mod format;
+mod layout; // the folders and columns of an export
+mod mapping; // the role of each column of an import
+mod options;
+mod reader;
+mod text; // reads CSV and JSON Lines
+mod parquet;
+mod text_writer;
+mod time;
+mod value;
+
+pub use format::FileFormat;
+pub use layout::{
+    CsvSchema, FolderNames, INCOMPLETE_FILE, SCHEMA_FILE, SUCCESS_FILE, TIME_LABEL, TableSchema, TableWriteError,
+    TableWriter, partition_name,
+};
+pub use mapping::{ColumnMapping, ColumnRole, MappedColumn};
+pub use options::{AmbiguousTime, DateOrder, DecimalMark, ImportOptions, TextOptions, TimeOptions};
+pub use reader::{NumberedRow, RowReader, TableReadError};
+pub use text::TextReader;
+pub use self::parquet::{ParquetReader, ParquetWriter, ReadAt};
+pub use text_writer::{BYTE_ORDER_MARK, CsvWriter, LineProtocolWriter, escape_formulas, unescape_formulas};

@@ -1,0 +1,217 @@
+//! Reads JSON Lines as one table, whose columns are the keys of all lines.
+//!
+//! Nested objects give columns such as `cpu.user`, and arrays stay JSON text. The objects `tags` and `fields`, as
+//! Telegraf writes them, give tags and fields. Numbers pass as text, so they keep all their digits.
+
+use std::borrow::Cow;
+use std::fmt;
+
+use meridian_types::Map;
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer as _};
+use serde_json::value::RawValue;
+
+use super::input::TextInput;
+use super::record::{CellKind, Record, RecordSource, SourceEvent, TableHeader, holds_times};
+use super::{COLUMNS_MAX, check_count};
+use crate::mapping::SourceColumn;
+use crate::reader::excerpt;
+use crate::{ColumnRole, DecimalMark, ImportOptions, TableReadError};
+
+const DEPTH_MAX: usize = 16;
+/// Limit on the keys that lead to a nested object, which each of its columns repeats.
+const PATH_BYTES_MAX: usize = 1_024;
+const SAMPLE_ROWS: usize = 20;
+
+pub(super) struct JsonSource {
+    input: TextInput,
+    keys: JsonKeys,
+    is_header_due: bool,
+}
+
+/// The columns, in the order in which their keys first occur.
+#[derive(Clone, Default)]
+struct JsonKeys {
+    columns: Vec<SourceColumn>,
+    indexes: Map<String, usize>,
+    has_fields_object: bool,
+    is_complete: bool,
+}
+
+/// A string that is copied only if it has escapes.
+#[derive(Deserialize)]
+struct JsonString<'a>(#[serde(borrow)] Cow<'a, str>);
+
+/// Collects the members of an object in their order, repeated keys too.
+struct MemberVisitor;
+
+impl JsonSource {
+    /// Reads the whole input for its keys.
+    pub(super) fn find_keys(mut input: TextInput, options: &ImportOptions) -> Result<Self, TableReadError> {
+        if let Some(flag) = options.text.flags().find(|flag| !matches!(*flag, "--encoding" | "--decimal")) {
+            return Err(TableReadError::refused(format!("{flag} does not apply to JSON Lines"), "leave it out"));
+        }
+        let head = input.sample()?;
+        if let [b'[', ..] | [b'{', b'\n' | b'\r', ..] = head.window().trim_ascii_start() {
+            let remedy = "put one object on each line: jq -c '.[]' does that for an array, and jq -c . for objects";
+            return Err(TableReadError::refused("this is a JSON document, not JSON Lines", remedy));
+        }
+        let mut source = Self { input, keys: JsonKeys::default(), is_header_due: false };
+        let mut record = Record::default();
+        let mut sample = Vec::new();
+        while let Some(event) = source.next(&mut record)? {
+            check_count("distinct keys", source.keys.columns.len(), COLUMNS_MAX)?;
+            if matches!(event, SourceEvent::Row) && sample.len() < SAMPLE_ROWS {
+                sample.push(record.clone());
+            }
+        }
+        for (at, column) in source.keys.columns.iter_mut().enumerate() {
+            column.looks_like_time = holds_times(&column.label, &sample, at);
+            if source.keys.has_fields_object && matches!(&*column.label, "name" | "measurement") {
+                column.declared = Some(ColumnRole::Measurement);
+            }
+        }
+        source.keys.is_complete = true;
+        Ok(source)
+    }
+}
+
+impl RecordSource for JsonSource {
+    fn next(&mut self, record: &mut Record) -> Result<Option<SourceEvent>, TableReadError> {
+        if std::mem::take(&mut self.is_header_due) {
+            let header = TableHeader { columns: self.keys.columns.clone(), ..TableHeader::default() };
+            return Ok(Some(SourceEvent::Header(header)));
+        }
+        while let Some(length) = self.input.peek_line()? {
+            record.line = self.input.line;
+            let verdict = self.input.decode(length)?.and_then(|line| self.keys.read_line(&line, record));
+            self.input.consume(length);
+            match verdict {
+                Ok(false) => {}
+                Ok(true) => return Ok(Some(SourceEvent::Row)),
+                Err(reason) => return Ok(Some(SourceEvent::BadRow(reason))),
+            }
+        }
+        Ok(None)
+    }
+
+    fn restart(&self, input: TextInput) -> Box<dyn RecordSource> {
+        Box::new(Self { input, keys: self.keys.clone(), is_header_due: !self.keys.columns.is_empty() })
+    }
+
+    fn notes(&self) -> Vec<String> {
+        Vec::from_iter(self.input.note())
+    }
+
+    fn usual_mark(&self) -> Option<DecimalMark> {
+        Some(DecimalMark::Point)
+    }
+}
+
+impl JsonKeys {
+    /// Fills the record. Returns false for a blank line or a code fence.
+    fn read_line(&mut self, line: &str, record: &mut Record) -> Result<bool, String> {
+        let line = line.trim_start_matches('\u{feff}').trim_end();
+        if line.is_empty() || line.starts_with("```") {
+            return Ok(false);
+        }
+        record.text.clear();
+        record.cells.clear();
+        match members(line) {
+            Ok(members) => self.read_members(members, "", 0, record)?,
+            Err(fault) => self.read_members(members(&quote_non_finite(line)).map_err(|_| fault)?, "", 0, record)?,
+        }
+        if record.cells.is_empty() { Err("the object is empty".into()) } else { Ok(true) }
+    }
+
+    fn read_members(
+        &mut self,
+        object: Vec<(JsonString<'_>, &RawValue)>,
+        path: &str,
+        depth: usize,
+        record: &mut Record,
+    ) -> Result<(), String> {
+        if depth > DEPTH_MAX || path.len() > PATH_BYTES_MAX {
+            return Err(format!("{} is nested beyond {DEPTH_MAX} levels or {PATH_BYTES_MAX} bytes", excerpt(path)));
+        }
+        for (JsonString(key), value) in object {
+            let label = if path.is_empty() { key } else { format!("{path}{key}").into() };
+            let value = value.get();
+            match value.as_bytes().first() {
+                Some(b'{') => {
+                    self.has_fields_object |= label == "fields";
+                    let path = match &*label {
+                        "tags" => "tag:".to_owned(),
+                        "fields" => "field:".to_owned(),
+                        other => format!("{other}."),
+                    };
+                    self.read_members(members(value)?, &path, depth + 1, record)?;
+                }
+                Some(b'"') => {
+                    let JsonString(text) = serde_json::from_str(value)
+                        .map_err(|_| format!("the value of {} is not valid Unicode", excerpt(&label)))?;
+                    self.put(&label, &text, CellKind::String, record)?;
+                }
+                Some(b'[') => self.put(&label, value, CellKind::String, record)?,
+                Some(b'n') => self.put(&label, "", CellKind::Bare, record)?,
+                _ => self.put(&label, value, CellKind::Literal, record)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, label: &str, text: &str, kind: CellKind, record: &mut Record) -> Result<(), String> {
+        let at = self.indexes.get(label).copied().unwrap_or(self.columns.len());
+        if at == self.columns.len() {
+            if self.is_complete || at > COLUMNS_MAX {
+                return Err(super::CHANGED.into());
+            }
+            self.indexes.insert(label.to_owned(), at);
+            self.columns.push(SourceColumn { label: label.to_owned(), ..SourceColumn::default() });
+        }
+        if record.value(at).is_some() {
+            return Err(format!("the key {} occurs twice", excerpt(label)));
+        }
+        record.set(at, text, kind);
+        Ok(())
+    }
+}
+
+impl<'de> Visitor<'de> for MemberVisitor {
+    type Value = Vec<(JsonString<'de>, &'de RawValue)>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        std::iter::from_fn(|| map.next_entry().transpose()).collect()
+    }
+}
+
+fn members(object: &str) -> Result<Vec<(JsonString<'_>, &RawValue)>, String> {
+    if !object.trim_start().starts_with('{') {
+        return Err(format!("{} is not a JSON object", excerpt(object)));
+    }
+    let mut parser = serde_json::Deserializer::from_str(object);
+    let parsed = parser.deserialize_map(MemberVisitor).and_then(|members| parser.end().map(|()| members));
+    parsed.map_err(|error| format!("invalid JSON: {error}").replace(" line 1 ", " "))
+}
+
+/// Puts quotes around the `NaN` and `Infinity` that Python writes although JSON has no such words.
+fn quote_non_finite(mut line: &str) -> String {
+    let mut quoted = String::new();
+    let mut is_in_string = false;
+    let mut is_escaped = false;
+    while let Some(first) = line.chars().next() {
+        let word = ["NaN", "Infinity", "-Infinity"].into_iter().find(|word| !is_in_string && line.starts_with(word));
+        match word {
+            Some(word) => quoted.extend(["\"", word, "\""]),
+            None => quoted.push(first),
+        }
+        is_in_string ^= first == '"' && !is_escaped;
+        is_escaped = first == '\\' && !is_escaped;
+        line = &line[word.map_or(first.len_utf8(), str::len)..];
+    }
+    quoted
+}
