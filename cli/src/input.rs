@@ -1,7 +1,7 @@
-//! Reads a file or stdin piece by piece, plain or gzip. Every call may block on a disk or a person, so all of them are
-//! made in jobs of `Work`. Buffers no more than the caller asked for.
+//! Reads a file, a pipe or stdin piece by piece, plain or gzip. Every call may block on a disk or a person, so all of
+//! them are made in jobs of `Work`. Buffers no more than the caller asked for.
 
-use std::io::{self, BufRead as _, Read};
+use std::io::{self, BufRead as _, IsTerminal as _, Read};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,6 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use flate2::read::MultiGzDecoder;
 use meridian_dialect::encoding;
 use meridian_env::{Disk, File, Open};
+use meridian_types::{Code, Failure};
+
+use crate::failure::CliError;
+use crate::output;
 
 /// First bytes of gzip. No UTF-8 text begins with them, because there the second byte never follows the first.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -24,6 +28,32 @@ pub(crate) enum ReadError {
     Gzip(io::Error),
 }
 
+impl ReadError {
+    /// Makes the error of a command that cannot read the input `name`.
+    pub(crate) fn about(self, name: &str) -> CliError {
+        let message = format!("cannot read {name}: {self}");
+        match self {
+            Self::Io(_) => CliError::usage(message, "name a file that can be read, or - for stdin"),
+            Self::Gzip(_) => CliError::with_help(Failure::new(Code::BadRequest, message), format!("gzip -t {name}")),
+        }
+    }
+}
+
+/// As [`ReadError::about`], for an error that may have passed through [`Read`].
+pub(crate) fn unreadable(name: &str, error: io::Error) -> CliError {
+    error.downcast().unwrap_or_else(ReadError::Io).about(name)
+}
+
+/// Returns the name of an input in messages.
+pub(crate) fn name_of(path: &Path) -> String {
+    if path == Path::new("-") { "the input".to_owned() } else { path.display().to_string() }
+}
+
+/// True for an input that can be read only once: stdin, a pipe or a device.
+pub(crate) fn is_stream(path: &Path) -> bool {
+    path == Path::new("-") || path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir())
+}
+
 /// Progress of a source, in bytes of the file before it is unpacked. Clones share the counter, and any thread can read
 /// it.
 #[derive(Clone, Debug, Default)]
@@ -33,6 +63,16 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
+    /// Makes a meter for an input of `total` bytes.
+    pub(crate) fn new(total: Option<u64>) -> Self {
+        Self { total, ..Self::default() }
+    }
+
+    /// Sets the bytes read so far.
+    pub(crate) fn set(&self, read: u64) {
+        self.read.store(read, Ordering::Relaxed);
+    }
+
     /// Returns the bytes read so far.
     pub(crate) fn read(&self) -> u64 {
         self.read.load(Ordering::Relaxed)
@@ -44,24 +84,27 @@ impl Meter {
     }
 }
 
-/// The bytes of a file or of stdin, before gzip or UTF-16 is decoded.
-#[derive(Debug)]
+/// Sequential reader of a file.
+struct FileCursor {
+    file: Arc<dyn File>,
+    offset: u64,
+}
+
+impl Read for FileCursor {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.file.read_at(buffer, self.offset).inspect(|read| self.offset += *read as u64)
+    }
+}
+
+/// The bytes of an input, before gzip or UTF-16 is decoded.
 struct Raw {
-    /// The file and the offset of the next byte; `None` for stdin.
-    file: Option<(Box<dyn File>, u64)>,
+    bytes: Box<dyn Read + Send>,
     meter: Meter,
 }
 
 impl Read for Raw {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let n = match &mut self.file {
-            None => io::stdin().lock().read(buffer)?,
-            Some((file, at)) => {
-                let n = file.read_at(buffer, *at)?;
-                *at += n as u64;
-                n
-            }
-        };
+        let n = self.bytes.read(buffer)?;
         self.meter.read.fetch_add(n as u64, Ordering::Relaxed);
         Ok(n)
     }
@@ -81,17 +124,41 @@ pub(crate) struct Source {
 impl Source {
     /// Opens the file at `path`, or stdin if that is `-`. Reads nothing yet.
     pub(crate) fn open(disk: &dyn Disk, path: &Path) -> io::Result<Self> {
-        let is_stdin = path == Path::new("-");
-        let file = if is_stdin { None } else { Some((disk.open(path, Open::Read)?, 0)) };
-        let total = file.as_ref().and_then(|(file, _)| file.len().ok());
-        let meter = Meter { total, ..Meter::default() };
-        let raw = Some(Raw { file, meter: meter.clone() });
-        Ok(Self { meter, is_stdin, is_gzip: false, raw, unpacked: Box::new(io::empty()) })
+        if path == Path::new("-") {
+            return Ok(Self { is_stdin: true, ..Self::of_stream(io::stdin()) });
+        }
+        if is_stream(path) {
+            #[expect(clippy::disallowed_methods, reason = "Disk reads at offsets, which a pipe does not have")]
+            return std::fs::File::open(path).map(Self::of_stream);
+        }
+        Ok(Self::of_file(disk.open(path, Open::Read)?.into()))
     }
 
-    /// True if the bytes come from stdin.
-    pub(crate) fn is_stdin(&self) -> bool {
-        self.is_stdin
+    /// Reads an open file from its start.
+    pub(crate) fn of_file(file: Arc<dyn File>) -> Self {
+        Self::new(Meter::new(file.len().ok()), Box::new(FileCursor { file, offset: 0 }))
+    }
+
+    /// Reads a stream of unknown size.
+    pub(crate) fn of_stream(stream: impl Read + Send + 'static) -> Self {
+        Self::new(Meter::new(None), Box::new(stream))
+    }
+
+    fn new(meter: Meter, bytes: Box<dyn Read + Send>) -> Self {
+        let raw = Some(Raw { bytes, meter: meter.clone() });
+        Self { meter, is_stdin: false, is_gzip: false, raw, unpacked: Box::new(io::empty()) }
+    }
+
+    /// Tells a person at a terminal that the command waits for input.
+    pub(crate) fn prompt_on_terminal(&self) {
+        if self.is_stdin && io::stdin().is_terminal() {
+            output::say("Type lines of line protocol and end with ctrl-D.");
+        }
+    }
+
+    /// True if the bytes read so far were gzip.
+    pub(crate) fn is_gzip(&self) -> bool {
+        self.is_gzip
     }
 
     /// Returns the counter of bytes read.
@@ -101,17 +168,22 @@ impl Source {
 
     /// Appends `more` bytes to `body`, fewer only at the end of the input. Returns true at the end.
     pub(crate) fn fill(&mut self, body: &mut Vec<u8>, more: usize) -> Result<bool, ReadError> {
-        if let Some(raw) = self.raw.take() {
-            self.look(raw).map_err(|error| self.failed(error))?;
-        }
-        match self.unpacked.by_ref().take(more as u64).read_to_end(body) {
-            Ok(read) => Ok(read < more),
-            Err(error) => Err(self.failed(error)),
-        }
+        let read = self.by_ref().take(more as u64).read_to_end(body);
+        Ok(read.map_err(|error| error.downcast().unwrap_or_else(ReadError::Io))? < more)
     }
 
-    fn failed(&self, error: io::Error) -> ReadError {
-        if self.is_gzip && is_damage(error.kind()) { ReadError::Gzip(error) } else { ReadError::Io(error) }
+    /// Returns the next `bytes` bytes without consuming them, fewer only at the end of the input.
+    pub(crate) fn peek(&mut self, bytes: usize) -> Result<Vec<u8>, ReadError> {
+        let mut head = Vec::new();
+        let is_end = self.fill(&mut head, bytes)?;
+        let rest = std::mem::replace(&mut self.unpacked, Box::new(io::empty()));
+        // A terminal reports its end only once.
+        self.unpacked = Box::new(io::Cursor::new(head.clone()).chain(rest.take(if is_end { 0 } else { u64::MAX })));
+        Ok(head)
+    }
+
+    fn failed(&self, error: io::Error) -> io::Error {
+        if self.is_gzip && is_damage(error.kind()) { io::Error::other(ReadError::Gzip(error)) } else { error }
     }
 
     fn look(&mut self, mut raw: Raw) -> io::Result<()> {
@@ -127,6 +199,15 @@ impl Source {
         let whole = io::Cursor::new(head).chain(unpacked);
         self.unpacked = if is_utf16 { Box::new(encoding::Utf16::new(whole)) } else { Box::new(whole) };
         read.map(drop)
+    }
+}
+
+impl Read for Source {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if let Some(raw) = self.raw.take() {
+            self.look(raw).map_err(|error| self.failed(error))?;
+        }
+        self.unpacked.read(buffer).map_err(|error| self.failed(error))
     }
 }
 

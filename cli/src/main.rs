@@ -14,7 +14,9 @@ mod credentials;
 mod db;
 mod delete;
 mod dev;
+mod export;
 mod failure;
+mod import;
 mod influx;
 mod input;
 mod inspect;
@@ -22,6 +24,7 @@ mod log;
 mod node;
 mod output;
 mod placement;
+mod progress;
 mod query;
 mod router;
 mod schema;
@@ -106,8 +109,9 @@ enum Command {
     Router(settings::Args<router::Router>),
     /// Store line protocol from a file or stdin
     Write(write::WriteArgs),
-    /// Store much line protocol, plain or gzip, fast and with an exact summary
-    Import(write::ImportArgs),
+    /// Load line protocol, CSV, JSON Lines or Parquet, or copy a running InfluxDB
+    Import(Box<import::ImportArgs>),
+    Export(export::Args),
     /// Ask for raw points or aggregates of one measurement
     Query(Box<query::Args>),
     Schema(schema::Args),
@@ -238,7 +242,8 @@ async fn run(cli: Cli, env: Env, values: Values) -> Result<(), CliError> {
         Command::Node(_) => node::run(env, values).await.map_err(about_join),
         Command::Router(_) => router::run(env, values).await,
         Command::Write(args) => write::write(args, &server).await,
-        Command::Import(args) => write::import(args, &server).await,
+        Command::Import(args) => Box::pin(import::run(*args, &server)).await,
+        Command::Export(args) => Box::pin(export::run(args, &server)).await,
         Command::Query(args) => until_interrupt(query::run(*args, &server)).await,
         Command::Schema(args) => until_interrupt(schema::run(args, &server)).await,
         Command::Delete(args) => until_interrupt(delete::run(args, &server)).await,
@@ -261,7 +266,7 @@ async fn run(cli: Cli, env: Env, values: Values) -> Result<(), CliError> {
 }
 
 /// Runs `command` until it ends or ctrl-C is pressed. Only for commands that have nothing to clean up.
-async fn until_interrupt(command: impl Future<Output = Result<(), CliError>>) -> Result<(), CliError> {
+async fn until_interrupt<T>(command: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
     tokio::select! {
         outcome = command => outcome,
         Ok(()) = tokio::signal::ctrl_c() => Err(CliError::Interrupted),

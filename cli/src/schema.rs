@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt, stream};
 use meridian_proto::v1;
+use meridian_tabular::TableSchema;
 use meridian_types::{Failure, FieldType, Timestamp};
 use serde::Serialize;
 
@@ -80,6 +81,13 @@ async fn since(server: &Server, database: &str, measurement: &str) -> Result<Opt
         }
     }
     Ok(None)
+}
+
+/// Converts the schema of a measurement to the columns of its table.
+pub(crate) fn table_schema(schema: v1::MeasurementSchema) -> Result<TableSchema, CliError> {
+    let fields = schema.fields.iter().map(|field| Ok((field.name.clone(), field.r#type().try_into()?)));
+    let fields = fields.collect::<Result<_, Failure>>()?;
+    Ok(TableSchema { measurement: schema.name, tags: schema.tags, fields })
 }
 
 fn view(schema: v1::MeasurementSchema, since: Option<Timestamp>) -> View {

@@ -1,39 +1,46 @@
-//! Writes line protocol from a file or stdin to the cluster, each line exactly once. `meridian write` sends one batch
-//! after the other, and names every refused line. `meridian import` sends several batches at a time, shows its
-//! progress, and ends with an exact summary. With both, of two values for one field and instant the later line wins.
+//! Writes rows to the cluster, each exactly once. Of two values for one field and instant the later line wins.
+//! `meridian write` sends line protocol one batch after the other, and names every refused line. `meridian import` is
+//! built from the same parts.
 
 mod batch;
+mod context;
 mod flow;
 mod ledger;
+mod lines;
+mod position;
 mod progress;
 mod reader;
 mod schedule;
 mod send;
 mod summary;
+mod upload;
 
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use meridian_client::Session;
 use meridian_dialect::line_protocol::Precision;
-use meridian_env::Instant;
-use meridian_proto::v1;
+use meridian_env::{Class, Instant};
 use meridian_types::{Code, Failure, Kind};
-use tokio::sync::mpsc;
 
 use crate::failure::CliError;
+use crate::input::{self, Source};
 use crate::output;
 use crate::server::{Server, about_database};
-use crate::write::flow::{Flow, Stop, WriteReporter};
-use crate::write::ledger::{BatchOutcome, Ledger};
-use crate::write::progress::Progress;
-use crate::write::reader::Input;
-use crate::write::summary::Summary;
 
+pub(crate) use batch::{Batch, Batcher, MARGIN_BYTES};
+pub(crate) use context::{ContextRoutes, ExportContext};
+pub(crate) use flow::{Stop, WriteReporter};
+pub(crate) use ledger::{BatchOutcome, Ledger, REFUSED_NAMED_MAX};
+pub(crate) use lines::{LineReader, check_line_ends};
+pub(crate) use position::{FILES_MAX, FileLine, position};
+pub(crate) use progress::Progress;
+pub(crate) use reader::{PIECE_BYTES, PieceReader, Section, read_ahead};
 pub(crate) use send::until_settled;
+pub(crate) use summary::{RefusedLine, Summary, list_refused};
+pub(crate) use upload::Uploader;
 
 /// Lines of one request by default.
-const BATCH_LINES_DEFAULT: u32 = 5_000;
+pub(crate) const BATCH_LINES_DEFAULT: u32 = 5_000;
 
 /// Line protocol: `measurement[,tag=value…] field=value[,field=value…] [timestamp]`.
 #[derive(Debug, clap::Args)]
@@ -47,121 +54,36 @@ Examples:
   echo 'cpu,host=a usage=0.5' | meridian write --db metrics
   meridian write --db metrics --precision s points.txt")]
 pub(crate) struct WriteArgs {
-    #[command(flatten)]
-    target: Target,
-    /// The file, or - for stdin
-    #[arg(default_value = "-")]
-    file: PathBuf,
-}
-
-/// Many points: several requests at a time, and an exact summary.
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-The file is line protocol, plain or gzip (of one or more members), and is read piece by piece. Good
-lines are stored; bad ones are counted, and the first ten named. Of two values for one field and
-instant the later line wins: requests that write to the same point are sent one after the other. To
-import a file again is safe where lines have timestamps.
-
-At ctrl-C nothing new is sent, and the summary says which lines are certainly stored.
-
-Exit codes besides the usual: 9 part of the lines refused, 3 all of them, 8 some lines may or may
-not be stored, 130 interrupted.
-
-Examples:
-  meridian import points.lp.gz --db metrics
-  zcat day-*.gz | meridian import - --db metrics --precision s --json")]
-pub(crate) struct ImportArgs {
-    /// The file, or - for stdin
-    file: PathBuf,
-    #[command(flatten)]
-    target: Target,
-    /// Lines of one request; fewer if they are long
-    #[arg(
-        long,
-        value_name = "N",
-        default_value_t = BATCH_LINES_DEFAULT,
-        value_parser = clap::value_parser!(u32).range(1..=100_000)
-    )]
-    batch_lines: u32,
-    /// Requests under way at a time
-    #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=64))]
-    parallel: u32,
-    /// The summary as one JSON object
-    #[arg(long)]
-    json: bool,
-}
-
-/// Database, and unit of the timestamps.
-#[derive(Debug, clap::Args)]
-struct Target {
     /// The database
     #[arg(long)]
     db: String,
     /// Unit of timestamps: ns, us, ms or s
     #[arg(long, default_value = "ns", value_parser = precision)]
     precision: Precision,
+    /// The file, or - for stdin
+    #[arg(default_value = "-")]
+    file: PathBuf,
 }
 
-fn precision(text: &str) -> Result<Precision, &'static str> {
+/// Parses the value of `--precision`.
+pub(crate) fn precision(text: &str) -> Result<Precision, &'static str> {
     Precision::from_v2(text).ok_or("use ns, us, ms or s")
 }
 
 /// Runs `write`.
 pub(crate) async fn write(args: WriteArgs, server: &Server) -> Result<(), CliError> {
-    let lines = BATCH_LINES_DEFAULT as usize;
-    let input = Input::open(&server.env, &args.file, args.target.precision, lines).await?;
-    let began = server.env.clock.now();
-    let (ledger, stop) = run(server, input, &args.target.db, 1, &mut RefusalReporter).await?;
-    output::say(&summary(server, began, &ledger, stop.as_ref()).short());
-    outcome(&ledger, stop, &args.target.db)
-}
-
-/// Runs `import`.
-pub(crate) async fn import(args: ImportArgs, server: &Server) -> Result<(), CliError> {
-    let lines = args.batch_lines as usize;
-    let input = Input::open(&server.env, &args.file, args.target.precision, lines).await?;
-    let began = server.env.clock.now();
-    let mut face = Progress::new(input.meter.clone(), std::io::stderr().is_terminal(), began);
-    let ran = run(server, input, &args.target.db, args.parallel as usize, &mut face).await;
-    face.clear();
-    let (ledger, stop) = ran?;
-    let summary = summary(server, began, &ledger, stop.as_ref());
-    output::print(if args.json { summary.json() } else { summary.text() })?;
-    outcome(&ledger, stop, &args.target.db)
-}
-
-fn summary(server: &Server, began: Instant, ledger: &Ledger, stop: Option<&Stop>) -> Summary {
-    Summary::new(ledger, stop, (server.env.clock.now() - began).as_secs_f64())
-}
-
-async fn run(
-    server: &Server,
-    input: Input,
-    database: &str,
-    parallel: usize,
-    face: &mut impl WriteReporter,
-) -> Result<(Ledger, Option<Stop>), CliError> {
-    let interrupts = interrupts();
-    let data = server.data().await?;
-    let send = async |request: &v1::WriteRequest| {
-        let by = server.deadline();
-        let call = async || {
-            let mut data = data.clone();
-            let reply = server.change(data.write(request.clone()), by).await?;
-            send::refused_whole(reply.into_inner())
-        };
-        until_settled(&server.env, by, call).await
-    };
-    let session = Session::begin(&server.env);
-    let flow = Flow { env: &server.env, session, database: database.to_owned(), parallel, send };
-    Ok(flow.run(input.batches, interrupts, face).await)
-}
-
-/// Sends one message for each ctrl-C from now on.
-fn interrupts() -> mpsc::Receiver<()> {
-    let (sender, interrupts) = mpsc::channel(2);
-    tokio::spawn(async move { while tokio::signal::ctrl_c().await.is_ok() && sender.send(()).await.is_ok() {} });
-    interrupts
+    let WriteArgs { db, precision, file } = args;
+    let env = &server.env;
+    let name = input::name_of(&file);
+    let disk = Arc::clone(&env.disk);
+    let opened = meridian_env::run(&*env.work, Class::Scan, move || Source::open(&*disk, &file)).await;
+    let source = opened.map_err(|error| input::unreadable(&name, error))?;
+    source.prompt_on_terminal();
+    let reader = LineReader::new(source, name, precision, Some(env.clock.wall()));
+    let batches = read_ahead(env, reader, BATCH_LINES_DEFAULT as usize);
+    let (ledger, stop) = Uploader::connect(server, 1).await?.run(&db, batches, &mut RefusalReporter).await;
+    output::say(&Summary::new(&ledger, stop.as_ref(), 0.0, &[]).short());
+    outcome(&ledger, stop, &db)
 }
 
 /// Output of `write`: names every refused line, and shows nothing else.
@@ -194,7 +116,7 @@ fn named(settled: &BatchOutcome) -> String {
 
 /// Returns the outcome of a whole run. Ctrl-C comes first, then lines that may or may not be stored, then the failure
 /// that stopped the run, then refused lines.
-fn outcome(ledger: &Ledger, stop: Option<Stop>, database: &str) -> Result<(), CliError> {
+pub(crate) fn outcome(ledger: &Ledger, stop: Option<Stop>, database: &str) -> Result<(), CliError> {
     const AGAIN: &str = "run it again: a point that has a timestamp is stored once, however often it is sent";
     if let (Some(doubt), false) = (&ledger.doubt, matches!(stop, Some(Stop::Interrupted))) {
         let failure = match doubt.kind() {

@@ -1,5 +1,7 @@
 //! Parses lines and gathers them into batches of rows. Pure. Every row and every refusal keeps its line number.
 
+use std::sync::Arc;
+
 use meridian_client::{Fields, hash_series, row_points};
 use meridian_dialect::line_protocol::{Line, Lines, NoHeadCache, Precision, Series};
 use meridian_proto::v1;
@@ -11,10 +13,10 @@ use prost::Message as _;
 pub(super) const BATCH_BYTES_MAX: usize = limits::PROPOSAL_BYTES_MAX;
 /// Distance from the end of the bytes read so far at which a line can be judged before more is read. A string that is
 /// still open at the end would make such a line too long anyway.
-pub(super) const MARGIN_BYTES: usize = 2 * limits::LINE_BYTES_MAX;
+pub(crate) const MARGIN_BYTES: usize = 2 * limits::LINE_BYTES_MAX;
 
 /// Number of a line, counted from 1, and its row or the reason why it is refused.
-pub(super) type Verdict = (usize, Result<v1::Row, String>);
+pub(crate) type Verdict = (usize, Result<v1::Row, String>);
 
 /// Lines from the start of a body that can be judged.
 #[derive(Debug)]
@@ -91,7 +93,11 @@ fn row(Line { series: Series { measurement, key }, time, fields, .. }: Line<'_, 
 
 /// Rows of one request, and the refused lines between them.
 #[derive(Debug, Default)]
-pub(super) struct Batch {
+pub(crate) struct Batch {
+    /// The destination, if it is not the database of the run.
+    pub(super) database: Option<Arc<str>>,
+    /// Rows in earlier batches. It orders batches that begin in the same line, as those of a JSON array do.
+    pub(super) offset: usize,
     /// Rows to send.
     pub(super) rows: Vec<v1::Row>,
     /// Line number of each row.
@@ -159,13 +165,15 @@ impl Batch {
         let (rows, numbers) = (self.rows.split_off(middle), self.numbers.split_off(middle));
         let is_behind = |number: usize| numbers.first().is_some_and(|first| number > *first);
         let (behind, before) = std::mem::take(&mut self.refused).into_iter().partition(|(n, _)| is_behind(*n));
-        (Self { refused: before, ..self }, Self { rows, numbers, refused: behind, timeless: 0 })
+        let database = self.database.clone();
+        let second = Self { database, offset: self.offset + middle, rows, numbers, refused: behind, timeless: 0 };
+        (Self { refused: before, ..self }, second)
     }
 }
 
 /// Gathers lines in their order until a batch is full.
 #[derive(Debug)]
-pub(super) struct Batcher {
+pub(crate) struct Batcher {
     rows_max: usize,
     open: Batch,
     /// Bytes of the rows in the open batch.
@@ -174,13 +182,20 @@ pub(super) struct Batcher {
 
 impl Batcher {
     /// Makes a batcher for batches of at most `rows_max` lines.
-    pub(super) fn new(rows_max: usize) -> Self {
+    pub(crate) fn new(rows_max: usize) -> Self {
         Self { rows_max, open: Batch::default(), bytes: 0 }
+    }
+
+    /// Sets the destination of the next lines. Returns the open batch if that has another one.
+    pub(super) fn direct_to(&mut self, database: Option<Arc<str>>) -> Option<Batch> {
+        let closed = if database == self.open.database { None } else { self.finish() };
+        self.open.database = database;
+        closed
     }
 
     /// Adds the next line, and returns the batch if it is full now. Refused lines count as rows do, because their
     /// reasons take memory.
-    pub(super) fn push(&mut self, (number, verdict): Verdict) -> Option<Batch> {
+    pub(crate) fn push(&mut self, (number, verdict): Verdict) -> Option<Batch> {
         match verdict {
             Ok(row) => {
                 self.bytes += row.encoded_len();
@@ -194,13 +209,15 @@ impl Batcher {
     }
 
     /// Returns the last batch at the end of the input, if it has any lines.
-    pub(super) fn finish(&mut self) -> Option<Batch> {
+    pub(crate) fn finish(&mut self) -> Option<Batch> {
         (self.open.lines() > 0).then(|| self.take())
     }
 
     fn take(&mut self) -> Batch {
         self.bytes = 0;
-        std::mem::take(&mut self.open)
+        let offset = self.open.offset + self.open.lines();
+        let next = Batch { database: self.open.database.clone(), offset, ..Batch::default() };
+        std::mem::replace(&mut self.open, next)
     }
 }
 

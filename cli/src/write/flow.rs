@@ -20,8 +20,8 @@ pub(super) struct Flow<'a, S> {
     /// Access to the clock and the rest of the system.
     pub(super) env: &'a Env,
     /// Source of the request ids.
-    pub(super) session: Session,
-    /// Database to write to.
+    pub(super) session: &'a Session,
+    /// Destination of the batches that name none.
     pub(super) database: String,
     /// Requests under way at a time.
     pub(super) parallel: usize,
@@ -30,7 +30,7 @@ pub(super) struct Flow<'a, S> {
 }
 
 /// Output of a run while it goes on.
-pub(super) trait WriteReporter {
+pub(crate) trait WriteReporter {
     /// Reports an answered batch.
     fn settled(&mut self, settled: &BatchOutcome);
     /// Shows the progress if it is time to. Returns when to call this again, if ever.
@@ -39,9 +39,20 @@ pub(super) trait WriteReporter {
     fn stopping(&mut self, under_way: usize);
 }
 
+/// Reports nothing.
+impl WriteReporter for () {
+    fn settled(&mut self, _settled: &BatchOutcome) {}
+
+    fn look(&mut self, _now: Instant, _ledger: &Ledger) -> Option<Instant> {
+        None
+    }
+
+    fn stopping(&mut self, _under_way: usize) {}
+}
+
 /// Reason why a run ended before its input did.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(crate) enum Stop {
     /// Ctrl-C.
     Interrupted,
     /// A request failed for good.
@@ -56,7 +67,7 @@ impl<S: AsyncFn(&v1::WriteRequest) -> Result<v1::FrameReply, Failure>> Flow<'_, 
     pub(super) async fn run(
         &self,
         mut input: mpsc::Receiver<Result<Batch, CliError>>,
-        mut interrupts: mpsc::Receiver<()>,
+        interrupts: &mut mpsc::Receiver<()>,
         face: &mut impl WriteReporter,
     ) -> (Ledger, Option<Stop>) {
         let mut ledger = Ledger::default();
@@ -150,7 +161,7 @@ impl<S: AsyncFn(&v1::WriteRequest) -> Result<v1::FrameReply, Failure>> Flow<'_, 
         }
         let pending = self.session.request();
         let request = v1::WriteRequest {
-            database: self.database.clone(),
+            database: batch.database.as_deref().unwrap_or(&self.database).to_owned(),
             request: Some(pending.id.into()),
             pending_from: pending.pending_from(),
             rows: std::mem::take(&mut batch.rows),

@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, Kind};
-use serde::Serialize;
 
 use crate::output::counted;
 use crate::write::batch::Batch;
 
 /// Most refused lines that are named; the others are only counted.
-pub(super) const REFUSED_NAMED_MAX: usize = 10;
+pub(crate) const REFUSED_NAMED_MAX: usize = 10;
 
 /// Lines that were sent together, and the outcome of their request.
 #[derive(Debug)]
@@ -63,7 +62,7 @@ pub(super) enum Fate {
 }
 
 /// A run of consecutive lines, both ends included.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Lines {
     pub(super) first: usize,
     pub(super) last: usize,
@@ -71,38 +70,38 @@ pub(super) struct Lines {
 
 /// Outcome of one batch.
 #[derive(PartialEq, Debug, Default)]
-pub(super) struct BatchOutcome {
+pub(crate) struct BatchOutcome {
     /// Refused lines in their order, each with the reason.
-    pub(super) refused: Vec<(usize, String)>,
+    pub(crate) refused: Vec<(usize, String)>,
     /// Number of other refused lines, which the reply does not name.
-    pub(super) unnamed: u64,
+    pub(crate) unnamed: u64,
     /// Failure because of which a part of the batch is not stored, or may not be.
     pub(super) failure: Option<Failure>,
 }
 
 /// Outcomes of all lines that were taken in.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Ledger {
+pub(crate) struct Ledger {
     /// Lines of points, good or bad. Comments and blank lines do not count.
-    pub(super) lines: u64,
+    pub(crate) lines: u64,
     /// Field values stored, without those that are replaced.
-    pub(super) points: u64,
+    pub(crate) points: u64,
     /// Field values that a later line of the same request has replaced.
-    pub(super) replaced: u64,
+    pub(crate) replaced: u64,
     /// Lines that came without a time.
     pub(super) timeless: u64,
     /// Lines refused.
-    pub(super) refused: u64,
+    pub(crate) refused: u64,
     /// Good lines that may or may not be stored.
-    pub(super) unknown: u64,
+    pub(crate) unknown: u64,
     /// Good lines that are not stored.
-    pub(super) not_stored: u64,
+    pub(crate) not_stored: u64,
     /// The first refused lines with their reasons.
-    pub(super) first_refused: BTreeMap<usize, String>,
+    pub(crate) first_refused: BTreeMap<usize, String>,
     /// First failure that left the outcome of lines unknown.
-    pub(super) doubt: Option<Failure>,
-    /// Runs of lines by their first line. Each has its last line, the number of its good lines, and their outcome.
-    runs: BTreeMap<usize, (usize, u64, Fate)>,
+    pub(crate) doubt: Option<Failure>,
+    /// Runs of lines by first line and offset. Each has its last line, the number of its good lines, and their outcome.
+    runs: BTreeMap<(usize, usize), (usize, u64, Fate)>,
 }
 
 impl Ledger {
@@ -111,7 +110,7 @@ impl Ledger {
         let (first, last) = batch.span();
         self.lines += batch.lines() as u64;
         self.timeless += batch.timeless() as u64;
-        self.runs.insert(first, (last, batch.rows() as u64, Fate::UnderWay));
+        self.runs.insert((first, batch.offset), (last, batch.rows() as u64, Fate::UnderWay));
     }
 
     /// Notes the outcome of a batch, given by its parts in their order.
@@ -120,7 +119,7 @@ impl Ledger {
         // The run of the whole batch begins with the same line as its first part, which therefore replaces it.
         for Part { mut batch, end } in parts {
             let ((first, last), rows, fate) = (batch.span(), batch.rows() as u64, end.fate());
-            self.runs.insert(first, (last, rows, fate));
+            self.runs.insert((first, batch.offset), (last, rows, fate));
             settled.refused.extend(batch.take_refused());
             match end {
                 End::Answered(reply) => self.answered(&batch, reply, &mut settled),
@@ -160,7 +159,7 @@ impl Ledger {
 
     /// Joins neighbouring runs with the same outcome, so that their number is bounded by the requests under way.
     fn join_runs(&mut self) {
-        let mut joined: BTreeMap<usize, (usize, u64, Fate)> = BTreeMap::new();
+        let mut joined: BTreeMap<(usize, usize), (usize, u64, Fate)> = BTreeMap::new();
         for (first, (last, rows, fate)) in std::mem::take(&mut self.runs) {
             match joined.last_entry() {
                 Some(mut before) if before.get().2 == fate && fate != Fate::UnderWay => {
@@ -185,7 +184,7 @@ impl Ledger {
     /// Returns the runs of lines with this outcome, in their order.
     pub(super) fn runs(&self, fate: Fate) -> Vec<Lines> {
         let runs = self.runs.iter().filter(|(_, run)| run.2 == fate);
-        runs.map(|(first, (last, ..))| Lines { first: *first, last: *last }).collect()
+        runs.map(|((first, _), (last, ..))| Lines { first: *first, last: *last }).collect()
     }
 
     /// Returns the failure that stands for the refused lines, if there are any.

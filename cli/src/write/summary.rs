@@ -5,11 +5,12 @@ use serde::Serialize;
 
 use crate::output::counted;
 use crate::write::flow::Stop;
-use crate::write::ledger::{Fate, Ledger, Lines};
+use crate::write::ledger::{Fate, Ledger};
+use crate::write::position::FileLine;
 
 /// The object that `--json` prints. Wide because programs read it, which want one level.
 #[derive(Debug, Serialize)]
-pub(super) struct Summary {
+pub(crate) struct Summary {
     /// Lines of points that were read and sent. Comments and blank lines do not count.
     lines: u64,
     /// Good lines stored.
@@ -19,13 +20,13 @@ pub(super) struct Summary {
     /// Field values that a later line has replaced.
     replaced: u64,
     refused: u64,
-    first_refused: Vec<Refused>,
+    first_refused: Vec<RefusedLine>,
     unknown: u64,
     not_stored: u64,
     /// Runs of lines in which each good line is stored and each bad one refused.
-    settled_lines: Vec<Lines>,
-    unknown_lines: Vec<Lines>,
-    not_stored_lines: Vec<Lines>,
+    settled_lines: Vec<LineRun>,
+    unknown_lines: Vec<LineRun>,
+    not_stored_lines: Vec<LineRun>,
     seconds: f64,
     points_per_second: u64,
     /// Lines without a time.
@@ -35,17 +36,33 @@ pub(super) struct Summary {
     stopped: Option<&'static str>,
 }
 
+/// A refused line with the reason.
 #[derive(Debug, Serialize)]
-struct Refused {
-    line: usize,
-    reason: String,
+pub(crate) struct RefusedLine {
+    #[serde(flatten)]
+    pub(crate) line: FileLine,
+    pub(crate) reason: String,
+}
+
+/// Consecutive lines, both ends included. They may span files.
+#[derive(Debug, Serialize)]
+struct LineRun {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_file: Option<String>,
+    first: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_file: Option<String>,
+    last: usize,
 }
 
 impl Summary {
-    /// Summarises a run that took `seconds`.
-    pub(super) fn new(ledger: &Ledger, stop: Option<&Stop>, seconds: f64) -> Self {
+    /// Summarises a run that took `seconds`. `files` has the names of the inputs, unless there is a single one.
+    pub(crate) fn new(ledger: &Ledger, stop: Option<&Stop>, seconds: f64, files: &[String]) -> Self {
         let rate = if seconds > 0.0 { ledger.points as f64 / seconds } else { 0.0 };
-        let refused = |(line, reason): (&usize, &String)| Refused { line: *line, reason: reason.clone() };
+        let refused = |(line, reason): (&usize, &String)| RefusedLine {
+            line: FileLine::at(*line, files),
+            reason: reason.clone(),
+        };
         Self {
             lines: ledger.lines,
             stored: ledger.lines - ledger.refused - ledger.unknown - ledger.not_stored,
@@ -55,9 +72,9 @@ impl Summary {
             first_refused: ledger.first_refused.iter().map(refused).collect(),
             unknown: ledger.unknown,
             not_stored: ledger.not_stored,
-            settled_lines: ledger.runs(Fate::BatchOutcome),
-            unknown_lines: ledger.runs(Fate::Unknown),
-            not_stored_lines: ledger.runs(Fate::NotStored),
+            settled_lines: line_runs(ledger, Fate::BatchOutcome, files),
+            unknown_lines: line_runs(ledger, Fate::Unknown, files),
+            not_stored_lines: line_runs(ledger, Fate::NotStored, files),
             seconds: (seconds * 1_000.0).round() / 1_000.0,
             points_per_second: rate.round() as u64,
             timeless: ledger.timeless,
@@ -69,23 +86,12 @@ impl Summary {
         }
     }
 
-    /// Renders one JSON object.
-    pub(super) fn json(&self) -> String {
-        serde_json::to_string(self).expect("strings and finite numbers are always JSON") + "\n"
-    }
-
     /// Renders the whole summary for people.
-    pub(super) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mut text = format!("{} read\n{} stored\n", counted(self.lines, "line"), counted(self.points, "point"));
         text += &self.replacements();
         text += &format!("{} refused\n", counted(self.refused, "line"));
-        for Refused { line, reason } in &self.first_refused {
-            text += &format!("  line {line}: {reason}\n");
-        }
-        let more = self.refused - (self.first_refused.len() as u64).min(self.refused);
-        if more > 0 {
-            text += &format!("  and {} more\n", counted(more, "line"));
-        }
+        text += &list_refused(&self.first_refused, self.refused);
         text += &self.fates();
         text + &format!("{:.3} s, {}/s\n", self.seconds, counted(self.points_per_second, "point"))
     }
@@ -116,30 +122,49 @@ impl Summary {
     /// Renders the lines that are not stored or may not be. If the run stopped early, also those that are certainly
     /// stored.
     fn fates(&self) -> String {
-        let runs = |lines: &[Lines]| {
-            let run = |lines: &Lines| match lines.first == lines.last {
-                true => format!("{}", lines.first),
-                false => format!("{} to {}", lines.first, lines.last),
-            };
-            lines.iter().map(run).collect::<Vec<_>>().join(", ")
-        };
         let mut text = String::new();
         if !self.unknown_lines.is_empty() {
-            text += &format!("may or may not be stored: lines {}\n", runs(&self.unknown_lines));
+            text += &format!("may or may not be stored: lines {}\n", list_runs(&self.unknown_lines));
         }
         if !self.not_stored_lines.is_empty() {
-            text += &format!("not stored: lines {}\n", runs(&self.not_stored_lines));
+            text += &format!("not stored: lines {}\n", list_runs(&self.not_stored_lines));
         }
         if self.stopped.is_some() {
             let settled = match self.settled_lines.is_empty() {
                 true => "none".to_owned(),
-                false => format!("lines {}, but for those refused", runs(&self.settled_lines)),
+                false => format!("lines {}, but for those refused", list_runs(&self.settled_lines)),
             };
             text += &format!("certainly stored: {settled}\n");
             text += "lines behind these were not sent\n";
         }
         text
     }
+}
+
+/// Lists the first of `total` refused lines, and counts the others.
+pub(crate) fn list_refused(first: &[RefusedLine], total: u64) -> String {
+    let text: String = first.iter().map(|RefusedLine { line, reason }| format!("  {line}: {reason}\n")).collect();
+    match total.saturating_sub(first.len() as u64) {
+        0 => text,
+        more => format!("{text}  and {} more\n", counted(more, "line")),
+    }
+}
+
+fn line_runs(ledger: &Ledger, fate: Fate, files: &[String]) -> Vec<LineRun> {
+    let runs = ledger.runs(fate).into_iter().map(|run| {
+        let [first, last] = [run.first, run.last].map(|position| FileLine::at(position, files));
+        LineRun { first_file: first.file, first: first.line, last_file: last.file, last: last.line }
+    });
+    runs.collect()
+}
+
+fn list_runs(runs: &[LineRun]) -> String {
+    let runs = runs.iter().map(|run| {
+        let [first, last] = [(run.first, &run.first_file), (run.last, &run.last_file)]
+            .map(|(line, file)| file.as_ref().map_or_else(|| line.to_string(), |file| format!("{line} of {file}")));
+        if first == last { first } else { format!("{first} to {last}") }
+    });
+    runs.collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

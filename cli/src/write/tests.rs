@@ -1,7 +1,8 @@
 //! Tests that the exit code of a run is that of its worst outcome.
 
+use meridian_proto::v1;
+
 use super::*;
-use crate::write::batch::Batcher;
 use crate::write::ledger::{End, Part};
 
 /// A ledger of ten lines, `bad` of them refused, whose one request ended like this.

@@ -71,14 +71,14 @@ impl<R: Read> Read for Utf16<R> {
 pub fn mistaken(body: &[u8]) -> Option<&'static str> {
     let start = &body[..body.len().min(START_BYTES)];
     const FORMS: [(&[u8], &str); 6] = [
-        (b"\x28\xb5\x2f\xfd", "this is zstd: unpack it first, as in `zstd -dc FILE | meridian write --db NAME`"),
-        (b"\xfd7zXZ\0", "this is xz: unpack it first, as in `xz -dc FILE | meridian write --db NAME`"),
-        (b"BZh", "this is bzip2: unpack it first, as in `bzip2 -dc FILE | meridian write --db NAME`"),
+        (b"\x28\xb5\x2f\xfd", "this is zstd: unpack it first, as in `zstd -dc FILE | meridian import - --db DB`"),
+        (b"\xfd7zXZ\0", "this is xz: unpack it first, as in `xz -dc FILE | meridian import - --db DB`"),
+        (b"BZh", "this is bzip2: unpack it first, as in `bzip2 -dc FILE | meridian import - --db DB`"),
         (
             b"PK\x03\x04",
-            "this is a zip archive or a spreadsheet: unpack it first, as in `unzip -p FILE | meridian write --db NAME`",
+            "this is a zip archive or a spreadsheet: unpack it first, as in `unzip -p FILE | meridian import - --db DB`",
         ),
-        (b"PAR1", "this is Parquet: turn it into line protocol first"),
+        (b"PAR1", "this is Parquet: load it with `meridian import FILE --db NAME`"),
         (b"SQLite format 3\0", "this is a database of SQLite: turn its rows into line protocol first"),
     ];
     if let Some((_, help)) = FORMS.iter().find(|(magic, _)| start.starts_with(magic)) {
@@ -87,15 +87,10 @@ pub fn mistaken(body: &[u8]) -> Option<&'static str> {
     let text = String::from_utf8_lossy(start);
     let line = text.trim_start_matches('\u{feff}').trim_start().lines().next()?;
     if line.starts_with(['{', '[']) {
-        return Some(
-            "this looks like JSON: write lines as `measurement,tag=value field=value time`, for example with \
-             `jq -r '.[] | \"cpu,host=\\(.host) usage=\\(.usage) \\(.time)\"'`",
-        );
+        return Some("this looks like JSON: load it with `meridian import FILE --db NAME --format jsonl`");
     }
-    (line.contains([',', ';', '\t']) && !line.contains('=')).then_some(
-        "this looks like CSV: write lines as `measurement,tag=value field=value time`, for example with \
-         `awk -F, 'NR>1 {print \"cpu,host=\"$2\" usage=\"$3\" \"$1}' FILE`",
-    )
+    (line.contains([',', ';', '\t']) && !line.contains('='))
+        .then_some("this looks like CSV: load it with `meridian import FILE --db NAME --format csv`")
 }
 
 #[cfg(test)]

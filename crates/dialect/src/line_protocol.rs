@@ -26,6 +26,7 @@
 //!   are refused; a float too small for its type becomes zero. There is no `+1`, no hexadecimal and no digit separator.
 //! - A timestamp is a whole number in the request's precision, from 1678-01-01 to 2262-01-01.
 
+mod directive;
 mod error;
 mod fast;
 mod full;
@@ -43,6 +44,7 @@ use std::borrow::Cow;
 use memchr::memrchr;
 use meridian_types::{SeriesKey, Timestamp, ValueRef, limits};
 
+pub use directive::{Directive, RawLine, raw_lines};
 pub(crate) use error::clip;
 pub use error::{BadLine, LineError, ValueError};
 
@@ -122,7 +124,7 @@ impl Precision {
     }
 
     /// Nanoseconds of one unit.
-    fn nanos(self) -> i64 {
+    pub fn nanos(self) -> i64 {
         match self {
             Self::Nanos => 1,
             Self::Micros => 1_000,

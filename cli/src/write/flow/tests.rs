@@ -60,13 +60,13 @@ fn nobody() -> mpsc::Receiver<()> {
 async fn run(
     parallel: usize,
     input: mpsc::Receiver<Result<Batch, CliError>>,
-    interrupts: mpsc::Receiver<()>,
+    mut interrupts: mpsc::Receiver<()>,
     send: impl AsyncFn(&v1::WriteRequest) -> Result<v1::FrameReply, Failure>,
 ) -> (Ledger, Option<Stop>, Silent) {
     let env = env();
-    let flow = Flow { env: &env, session: Session::begin(&env), database: "db".into(), parallel, send };
+    let flow = Flow { env: &env, session: &Session::begin(&env), database: "db".into(), parallel, send };
     let mut face = Silent::default();
-    let (ledger, stop) = flow.run(input, interrupts, &mut face).await;
+    let (ledger, stop) = flow.run(input, &mut interrupts, &mut face).await;
     (ledger, stop, face)
 }
 

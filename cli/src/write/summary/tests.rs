@@ -4,6 +4,7 @@ use meridian_proto::v1;
 use meridian_types::{Code, Failure, Timestamp};
 
 use super::*;
+use crate::output::json_line;
 use crate::write::batch::{Batch, Batcher};
 use crate::write::ledger::{End, Part};
 
@@ -72,9 +73,13 @@ fn summaries_of_every_end() {
     ];
     let mut found = String::new();
     for (name, ledger, stop) in runs {
-        let summary = Summary::new(&ledger, stop.as_ref(), 0.5);
-        found +=
-            &format!("--- {name}\n{}--- json\n{}--- of write\n{}", summary.text(), summary.json(), summary.short());
+        let summary = Summary::new(&ledger, stop.as_ref(), 0.5, &[]);
+        found += &format!(
+            "--- {name}\n{}--- json\n{}--- of write\n{}",
+            summary.text(),
+            json_line(&summary),
+            summary.short()
+        );
     }
     assert_eq!(found, include_str!("../../../testdata/import.txt"));
 }
