@@ -1,18 +1,18 @@
 //! Reasons why a request to S3 fails, with their remedies. Pure. Keeps only the error code of an answer, because its
 //! text may repeat the key id and the session token.
 
-use std::error::Error;
-
 use http::StatusCode;
 use http::response::Parts;
 use meridian_types::Code;
 
+use crate::http_pool::{TransportError, causes};
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum S3Error {
-    #[error("the connection to {address} failed: {reason}; check the network, AWS_ENDPOINT_URL and AWS_REGION")]
-    Network { address: String, reason: String },
-    #[error("TLS to {address} failed: {reason}; check AWS_ENDPOINT_URL, or name the store's CA in AWS_CA_BUNDLE")]
-    Tls { address: String, reason: String },
+    #[error("{0}; check the network, AWS_ENDPOINT_URL and AWS_REGION")]
+    Network(String),
+    #[error("{0}; check AWS_ENDPOINT_URL, or name the store's CA in AWS_CA_BUNDLE")]
+    Tls(String),
     #[error("the bucket does not exist: create it, or correct the URL")]
     NoBucket,
     #[error("the bucket is in another region: set AWS_REGION={0}")]
@@ -41,11 +41,6 @@ impl S3Error {
         }
     }
 
-    pub(super) fn network(address: &str, error: &(dyn Error + 'static)) -> Self {
-        let reason = causes(error).last().unwrap_or(error).to_string();
-        Self::Network { address: address.into(), reason }
-    }
-
     /// Returns the cause of an error, unless that arose within `object_store`.
     pub(super) fn of(error: &object_store::Error) -> Option<&Self> {
         causes(error).find_map(|cause| cause.downcast_ref())
@@ -69,7 +64,7 @@ impl S3Error {
 
     pub(super) fn is_transient(&self) -> bool {
         match self {
-            Self::Network { .. } => true,
+            Self::Network(_) => true,
             Self::Status { status, code } => {
                 matches!(status.as_u16(), 408 | 409 | 429 | 500 | 502..=504) || code == "RequestTimeout"
             }
@@ -78,8 +73,13 @@ impl S3Error {
     }
 }
 
-fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
-    std::iter::successors(Some(error), |&error| error.source())
+impl From<TransportError> for S3Error {
+    fn from(error: TransportError) -> Self {
+        match error {
+            TransportError::Network(text) => Self::Network(text),
+            TransportError::Tls(text) => Self::Tls(text),
+        }
+    }
 }
 
 /// Returns the text of an XML element, if it is one word.

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use http::Uri;
 use meridian_env::real::HttpsDialer;
 use meridian_env::{Class, Env};
 use meridian_types::{Code, Failure};
@@ -14,6 +13,7 @@ use object_store::path::Path;
 use object_store::{BackoffConfig, RetryConfig};
 
 use super::connector::EnvConnector;
+use crate::http_pool::is_base_url;
 
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
@@ -104,7 +104,7 @@ impl AwsVariables<'_> {
     fn endpoint(&self) -> Result<Option<&str>, Failure> {
         for name in ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"] {
             let Some(url) = self.get(name) else { continue };
-            if !is_endpoint(url) {
+            if !is_base_url(url) {
                 return Err(bad_setting(format!("{name} must look like https://host or http://host:port")));
             }
             if url.starts_with("http:") && self.flag("AWS_ALLOW_HTTP")? == Some(false) {
@@ -146,14 +146,6 @@ async fn https(env: &Env, ca_bundle: Option<&str>) -> Result<HttpsDialer, Failur
         };
         Failure::new(Code::ArchiveFailed, message)
     })
-}
-
-fn is_endpoint(url: &str) -> bool {
-    let Some(authority) = url.parse().ok().and_then(|uri: Uri| uri.into_parts().authority) else { return false };
-    (url.starts_with("http://") || url.starts_with("https://"))
-        && !url.contains(['@', '?', '#'])
-        && !authority.host().is_empty()
-        && (authority.port().is_some() || authority.as_str() == authority.host())
 }
 
 /// True if the text can name a bucket or a region.
