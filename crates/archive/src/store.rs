@@ -35,7 +35,7 @@ pub(crate) trait ArchiveStore: Send + Sync + Debug {
     /// Opens a file, if it exists.
     async fn get(&self, key: &str) -> Result<Option<Download>, Failure>;
 
-    /// Creates or replaces a file of `bytes` bytes, if `parts` ends without an error.
+    /// Creates or replaces a file of at most `bytes` bytes, if `parts` ends without an error.
     async fn put(&self, key: &str, bytes: u64, parts: PartStream<'_>) -> Result<(), Failure>;
 
     /// Creates a file. Returns false if the key is taken.
@@ -79,6 +79,6 @@ pub(crate) async fn open(
         None if url.starts_with("s3:") || url.starts_with("file:") => "lacks // after its scheme".to_owned(),
         None => return Ok(Arc::new(FolderStore::new(env, url.into()))),
     };
-    let message = format!("the URL of the backups {problem}: name a folder, file:///folder or s3://bucket/prefix");
+    let message = format!("the URL {problem}: name a folder, file:///folder or s3://bucket/prefix");
     Err(Failure::new(Code::BadRequest, message))
 }

@@ -180,7 +180,7 @@ async fn run_job<T: Send + 'static>(
     job: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
     meridian_env::run(&*env.work, class, job).await.map_err(|error| {
-        let remedy = if is_full(&error) { "; free some space, for example by `meridian backup prune`" } else { "" };
+        let remedy = if is_full(&error) { "; free some space (`meridian backup prune` removes backups)" } else { "" };
         Failure::new(Code::ArchiveFailed, format!("{error}{remedy}"))
     })
 }

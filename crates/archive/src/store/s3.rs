@@ -6,6 +6,7 @@ mod settings; // the URL and the variables
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::pin::Pin;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -70,14 +71,16 @@ impl ArchiveStore for S3Store {
 
     async fn put(&self, key: &str, bytes: u64, parts: PartStream<'_>) -> Result<(), Failure> {
         let path = self.path(key);
-        if bytes <= UPLOAD_PART_BYTES {
+        let part_bytes = bytes.div_ceil(UPLOAD_PARTS_MAX).max(UPLOAD_PART_BYTES) as usize;
+        let mut parts = parts::rechunked(parts, part_bytes).peekable();
+        let first = Pin::new(&mut parts).peek().await;
+        if !matches!(first, Some(Ok(part)) if part.len() == part_bytes) {
             let payload = PutPayload::from_iter(parts.try_collect::<Vec<_>>().await?);
             return self.client.put(&path, payload).await.map(drop).map_err(self.failed("write", key));
         }
-        let parts = parts::rechunked(parts, bytes.div_ceil(UPLOAD_PARTS_MAX).max(UPLOAD_PART_BYTES) as usize);
         let mut guard = AbortOnDrop(None);
         let upload = guard.0.insert(self.client.put_multipart(&path).await.map_err(self.failed("write", key))?);
-        let uploaded = self.upload(key, &mut **upload, parts).await;
+        let uploaded = self.upload(key, &mut **upload, parts.boxed()).await;
         if uploaded.is_err() {
             drop(upload.abort().await);
         }
@@ -120,7 +123,9 @@ impl S3Store {
     }
 
     fn path(&self, key: &str) -> Path {
-        self.prefix.parts().chain(Path::from(key).parts()).collect()
+        // Only parsing keeps `%` and letters outside of ASCII as they are.
+        let key = Path::parse(key).unwrap_or_else(|_| key.into());
+        self.prefix.parts().chain(key.parts()).collect()
     }
 
     fn failed(&self, action: &str, key: &str) -> impl FnOnce(object_store::Error) -> Failure {
@@ -141,7 +146,7 @@ impl fmt::Debug for S3Store {
 }
 
 fn name_in(dir: &Path, path: &Path, filter: NameFilter) -> Option<String> {
-    path.as_ref().strip_prefix(dir.as_ref())?.strip_prefix('/').filter(|name| filter(name)).map(str::to_owned)
+    path.prefix_match(dir)?.next().map(|name| name.as_ref().to_owned()).filter(|name| filter(name))
 }
 
 /// Resumes a broken download for as long as it makes progress. `object_store` does so only in its first minutes.
