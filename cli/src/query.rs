@@ -2,6 +2,7 @@
 //! breaks off is always an error.
 
 mod conditions;
+mod excel;
 mod promql;
 mod rows;
 mod steps;
@@ -205,9 +206,10 @@ Columns are time, tags, values. There is no time where one window has no start. 
 missing is empty, and null in json. Floats that are no numbers are NaN, +Inf and -Inf, in json as
 strings. A tag that is called like a value or `time` is shown as tag:NAME, a field that is called
 `time` as field:time.
-  table  for people, in pages of 1,000 rows
-  json   one object a line, exact numbers
-  csv    with a header; tags are those of the first 10,000 rows, one that comes later is an error
+  table      for people, in pages of 1,000 rows
+  json       one object a line, exact numbers
+  csv        with a header; tags are those of the first 10,000 rows, a later one is an error
+  excel-csv  the same with a byte order mark, and ' before text that could run as a formula
 
 Examples:
   meridian query cpu --db metrics --start -1h --where host=a

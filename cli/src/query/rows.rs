@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use meridian_proto::{ResultRow, v1};
+use meridian_tabular::{BYTE_ORDER_MARK, escape_formulas};
 use meridian_types::{Code, Failure, Timestamp, Value};
 
 use crate::failure::CliError;
@@ -27,6 +28,8 @@ pub(super) enum Format {
     Json,
     /// A header and a record a row.
     Csv,
+    /// CSV that is safe to open in a spreadsheet.
+    ExcelCsv,
 }
 
 /// Columns of an answer, with their labels.
@@ -126,8 +129,8 @@ impl Printer {
                 }
                 Ok(pages)
             }
-            Format::Csv if self.csv_tags.is_some() => self.csv(&rows),
-            Format::Csv => {
+            Format::Csv | Format::ExcelCsv if self.csv_tags.is_some() => self.csv(&rows),
+            Format::Csv | Format::ExcelCsv => {
                 self.held.extend(rows);
                 let waits = !self.layout.is_aggregate && self.held.len() < CSV_HEAD_ROWS;
                 if waits { Ok(Vec::new()) } else { Ok(self.csv_head()) }
@@ -139,8 +142,8 @@ impl Printer {
     pub(super) fn end(mut self) -> Vec<u8> {
         match self.format {
             Format::Json => Vec::new(),
-            Format::Csv if self.csv_tags.is_some() => Vec::new(),
-            Format::Csv => self.csv_head(),
+            Format::Csv | Format::ExcelCsv if self.csv_tags.is_some() => Vec::new(),
+            Format::Csv | Format::ExcelCsv => self.csv_head(),
             Format::Table if self.held.is_empty() && self.printed > 0 => Vec::new(),
             Format::Table => {
                 let page = std::mem::take(&mut self.held);
@@ -187,9 +190,10 @@ impl Printer {
         let time = self.layout.has_time.then(|| TIME.to_owned());
         let labels = tags.iter().map(|tag| self.layout.tag_label(tag).into_owned());
         let values = self.layout.values.iter().map(|(label, _)| label.clone());
-        let header = time.into_iter().chain(labels).chain(values).collect();
-        let records = rows.iter().map(|row| self.layout.cells(&tags, row));
-        let text = csv_text(std::iter::once(header).chain(records));
+        let header = time.into_iter().chain(labels).chain(values).map(|label| self.csv_cell(label)).collect();
+        let records = rows.iter().map(|row| self.csv_record(&tags, row));
+        let mut text = Vec::from(if self.format == Format::ExcelCsv { BYTE_ORDER_MARK } else { "" });
+        text.extend(csv_text(std::iter::once(header).chain(records)));
         self.printed += rows.len() as u64;
         self.csv_tags = Some(tags);
         text
@@ -210,7 +214,22 @@ impl Printer {
             }
         }
         self.printed += rows.len() as u64;
-        Ok(csv_text(rows.iter().map(|row| self.layout.cells(tags, row))))
+        Ok(csv_text(rows.iter().map(|row| self.csv_record(tags, row))))
+    }
+
+    fn csv_record(&self, tags: &[String], row: &ResultRow) -> Vec<String> {
+        let cells = self.layout.cells(tags, row);
+        let values = std::iter::repeat_n(&None, cells.len() - row.values.len()).chain(&row.values);
+        let record = cells.into_iter().zip(values).map(|(cell, value)| match value {
+            Some(Value::F64(number)) if number.is_finite() => cell,
+            Some(Value::I64(_)) => cell,
+            _ => self.csv_cell(cell),
+        });
+        record.collect()
+    }
+
+    fn csv_cell(&self, text: String) -> String {
+        if self.format == Format::ExcelCsv { escape_formulas(&text).into_owned() } else { text }
     }
 }
 

@@ -2,8 +2,10 @@
 //! CSV becomes tables.
 
 use meridian_proto::v1;
+use meridian_tabular::BYTE_ORDER_MARK;
 use meridian_types::{Code, Failure};
 
+use super::excel::FormulaFilter;
 use super::promql;
 use super::rows::Format;
 use crate::failure::CliError;
@@ -19,11 +21,17 @@ pub(super) async fn run(server: &Server, request: v1::AskRequest, format: Format
     let failed = |failure| about_database(failure, &database);
     let mut parts = server.ask(data.ask(server.timed(request))).await.map_err(failed)?.into_inner();
     let mut text = Vec::new();
+    let mut filter = (format == Format::ExcelCsv && !has_samples && !explains).then(FormulaFilter::default);
+    if filter.is_some() {
+        output::print(BYTE_ORDER_MARK)?;
+    }
     loop {
         let cut = || Failure::new(Code::Unreachable, "the answer broke off before its end");
         let part = server.ask(parts.message()).await.map_err(failed)?.ok_or_else(|| failed(cut()))?;
         if has_samples || format == Format::Table && !explains {
             text.extend_from_slice(&part.part);
+        } else if let Some(filter) = &mut filter {
+            output::print(filter.push(&part.part, part.end))?;
         } else {
             output::print(&part.part)?;
         }

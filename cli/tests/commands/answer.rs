@@ -16,6 +16,7 @@ pub(crate) fn check(text: &str, question: &Question, shown: &Shown, rows: &[Answ
     match &*shown.format {
         "json" => assert_eq!(text.lines().map(object).collect::<Vec<_>>(), expected),
         "csv" => assert_eq!(records(text), expected),
+        "excel-csv" => assert_eq!(records(text.strip_prefix('\u{feff}').expect("a byte order mark")), expected),
         "table" => check_table(text, &expected),
         other => panic!("the help page offers the format {other}: tell this test how it is read"),
     }

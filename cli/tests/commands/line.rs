@@ -98,7 +98,12 @@ fn complete(page: &Page, names: &mut BTreeSet<String>) {
     }
 }
 
-fn draw(here: Here<'_>, page: &Page, names: BTreeSet<String>, with_slips: bool) -> Line {
+fn draw(here: Here<'_>, page: &Page, mut names: BTreeSet<String>, mut with_slips: bool) -> Line {
+    if page.command == "import" && names.contains("--dry-run") {
+        // It needs neither a server nor a database, so a wrong or missing one is no mistake.
+        names.insert("--db".to_owned());
+        with_slips = false;
+    }
     let mut draft = Draft { here, names, with_slips, slips: Vec::new() };
     let mut typed = Vec::new();
     let asks = match page.command {

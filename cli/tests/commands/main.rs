@@ -124,6 +124,9 @@ impl Judge<'_> {
                 assert!(err.contains("nothing was"), "{err}")
             }
             Asks::Delete(delete) => self.deleted(delete, &err),
+            Asks::Store(rows) if line.flags.contains("--dry-run") => {
+                assert!(rows.first().is_none_or(|row| out.contains(&row.measurement)), "{out}")
+            }
             Asks::Store(rows) => self.stored(rows, &(out + &err)),
         }
         self.offered.extend(line.flags.iter().map(|name| (page.command, name.clone())));

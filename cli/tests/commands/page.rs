@@ -47,7 +47,7 @@ impl Page {
         let usage =
             text.lines().find_map(|line| line.strip_prefix("Usage: ")).expect("a help page has a line of usage");
         let mut flags: Vec<Flag> = Vec::new();
-        for line in text.lines() {
+        for line in drawn_lines(&text) {
             if let Some((mut name, takes_value)) = offered(line) {
                 // An argument may be needed only in the first form of the command.
                 let needed = name.replace('[', "<").replace(']', ">");
@@ -61,8 +61,28 @@ impl Page {
             }
         }
         flags.retain(|flag| !NOT_DRAWN.contains(&&*flag.name));
+        // Only plain line protocol is imported here, which needs a file and a database.
+        for flag in flags.iter_mut().filter(|_| command == "import") {
+            match &*flag.name {
+                "[FILE]..." => *flag = Flag { name: "FILE".to_owned(), is_required: true, ..flag.clone() },
+                "--db" => flag.is_required = true,
+                "--format" => flag.values = vec!["lp".to_owned()],
+                _ => {}
+            }
+        }
         Self { command, text, flags }
     }
+}
+
+/// Leaves out the sections on tables and on InfluxDB, whose flags are tested in `.ci/clients`.
+fn drawn_lines(text: &str) -> impl Iterator<Item = &str> {
+    let mut is_drawn = true;
+    text.lines().filter(move |line| {
+        if !line.starts_with(' ') && line.ends_with(':') {
+            is_drawn = !line.contains("CSV") && !line.contains("InfluxDB");
+        }
+        is_drawn
+    })
 }
 
 /// Returns the flag or the argument that a line introduces, and true if it takes a value.

@@ -61,7 +61,7 @@ impl Draft<'_> {
             }
             _ => text,
         };
-        self.others(page, typed, &["<FILE>", "[FILE]", "--precision"]);
+        self.others(page, typed, &["FILE", "[FILE]", "--precision"]);
         (Asks::Store(rows), stdin)
     }
 
