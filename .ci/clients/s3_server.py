@@ -48,6 +48,16 @@ def s3_server(folder: Path) -> Iterator[dict[str, str]]:
 
 def s3_request(method: str, url: str) -> bool:
     """Sends a signed request without a body. Returns true if it succeeds."""
+    return signed_curl(method, url).returncode == 0
+
+
+def s3_download(url: str) -> bytes | None:
+    """Returns the content of an object, if it can be read."""
+    done = signed_curl("GET", url)
+    return done.stdout if done.returncode == 0 else None
+
+
+def signed_curl(method: str, url: str) -> subprocess.CompletedProcess[bytes]:
     command = ["curl", "--fail", "--max-time", "20", "--noproxy", "*", "--request", method, url]
     command += ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"owner:{SECRET}"]
-    return subprocess.run(command, capture_output=True, check=False).returncode == 0
+    return subprocess.run(command, capture_output=True, check=False)

@@ -2,6 +2,7 @@
 
 mod archive; // the commands that need no cluster
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use meridian_archive::Archive;
@@ -51,10 +52,15 @@ struct ArchiveUrl {
 
 impl ArchiveUrl {
     async fn open(&self, env: &Env) -> Result<Archive, Failure> {
-        let variables = std::env::vars_os()
-            .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()));
-        Archive::open(env, &self.url, &variables.filter(|(name, _)| name.starts_with("AWS_")).collect()).await
+        Archive::open(env, &self.url, &aws_variables()).await
     }
+}
+
+/// Returns the environment variables that configure S3.
+pub(crate) fn aws_variables() -> BTreeMap<String, String> {
+    let variables = std::env::vars_os()
+        .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()));
+    variables.filter(|(name, _)| name.starts_with("AWS_")).collect()
 }
 
 /// Back up a running cluster, and print the id of the backup

@@ -1,0 +1,56 @@
+//! The formats of an export, and their writers.
+
+use meridian_tabular::{
+    CsvSchema, CsvWriter, LineProtocolWriter, ParquetWriter, TableSchema, TableWriteError, TableWriter,
+};
+use meridian_types::{Code, Failure};
+
+use crate::failure::CliError;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub(super) enum ExportFormat {
+    /// For DuckDB, pandas and Spark.
+    Parquet,
+    /// Line protocol, with times in nanoseconds.
+    Lp,
+    /// A header, and exact values.
+    Csv,
+    /// CSV that is safe to open in a spreadsheet.
+    ExcelCsv,
+}
+
+impl ExportFormat {
+    pub(super) fn extension(self) -> &'static str {
+        match self {
+            Self::Parquet => "parquet",
+            Self::Lp => "lp",
+            Self::Csv | Self::ExcelCsv => "csv",
+        }
+    }
+
+    /// Returns the description that CSV needs beside its files. The other formats describe themselves.
+    pub(super) fn csv_schema(self, table: &TableSchema) -> Option<CsvSchema> {
+        matches!(self, Self::Csv | Self::ExcelCsv)
+            .then(|| CsvSchema { table: table.clone(), escapes_formulas: self == Self::ExcelCsv })
+    }
+
+    pub(super) fn writer(self, table: &TableSchema) -> Result<Box<dyn TableWriter>, TableWriteError> {
+        Ok(match self.csv_schema(table) {
+            Some(schema) => Box::new(CsvWriter::new(schema)),
+            None if self == Self::Lp => Box::new(LineProtocolWriter::new(table)),
+            None => Box::new(ParquetWriter::new(table)?),
+        })
+    }
+}
+
+impl From<TableWriteError> for CliError {
+    fn from(error: TableWriteError) -> Self {
+        match error {
+            TableWriteError::Unrepresentable(message) => {
+                let help = "use --format parquet or --format csv, which hold every row";
+                Self::with_help(Failure::new(Code::BadRequest, message), help)
+            }
+            TableWriteError::Internal(message) => Failure::new(Code::Internal, message).into(),
+        }
+    }
+}
