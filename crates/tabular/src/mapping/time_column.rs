@@ -28,7 +28,11 @@ pub(super) fn find(
     }
     let free = Vec::from_iter((0..sources.len()).filter(|at| roles[*at].is_none()));
     let dated = Vec::from_iter(free.iter().copied().filter(|at| sources[*at].looks_like_time));
-    let date = best_named(DATE_NAMES, &free, sources).or(dated.first().copied().filter(|_| dated.len() == 1));
+    let date = match dated[..] {
+        [] => best_named(DATE_NAMES, &free, sources),
+        [only] => Some(only),
+        _ => best_named(DATE_NAMES, &dated, sources),
+    };
     let found = match (date, best_named(TIME_NAMES, &free, sources)) {
         (_, Some(time)) if sources[time].looks_like_time || options.unit_nanos.is_some() => vec![time],
         (Some(date), Some(time)) => vec![date, time],

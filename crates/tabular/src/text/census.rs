@@ -24,8 +24,8 @@ pub(super) struct ValueCensus {
     booleans: u64,
     words: u64,
     pub(super) first_word: Option<String>,
-    /// True if a string of JSON spells a number or a boolean.
-    has_quoted_literal: bool,
+    /// True if a string of JSON spells a number, a boolean or "no value".
+    pub(super) has_quoted_literal: bool,
     has_non_finite: bool,
     has_fraction: bool,
     has_code: bool,

@@ -136,6 +136,9 @@ impl FieldPlan {
                 Some(word) => format!("is a string, because of values such as {word}"),
                 None => "is a string, because a number would not keep all its digits".to_owned(),
             },
+            (Some(FieldType::Str), None) if given.is_none() && self.census.has_quoted_literal => {
+                "is a string, because its values are in quotes".to_owned()
+            }
             _ => return None,
         };
         Some(format!("field {} {verdict}; --types changes that", excerpt(&self.name)))

@@ -101,6 +101,10 @@ impl<'a> SpelledTime<'a> {
 
     fn parse_iso(text: &str) -> Option<Self> {
         text.get(..4).filter(|year| crate::value::is_digits(year))?;
+        // A bare number behind a date may come from a column of durations.
+        if !text.contains(':') && text.contains(' ') {
+            return None;
+        }
         let pieces = Pieces::parse(text).ok()?;
         let zone = match pieces.to_numeric_offset() {
             Some(offset) => SpelledZone::Offset(offset),

@@ -121,6 +121,8 @@ impl Annotations {
     /// Applies the names that Flux gives a meaning. Tags are the group key, and all text beside `_field` and `_value`.
     fn declare_flux(&self, columns: &mut [SourceColumn], is_answer: bool) {
         let is_narrow = has_label(columns, "_field") && has_label(columns, "_value");
+        // A further column with one of these labels holds data.
+        let own = ["result", "table"].map(|label| columns.iter().position(|column| column.label == label));
         for (at, column) in columns.iter_mut().enumerate() {
             let field_type = match column.declared {
                 Some(ColumnRole::Field(field_type)) => field_type,
@@ -134,7 +136,7 @@ impl Annotations {
                     0 => ColumnRole::Ignored,
                     _ => continue,
                 },
-                "result" | "table" if is_answer && at <= 2 => ColumnRole::Ignored,
+                "result" | "table" if is_answer && own.contains(&Some(at)) => ColumnRole::Ignored,
                 "_start" | "_stop" => ColumnRole::Ignored,
                 "_time" => ColumnRole::Time,
                 "_measurement" => ColumnRole::Measurement,
