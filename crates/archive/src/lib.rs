@@ -5,8 +5,8 @@
 //! command is killed. Markers keep the two from running at the same time.
 
 mod archive; // opens, lists, reads and verifies
-mod http_pool; // the HTTP client
 mod export; // the same stores, for the files of an export
+mod http_pool; // the HTTP client
 mod id;
 mod index; // the format of an index
 mod keys; // the names in a store
@@ -19,8 +19,8 @@ mod tests;
 mod writer; // adds one backup
 
 pub use archive::{Archive, BackupList, BackupSummary};
-pub use http_pool::{HttpBody, HttpPool, TransportError, is_base_url};
 pub use export::ExportStore;
+pub use http_pool::{HttpBody, HttpPool, TransportError, is_base_url};
 pub use id::BackupId;
 pub use index::{BackupContent, BackupIndex, SavedFile, SavedShard, fuzz_index};
 pub use prune::{KeepRule, PruneReport};
