@@ -76,7 +76,7 @@ pub fn mistaken(body: &[u8]) -> Option<&'static str> {
         (b"BZh", "this is bzip2: unpack it first, as in `bzip2 -dc FILE | meridian import - --db DB`"),
         (
             b"PK\x03\x04",
-            "this is a zip archive or a spreadsheet: unpack it first, as in `unzip -p FILE | meridian import - --db DB`",
+            "this is a zip archive or a spreadsheet: unpack it, as in `unzip -p FILE | meridian import - --db DB`",
         ),
         (b"PAR1", "this is Parquet: load it with `meridian import FILE --db NAME`"),
         (b"SQLite format 3\0", "this is a database of SQLite: turn its rows into line protocol first"),
