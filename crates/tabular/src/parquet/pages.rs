@@ -1,7 +1,7 @@
 //! Checks the counts and lengths that the library's decoders trust. They would panic on these, or allocate gigabytes.
 //!
-//! The checks cover plain and dictionary pages, which are what programs write by default. They do not look into the
-//! values of other encodings.
+//! The checks cover plain and dictionary pages, which are what programs write by default. Of other encodings they
+//! see only the counts that are allocated.
 
 use parquet::basic::{Encoding, Type as PhysicalType};
 use parquet::column::page::{Page, PageMetadata, PageReader};
@@ -30,54 +30,77 @@ impl CheckedPages {
     }
 
     fn check(&self, mut page: Page) -> Result<Page> {
-        let bytes = page.buffer().len() as u64;
-        let values = u64::from(page.num_values());
-        let is_sound = match &page {
-            Page::DictionaryPage { .. } => values <= 8 * bytes,
-            Page::DataPage { def_level_encoding, .. } => {
-                self.column.max_def_level() == 0 || *def_level_encoding == Encoding::RLE || values <= 8 * bytes
-            }
-            Page::DataPageV2 { def_levels_byte_len, rep_levels_byte_len, .. } => {
-                u64::from(*def_levels_byte_len) + u64::from(*rep_levels_byte_len) <= bytes
-            }
-        };
-        if !is_sound {
+        let Some(start) = self.values_start(&page).filter(|start| has_sound_counts(&page, *start)) else {
             let name = self.column.name();
-            return Err(ParquetError::General(format!("a page of column {name:?} is shorter than its header says")));
-        }
+            return Err(ParquetError::General(format!("a page of column {name:?} does not fit its header")));
+        };
         let is_plain = page.is_dictionary_page() || page.encoding() == Encoding::PLAIN;
         if is_plain && self.column.physical_type() == PhysicalType::BYTE_ARRAY {
-            self.terminate_strings(&mut page)?;
+            terminate_strings(&mut page, start);
         }
         Ok(page)
     }
 
-    /// The decoder checks that a string is within the page, but not that its length is. So the last whole string gets
-    /// a successor of impossible length, which the decoder refuses if the page promises more strings than it has.
-    fn terminate_strings(&self, page: &mut Page) -> Result<()> {
-        let (buf, start) = match page {
-            Page::DataPage { buf, def_level_encoding, num_values, .. } if self.column.max_def_level() > 0 => {
-                let levels_end = match def_level_encoding {
-                    Encoding::RLE => skip_prefixed(buf, 0),
-                    _ => Some(num_values.div_ceil(8) as usize),
-                };
-                (buf, levels_end)
+    /// Returns the offset behind the levels.
+    fn values_start(&self, page: &Page) -> Option<usize> {
+        match page {
+            Page::DictionaryPage { .. } => Some(0),
+            Page::DataPage { .. } if self.column.max_def_level() == 0 => Some(0),
+            Page::DataPage { buf, def_level_encoding: Encoding::RLE, .. } => skip_prefixed(buf, 0),
+            Page::DataPage { num_values, .. } => Some(num_values.div_ceil(8) as usize),
+            Page::DataPageV2 { def_levels_byte_len, rep_levels_byte_len, .. } => {
+                Some(def_levels_byte_len.checked_add(*rep_levels_byte_len)? as usize)
             }
-            Page::DataPageV2 { buf, def_levels_byte_len, rep_levels_byte_len, .. } => {
-                (buf, Some(*def_levels_byte_len as usize + *rep_levels_byte_len as usize))
-            }
-            Page::DataPage { buf, .. } | Page::DictionaryPage { buf, .. } => (buf, Some(0)),
-        };
-        let Some(end) = std::iter::successors(start, |offset| skip_prefixed(buf, *offset)).last() else {
-            return Err(ParquetError::General(format!("a page of column {:?} ends in its levels", self.column.name())));
-        };
-        let mut bytes = Vec::from(std::mem::take(buf));
-        bytes.truncate(end);
-        bytes.reserve_exact(LENGTH_BYTES);
-        bytes.extend_from_slice(&i32::MAX.to_le_bytes());
-        *buf = bytes.into();
-        Ok(())
+        }
     }
+}
+
+/// True if the values begin within the page, and the count that their decoder allocates is possible.
+fn has_sound_counts(page: &Page, start: usize) -> bool {
+    let Some(values) = page.buffer().get(start..) else { return false };
+    let rows = page.num_values() as usize;
+    match page.encoding() {
+        _ if page.is_dictionary_page() => rows.div_ceil(8) <= values.len(),
+        _ if values.is_empty() => true,
+        Encoding::DELTA_LENGTH_BYTE_ARRAY => skip_deltas(values, rows).is_some(),
+        Encoding::DELTA_BYTE_ARRAY => skip_deltas(values, rows).and_then(|rest| skip_deltas(rest, rows)).is_some(),
+        _ => true,
+    }
+}
+
+/// Returns the bytes behind a delta-encoded list, if that is whole and has at most `count_max` numbers.
+fn skip_deltas(mut bytes: &[u8], count_max: usize) -> Option<&[u8]> {
+    let block_values = take_varint(&mut bytes)?;
+    let miniblocks = take_varint(&mut bytes)?;
+    let miniblock_values = block_values.checked_div(miniblocks).filter(|values| *values > 0)?;
+    let mut left = take_varint(&mut bytes).filter(|count| *count <= count_max)?.saturating_sub(1);
+    take_varint(&mut bytes)?; // the first number
+    while left > 0 {
+        take_varint(&mut bytes)?; // the smallest delta of the block
+        for width in bytes.split_off(..miniblocks)?.iter().take(left.div_ceil(miniblock_values)) {
+            bytes = bytes.get(miniblock_values.checked_mul(usize::from(*width))? / 8..)?;
+            left = left.saturating_sub(miniblock_values);
+        }
+    }
+    Some(bytes)
+}
+
+fn take_varint(bytes: &mut &[u8]) -> Option<usize> {
+    let last = bytes.iter().position(|byte| *byte < 0x80)?;
+    let digits = bytes.split_off(..=last)?.iter();
+    Some(digits.rfold(0usize, |number, byte| number.saturating_mul(0x80) | usize::from(byte & 0x7f)))
+}
+
+/// The decoder checks that a string is within the page, but not that its length is. So the last whole string gets a
+/// successor of impossible length, which the decoder refuses if the page promises more strings than it has.
+fn terminate_strings(page: &mut Page, start: usize) {
+    let (Page::DataPage { buf, .. } | Page::DataPageV2 { buf, .. } | Page::DictionaryPage { buf, .. }) = page;
+    let end = std::iter::successors(Some(start), |offset| skip_prefixed(buf, *offset)).last().unwrap_or(start);
+    let mut bytes = Vec::from(std::mem::take(buf));
+    bytes.truncate(end);
+    bytes.reserve_exact(LENGTH_BYTES);
+    bytes.extend_from_slice(&i32::MAX.to_le_bytes());
+    *buf = bytes.into();
 }
 
 /// Returns the end of the length-prefixed bytes at `offset`, if they are within the page.
@@ -105,5 +128,18 @@ impl Iterator for CheckedPages {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.get_next_page().transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_of_deltas_is_whole_and_no_longer_than_its_page() {
+        let list = [0x80, 1, 4, 3, 0, 0, 1, 9, 9, 9, 2, 0, 0, 0, b'a'];
+        assert_eq!(skip_deltas(&list, 3), Some(&b"a"[..]));
+        assert_eq!(skip_deltas(&list, 2), None);
+        assert_eq!(skip_deltas(&list[..13], 3), None);
     }
 }

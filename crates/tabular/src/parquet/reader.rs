@@ -28,7 +28,7 @@ use crate::{ColumnMapping, ColumnRole, ImportOptions, MappedColumn, NumberedRow,
 
 /// Reader of one Parquet file.
 ///
-/// The `parquet` crate panics on some damaged pages of rare encodings. A program that reads foreign files sets a panic
+/// The `parquet` crate can panic on damage that the checks here miss. A program that reads foreign files sets a panic
 /// hook that names the file.
 pub struct ParquetReader {
     mapping: ColumnMapping,

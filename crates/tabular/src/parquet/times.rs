@@ -3,27 +3,35 @@
 
 use std::sync::Arc;
 
-use meridian_types::Timestamp;
+use meridian_types::{FieldType, Timestamp};
 use parquet::file::reader::FileReader;
 
 use super::cell::ParquetCell;
 use super::columns::{ColumnKind, InputColumn};
 use super::scan::RowScan;
+use crate::mapping::time_column::is_time_name;
 use crate::time::{TimeParser, looks_like_time};
 use crate::{TableReadError, TimeOptions};
 
-/// Rows in which a column of text can show that it holds times.
+/// Rows in which a column can show that it holds times.
 const SAMPLE_ROWS: u64 = 100;
+/// Smallest number that looks like a time: the seconds from 1970 to 1973.
+const EPOCH_NUMBER_MIN: f64 = 1e8;
 
-/// True for a column of timestamps or dates, and for one of text whose first value is a date.
+/// True for a column of timestamps or dates, and for one of text whose first value is a date. Under the name of a
+/// time, a large number counts too.
 pub(super) fn holds_times(file: &Arc<dyn FileReader>, column: &InputColumn) -> Result<bool, TableReadError> {
-    if column.kind != ColumnKind::Text {
+    let takes_numbers = is_time_name(&column.label);
+    let is_number = !matches!(column.kind.field_type(), FieldType::Str | FieldType::Bool);
+    if !(column.kind == ColumnKind::Text || is_number && takes_numbers) {
         return Ok(matches!(column.kind, ColumnKind::Timestamp { .. } | ColumnKind::Date));
     }
     let mut rows = RowScan::new(file, vec![column.clone()]);
     while rows.advance()?.is_some_and(|number| number <= SAMPLE_ROWS) {
         if let Some(cell) = rows.cells().next().flatten() {
-            return Ok(cell.text().is_ok_and(|text| looks_like_time(&text)));
+            let text = cell.text().unwrap_or_default();
+            let is_epoch = takes_numbers && text.parse().is_ok_and(|number: f64| number >= EPOCH_NUMBER_MIN);
+            return Ok(is_epoch || looks_like_time(&text));
         }
     }
     Ok(false)
