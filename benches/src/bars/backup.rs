@@ -118,17 +118,14 @@ fn time_ratio(key: &'static str, restore: CommandCost, source: &SourceCluster) -
     Figure::new(key, restore.seconds / source.fill_seconds, detail)
 }
 
-/// Returns the ratio of the command whose memory grows most.
 fn memory_ratio(large: &BackupCosts, small: &BackupCosts) -> Figure {
     let peaks = [
-        ("create", large.create.peak_mib, small.create.peak_mib),
-        ("verify", large.verify.peak_mib, small.verify.peak_mib),
-        ("restore", large.restore.peak_mib, small.restore.peak_mib),
-        ("restore --db", large.restore_database.peak_mib, small.restore_database.peak_mib),
+        ("create", large.create, small.create),
+        ("verify", large.verify, small.verify),
+        ("restore", large.restore, small.restore),
+        ("restore --db", large.restore_database, small.restore_database),
     ];
-    let worst = peaks.iter().map(|(_, large, small)| large / small).fold(0.0, f64::max);
-    let listed = peaks.map(|(command, large, small)| format!("{command} {large:.1} by {small:.1}"));
-    Figure::new("backup_memory_ratio", worst, format!("MiB: {}", listed.join(", ")))
+    CommandCost::memory_ratio("backup_memory_ratio", &peaks)
 }
 
 /// Backs up before and after 1 % more points. The flush of either backup may cause a compaction, which voids the try.

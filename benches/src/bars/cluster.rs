@@ -12,6 +12,7 @@ use meridian_env::real::Process;
 use meridian_env::{Class, Env, listen_anywhere};
 use tempfile::TempDir;
 
+use super::table::Figure;
 use super::writes::SHAPE;
 use crate::feed::{Feed, Round};
 use crate::frames::Stream;
@@ -48,7 +49,18 @@ impl ClusterSetup {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CommandCost {
     pub(super) seconds: f64,
-    pub(super) peak_mib: f64,
+    pub(super) cpu_seconds: f64,
+    peak_mib: f64,
+}
+
+impl CommandCost {
+    /// Returns the ratio of the command whose memory grows most. Each has a name, a large run and a small one.
+    pub(super) fn memory_ratio(key: &'static str, commands: &[(&str, Self, Self)]) -> Figure {
+        let peaks = commands.iter().map(|(name, large, small)| (name, large.peak_mib, small.peak_mib));
+        let worst = peaks.clone().map(|(_, large, small)| large / small).fold(0.0, f64::max);
+        let listed = Vec::from_iter(peaks.map(|(name, large, small)| format!("{name} {large:.1} by {small:.1}")));
+        Figure::new(key, worst, format!("MiB: {}", listed.join(", ")))
+    }
 }
 
 /// A running cluster. Fields are dropped in their order: the processes before their files.
@@ -190,26 +202,27 @@ impl ProcessCluster {
         output(&self.env, self.admin_command(line)).await
     }
 
-    /// Runs an admin's command whose last argument is a folder. Its peak memory is read while it runs, because the
+    /// Runs an admin's command whose last argument is a path. Its peak memory is read while it runs, because the
     /// figure that the kernel reports at the exit includes the memory of this process at the fork.
-    pub(super) async fn measure(&self, line: &str, folder: &Path) -> ClusterResult<CommandCost> {
+    pub(super) async fn measure(&self, line: &str, path: &Path) -> ClusterResult<CommandCost> {
         let mut messages = tempfile::tempfile()?;
         let mut command = self.admin_command(line);
-        command.arg(std::path::absolute(folder)?).stdout(Stdio::null()).stderr(messages.try_clone()?);
+        command.arg(std::path::absolute(path)?).stdout(Stdio::null()).stderr(messages.try_clone()?);
         let start = self.env.clock.now();
         // `Process` would copy the page tables of this process, which stalls the writes that it measures.
         let mut child = command.spawn()?;
         let mut peak_bytes = 0;
-        while child.try_wait()?.is_none() {
+        while !cpu::has_ended(child.id()) {
             peak_bytes = cpu::peak_bytes_of(child.id()).unwrap_or(peak_bytes);
             self.env.clock.sleep(Duration::from_millis(1)).await;
         }
+        let cpu_seconds = cpu::seconds_of(child.id())?;
         if !child.wait()?.success() {
             messages.rewind()?;
             return Err(format!("meridian {line}: {}", io::read_to_string(messages)?).into());
         }
         let seconds = self.env.clock.now().saturating_duration_since(start).as_secs_f64();
-        Ok(CommandCost { seconds, peak_mib: peak_bytes as f64 / f64::from(1 << 20) })
+        Ok(CommandCost { seconds, cpu_seconds, peak_mib: peak_bytes as f64 / f64::from(1 << 20) })
     }
 
     /// Makes a feed for rounds of so many points.

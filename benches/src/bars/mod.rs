@@ -12,10 +12,12 @@ mod cluster; // clusters of real processes
 mod cores; // serial shares of the CPU time
 mod deletes; // a count after many deletes
 mod disk; // the disk alone
+mod files; // imports and exports
 mod idle; // a cluster without work
 mod isolation; // writes beside heavy queries
 mod latency; // writes at half load against the disk
 mod lines; // line protocol against VictoriaMetrics
+mod measure; // the names of all measurements
 mod measurements; // the creation of many measurements
 mod million; // a million series, asked and started
 mod pods; // rows of pods, and checked queries
@@ -43,8 +45,9 @@ use crate::queries::peers::table::{Line, Table};
 use crate::queries::peers::{self, Engine, PeersError};
 use crate::servers::{ServerError, unless_interrupted};
 use crate::source::Source;
+use measure::Measure;
 use table::Figure;
-use targets::{BARS, Measure};
+use targets::BARS;
 
 /// Reason why a measurement has no figures.
 #[derive(Debug, thiserror::Error)]
@@ -213,6 +216,7 @@ async fn measure(env: &Env, args: &Args, program: &Path) -> Vec<Figure> {
             Measure::Idle => idle::idle(env, program, &parent, &effort).await,
             Measure::Security => security::security(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
             Measure::Backup => backup::backup(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
+            Measure::Files => files::files(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
             Measure::Churn => churn::churn(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
             Measure::Cores => cores::cores(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
             Measure::Isolation => {

@@ -1,67 +1,12 @@
-//! The bars, and the measurements that yield their figures. To add a bar, add it to [`BARS`].
+//! The bars. To add one, add it to [`BARS`].
+
+use super::measure::Measure;
 
 /// Side of the limit on which a figure must lie.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Rule {
     AtLeast,
     AtMost,
-}
-
-/// Measurements. Each yields the figures of all its bars.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
-pub(crate) enum Measure {
-    /// Lines in large requests, against VictoriaMetrics.
-    Compare,
-    /// Lines in small requests, against VictoriaMetrics.
-    Small,
-    /// Frames as fast as they are taken, against lines in VictoriaMetrics, then at half of that rate.
-    Frames,
-    /// Frames of a million series and of ten thousand.
-    Series,
-    /// Lines of thousands of measurements, against lines of one.
-    Tables,
-    /// Thousands of connections that write once a second, against VictoriaMetrics.
-    Clients,
-    /// Memory, queries and the start with a million series, against VictoriaMetrics.
-    Million,
-    /// The storage of one shard alone.
-    Engine,
-    /// The query types of TSBS, against all peers.
-    Queries,
-    /// A cluster without work.
-    Idle,
-    /// Clusters with TLS, tokens and limits, against those without.
-    Security,
-    /// Backups and restores, against writes and against smaller ones.
-    Backup,
-    /// Ten generations of series, expired or kept, against one.
-    Churn,
-    /// The largest share of a thread, task or lock in a process with 16 threads.
-    Cores,
-    /// Writes beside heavy queries, against writes alone.
-    Isolation,
-    /// A count after many small deletes, against one before.
-    Deletes,
-    /// Many new measurements, against a tenth as many.
-    Measurements,
-    /// Writes with default settings, against the binary of --baseline.
-    Baseline,
-    /// All of remote-write, promql and active-series.
-    Prometheus,
-    /// Remote write of many metrics, against VictoriaMetrics.
-    RemoteWrite,
-    /// Ten queries of dashboards, against VictoriaMetrics. Prometheus checks the answers.
-    Promql,
-    /// Memory with a million series of remote write, against VictoriaMetrics.
-    ActiveSeries,
-}
-
-impl Measure {
-    /// True if asking for this measurement also asks for the other.
-    pub(crate) fn includes(self, other: Self) -> bool {
-        self == other
-            || self == Self::Prometheus && matches!(other, Self::RemoteWrite | Self::Promql | Self::ActiveSeries)
-    }
 }
 
 /// A limit that a figure must reach, and a better one that is aimed at.
@@ -79,7 +24,7 @@ pub(crate) struct Bar {
 }
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 58] = [
+pub(crate) const BARS: [Bar; 61] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
@@ -368,6 +313,15 @@ pub(crate) const BARS: [Bar; 58] = [
         measure: Measure::Backup,
         command: "bars --only backup",
     },
+    FILES,
+    Bar { key: "files_memory_ratio", name: "ten times the rows: a command's memory", bar: 1.2, ..FILES },
+    Bar {
+        key: "parquet_export_time_ratio",
+        name: "Parquet export: time by influx_inspect's",
+        bar: 0.333,
+        aim: 0.2,
+        ..FILES
+    },
     EXPIRED,
     Bar { key: "expired_restart_memory_ratio", name: "the same after a restart", ..EXPIRED },
     Bar { key: "expired_start_ratio", name: "the same, time of the start", ..EXPIRED },
@@ -452,7 +406,16 @@ pub(crate) const BARS: [Bar; 58] = [
     },
 ];
 
-// Each of these is the first of several bars with the same limits.
+// Each of these is the first of several similar bars.
+const FILES: Bar = Bar {
+    key: "csv_import_cpu_ratio",
+    name: "CSV import: CPU by that of line protocol",
+    rule: Rule::AtMost,
+    bar: 2.0,
+    aim: 1.0,
+    measure: Measure::Files,
+    command: "bars --only files",
+};
 const EXPIRED: Bar = Bar {
     key: "expired_memory_ratio",
     name: "ten generations, expired: node's memory by one",
