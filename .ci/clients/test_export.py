@@ -137,7 +137,7 @@ class Contents(ExportCase):
         self.assertEqual(self.meridian(f"{command} --measurement up")[0], f"up,job=a value=1.0 {START}\n")
         self.assertNotIn("warning", self.meridian(command)[1])
         self.meridian("write --db prom", stdin=f"up value=3i {START}\n")
-        self.assertIn('"up" is also a metric', self.meridian(command)[1])
+        self.assertIn('"up" is a measurement and also a metric', self.meridian(command, code=3)[1])
 
     def test_other_policies_are_named(self):
         self.create("two", "m v=1 0\n")

@@ -15,7 +15,6 @@ use tonic::Streaming;
 
 use super::position::{RowPosition, retain_rows};
 use crate::failure::CliError;
-use crate::output;
 use crate::schema::table_schema;
 use crate::server::{RouterChannel, Server, about_database};
 
@@ -47,16 +46,14 @@ impl<'a> ExportSource<'a> {
         let has_metrics = stored.iter().any(|table| table.measurement == metrics::MEASUREMENT);
         for table in stored {
             if has_metrics && self.includes_metric(&table).await? {
-                output::say(&format!(
-                    "warning: {:?} is also a metric: its samples are exported with the measurement, as floats, and \
-                     again in {}",
-                    table.measurement,
-                    metrics::MEASUREMENT
-                ));
-                tables.extend(self.schemas(Some(&table.measurement)).await?);
-            } else {
-                tables.push(table);
+                let message = format!(
+                    "{:?} is a measurement and also a metric, and an export cannot keep them apart",
+                    table.measurement
+                );
+                let help = "name it with --measurement to export both as one table of floats, or use `meridian backup`";
+                return Err(CliError::with_help(Failure::new(Code::BadRequest, message), help));
             }
+            tables.push(table);
         }
         Ok(tables)
     }
