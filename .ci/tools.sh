@@ -43,6 +43,12 @@ use_crate() {
     export PATH="$MERIDIAN_TEST_TOOLS/$1/bin:$PATH"
 }
 
+# use_influx_inspect: puts this program of InfluxDB 1 on the PATH. Debian has only its source. Needs root the first time.
+use_influx_inspect() {
+    install_once influx_inspect any build_influx_inspect
+    export PATH="$MERIDIAN_TEST_TOOLS/influx_inspect/bin:$PATH"
+}
+
 # use_system PACKAGE...: installs Debian packages that only work from their usual places. Needs root.
 use_system() {
     local installed
@@ -108,3 +114,18 @@ install_system() {
     timeout 120 apt-get update -qq &&
         DEBIAN_FRONTEND=noninteractive timeout 300 apt-get install -y -qq --no-install-recommends "$@" >/dev/null
 }
+
+build_influx_inspect() (
+    apt=(timeout 120 apt-get -qq -o "Dir::State::Lists=$1/build" -o "Dir::Cache=$1/build"
+        -o "Dir::Etc::SourceList=$1/build/sources.list" -o Dir::Etc::SourceParts=- -o APT::Get::List-Cleanup=0)
+    package=github.com/influxdata/influxdb
+    use_system golang-go golang-github-influxdb-influxdb-dev
+    # shellcheck disable=SC2016  # apt fills these in
+    mkdir -p "$1/build/partial" "$1/build/src/$package" && cd "$1/build" &&
+        apt-get indextargets --format 'deb-src $(REPO_URI) $(RELEASE) main' | sort -u >sources.list &&
+        "${apt[@]}" update && "${apt[@]}" source --download-only --tar-only influxdb &&
+        tar -xf influxdb_*.orig.tar.gz -C "src/$package" --strip-components=1 --wildcards '*/cmd/influx_inspect' &&
+        GO111MODULE=off CGO_ENABLED=0 GOCACHE=$PWD/cache GOPATH=/usr/share/gocode:$PWD \
+            go build -o "$1/bin/influx_inspect" "$package/cmd/influx_inspect" &&
+        rm -rf "$1/build"
+)

@@ -5,13 +5,14 @@ mod format;
 mod layout; // the folders and columns of an export
 mod mapping; // the role of each column of an import
 mod options;
+mod parquet;
 mod reader;
 mod text; // reads CSV and JSON Lines
-mod parquet;
 mod text_writer;
 mod time;
 mod value;
 
+pub use self::parquet::{ParquetReader, ParquetWriter, ReadAt};
 pub use format::FileFormat;
 pub use layout::{
     CsvSchema, FolderNames, INCOMPLETE_FILE, SCHEMA_FILE, SUCCESS_FILE, TIME_LABEL, TableSchema, TableWriteError,
@@ -21,5 +22,4 @@ pub use mapping::{ColumnMapping, ColumnRole, MappedColumn};
 pub use options::{AmbiguousTime, DateOrder, DecimalMark, ImportOptions, TextOptions, TimeOptions};
 pub use reader::{NumberedRow, RowReader, TableReadError};
 pub use text::TextReader;
-pub use self::parquet::{ParquetReader, ParquetWriter, ReadAt};
 pub use text_writer::{BYTE_ORDER_MARK, CsvWriter, LineProtocolWriter, escape_formulas, unescape_formulas};
