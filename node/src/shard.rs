@@ -3,6 +3,7 @@
 //! their manifest.
 
 mod batch; // writes that share an entry
+mod changes; // writes and deletes, each applied once
 mod checksum; // the hash by which replicas are compared
 pub(crate) mod command; // entries as values
 mod fences; // refuses routers whose catalogue is too old
@@ -12,6 +13,7 @@ mod quick; // entries that are not worth a thread
 mod reply; // the outcome of an entry
 pub(crate) mod requests;
 mod rules; // the version whose rules apply
+mod seal; // the border of a resize, and high-water marks
 mod series; // marks and forgets series
 pub(crate) mod state; // shard state that the manifest stores
 mod write_rate; // points in a second
@@ -22,27 +24,27 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use meridian_engine::{
-    Accepted, Content, Engine, FlushPoint, Outcome as EngineOutcome, SnapshotContent, StoreError, Task, Written,
+    Accepted, Content, Engine, FlushPoint, Outcome as EngineOutcome, SnapshotContent, StoreError, Task,
 };
 use meridian_env::{Disk, Halt};
-use meridian_frame::Frame;
-use meridian_query::Selection;
 use meridian_raft::{
     Answer, AppliedMark, Entry, Garbage, Header, Job, JobError, Machine, MachineFile, MachineSnapshot, ReceivedSnapshot,
 };
 use meridian_types::{
-    ClusterVersion, Code, DatabaseId, Failure, Incarnation, LogIndex, Mutant, ReplicaId, RequestId, ShardId, Stamp,
-    Witness, limits,
+    ClusterVersion, Code, Failure, Incarnation, LogIndex, Mutant, ReplicaId, ShardId, Stamp, Witness, limits,
 };
 
 use self::command::{CommandError, KIND_BATCH};
-pub(crate) use self::command::{KIND_DELETE, KIND_WRITE, ShardCommand};
+pub(crate) use self::command::{KIND_WRITE, ShardCommand};
 use self::fences::ShardFences;
 pub(crate) use self::files::ShardFiles;
 use self::files::{FileOwner, is_replaced, partition, partition_of_old};
 pub(crate) use self::reply::Reply;
-use self::requests::{Outcome, RequestState, RequestTable, TableLimits};
+use self::requests::{RequestTable, TableLimits};
 pub(crate) use self::rules::ShardVersions;
+use self::seal::{HighWaterMarks, SealState};
+pub(crate) use self::seal::{Seal, old_router_refusal};
+use self::state::ShardState;
 use self::write_rate::WriteRate;
 
 /// Limits of the request table. It is replicated state, so changing them changes the format of the log.
@@ -61,6 +63,9 @@ pub(crate) struct Shard {
     engine: Engine,
     requests: RequestTable<Reply>,
     fences: ShardFences,
+    sealing: SealState,
+    /// Newest times that this process has stored by the rules before 0.3, which keep no marks. Not replicated.
+    unmarked: HighWaterMarks,
     index: LogIndex,
     stamp: Stamp,
     /// Version by whose rules entries are applied.
@@ -90,6 +95,8 @@ impl Shard {
             engine,
             requests: RequestTable::new(REQUEST_TABLE_LIMITS),
             fences: ShardFences::new(),
+            sealing: SealState::default(),
+            unmarked: HighWaterMarks::default(),
             index: LogIndex(0),
             stamp: Stamp::default(),
             version: ClusterVersion::V0_1,
@@ -139,15 +146,18 @@ impl Shard {
         (self.index, self.mark, self.stamp) = (LogIndex(0), AppliedMark(Bytes::new()), Stamp::default());
         self.checksum_due = LogIndex(0);
         self.fences.clear();
+        self.sealing = SealState::default();
         self.set_version(ClusterVersion::V0_1);
         let Some(FlushPoint { index, mark, state }) = self.engine.durable() else { return Ok(()) };
-        let (version, stamp, requests, fences) = state::decode(&state).map_err(|error| match error {
-            state::StateError::Version(_) => JobError::Halt(Halt::new(format!("{}: {error}", self.id))),
-            state::StateError::Malformed => JobError::Damaged(format!("{}: {error}", self.id)),
-        })?;
+        let ShardState { version, stamp, requests, fences, sealing } =
+            state::decode(&state).map_err(|error| match error {
+                state::StateError::Version(_) => JobError::Halt(Halt::new(format!("{}: {error}", self.id))),
+                state::StateError::Malformed => JobError::Damaged(format!("{}: {error}", self.id)),
+            })?;
         (self.index, self.mark) = (LogIndex(index), AppliedMark(mark.into()));
         (self.stamp, self.requests) = (stamp, requests);
         self.fences = fences;
+        self.sealing = sealing;
         self.publish_stamp();
         self.set_version(version);
         Ok(())
@@ -182,84 +192,6 @@ impl Shard {
     /// True if entries were applied that the files do not contain.
     pub(crate) fn is_dirty(&self) -> bool {
         self.index.0 > self.engine.durable_index()
-    }
-
-    /// Applies a request, unless it was applied before.
-    fn apply_once(
-        &mut self,
-        header: &Header,
-        payload: &Bytes,
-        apply: impl FnOnce(&mut Self) -> Result<Reply, Halt>,
-    ) -> Result<Reply, Halt> {
-        // Equal ids with different bytes or databases are different requests. The second must not get the outcome of
-        // the first.
-        let check = crc32c::crc32c_append(crc32c::crc32c(&header.database.0.to_le_bytes()), payload);
-        if header.request.session.birth.nanos() > self.stamp.0.saturating_add(limits::SESSION_AHEAD_NANOS_MAX) {
-            // Evicting this session would raise the floor into the future, and refuse every other session until then.
-            return Ok(refused(Code::TimeOutOfRange, id_text(header.request, "has a session from the future")));
-        }
-        match self.requests.find(header.request, check) {
-            RequestState::Done(_) if Mutant::ApplyTwice.is_planted() => {}
-            RequestState::Done(reply) => return Ok(reply),
-            RequestState::Reused => {
-                return Ok(refused(Code::RequestIdReused, id_text(header.request, "names another request")));
-            }
-            RequestState::Expired => {
-                let text = id_text(header.request, "is too old to know what became of it");
-                return Ok(refused(Code::SessionExpired, text));
-            }
-            RequestState::New => {}
-        }
-        // Not recorded, so that the rows can be routed again under the same id.
-        if let (KIND_WRITE, Err(stale)) = (header.kind, self.check_fence(header.database, header.map_version)) {
-            return Ok(Reply::Refused(stale));
-        }
-        let reply = apply(self)?;
-        // Refused numbers are not recorded: nothing is stored, and the sender may use the same id for the rows by key.
-        // But a shared table may only lack a column. A late repetition would find that, and store the rows again.
-        let needs_keys = matches!(&reply, Reply::Refused(failure) if failure.code == Code::SendKeys);
-        if !needs_keys || Frame::has_shared_tables(payload) {
-            let outcome = Outcome { check, reply: reply.without_series() };
-            self.requests.record(header.request, header.pending_from, self.stamp, outcome);
-        }
-        Ok(reply)
-    }
-
-    /// Decides the outcome of a frame. Returns the reply, and the frame if it must be stored.
-    fn accept(&mut self, database: DatabaseId, payload: &Bytes) -> Result<(Reply, Option<Accepted>), Halt> {
-        // The leader has checked the frame. If it passed there and fails here, it fails on every replica alike.
-        let frame = match Frame::check_shared(payload.clone()) {
-            Ok(frame) => frame,
-            // A program of another version has acknowledged this frame. Skipping it would lose the write.
-            Err(error) if error.code() == Code::WrongVersion => {
-                let index = self.index;
-                let text = format!("{}: entry {index}: {error}: run the version that wrote it", self.id);
-                return Err(Halt::new(text));
-            }
-            Err(error) => return Ok((refused(error.code(), error.to_string()), None)),
-        };
-        Ok(match self.engine.accept(database, frame) {
-            Ok(accepted) => {
-                let Written { points, series } = accepted.written();
-                self.write_rate.add(*points, self.stamp);
-                let runs = accepted.frame().tables().iter().flat_map(|table| table.runs());
-                let keyed = runs.zip(series).filter(|(run, _)| run.series.number().is_none());
-                let series = keyed.map(|(_, number)| *number).collect();
-                (Reply::Written { witness: self.witness(), points: *points, series }, Some(accepted))
-            }
-            Err(error) => (refused(error.code(), error.to_string()), None),
-        })
-    }
-
-    fn delete(&mut self, database: DatabaseId, payload: &[u8]) -> Reply {
-        if self.engine.is_dropped(database) {
-            return refused(Code::NoDatabase, format!("database {database} is dropped, and all of its rows with it"));
-        }
-        match Selection::decode(payload) {
-            Ok(selection) => self.engine.delete(self.index.0, database, selection),
-            Err(error) => return refused(Code::BadRequest, error.to_string()),
-        }
-        Reply::Deleted { witness: self.witness() }
     }
 
     /// Applies one entry. A write is answered as soon as its outcome is certain. Its rows are added to `unstored`, and
@@ -306,12 +238,11 @@ impl Shard {
                 self.publish_stamp();
                 Reply::Batch(replies)
             }
-            ShardCommand::Delete(selection) => {
-                self.apply_once(header, &selection, |shard| Ok(shard.delete(header.database, &selection)))?
-            }
+            ShardCommand::Delete { selection, newest_border } => self.delete(header, &selection, newest_border)?,
             ShardCommand::Drop => {
                 self.engine.drop_database(header.database);
                 self.fences.remove(&header.database);
+                self.forget_dropped_marks();
                 Reply::Dropped
             }
             ShardCommand::Fence { version, measurement } => self.apply_fence(header.database, version, &measurement),
@@ -323,14 +254,8 @@ impl Shard {
             ShardCommand::Version(version) => self.raise_version(version)?,
             ShardCommand::Mark(series) => self.mark_series(&series),
             ShardCommand::Forget { mark, series } => self.forget_series(mark, &series),
-        })
-    }
-
-    fn write(&mut self, header: &Header, frame: &Bytes, unstored: &mut Vec<Accepted>) -> Result<Reply, Halt> {
-        self.apply_once(header, frame, |shard| {
-            let (reply, accepted) = shard.accept(header.database, frame)?;
-            unstored.extend(accepted);
-            Ok(reply)
+            ShardCommand::Seal { seal, stored } => self.apply_seal(seal, &stored),
+            ShardCommand::ReserveTime(time) => self.reserve_time(header.database, time),
         })
     }
 
@@ -352,10 +277,6 @@ fn refused(code: Code, mut message: String) -> Reply {
         message.truncate(message.floor_char_boundary(limits::OUTCOME_BYTES_MAX));
     }
     Reply::Refused(Failure::new(code, message))
-}
-
-fn id_text(request: RequestId, what: &str) -> String {
-    format!("request {request} {what}")
 }
 
 /// Converts an error of the files for the callers that run jobs on them.
@@ -417,7 +338,7 @@ impl Machine for Shard {
     fn freeze(&mut self) -> Option<Job<EngineOutcome>> {
         let files = self.files.as_ref()?;
         let catalogue = Arc::clone(&files.catalogue.borrow());
-        let state = state::encode(self.version, self.stamp, &self.requests, &self.fences);
+        let state = state::encode(self.version, self.stamp, &self.requests, &self.fences, &self.sealing);
         let point = FlushPoint { index: self.index.0, mark: self.mark.0.to_vec(), state };
         self.engine.freeze(point, |database| partition(files, &catalogue, database)).map(job)
     }
@@ -478,7 +399,7 @@ impl Machine for Shard {
 #[cfg(test)]
 mod tests {
     use meridian_frame::FrameBuilder;
-    use meridian_types::{SeriesKey, SessionId, Timestamp, ValueRef};
+    use meridian_types::{DatabaseId, RequestId, SeriesKey, SessionId, Timestamp, ValueRef};
 
     use super::*;
 
@@ -514,10 +435,7 @@ mod tests {
     }
 
     pub(super) fn code(reply: &Reply) -> Option<Code> {
-        match reply {
-            Reply::Refused(failure) => Some(failure.code),
-            _ => None,
-        }
+        reply.refusal_code()
     }
 
     #[test]

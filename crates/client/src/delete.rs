@@ -6,9 +6,10 @@ use bytes::Bytes;
 use futures::FutureExt;
 use meridian_env::Context;
 use meridian_proto::v1;
-use meridian_types::{Code, DatabaseId, Failure, RequestId, ShardId, Witness};
+use meridian_types::{Code, DatabaseId, Failure, RequestId, ShardId, Timestamp, Witness};
 
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+use crate::propose::incarnation_of;
 
 /// A delete in one shard.
 #[derive(Clone, Debug)]
@@ -28,9 +29,21 @@ pub struct Deletion {
 impl Cluster {
     /// Deletes rows in their shard, at most once, whatever breaks on the way. Returns by the context's deadline.
     pub async fn delete(&self, context: &Context, deletion: Deletion) -> Result<Witness, Failure> {
+        self.delete_routed(context, deletion, None).await.map(|(witness, _)| witness)
+    }
+
+    /// Like [`Cluster::delete`], by a map whose newest epoch begins at `newest_border`. Also returns that border of the
+    /// first request with this id.
+    #[doc(hidden)]
+    pub async fn delete_routed(
+        &self,
+        context: &Context,
+        deletion: Deletion,
+        newest_border: Option<Timestamp>,
+    ) -> Result<(Witness, Option<Timestamp>), Failure> {
         let group = deletion.shard.into();
         let deletion = &deletion;
-        let call = |_, address| self.delete_at(context, deletion, address).boxed();
+        let call = |_, address| self.delete_at(context, deletion, newest_border, address).boxed();
         self.on_leader(context, group, AttemptLimit::Repeatable, call).await
     }
 
@@ -38,28 +51,32 @@ impl Cluster {
         &self,
         context: &Context,
         deletion: &Deletion,
+        newest_border: Option<Timestamp>,
         address: Arc<str>,
-    ) -> Result<Witness, FailedAttempt> {
+    ) -> Result<(Witness, Option<Timestamp>), FailedAttempt> {
         let map = self.map();
-        let no_shard = || Failure::new(Code::NotReady, format!("{} is not known here yet", deletion.shard));
-        let shard =
-            map.shards.get(&deletion.shard).ok_or_else(|| FailedAttempt { failure: no_shard(), leader: None })?;
-        let left = context.deadline.saturating_duration_since(self.inner.env.clock.now());
         let request = v1::ShardDelete {
             shard: deletion.shard.0,
-            incarnation: shard.incarnation.0,
+            incarnation: incarnation_of(&map, deletion.shard)?,
             map_version: map.version,
             database: deletion.database.0,
             request: Some(deletion.request.into()),
             pending_from: deletion.pending_from,
             selection: deletion.selection.clone(),
-            deadline_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX),
+            deadline_ms: self.ms_left(context),
             traceparent: context.traceparent().to_owned(),
             cluster_version: map.cluster_version.number(),
+            knows_seals: true,
+            newest_border: newest_border.map(Timestamp::nanos),
         };
         let mut client = self.inner.channels.shards(&address);
         let reply = client.delete(request).await.map_err(|status| FailedAttempt::status(&status, true))?.into_inner();
-        let missing = || Failure::new(Code::Internal, "a shard's reply has no witness");
-        reply.witness.map(Witness::from).ok_or_else(|| FailedAttempt { failure: missing(), leader: None })
+        match (reply.witness, reply.newest_border.map(Timestamp::new).transpose()) {
+            (Some(witness), Ok(border)) => Ok((witness.into(), border)),
+            _ => {
+                let failure = Failure::new(Code::Internal, "a shard's reply has no witness, or a border out of range");
+                Err(FailedAttempt { failure, leader: None })
+            }
+        }
     }
 }

@@ -3,19 +3,23 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use meridian_env::Context;
+use meridian_frame::Frame;
 use meridian_proto::v1;
 use meridian_proto::v1::shard_reply::Outcome;
-use meridian_types::{Code, DatabaseId, Failure, NodeId, RequestId, SeriesNumber, ShardId, Witness};
+use meridian_types::{Code, DatabaseId, Failure, Kind, NodeId, RequestId, SeriesNumber, ShardId, Witness};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+use crate::map::Map;
+use crate::scan::shard_ref;
+use crate::seal::{NewestTime, sealed_as_answer};
 
 /// Frames that may wait for the stream to a node. The callers of further ones wait.
 const PIPE_FRAMES_MAX: usize = 64;
@@ -35,6 +39,14 @@ pub struct Proposal {
     pub frame: Bytes,
 }
 
+impl Proposal {
+    fn newest_time(&self) -> Result<NewestTime, Failure> {
+        let frame =
+            Frame::check_shared(self.frame.clone()).map_err(|error| Failure::new(error.code(), error.to_string()))?;
+        Ok(NewestTime { shard: self.shard, database: self.database, time: frame.newest_time() })
+    }
+}
+
 /// Result of a frame that is stored.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Written {
@@ -49,21 +61,62 @@ pub struct Written {
 impl Cluster {
     /// Stores a frame in its shard, at most once, whatever breaks on the way. Returns by the context's deadline.
     pub async fn propose(&self, context: &Context, proposal: Proposal) -> Result<Written, Failure> {
-        self.propose_routed(context, proposal, self.map().version).await
+        self.propose_routed(context, proposal, self.map().version, false).await
     }
 
-    /// Like [`Cluster::propose`], for a frame that was checked and routed by this version of the map.
+    /// Like [`Cluster::propose`], for a frame that was checked and routed by this version of the map. After
+    /// [`Code::StaleCatalogue`], no attempt has stored the frame or ever will, so its rows may be routed again.
+    ///
+    /// A frame that `is_shared` by several requests waits at a seal only if an attempt may still be stored. Otherwise
+    /// they go on alone at once, since some may have no rows beyond the border.
     #[doc(hidden)]
     pub async fn propose_routed(
         &self,
         context: &Context,
         proposal: Proposal,
         map_version: u64,
+        is_shared: bool,
     ) -> Result<Written, Failure> {
-        let group = proposal.shard.into();
-        let proposal = &proposal;
-        let call = |node, address| self.propose_to(context, proposal, map_version, node, address).boxed();
-        self.on_leader(context, group, AttemptLimit::Repeatable, call).await
+        let unanswered = AtomicU32::new(0);
+        let sealed = match self.propose_to_leader(context, &proposal, map_version, &unanswered).await {
+            Err(failure) if failure.code == Code::Sealed => failure,
+            other => return other,
+        };
+        if is_shared && unanswered.load(Ordering::Relaxed) == 0 {
+            return Err(sealed);
+        }
+        // A seal may move or be lifted, and then let in an attempt that is still on its way. So the frame keeps its id
+        // and its bytes until the border is published.
+        let repeated = Box::pin(async {
+            self.wait_at_seal(context, proposal.newest_time()?, sealed).await?;
+            self.propose_to_leader(context, &proposal, map_version, &unanswered).await
+        });
+        repeated.await.map_err(|failure| match unanswered.load(Ordering::Relaxed) {
+            0 => failure,
+            _ => after_unanswered_attempt(failure),
+        })
+    }
+
+    /// Proposes a frame, and counts the attempts whose outcome stays unknown.
+    async fn propose_to_leader(
+        &self,
+        context: &Context,
+        proposal: &Proposal,
+        map_version: u64,
+        unanswered: &AtomicU32,
+    ) -> Result<Written, Failure> {
+        let call = |node, address| {
+            async move {
+                unanswered.fetch_add(1, Ordering::Relaxed);
+                let tried = self.propose_to(context, proposal, map_version, node, address).await;
+                if !tried.as_ref().is_err_and(|tried| tried.failure.kind() == Kind::Unknown) {
+                    unanswered.fetch_sub(1, Ordering::Relaxed);
+                }
+                sealed_as_answer(tried)
+            }
+            .boxed()
+        };
+        self.on_leader(context, proposal.shard.into(), AttemptLimit::Repeatable, call).await?
     }
 
     async fn propose_to(
@@ -75,22 +128,19 @@ impl Cluster {
         address: Arc<str>,
     ) -> Result<Written, FailedAttempt> {
         let map = self.map();
-        let no_shard = || Failure::new(Code::NotReady, format!("{} is not known here yet", proposal.shard));
-        let shard =
-            map.shards.get(&proposal.shard).ok_or_else(|| FailedAttempt { failure: no_shard(), leader: None })?;
-        let left = context.deadline.saturating_duration_since(self.inner.env.clock.now());
         let frame = v1::ShardFrame {
             call: 0,
             shard: proposal.shard.0,
-            incarnation: shard.incarnation.0,
+            incarnation: incarnation_of(&map, proposal.shard)?,
             map_version,
             database: proposal.database.0,
             request: Some(proposal.request.into()),
             pending_from: proposal.pending_from,
             frame: proposal.frame.clone(),
-            deadline_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX),
+            deadline_ms: self.ms_left(context),
             traceparent: context.traceparent().to_owned(),
             cluster_version: map.cluster_version.number(),
+            knows_seals: true,
         };
         let connection = self.inner.channels.connections.index_of(proposal.shard.0);
         let pipe = self.inner.pipes.to(self, node, connection, &address);
@@ -106,6 +156,22 @@ impl Cluster {
                 Err(FailedAttempt { failure: error.into(), leader })
             }
         }
+    }
+}
+
+/// Returns the incarnation of the shard that a change is for.
+pub(crate) fn incarnation_of(map: &Map, shard: ShardId) -> Result<u32, FailedAttempt> {
+    shard_ref(map, shard).map(|known| known.incarnation).map_err(|failure| FailedAttempt { failure, leader: None })
+}
+
+/// Makes the outcome unknown, unless the refusal also holds for an earlier attempt that may still be applied.
+fn after_unanswered_attempt(failure: Failure) -> Failure {
+    match (failure.code, failure.kind()) {
+        (Code::StaleCatalogue | Code::SendKeys, _) => failure,
+        (Code::SeriesLimit, _) | (_, Kind::Retry | Kind::Overloaded) => {
+            Failure::new(Code::Unknown, format!("an attempt got no answer; sent again: {failure}"))
+        }
+        _ => failure,
     }
 }
 
@@ -212,6 +278,24 @@ impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
         if let Some(waiting) = self.state.waiting.lock().as_mut() {
             waiting.remove(&self.call);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_published_border_settles_an_attempt_without_an_answer() {
+        for (last, reported) in [
+            (Code::Sealed, Code::Unknown),
+            (Code::NoLeader, Code::Unknown),
+            (Code::SeriesLimit, Code::Unknown),
+            (Code::StaleCatalogue, Code::StaleCatalogue),
+            (Code::TypeConflict, Code::TypeConflict),
+        ] {
+            assert_eq!(after_unanswered_attempt(Failure::new(last, "why")).code, reported);
         }
     }
 }

@@ -86,6 +86,7 @@ pub use open::{SnapshotContent, SnapshotFile};
 pub use read::shard_slices::{ShardSlices, SliceError};
 pub use read::sliced_answer::SlicedAnswer;
 pub use read::view::{Reading, Step, View};
+pub use read::view_parts::ViewParts;
 pub use saved::SavedManifest;
 pub use stats::Stats;
 pub use store::MANIFEST;

@@ -66,6 +66,12 @@ impl Engine {
         })
     }
 
+    /// Returns the database of each block, and the time of its last row. That row may be deleted.
+    pub fn block_ends(&self) -> impl Iterator<Item = (DatabaseId, Timestamp)> {
+        let blocks = self.store.iter().flat_map(|store| &store.manifest.blocks);
+        blocks.filter_map(|block| Some((block.meta.database, Timestamp::new(block.meta.time_max).ok()?)))
+    }
+
     /// Returns the time before which the rows of a database have expired, for each that has one.
     pub fn cutoffs(&self) -> impl Iterator<Item = (DatabaseId, Timestamp)> {
         self.databases.iter().filter_map(|(id, database)| Some((*id, database.cutoff?)))

@@ -38,7 +38,7 @@ pub mod cpu;
 pub use builder::{FrameBuilder, Place, PushError};
 pub use check::FrameError;
 pub use column::{Column, Strings, Values};
-pub use split::SplitError;
+pub use split::{RunPiece, SplitError};
 pub use table::{
     Field, Frame, Run, SeriesRef, Table, measurement_check, series_check, series_check_after, series_check_of_all,
     shared_series_check,

@@ -1,5 +1,5 @@
 //! Splits frames by shard and by size, and replaces series numbers by keys. Cuts are made between rows, never inside
-//! one. The series alone decides about the shard.
+//! one. The series and the epoch of a row decide about its shard.
 //!
 //! Deterministic: the same frame and the same owners give the same bytes, so a request that is sent again is the same
 //! request.
@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use meridian_types::{Code, SeriesKey, ShardId};
+use meridian_types::{Code, SeriesKey, ShardId, TimeRange};
 
 use crate::{
     Frame, Run, SeriesRef, Table,
@@ -39,6 +39,19 @@ impl SplitError {
             Self::RowTooLarge { .. } => Code::OverLimit,
         }
     }
+}
+
+/// The rows of one run that fall into one epoch.
+#[derive(Clone, Copy, Debug)]
+pub struct RunPiece<'a> {
+    /// Position of the run, counted over all tables.
+    pub run: usize,
+    /// Position of the epoch.
+    pub epoch: usize,
+    /// Measurement of the rows.
+    pub measurement: &'a str,
+    /// Series of the rows.
+    pub key: &'a SeriesKey,
 }
 
 impl Frame {
@@ -83,24 +96,45 @@ impl Frame {
         bytes_max: usize,
         mut shard_of: impl FnMut(&str, &SeriesKey) -> ShardId,
     ) -> Result<Vec<(ShardId, Bytes)>, SplitError> {
+        self.split_by_epoch(bytes_max, &[TimeRange::ALL], |piece| shard_of(piece.measurement, piece.key))
+    }
+
+    /// Like [`Frame::split`], where each of the `epochs` has shards of its own. They must cover all rows, without
+    /// overlap. `shard_of` is called once for each piece, in the order of runs and then epochs.
+    pub fn split_by_epoch(
+        &self,
+        bytes_max: usize,
+        epochs: &[TimeRange],
+        mut shard_of: impl FnMut(RunPiece<'_>) -> ShardId,
+    ) -> Result<Vec<(ShardId, Bytes)>, SplitError> {
         let mut owned = Vec::new();
-        for table in self.tables() {
-            for run in table.runs() {
-                let SeriesRef::Key(key) = &run.series else { return Err(SplitError::Numbered) };
-                owned.push((shard_of(table.measurement(), key), table, run));
+        let runs = self.tables().iter().flat_map(|table| table.runs().iter().map(move |run| (table, run)));
+        for (position, (table, run)) in runs.enumerate() {
+            let SeriesRef::Key(key) = &run.series else { return Err(SplitError::Numbered) };
+            for (epoch, range) in epochs.iter().enumerate() {
+                if rows_in(table, run, *range).next().is_some() {
+                    let piece = RunPiece { run: position, epoch, measurement: table.measurement(), key };
+                    owned.push((shard_of(piece), table, run, *range));
+                }
             }
         }
-        let first = owned.first().expect("a checked frame has a run").0;
+        let first = owned.first().expect("a checked frame has a row, which an epoch covers").0;
         if self.bytes().len() <= bytes_max && owned.iter().all(|(shard, ..)| *shard == first) {
             return Ok(vec![(first, self.bytes().clone())]);
         }
         let mut shards: BTreeMap<ShardId, Parts<'_>> = BTreeMap::new();
-        for (shard, table, run) in owned {
-            shards.entry(shard).or_insert_with(|| Parts::new(bytes_max)).add(table, run)?;
+        for (shard, table, run, range) in owned {
+            shards.entry(shard).or_insert_with(|| Parts::new(bytes_max)).add(table, run, range)?;
         }
         let of_shard = |(shard, parts): (ShardId, Parts<'_>)| parts.finish().into_iter().map(move |part| (shard, part));
         Ok(shards.into_iter().flat_map(of_shard).collect())
     }
+}
+
+/// Returns the rows of a run that have a time in the range.
+fn rows_in(table: &Table, run: &Run, range: TimeRange) -> impl Iterator<Item = usize> {
+    let nanos = range.start().nanos()..range.end().nanos();
+    run.rows.clone().filter(move |row| nanos.contains(&table.times()[*row]))
 }
 
 /// Parts of one shard: the full ones, the finished tables of the next part, and its last table, which still grows.
@@ -117,12 +151,12 @@ impl<'a> Parts<'a> {
         Self { bytes_max, full: Vec::new(), written: write::start(), growing: None }
     }
 
-    fn add(&mut self, table: &'a Table, run: &'a Run) -> Result<(), SplitError> {
+    fn add(&mut self, table: &'a Table, run: &'a Run, range: TimeRange) -> Result<(), SplitError> {
         if self.growing.as_ref().is_some_and(|growing| !std::ptr::eq(growing.table, table)) {
             self.close_table();
         }
         let bytes_max = self.bytes_max;
-        for row in run.rows.clone() {
+        for row in rows_in(table, run, range) {
             if self.add_row(table, run, row).is_err() {
                 self.close_part();
                 self.add_row(table, run, row).map_err(|bytes| SplitError::RowTooLarge { bytes, bytes_max })?;

@@ -5,7 +5,7 @@
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use meridian_types::{FieldType, SeriesKey, SeriesNumber, ValueRef};
+use meridian_types::{FieldType, SeriesKey, SeriesNumber, Timestamp, ValueRef};
 use smallvec::SmallVec;
 use smol_str::SmolStr;
 
@@ -41,6 +41,20 @@ impl Frame {
     /// once.
     pub fn tables(&self) -> &[Table] {
         &self.tables
+    }
+
+    /// Returns the time of the oldest row.
+    pub fn oldest_time(&self) -> Timestamp {
+        Timestamp::new(self.times().fold(i64::MAX, i64::min)).expect("a checked frame has a row, and valid times")
+    }
+
+    /// Returns the time of the newest row.
+    pub fn newest_time(&self) -> Timestamp {
+        Timestamp::new(self.times().fold(i64::MIN, i64::max)).expect("a checked frame has a row, and valid times")
+    }
+
+    fn times(&self) -> impl Iterator<Item = i64> {
+        self.tables.iter().flat_map(Table::times).copied()
     }
 
     /// Returns measurement and key of each series that the frame names by key, in its order.

@@ -3,11 +3,13 @@
 
 use meridian_proto::v1;
 use meridian_query::{SELECTION_BYTES_MAX, Selection};
-use meridian_types::{ClusterVersion, Code, Failure};
+use meridian_types::{ClusterVersion, Code, Failure, Timestamp};
 
 use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
+use super::seal::checked_time;
 use crate::node::Node;
-use crate::shard::{KIND_DELETE, Reply};
+use crate::shard::Reply;
+use crate::shard::command::encode_delete;
 
 /// Proposes a delete and answers when it is applied.
 pub(super) async fn serve(node: &Node, request: v1::ShardDelete) -> Result<v1::ShardDeleteReply, FailureWithLeader> {
@@ -22,12 +24,21 @@ pub(super) async fn serve(node: &Node, request: v1::ShardDelete) -> Result<v1::S
         deadline_ms: request.deadline_ms,
         traceparent: &request.traceparent,
         cluster_version: request.cluster_version,
+        knows_seals: request.knows_seals,
     };
-    let proposal = prepare_proposal(node, KIND_DELETE, entry).await?;
-    check(&request.selection, ClusterVersion::from_number(request.cluster_version))
-        .map_err(|failure| (failure, None))?;
-    match proposal.propose(request.selection).await? {
-        Reply::Deleted { witness } => Ok(v1::ShardDeleteReply { witness: Some(witness.into()) }),
+    let version = ClusterVersion::from_number(request.cluster_version);
+    let newest_border = request.newest_border.map(checked_time).transpose()?;
+    if newest_border.is_some() && version < ClusterVersion::V0_3 {
+        return Err((Failure::new(Code::WrongVersion, format!("the formats of {version} have no borders")), None));
+    }
+    let (kind, payload) = encode_delete(request.selection.clone(), newest_border);
+    let proposal = prepare_proposal(node, kind, entry).await?;
+    check(&request.selection, version).map_err(|failure| (failure, None))?;
+    match proposal.propose(payload).await? {
+        Reply::Deleted { witness, newest_border } => Ok(v1::ShardDeleteReply {
+            witness: Some(witness.into()),
+            newest_border: newest_border.map(Timestamp::nanos),
+        }),
         _ => Err(unexpected_reply("a delete")),
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_client::health::list;
-use meridian_env::{Context, deadline};
+use meridian_env::{Class, Context, deadline, run};
 use meridian_proto::{request_id, v1};
 use meridian_raft::{DiskLevel, Group, Header, Machine};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, Mutant, NodeId, ShardId, Stamp, limits};
@@ -41,6 +41,8 @@ pub(super) struct EntryRequest<'a> {
     pub(super) traceparent: &'a str,
     /// Version that the cluster writes, as far as the router knows; 0 from routers of 0.1, which do not send it.
     pub(super) cluster_version: u32,
+    /// False for routers before 0.3.
+    pub(super) knows_seals: bool,
 }
 
 /// An admitted entry, which may be proposed once its payload is checked.
@@ -121,6 +123,9 @@ pub(super) async fn prepare_proposal(
         }
     }
     check_log_writes(node).map_err(plain)?;
+    if !entry.knows_seals && node.shard_versions.of(ShardId(entry.shard)) >= ClusterVersion::V0_3 {
+        read_machine(node, &group, |shard| shard.check_router(false)).await.map_err(plain)?;
+    }
     if kind == KIND_WRITE {
         check_point_space(node, &group).map_err(plain)?;
         // A proposal whose deadline has passed is refused later.
@@ -190,6 +195,12 @@ impl PreparedProposal {
             Err(_) => Err(plain(Failure::new(Code::Unknown, "the deadline passed after it was proposed"))),
         }
     }
+}
+
+/// Reads a shard's state on another thread, because entries that are being applied hold its lock.
+pub(super) async fn read_machine<T: Send + 'static>(node: &Node, group: &Group<Shard>, read: fn(&Shard) -> T) -> T {
+    let group = group.clone();
+    run(&*node.env.work, Class::Answer, move || read(&group.machine().read())).await
 }
 
 /// Returns the failure for a reply of the wrong kind, which only a broken machine gives.

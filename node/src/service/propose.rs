@@ -8,13 +8,13 @@ use meridian_env::Class;
 use meridian_frame::Frame;
 use meridian_proto::v1;
 use meridian_proto::v1::shard_reply::Outcome;
-use meridian_types::{ClusterVersion, Failure};
+use meridian_types::{ClusterVersion, Code, Failure, ShardId};
 use tonic::{Status, Streaming};
 
 use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
 use super::series_limit;
 use crate::node::Node;
-use crate::shard::{KIND_WRITE, Reply};
+use crate::shard::{KIND_WRITE, Reply, old_router_refusal};
 
 /// Number of frames from one stream that are processed at once. Further frames wait in the connection.
 const UNDER_WAY_MAX: usize = 256;
@@ -58,18 +58,24 @@ async fn propose(node: &Node, frame: v1::ShardFrame) -> Result<v1::Written, Fail
         deadline_ms: frame.deadline_ms,
         traceparent: &frame.traceparent,
         cluster_version: frame.cluster_version,
+        knows_seals: frame.knows_seals,
     };
     node.pressure.check_write().map_err(|failure| (failure, None))?;
     let proposal = prepare_proposal(node, KIND_WRITE, entry).await?;
     let version = ClusterVersion::from_number(frame.cluster_version);
     check(node, frame.frame.clone(), version).await.map_err(|failure| (failure, None))?;
     series_limit::check(node, &frame).await?;
-    match proposal.propose(frame.frame).await? {
-        Reply::Written { witness, points, series } => {
+    match proposal.propose(frame.frame).await {
+        Ok(Reply::Written { witness, points, series }) => {
             let series = series.into_iter().map(|number| number.0).collect();
             Ok(v1::Written { witness: Some(witness.into()), points, series })
         }
-        _ => Err(unexpected_reply("a write")),
+        Ok(_) => Err(unexpected_reply("a write")),
+        // The seal was applied after this frame was admitted.
+        Err((failure, _)) if failure.code == Code::Sealed && !frame.knows_seals => {
+            Err((old_router_refusal(ShardId(frame.shard)), None))
+        }
+        Err(failed) => Err(failed),
     }
 }
 

@@ -8,8 +8,9 @@ use meridian_proto::v1;
 use meridian_raft::Group;
 use meridian_types::{Code, DatabaseId, Failure, ShardId};
 
+use super::deadline_in;
 use super::proposal::FailureWithLeader;
-use super::tags::confirmed_group;
+use super::read_rules::refused;
 use crate::memory::describe_shortage;
 use crate::node::Node;
 use crate::shard::Shard;
@@ -35,10 +36,11 @@ pub(super) async fn serve(
         return Ok(v1::RefusedSeriesReply::default());
     }
     let group = node.shard(request.shard, request.incarnation).map_err(|failure| (failure, None))?;
-    let mut series = new_series(node, group, database, request.frame.clone()).await?;
+    let mut series = new_series(node, group.clone(), database, request.frame.clone()).await?;
     if !series.is_empty() {
         // A new leader may not have applied the write that has created a series.
-        let (group, _) = confirmed_group(node, (request.shard, request.incarnation), request.deadline_ms, "").await?;
+        let at = deadline_in(&node.env, request.deadline_ms);
+        group.read_index(at).await.map_err(|error| refused((group.spec(), error)))?;
         series = new_series(node, group, database, request.frame).await?;
     }
     Ok(v1::RefusedSeriesReply { series })
@@ -46,7 +48,7 @@ pub(super) async fn serve(
 
 /// Returns the reason why a shard takes no new series of a database, if there is one.
 fn reason(node: &Node, shard: ShardId, database: DatabaseId) -> Option<Failure> {
-    if let Some((name, limit)) = node.catalogue().reached_series_limit(database) {
+    if let Some((name, limit)) = node.catalogue().reached_series_limit(database, shard) {
         let message = format!(
             "database {name:?} is at its limit of {limit} series: write to existing ones, or raise it by `meridian db \
              alter --max-series`"

@@ -2,17 +2,18 @@
 //!
 //! A command says what was proposed, and not what became of it: the log also holds refused and repeated writes.
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use meridian_frame::Frame;
 use meridian_raft::{Entry, Header, KIND_MACHINE_MIN};
 use meridian_types::{ClusterVersion, DatabaseId, LogIndex, SeriesNumber, Timestamp};
 
 use super::batch;
+use super::seal::{HighWaterMarks, Seal};
 
 // Kinds are stored: never renumber.
 pub(crate) const KIND_WRITE: u8 = KIND_MACHINE_MIN;
 const KIND_DROP: u8 = KIND_MACHINE_MIN + 1;
-pub(crate) const KIND_DELETE: u8 = KIND_MACHINE_MIN + 2;
+pub(super) const KIND_DELETE: u8 = KIND_MACHINE_MIN + 2;
 const KIND_CUTOFF: u8 = KIND_MACHINE_MIN + 3;
 const KIND_CHECKSUM: u8 = KIND_MACHINE_MIN + 4;
 const KIND_VERSION: u8 = KIND_MACHINE_MIN + 5;
@@ -20,6 +21,9 @@ pub(super) const KIND_BATCH: u8 = KIND_MACHINE_MIN + 6;
 pub(super) const KIND_FENCE: u8 = KIND_MACHINE_MIN + 7;
 const KIND_MARK: u8 = KIND_MACHINE_MIN + 8;
 const KIND_FORGET: u8 = KIND_MACHINE_MIN + 9;
+const KIND_SEAL: u8 = KIND_MACHINE_MIN + 10;
+const KIND_RESERVE_TIME: u8 = KIND_MACHINE_MIN + 11;
+const KIND_DELETE_WITH_BORDER: u8 = KIND_MACHINE_MIN + 12;
 
 /// A replicated change of a shard. The entry's header names the database and the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,8 +34,8 @@ pub(crate) enum ShardCommand {
     Batch(Vec<(Header, Bytes)>),
     /// Drops the database.
     Drop,
-    /// Deletes the rows of an encoded selection.
-    Delete(Bytes),
+    /// Deletes the rows of an encoded selection. `newest_border` is the last border that the router knew.
+    Delete { selection: Bytes, newest_border: Option<Timestamp> },
     /// Removes the rows before a time.
     Cutoff(Timestamp),
     /// Makes every replica hash its content as of this entry.
@@ -44,6 +48,10 @@ pub(crate) enum ShardCommand {
     Mark(Vec<SeriesNumber>),
     /// Forgets those of the series that still have the mark of the entry `mark`.
     Forget { mark: LogIndex, series: Vec<SeriesNumber> },
+    /// Sets, moves or lifts the seal. `stored` raises the high-water marks for rows from before these were kept.
+    Seal { seal: Seal, stored: HighWaterMarks },
+    /// Raises the high-water mark of the database, unless the seal refuses this time.
+    ReserveTime(Timestamp),
 }
 
 /// Reason why an entry is no command.
@@ -65,7 +73,7 @@ impl ShardCommand {
             Self::Write(frame) => (KIND_WRITE, frame),
             Self::Batch(writes) => (KIND_BATCH, batch::encode(writes.iter().map(|(header, frame)| (header, frame)))),
             Self::Drop => (KIND_DROP, Bytes::new()),
-            Self::Delete(selection) => (KIND_DELETE, selection),
+            Self::Delete { selection, newest_border } => encode_delete(selection, newest_border),
             Self::Cutoff(time) => (KIND_CUTOFF, time.nanos().to_le_bytes().to_vec().into()),
             Self::Checksum => (KIND_CHECKSUM, Bytes::new()),
             Self::Version(version) => (KIND_VERSION, version.number().to_le_bytes().to_vec().into()),
@@ -77,6 +85,8 @@ impl ShardCommand {
             Self::Forget { mark, series } => {
                 (KIND_FORGET, mark.0.to_le_bytes().into_iter().chain(encode_series(series)).collect())
             }
+            Self::Seal { seal, stored } => (KIND_SEAL, encode_seal(seal, &stored)),
+            Self::ReserveTime(time) => (KIND_RESERVE_TIME, time.nanos().to_le_bytes().to_vec().into()),
         };
         (Header { kind, ..header }, payload)
     }
@@ -87,11 +97,9 @@ impl ShardCommand {
             KIND_WRITE => Self::Write(payload.clone()),
             KIND_BATCH => Self::Batch(batch::decode(header, payload.clone()).ok_or(CommandError::Batch(*index))?),
             KIND_DROP => Self::Drop,
-            KIND_DELETE => Self::Delete(payload.clone()),
+            KIND_DELETE => Self::Delete { selection: payload.clone(), newest_border: None },
             KIND_CUTOFF => {
-                let nanos = payload[..].try_into().ok().map(i64::from_le_bytes);
-                let time = nanos.and_then(|nanos| Timestamp::new(nanos).ok());
-                Self::Cutoff(time.ok_or(CommandError::Refused("the cutoff is no time in range"))?)
+                Self::Cutoff(decode_time(payload).ok_or(CommandError::Refused("the cutoff is no time in range"))?)
             }
             KIND_CHECKSUM => Self::Checksum,
             KIND_VERSION => {
@@ -107,9 +115,60 @@ impl ShardCommand {
                 let (mark, series) = payload.split_first_chunk().ok_or(CommandError::Refused("the mark is missing"))?;
                 Self::Forget { mark: LogIndex(u64::from_le_bytes(*mark)), series: decode_series(series)? }
             }
+            KIND_SEAL => decode_seal(payload).ok_or(CommandError::Refused("the seal is malformed"))?,
+            KIND_RESERVE_TIME => {
+                Self::ReserveTime(decode_time(payload).ok_or(CommandError::Refused("the time is not in range"))?)
+            }
+            KIND_DELETE_WITH_BORDER => {
+                let mut selection = payload.clone();
+                let border =
+                    take_time(&mut selection).ok_or(CommandError::Refused("the border is no time in range"))?;
+                Self::Delete { selection, newest_border: Some(border) }
+            }
             kind => return Err(CommandError::Kind(*index, kind)),
         })
     }
+}
+
+/// Returns kind and payload of a delete.
+pub(crate) fn encode_delete(selection: Bytes, newest_border: Option<Timestamp>) -> (u8, Bytes) {
+    match newest_border {
+        None => (KIND_DELETE, selection),
+        Some(border) => (KIND_DELETE_WITH_BORDER, [&border.nanos().to_le_bytes(), &selection[..]].concat().into()),
+    }
+}
+
+fn encode_seal(seal: Seal, stored: &HighWaterMarks) -> Bytes {
+    let mut payload = seal.attempt.to_le_bytes().to_vec();
+    payload.put_u8(seal.border.is_some().into());
+    if let Some(border) = seal.border {
+        payload.put_i64_le(border.nanos());
+    }
+    for (database, time) in stored.iter() {
+        payload.put_u32_le(database.0);
+        payload.put_i64_le(time.nanos());
+    }
+    payload.into()
+}
+
+fn decode_seal(mut payload: &[u8]) -> Option<ShardCommand> {
+    let attempt = payload.try_get_u64_le().ok()?;
+    let border = match payload.try_get_u8().ok()? {
+        0 => None,
+        1 => Some(take_time(&mut payload)?),
+        _ => return None,
+    };
+    let stored =
+        payload.chunks(4 + 8).map(|mut mark| Some((DatabaseId(mark.try_get_u32_le().ok()?), decode_time(mark)?)));
+    Some(ShardCommand::Seal { seal: Seal { attempt, border }, stored: stored.collect::<Option<_>>()? })
+}
+
+fn decode_time(mut bytes: &[u8]) -> Option<Timestamp> {
+    take_time(&mut bytes).filter(|_| bytes.is_empty())
+}
+
+fn take_time(bytes: &mut impl Buf) -> Option<Timestamp> {
+    Timestamp::new(bytes.try_get_i64_le().ok()?).ok()
 }
 
 fn encode_series(series: Vec<SeriesNumber>) -> impl Iterator<Item = u8> {
@@ -144,7 +203,7 @@ mod tests {
         let commands = [
             ShardCommand::Write("frame".into()),
             ShardCommand::Drop,
-            ShardCommand::Delete("selection".into()),
+            ShardCommand::Delete { selection: "selection".into(), newest_border: None },
             ShardCommand::Cutoff(Timestamp::MIN),
             ShardCommand::Checksum,
             ShardCommand::Version(ClusterVersion::V0_3),
@@ -152,11 +211,24 @@ mod tests {
             ShardCommand::Fence { version: 77, measurement: "cpu".into() },
             ShardCommand::Mark(vec![SeriesNumber(3), SeriesNumber(70_000)]),
             ShardCommand::Forget { mark: LogIndex(9), series: vec![SeriesNumber(3)] },
+            ShardCommand::Seal { seal: Seal { attempt: 4, border: None }, stored: HighWaterMarks::default() },
+            ShardCommand::ReserveTime(Timestamp::MIN),
+            ShardCommand::Delete { selection: "selection".into(), newest_border: Some(Timestamp::default()) },
         ];
         for (kind, command) in (16..).zip(commands) {
             let (header, payload) = command.clone().encode(plain.header);
             assert_eq!(header.kind, kind);
             assert_eq!(ShardCommand::decode(&Entry { header, payload, ..plain }), Ok(command));
         }
+    }
+
+    #[test]
+    fn a_seal_keeps_its_bytes_and_ends_only_after_a_whole_mark() {
+        let seal = Seal { attempt: 4, border: Timestamp::new(9).ok() };
+        let stored = [(DatabaseId(2), Timestamp::new(7).unwrap())].into_iter().collect();
+        let bytes = encode_seal(seal, &stored);
+        assert_eq!(bytes[..], [4, 0, 0, 0, 0, 0, 0, 0, 1, 9, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(decode_seal(&bytes), Some(ShardCommand::Seal { seal, stored }));
+        assert!((0..bytes.len()).filter(|end| decode_seal(&bytes[..*end]).is_some()).eq([17]));
     }
 }

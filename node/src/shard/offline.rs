@@ -10,10 +10,10 @@ use meridian_engine::Engine;
 use meridian_env::Disk;
 use meridian_meta::{Catalogue, FieldTypes, is_readable_as};
 use meridian_raft::{AppliedMark, JobError, LogTail, Machine};
-use meridian_types::{DatabaseId, Incarnation, LogIndex, Mutant, ReplicaId, ShardId};
+use meridian_types::{ClusterVersion, DatabaseId, Incarnation, LogIndex, Mutant, ReplicaId, ShardId};
 
 use super::files::FileOwner;
-use super::{Shard, ShardFiles, command, failed};
+use super::{Seal, Shard, ShardFiles, command, failed};
 use crate::StorageSettings;
 
 /// Memory of replayed rows above which they are flushed.
@@ -96,6 +96,10 @@ impl OfflineShard {
         // Earlier fences may count the versions of another cluster's catalogue, or be lost.
         self.0.fences = fields.keys().map(|database| (*database, catalogue.version())).collect();
         self.0.set_version(catalogue.cluster_version());
+        if catalogue.cluster_version() >= ClusterVersion::V0_3 {
+            // The same holds for the attempts of seals.
+            self.0.reset_seal(Seal { attempt: catalogue.version(), border: catalogue.seal_for_seed(group.id) });
+        }
         self.0.index.0 += 1;
         self.0.mark = mark_at(self.0.index);
         self.flush()?;
@@ -135,8 +139,6 @@ fn mark_at(index: LogIndex) -> AppliedMark {
 
 /// Returns the database of each write in a shard's log, and the times of its oldest and newest row.
 pub fn written_time_spans(tail: &LogTail) -> impl Iterator<Item = (DatabaseId, RangeInclusive<i64>)> {
-    tail.entries.iter().flat_map(command::frames).filter_map(|(database, frame)| {
-        let times = frame.tables().iter().flat_map(|table| table.times()).copied();
-        Some((database, times.clone().min()?..=times.max()?))
-    })
+    let frames = tail.entries.iter().flat_map(command::frames);
+    frames.map(|(database, frame)| (database, frame.oldest_time().nanos()..=frame.newest_time().nanos()))
 }

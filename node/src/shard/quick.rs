@@ -34,7 +34,7 @@ mod tests {
     use meridian_raft::Header;
     use meridian_types::{SeriesKey, Timestamp, ValueRef};
 
-    use super::super::KIND_DELETE;
+    use super::super::command::KIND_DELETE;
     use super::super::tests::entry;
     use super::*;
 

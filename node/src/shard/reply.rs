@@ -1,6 +1,6 @@
 //! The reply of a shard to an entry. The request table keeps it for repetitions.
 
-use meridian_types::{Failure, LogIndex, SeriesNumber, Witness};
+use meridian_types::{Code, Failure, LogIndex, SeriesNumber, Timestamp, Witness};
 
 use crate::shard::requests::Weight;
 
@@ -13,12 +13,12 @@ pub(crate) enum Reply {
     /// The frame was stored as this many field values. `series` has the numbers of the series that the frame names by
     /// key, in the frame's order. The request table does not keep them.
     Written { witness: Witness, points: u64, series: Vec<SeriesNumber> },
-    /// The entry was refused: it has stored nothing and never will.
+    /// The entry was refused: it has stored nothing.
     Refused(Failure),
     /// The database was dropped.
     Dropped,
-    /// The rows were deleted.
-    Deleted { witness: Witness },
+    /// The rows were deleted. `newest_border` is the last border between epochs that the router knew.
+    Deleted { witness: Witness, newest_border: Option<Timestamp> },
     /// The rows before the cutoff were removed.
     Cut,
     /// An entry of the leader's own took effect at this index, such as a checksum, a version or a mark of series.
@@ -28,6 +28,13 @@ pub(crate) enum Reply {
 }
 
 impl Reply {
+    pub(super) fn refusal_code(&self) -> Option<Code> {
+        match self {
+            Self::Refused(failure) => Some(failure.code),
+            _ => None,
+        }
+    }
+
     /// Returns the reply for a repetition of the request.
     pub(super) fn without_series(&self) -> Self {
         match self {

@@ -1,5 +1,5 @@
-//! State that a shard keeps beside the engine's, as bytes in the manifest: stamp, request table and fences. Layout:
-//! docs/formats/manifest.md. The order of variants and fields is stored: only append, never reorder.
+//! State that a shard keeps beside the engine's, as bytes in the manifest: stamp, request table, fences and seal.
+//! Layout: docs/formats/manifest.md. The order of variants and fields is stored: only append, never reorder.
 
 use meridian_types::{
     ClusterVersion, Code, Failure, Incarnation, LogIndex, Mutant, SessionId, ShardId, Stamp, Timestamp, Witness,
@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::shard::fences::ShardFences;
 use crate::shard::requests::{Outcome, RequestTable, SessionParts};
+use crate::shard::seal::SealState;
 use crate::shard::{REQUEST_TABLE_LIMITS, Reply};
 
 /// First layout: the state alone. Written while the shard follows the rules of the first cluster version.
@@ -16,6 +17,18 @@ const PLAIN: u8 = 1;
 const VERSION: u8 = 2;
 /// Third layout: the fences follow. Written once there is one.
 const FENCED: u8 = 3;
+/// Fourth layout: the seal and the high-water marks follow the fences. Written once there is one of them.
+const MARKED: u8 = 4;
+
+/// The decoded state.
+#[derive(Debug)]
+pub(crate) struct ShardState {
+    pub(crate) version: ClusterVersion,
+    pub(crate) stamp: Stamp,
+    pub(crate) requests: RequestTable<Reply>,
+    pub(crate) fences: ShardFences,
+    pub(crate) sealing: SealState,
+}
 
 #[derive(Serialize, Deserialize)]
 struct State {
@@ -41,6 +54,7 @@ enum StoredReply {
     Deleted { at: StoredWitness },
     Cut,
     Marked { index: LogIndex },
+    DeletedWithBorder { at: StoredWitness, border: Timestamp },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,7 +68,7 @@ struct StoredWitness {
 /// Error for bytes that are no state of a version known here.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum StateError {
-    #[error("the shard's state has format version {0}, this binary reads versions {PLAIN} to {FENCED}")]
+    #[error("the shard's state has format version {0}, this binary reads versions {PLAIN} to {MARKED}")]
     Version(u8),
     #[error("the shard's state cannot be read")]
     Malformed,
@@ -66,6 +80,7 @@ pub(crate) fn encode(
     stamp: Stamp,
     requests: &RequestTable<Reply>,
     fences: &ShardFences,
+    sealing: &SealState,
 ) -> Vec<u8> {
     let (floor, sessions) = requests.parts();
     let session = |parts: SessionParts<Reply>| Session {
@@ -78,26 +93,23 @@ pub(crate) fn encode(
     let state = State { stamp, floor, sessions };
     let encoded = match version {
         ClusterVersion::V0_1 => postcard::to_extend(&state, vec![PLAIN]),
+        _ if *sealing != SealState::default() => postcard::to_extend(&(version, state, fences, sealing), vec![MARKED]),
         _ if fences.is_empty() => postcard::to_extend(&(version, state), vec![VERSION]),
         _ => postcard::to_extend(&(version, state, fences), vec![FENCED]),
     };
     encoded.expect("numbers and texts are encoded into memory")
 }
 
-/// Decodes the cluster version, the stamp, the request table and the fences.
-pub(crate) fn decode(bytes: &[u8]) -> Result<(ClusterVersion, Stamp, RequestTable<Reply>, ShardFences), StateError> {
-    let (version, state, fences): (_, State, _) = match bytes.split_first() {
-        Some((&PLAIN, body)) => {
-            postcard::from_bytes(body).map(|state| (ClusterVersion::V0_1, state, ShardFences::new()))
-        }
-        Some((&VERSION, body)) => {
-            postcard::from_bytes(body).map(|(version, state)| (version, state, ShardFences::new()))
-        }
-        Some((&FENCED, body)) => postcard::from_bytes(body),
-        Some((&other, _)) => return Err(StateError::Version(other)),
-        None => return Err(StateError::Malformed),
+/// Decodes any of the layouts.
+pub(crate) fn decode(bytes: &[u8]) -> Result<ShardState, StateError> {
+    let (&layout, mut body) = bytes.split_first().ok_or(StateError::Malformed)?;
+    if !(PLAIN..=MARKED).contains(&layout) {
+        return Err(StateError::Version(layout));
     }
-    .map_err(|_| StateError::Malformed)?;
+    let version = if layout >= VERSION { take(&mut body)? } else { ClusterVersion::V0_1 };
+    let state: State = take(&mut body)?;
+    let fences = if layout >= FENCED { take(&mut body)? } else { ShardFences::new() };
+    let sealing = if layout >= MARKED { take(&mut body)? } else { SealState::default() };
     // The request table relies on this: ids and sequence numbers rise, and no session was used after the last entry.
     let is_sound = |session: &Session| session.used <= state.stamp && session.outcomes.is_sorted_by(|a, b| a.0 < b.0);
     if !state.sessions.iter().all(is_sound) || !state.sessions.is_sorted_by(|a, b| a.id < b.id) {
@@ -105,7 +117,14 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(ClusterVersion, Stamp, RequestTabl
     }
     let sessions: Option<Vec<_>> = state.sessions.into_iter().map(session).collect();
     let sessions = sessions.ok_or(StateError::Malformed)?;
-    Ok((version, state.stamp, RequestTable::restore(REQUEST_TABLE_LIMITS, state.floor, sessions), fences))
+    let requests = RequestTable::restore(REQUEST_TABLE_LIMITS, state.floor, sessions);
+    Ok(ShardState { version, stamp: state.stamp, requests, fences, sealing })
+}
+
+fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, StateError> {
+    let (value, rest) = postcard::take_from_bytes(bytes).map_err(|_| StateError::Malformed)?;
+    *bytes = rest;
+    Ok(value)
 }
 
 fn session(stored: Session) -> Option<SessionParts<Reply>> {
@@ -124,7 +143,10 @@ fn stored(reply: Reply) -> StoredReply {
             retry_after_ms: failure.retry_after_ms,
         },
         Reply::Dropped => StoredReply::Dropped,
-        Reply::Deleted { witness } => StoredReply::Deleted { at: at(witness) },
+        Reply::Deleted { witness, newest_border: None } => StoredReply::Deleted { at: at(witness) },
+        Reply::Deleted { witness, newest_border: Some(border) } => {
+            StoredReply::DeletedWithBorder { at: at(witness), border }
+        }
         Reply::Cut => StoredReply::Cut,
         Reply::Marked { index } => StoredReply::Marked { index },
         Reply::Batch(_) => unreachable!("each write of a batch is recorded by itself"),
@@ -141,7 +163,10 @@ fn reply(stored: StoredReply) -> Option<Reply> {
             Reply::Refused(failure)
         }
         StoredReply::Dropped => Reply::Dropped,
-        StoredReply::Deleted { at: w } => Reply::Deleted { witness: at(w) },
+        StoredReply::Deleted { at: w } => Reply::Deleted { witness: at(w), newest_border: None },
+        StoredReply::DeletedWithBorder { at: w, border } => {
+            Reply::Deleted { witness: at(w), newest_border: Some(border) }
+        }
         StoredReply::Cut => Reply::Cut,
         StoredReply::Marked { index } => Reply::Marked { index },
     })
@@ -164,7 +189,12 @@ mod tests {
         requests.record(request(1, 5), 5, Stamp(100), written);
         let refused = Reply::Refused(Failure::new(Code::TypeConflict, "no").retry_after_ms(5));
         requests.record(request(2, 0), 0, Stamp(101), Outcome { check: 8, reply: refused });
-        requests.record(request(2, 1), 0, Stamp(102), Outcome { check: 9, reply: Reply::Deleted { witness } });
+        requests.record(
+            request(2, 1),
+            0,
+            Stamp(102),
+            Outcome { check: 9, reply: Reply::Deleted { witness, newest_border: None } },
+        );
         requests
     }
 
@@ -172,16 +202,16 @@ mod tests {
     fn what_is_stored_comes_back_and_answers_alike() {
         let before = example();
         for (written, first) in [(ClusterVersion::V0_1, 1), (ClusterVersion::V0_2, 2)] {
-            let bytes = encode(written, Stamp(102), &before, &ShardFences::new());
+            let bytes = encode(written, Stamp(102), &before, &ShardFences::new(), &SealState::default());
             assert_eq!(bytes[0], first, "older releases read the first layout alone");
-            let (version, stamp, after, _) = decode(&bytes).expect("it was just encoded");
+            let ShardState { version, stamp, requests: after, .. } = decode(&bytes).expect("it was just encoded");
             assert_eq!((version, stamp), (written, Stamp(102)));
             for (id, check) in
                 [(request(1, 5), 7), (request(1, 4), 7), (request(2, 0), 8), (request(2, 1), 9), (request(2, 2), 0)]
             {
                 assert_eq!(after.find(id, check), before.find(id, check), "{id:?}");
             }
-            assert_eq!(encode(version, stamp, &after, &ShardFences::new()), bytes);
+            assert_eq!(encode(version, stamp, &after, &ShardFences::new(), &SealState::default()), bytes);
         }
     }
 
@@ -189,19 +219,32 @@ mod tests {
     #[test]
     fn states_are_written_as_they_were() {
         let empty = RequestTable::new(REQUEST_TABLE_LIMITS);
-        assert_eq!(encode(ClusterVersion::V0_1, Stamp(3), &empty, &ShardFences::new()), [1, 6, 0, 0]);
-        assert_eq!(encode(ClusterVersion::V0_2, Stamp(3), &empty, &ShardFences::new()), [2, 2, 6, 0, 0]);
+        assert_eq!(
+            encode(ClusterVersion::V0_1, Stamp(3), &empty, &ShardFences::new(), &SealState::default()),
+            [1, 6, 0, 0]
+        );
+        assert_eq!(
+            encode(ClusterVersion::V0_2, Stamp(3), &empty, &ShardFences::new(), &SealState::default()),
+            [2, 2, 6, 0, 0]
+        );
         let fences = ShardFences::from([(meridian_types::DatabaseId(4), 9)]);
-        let fenced = encode(ClusterVersion::V0_3, Stamp(3), &empty, &fences);
+        let fenced = encode(ClusterVersion::V0_3, Stamp(3), &empty, &fences, &SealState::default());
         assert_eq!(fenced, [3, 3, 6, 0, 0, 1, 4, 9]);
-        assert_eq!(decode(&fenced).expect("it was just encoded").3, fences);
+        assert_eq!(decode(&fenced).expect("it was just encoded").fences, fences);
+        let sealing = SealState {
+            seal: crate::shard::Seal { attempt: 7, border: Timestamp::new(10).ok() },
+            marks: [(meridian_types::DatabaseId(4), Timestamp::new(8).expect("in range"))].into_iter().collect(),
+        };
+        let marked = encode(ClusterVersion::V0_3, Stamp(3), &empty, &fences, &sealing);
+        assert_eq!(marked, [4, 3, 6, 0, 0, 1, 4, 9, 7, 1, 20, 1, 4, 16]);
+        assert_eq!(decode(&marked).expect("it was just encoded").sealing, sealing);
     }
 
     #[test]
     fn other_bytes_are_refused() {
-        let bytes = encode(ClusterVersion::V0_2, Stamp(102), &example(), &ShardFences::new());
-        assert!(matches!(decode(&[4]), Err(StateError::Version(4))));
-        let ahead = encode(ClusterVersion::V0_1, Stamp(101), &example(), &ShardFences::new());
+        let bytes = encode(ClusterVersion::V0_2, Stamp(102), &example(), &ShardFences::new(), &SealState::default());
+        assert!(matches!(decode(&[5]), Err(StateError::Version(5))));
+        let ahead = encode(ClusterVersion::V0_1, Stamp(101), &example(), &ShardFences::new(), &SealState::default());
         assert!(matches!(decode(&ahead), Err(StateError::Malformed)), "a session was used after the last entry");
         (0..bytes.len()).for_each(|at| assert!(decode(&bytes[..at]).is_err(), "cut at {at}"));
     }

@@ -3,6 +3,7 @@
 //!
 //! A delete is not atomic over shards. Success means that all shards have done it. A failure says which of them have.
 
+mod rounds; // the order of epochs, pure
 mod selection; // request to selection, pure
 mod verdict; // result over all shards, pure
 
@@ -11,7 +12,7 @@ use futures::future::join_all;
 use meridian_client::{Database, Deletion, Map};
 use meridian_env::Context;
 use meridian_query::Selection;
-use meridian_types::{Access, Code, DatabaseId, Failure, RequestId, ShardId, Witness};
+use meridian_types::{Access, Code, Failure, RequestId, ShardId, Witness};
 use tracing::Instrument;
 
 use crate::auth::RequestContext;
@@ -19,7 +20,8 @@ use crate::metrics::outcome_of;
 use crate::state::{RouterState, clip};
 use crate::tags::{TagRequest, may_have_metric};
 use crate::write::{RequestIds, check_birth};
-use verdict::{ShardOutcome, verdict};
+use rounds::{DeleteRounds, ShardAnswer, check_remembered, newest_border};
+use verdict::verdict;
 
 pub(crate) use selection::selection;
 
@@ -98,7 +100,7 @@ impl RouterState {
     /// hold all measurements that were acknowledged before.
     pub(crate) async fn resolve_measurement(
         &self,
-        context: &Context,
+        context: &RequestContext,
         map: &Map,
         database: &Database,
         mut selection: Selection,
@@ -113,10 +115,11 @@ impl RouterState {
         Ok(selection)
     }
 
-    /// Deletes a selection whose names are checked, from every shard.
+    /// Deletes a selection whose names are checked, from every shard. `database` must be from a map that was the newest
+    /// after the request arrived. Epochs that it lacks then have only rows that are newer than the request.
     pub(crate) async fn delete_checked(
         &self,
-        context: &Context,
+        context: &RequestContext,
         database: &Database,
         selection: &Selection,
         ids: RequestIds,
@@ -124,30 +127,39 @@ impl RouterState {
         let bytes = Bytes::from(selection.encode());
         let mut held = self.budget.hold();
         held.grow_to(bytes.len())?;
-        let shards = database.shards_in(selection.range).into_iter();
-        verdict(join_all(shards.map(|shard| self.delete_from(context, database.id, shard, bytes.clone(), ids))).await)
+        let mut rounds = DeleteRounds::new(&database.epochs, selection.range, ids);
+        while let Some(shards) = rounds.next_shards() {
+            check_remembered(ids, self.cluster.map().request_floor(&database.placement))?;
+            let deletes = shards.iter().map(|shard| self.delete_from(context, database, *shard, &bytes, ids));
+            let results = join_all(deletes).await;
+            context.note_written(results.iter().flatten().map(|(witness, _)| *witness));
+            let map = self.cluster.map();
+            // A shard that was removed meanwhile has no rows left.
+            rounds.record(
+                shards.into_iter().zip(results).filter(|(shard, result)| result.is_ok() || !map.is_removed(*shard)),
+            );
+        }
+        verdict(rounds.into_outcomes())
     }
 
     async fn delete_from(
         &self,
         context: &Context,
-        database: DatabaseId,
+        database: &Database,
         shard: ShardId,
-        selection: Bytes,
+        selection: &Bytes,
         ids: RequestIds,
-    ) -> ShardOutcome {
-        let deletion =
-            |request, pending_from| Deletion { shard, database, request, pending_from, selection: selection.clone() };
-        let result = match ids {
-            RequestIds::Router => self.with_own_id(|id, from| self.cluster.delete(context, deletion(id, from))).await,
-            // The key names a single request. It stays pending, because no client says which retry was the last.
-            RequestIds::IdempotencyKey(session) => {
-                self.cluster.delete(context, deletion(RequestId { session, seq: 0 }, 0)).await
-            }
-            RequestIds::Client { request, pending_from } => {
-                self.cluster.delete(context, deletion(request, pending_from)).await
-            }
+    ) -> ShardAnswer {
+        let delete = |request, pending_from| {
+            let deletion =
+                Deletion { shard, database: database.id, request, pending_from, selection: selection.clone() };
+            self.cluster.delete_routed(context, deletion, newest_border(&database.epochs))
         };
-        ShardOutcome { shard, result }
+        match ids {
+            RequestIds::Router => self.with_own_id(delete).await,
+            // The key names a single request. It stays pending, because no client says which retry was the last.
+            RequestIds::IdempotencyKey(session) => delete(RequestId { session, seq: 0 }, 0).await,
+            RequestIds::Client { request, pending_from } => delete(request, pending_from).await,
+        }
     }
 }

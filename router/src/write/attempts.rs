@@ -1,6 +1,6 @@
-//! The attempts of one write. A shard refuses rows that were routed by an older map than its fence, and stores nothing
-//! of them. They are then routed again by the newest map. Rows are also sent again without the series that a shard has
-//! refused for a limit. Pure.
+//! The attempts of one write. A shard refuses rows that were routed by an older map than its fence or its published
+//! border, and stores nothing of them. They are then routed again by the newest map. Rows are also sent again without
+//! the series that a shard has refused for a limit. Pure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +57,8 @@ impl WriteAttempts {
         self.stale.iter().any(|outcome| outcome.refused_series.is_none())
     }
 
-    /// Leaves out the frames of the shards that are settled.
+    /// Leaves out the frames of the shards that are settled. A resize has not changed the rows of a shard that stored
+    /// them, because its border lies after all of these.
     pub(super) fn unsettled(&self, mut frames: Frames) -> Frames {
         self.settled.iter().for_each(|outcome| _ = frames.remove(&outcome.shard));
         frames

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, join_all};
 use meridian_env::{Context, Instant, deadline};
-use meridian_types::{Access, Kind, ShardId};
+use meridian_types::{Access, Code, Kind, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
@@ -112,10 +112,12 @@ impl RouterState {
                 if outcomes.iter().any(may_blame_rows) {
                     Box::pin(self.repeat_alone(context, &request, &mut outcomes)).await;
                 }
+                context.note_written(outcomes.iter().filter_map(|outcome| outcome.witness));
                 attempts.record(request.0.database.id, write.ids, outcomes);
                 if !attempts.has_stale() {
                     return self.summary(prepared, attempts.verdict());
                 }
+                tracing::debug!("a shared frame is routed again");
             }
         }
         Box::pin(self.write_rest(context, &write, attempts)).await
@@ -178,7 +180,7 @@ impl RouterState {
     /// Encodes a batch, and hands each of its writes the proposals of its shards.
     async fn send(self: Arc<Self>, batch: WriteBatch, under_way: Option<UnderWay>) {
         let WriteBatch { requests, replies, context: Some(context), bytes } = batch else { return };
-        let route = requests[0].0.route();
+        let route = Route { is_shared: true, ..requests[0].0.route() };
         let cache = Arc::clone(&self.series_cache);
         let (frames, all) = self.run_job(bytes, move || prepare_together(&requests, &cache)).await;
         let proposal = |(shard, frames)| {
@@ -202,12 +204,16 @@ impl RouterState {
     /// Sends the rows of one write to the shards that have refused shared frames.
     async fn repeat_alone(&self, context: &Context, (rules, source): &(Rules, Source), outcomes: &mut [ShardOutcome]) {
         let Ok(Prepared { mut frames, .. }) = self.prepare(rules, source).await else { return };
-        for outcome in outcomes.iter_mut().filter(|outcome| may_blame_rows(outcome)) {
-            let Some(frames) = frames.remove(&outcome.shard) else { continue };
-            let alone = self.propose_shard(context, rules.route(), outcome.shard, frames, RequestIds::Router).await;
-            // A shared frame before the refused one may have stored some of the rows.
-            *outcome = ShardOutcome { witness: alone.witness.or(outcome.witness), ..alone };
-        }
+        let refused = outcomes.iter_mut().filter(|outcome| may_blame_rows(outcome));
+        let repetitions = refused.filter_map(|outcome| {
+            let frames = frames.remove(&outcome.shard)?;
+            Some(async move {
+                let alone = self.propose_shard(context, rules.route(), outcome.shard, frames, RequestIds::Router).await;
+                // A shared frame before the refused one may have stored some of the rows.
+                *outcome = ShardOutcome { witness: alone.witness.or(outcome.witness), ..alone };
+            })
+        });
+        join_all(repetitions).await;
     }
 }
 
@@ -236,7 +242,8 @@ fn writes(batches: &WriteBatches) -> usize {
     batches.values().map(|batch| batch.requests.len()).sum()
 }
 
-/// True if a shard has refused a frame for its content, and has not named the series to blame.
+/// True if a shard has refused a frame for its content or its times, and has not named the series to blame.
 fn may_blame_rows(outcome: &ShardOutcome) -> bool {
-    outcome.refused_series.is_none() && outcome.failure.as_ref().is_some_and(|failure| failure.kind() == Kind::Fix)
+    outcome.refused_series.is_none()
+        && outcome.failure.as_ref().is_some_and(|failure| failure.kind() == Kind::Fix || failure.code == Code::Sealed)
 }

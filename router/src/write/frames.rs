@@ -1,20 +1,18 @@
 //! Writes frames that clients have encoded. A frame is checked as a whole, split by shard, and proposed under the
 //! client's request id.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_client::{Database, Map};
 use meridian_frame::Frame;
 use meridian_proto::{request_id, v1};
-use meridian_types::{Code, Epoch, Failure, FieldType, SeriesNumber, ShardId, Timestamp, limits};
+use meridian_types::{Code, Failure, FieldType, ShardId, Timestamp, limits};
 
-use super::prepare::not_one_frame;
 use super::refused::RefusedRows;
-use super::shard_batch::EncodedFrame;
+use super::split::{SplitFrame, split};
 use super::verdict::AllStored;
-use super::{NewFields, RequestIds, Route, WriteAttempts, WriteSummary, check_birth, earliest, latest, no_owner};
+use super::{NewFields, RequestIds, Route, WriteAttempts, WriteSummary, check_birth, earliest, latest};
 use crate::auth::RequestContext;
 use crate::state::RouterState;
 
@@ -54,24 +52,26 @@ impl RouterState {
         let only_shard = (request_shard != 0).then_some(ShardId(request_shard));
         let write = FrameWrite { database: request.database, frame: Arc::new(frame), only_shard, ids, clock };
         let mut attempts = WriteAttempts::default();
-        let (owners, replaced) = loop {
-            let (route, SplitFrame { frames, owners, replaced }) =
-                match self.route_frame(context, &write, &attempts).await {
-                    Ok(routed) => routed,
-                    Err(failure) => return Err(attempts.abandon(failure)),
-                };
+        let parts = loop {
+            let (route, mut parts) = match self.route_frame(context, &write, &attempts).await {
+                Ok(routed) => routed,
+                Err(failure) => return Err(attempts.abandon(failure)),
+            };
             self.admit_points(&write.database, write.frame.points() as u64, &mut attempts)?;
-            let outcomes = self.propose(context, route, attempts.unsettled(frames), ids).await;
+            let frames = attempts.unsettled(std::mem::take(&mut parts.frames));
+            let outcomes = self.propose(context, route, frames, ids).await;
+            context.note_written(outcomes.iter().filter_map(|outcome| outcome.witness));
             attempts.record(route.database, ids, outcomes);
             if !attempts.has_stale() {
-                break (owners, replaced);
+                break parts;
             }
         };
         let AllStored { points, witnesses, series } = attempts.verdict()?;
+        let series = parts.series_numbers(&series);
+        let SplitFrame { replaced, borders, .. } = parts;
         self.metrics.points_written.inc_by(points);
         self.metrics.points_replaced.inc_by(replaced);
-        let series = series_numbers(&owners, &series);
-        Ok(WriteSummary { points, replaced, witnesses, refused: RefusedRows::default(), rows, series })
+        Ok(WriteSummary { points, replaced, witnesses, refused: RefusedRows::default(), rows, series, borders })
     }
 
     /// Checks and splits a frame by one map that has its database and all its fields.
@@ -84,6 +84,10 @@ impl RouterState {
         let FrameWrite { only_shard, ids, clock, .. } = *write;
         let frame = Arc::clone(&write.frame);
         let mut is_refreshed = false;
+        if only_shard.is_some_and(|shard| may_be_newer(&self.cluster.map(), shard)) {
+            // The client may know this shard from another router, and the frame may be stored there.
+            Box::pin(self.cluster.refresh(context)).await?;
+        }
         loop {
             let (map, database) = self.target(context, &write.database, attempts).await?;
             let checked =
@@ -94,7 +98,7 @@ impl RouterState {
             }
             let new_fields = checked?;
             if new_fields.is_empty() {
-                let route = Route { database: database.id, map_version: map.version };
+                let route = Route { database: database.id, map_version: map.version, is_shared: false };
                 let parts =
                     self.run_job(frame.bytes().len(), move || split(&map, &database, &frame, only_shard)).await?;
                 return Ok((route, parts));
@@ -105,6 +109,11 @@ impl RouterState {
             }
         }
     }
+}
+
+/// True if a shard may have been published after this map.
+fn may_be_newer(map: &Map, shard: ShardId) -> bool {
+    map.epoch_of(shard).is_none() && !map.is_removed(shard)
 }
 
 fn check_frame(bytes: Bytes) -> Result<Frame, Failure> {
@@ -158,73 +167,6 @@ fn missing_fields(map: &Map, database: &Database, frame: &Frame) -> Result<NewFi
         }
     }
     Ok(new_fields)
-}
-
-/// A frame, split by shard.
-struct SplitFrame {
-    frames: BTreeMap<ShardId, Vec<EncodedFrame>>,
-    /// Owners of the series that the frame names by key, in the order of the frame.
-    owners: Vec<ShardId>,
-    /// Number of values that a later row of the frame replaces.
-    replaced: u64,
-}
-
-/// Splits a frame into one frame for each shard. Runs are assigned to shards only by their series, so all times must
-/// fall into one epoch. With `only_shard`, the whole frame goes to that shard, which checks the series that are named
-/// by number.
-fn split(map: &Map, database: &Database, frame: &Frame, only_shard: Option<ShardId>) -> Result<SplitFrame, Failure> {
-    let times = || frame.tables().iter().flat_map(|table| table.times().iter().copied());
-    let (first, last) = (times().min().unwrap_or_default(), times().max().unwrap_or_default());
-    let epoch = |nanos| {
-        let time = Timestamp::new(nanos).ok()?;
-        database.epochs.iter().find(|epoch| epoch.range.contains(time))
-    };
-    let (Some(from), Some(to)) = (epoch(first), epoch(last)) else { return Err(no_owner(map)) };
-    if from.id != to.id {
-        let text =
-            format!("the frame reaches over {}, where owners change: send a frame for each side", from.range.end());
-        return Err(Failure::new(Code::BadRequest, text));
-    }
-    let time = Timestamp::new(first).map_err(|error| Failure::new(Code::TimeOutOfRange, error.to_string()))?;
-    // The epoch `from` contains this time, so every series has an owner.
-    let owner = |measurement: &str, key: &_| database.shard_of(measurement, key, time).unwrap_or_default();
-    let keyed = frame.keyed_series().map(|(measurement, key)| owner(measurement, key));
-    let (owners, replaced) = (keyed.collect::<Vec<_>>(), frame.replaced() as u64);
-    if let Some(shard) = only_shard {
-        check_owners(from, shard, &owners)?;
-        if frame.bytes().len() > limits::PROPOSAL_BYTES_MAX {
-            return Err(not_one_frame(shard));
-        }
-        let frames = BTreeMap::from([(shard, vec![EncodedFrame::of(frame.bytes().clone())])]);
-        return Ok(SplitFrame { frames, owners, replaced });
-    }
-    let mut left = owners.iter().copied();
-    let parts = frame.split(limits::PROPOSAL_BYTES_MAX, |_, _| left.next().unwrap_or_default());
-    let mut shards = BTreeMap::new();
-    for (shard, part) in parts.map_err(|error| Failure::new(error.code(), error.to_string()))? {
-        if shards.insert(shard, vec![EncodedFrame::of(part)]).is_some() {
-            return Err(not_one_frame(shard));
-        }
-    }
-    Ok(SplitFrame { frames: shards, owners, replaced })
-}
-
-/// Checks that `shard` owns all series of a frame in this epoch. Otherwise the client has outdated owners, and must
-/// learn them again.
-fn check_owners(epoch: &Epoch, shard: ShardId, owners: &[ShardId]) -> Result<(), Failure> {
-    if epoch.table.shards().binary_search(&shard).is_ok() && owners.iter().all(|owner| *owner == shard) {
-        return Ok(());
-    }
-    let text = format!("{shard} does not own all series of the frame at its times: send it with keys, for no shard");
-    Err(Failure::new(Code::SendKeys, text))
-}
-
-/// Puts the series numbers from all shards into the order of the frame. Returns none at all if a shard has not returned
-/// one for each of its series.
-fn series_numbers(owners: &[ShardId], by_shard: &BTreeMap<ShardId, Vec<SeriesNumber>>) -> Vec<(ShardId, SeriesNumber)> {
-    let mut left: BTreeMap<ShardId, _> = by_shard.iter().map(|(shard, numbers)| (*shard, numbers.iter())).collect();
-    let next = |shard: &ShardId| Some((*shard, *left.get_mut(shard)?.next()?));
-    owners.iter().map(next).collect::<Option<_>>().unwrap_or_default()
 }
 
 #[cfg(test)]

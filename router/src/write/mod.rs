@@ -21,6 +21,7 @@ mod series_cache; // parsed series
 mod series_limit; // series that shards refuse
 mod shard_batch; // rows of one shard, pure
 mod source; // rows of a request
+mod split; // frames of clients by shard, pure
 mod target; // the database, created if needed
 mod verdict; // outcomes of all shards, pure
 
@@ -29,6 +30,7 @@ use std::time::Duration;
 
 use meridian_client::{Database, Map};
 use meridian_env::{Class, Context, run};
+use meridian_proto::v1;
 use meridian_types::{Access, Code, Failure, RequestId, SeriesNumber, SessionId, ShardId, Timestamp, Witness};
 use tracing::{Instrument, Span};
 
@@ -78,6 +80,17 @@ pub(crate) enum RequestIds {
     },
 }
 
+impl RequestIds {
+    /// Returns the time at which the client's session began, if the client has chosen the ids.
+    pub(crate) fn birth(self) -> Option<Timestamp> {
+        match self {
+            Self::Router => None,
+            Self::IdempotencyKey(session) => Some(session.birth),
+            Self::Client { request, .. } => Some(request.session.birth),
+        }
+    }
+}
+
 /// The rows of a request, and where they go.
 #[derive(Debug)]
 struct WriteRequest<'a> {
@@ -103,6 +116,8 @@ pub(crate) struct WriteSummary {
     pub(crate) rows: u64,
     /// Numbers of the series that the frame names by key, each with its shard. For frames that the client has encoded.
     pub(crate) series: Vec<(ShardId, SeriesNumber)>,
+    /// Times at which the shards change, and with them these numbers.
+    pub(crate) borders: Vec<v1::EpochBorder>,
 }
 
 /// The result of a write, as logs and metrics see it.
@@ -183,7 +198,9 @@ impl RouterState {
             };
             self.admit_points(request.database, prepared.points_total(), &mut attempts)?;
             let frames = attempts.unsettled(std::mem::take(&mut prepared.frames));
-            attempts.record(route.database, request.ids, self.propose(context, route, frames, request.ids).await);
+            let outcomes = self.propose(context, route, frames, request.ids).await;
+            context.note_written(outcomes.iter().filter_map(|outcome| outcome.witness));
+            attempts.record(route.database, request.ids, outcomes);
             if !attempts.has_stale() {
                 return self.summary(prepared, attempts.verdict());
             }
@@ -235,7 +252,7 @@ impl RouterState {
             Ok(AllStored { points, witnesses, .. }) => {
                 self.metrics.points_written.inc_by(points);
                 self.metrics.points_replaced.inc_by(replaced);
-                Ok(WriteSummary { points, replaced, witnesses, refused, rows, series: Vec::new() })
+                Ok(WriteSummary { points, replaced, witnesses, refused, rows, series: Vec::new(), borders: Vec::new() })
             }
             Err(failure) => Err(FailedWrite { failure, refused, rows }),
         }
@@ -280,11 +297,7 @@ impl WriteRequest<'_> {
 }
 
 pub(crate) fn check_birth(ids: RequestIds, clock: Timestamp) -> Result<(), Failure> {
-    let birth = match ids {
-        RequestIds::Router => return Ok(()),
-        RequestIds::IdempotencyKey(session) => session.birth,
-        RequestIds::Client { request, .. } => request.session.birth,
-    };
+    let Some(birth) = ids.birth() else { return Ok(()) };
     if birth <= clock.saturating_add(ROUTER_SESSION_AHEAD_NANOS_MAX) {
         return Ok(());
     }

@@ -49,7 +49,7 @@ pub(crate) struct Rules {
 
 impl Rules {
     pub(super) fn route(&self) -> Route {
-        Route { database: self.database.id, map_version: self.map.version }
+        Route { database: self.database.id, map_version: self.map.version, is_shared: false }
     }
 
     fn naming(&self) -> Naming {

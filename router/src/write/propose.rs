@@ -11,7 +11,7 @@ use meridian_types::{Code, RequestId, ShardId};
 
 use super::RequestIds;
 use super::prepare::Frames;
-use super::shard_batch::EncodedFrame;
+use super::shard_batch::{EncodedFrame, time_to_reserve};
 use super::target::Route;
 use super::verdict::ShardOutcome;
 use crate::state::RouterState;
@@ -30,7 +30,7 @@ impl RouterState {
     }
 
     /// Stores the frames of one shard. Stops at the first one that fails, because later frames would overtake its
-    /// retry.
+    /// retry. A seal refuses all of them or none: routed again, the rows would be cut into other frames.
     pub(super) async fn propose_shard(
         &self,
         context: &Context,
@@ -39,14 +39,21 @@ impl RouterState {
         frames: Vec<EncodedFrame>,
         ids: RequestIds,
     ) -> ShardOutcome {
-        let Route { database, map_version } = route;
+        let Route { database, map_version, is_shared } = route;
         let mut outcome = ShardOutcome::new(shard);
+        let mut unreserved = time_to_reserve(&frames);
         let (mut frames, mut number) = (VecDeque::from(frames), 0);
         while let Some(frame) = frames.pop_front() {
+            if let Some(time) = unreserved.take()
+                && let Err(failure) = Box::pin(self.cluster.reserve_time(context, shard, database, time)).await
+            {
+                outcome.failure = Some(failure);
+                break;
+            }
             let proposal =
                 |request, pending_from| Proposal { shard, database, request, pending_from, frame: frame.bytes.clone() };
             let propose = |request, pending_from| {
-                self.cluster.propose_routed(context, proposal(request, pending_from), map_version)
+                self.cluster.propose_routed(context, proposal(request, pending_from), map_version, is_shared)
             };
             let written = match ids {
                 RequestIds::Router => self.with_own_id(propose).await,
@@ -76,6 +83,7 @@ impl RouterState {
                     // The shard has certainly stored nothing of this frame, so its rows are sent again by key.
                     Some(parts) => {
                         tracing::debug!(%shard, "a frame is sent again by key");
+                        unreserved = time_to_reserve(&parts);
                         parts.into_iter().rev().for_each(|part| frames.push_front(part));
                     }
                     None => {

@@ -127,7 +127,15 @@ mod tests {
         let mut refused = RefusedRows::default();
         let error = RowError::NewSeries { reason: "there is no room".into(), retry_after_ms };
         numbers.iter().for_each(|number| refused.add(*number, &error));
-        let stored = WriteSummary { points: 1, witnesses: vec![], replaced: 0, refused, rows: 9, series: vec![] };
+        let stored = WriteSummary {
+            points: 1,
+            witnesses: vec![],
+            replaced: 0,
+            refused,
+            rows: 9,
+            series: vec![],
+            borders: vec![],
+        };
         SampleSummary::of(&batch, &stored, None)
     }
 

@@ -224,7 +224,7 @@ mod tests {
         assert_eq!(series.number_in(ShardId(3)), None);
         series.learn(ShardId(3), SeriesNumber(0));
         assert_eq!((series.number_in(ShardId(3)), series.number_in(ShardId(4))), (Some(SeriesNumber(0)), None));
-        series.forget();
+        series.forget(ShardId(3));
         assert_eq!(series.number_in(ShardId(3)), None);
     }
 

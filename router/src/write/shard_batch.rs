@@ -19,6 +19,8 @@ pub(crate) struct EncodedFrame {
     pub(crate) bytes: Bytes,
     /// Number of values that a later row of the frame replaces.
     pub(crate) replaced: u64,
+    /// Time of the newest row. Unknown in a frame of a client, which is the only one for its shard.
+    newest: Option<Timestamp>,
     /// Series of the frame's runs, in order, each with its number if the frame has that instead of the key. Empty for
     /// rows that came with their keys.
     series: Vec<(Arc<CachedSeries>, Option<SeriesNumber>)>,
@@ -27,7 +29,7 @@ pub(crate) struct EncodedFrame {
 impl EncodedFrame {
     /// Wraps a frame without cached series.
     pub(crate) fn of(bytes: Bytes) -> Self {
-        Self { bytes, replaced: 0, series: Vec::new() }
+        Self { bytes, replaced: 0, newest: None, series: Vec::new() }
     }
 
     /// Stores the numbers that the shard has answered for the series that the frame names by key.
@@ -42,7 +44,7 @@ impl EncodedFrame {
         if self.series.iter().all(|(_, number)| number.is_none()) {
             return None;
         }
-        self.series.iter().for_each(|(series, _)| series.forget());
+        self.series.iter().for_each(|(series, _)| series.forget(shard));
         let frame = Frame::check_shared(self.bytes.clone()).ok()?;
         let (mut batch, mut cached) = (ShardBatch::new(shard, Naming::Keys), self.series.iter());
         for (table, run) in frame.tables().iter().flat_map(|table| table.runs().iter().map(move |run| (table, run))) {
@@ -56,6 +58,13 @@ impl EncodedFrame {
         }
         Some(batch.finish())
     }
+}
+
+/// Returns the time that a shard must reserve before it gets these frames, so that no seal comes between them. If the
+/// first frame has the newest row, storing it does as much.
+pub(super) fn time_to_reserve(frames: &[EncodedFrame]) -> Option<Timestamp> {
+    let (first, later) = frames.split_first()?;
+    later.iter().map(|frame| frame.newest).max().filter(|newest| *newest > first.newest)?
 }
 
 /// The way in which frames name series whose numbers are known.
@@ -75,6 +84,8 @@ pub(super) struct ShardBatch {
     naming: Naming,
     full: Vec<EncodedFrame>,
     next: FrameBuilder,
+    /// Time of the newest row in `next`.
+    newest: Timestamp,
     /// Series of `next` in the order in which they came, each with its place in the frame.
     series: Vec<(Place, Arc<CachedSeries>, Option<SeriesNumber>)>,
     /// Position in `series` by the id of the series, which is a hash already.
@@ -97,6 +108,7 @@ impl ShardBatch {
             naming,
             full: Vec::new(),
             next,
+            newest: Timestamp::MIN,
             series: Vec::new(),
             by_id: HashTable::new(),
             expected: 0,
@@ -114,6 +126,7 @@ impl ShardBatch {
             }
             other => other?,
         }
+        self.newest = self.newest.max(time);
         self.points += row.fields.len() as u64;
         Ok(())
     }
@@ -181,7 +194,8 @@ impl ShardBatch {
         };
         let series = builder.places().into_iter().map_while(of_place).collect();
         let replaced = builder.replaced() as u64;
-        self.full.push(EncodedFrame { bytes: builder.finish(), replaced, series });
+        let newest = Some(std::mem::replace(&mut self.newest, Timestamp::MIN));
+        self.full.push(EncodedFrame { bytes: builder.finish(), replaced, newest, series });
     }
 
     /// Returns all frames.

@@ -26,6 +26,8 @@ const NOT_MADE: DatabaseId = DatabaseId(0);
 pub(super) struct Route {
     pub(super) database: DatabaseId,
     pub(super) map_version: u64,
+    /// True if the frames may have the rows of several requests.
+    pub(super) is_shared: bool,
 }
 
 impl RouterState {
@@ -124,11 +126,7 @@ pub(super) fn latest(database: &Database, now: Timestamp) -> Timestamp {
 /// For a request with an id of the client, age counts from the birth of its session. So a later retry is the same
 /// request, and is not refused for its age although it was stored.
 pub(super) fn earliest(database: &Database, ids: RequestIds, clock: Timestamp) -> Timestamp {
-    let now = match ids {
-        RequestIds::Router => clock,
-        RequestIds::IdempotencyKey(session) => session.birth,
-        RequestIds::Client { request, .. } => request.session.birth,
-    };
+    let now = ids.birth().unwrap_or(clock);
     let kept = match database.retention.nanos() {
         0 => Timestamp::MIN,
         retention => now.saturating_add(-retention),

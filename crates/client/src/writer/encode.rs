@@ -1,5 +1,5 @@
 //! Encodes rows into frames. Series whose numbers are known go into one frame for each shard, all others into one frame
-//! that names them by key. Pure.
+//! for each epoch, which names them by key. Pure.
 //!
 //! Never sends, and never decides when rows are late: a frame is closed when it is full or when its owner asks for it.
 
@@ -11,6 +11,7 @@ use meridian_frame::{Frame, FrameBuilder, Place, PushError};
 use meridian_proto::v1;
 use meridian_types::{Map, SeriesKey, SeriesNumber, ShardId, Timestamp, ValueRef, limits};
 
+use super::borders::{EpochBorders, EpochShards, ReportedBorders};
 use super::series::Series;
 use crate::conflicts::{Extent as _, Times};
 
@@ -36,6 +37,8 @@ pub struct Made {
     pub rows: Vec<u64>,
     /// Runs of the frame, in its order.
     runs: Vec<Run>,
+    /// Leads back to the encoder.
+    reported: Arc<ReportedBorders>,
 }
 
 /// The rows of one series in a frame.
@@ -51,8 +54,9 @@ pub(super) type Misfit = (u64, PushError);
 
 impl Made {
     /// Records the numbers that shards reported for the series named by key. There are none if the frame was stored
-    /// before.
+    /// before. Also records the borders between which numbers hold.
     pub(super) fn learn(&self, reply: &v1::FrameReply) {
+        self.reported.set(&reply.borders);
         let keyed = self.runs.iter().filter(|run| run.number.is_none());
         for (run, (shard, number)) in keyed.zip(reply.series_shards.iter().zip(&reply.series_numbers)) {
             run.series.learn(ShardId(*shard), SeriesNumber(*number));
@@ -74,7 +78,7 @@ impl Made {
     /// Encodes the same rows again with series by key, in frames of at most `rows_max` rows.
     pub(super) fn by_keys(&self, rows_max: usize) -> Vec<Result<Self, Misfit>> {
         let bounds = Bounds { bytes: limits::PROPOSAL_BYTES_MAX, rows: rows_max };
-        let mut encoder = Encoder { by_number: false, ..Encoder::new(bounds) };
+        let mut encoder = Encoder { by_number: false, reported: Arc::clone(&self.reported), ..Encoder::new(bounds) };
         let frame = Frame::check(self.bytes.clone()).expect("an encoder made it");
         let runs = frame.tables().iter().flat_map(|table| table.runs().iter().map(move |run| (table, run)));
         let (mut rows, mut parts) = (self.rows.iter().copied(), Vec::new());
@@ -99,7 +103,10 @@ impl Made {
 pub struct Encoder {
     bounds: Bounds,
     by_number: bool,
-    growing: BTreeMap<Option<ShardId>, ShardFrame>,
+    borders: EpochBorders,
+    reported: Arc<ReportedBorders>,
+    /// Open frames, by the position of their epoch and their shard.
+    growing: BTreeMap<(usize, Option<ShardId>), ShardFrame>,
     /// Full frames that are not returned yet. There is seldom more than one.
     full: VecDeque<Made>,
     rows: u64,
@@ -108,7 +115,15 @@ pub struct Encoder {
 impl Encoder {
     /// Starts without rows.
     pub fn new(bounds: Bounds) -> Self {
-        Self { bounds, by_number: true, growing: BTreeMap::new(), full: VecDeque::new(), rows: 0 }
+        Self {
+            bounds,
+            by_number: true,
+            borders: EpochBorders::default(),
+            reported: Arc::default(),
+            growing: BTreeMap::new(),
+            full: VecDeque::new(),
+            rows: 0,
+        }
     }
 
     /// Returns the number of rows so far, which is the number of the next row.
@@ -116,14 +131,19 @@ impl Encoder {
         self.rows
     }
 
-    /// Adds a row of a series, by number if it has one. Returns a full frame, if there is one. Rows of one series are
-    /// never in a frame that is returned before the frame of an earlier row.
+    /// Adds a row of a series, by number if it has one. Returns a full frame, if there is one. A row is never in a
+    /// frame that is returned before the frame of an earlier row with the same series and time.
     pub fn push(
         &mut self,
         series: &Arc<Series>,
         time: Timestamp,
         fields: &[(&str, ValueRef<'_>)],
     ) -> Result<Option<Made>, PushError> {
+        if let Some(borders) = self.reported.take_change() {
+            // The open frames were filled by the old borders, and no later row may overtake theirs.
+            self.full = std::iter::from_fn(|| self.close()).collect();
+            self.borders = borders;
+        }
         let full = self.push_as(self.rows, series, time, fields)?;
         self.rows += 1;
         Ok(full)
@@ -136,36 +156,38 @@ impl Encoder {
         time: Timestamp,
         fields: &[(&str, ValueRef<'_>)],
     ) -> Result<Option<Made>, PushError> {
-        let (shard, number) = self.destination(series);
+        let epoch = self.borders.epoch_at(time);
+        let (shard, number) = self.destination(series, &epoch);
         let bytes_max = self.bounds.bytes;
-        let growing = self.growing.entry(shard).or_insert_with(|| ShardFrame::new(bytes_max));
+        let growing = self.growing.entry((epoch.position, shard)).or_insert_with(|| ShardFrame::new(bytes_max));
         match growing.push(row, series, number, time, fields) {
             Err(error) if is_between_rows(&error) && !growing.rows.is_empty() => {
-                self.full.push_back(std::mem::replace(growing, ShardFrame::new(bytes_max)).finish(shard));
+                self.full
+                    .push_back(std::mem::replace(growing, ShardFrame::new(bytes_max)).finish(shard, &self.reported));
                 // The row may have been tied to that frame, and free to go into another one now.
                 return self.push_as(row, series, time, fields);
             }
             pushed => pushed?,
         }
         if growing.rows.len() >= self.bounds.rows {
-            self.full.push_back(std::mem::replace(growing, ShardFrame::new(bytes_max)).finish(shard));
+            self.full.push_back(std::mem::replace(growing, ShardFrame::new(bytes_max)).finish(shard, &self.reported));
         }
         Ok(self.full.pop_front())
     }
 
     /// Returns the shard and the number for the next row of a series. If these have changed since the series' last row,
     /// the open frame with that row is filled first: otherwise the new row could overtake it.
-    fn destination(&self, series: &Arc<Series>) -> (Option<ShardId>, Option<SeriesNumber>) {
+    fn destination(&self, series: &Arc<Series>, epoch: &EpochShards) -> (Option<ShardId>, Option<SeriesNumber>) {
         if !self.by_number {
             return (None, None);
         }
-        let (number, is_as_before) = series.number_again();
+        let (number, is_as_before) = series.number_again(epoch);
         if !is_as_before {
-            let open = |(shard, growing): (&Option<ShardId>, &ShardFrame)| Some((*shard, growing.number_of(series)?));
-            if let Some(open) = self.growing.iter().find_map(open) {
+            let mut of_epoch = self.growing.range((epoch.position, None)..(epoch.position + 1, None));
+            if let Some(open) = of_epoch.find_map(|((_, shard), growing)| Some((*shard, growing.number_of(series)?))) {
                 return open;
             }
-            series.goes_by(number);
+            series.goes_by(epoch, number);
         }
         number.unzip()
     }
@@ -176,9 +198,9 @@ impl Encoder {
             return Some(full);
         }
         loop {
-            let (shard, growing) = self.growing.pop_first()?;
+            let ((_, shard), growing) = self.growing.pop_first()?;
             if !growing.rows.is_empty() {
-                return Some(growing.finish(shard));
+                return Some(growing.finish(shard, &self.reported));
             }
         }
     }
@@ -244,7 +266,7 @@ impl ShardFrame {
         self.by_address.get(&Arc::as_ptr(series).addr()).map(|at| self.runs[*at].1.number)
     }
 
-    fn finish(mut self, shard: Option<ShardId>) -> Made {
+    fn finish(mut self, shard: Option<ShardId>, reported: &Arc<ReportedBorders>) -> Made {
         let mut by_place: Vec<usize> = (0..self.runs.len()).collect();
         by_place.sort_unstable_by_key(|at| self.runs[*at].0);
         let find = |place: Place| {
@@ -261,6 +283,7 @@ impl ShardFrame {
             runs: runs.iter().map(|at| self.runs[*at].1.clone()).collect(),
             rows: self.rows.into_iter().map(|(_, row)| row).collect(),
             bytes: self.frame.finish(),
+            reported: Arc::clone(reported),
         }
     }
 }

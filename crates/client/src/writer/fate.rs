@@ -14,7 +14,8 @@ pub(super) enum Fate {
     /// Send the same frame again under the same id.
     Again,
     /// Send the first rows by key to the same shard under the same id, and the others once those are stored. A shard
-    /// stores one frame for an id, so that proves that no earlier attempt is stored, or ever will be.
+    /// stores one frame for an id, so that proves that no earlier attempt is stored, or ever will be. If they
+    /// reach beyond the shard's epoch, it cannot have stored the frame, and the router sends them to their owners.
     KeysUnderSameId,
     /// Send the rows again by key, in smaller frames with ids of their own. None of them is stored.
     Apart {

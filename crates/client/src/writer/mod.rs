@@ -6,6 +6,7 @@
 
 mod series; // series and their numbers
 
+mod borders; // times at which shards change
 mod cache; // series in use
 
 mod encode; // rows into frames
@@ -62,7 +63,7 @@ impl Default for WriterSettings {
     }
 }
 
-/// Writes rows to one database through one router.
+/// Writes rows to one database through a router.
 ///
 /// Rows of one series are stored in the order in which they were pushed: of two values for the same point, the later
 /// one counts. Frames are sent in parallel as long as the times of each series rise. A frame that goes back to times of
@@ -85,8 +86,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Makes a writer to `database`. [`crate::connect`] makes the channel to the router. A task of the current runtime
-    /// connects as soon as there is something to send.
+    /// Makes a writer to `database`. [`crate::connect`] or [`crate::connect_any`] makes the channel. A task of the
+    /// current runtime connects as soon as there is something to send.
     pub fn open(env: &Env, router: Channel, database: &str, settings: WriterSettings) -> Self {
         Self::open_with_token(env, router, BearerToken::default(), database, settings)
     }

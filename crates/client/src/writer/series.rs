@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use meridian_frame::series_check;
 use meridian_types::{SeriesKey, SeriesNumber, ShardId};
 
+use super::borders::EpochShards;
 use crate::conflicts::hash_series;
 
 /// A series of a measurement, with its number once the shard has reported it.
@@ -18,46 +19,51 @@ pub struct Series {
     check: u32,
     /// Result of [`hash_series`].
     hash: u64,
-    /// Shard and number, in one half each. 0 until a shard has reported a number: shards are counted from 1.
-    number: AtomicU64,
-    /// Shard and number of the last row. Only the code that encodes rows reads and changes it.
-    last: AtomicU64,
+    /// Shard and number, in one half each, as the last two shards have reported them, the later one first. So rows on
+    /// both sides of a border go by number. 0 stands for none: shards are counted from 1.
+    numbers: [AtomicU64; 2],
+    /// The [`naming`] of the last row, for even and for odd epochs. Only the code that encodes rows uses it.
+    last: [AtomicU64; 2],
 }
 
 impl Series {
     /// Makes a series without a number.
     pub fn new(measurement: Arc<str>, key: SeriesKey) -> Self {
         let (check, hash) = (series_check(&key), hash_series(&measurement, key.tags()));
-        let [number, last] = [0, 0].map(AtomicU64::new);
-        Self { measurement, key: Arc::new(key), check, hash, number, last }
+        Self { measurement, key: Arc::new(key), check, hash, numbers: Default::default(), last: Default::default() }
     }
 
-    /// Returns the shard of the series, and its number there.
+    /// Returns the shard that has last reported a number for the series, and that number.
     pub fn number(&self) -> Option<(ShardId, SeriesNumber)> {
-        number_of(self.number.load(Ordering::Relaxed))
+        number_of(self.numbers[0].load(Ordering::Relaxed))
     }
 
-    /// Like [`Series::number`], but also returns true if the last row had the same.
-    pub(super) fn number_again(&self) -> (Option<(ShardId, SeriesNumber)>, bool) {
-        let both = self.number.load(Ordering::Relaxed);
-        (number_of(both), both == self.last.load(Ordering::Relaxed))
+    /// Returns shard and number in an epoch, and true if the last row there is known to have had the same.
+    pub(super) fn number_again(&self, epoch: &EpochShards) -> (Option<(ShardId, SeriesNumber)>, bool) {
+        let mut known = self.numbers.iter().filter_map(|both| number_of(both.load(Ordering::Relaxed)));
+        let number = known.find(|(shard, _)| epoch.ids.contains(shard));
+        (number, naming(epoch, number) == self.last[epoch.position % 2].load(Ordering::Relaxed))
     }
 
     /// Records the number by which a row is sent.
-    pub(super) fn goes_by(&self, number: Option<(ShardId, SeriesNumber)>) {
-        self.last.store(number.map_or(0, |(shard, number)| halves(shard, number)), Ordering::Relaxed);
+    pub(super) fn goes_by(&self, epoch: &EpochShards, number: Option<(ShardId, SeriesNumber)>) {
+        self.last[epoch.position % 2].store(naming(epoch, number), Ordering::Relaxed);
     }
 
     /// Records the number that a shard has reported.
     pub fn learn(&self, shard: ShardId, number: SeriesNumber) {
-        self.number.store(halves(shard, number), Ordering::Relaxed);
+        let before = self.numbers[0].swap(halves(shard, number), Ordering::Relaxed);
+        if number_of(before).is_some_and(|(other, _)| other != shard) {
+            self.numbers[1].store(before, Ordering::Relaxed);
+        }
     }
 
     /// Forgets a wrong number, unless the series has got another one since.
     pub(super) fn forget(&self, shard: ShardId, number: SeriesNumber) {
-        let wrong = |both| (both == halves(shard, number)).then_some(0);
-        // Fails if there is another number, which then stays.
-        self.number.fetch_update(Ordering::Relaxed, Ordering::Relaxed, wrong).unwrap_or_default();
+        for both in &self.numbers {
+            // Fails if there is another number, which then stays.
+            both.compare_exchange(halves(shard, number), 0, Ordering::Relaxed, Ordering::Relaxed).unwrap_or_default();
+        }
     }
 
     pub(super) fn measurement(&self) -> &str {
@@ -77,6 +83,11 @@ impl Series {
     pub(super) fn hash(&self) -> u64 {
         self.hash
     }
+}
+
+/// Returns a value that differs for rows which go into different frames: shard and number, or else the epoch.
+fn naming(epoch: &EpochShards, number: Option<(ShardId, SeriesNumber)>) -> u64 {
+    number.map_or(epoch.position as u64, |(shard, number)| halves(shard, number))
 }
 
 fn number_of(both: u64) -> Option<(ShardId, SeriesNumber)> {

@@ -51,6 +51,7 @@ impl FrameStream {
             pending_from: pending.pending_from(),
             frame,
             shard: shard.map_or(0, |shard| shard.0),
+            ..Default::default()
         };
         let ended = |_| Failure::new(Code::Unreachable, "the stream has ended");
         self.requests.unbounded_send(request).map_err(ended)

@@ -11,6 +11,7 @@ use meridian_types::{Code, SeriesNumber};
 
 use super::*;
 
+mod borders;
 mod samples;
 mod shared_tables;
 
@@ -38,7 +39,7 @@ fn rules_of(version: u64, fields: &[(&str, &str, FieldType)]) -> Rules {
     };
     let database = v1::Database { id: 1, name: "d".into(), ..v1::Database::default() };
     let slots = (0..SLOTS as u32).map(|slot| 1 + slot % 2).collect();
-    let epoch = v1::Epoch { id: 1, range: Some(TimeRange::ALL.into()), slots, placement: String::new() };
+    let epoch = v1::Epoch { id: 1, range: Some(TimeRange::ALL.into()), slots, ..v1::Epoch::default() };
     let update = v1::CatalogueUpdate {
         version,
         cluster_version: ClusterVersion::NEWEST.number(),

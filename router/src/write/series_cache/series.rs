@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use meridian_client::{Database, Map as Cluster};
 use meridian_frame::series_check;
-use meridian_types::{DatabaseId, MapHasher, SeriesKey, SeriesNumber, ShardId, Slot, Timestamp, slot_of};
+use meridian_types::{DatabaseId, MapHasher, SeriesKey, SeriesNumber, ShardId, Slot, Timestamp, limits, slot_of};
 use smol_str::SmolStr;
 
 use crate::write::head::Head;
 use crate::write::schemas::{RequestSchemas, Schema};
 
 /// Memory of one series besides its text: the entry, its reference counts, and its place in a table that is half full.
-pub(super) const OVERHEAD_BYTES: usize = 144;
+pub(super) const OVERHEAD_BYTES: usize = 152;
 
 /// One series of one database, by one of the texts that name it.
 #[derive(Debug)]
@@ -27,10 +27,10 @@ pub(crate) struct CachedSeries {
     pub(super) head: Head,
     /// Hash of the head, so that a growing table need not read all heads.
     pub(super) hash: u32,
-    /// Shard in the upper half, number of the series in that shard in the lower half. 0 until a shard has answered;
-    /// shards are counted from 1.
-    number: AtomicU64,
-    /// Version of the map in the upper half, owning shard by the database's only epoch in the lower half. 0 if unknown.
+    /// Shard in the upper half, number of the series in that shard in the lower half, for the last two shards that have
+    /// answered. So backfill does not evict the number for the present. 0 stands for none: shards are counted from 1.
+    numbers: [AtomicU64; 2],
+    /// Version of the map and position of an epoch in the upper half, owning shard in the lower half. 0 if unknown.
     owner: AtomicU64,
     /// Version of the map in the upper half, schema of the measurement by that map in the lower half. 0 if unknown.
     schema: AtomicU64,
@@ -53,7 +53,7 @@ impl CachedSeries {
             id: hasher.hash_one((measurement.as_str(), key)),
             slot: slot_of(database.id, &measurement, key, database.shard_by.as_deref()),
             check: series_check(key),
-            number: AtomicU64::new(0),
+            numbers: Default::default(),
             owner: AtomicU64::new(0),
             schema: AtomicU64::new(0),
             next: AtomicU32::new(0),
@@ -92,30 +92,35 @@ impl CachedSeries {
 
     /// Returns the shard that owns this series at `time`, if the cluster is formed.
     pub(crate) fn owner(&self, map: &Cluster, database: &Database, time: Timestamp) -> Option<ShardId> {
-        let [epoch] = &database.epochs[..] else { return database.owner(self.slot, time) };
-        let (version, known) = (map.version as u32, self.owner.load(Ordering::Relaxed));
-        if known >> 32 == u64::from(version) && known != 0 && epoch.range.contains(time) {
+        let position = database.epochs.iter().rposition(|epoch| epoch.range.contains(time))?;
+        let tag = (map.version as u32).wrapping_mul(limits::EPOCHS_MAX as u32).wrapping_add(position as u32);
+        let known = self.owner.load(Ordering::Relaxed);
+        if known >> 32 == u64::from(tag) && known != 0 {
             return Some(ShardId(known as u32));
         }
-        let owner = database.owner(self.slot, time)?;
-        self.owner.store(u64::from(version) << 32 | u64::from(owner.0), Ordering::Relaxed);
+        let owner = database.epochs[position].table.shard(self.slot);
+        self.owner.store(u64::from(tag) << 32 | u64::from(owner.0), Ordering::Relaxed);
         Some(owner)
     }
 
     /// Returns the number of this series in a shard, if the shard has told it.
     pub(crate) fn number_in(&self, shard: ShardId) -> Option<SeriesNumber> {
-        let both = self.number.load(Ordering::Relaxed);
-        (both >> 32 == u64::from(shard.0)).then_some(SeriesNumber(both as u32))
+        let mut known = self.numbers.iter().map(|both| both.load(Ordering::Relaxed));
+        known.find(|both| is_of(*both, shard)).map(|both| SeriesNumber(both as u32))
     }
 
     /// Stores the number that a shard has given to this series.
     pub(crate) fn learn(&self, shard: ShardId, number: SeriesNumber) {
-        self.number.store(u64::from(shard.0) << 32 | u64::from(number.0), Ordering::Relaxed);
+        let before = self.numbers[0].swap(u64::from(shard.0) << 32 | u64::from(number.0), Ordering::Relaxed);
+        if before != 0 && !is_of(before, shard) {
+            self.numbers[1].store(before, Ordering::Relaxed);
+        }
     }
 
-    /// Drops the number, which the shard has refused.
-    pub(crate) fn forget(&self) {
-        self.number.store(0, Ordering::Relaxed);
+    /// Drops the number that this shard has refused.
+    pub(crate) fn forget(&self, shard: ShardId) {
+        let refused = self.numbers.iter().filter(|both| is_of(both.load(Ordering::Relaxed), shard));
+        refused.for_each(|both| both.store(0, Ordering::Relaxed));
     }
 
     /// Marks the series as used. Mostly only reads, so that threads do not take the cache line from each other.
@@ -135,4 +140,8 @@ impl CachedSeries {
     pub(super) fn bytes(&self) -> usize {
         self.head.bytes().len() + OVERHEAD_BYTES
     }
+}
+
+fn is_of(shard_and_number: u64, shard: ShardId) -> bool {
+    shard_and_number >> 32 == u64::from(shard.0)
 }

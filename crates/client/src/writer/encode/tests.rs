@@ -161,3 +161,41 @@ fn no_row_overtakes_an_earlier_one_of_its_series() {
         }
     }
 }
+
+/// Returns a reply that numbers one series in `shard`. From the time 100 on, shards begin with s3.
+fn reply_with_border(shard: u32) -> v1::FrameReply {
+    let borders = vec![v1::EpochBorder { time: 100, first_shard: 3 }];
+    v1::FrameReply { series_shards: vec![shard], series_numbers: vec![0], borders, ..Default::default() }
+}
+
+/// Pushes a row at each time, and returns the frames that this has closed.
+fn push_at(encoder: &mut Encoder, series: &Arc<Series>, times: &[i64]) -> Vec<Made> {
+    times.iter().filter_map(|at| encoder.push(series, time(*at), &[("v", ValueRef::I64(*at))]).expect("good")).collect()
+}
+
+#[test]
+fn rows_on_both_sides_of_a_border_go_by_their_own_numbers() {
+    let host = series("a");
+    let mut encoder = encoder(1 << 20, usize::MAX);
+    for (at, shard) in [(99, 1), (100, 4)] {
+        push_at(&mut encoder, &host, &[at]);
+        let first = encoder.close().expect("it has a row");
+        assert_eq!(first.shard, None, "no number of another epoch is tried");
+        first.learn(&reply_with_border(shard));
+    }
+    push_at(&mut encoder, &host, &[101, 7, 102, 8]);
+    let frames: Vec<_> = all(&mut encoder).into_iter().map(|made| (made.shard, made.rows)).collect();
+    assert_eq!(frames, [(Some(ShardId(1)), vec![3, 5]), (Some(ShardId(4)), vec![2, 4])]);
+}
+
+#[test]
+fn a_row_does_not_overtake_one_from_before_the_border_was_known() {
+    let host = series("a");
+    let mut encoder = encoder(1 << 20, usize::MAX);
+    push_at(&mut encoder, &host, &[101]);
+    let first = encoder.close().expect("it has a row");
+    push_at(&mut encoder, &host, &[105]);
+    first.by_keys(1)[0].as_ref().expect("it fits").learn(&reply_with_border(4));
+    assert_eq!(rows(&push_at(&mut encoder, &host, &[105])), [(1, (105, None))].into());
+    assert_eq!(rows(&all(&mut encoder)), [(2, (105, Some(ShardId(4))))].into());
+}
