@@ -100,6 +100,7 @@ impl Catalogue {
                 catalogue.recoveries.done.clear();
             }
             catalogue.departures.extend(lost.iter().map(|node| (*node, Departure::IsLost)));
+            catalogue.remove_readers_on(&lost);
             for shard in catalogue.shards.clone().into_values() {
                 let is_stalled = stalled.contains(&shard.id);
                 catalogue.remove_lost_replicas(shard, &lost, is_stalled, now)?;
@@ -129,6 +130,11 @@ impl Catalogue {
             && switching.is_none_or(|moving| keeps_majority(&moving.voters_of(&shard), lost));
         let recovers = is_recovering || is_stalled || shard.former.is_some() || !has_majority;
         shard.replicas.extend(if recovers { moving } else { switching }.and_then(|moving| moving.to));
+        if recovers {
+            // A reader may have the longest log that is left. The planner adds readers to the next incarnation.
+            shard.replicas.extend(self.take_readers(id));
+            self.repeat_seals(id);
+        }
         shard.replicas.retain(|replica| !lost.contains(&replica.node));
         if shard.replicas.is_empty() {
             let node = self.complete_seats(id, Vec::new()).first().copied().ok_or(Refused::NoNodeFor(id))?;
@@ -165,6 +171,7 @@ impl Catalogue {
                     self.recoveries.done.insert(id, recovery.reports.values().all(Option::is_none));
                     self.recoveries.pending.remove(&id);
                     self.shards.insert(id, next);
+                    self.repeat_seals(id);
                     self.choose_leader(id);
                     self.change([Section::Recoveries, Section::Shards]);
                 }
@@ -178,7 +185,12 @@ impl Catalogue {
         let Some(mut recovery) = self.recoveries.pending.remove(&id) else { return };
         let survivors = self.shards[&id].members();
         recovery.reports.retain(|replica, _| survivors.contains_key(replica));
-        let best = recovery.reports.iter().max_by_key(|(_, last)| **last).map(|(replica, _)| survivors[replica]);
+        // The seed becomes a voter, so among equal logs it should not be in a region of readers.
+        let readers = self.reader_rules(self.placement_of(id));
+        let logs = recovery.reports.iter().map(|(replica, last)| (survivors[replica], *last));
+        let best = logs
+            .max_by_key(|(node, last)| (*last, !readers.contains_key(&self.nodes[node].region)))
+            .map(|(node, _)| node);
         recovery.next = best.filter(|_| recovery.reports.len() == survivors.len()).map(|preferred| {
             let incarnation = Incarnation(self.shards[&id].incarnation.0.saturating_add(1));
             let seats = ReplicaNodes { nodes: self.complete_seats(id, vec![preferred]), preferred };
@@ -190,12 +202,15 @@ impl Catalogue {
     /// Adds as many nodes to `taken` as the rules of the shard want and allow.
     fn complete_seats(&self, shard: ShardId, taken: Vec<NodeId>) -> Vec<NodeId> {
         let sites = Sites::of(self);
-        let mut load = Load::empty(&sites, self.staying(&BTreeSet::new()).into_iter().map(|(node, _)| node));
+        let placement = self.placement_of(shard);
+        let nodes: Vec<NodeId> = self.staying(&BTreeSet::new()).into_iter().map(|(node, _)| node).collect();
+        let demand = sites.demand_beside_readers(&self.rules(placement), &self.reader_rules(placement), &nodes);
+        let mut load = Load::empty(&sites, nodes.into_iter());
         for other in self.shards.values().filter(|other| other.id != shard) {
             let next = self.recoveries().get(&other.id).and_then(|recovery| recovery.next.as_ref());
             next.unwrap_or(other).replicas.iter().for_each(|replica| load.add(&sites, replica.node));
         }
-        load.complete(&sites, &sites.demand(&self.rules(self.placement_of(shard))), taken)
+        load.complete(&sites, &demand, taken)
     }
 
     /// Refuses another change of a shard's replicas while it is being recovered.

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use meridian_types::{DatabaseId, FieldType, RestoreId, ShardId, Timestamp, Token, TokenHash};
 use serde::{Deserialize, Serialize};
 
-pub use self::placements::SavedPlacement;
 use self::placements::StagedPlacement;
+pub use self::placements::{SavedEpoch, SavedPlacement};
 use crate::catalogue::{Catalogue, Shard};
 use crate::codec::{self, DecodeError};
 use crate::fields::FieldTypes;
@@ -41,7 +41,7 @@ pub enum RestoreStage {
     Renew,
     /// Never gives a database an id below this one: restored shards refuse those that their cluster had dropped.
     SkipIdsBelow(DatabaseId),
-    /// A placement, whose shards get ids and replicas, and do not run yet.
+    /// A placement, without its epochs.
     Placement(SavedPlacement),
     /// A database. Its policies keep their ids in a full restore, and get new ones otherwise.
     Database(SavedDatabase),
@@ -51,6 +51,8 @@ pub enum RestoreStage {
     Token(TokenHash, Token),
     /// Starts the shards, of which one replica each has the files. They keep no rows before these times.
     Start(BTreeMap<DatabaseId, Timestamp>),
+    /// The next epoch of a placement, whose shards get ids and replicas, and do not run yet.
+    Epoch(String, SavedEpoch),
 }
 
 impl RestoreStage {
@@ -136,6 +138,24 @@ impl Catalogue {
         }
     }
 
+    /// Refuses a restore into a placement whose epochs are about to change.
+    fn check_not_resizing(&self, name: &str) -> Result<(), Refused> {
+        let Some(resize) = self.resizes().get(name) else { return Ok(()) };
+        let placement = name.to_owned();
+        Err(match resize.shards.len() {
+            0 => Refused::CancellingResize(placement),
+            to => Refused::Resizing { placement, from: self.newest_shards(name).len(), to },
+        })
+    }
+
+    /// Returns the time from which a restored or recovered shard must refuse points: the end of its epoch, unless that
+    /// is the newest. A resize under way seals the shard again by itself.
+    pub fn seal_for_seed(&self, shard: ShardId) -> Option<Timestamp> {
+        let mut staged = self.restores().values().flat_map(|restore| restore.placements.values());
+        let epoch = self.epoch_of(shard).or_else(|| staged.find_map(|placement| placement.epoch_of(shard)))?;
+        Some(epoch.range.end()).filter(|end| *end < Timestamp::END)
+    }
+
     /// Aborts the restores that `is_meant` names.
     pub(crate) fn abort_restores(&mut self, is_meant: impl Fn(&PendingRestore) -> bool) {
         let meant: Vec<RestoreId> =
@@ -147,7 +167,7 @@ impl Catalogue {
         match (&name, self.policies().0.keys().next()) {
             (Some(name), _) => self.check_not_restoring(None).and_then(|()| self.check_free_name(name))?,
             (None, Some(existing)) => return Err(Refused::NotEmpty(existing.clone())),
-            (None, None) => {}
+            (None, None) => self.placements.keys().try_for_each(|name| self.check_not_resizing(name))?,
         }
         self.abort_restores(|earlier| name.is_none() || earlier.name == name);
         self.restores.pending.insert(id, PendingRestore { name, ..PendingRestore::default() });
@@ -169,12 +189,10 @@ impl Catalogue {
             _ if restore.name.is_some() => return Err(malformed("only a full restore has this step")),
             RestoreStage::SkipIdsBelow(id) => self.counters.next_database = self.counters.next_database.max(id.0),
             RestoreStage::Placement(placement) => self.stage_placement(restore, placement)?,
+            RestoreStage::Epoch(placement, epoch) => self.stage_epoch(restore, placement, epoch)?,
             RestoreStage::Token(hash, token) => _ = restore.tokens.insert(*hash, token.clone()),
             RestoreStage::Start(cutoffs) => {
-                self.checked(|catalogue| {
-                    catalogue.start_shards(restore);
-                    Ok(())
-                })?;
+                self.checked(|catalogue| catalogue.start_shards(restore))?;
                 restore.databases.values_mut().for_each(|database| database.keep_from(cutoffs));
                 restore.is_started = true;
             }

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::catalogue::{Catalogue, Database};
 use crate::fields::FieldTypes;
 use crate::reply::{Refused, Reply};
+use crate::resize::Publication;
+use crate::restore::SavedEpoch;
 use crate::sections::Section;
 
 /// A database with its retention policies, without their fields. Stored.
@@ -84,6 +86,15 @@ impl Catalogue {
             && self.fences().keys().eq(later.fences().keys())
     }
 
+    /// Leaves out the resizes that are not published, with their empty shards.
+    #[must_use]
+    pub fn without_resizes(mut self) -> Self {
+        while let Some(placement) = self.resizes().keys().next().cloned() {
+            self.discard_resize(&placement);
+        }
+        self
+    }
+
     /// Encodes the catalogue without what each backup changes, so that backups can share the file.
     pub fn encode_for_backup(mut self) -> Vec<u8> {
         self.counters.version = 0;
@@ -98,9 +109,19 @@ impl Catalogue {
         DatabaseId(self.counters.next_database)
     }
 
-    /// Returns the epochs of a placement.
+    /// Returns the epochs of a placement, oldest first.
     pub fn epochs_of(&self, placement: &str) -> Vec<Epoch> {
         self.epochs.values().filter(|epoch| self.placement_of_epoch(epoch.id) == placement).cloned().collect()
+    }
+
+    /// Returns the epochs of a placement as a restore stages them.
+    pub fn saved_epochs(&self, placement: &str) -> Vec<SavedEpoch> {
+        let epochs = self.epochs_of(placement).into_iter().map(|epoch| SavedEpoch {
+            publication: self.publication(epoch.id).cloned(),
+            request_floor: self.request_floor(epoch.id),
+            epoch,
+        });
+        epochs.collect()
     }
 
     /// Returns all databases. Those of a cluster before version 0.3 get the policies that an upgrade would give them.
@@ -123,6 +144,24 @@ impl Catalogue {
             vacant: self.policies.vacant.get(&name).cloned(),
             limits: self.limits.get(&name).map(|record| record.limits).unwrap_or_default(),
             name,
+        }
+    }
+
+    /// Repeats the changes of epochs that this outdated copy has missed, as the oldest row of each shard proves them.
+    /// New shards get rows only once they are published, and rows before their border once the old shards are gone.
+    pub fn learn_epochs(&mut self, oldest_rows: &BTreeMap<ShardId, Timestamp>, now: Timestamp) {
+        for (placement, resize) in self.resizes().clone() {
+            let border = resize.shards.iter().filter_map(|shard| oldest_rows.get(shard)).min();
+            if let Some(epoch) = border.and_then(|border| self.publish_resize(&placement, *border)) {
+                self.resizes.published.insert(epoch, Publication { time: now, delayed_by: None });
+            }
+        }
+        for (shard, oldest) in oldest_rows {
+            let placement = self.placement_of(*shard).to_owned();
+            while let Some(epoch) = self.epoch_of(*shard).filter(|epoch| *oldest < epoch.range.start()) {
+                self.resizes.request_floors.insert(epoch.id, now);
+                self.remove_oldest_epoch(&placement);
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{join_all, try_join, try_join_all};
+use futures::future::{join, join_all, try_join, try_join_all};
 use futures::{StreamExt, TryStreamExt, stream};
 use meridian_archive::{BackupContent, BackupWriter, SavedFile, SavedShard};
 use meridian_proto::v1;
@@ -140,16 +140,38 @@ impl<'a> BackupAttempt<'a> {
     async fn copy_tail(&self, writer: &BackupWriter, shard: &PinnedShard) -> Result<Vec<SavedFile>, Failure> {
         let mut tail = Vec::new();
         let mut from_index = shard.reply.next_index;
-        while shard.reply.last.is_some_and(|last| from_index <= last.index) {
-            let request = v1::ReadLogRequest { pin: Some(shard.pin), from_index, last: shard.reply.last };
-            let part = self.session.call_for(SOURCE_PATIENCE, Router::read_log, request).await;
-            let part = part.map_err(|failure| self.blame(shard.pin, failure))?;
+        while let Some(part) = self.read_log(shard, from_index).await? {
             if !part.entries.is_empty() {
                 tail.push(put_whole(writer, &format!("tail-{from_index}"), part.entries).await?);
             }
             from_index = part.next_index;
         }
         Ok(tail)
+    }
+
+    /// Reads the next part of a tail; `None` at its end.
+    pub(super) async fn read_log(
+        &self,
+        shard: &PinnedShard,
+        from_index: u64,
+    ) -> Result<Option<v1::ReadLogReply>, Failure> {
+        if shard.reply.last.is_none_or(|last| from_index > last.index) {
+            return Ok(None);
+        }
+        let request = v1::ReadLogRequest { pin: Some(shard.pin), from_index, last: shard.reply.last };
+        let part = self.session.call_for(SOURCE_PATIENCE, Router::read_log, request).await;
+        part.map(Some).map_err(|failure| self.blame(shard.pin, failure))
+    }
+
+    /// Reads a pinned file into memory; `None` if the snapshot has none of this name.
+    pub(super) async fn read_whole(&self, shard: &PinnedShard, name: &str) -> Result<Option<Vec<u8>>, Failure> {
+        let Some((number, file)) = (0..).zip(&shard.reply.files).find(|(_, file)| file.name == name) else {
+            return Ok(None);
+        };
+        let (sender, mut receiver) = mpsc::channel(1);
+        let content = stream::poll_fn(move |context| receiver.poll_recv(context)).map(Vec::from).concat();
+        let (read, content) = join(self.read_file(shard.pin, number, file.bytes, sender), content).await;
+        read.map(|()| Some(content)).map_err(|failure| self.blame(shard.pin, failure))
     }
 
     async fn copy_files(

@@ -45,7 +45,7 @@ pub(super) async fn pin(attempt: &BackupAttempt<'_>) -> Result<PinnedCluster, Fa
 /// Returns the catalogue, and the last entry of each of its shards.
 async fn take_cut(session: &AdminSession) -> Result<(Catalogue, BTreeMap<u32, v1::LogId>), Failure> {
     let leaders = assign(session, |_, leader| leader).await?;
-    let before = session.catalogue().await?;
+    let before = session.catalogue().await?.without_resizes();
     if before.restores().values().any(|restore| restore.name.is_none()) {
         return Err(Refused::Restoring("the cluster".into()).into());
     }
@@ -61,23 +61,25 @@ async fn take_cut(session: &AdminSession) -> Result<(Catalogue, BTreeMap<u32, v1
     let confirmed = join_all(confirmed.map(|call| session.within(LEADER_MAX, call))).await;
     let mut ends = BTreeMap::new();
     for ((shards, begun), confirmed) in leaders.values().zip(begun).zip(confirmed) {
-        ends.extend(shards.iter().map(|shard| shard.shard).zip(begun?.applied));
-        confirmed?;
+        ends.extend(shards.iter().map(|shard| shard.shard).zip(begun.map_err(of_leader)?.applied));
+        confirmed.map_err(of_leader)?;
     }
-    // A field is in the catalogue before any shard has it.
-    let after = session.catalogue().await?;
+    // A field is in the catalogue before any shard has it, and an epoch before its shards have rows.
+    let after = session.catalogue().await?.without_resizes();
     if !before.has_layout_of(&after) || ends.len() != after.shards().len() {
         return Err(changed());
     }
     Ok((if Mutant::CatalogueFirst.is_planted() { before } else { after }, ends))
 }
 
-/// Gives each shard to the node that `choose` names, which is told the leader. Fails if a group has none.
+/// Gives each shard to the node that `choose` names, which is told the leader. Fails if a group has none. Leaves out
+/// the shards of a resize that is not published: they have no rows, and may never get a leader.
 async fn assign(
     session: &AdminSession,
     choose: impl Fn(&GroupHealth, NodeId) -> NodeId,
 ) -> Result<ShardsByNode, Failure> {
-    let status = session.status().await?;
+    let mut status = session.status().await?;
+    status.shards.retain(|shard| shard.range.is_some());
     let health = ClusterHealth::of(&status);
     let down = group_names(health.groups().iter().filter(|group| group.leader.is_none()).map(|group| group.id));
     if !down.is_empty() {
@@ -100,6 +102,11 @@ fn check_covers(assigned: &ShardsByNode, catalogue: &Catalogue) -> Result<(), Fa
         true => Err(Failure::new(Code::NotReady, "the cluster is not formed yet")),
         false => Err(changed()),
     }
+}
+
+/// A node that lacks a shard which it has just led is no reason to give up: the shard has expired or moved.
+fn of_leader(failure: Failure) -> Failure {
+    if failure.code == Code::NoGroup { changed() } else { failure }
 }
 
 fn changed() -> Failure {

@@ -4,9 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::health::{group_names, list};
+use meridian_engine::{MANIFEST, SavedManifest};
 use meridian_meta::Catalogue;
+use meridian_node::written_time_spans;
 use meridian_proto::v1;
-use meridian_types::{Code, DatabaseId, Failure, FieldType, LogPosition, NodeId, ShardId};
+use meridian_raft::decode_tail;
+use meridian_types::{Code, DatabaseId, Failure, FieldType, LogPosition, NodeId, ShardId, Timestamp};
 
 use super::attempt::{BackupAttempt, PinnedShard, SOURCE_PATIENCE};
 use super::{BackupSource, PinnedCluster};
@@ -31,6 +34,9 @@ pub(super) async fn pin(attempt: &BackupAttempt<'_>, first: &v1::ClusterStatusRe
         session.notice(format!("no replica of {lost} has survived: these rows are not in the backup"));
     }
     let mut shards: Vec<PinnedShard> = best.into_values().collect();
+    catalogue.learn_epochs(&oldest_rows(attempt, &catalogue, &shards).await?, session.env.clock.wall());
+    let mut catalogue = catalogue.without_resizes();
+    shards.retain(|shard| catalogue.shards().contains_key(&ShardId(shard.pin.shard)));
     shards.sort_by_key(|shard| shard.reply.fence);
     complete(session, &mut catalogue, &shards)?;
     Ok(PinnedCluster { catalogue, shards })
@@ -55,6 +61,45 @@ async fn best_catalogue(session: &AdminSession, nodes: &BTreeSet<NodeId>) -> Res
     }
     let catalogue = best.as_ref().map(decode_catalogue).transpose()?.filter(Catalogue::is_formed);
     catalogue.ok_or_else(|| Failure::new(Code::Unreachable, "no node answers that knows the shards"))
+}
+
+/// Returns the time of the oldest row in each shard that could have one before its epoch.
+async fn oldest_rows(
+    attempt: &BackupAttempt<'_>,
+    catalogue: &Catalogue,
+    shards: &[PinnedShard],
+) -> Result<BTreeMap<ShardId, Timestamp>, Failure> {
+    let first_epochs = catalogue.epochs().values().filter(|epoch| epoch.range.start() == Timestamp::MIN);
+    let unbounded: BTreeSet<ShardId> = first_epochs.flat_map(|epoch| epoch.table.shards()).copied().collect();
+    let mut oldest = BTreeMap::new();
+    for shard in shards {
+        let id = ShardId(shard.pin.shard);
+        if !unbounded.contains(&id) {
+            oldest.extend(oldest_row(attempt, shard).await?.map(|time| (id, time)));
+        }
+    }
+    Ok(oldest)
+}
+
+async fn oldest_row(attempt: &BackupAttempt<'_>, shard: &PinnedShard) -> Result<Option<Timestamp>, Failure> {
+    let mut oldest = None;
+    if let Some(bytes) = attempt.read_whole(shard, MANIFEST).await? {
+        let manifest = SavedManifest::decode(&bytes).map_err(|error| unreadable(shard, error))?;
+        oldest = manifest.time_spans().map(|(_, span)| *span.start()).min();
+    }
+    let mut from_index = shard.reply.next_index;
+    while let Some(part) = attempt.read_log(shard, from_index).await? {
+        from_index = part.next_index;
+        if !part.entries.is_empty() {
+            let tail = decode_tail(part.entries).map_err(|error| unreadable(shard, error))?;
+            oldest = written_time_spans(&tail).map(|(_, span)| *span.start()).chain(oldest).min();
+        }
+    }
+    oldest.map(Timestamp::new).transpose().map_err(|error| unreadable(shard, error))
+}
+
+fn unreadable(PinnedShard { pin, .. }: &PinnedShard, why: impl std::fmt::Display) -> Failure {
+    Failure::new(Code::DamagedBackup, format!("{} on {} cannot be read: {why}", ShardId(pin.shard), NodeId(pin.node)))
 }
 
 /// Adds the databases and fields that only the shards know. Those with the newest fences come last.

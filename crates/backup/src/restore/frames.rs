@@ -92,6 +92,11 @@ impl TargetFrames {
         *shape += 1;
         let mut values = Vec::with_capacity(columns.len());
         for epoch in epochs {
+            // A frame without rows never fills, and would hold the keys of all series.
+            let times = epoch.range.start().nanos()..epoch.range.end().nanos();
+            if !rows.times.iter().any(|time| times.contains(time)) {
+                continue;
+            }
             let shard = epoch.table.shard(slot);
             let frame = open.entry(shard).or_insert_with(|| FrameBuilder::bounded(*bytes_max));
             let place = frame.by_key(&plan.measurement, rows.key.clone())?;

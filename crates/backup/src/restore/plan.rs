@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::health::{group_names, list};
 use meridian_meta::{
-    Catalogue, Command, PLACEMENT_DEFAULT, Refused, Reply, RestoreStage, RestoreStep, Rules, SavedDatabase,
-    SavedPlacement,
+    Catalogue, Command, PLACEMENT_DEFAULT, ReaderRules, Refused, Reply, RestoreStage, RestoreStep, Rules,
+    SavedDatabase, SavedPlacement,
 };
 use meridian_types::{Code, Failure, GroupId, NodeId, RestoreId, split_policy};
 
@@ -72,13 +72,11 @@ impl RestorePlan {
     }
 
     fn of_cluster(saved: &Catalogue, target: &Catalogue, absent: &BTreeSet<NodeId>, ignore_placement: bool) -> Self {
-        let placements = saved.placements().keys().map(|name| {
-            RestoreStage::Placement(SavedPlacement {
-                name: name.clone(),
-                rules: rules_for(name, saved, target, ignore_placement),
-                epochs: saved.epochs_of(name),
-                absent: absent.clone(),
-            })
+        let placements = saved.placements().keys().flat_map(|name| {
+            let (rules, readers) = rules_for(name, saved, target, ignore_placement);
+            let placement = SavedPlacement { name: name.clone(), rules, readers, absent: absent.clone() };
+            let epochs = saved.saved_epochs(name).into_iter().map(|epoch| RestoreStage::Epoch(name.clone(), epoch));
+            [RestoreStage::Placement(placement)].into_iter().chain(epochs)
         });
         let stages = placements.chain([RestoreStage::SkipIdsBelow(saved.next_database())]).collect();
         Self { name: None, databases: saved.saved_databases(), stages }
@@ -101,6 +99,7 @@ impl RestorePlan {
         for step in [RestoreStep::Begin(self.name.clone())].into_iter().chain(stages).chain([RestoreStep::Publish]) {
             let why = match target.apply(&Command::Restore(id, step)) {
                 Reply::Refused(Refused::Unfulfilled(shortage)) => shortage.to_string(),
+                Reply::Refused(lack @ Refused::Placement { .. }) => lack.to_string(),
                 Reply::Refused(Refused::NoPlacement(name)) => {
                     format!(
                         "the cluster lacks the database's placement {name:?}: make it by `meridian placement apply`"
@@ -130,10 +129,12 @@ fn policy_alone(database: &SavedDatabase, name: &str) -> Option<SavedDatabase> {
 }
 
 /// A default placement that never got rules has only a number of replicas. It must not lower that of the target.
-fn rules_for(placement: &str, saved: &Catalogue, target: &Catalogue, ignore_placement: bool) -> Rules {
-    let wanted = saved.rules(placement);
-    let own = target.rules(if target.placements().contains_key(placement) { placement } else { PLACEMENT_DEFAULT });
-    if ignore_placement || !saved.has_rules(placement) && own.copies() >= wanted.copies() { own } else { wanted }
+fn rules_for(placement: &str, saved: &Catalogue, target: &Catalogue, ignore_placement: bool) -> (Rules, ReaderRules) {
+    let own = if target.placements().contains_key(placement) { placement } else { PLACEMENT_DEFAULT };
+    let has_enough = target.rules(own).copies() >= saved.rules(placement).copies();
+    let keeps_own = ignore_placement || !saved.has_rules(placement) && has_enough;
+    let (catalogue, name) = if keeps_own { (target, own) } else { (saved, placement) };
+    (catalogue.rules(name), catalogue.reader_rules(name))
 }
 
 fn describe(session: &AdminSession, StoredBackup { index, .. }: &StoredBackup<'_>) {

@@ -51,6 +51,7 @@ impl Catalogue {
             if !self.placements.contains_key(&policy.stored.placement) {
                 return Err(Refused::NoPlacement(policy.stored.placement.clone()));
             }
+            self.check_not_resizing(&policy.stored.placement)?;
             policy.stored.id = DatabaseId(next);
             // No shard has expired rows of the new id.
             policy.kept_from = None;
@@ -92,7 +93,8 @@ impl Catalogue {
         self.policies.names.0.insert(database.name.clone(), policies);
         self.policies.vacant.extend(database.vacant.clone().map(|settings| (database.name.clone(), settings)));
         if database.limits != DatabaseLimits::default() {
-            self.limits.insert(database.name.clone(), LimitRecord { limits: database.limits, is_full: false });
+            self.limits
+                .insert(database.name.clone(), LimitRecord { limits: database.limits, ..LimitRecord::default() });
         }
     }
 

@@ -3,15 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_types::limits::{PLACEMENTS_MAX, SHARDS_MAX};
-use meridian_types::{Epoch, NodeId, ReplicaId, ShardId, SlotTable, identifier_is_valid};
+use meridian_types::limits::{EPOCHS_MAX, PLACEMENTS_MAX, SHARD_ID_MAX, SHARDS_MAX};
+use meridian_types::{Epoch, NodeId, ReplicaId, ShardId, SlotTable, Timestamp, identifier_is_valid};
 use serde::{Deserialize, Serialize};
 
 use super::{PendingRestore, malformed};
 use crate::catalogue::{Catalogue, Placement, Shard};
-use crate::place::{Load, place};
+use crate::place::{Load, ReplicaNodes, place};
 use crate::placement::{PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, PlacementEpoch, Rules};
+use crate::readers::ReaderRules;
 use crate::reply::Refused;
+use crate::resize::Publication;
 use crate::sections::Section;
 use crate::sites::Sites;
 
@@ -22,17 +24,38 @@ pub struct SavedPlacement {
     pub name: String,
     /// Rules that it gets.
     pub rules: Rules,
-    /// Epochs, with the ids that the shards have in the backup.
-    pub epochs: Vec<Epoch>,
+    /// Readers that it gets once it is published.
+    pub readers: ReaderRules,
     /// Nodes that are down, and get no replica.
     pub absent: BTreeSet<NodeId>,
+}
+
+/// An epoch of a backup. Each is staged by itself, because the slot tables of a placement may not fit one command.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SavedEpoch {
+    /// The epoch, with the ids that the shards have in the backup.
+    pub epoch: Epoch,
+    /// Record of the resize that has begun it.
+    pub publication: Option<Publication>,
+    /// As [`Catalogue::request_floor`] returns it.
+    pub request_floor: Option<Timestamp>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct StagedPlacement {
     saved: SavedPlacement,
+    /// Oldest first.
+    epochs: Vec<SavedEpoch>,
     /// The new shards, by their ids in the backup.
     pub(super) shards: BTreeMap<ShardId, Shard>,
+}
+
+impl StagedPlacement {
+    /// Returns the saved epoch of a new shard.
+    pub(super) fn epoch_of(&self, new: ShardId) -> Option<&Epoch> {
+        let (old, _) = self.shards.iter().find(|(_, shard)| shard.id == new)?;
+        self.epochs.iter().map(|saved| &saved.epoch).find(|epoch| epoch.table.shards().contains(old))
+    }
 }
 
 /// Returns the name of a placement until it is published. No other one can have a slash.
@@ -49,35 +72,74 @@ impl Catalogue {
         if restore.placements.contains_key(&saved.name) {
             return Ok(());
         }
-        if !identifier_is_valid(&saved.name) || saved.name == PLACEMENT_CATALOGUE || saved.epochs.is_empty() {
-            return Err(malformed("a placement has a wrong name, or no shards"));
+        if !identifier_is_valid(&saved.name) || saved.name == PLACEMENT_CATALOGUE {
+            return Err(malformed("a placement has a wrong name"));
         }
         self.check_rules(&saved.name, &saved.rules, &saved.absent)?;
-        let ids: BTreeSet<ShardId> = saved.epochs.iter().flat_map(|epoch| epoch.table.shards()).copied().collect();
-        let last = restore.shards().map(|(_, shard)| shard.id).fold(self.last_shard(), ShardId::max);
-        let count = (restore.shards().count() + ids.len()) as u32;
-        if count > SHARDS_MAX || last.0.checked_add(count + 1).is_none() {
-            return Err(Refused::ShardCount(count));
-        }
-        let sites = Sites::of(self);
-        let mut load = Load::empty(&sites, self.staying(&saved.absent).into_iter().map(|(node, _)| node));
-        restore.shards().flat_map(|(_, shard)| &shard.replicas).for_each(|replica| load.add(&sites, replica.node));
-        let seats = place(&mut load, &sites, &sites.demand(&saved.rules), ids.len() as u32);
-        let seats = seats.expect("it was checked that the nodes are there");
-        let mut shards = BTreeMap::new();
-        for ((old, seats), new) in ids.into_iter().zip(seats).zip(last.0 + 1..) {
-            // The files name the members, so no replica may form the group.
-            shards.insert(old, Shard { former: None, ..self.seat_shard(ShardId(new), &seats) });
-        }
-        restore.placements.insert(saved.name.clone(), StagedPlacement { saved: saved.clone(), shards });
+        self.check_readers(&saved.name, &saved.rules, &saved.readers, &BTreeSet::new())?;
+        let staged = StagedPlacement { saved: saved.clone(), epochs: Vec::new(), shards: BTreeMap::new() };
+        restore.placements.insert(saved.name.clone(), staged);
         Ok(())
     }
 
-    pub(super) fn start_shards(&mut self, restore: &PendingRestore) {
-        for StagedPlacement { saved, shards } in restore.placements.values() {
+    pub(super) fn stage_epoch(
+        &mut self,
+        restore: &mut PendingRestore,
+        placement: &str,
+        saved: &SavedEpoch,
+    ) -> Result<(), Refused> {
+        let staged = restore.placements.get(placement).ok_or_else(|| malformed("an epoch has no placement"))?;
+        if staged.epochs.contains(saved) {
+            return Ok(());
+        }
+        let ids = saved.epoch.table.shards();
+        if staged.epochs.len() >= EPOCHS_MAX || ids.iter().any(|id| staged.shards.contains_key(id)) {
+            return Err(malformed("a placement has too many epochs, or a shard in two of them"));
+        }
+        let last = restore.shards().map(|(_, shard)| shard.id).fold(self.last_shard(), ShardId::max);
+        let count = (restore.shards().count() + ids.len()) as u32;
+        if count > SHARDS_MAX {
+            return Err(Refused::ShardCount(count));
+        }
+        if last.0.saturating_add(count) > SHARD_ID_MAX {
+            return Err(Refused::ShardIds(last));
+        }
+        let seats = self.seats_for(restore, &staged.saved, saved)?;
+        let staged = restore.placements.get_mut(placement).expect("it was just found");
+        for ((old, seats), new) in ids.iter().zip(seats).zip(last.0 + 1..) {
+            // The files name the members, so no replica may form the group.
+            staged.shards.insert(*old, Shard { former: None, ..self.seat_shard(ShardId(new), &seats) });
+        }
+        staged.epochs.push(saved.clone());
+        Ok(())
+    }
+
+    /// Spreads shards as the planner does: those of a resize by themselves, and all others together.
+    fn seats_for(
+        &self,
+        restore: &PendingRestore,
+        placement: &SavedPlacement,
+        saved: &SavedEpoch,
+    ) -> Result<Vec<ReplicaNodes>, Refused> {
+        self.check_rules(&placement.name, &placement.rules, &placement.absent)?;
+        let sites = Sites::of(self);
+        let nodes: Vec<NodeId> = self.staying(&placement.absent).into_iter().map(|(node, _)| node).collect();
+        let demand = sites.demand_beside_readers(&placement.rules, &placement.readers, &nodes);
+        let others = restore.shards().flat_map(|(_, shard)| &shard.replicas).map(|replica| replica.node);
+        let mut load = Load::empty(&sites, nodes.into_iter());
+        match saved.publication {
+            Some(_) => load = load.with_ties_broken_by(others),
+            None => others.for_each(|node| load.add(&sites, node)),
+        }
+        let seats = place(&mut load, &sites, &demand, saved.epoch.table.shards().len() as u32);
+        Ok(seats.expect("it was checked that the nodes are there"))
+    }
+
+    pub(super) fn start_shards(&mut self, restore: &PendingRestore) -> Result<(), Refused> {
+        for StagedPlacement { saved, epochs, shards } in restore.placements.values() {
             let name = staging_name(&saved.name);
             let copies = saved.rules.copies() as u8;
-            for epoch in &saved.epochs {
+            for SavedEpoch { epoch, publication, request_floor } in epochs {
                 let id = self.next_epoch();
                 let table = SlotTable::new(epoch.table.owners().iter().map(|old| shards[old].id).collect());
                 let table = table.expect("each slot has an owner again");
@@ -85,11 +147,15 @@ impl Catalogue {
                 let made = PlacementEpoch { placement: name.clone(), first, replica: ReplicaId(0), copies };
                 self.placement_epochs.insert(id, made);
                 self.epochs.insert(id, Epoch { id, range: epoch.range, table });
+                self.resizes.published.extend(publication.clone().map(|record| (id, record)));
+                self.resizes.request_floors.extend(request_floor.map(|floor| (id, floor)));
             }
             self.shards.extend(shards.values().map(|shard| (shard.id, shard.clone())));
             self.insert_placement(name, &saved.rules);
         }
-        self.changed.extend([Section::Shards, Section::Epochs, Section::PlacementEpochs]);
+        self.changed.extend([Section::Shards, Section::Epochs, Section::PlacementEpochs, Section::Resizes]);
+        // Even a new cluster has one epoch of its own until the restore is published.
+        self.check_epoch_count(EPOCHS_MAX + 1)
     }
 
     pub(super) fn publish_placements(&mut self, restore: &PendingRestore) -> Result<(), Refused> {
@@ -102,6 +168,7 @@ impl Catalogue {
             self.placements.remove(&staged);
             self.rules.remove(&staged);
             self.insert_placement(name.clone(), &placement.saved.rules);
+            self.set_reader_rules(name, &placement.saved.readers);
             for epoch in self.placement_epochs.values_mut().filter(|epoch| epoch.placement == staged) {
                 epoch.placement.clone_from(name);
             }
@@ -113,6 +180,7 @@ impl Catalogue {
             let why = format!("the cluster would have over {PLACEMENTS_MAX} placements: drop those that it has");
             return Err(Refused::Contradiction(why));
         }
+        self.check_epoch_count(EPOCHS_MAX)?;
         let count = self.shards.len() as u32;
         if count > SHARDS_MAX { Err(Refused::ShardCount(count)) } else { Ok(()) }
     }
@@ -120,6 +188,14 @@ impl Catalogue {
     pub(super) fn discard_placements(&mut self, restore: &PendingRestore) {
         restore.shards().for_each(|(_, shard)| self.note_dropped(shard));
         restore.placements.keys().for_each(|name| self.remove_placement(&staging_name(name)));
+    }
+
+    fn check_epoch_count(&self, limit: usize) -> Result<(), Refused> {
+        if self.epochs.len() > limit {
+            let why = format!("the cluster would have over {EPOCHS_MAX} epochs with its own: restore into a new one");
+            return Err(Refused::Contradiction(why));
+        }
+        Ok(())
     }
 
     fn insert_placement(&mut self, name: String, rules: &Rules) {

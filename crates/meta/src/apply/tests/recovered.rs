@@ -3,7 +3,7 @@
 use meridian_types::{LogIndex, LogPosition};
 
 use super::*;
-use crate::RecoveryStep;
+use crate::{RecoveryStep, ResizeStep};
 
 const S1: ShardId = ShardId(1);
 
@@ -76,4 +76,35 @@ fn a_shard_whose_last_survivor_is_lost_too_starts_empty() {
     let done = seeded(&catalogue);
     apply_stored(&mut catalogue, &done);
     assert!(catalogue.recovered()[&S1]);
+}
+
+#[test]
+fn a_reader_is_a_survivor_but_no_part_of_a_majority() {
+    let mut catalogue = current(1);
+    catalogue.add_reader(S1, NodeId(4), None);
+    catalogue.add_reader(S1, NodeId(5), None);
+    assert_eq!(apply_stored(&mut catalogue, &recover(&[5])), None);
+    assert!(catalogue.recoveries().is_empty());
+    assert_eq!(apply_stored(&mut catalogue, &recover(&[1, 2])), None);
+    assert_eq!(report(&mut catalogue, 3, Some((1, 5))), None);
+    assert_eq!(report(&mut catalogue, 4, Some((1, 9))), Some(4));
+    assert_eq!(catalogue.readers(S1), []);
+}
+
+#[test]
+fn a_resize_does_not_rely_on_a_seal_that_a_recovery_may_lose() {
+    let mut catalogue = current(1);
+    catalogue.apply(&super::restored::resize(2));
+    (2..=3).for_each(|shard| _ = catalogue.apply(&Command::ConfirmFormed { shard: ShardId(shard) }));
+    let attempt = catalogue.resizes()["default"].seal.attempt;
+    catalogue.step_resize("default", attempt, &ResizeStep::Seal(at(50), None)).unwrap();
+    let attempt = catalogue.resizes()["default"].seal.attempt;
+    assert_eq!(apply_stored(&mut catalogue, &recover(&[1, 2])), None);
+    catalogue.step_resize("default", attempt, &ResizeStep::Publish { sealed: [S1].into(), now: at(0) }).unwrap_err();
+
+    report(&mut catalogue, 3, Some((1, 5)));
+    let attempt_of_seed = catalogue.version();
+    let done = seeded(&catalogue);
+    apply_stored(&mut catalogue, &done);
+    assert!(catalogue.resizes()["default"].seal.attempt > attempt_of_seed);
 }

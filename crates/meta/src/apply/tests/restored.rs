@@ -4,7 +4,7 @@ use meridian_types::RestoreId;
 use proptest::prelude::*;
 
 use super::*;
-use crate::{RestoreStage, RestoreStep, SavedDatabase, SavedPlacement};
+use crate::{PlacementChange, RestoreStage, RestoreStep, SavedDatabase, SavedPlacement};
 
 /// Has the database `a` with id 1, and has dropped id 2.
 fn saved() -> Catalogue {
@@ -22,23 +22,38 @@ fn commands(id: u64, name: Option<&str>, stages: Vec<RestoreStage>) -> Vec<Comma
 }
 
 fn full(id: u64) -> Vec<Command> {
-    let saved = saved();
-    let epochs = saved.epochs_of("default");
+    full_of(&saved(), id)
+}
+
+fn full_of(saved: &Catalogue, id: u64) -> Vec<Command> {
+    let readers = saved.reader_rules("default");
     let placement =
-        SavedPlacement { name: "default".into(), rules: Rules::anywhere(3), epochs, absent: [NodeId(1)].into() };
-    let stages = vec![
-        RestoreStage::Placement(placement),
+        SavedPlacement { name: "default".into(), rules: Rules::anywhere(3), readers, absent: [NodeId(1)].into() };
+    let mut stages = vec![RestoreStage::Placement(placement)];
+    stages.extend(saved.saved_epochs("default").into_iter().map(|epoch| RestoreStage::Epoch("default".into(), epoch)));
+    stages.extend([
         RestoreStage::SkipIdsBelow(saved.next_database()),
         RestoreStage::Database(saved.saved_databases().remove(0)),
         RestoreStage::Fields(DatabaseId(1), vec![("m".into(), "f".into(), FieldType::Str)]),
         RestoreStage::Start([(DatabaseId(1), at(40))].into()),
-    ];
+    ]);
     commands(id, None, stages)
 }
 
 fn alone(id: u64, name: &str) -> Vec<Command> {
     let database = SavedDatabase { name: name.into(), ..saved().saved_databases().remove(0) };
     commands(id, Some(name), vec![RestoreStage::Database(database)])
+}
+
+pub(super) fn resize(shards: u32) -> Command {
+    Command::ChangePlacement(PlacementChange {
+        name: "default".into(),
+        shards: Some(shards),
+        rules: Rules::anywhere(3),
+        readers: BTreeMap::new(),
+        start_in: span(1),
+        absent: BTreeSet::new(),
+    })
 }
 
 fn abort(id: u64) -> Command {
@@ -63,11 +78,11 @@ fn a_full_restore_replaces_the_shards_and_brings_its_ids_back() {
     target.apply(&create("smoke", false));
     assert_eq!(apply_stored(&mut target, &full(1)[0]), Some(Code::DatabaseExists));
     target.apply(&drop_("smoke"));
-    accept(&mut target, &full(1)[..6]);
+    accept(&mut target, &full(1)[..7]);
     assert!(target.databases().is_empty());
     assert_eq!(apply_stored(&mut target, &create("c", true)), Some(Code::Restoring));
 
-    accept(&mut target, &full(1)[6..]);
+    accept(&mut target, &full(1)[7..]);
     assert_eq!(shards(&target), [3, 4, 5]);
     assert!(!target.holds_copies(NodeId(1)));
     let saved = saved();
@@ -82,7 +97,7 @@ fn a_full_restore_replaces_the_shards_and_brings_its_ids_back() {
 
 #[test]
 fn another_run_replaces_an_interrupted_one_for_good() {
-    for done in [2, 6] {
+    for done in [3, 7] {
         let mut target = current(2);
         accept(&mut target, &full(1)[..done]);
         accept(&mut target, &full(2)[..1]);
@@ -120,6 +135,57 @@ fn an_outdated_catalogue_learns_from_its_shards() {
     assert_eq!(Catalogue::decode(&saved.encode_for_backup()).unwrap().saved_databases().len(), 2);
 }
 
+#[test]
+fn restored_shards_are_sealed_only_for_published_successors() {
+    let mut saved = saved();
+    saved.apply(&resize(2));
+    saved.learn_epochs(&[(ShardId(4), at(50))].into(), at(45));
+    saved.apply(&resize(7));
+    let saved = Catalogue::decode(&saved.without_resizes().encode_for_backup()).unwrap();
+    assert_eq!(shards(&saved), [1, 2, 3, 4, 5]);
+
+    let mut target = current(1);
+    for steps in full_of(&saved, 1).chunks(4) {
+        accept(&mut target, steps);
+        let seals: Vec<_> = (2..=6).map(|shard| target.seal_for_seed(ShardId(shard))).collect();
+        assert_eq!(seals, [Some(at(50)), Some(at(50)), Some(at(50)), None, None]);
+        assert_eq!(target.expired_epochs(at(1 << 60)), []);
+    }
+    assert_eq!(target.saved_epochs("default")[1].publication.as_ref().unwrap().time, at(45));
+    assert_eq!(apply_stored(&mut target, &resize(4)), None);
+}
+
+#[test]
+fn a_restore_and_a_resize_exclude_each_other() {
+    for steps in [full(1), alone(1, "old")] {
+        let mut target = current(2);
+        target.apply(&resize(4));
+        assert_eq!(steps.iter().find_map(|step| apply_stored(&mut target, step)), Some(Code::Resizing));
+        target.apply(&resize(2));
+        accept(&mut target, &steps[..2]);
+        assert_eq!(apply_stored(&mut target, &resize(4)), Some(Code::Restoring));
+    }
+}
+
+#[test]
+fn an_outdated_catalogue_learns_its_epochs_from_the_oldest_rows() {
+    let mut saved = saved();
+    saved.apply(&resize(2));
+    for (rows, starts) in [
+        (vec![(1, 10)], vec![Timestamp::MIN]),
+        (vec![(1, 10), (4, 70), (5, 60)], vec![Timestamp::MIN, at(60)]),
+        (vec![(5, 59)], vec![Timestamp::MIN]),
+    ] {
+        saved.learn_epochs(&rows.into_iter().map(|(shard, time)| (ShardId(shard), at(time))).collect(), at(99));
+        assert_eq!(Vec::from_iter(saved.epochs().values().map(|epoch| epoch.range.start())), starts);
+        saved.check().unwrap();
+    }
+    assert_eq!(shards(&saved), [4, 5]);
+    let mut target = current(1);
+    accept(&mut target, &full_of(&saved, 1));
+    assert_eq!(target.saved_epochs("default")[0].request_floor, Some(at(99)));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(4))]
 
@@ -128,9 +194,9 @@ proptest! {
         is_full: bool,
         others in prop::collection::vec(prop_oneof![
             6 => any_command(),
-            1 => prop::sample::select([full(1), alone(2, "b"), vec![abort(1)]].concat()),
+            1 => prop::sample::select([full(1), alone(2, "b"), vec![abort(1), resize(3)]].concat()),
             1 => prop::collection::vec(1_u32..6, 1..4).prop_map(|lost| super::recovered::recover(&lost)),
-        ], 7),
+        ], 8),
     ) {
         let mut target = current(2);
         for (step, other) in if is_full { full(1) } else { alone(1, "a") }.iter().zip(&others) {
