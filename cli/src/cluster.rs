@@ -156,6 +156,7 @@ fn say_without(status: &Status, args: &StatusArgs) -> Result<(), CliError> {
     if fates.iter().any(without::Fate::stops) {
         output::say("placements marked STOP need replicas elsewhere: see `meridian placement apply --help`");
     }
+    fates.iter().filter_map(without::Fate::reader_note).for_each(|note| output::say(&note));
     output::print(match args.json {
         true => serde_json::json!({ "without": fates }).to_string() + "\n",
         false => without::table(&fates),

@@ -103,11 +103,18 @@ fn catalogue(catalogue: &CatalogueReport) -> String {
     });
     found += &section(&["database", "name", "retention"], databases.collect());
     let shards = catalogue.shards.iter().map(|shard| {
-        let replicas: Vec<_> =
-            shard.replicas.iter().map(|replica| format!("{} {}", replica.node, replica.id)).collect();
-        vec![shard.id.clone(), shard.incarnation.clone(), shard.preferred.clone(), replicas.join(", ")]
+        let voters = shard.replicas.iter().map(|voter| format!("{} {}", voter.node, voter.id));
+        let readers = shard.readers.iter().map(|reader| format!("{} {} (reader)", reader.node, reader.id));
+        let replicas: Vec<_> = voters.chain(readers).collect();
+        vec![
+            shard.id.clone(),
+            shard.incarnation.clone(),
+            shard.preferred.clone(),
+            replicas.join(", "),
+            shard.times.clone(),
+        ]
     });
-    found += &section(&["shard", "incarnation", "preferred", "replicas"], shards.collect());
+    found += &section(&["shard", "incarnation", "preferred", "replicas", "times"], shards.collect());
     if !catalogue.dropped.is_empty() {
         found += &format!("dropped, and not yet forgotten by every shard: {}\n", catalogue.dropped.join(", "));
     }

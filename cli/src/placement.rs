@@ -2,6 +2,8 @@
 
 mod change; // effect of new rules
 mod removal; // `placement drop`
+mod resize; // effect of another number of shards
+mod wait; // applies a placement, and waits for its resize
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,10 +11,13 @@ use std::sync::Arc;
 use meridian_client::read_placement;
 use meridian_env::Class;
 use meridian_proto::v1;
-use meridian_types::{Code, Failure};
+use meridian_router::report::ResizeRecord;
+use meridian_types::limits::{START_IN_NANOS_MAX, START_IN_NANOS_MIN};
+use meridian_types::{Code, Duration, Failure, parse_duration};
 use serde::Serialize;
 
 use self::change::PlacementChange;
+use self::resize::ResizeEffect;
 use crate::cluster::ask_status;
 use crate::cluster::plan::{PlannedRecord, StuckRecord};
 use crate::confirm::Confirmation;
@@ -40,14 +45,15 @@ enum Command {
     Drop(removal::DropArgs),
 }
 
-/// Create a placement, or change the rules of one
+/// Create a placement, or change its rules or its number of shards
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The file is TOML:
 
   name = \"asia\"
-  shards = 8                                         # of a new placement; never changes
+  shards = 8                                         # another number resizes the placement
   voters = { seoul = 1, tokyo = 1, singapore = 1 }   # replicas by region; or anywhere: 3
+  readers = { london = 1 }                           # read-only replicas by region
   lead = [\"seoul\", \"tokyo\"]                          # regions of the leaders, the best first
   apart = [\"zone\", \"provider\"]                       # no two replicas of a shard share one
 
@@ -56,18 +62,32 @@ go on. On a terminal, it asks before it removes replicas. `default` is the place
 that name none, and `catalogue` is that of the catalogue's voters. A cluster that began on one
 machine gets further replicas by `voters = 3` for `default`.
 
+A resize moves no data: new shards take the points from a certain time on, and the old ones keep the
+earlier points until they expire. The command returns once that time is published. Until then,
+applying the old number cancels the resize; interrupting the command does not.
+
 Examples:
   meridian placement apply asia.toml --dry-run
   meridian placement apply asia.toml
+  meridian placement apply asia.toml --start-in 1h
   meridian db create orders --placement asia")]
 struct Apply {
     /// The file; - is stdin
     file: PathBuf,
+    /// For a resize: time until the new shards take the points, at least 1s [default: 10m]
+    #[arg(long, value_name = "SPAN", value_parser = start_in)]
+    start_in: Option<Duration>,
     #[command(flatten)]
     confirmation: Confirmation,
     /// Print the outcome as one JSON object
     #[arg(long)]
     json: bool,
+}
+
+fn start_in(text: &str) -> Result<Duration, String> {
+    let span = parse_duration(text).map_err(|error| error.to_string())?;
+    let is_allowed = (START_IN_NANOS_MIN..=START_IN_NANOS_MAX).contains(&span.nanos());
+    is_allowed.then_some(span).ok_or_else(|| "it must be at least 1s, and at most 365d".to_owned())
 }
 
 /// List the placements and their rules
@@ -101,32 +121,44 @@ struct Outcome {
     moves: Vec<PlannedRecord>,
     /// Copies that wait until another node is there.
     stuck: Vec<StuckRecord>,
+    /// Time from which the newest shards take the points, if there are older ones. In a dry run, the earliest one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    border: Option<String>,
 }
 
 async fn apply(args: &Apply, server: &Server) -> Result<(), CliError> {
     let placement = read_file(&args.file, server).await?;
     let name = placement.name.clone();
-    let mut admin = server.admin().await?;
-    let request = v1::PlanMovesRequest { placement: Some(placement.clone()), ..v1::PlanMovesRequest::default() };
-    let planned = server.ask(admin.plan_moves(request)).await.map_err(about_placement)?.into_inner();
+    let start_in = args.start_in.map(Duration::nanos);
     let status = ask_status(server).await?;
+    let before = status.reply().placements.iter().find(|known| known.name == name);
+    change::check_supported(&placement, before, status.reply())?;
+    let planned = wait::plan(&placement, start_in, server).await?;
     let change = PlacementChange::new(&placement, &status, &planned);
     output::say(&change::lead_warnings(&placement, &status));
     let goes_on = match change.loss() {
         Some(loss) => args.confirmation.confirm(&server.env, &loss, "yes").await?,
         None => !args.confirmation.dry_run,
     };
-    if goes_on {
-        let request = v1::ApplyPlacementRequest { placement: Some(placement.clone()) };
-        server.change(admin.apply_placement(request), server.deadline()).await.map_err(about_placement)?;
+    let resize = match goes_on {
+        true => ResizeEffect::applied(&placement, &planned, &wait::apply(&placement, start_in, server).await?)?,
+        false => ResizeEffect::planned(&planned, before),
+    };
+    let resized = resize.text(goes_on);
+    output::say(&resized);
+    if resized.is_empty() || change.affects_replicas() {
+        output::say(&change.text(goes_on));
     }
-    output::say(&change.text(goes_on));
+    if start_in.is_some() && (planned.resize.is_none() || before.is_some_and(|before| before.resize.is_some())) {
+        output::say("--start-in has no effect, because this command begins no resize");
+    }
     let outcome = Outcome {
         placement: name,
         state: if goes_on { "applied" } else { "planned" },
         is_new: change.is_new,
         removed_replicas: change.removed,
-        moves: planned.moves.iter().map(PlannedRecord::from).collect(),
+        moves: PlannedRecord::all(&planned),
+        border: resize.border().map(|border| border.to_string()),
         stuck: planned.stuck.iter().map(StuckRecord::from).collect(),
     };
     outcome.stuck.iter().for_each(|stuck| output::say(&stuck.text()));
@@ -165,46 +197,72 @@ async fn read_file(path: &Path, server: &Server) -> Result<v1::Placement, CliErr
     read_placement(&text).map_err(|error| CliError::usage(format!("{shown}: {error}"), help))
 }
 
+type RegionCounts = serde_json::Map<String, serde_json::Value>;
+
 /// A placement as `--json` prints it.
 #[derive(Debug, Serialize)]
 struct View {
     name: String,
+    /// Number of shards in the newest epoch.
     shards: u32,
     /// Number of copies of each shard.
     copies: u32,
     /// Copies in each region; null if they may be anywhere.
-    voters: Option<serde_json::Map<String, serde_json::Value>>,
+    voters: Option<RegionCounts>,
     lead: Vec<String>,
     apart: Vec<&'static str>,
+    /// Read-only replicas in each region.
+    readers: RegionCounts,
+    /// Number of shards in earlier epochs, which have not expired yet.
+    old_shards: usize,
+    resize: Option<ResizeRecord>,
 }
 
 impl From<v1::Placement> for View {
     fn from(placement: v1::Placement) -> Self {
         let apart = placement.apart().map(|apart| if apart == v1::Apart::Zone { "zone" } else { "provider" });
-        let (apart, v1::Placement { name, shards, voters, anywhere, lead, .. }) = (apart.collect(), placement);
+        let apart = apart.collect();
+        let resize = ResizeRecord::of(&placement);
+        let v1::Placement { name, shards, voters, anywhere, lead, readers, epochs, .. } = placement;
         let copies = anywhere + voters.iter().map(|region| region.voters).sum::<u32>();
         let regions = voters.into_iter().map(|v1::RegionVoters { region, voters }| (region, voters.into()));
-        Self { name, shards, copies, voters: (anywhere == 0).then(|| regions.collect()), lead, apart }
+        Self {
+            name,
+            shards,
+            copies,
+            voters: (anywhere == 0).then(|| regions.collect()),
+            lead,
+            apart,
+            readers: readers
+                .into_iter()
+                .map(|v1::RegionReaders { region, readers }| (region, readers.into()))
+                .collect(),
+            old_shards: epochs.iter().rev().skip(1).map(|epoch| epoch.shards.len()).sum(),
+            resize,
+        }
     }
 }
 
 impl View {
     fn row(self) -> Vec<String> {
-        let Self { name, shards, copies, voters, lead, apart } = self;
-        let regions = |voters: serde_json::Map<_, _>| {
-            voters.iter().map(|(region, count)| format!("{region} {count}")).collect::<Vec<_>>().join(", ")
-        };
-        let voters = voters.map_or_else(|| format!("{copies} anywhere"), regions);
-        let or_none = |text: String| if text.is_empty() { "-".to_owned() } else { text };
-        vec![name, shards.to_string(), voters, or_none(lead.join(", ")), or_none(apart.join(", "))]
+        let Self { name, shards, copies, voters, lead, apart, readers, .. } = self;
+        let voters = voters.as_ref().map_or_else(|| format!("{copies} anywhere"), by_region);
+        let cells = [name, shards.to_string(), voters, lead.join(", "), apart.join(", "), by_region(&readers)];
+        cells.map(|text| if text.is_empty() { "-".to_owned() } else { text }).into()
     }
+}
+
+fn by_region(counts: &RegionCounts) -> String {
+    counts.iter().map(|(region, count)| format!("{region} {count}")).collect::<Vec<_>>().join(", ")
 }
 
 async fn list(args: &List, server: &Server) -> Result<(), CliError> {
     let mut admin = server.admin().await?;
     let placements = server.ask(admin.list_placements(v1::ListPlacementsRequest {})).await?.into_inner().placements;
     let count = placements.len() as u64;
+    let resizes: String = placements.iter().filter_map(ResizeRecord::of).map(|resize| resize.text() + "\n").collect();
     output::print(shown(placements, args.json))?;
+    output::say(&resizes);
     output::say(&counted(count, "placement"));
     Ok(())
 }
@@ -214,7 +272,7 @@ fn shown(placements: Vec<v1::Placement>, as_json: bool) -> String {
     if as_json {
         return views.map(|view| serde_json::to_string(&view).expect("strings are always JSON") + "\n").collect();
     }
-    let headings = [text("placement"), number("shards"), text("voters"), text("lead"), text("apart")];
+    let headings = [text("placement"), number("shards"), text("voters"), text("lead"), text("apart"), text("readers")];
     table::render(&headings, views.map(View::row))
 }
 
@@ -229,14 +287,14 @@ mod tests {
         let placements = || {
             vec![
                 read_placement(asia).expect("it is right"),
-                v1::Placement { name: "default".into(), shards: 4, anywhere: 3, ..v1::Placement::default() },
+                read_placement("name = 'default'\nshards = 4\nvoters = 3\nreaders.london = 1").expect("it is right"),
             ]
         };
         assert_eq!(
             shown(placements(), false),
-            "placement  shards  voters            lead   apart\n\
-             asia            8  seoul 1, tokyo 2  seoul  zone\n\
-             default         4  3 anywhere        -      -\n"
+            "placement  shards  voters            lead   apart  readers\n\
+             asia            8  seoul 1, tokyo 2  seoul  zone   -\n\
+             default         4  3 anywhere        -      -      london 1\n"
         );
         let json = r#"{"name":"asia","shards":8,"copies":3,"voters":{"seoul":1,"tokyo":2},"lead":["seoul"],"#;
         assert!(shown(placements(), true).starts_with(json), "{}", shown(placements(), true));

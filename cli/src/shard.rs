@@ -35,7 +35,8 @@ enum Command {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each row is one shard. A replica that lags says by how many entries of its leader's log; one that
-does not answer is unreachable, and that is no error of this command.
+does not answer is unreachable, and that is no error of this command. After a resize, each
+shard has the range of data time that it owns; a `pending` one waits for its resize to be published.
 
 Examples:
   meridian shard list

@@ -279,3 +279,31 @@ tests:
         eval_time: 4h30m
         exp_samples:
           - {labels: '{alertname="MeridianMixedReleases", severity="info"}', value: 1}
+
+  - name: one catalogue lost its majority after the seals, and another published while one node was cut off
+    interval: 1m
+    input_series:
+      - {series: 'meridian_resize_overdue_seconds{cluster="stuck", instance="a"}', values: '0x10 60+60x20'}
+      - {series: 'meridian_resizes_pending{cluster="stuck", instance="a"}', values: '1x30'}
+      - {series: 'meridian_resizes_pending{cluster="stuck", instance="b"}', values: '0x30'}
+      - {series: 'meridian_group_has_majority{cluster="stuck", instance="b", group="g0"}', values: '0x30'}
+      - {series: 'meridian_resize_overdue_seconds{cluster="done", instance="c"}', values: '0x10 60+60x20'}
+      - {series: 'meridian_resizes_pending{cluster="done", instance="d"}', values: '1 0x29'}
+      - {series: 'meridian_group_has_majority{cluster="done", instance="d", group="g0"}', values: '1x30'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="MeridianResizeOverdue", severity="critical", cluster="stuck"}', value: 1}
+
+  - name: the new shards of a resize never form
+    interval: 5m
+    input_series:
+      - {series: 'meridian_resizes_pending{instance="a"}', values: '1x60'}
+      - {series: 'meridian_resize_overdue_seconds{instance="a"}', values: '0x60'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4h30m
+        exp_samples:
+          - {labels: '{alertname="MeridianResizeUnfinished", severity="info"}', value: 1}

@@ -40,6 +40,10 @@ class Chart(unittest.TestCase):
         for part in ("node", "router"):
             self.assertEqual(before[part], after[part])
 
+    def test_routers_are_in_the_region_of_their_nodes(self) -> None:
+        [router] = templates("--set=nodes.region=rome")["router"]["spec"]["containers"]
+        self.assertIn({"name": "MERIDIAN_REGION", "value": "rome"}, router["env"])
+
     def test_every_pod_takes_scheduling_annotations_and_resources(self) -> None:
         values = {**SCHEDULING, "podAnnotations": {"a": "b"}, "cpu": 3, "cpuLimit": 4, "memory": "5Gi"}
         resources = {"requests": {"cpu": 3, "memory": "5Gi"}, "limits": {"cpu": 4, "memory": "5Gi"}}

@@ -3,8 +3,10 @@
 
 mod cluster; // nodes, groups and replicas
 mod database; // settings and limits of databases
+mod epochs; // time ranges of shards, and resizes
 mod moves; // moves of replicas
 
 pub use cluster::{ClusterRecord, GroupRecord, NodeRecord, ReplicaRecord};
 pub use database::DatabaseRecord;
+pub use epochs::{EpochRecord, ResizeRecord};
 pub use moves::{MoveRecord, move_reason};

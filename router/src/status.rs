@@ -2,13 +2,14 @@
 
 mod poll; // one poll for all viewers
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
 use meridian_client::{Map, Node, Shard};
 use meridian_env::Context;
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, NodeId, ShardId, Timestamp};
+use meridian_types::{Code, Failure, NodeId, ReplicaId, ShardId, Timestamp};
 
 use crate::state::RouterState;
 
@@ -119,7 +120,7 @@ fn unreachable(node: v1::Node, failure: &Failure) -> v1::NodeState {
 
 fn shards_to_proto(map: &Map) -> Vec<v1::Shard> {
     let shard = |(id, shard): (&ShardId, &Shard)| {
-        let replicas = shard.replicas.iter().map(|(id, node)| v1::Replica { id: id.0, node: node.0 }).collect();
+        let replicas = replicas_to_proto(&shard.replicas);
         let preferred = shard.replicas.iter().find(|(_, node)| Some(**node) == shard.preferred);
         v1::Shard {
             id: id.0,
@@ -127,7 +128,13 @@ fn shards_to_proto(map: &Map) -> Vec<v1::Shard> {
             replicas,
             preferred: preferred.map_or(0, |(id, _)| id.0),
             placement: shard.placement.clone(),
+            readers: replicas_to_proto(map.readers(*id)),
+            range: map.epoch_of(*id).map(|epoch| epoch.range.into()),
         }
     };
     map.shards.iter().map(shard).collect()
+}
+
+fn replicas_to_proto(replicas: &BTreeMap<ReplicaId, NodeId>) -> Vec<v1::Replica> {
+    replicas.iter().map(|(id, node)| v1::Replica { id: id.0, node: node.0 }).collect()
 }

@@ -5,7 +5,7 @@ import { pageHeading } from "./cards.js";
 import { shardGrid } from "./cluster/grid.js";
 import { movesCard } from "./cluster/moves.js";
 import { nodesCard } from "./cluster/nodes.js";
-import { CATALOGUE, largest, sum } from "./cluster/status.js";
+import { largest, leastSeries, sum } from "./cluster/status.js";
 import { element, update } from "./dom.js";
 import { counted, formatCount } from "./format.js";
 import { Poll, POLL_TIMEOUT_MS } from "./poll.js";
@@ -68,6 +68,7 @@ function sections(status, parameters) {
   const isMoving = status.moves?.some((move) => !move.ended);
   const identity = `Cluster ${status.cluster} · map version ${status.map_version} · formats of ${status.writes}`;
   return [
+    ...status.resizes.map(resizeNotice),
     totals(status),
     isNodeDown && nodesCard(status),
     isMoving && movesCard(status.moves),
@@ -79,11 +80,20 @@ function sections(status, parameters) {
 }
 
 /**
+ * @param {import("./cluster/status.js").PlacementResize} resize
+ * @returns {HTMLElement}
+ */
+function resizeNotice({ placement, phase, from, to }) {
+  const change = to === null ? "" : ` from ${formatCount(from)} to ${counted(to, "shard")}`;
+  return element("p", { class: "notice" }, `Resize of placement ${placement}${change}: ${phase}`);
+}
+
+/**
  * @param {ClusterStatus} status
  * @returns {HTMLElement}
  */
 function totals({ nodes, groups }) {
-  const shards = groups.filter((group) => group.id !== CATALOGUE);
+  const shards = groups.filter((group) => group.epoch);
   const replicas = shards.flatMap((shard) => shard.replicas);
   const reporting = replicas.filter((replica) => replica.term !== null);
   const regions = new Set(nodes.map((node) => node.region));
@@ -91,6 +101,7 @@ function totals({ nodes, groups }) {
   const points = sum(shards.map((shard) => largest(shard, "points")));
   const lags = groups.map((group) => largest(group, "lag")).filter((lag) => lag !== null);
   const bound = series.includes(null) ? "≥ " : "";
+  const seriesBound = shards.some((shard) => shard.epoch?.end) ? "≥ " : bound;
   return element(
     "dl",
     { class: "totals" },
@@ -110,7 +121,7 @@ function totals({ nodes, groups }) {
       ),
       `${share(reporting, replicas)} replicas answer`,
     ),
-    tile("Series", bound + formatCount(sum(series)), bound + counted(points, "point")),
+    tile("Series", seriesBound + formatCount(leastSeries(shards)), bound + counted(points, "point")),
     tile("Largest lag", lags.length > 0 ? formatCount(Math.max(...lags)) : "unknown", "log entries to apply"),
   );
 }

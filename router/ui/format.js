@@ -1,4 +1,4 @@
-// Writes counts, sizes and durations for people.
+// Writes counts, sizes, times and durations for people.
 
 const COUNT = new Intl.NumberFormat("en");
 const SIZE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
@@ -38,4 +38,12 @@ export function formatAge(ms) {
   const seconds = Math.max(0, Math.round(ms / 1000));
   if (seconds < 120) return `${seconds} s`;
   return seconds < 7200 ? `${Math.floor(seconds / 60)} min` : `${Math.floor(seconds / 3600)} h`;
+}
+
+/**
+ * @param {string} time In RFC 3339 and UTC.
+ * @returns {string} Such as `2026-01-01 00:00:00`.
+ */
+export function formatSecond(time) {
+  return time.slice(0, "2026-01-01T00:00:00".length).replace("T", " ");
 }

@@ -33,7 +33,7 @@ pub(super) struct InitArgs {
     /// Nodes that must have joined before the shards are placed
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     nodes: u32,
-    /// Shards, which cannot be changed later
+    /// Shards; `meridian placement apply` changes their number later
     #[arg(long, default_value_t = 8, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     shards: u32,
     /// Replicas of each shard [default: 3, or --nodes if that is less]
@@ -161,7 +161,7 @@ fn unapplied_flags(args: &InitArgs, formation: &v1::Formation) -> String {
     let replication = args.replication.unwrap_or(args.nodes.min(3));
     let flags = [
         ("nodes", args.nodes, formation.nodes, "further nodes only need --join"),
-        ("shards", args.shards, formation.shards, "that cannot change"),
+        ("shards", args.shards, formation.shards, "`meridian placement apply` changes that"),
         ("replication", replication, formation.replication, "`meridian placement apply` changes that"),
     ];
     let warnings = flags.into_iter().filter(|(_, asked, has, _)| asked != has).map(|(flag, asked, has, remedy)| {

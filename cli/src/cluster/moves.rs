@@ -63,9 +63,14 @@ pub(super) async fn run(args: MovesArgs, server: &Server) -> Result<(), CliError
             false => table(&records),
         })?;
         let left = records.iter().filter(|record| record.is_under_way()).count();
-        if !args.watch || left + planned.moves.len() == 0 {
+        let readers = planned.reader_moves.len();
+        if !args.watch || left + planned.moves.len() + readers == 0 {
             planned.stuck.iter().for_each(|stuck| output::say(&plan::StuckRecord::from(stuck).text()));
             output::say(&format!("{left} under way, {} planned", planned.moves.len()));
+            if readers > 0 {
+                let readers = output::counted(readers as u64, "reader");
+                output::say(&format!("{readers} to be added, moved or removed: see `meridian cluster plan`"));
+            }
             return Ok(());
         }
         server.env.clock.sleep(ASK_EVERY).await;

@@ -48,12 +48,20 @@ pub(crate) struct PlannedRecord {
     /// Null if the shard has one copy too many.
     pub(super) to: Option<String>,
     reason: &'static str,
+    /// True for a read-only replica.
+    is_reader: bool,
 }
 
-impl From<&v1::PlannedMove> for PlannedRecord {
-    fn from(planned: &v1::PlannedMove) -> Self {
+impl PlannedRecord {
+    /// Returns the moves of voters, and then those of readers.
+    pub(crate) fn all(plan: &v1::PlanMovesReply) -> Vec<Self> {
+        let voters = plan.moves.iter().map(|planned| Self::new(planned, false));
+        voters.chain(plan.reader_moves.iter().map(|planned| Self::new(planned, true))).collect()
+    }
+
+    fn new(planned: &v1::PlannedMove, is_reader: bool) -> Self {
         let (from, to) = (node(planned.from_node), node(planned.to_node));
-        Self { shard: ShardId(planned.shard).to_string(), from, to, reason: move_reason(planned.reason()) }
+        Self { shard: ShardId(planned.shard).to_string(), from, to, reason: move_reason(planned.reason()), is_reader }
     }
 }
 
@@ -90,8 +98,8 @@ fn node(id: u32) -> Option<String> {
 /// Runs `meridian cluster plan`.
 pub(super) async fn plan(args: PlanArgs, server: &Server) -> Result<(), CliError> {
     let reply = ask_plan(server).await?;
-    let (moves, stuck): (Vec<_>, Vec<_>) =
-        (reply.moves.iter().map(PlannedRecord::from).collect(), reply.stuck.iter().map(StuckRecord::from).collect());
+    let moves = PlannedRecord::all(&reply);
+    let stuck: Vec<_> = reply.stuck.iter().map(StuckRecord::from).collect();
     if moves.is_empty() && stuck.is_empty() {
         output::say("no further move is planned: `meridian cluster moves` shows those under way");
     }
@@ -104,7 +112,8 @@ pub(super) async fn plan(args: PlanArgs, server: &Server) -> Result<(), CliError
     let headings = ["shard", "from", "to", "reason"].map(text);
     let row = |planned: PlannedRecord| {
         let node = |node: Option<String>| node.unwrap_or_else(|| "-".to_owned());
-        vec![planned.shard, node(planned.from), node(planned.to), planned.reason.to_owned()]
+        let reason = planned.reason.to_owned() + if planned.is_reader { " (reader)" } else { "" };
+        vec![planned.shard, node(planned.from), node(planned.to), reason]
     };
     output::print(table::render(&headings, moves.into_iter().map(row)))
 }

@@ -92,7 +92,7 @@ struct Outcome {
 impl Outcome {
     fn new(nodes: &[NodeId], status: &Status, planned: &v1::PlanMovesReply) -> Self {
         let is_theirs = |from: &Option<String>| nodes.iter().any(|node| Some(node.to_string()) == *from);
-        let moves = planned.moves.iter().map(PlannedRecord::from).filter(|planned| is_theirs(&planned.from));
+        let moves = PlannedRecord::all(planned).into_iter().filter(|planned| is_theirs(&planned.from));
         let stuck = planned.stuck.iter().map(StuckRecord::from).filter(|stuck| is_theirs(&stuck.from));
         Self {
             nodes: nodes.iter().map(NodeId::to_string).collect(),
@@ -200,7 +200,7 @@ async fn plan(nodes: &[NodeId], how: v1::Departure, status: &Status, server: &Se
     check_quorums(nodes, status)?;
     let mut admin = server.admin().await?;
     let request =
-        v1::PlanMovesRequest { nodes: nodes.iter().map(|node| node.0).collect(), how: how.into(), placement: None };
+        v1::PlanMovesRequest { nodes: nodes.iter().map(|node| node.0).collect(), how: how.into(), ..<_>::default() };
     let planned = server.ask(admin.plan_moves(request)).await.map_err(about_nodes)?.into_inner();
     Ok(Outcome::new(nodes, status, &planned))
 }
@@ -268,7 +268,9 @@ mod tests {
     fn it_says_where_the_copies_go() {
         let planned = |shard, from_node, to_node| v1::PlannedMove { shard, from_node, to_node, reason: 2 };
         let reply = v1::PlanMovesReply {
-            moves: vec![planned(1, 2, 4), planned(2, 2, 5), planned(3, 2, 4), planned(1, 1, 4)],
+            moves: vec![planned(1, 2, 4), planned(2, 2, 5), planned(1, 1, 4)],
+            reader_moves: vec![planned(3, 2, 4)],
+            resize: None,
             stuck: vec![v1::StuckMove { shard: 4, from_node: 2, why: "start another one".into() }],
         };
         let outcome = Outcome { bytes: 41 << 30, ..Outcome::new(&[NodeId(2)], &Status::from(cluster()), &reply) };

@@ -104,6 +104,10 @@ impl Status {
         &self.record.verdict
     }
 
+    pub(crate) fn reply(&self) -> &v1::ClusterStatusReply {
+        &self.reply
+    }
+
     pub(crate) fn health(&self) -> &ClusterHealth {
         &self.health
     }
@@ -148,6 +152,9 @@ impl Status {
         let is_on = |node: NodeId| group.replicas.iter().any(|replica| replica.node == node.to_string());
         match (is_on(from), is_on(to)) {
             (false, _) => refused(format!("{from} has no replica of {shard}")),
+            _ if group.readers.contains(&from.to_string()) => {
+                Err(Failure::new(Code::BadRequest, format!("{from} has a reader of {shard}: the cluster places those")))
+            }
             (_, true) => refused(format!("{to} has a replica of {shard} already")),
             _ if self.record.nodes.iter().any(|node| node.id == to.to_string() && node.departure.is_some()) => {
                 Err(Failure::new(Code::BadRequest, format!("{to} is being decommissioned: name another node")))
@@ -200,9 +207,9 @@ impl Status {
         (names(stopped.into_iter()), absent.into_iter().collect())
     }
 
-    /// True if every group has a majority, so that all of them can be written and read.
+    /// True if every group in use has a majority, so that all of them can be written and read.
     pub(crate) fn is_served(&self) -> bool {
-        self.record.groups.iter().all(|group| group.has_majority)
+        self.record.groups.iter().all(|group| group.has_majority || group.is_pending())
     }
 
     /// Renders details for people: versions, round trips, unreachable nodes, and groups without a leader.
@@ -227,10 +234,16 @@ impl Status {
         for (node, until) in self.record.nodes.iter().filter_map(|node| Some((node, node.drained_until.as_ref()?))) {
             summary += &format!("{} is drained until {until}: it should lead nothing\n", node.id);
         }
+        summary += &self.resizes();
         for group in self.record.groups.iter().filter(|group| group.leader.is_none()) {
             summary += &format!("{} has no leader that could be asked\n", group.id);
         }
         summary + &self.warnings()
+    }
+
+    /// Renders a line for each resize under way.
+    pub(crate) fn resizes(&self) -> String {
+        self.record.resizes.iter().map(|resize| resize.text() + "\n").collect()
     }
 
     /// Releases of the nodes, and the cluster version by which they write.

@@ -39,7 +39,7 @@ pub(super) async fn rows(
 async fn count(server: &Server, databases: &[&str], range: TimeRange, rows: &mut u64) -> Result<(), CliError> {
     let mut data = server.data().await?;
     for database in databases {
-        let request = v1::SchemaRequest { database: (*database).to_owned(), measurement: None };
+        let request = v1::SchemaRequest { database: (*database).to_owned(), ..<_>::default() };
         let measurements = server.ask(data.schema(request)).await?.into_inner().measurements;
         let has_metrics = measurements
             .iter()
@@ -48,8 +48,8 @@ async fn count(server: &Server, databases: &[&str], range: TimeRange, rows: &mut
             let request = v1::CountRequest {
                 database: (*database).to_owned(),
                 measurement: measurement.name,
-                matchers: Vec::new(),
                 range: Some(range.into()),
+                ..<_>::default()
             };
             let mut own = server.ask(data.count(request.clone())).await?.into_inner().rows;
             // A name also covers the metric of that name, whose samples are counted with all the others.

@@ -30,6 +30,8 @@ fn whole() -> Report {
                 incarnation: "i1".into(),
                 preferred: "r4".into(),
                 replicas: [1, 2].map(replica).into(),
+                readers: vec![replica(3)],
+                times: "all".into(),
             }],
             epochs: 1,
             fields: 7,

@@ -31,11 +31,14 @@ pub(super) struct DropArgs {
 
 /// Runs the command.
 pub(super) async fn run(args: DropArgs, server: &Server) -> Result<(), CliError> {
-    let View { name, shards, copies, .. } = find_unused(&args.name, server).await?.into();
-    let replicas = u64::from(shards) * u64::from(copies);
+    let placement = find_unused(&args.name, server).await?;
+    let readers: u32 = placement.readers.iter().map(|region| region.readers).sum();
+    let View { name, shards, old_shards, resize, copies, .. } = placement.into();
+    let shards = u64::from(shards) + (old_shards + resize.and_then(|resize| resize.to).unwrap_or(0)) as u64;
+    let replicas = shards * u64::from(copies + readers);
     let loss = match shards {
         0 => "This removes the rules of the catalogue: the cluster then chooses its voters.".to_owned(),
-        _ => format!("This removes {} with {}.", counted(shards.into(), "empty shard"), counted(replicas, "replica")),
+        _ => format!("This removes {} with {}.", counted(shards, "empty shard"), counted(replicas, "replica")),
     };
     let goes_on = args.confirmation.confirm(&server.env, &loss, "yes").await?;
     if goes_on {

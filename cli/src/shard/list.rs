@@ -1,7 +1,7 @@
 //! Shows the shards to operators, one row per shard. Pure. It shows only what nodes report, and never guesses the state
 //! of a node that does not answer.
 
-use meridian_router::report::{GroupRecord, ReplicaRecord};
+use meridian_router::report::{EpochRecord, GroupRecord, ReplicaRecord};
 use serde::Serialize;
 
 use crate::cluster::status::Status;
@@ -19,6 +19,13 @@ struct Shard<'a> {
     /// Series of the leader. Without a leader, the most that any replica has; the same holds for `points`.
     series: Option<u64>,
     points: Option<u64>,
+    placement: &'a str,
+    /// True until the resize that has added the shard is published.
+    is_pending: bool,
+    #[serde(flatten)]
+    epoch: EpochRecord,
+    /// Nodes with read-only replicas.
+    readers: &'a [String],
     replicas: &'a [ReplicaRecord],
 }
 
@@ -37,7 +44,34 @@ impl<'a> From<&'a GroupRecord> for Shard<'a> {
             term: leader.and_then(|leader| leader.term),
             series: of(|replica| replica.series),
             points: of(|replica| replica.points),
+            placement: &group.placement,
+            is_pending: group.is_pending(),
+            epoch: group.epoch.clone().unwrap_or_default(),
+            readers: &group.readers,
             replicas: &group.replicas,
+        }
+    }
+}
+
+impl Shard<'_> {
+    fn row(&self, has_ranges: bool) -> Vec<String> {
+        let mut row = vec![self.id.to_owned()];
+        row.extend([self.incarnation, self.leader].map(|text| text.unwrap_or("-").to_owned()));
+        row.extend([self.term, self.series, self.points].map(|n| n.map_or_else(|| "-".to_owned(), |n| n.to_string())));
+        if has_ranges {
+            row.extend([self.placement.to_owned(), self.time_range()]);
+        }
+        row.push(self.replicas.iter().map(replica).collect::<Vec<_>>().join(", "));
+        row
+    }
+
+    fn time_range(&self) -> String {
+        match (&self.epoch.start, &self.epoch.end) {
+            _ if self.is_pending => "pending".to_owned(),
+            (None, None) => "all".to_owned(),
+            (None, Some(end)) => format!("before {end}"),
+            (Some(start), None) => format!("from {start}"),
+            (Some(start), Some(end)) => format!("{start} to {end}"),
         }
     }
 }
@@ -48,27 +82,17 @@ pub(super) fn json(status: &Status) -> String {
     status.shards().map(line).collect()
 }
 
-/// Renders one row per shard.
+/// Renders one row per shard, with time ranges unless every shard owns all times.
 pub(super) fn table(status: &Status) -> String {
-    let headings = [
-        text("shard"),
-        text("incarnation"),
-        text("leader"),
-        number("term"),
-        number("series"),
-        number("points"),
-        text("replicas"),
-    ];
-    let or_dash = |text: Option<&str>| text.unwrap_or("-").to_owned();
-    let row = |group| {
-        let shard = Shard::from(group);
-        let [term, series, points] =
-            [shard.term, shard.series, shard.points].map(|n| n.map_or_else(|| "-".to_owned(), |n| n.to_string()));
-        let replicas: Vec<_> = shard.replicas.iter().map(replica).collect();
-        let incarnation = or_dash(shard.incarnation);
-        vec![shard.id.to_owned(), incarnation, or_dash(shard.leader), term, series, points, replicas.join(", ")]
-    };
-    table::render(&headings, status.shards().map(row))
+    let shards: Vec<Shard<'_>> = status.shards().map(Shard::from).collect();
+    let has_ranges = shards.iter().any(|shard| shard.is_pending || shard.epoch.end.is_some());
+    let mut headings = Vec::from(["shard", "incarnation", "leader"].map(text));
+    headings.extend(["term", "series", "points"].map(number));
+    if has_ranges {
+        headings.extend(["placement", "time range"].map(text));
+    }
+    headings.push(text("replicas"));
+    table::render(&headings, shards.iter().map(|shard| shard.row(has_ranges)))
 }
 
 fn replica(replica: &ReplicaRecord) -> String {
@@ -87,11 +111,14 @@ pub(super) fn summary(status: &Status) -> String {
         summary +=
             &format!("without a leader that could be asked: {}; see `meridian cluster status`\n", headless.join(", "));
     }
-    summary
+    summary + &status.resizes()
 }
 
 #[cfg(test)]
 mod tests {
+    use meridian_proto::v1;
+    use meridian_types::Timestamp;
+
     use super::*;
     use crate::cluster::status::tests::cluster;
 
@@ -103,8 +130,28 @@ mod tests {
     }
 
     #[test]
+    fn resized_shards_have_their_time_ranges() {
+        const DAY: i64 = 86_400_000_000_000;
+        let times = [Timestamp::MIN.nanos(), DAY, 2 * DAY, Timestamp::END.nanos()];
+        let ranges = times.windows(2).map(|ends| Some(v1::TimeRange { start: ends[0], end: ends[1] })).chain([None]);
+        let shards = (1..).zip(ranges).map(|(id, range)| v1::Shard { id, range, ..<_>::default() }).collect();
+        let status = Status::from(v1::ClusterStatusReply { shards, ..<_>::default() });
+        let ranges: Vec<_> = status.shards().map(|group| Shard::from(group).time_range()).collect();
+        assert_eq!(
+            ranges,
+            [
+                "before 1970-01-02T00:00:00Z",
+                "1970-01-02T00:00:00Z to 1970-01-03T00:00:00Z",
+                "from 1970-01-03T00:00:00Z",
+                "pending"
+            ]
+        );
+        assert!(table(&status).contains("default    before 1970-01-02T00:00:00Z"));
+    }
+
+    #[test]
     fn no_shards_are_no_error() {
-        let status = Status::from(meridian_proto::v1::ClusterStatusReply::default());
+        let status = Status::from(v1::ClusterStatusReply::default());
         assert_eq!(summary(&status), "0 shards\n");
         assert_eq!(json(&status), "");
     }

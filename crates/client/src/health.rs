@@ -1,9 +1,10 @@
 //! Judges the status of a cluster. Pure. A cluster is healthy if every node answers and has disk space, every group has
-//! a leader that a quorum hears, and the voters of every group meet its placement. What is unknown is not healthy.
+//! a leader that a quorum hears, and the replicas of every group meet its placement. What is unknown is not healthy.
 
 mod group; // voters, leader and quorum of one group
 mod nodes; // faults of nodes, and which nodes to start
-mod placement; // voters compared with the rules
+mod placement; // voters and readers compared with the rules
+mod resize; // resizes that cannot go on
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -34,14 +35,16 @@ impl ClusterHealth {
             let problem = "the cluster is not formed yet: start the remaining nodes with --join";
             return Self { groups, problems: vec![problem.to_owned()] };
         }
-        let mut problems = outages(&groups, &nodes);
+        let published: Vec<GroupHealth> = groups.iter().filter(|group| !group.is_pending).cloned().collect();
+        let mut problems = outages(&published, &nodes);
         let is_writable = problems.is_empty();
         if is_writable {
-            problems.extend(missing_replicas(&groups, &nodes));
+            problems.extend(missing_replicas(&published, &nodes));
         }
-        problems.extend(nodes.faults(&groups));
+        problems.extend(resize::stalled(&status.placements, &groups));
+        problems.extend(nodes.faults(&published));
         if is_writable {
-            problems.extend(placement::unmet(&status.placements, &groups, &nodes));
+            problems.extend(placement::unmet(&status.placements, &published, &nodes));
             if let Some(first) = problems.first_mut() {
                 first.insert_str(0, "writes and reads work, but ");
             }
@@ -86,9 +89,15 @@ fn outages(groups: &[GroupHealth], nodes: &Nodes<'_>) -> Vec<String> {
 fn missing_replicas(groups: &[GroupHealth], nodes: &Nodes<'_>) -> Option<String> {
     let down = nodes.down();
     let remedy = if down.is_empty() { String::new() } else { format!(": start {}", list(&down, "and")) };
-    match names_where(groups, |group| group.serving.len() < group.voter_count) {
-        Some(names) => Some(format!("replicas are missing of {names}{remedy}")),
-        None => (!down.is_empty()).then(|| format!("not every node answers{remedy}")),
+    let voters = names_where(groups, |group| group.serving.len() < group.voter_count);
+    let readers = names_where(groups, |group| group.serving_readers != group.readers);
+    match (voters, readers) {
+        (Some(voters), Some(readers)) => {
+            Some(format!("replicas are missing of {voters}, and readers of {readers}{remedy}"))
+        }
+        (Some(voters), None) => Some(format!("replicas are missing of {voters}{remedy}")),
+        (None, Some(readers)) => Some(format!("readers are missing of {readers}{remedy}")),
+        (None, None) => (!down.is_empty()).then(|| format!("not every node answers{remedy}")),
     }
 }
 

@@ -27,6 +27,7 @@ struct PlacementFile {
     name: String,
     shards: Option<u32>,
     voters: toml::Value,
+    readers: Option<toml::Value>,
     #[serde(default)]
     lead: Vec<String>,
     #[serde(default)]
@@ -43,10 +44,9 @@ pub fn read_placement(text: &str) -> Result<v1::Placement, PlacementFileError> {
         return Err(wrong("shards", "0 is no number of shards: write 1 or more, or leave it out".into()));
     }
     let count = |value: &toml::Value| {
-        let count = value.as_integer().and_then(|count| u32::try_from(count).ok()).filter(|count| *count > 0);
         let why =
             || format!("{value} is no number of voters: write `voters = 3`, or `voters = {{ seoul = 1, tokyo = 2 }}`");
-        count.ok_or_else(|| wrong("voters", why()))
+        positive(value).ok_or_else(|| wrong("voters", why()))
     };
     let (voters, anywhere) = match &file.voters {
         toml::Value::Table(regions) => {
@@ -71,7 +71,32 @@ pub fn read_placement(text: &str) -> Result<v1::Placement, PlacementFileError> {
         }
     };
     let apart = file.apart.iter().map(apart).collect::<Result<Vec<_>, _>>()?;
-    Ok(v1::Placement { name: file.name, shards: file.shards.unwrap_or(0), voters, anywhere, lead: file.lead, apart })
+    let readers = file.readers.as_ref().map(read_readers).transpose().map_err(|why| wrong("readers", why))?;
+    Ok(v1::Placement {
+        name: file.name,
+        shards: file.shards.unwrap_or(0),
+        voters,
+        anywhere,
+        lead: file.lead,
+        apart,
+        readers: readers.unwrap_or_default(),
+        ..v1::Placement::default()
+    })
+}
+
+fn read_readers(value: &toml::Value) -> Result<Vec<v1::RegionReaders>, String> {
+    let regions = value
+        .as_table()
+        .ok_or_else(|| format!("{value} is no table of regions: write `readers = {{ london = 1 }}`"))?;
+    let readers = regions.iter().map(|(region, count)| match positive(count) {
+        Some(readers) => Ok(v1::RegionReaders { region: region.clone(), readers }),
+        None => Err(format!("{count} is no number of readers: write 1 or more, or leave {region:?} out")),
+    });
+    readers.collect()
+}
+
+fn positive(value: &toml::Value) -> Option<u32> {
+    value.as_integer().and_then(|count| u32::try_from(count).ok()).filter(|count| *count > 0)
 }
 
 #[cfg(test)]
@@ -92,6 +117,8 @@ mod tests {
         assert_eq!(read.apart, [1, 2]);
         let simple = read_placement("name = \"default\"\nvoters = 3\n").expect("it is right");
         assert_eq!((simple.anywhere, simple.shards), (3, 0));
+        let far = read_placement("name = \"a\"\nvoters = 3\nreaders = { london = 2 }").expect("it is right");
+        assert_eq!(far.readers, [v1::RegionReaders { region: "london".into(), readers: 2 }]);
     }
 
     #[test]
@@ -103,6 +130,8 @@ mod tests {
             ("name = \"a\"\nvoters = 3\napart = [\"region\"]", "regions are kept apart by `voters`"),
             ("name = \"a\"\nvoters = 3\napart = [\"rack\"]", "write \"zone\" or \"provider\""),
             ("name = \"a\"\nvoters = 3\nleads = []", "unknown field `leads`, expected one of"),
+            ("name = \"a\"\nvoters = 3\nreaders = 1", "write `readers = { london = 1 }`"),
+            ("name = \"a\"\nvoters = 3\nreaders = { london = 0 }", "or leave \"london\" out"),
             ("voters = 3", "missing field `name`"),
             ("name = \"a\"\nvoters = 3\nshards = 0", "0 is no number of shards"),
             ("voters = 3\nname =\u{a0}\"a\"", "line 2, column 7 has a no-break space (U+00A0)"),

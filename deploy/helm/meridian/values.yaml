@@ -9,7 +9,7 @@ image:
   pullSecrets: []
 
 cluster:
-  # These two are fixed once the cluster has begun. With fewer nodes than copies, each node has one.
+  # For a new cluster; `meridian placement apply` changes both later. With fewer nodes than copies, each node has one.
   shards: 8
   copies: 3
   # HOST:PORT of each node that other releases run for the same cluster.
@@ -21,7 +21,7 @@ nodes:
   count: 3
   # Numbers of pods that a lower `count` may drop: their nodes are removed, but the pods cannot run to show it.
   removed: []
-  # City in which this release runs. A node never changes its region.
+  # City in which this release runs, routers included. A node never changes its region.
   region: default
   # Empty: the pod's label topology.kubernetes.io/zone, which Kubernetes sets from 1.35 on.
   zone: ""

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use meridian_env::{Disk, Env, Open};
 use meridian_meta::{Catalogue, Database, NodeSpec, Shard};
+use meridian_types::{NodeId, ReplicaId, TimeRange, Timestamp};
 use serde::Serialize;
 
 use crate::meta;
@@ -66,6 +67,10 @@ pub struct ShardReport {
     pub preferred: String,
     /// Replicas of the shard.
     pub replicas: Vec<ReplicaReport>,
+    /// Its read-only replicas.
+    pub readers: Vec<ReplicaReport>,
+    /// Data time that it owns: `all`, a half-open range such as `..2026-12-28T09:10:00Z`, or `pending`.
+    pub times: String,
 }
 
 /// One replica of a shard.
@@ -123,7 +128,7 @@ fn report(catalogue: &Catalogue) -> CatalogueReport {
         nodes: catalogue.nodes().values().map(node).collect(),
         databases: catalogue.databases().values().map(database).collect(),
         dropped: catalogue.dropped().keys().map(ToString::to_string).collect(),
-        shards: catalogue.shards().values().map(shard).collect(),
+        shards: catalogue.shards().values().map(|known| shard(known, catalogue)).collect(),
         epochs: catalogue.epochs().len(),
         fields: catalogue.fields_since(0).0.len(),
     }
@@ -138,13 +143,26 @@ fn database(database: &Database) -> DatabaseReport {
     DatabaseReport { id: database.id.to_string(), name: database.name.clone(), retention }
 }
 
-fn shard(shard: &Shard) -> ShardReport {
-    let replica =
-        |replica: &meridian_meta::Replica| ReplicaReport { id: replica.id.to_string(), node: replica.node.to_string() };
+fn shard(shard: &Shard, catalogue: &Catalogue) -> ShardReport {
     ShardReport {
         id: shard.id.to_string(),
         incarnation: shard.incarnation.to_string(),
         preferred: shard.preferred.to_string(),
-        replicas: shard.replicas.iter().map(replica).collect(),
+        replicas: shard.replicas.iter().map(|voter| replica(voter.id, voter.node)).collect(),
+        readers: catalogue.readers(shard.id).iter().map(|reader| replica(reader.id, reader.node)).collect(),
+        times: catalogue.epoch_of(shard.id).map_or_else(|| "pending".to_owned(), |epoch| times(epoch.range)),
+    }
+}
+
+fn replica(id: ReplicaId, node: NodeId) -> ReplicaReport {
+    ReplicaReport { id: id.to_string(), node: node.to_string() }
+}
+
+fn times(range: TimeRange) -> String {
+    match (range.start(), range.end()) {
+        (Timestamp::MIN, Timestamp::END) => "all".to_owned(),
+        (Timestamp::MIN, end) => format!("..{end}"),
+        (start, Timestamp::END) => format!("{start}.."),
+        (start, end) => format!("{start}..{end}"),
     }
 }

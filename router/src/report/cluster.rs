@@ -9,6 +9,8 @@ use meridian_types::{ClusterVersion, GroupId, Incarnation, NodeId, ReplicaId, Ti
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::{EpochRecord, ResizeRecord};
+
 /// The state of a cluster. Unknown numbers are null. Ids have the same form as everywhere, such as `n3`.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct ClusterRecord {
@@ -24,6 +26,8 @@ pub struct ClusterRecord {
     pub nodes: Vec<NodeRecord>,
     /// The catalogue's group and the shards. Those without a majority come first.
     pub groups: Vec<GroupRecord>,
+    /// Resizes under way. Empty if the catalogue does not answer.
+    pub resizes: Vec<ResizeRecord>,
 }
 
 /// A storage node.
@@ -77,6 +81,10 @@ pub struct GroupRecord {
     pub has_majority: bool,
     /// Nodes whose replicas vote.
     pub voters: Vec<String>,
+    /// Nodes with read-only replicas.
+    pub readers: Vec<String>,
+    /// Time range of a shard. Null for the catalogue, and for a shard of a resize that is not published.
+    pub epoch: Option<EpochRecord>,
     /// All replicas, in the order of their nodes.
     pub replicas: Vec<ReplicaRecord>,
     /// The id as a number.
@@ -88,6 +96,11 @@ pub struct GroupRecord {
 }
 
 impl GroupRecord {
+    /// True for a shard of a resize that is not published. No write or query needs it yet.
+    pub fn is_pending(&self) -> bool {
+        self.epoch.is_none() && self.number != GroupId::META
+    }
+
     /// Returns the replicas that vote.
     pub fn voting(&self) -> impl Iterator<Item = &ReplicaRecord> + Clone {
         self.replicas.iter().filter(|replica| replica.role != "learner" && self.voters.contains(&replica.node))
@@ -131,7 +144,8 @@ impl ClusterRecord {
     pub fn new(reply: &v1::ClusterStatusReply, health: &ClusterHealth) -> Self {
         let mut told: BTreeMap<u32, ReplicaReports> = BTreeMap::new();
         for shard in &reply.shards {
-            let replicas = shard.replicas.iter().map(|replica| (replica.id, (replica.node, None)));
+            let replicas =
+                shard.replicas.iter().chain(&shard.readers).map(|replica| (replica.id, (replica.node, None)));
             told.insert(shard.id, replicas.collect());
         }
         let mut nodes = BTreeMap::new();
@@ -168,8 +182,13 @@ impl ClusterRecord {
             };
             nodes.insert(node.id, view);
         }
-        let mut groups: Vec<GroupRecord> =
-            health.groups().iter().filter_map(|health| Some(group(health, told.get(&health.id.0)?, &nodes))).collect();
+        let shards: BTreeMap<u32, &v1::Shard> = reply.shards.iter().map(|shard| (shard.id, shard)).collect();
+        let groups = health.groups().iter().filter_map(|health| {
+            let published = shards.get(&health.id.0).filter(|_| !health.is_pending);
+            let epoch = published.map(|shard| EpochRecord::new(shard, &reply.placements));
+            Some(group(health, epoch, told.get(&health.id.0)?, &nodes))
+        });
+        let mut groups: Vec<GroupRecord> = groups.collect();
         groups.sort_by_key(|group| group.has_majority);
         Self {
             verdict: health.verdict(),
@@ -178,11 +197,17 @@ impl ClusterRecord {
             writes: ClusterVersion::from_number(reply.cluster_version).to_string(),
             nodes: nodes.into_values().collect(),
             groups,
+            resizes: reply.placements.iter().filter_map(ResizeRecord::of).collect(),
         }
     }
 }
 
-fn group(health: &GroupHealth, told: &ReplicaReports, nodes: &BTreeMap<u32, NodeRecord>) -> GroupRecord {
+fn group(
+    health: &GroupHealth,
+    epoch: Option<EpochRecord>,
+    told: &ReplicaReports,
+    nodes: &BTreeMap<u32, NodeRecord>,
+) -> GroupRecord {
     let states = || told.values().filter_map(|(node, state)| Some((*node, state.as_ref()?)));
     // A leader that was cut off may not know yet that there is a newer one.
     let leader = states().filter(|(_, state)| state.role == "leader").max_by_key(|(_, state)| state.term);
@@ -198,11 +223,11 @@ fn group(health: &GroupHealth, told: &ReplicaReports, nodes: &BTreeMap<u32, Node
         };
         let Some(state) = state else { return place };
         ReplicaRecord {
-            // A voter calls itself a learner until it has the entry that gives it a vote, but it counts already.
-            role: if state.role == "learner" && health.serving.contains(&NodeId(*node)) {
-                "follower"
-            } else {
-                &state.role
+            role: match &*state.role {
+                // A voter calls itself a learner until it has the entry that gives it a vote, but it counts already.
+                "learner" if health.serving.contains(&NodeId(*node)) => "follower",
+                "learner" if health.serving_readers.contains(&NodeId(*node)) => "reader",
+                role => role,
             }
             .to_owned(),
             term: Some(state.term),
@@ -224,6 +249,8 @@ fn group(health: &GroupHealth, told: &ReplicaReports, nodes: &BTreeMap<u32, Node
         number: health.id,
         placement: health.placement.clone(),
         voters: health.voters.iter().map(NodeId::to_string).collect(),
+        readers: health.readers.iter().map(NodeId::to_string).collect(),
+        epoch,
         bytes: states().map(|(_, state)| state.file_bytes.saturating_add(state.unflushed_bytes)).max().unwrap_or(0),
         incarnation: states().map(|(_, s)| s.incarnation).max().map(|i| Incarnation(i).to_string()),
         // A leader that has lost its majority goes on reporting that it leads.

@@ -105,3 +105,31 @@ test("of 1,024 shards the broken one is first, and the keyboard reaches the othe
   await page.goBack();
   await page.getByText("51 to 100 of 1,024").waitFor();
 });
+
+test("old and new shards show their times and readers, and their series are not added up", async (context) => {
+  const harness = await start(context, { flags: ["--shards=1"] });
+  const json = await (await harness.fetch("api/status")).json();
+  const border = "2026-12-28T09:10:00Z";
+  const shards = [
+    [{ end: border, expires: "2027-01-27T09:10:00Z" }, 700, "reader"],
+    [{ start: border }, 400, "reader"],
+    [{ start: border }, 500, "unreachable"],
+    [null, 0, "reader"],
+  ];
+  const shard = { ...json.groups[1], leader: "n1", has_majority: true, voters: ["n1"], readers: ["n2"] };
+  json.groups = shards.map(([epoch, series, role], at) => {
+    const leader = { ...shard.replicas[0], node: "n1", role: "leader", series };
+    return { ...shard, id: `s${at + 1}`, epoch, replicas: [leader, { ...leader, node: "n2", role }] };
+  });
+  json.resizes = [{ placement: "default", phase: "preparing", from: 2, to: 1 }];
+  const page = await harness.newPage();
+  await page.route("**/api/status", (route) => route.fulfill({ json }));
+  await page.goto(harness.url);
+  await page.getByText("Resize of placement default from 2 to 1 shard: preparing").waitFor();
+  await page.getByText("≥ 900").waitFor();
+  const [lacking, pending, old] = await rows(page, "Shards").allInnerTexts();
+  assert.match(lacking, /^s3\s+no reader.*from 2026-12-28 09:10:00 UTC/s);
+  assert.match(pending, /^s4\s+pending/);
+  assert.match(old, /^s1\s+ok.*reader.*before 2026-12-28.*expires 2027-01-27/s);
+  await assertAccessible(page);
+});

@@ -2,7 +2,7 @@
 
 import { card, paginate } from "../cards.js";
 import { badge, element } from "../dom.js";
-import { formatCount } from "../format.js";
+import { formatCount, formatSecond } from "../format.js";
 import { CATALOGUE, largest } from "./status.js";
 
 /** @import { ClusterStatus, GroupStatus, NodeStatus, ReplicaMove } from "./status.js" */
@@ -13,6 +13,8 @@ const STATE_TONES = /** @type {const} */ ({
   "no quorum": "danger",
   "no leader": "danger",
   degraded: "warning",
+  "no reader": "warning",
+  pending: "",
   moving: "",
   ok: "good",
 });
@@ -25,6 +27,7 @@ const WORDED_NODE_PX = 210;
 const ROLE_SIGNS = {
   leader: "★",
   follower: "●",
+  reader: "◇",
   learner: "○",
   candidate: "◆",
   isolated: "☆",
@@ -76,10 +79,12 @@ function worstFirst(status) {
  * @returns {GridRow["state"]}
  */
 function stateOf(group, isMoving) {
+  if (!group.epoch && group.id !== CATALOGUE) return "pending";
   if (!group.has_majority) return "no quorum";
   if (!group.leader) return "no leader";
   const voting = group.replicas.filter((replica) => VOTING_ROLES.includes(replica.role)).map((replica) => replica.node);
   if (group.voters.some((node) => !voting.includes(node))) return "degraded";
+  if (group.replicas.filter((replica) => replica.role === "reader").length < group.readers.length) return "no reader";
   return isMoving ? "moving" : "ok";
 }
 
@@ -127,9 +132,20 @@ function shardRow(row, nodes) {
     element("th", { scope: "row" }, group.id),
     element("td", {}, badge(STATE_TONES[state], state)),
     nodes.map((node) => replicaCell(row, node.id)),
-    element("td", { class: "muted" }, group.placement),
+    element("td", { class: "muted" }, group.placement, timeRange(group)),
     element("td", { class: "number" }, series === null ? "–" : formatCount(series)),
   );
+}
+
+/**
+ * @param {GroupStatus} group
+ * @returns {HTMLElement | null} Null unless its placement has several epochs.
+ */
+function timeRange({ epoch }) {
+  if (!epoch || (!epoch.start && !epoch.end)) return null;
+  const bounds = Object.entries({ from: epoch.start, before: epoch.end, expires: epoch.expires });
+  const lines = bounds.map(([word, time]) => time && element("div", {}, `${word} ${formatSecond(time)} UTC`));
+  return element("div", { class: "time-range" }, lines);
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { card, table } from "../cards.js";
 import { badge, element } from "../dom.js";
-import { counted, formatCount, formatSize } from "../format.js";
+import { counted, formatCount, formatSecond, formatSize } from "../format.js";
 
 /** @import { ReplicaMove } from "./status.js" */
 
@@ -16,7 +16,7 @@ const COLUMNS = [
   { title: "From", cell: (move) => move.from ?? "–" },
   { title: "To", cell: (move) => move.to ?? "–" },
   { title: "Progress", cell: progress },
-  { title: "Begun (UTC)", cell: (move) => move.begun.slice(0, "2026-01-01T00:00:00".length).replace("T", " ") },
+  { title: "Begun (UTC)", cell: (move) => formatSecond(move.begun) },
   { title: "Reason", cell: (move) => move.reason },
 ];
 

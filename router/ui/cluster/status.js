@@ -10,6 +10,7 @@
  * @property {string} writes
  * @property {NodeStatus[]} nodes
  * @property {GroupStatus[]} groups
+ * @property {PlacementResize[]} resizes
  * @property {ReplicaMove[] | null} moves
  */
 
@@ -33,9 +34,12 @@
  * @property {string | null} leader
  * @property {boolean} has_majority
  * @property {string[]} voters
+ * @property {string[]} readers
+ * @property {Record<"start" | "end" | "expires", string | null> | null} epoch Null until a shard is published.
  * @property {ReplicaStatus[]} replicas
  */
 
+/** @typedef {{placement: string, phase: string, from: number, to: number | null}} PlacementResize */
 /** @typedef {"term" | "lag" | "series" | "points"} ReplicaFigure */
 /** @typedef {{node: string, role: string} & Record<ReplicaFigure, number | null>} ReplicaStatus */
 
@@ -66,6 +70,20 @@ export const CATALOGUE = "g0";
 export function largest(group, figure) {
   const known = group.replicas.map((replica) => replica[figure]).filter((value) => value !== null);
   return known.length > 0 ? Math.max(...known) : null;
+}
+
+/**
+ * Counts the series of each placement's largest epoch. That is a lower bound where there are several epochs, since a
+ * series is in each one in which it has rows.
+ * @param {GroupStatus[]} shards Published shards.
+ * @returns {number}
+ */
+export function leastSeries(shards) {
+  const counts = [...Map.groupBy(shards, (shard) => shard.placement).values()].map((placement) => {
+    const epochs = [...Map.groupBy(placement, (shard) => shard.epoch?.end).values()];
+    return Math.max(...epochs.map((epoch) => sum(epoch.map((shard) => largest(shard, "series")))));
+  });
+  return sum(counts);
 }
 
 /**

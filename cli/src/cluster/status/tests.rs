@@ -64,6 +64,7 @@ pub(crate) fn cluster() -> v1::ClusterStatusReply {
         replicas: replicas.iter().map(|(id, node)| v1::Replica { id: *id, node: *node }).collect(),
         preferred: 0,
         placement: if id == 2 { "asia".into() } else { String::new() },
+        ..v1::Shard::default()
     };
     v1::ClusterStatusReply {
         cluster: "6f1c2d3e".into(),

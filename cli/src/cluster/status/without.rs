@@ -75,11 +75,19 @@ pub(crate) struct Fate {
     leaders: BTreeSet<String>,
     /// Longest time in milliseconds for which a write would wait for a majority. Null if nobody has measured it.
     majority_ms: Option<u64>,
+    /// Regions that would lose their last reader of some shard.
+    lost_readers: BTreeSet<String>,
 }
 
 impl Fate {
     pub(crate) fn stops(&self) -> bool {
         !self.stop.is_empty()
+    }
+
+    /// Says where readers would be missing, if anywhere.
+    pub(crate) fn reader_note(&self) -> Option<String> {
+        let regions = list(&self.lost_readers, "and");
+        (!regions.is_empty()).then(|| format!("placement {} would lack readers in {regions}", self.placement))
     }
 }
 
@@ -103,7 +111,7 @@ impl Status {
     }
 
     fn fate(&self, placement: &str, gone: &[Gone]) -> Fate {
-        let groups = || self.record.groups.iter().filter(|group| group.placement == placement);
+        let groups = || self.record.groups.iter().filter(|group| group.placement == placement && !group.is_pending());
         let next: Vec<Option<NextLeader>> = groups().map(|group| self.next_leader(group, gone)).collect();
         let stopped: Vec<&GroupRecord> =
             groups().zip(&next).filter(|(_, next)| next.is_none()).map(|(group, _)| group).collect();
@@ -115,7 +123,16 @@ impl Status {
             stop: self.reason_to_stop(&stopped, gone),
             leaders,
             majority_ms: longest.map(|ms| ms.ceil() as u64),
+            lost_readers: groups().flat_map(|group| self.lost_readers(group, gone)).collect(),
         }
+    }
+
+    fn lost_readers(&self, group: &GroupRecord, gone: &[Gone]) -> Vec<String> {
+        let readers = group.readers.iter().filter_map(|id| self.node(id));
+        let (left, mut lost): (Vec<_>, Vec<_>) =
+            readers.partition(|node| node.reachable && !gone.iter().any(|gone| gone.has(node)));
+        lost.retain(|node| left.iter().all(|other| other.region != node.region));
+        lost.into_iter().map(|node| node.region.clone()).collect()
     }
 
     fn node(&self, id: &str) -> Option<&NodeRecord> {

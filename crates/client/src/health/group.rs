@@ -31,6 +31,12 @@ pub struct GroupHealth {
     pub has_quorum: bool,
     /// False if the leader's disk is full, or if there is no quorum without the full disks.
     pub has_space: bool,
+    /// Nodes of the read-only replicas.
+    pub readers: BTreeSet<NodeId>,
+    /// Nodes of the read-only replicas that run and have data.
+    pub serving_readers: BTreeSet<NodeId>,
+    /// True for a shard of a resize that is not published. No write or query needs it yet.
+    pub is_pending: bool,
 }
 
 impl GroupHealth {
@@ -60,16 +66,20 @@ pub(super) fn all(status: &v1::ClusterStatusReply, nodes: &Nodes<'_>) -> Vec<Gro
     let listed = nodes.iter().map(|(node, _)| (node.0.into(), node)).collect();
     let catalogue = reports.remove(&GroupId::META.0).unwrap_or_default();
     let mut groups = vec![judge(GroupId::META, "catalogue", &listed, &catalogue, nodes)];
+    // A router of 0.2 reports no ranges.
+    let has_ranges = status.shards.iter().any(|shard| shard.range.is_some());
     for shard in &status.shards {
         let listed = shard.replicas.iter().map(|replica| (replica.id, NodeId(replica.node))).collect();
         let placement = if shard.placement.is_empty() { "default" } else { &shard.placement };
-        groups.push(judge(
-            GroupId(shard.id),
-            placement,
-            &listed,
-            &reports.remove(&shard.id).unwrap_or_default(),
-            nodes,
-        ));
+        let reports = reports.remove(&shard.id).unwrap_or_default();
+        let readers = shard.readers.iter().filter_map(|reader| reports.get(&reader.id));
+        let serving = readers.filter(|(_, state)| runs(state) && state.applied_index.is_some());
+        groups.push(GroupHealth {
+            readers: shard.readers.iter().map(|reader| NodeId(reader.node)).collect(),
+            serving_readers: serving.map(|(node, _)| *node).collect(),
+            is_pending: has_ranges && shard.range.is_none(),
+            ..judge(GroupId(shard.id), placement, &listed, &reports, nodes)
+        });
     }
     groups
 }
@@ -111,6 +121,9 @@ fn judge(
         leader,
         has_quorum: leader.is_some() || running.len() >= quorum,
         has_space: (full == 0 || running.len() - full >= quorum) && !leader.is_some_and(|node| nodes.is_full(node)),
+        readers: BTreeSet::new(),
+        serving_readers: BTreeSet::new(),
+        is_pending: false,
     }
 }
 

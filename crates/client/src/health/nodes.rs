@@ -31,6 +31,10 @@ impl<'a> Nodes<'a> {
         self.0.values().filter(|(node, _)| node.departure() == v1::Departure::Unspecified).count()
     }
 
+    pub(super) fn is_in(&self, id: NodeId, region: &str) -> bool {
+        self.0.get(&id).is_some_and(|(node, _)| node.region == region)
+    }
+
     pub(super) fn is_full(&self, id: NodeId) -> bool {
         self.0.get(&id).and_then(|(_, state)| state.disk).is_some_and(|disk| disk.state() == v1::DiskState::Full)
     }

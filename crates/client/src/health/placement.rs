@@ -1,4 +1,4 @@
-//! Compares the voters of groups with the rules of their placements. `lead` is a preference, and is not compared.
+//! Compares the replicas of groups with the rules of their placements. `lead` is a preference, and is not compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ pub(super) fn unmet(placements: &[v1::Placement], groups: &[GroupHealth], nodes:
     let mut violations = BTreeMap::<(&str, String), Vec<GroupId>>::new();
     for group in groups {
         let violation = match placements.iter().find(|placement| placement.name == group.placement) {
-            Some(placement) => violation(placement, group, nodes),
+            Some(placement) => violation(placement, group, nodes).or_else(|| lack_of_readers(placement, group, nodes)),
             None if group.id != GroupId::META => Some("its rules are unknown".to_owned()),
             None => (group.voter_count < CATALOGUE_VOTERS_MIN && nodes.staying() >= CATALOGUE_VOTERS_MIN)
                 .then(|| format!("{} of {CATALOGUE_VOTERS_MIN} replicas", group.voter_count)),
@@ -58,5 +58,13 @@ fn violation(placement: &v1::Placement, group: &GroupHealth, nodes: &Nodes<'_>) 
         Ok(v1::Apart::Zone) => (zones.len() < voters.len()).then(|| "replicas share a zone".to_owned()),
         Ok(v1::Apart::Provider) => (providers.len() < voters.len()).then(|| "replicas share a provider".to_owned()),
         _ => Some("this release does not know one of its rules".to_owned()),
+    })
+}
+
+/// A reader too many is no violation: one that moves stays until its successor has caught up.
+fn lack_of_readers(placement: &v1::Placement, group: &GroupHealth, nodes: &Nodes<'_>) -> Option<String> {
+    placement.readers.iter().find_map(|v1::RegionReaders { region, readers }| {
+        let found = group.readers.iter().filter(|id| nodes.is_in(**id, region)).count();
+        (found < *readers as usize).then(|| format!("{found} of {readers} readers in region {region}"))
     })
 }

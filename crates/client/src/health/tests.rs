@@ -146,3 +146,32 @@ fn a_lost_node_is_named_where_it_restores_a_quorum() {
     assert_says(&one, "missing of s1, s2; n4 is marked lost: 2 replicas are still to be rebuilt.");
     assert_says(&without(status, &[4, 5], Code::Unreachable), "start n4 or n5; n4 is marked lost, but can still");
 }
+
+#[test]
+fn readers_are_missed_but_count_for_no_quorum() {
+    let mut status = cluster(4, &[THREE; 2]);
+    status.placements[0].readers = vec![v1::RegionReaders { region: "r4".into(), readers: 1 }];
+    assert_says(&status, "not met by s1 (0 of 1 readers in region r4)");
+    status.shards[0].readers = vec![v1::Replica { id: 4, node: 4 }];
+    status.nodes[3].groups.push(v1::GroupState { group: 1, ..replica(0, 4, THREE).unwrap() });
+    assert_says(&status, "work, but readers are missing of s1.");
+    status.nodes[3].groups[1].applied_index = Some(7);
+    assert_eq!(ClusterHealth::of(&status).verdict(), HEALTHY);
+    assert_says(&without(status.clone(), &[4], Code::Unreachable), "work, but readers are missing of s1: start n4.");
+    assert_says(&without(status.clone(), &[3, 4], Code::Unreachable), "work, but replicas are missing of g0, s1, and");
+    assert_says(&without(status, &[2, 3], Code::Unreachable), "refused, in g0, s1: start n2 or n3.");
+}
+
+#[test]
+fn a_stalled_resize_is_named_and_is_no_outage() {
+    let mut status = cluster(5, &[THREE, THREE, &[3, 4, 5]]);
+    status.shards[0].range = Some(meridian_types::TimeRange::ALL.into());
+    status.placements[0].resize = Some(v1::Resize { old_shards: vec![1], new_shards: vec![2], ..<_>::default() });
+    assert_eq!(ClusterHealth::of(&status).verdict(), HEALTHY);
+    assert_says(
+        &without(status.clone(), &[4, 5], Code::Unreachable),
+        "work, but not every node answers: start n4 and n5; the resize of placement default waits for a leader of s2.",
+    );
+    status.placements.clear();
+    assert_says(&without(status, &[1, 2], Code::Unreachable), "the resize of placement default waits for g0");
+}

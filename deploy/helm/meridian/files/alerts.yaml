@@ -70,6 +70,20 @@ groups:
           description: Its clock is probably ahead. Clients see 400 with E0005, and many drop their points then.
           runbook_url: docs/runbook.md#meridianclocksapart
 
+      # A node that is cut off may have missed the end of the resize, so any node that hears the catalogue overrules it.
+      - alert: MeridianResizeOverdue
+        expr: |
+          max by (cluster) (meridian_resize_overdue_seconds) > 0
+          unless on (cluster)
+          (meridian_resizes_pending == 0 and on (cluster, instance) meridian_group_has_majority{group="g0"} == 1)
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: The border of a resize passed {{ $value | humanizeDuration }} ago, and it is not published
+          description: The old shards are sealed, so points from the border on get 503.
+          runbook_url: docs/runbook.md#meridianresizeoverdue
+
       - alert: MeridianDiskFullSoon
         expr: meridian_node_free_bytes < 5e9
         for: 5m
@@ -251,6 +265,16 @@ groups:
           summary: The last backup is {{ $value | humanizeDuration }} old
           description: A restore would lose all that was written since.
           runbook_url: docs/runbook.md#meridianbackupold
+
+      - alert: MeridianResizeUnfinished
+        expr: min by (cluster) (meridian_resizes_pending) > 0
+        for: 4h
+        labels:
+          severity: info
+        annotations:
+          summary: A resize has been under way for four hours
+          description: It waits for a shard without a leader. The old shards still take all points.
+          runbook_url: docs/runbook.md#meridianresizeunfinished
 
       - alert: MeridianMixedReleases
         expr: count by (cluster) (count by (cluster, version) (meridian_build_info)) > 1

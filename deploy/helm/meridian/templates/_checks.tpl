@@ -67,7 +67,7 @@ State of the release in Kubernetes, as JSON. It is empty where Helm renders with
 {{- $values := (first .).Values }}
 {{- $installed := last . }}
 {{- $remedies := dict
-  "cluster.shards" "the number of shards is fixed"
+  "cluster.shards" "change the number of shards with `meridian placement apply`"
   "cluster.copies" "change the number of replicas with `meridian placement apply`"
   "nodes.region" "another region needs a release of its own" }}
 {{- range $value, $remedy := $remedies }}

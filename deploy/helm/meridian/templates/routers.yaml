@@ -77,6 +77,9 @@ spec:
             {{- include "meridian.log" . | nindent 12 }}
           env:
             {{- include "meridian.seeds" . | nindent 12 }}
+            # Not a flag, which a router of 0.2 would refuse.
+            - name: MERIDIAN_REGION
+              value: {{ .Values.nodes.region | quote }}
             - name: MERIDIAN_QUERY_MEMORY_BYTES
               value: {{ div (include "meridian.bytes" .Values.routers.memory) 8 | quote }}
             {{- with .Values.routers.settings }}
