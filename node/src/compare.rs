@@ -51,7 +51,10 @@ enum ReplicaHash {
 }
 
 async fn compare(node: &Node, shard: ShardId, group: &Group<Shard>) {
-    let replicas = group.members().voters;
+    let mut replicas = group.members().voters;
+    replicas.extend(
+        node.catalogue().readers(shard).iter().filter(|reader| reader.is_ready).map(|reader| (reader.id, reader.node)),
+    );
     if replicas.len() < 2 {
         return;
     }

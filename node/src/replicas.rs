@@ -125,7 +125,8 @@ async fn form_for_silent_node(node: &Node, groups: &Groups, shard: &meridian_met
         return Ok(());
     }
     let group = node.shards.read().get(&shard.id).cloned();
-    if let Some(group) = group.filter(|group| group.members().voters.is_empty()) {
+    let voter = group.filter(|group| shard.members().contains_key(&group.spec().replica));
+    if let Some(group) = voter.filter(|group| group.members().voters.is_empty()) {
         if !group.initialize(&shard.members()).await? {
             group.form_after_vote(&shard.members()).await?;
         }

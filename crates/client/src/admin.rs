@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use meridian_env::{Context, NodeChannel, deadline};
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::{failure_of, v1};
-use meridian_types::{Code, DatabaseId, Failure, FieldType, GroupId, NodeId, ReplicaId, ShardId};
+use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, FieldType, GroupId, NodeId, ReplicaId, ShardId};
 use tonic::{Response, Status};
 
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
@@ -184,7 +184,15 @@ impl Cluster {
 
     /// Confirms to the catalogue that the group of a shard exists.
     pub async fn confirm_formed(&self, context: &Context, shard: ShardId) -> Result<(), Failure> {
-        let request = v1::ConfirmFormedRequest { shard: shard.0 };
+        let request = v1::ConfirmFormedRequest { shard: shard.0, reader: 0 };
+        let call = |mut client: AdminClient<NodeChannel>| async move { client.confirm_formed(request).await }.boxed();
+        self.meta(context, AttemptLimit::Repeatable, call).await.map(drop)
+    }
+
+    /// Confirms to the catalogue that a reader has caught up.
+    #[doc(hidden)]
+    pub async fn confirm_reader(&self, context: &Context, shard: ShardId, reader: ReplicaId) -> Result<(), Failure> {
+        let request = v1::ConfirmFormedRequest { shard: shard.0, reader: reader.0 };
         let call = |mut client: AdminClient<NodeChannel>| async move { client.confirm_formed(request).await }.boxed();
         self.meta(context, AttemptLimit::Repeatable, call).await.map(drop)
     }
@@ -232,14 +240,31 @@ impl Cluster {
         self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
     }
 
-    /// Makes a placement, or changes its rules. Returns once this process knows.
+    /// Makes a placement, or changes it. Returns once this process knows. A resize has only begun by then.
     pub async fn apply_placement(&self, context: &Context, request: v1::ApplyPlacementRequest) -> Result<(), Failure> {
+        self.check_knows_readers(context, request.placement.as_ref()).await?;
         let call = |mut client: AdminClient<NodeChannel>| {
             let request = request.clone();
             async move { client.apply_placement(request).await }.boxed()
         };
         let reply = self.meta(context, AttemptLimit::Repeatable, call).await?;
         self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
+    }
+
+    /// Refuses readers while the catalogue's leader may be of an earlier release, which would ignore them.
+    async fn check_knows_readers(&self, context: &Context, placement: Option<&v1::Placement>) -> Result<(), Failure> {
+        if placement.is_none_or(|placement| placement.readers.is_empty()) {
+            return Ok(());
+        }
+        let written = self.refresh(context).await?.cluster_version();
+        if written >= ClusterVersion::V0_3 {
+            return Ok(());
+        }
+        let text = format!(
+            "readers need formats of 0.3, and the cluster writes those of {written}: once all nodes run 0.3 or later, \
+             `meridian cluster upgrade` changes that"
+        );
+        Err(Failure::new(Code::WrongVersion, text))
     }
 
     /// Removes a placement that has no databases, and its shards. Returns once this process knows.
@@ -265,6 +290,7 @@ impl Cluster {
         context: &Context,
         request: v1::PlanMovesRequest,
     ) -> Result<v1::PlanMovesReply, Failure> {
+        self.check_knows_readers(context, request.placement.as_ref()).await?;
         let call = |mut client: AdminClient<NodeChannel>| {
             let request = request.clone();
             async move { client.plan_moves(request).await }.boxed()

@@ -40,7 +40,7 @@ pub struct Database {
     pub kept_from: Timestamp,
     /// Name of the placement; empty for the default one.
     pub placement: String,
-    /// Epochs of the placement. Empty as long as the cluster is not formed.
+    /// Epochs of the placement, oldest first. Empty as long as the cluster is not formed.
     pub epochs: Arc<Vec<Epoch>>,
 }
 
@@ -76,7 +76,7 @@ fn shards_in<'a>(epochs: impl Iterator<Item = &'a Epoch>, range: TimeRange) -> V
 pub struct Shard {
     /// Incarnation of the shard.
     pub incarnation: Incarnation,
-    /// Node of each replica.
+    /// Node of each voter. [`Map::readers`] returns the read-only replicas.
     pub replicas: BTreeMap<ReplicaId, NodeId>,
     /// Node that leads if it can.
     pub preferred: Option<NodeId>,
@@ -107,12 +107,14 @@ pub struct Map {
     policies: Arc<Policies>,
     limits: Arc<BTreeMap<String, DatabaseLimits>>,
     authentication: Arc<Authentication>,
-    /// Shards by id.
+    /// Shards by id, also those of resizes that are not published.
     pub shards: Arc<BTreeMap<ShardId, Shard>>,
+    readers: Arc<BTreeMap<ShardId, BTreeMap<ReplicaId, NodeId>>>,
     /// Epochs of the default placement, in which databases are made unless another one is named.
     pub epochs: Arc<Vec<Epoch>>,
     /// Epochs by the name of their placement; empty for the default one.
     by_placement: Arc<BTreeMap<String, Arc<Vec<Epoch>>>>,
+    request_floors: Arc<BTreeMap<String, Timestamp>>,
     fields: Arc<BTreeMap<DatabaseId, Fields>>,
 }
 
@@ -174,6 +176,30 @@ impl Map {
         shards_in(self.by_placement.values().flat_map(|epochs| epochs.iter()), range)
     }
 
+    /// Returns the read-only replicas of a shard with their nodes. They count towards no majority.
+    pub fn readers(&self, shard: ShardId) -> &BTreeMap<ReplicaId, NodeId> {
+        const NONE: &BTreeMap<ReplicaId, NodeId> = &BTreeMap::new();
+        self.readers.get(&shard).unwrap_or(NONE)
+    }
+
+    /// Returns the epoch of a shard; `None` while its resize is not published.
+    pub fn epoch_of(&self, shard: ShardId) -> Option<&Epoch> {
+        let epochs = self.by_placement.get(&self.shards.get(&shard)?.placement)?;
+        epochs.iter().find(|epoch| epoch.table.shards().binary_search(&shard).is_ok())
+    }
+
+    /// True if the shard is gone for good. Ids only rise, so one below a known shard is not still to come.
+    #[doc(hidden)]
+    pub fn is_removed(&self, shard: ShardId) -> bool {
+        self.shards.range(shard..).next().is_some_and(|(next, _)| *next != shard)
+    }
+
+    /// Returns the time before which the id of a request may be known only to shards of a placement that have expired.
+    #[doc(hidden)]
+    pub fn request_floor(&self, placement: &str) -> Option<Timestamp> {
+        self.request_floors.get(placement).copied()
+    }
+
     /// Returns the time until which a node leads nothing, if it was drained. That time may be over.
     pub fn drained_until(&self, node: NodeId) -> Option<Timestamp> {
         self.drains.get(&node).copied()
@@ -219,6 +245,7 @@ impl Map {
             map.nodes = Arc::new(list.nodes.into_iter().map(node_in).collect());
         }
         if let Some(list) = update.epochs {
+            map.request_floors = Arc::new(list.epochs.iter().filter_map(request_floor_in).collect());
             let mut epochs = BTreeMap::<String, Vec<Epoch>>::new();
             for mut epoch in list.epochs {
                 epochs.entry(std::mem::take(&mut epoch.placement)).or_default().push(epoch_in(epoch)?);
@@ -241,6 +268,9 @@ impl Map {
             Arc::make_mut(&mut map.fields).retain(|id, _| live.contains(id));
         }
         if let Some(list) = update.shards {
+            let with_readers = list.shards.iter().filter(|shard| !shard.readers.is_empty());
+            map.readers =
+                Arc::new(with_readers.map(|shard| (ShardId(shard.id), replicas_in(&shard.readers))).collect());
             map.shards = Arc::new(list.shards.into_iter().map(shard_in).collect());
         }
         if let Some(authentication) = update.authentication {
@@ -296,12 +326,20 @@ impl TryFrom<v1::Database> for Database {
 }
 
 fn shard_in(shard: v1::Shard) -> (ShardId, Shard) {
-    let replicas: BTreeMap<_, _> = shard.replicas.iter().map(|r| (ReplicaId(r.id), NodeId(r.node))).collect();
+    let replicas = replicas_in(&shard.replicas);
     let preferred = replicas.get(&ReplicaId(shard.preferred)).copied();
     (
         ShardId(shard.id),
         Shard { incarnation: Incarnation(shard.incarnation), replicas, preferred, placement: shard.placement },
     )
+}
+
+fn replicas_in(replicas: &[v1::Replica]) -> BTreeMap<ReplicaId, NodeId> {
+    replicas.iter().map(|replica| (ReplicaId(replica.id), NodeId(replica.node))).collect()
+}
+
+fn request_floor_in(epoch: &v1::Epoch) -> Option<(String, Timestamp)> {
+    Some((epoch.placement.clone(), Timestamp::new(epoch.request_floor?).ok()?))
 }
 
 fn epoch_in(epoch: v1::Epoch) -> Result<Epoch, ConvertError> {
@@ -345,6 +383,7 @@ mod tests {
             range: Some(TimeRange::ALL.into()),
             slots: vec![shard; SLOTS],
             placement: placement.into(),
+            request_floor: None,
         };
         let database = |id, name: &str, placement: &str| v1::Database {
             id,

@@ -40,6 +40,10 @@ impl Catalogue {
         if since > written && !matches!(command, Command::RaiseVersion { .. }) {
             return Err(Refused::NotYet { since, written });
         }
+        self.dispatch(command, formation)
+    }
+
+    fn dispatch(&mut self, command: &Command, formation: Formation) -> Result<Reply, Refused> {
         match command {
             Command::Join { nonce, region, addr_data, addr_raft, addr_http } => {
                 let (addr_data, addr_raft, addr_http) = (addr_data.clone(), addr_raft.clone(), addr_http.clone());
@@ -54,7 +58,7 @@ impl Catalogue {
             Command::Form => self.form(formation),
             Command::SetAuthentication { is_enabled, admin, now } => self.set_authentication(*is_enabled, *admin, *now),
             _ if !self.is_formed() => Err(self.not_formed(formation)),
-            Command::Init { .. } => unreachable!("answered above"),
+            Command::Init { .. } => unreachable!("answered by `try_apply`"),
             Command::CreateDatabase { name, shard_by, retention, future, if_absent } => {
                 let settings = (shard_by.as_deref(), *retention, *future);
                 self.create_database(PLACEMENT_DEFAULT, name, settings, *if_absent)
@@ -89,11 +93,16 @@ impl Catalogue {
             Command::CreateToken { hash, token } => self.create_token(*hash, token),
             Command::RevokeToken { name, now } => self.revoke_token(name, *now),
             Command::SetLimits { database, change } => self.set_limits(database, *change),
-            Command::ReportSeries { database, series } => Ok(self.report_series(database, *series)),
+            Command::ReportSeries { database, epoch, series } => Ok(self.report_series(database, *epoch, *series)),
             Command::RecordBackup(time) => Ok(self.record_backup(*time)),
             Command::Restore(id, step) => self.step_restore(*id, step),
             Command::Recover { lost, stalled, now } => self.recover(lost, stalled, *now),
             Command::StepRecovery(shard, step) => Ok(self.step_recovery(*shard, *step)),
+            Command::ChangePlacement(change) => self.change_placement(change),
+            Command::StepResize { placement, attempt, step } => self.step_resize(placement, *attempt, step),
+            Command::ExpireEpoch { epoch, now } => self.expire_epoch(*epoch, *now),
+            Command::MoveReader { shard, from, to } => self.move_reader(*shard, *from, *to),
+            Command::ConfirmReader(shard, replica) => Ok(self.confirm_reader(*shard, *replica)),
         }
     }
 
@@ -346,7 +355,7 @@ impl Catalogue {
         if self.kept_from.remove(&id).is_some() {
             self.changed.insert(Section::KeptFrom);
         }
-        let waiting = self.shards_of(&dropped.placement);
+        let waiting = self.all_shards_of(&dropped.placement);
         self.dropped.insert(id, Dropped { id, name: dropped.name, waiting });
         let records = self.fields.forget(id);
         self.counters.fields = self.fields.len() as u64;
@@ -380,10 +389,10 @@ impl Catalogue {
         if at.is_some() && known.replicas.len() == 1 || known.is_seed(replica) {
             return Err(Refused::LastReplica { shard, replica });
         }
-        let is_moving = self.replace_moving(shard, replica, id);
+        let is_replaced = self.replace_moving(shard, replica, id) || self.replace_reader(shard, replica, id);
         let known = self.shards.get_mut(&shard).expect("it was just found");
         let Some(at) = at else {
-            if is_moving {
+            if is_replaced {
                 self.counters.next_replica += 1;
                 self.change([]);
             }

@@ -18,7 +18,9 @@ use crate::moves::Moves;
 use crate::place::voters;
 use crate::placement::{DroppedShards, PLACEMENT_CATALOGUE, PlacementEpoch, Rules};
 use crate::policies::StoredPolicies;
+use crate::readers::Readers;
 use crate::recovery::Recoveries;
+use crate::resize::Resizes;
 use crate::restore::Restores;
 use crate::sections::Section;
 use crate::sites::Sites;
@@ -175,6 +177,8 @@ pub struct Catalogue {
     pub(crate) restores: Restores,
     pub(crate) recoveries: Recoveries,
     pub(crate) last_backup: Option<Timestamp>,
+    pub(crate) readers: Readers,
+    pub(crate) resizes: Resizes,
     /// Sections that the store does not have yet. Not part of the replicated state.
     pub(crate) changed: BTreeSet<Section>,
 }
@@ -215,6 +219,8 @@ impl Default for Catalogue {
             restores: Restores::default(),
             recoveries: Recoveries::default(),
             last_backup: None,
+            readers: Readers::default(),
+            resizes: Resizes::default(),
             changed: Section::FIXED.into(),
         }
     }
@@ -257,7 +263,11 @@ impl Catalogue {
         let is_lost = |id: &NodeId| gone.contains(id) || self.departures.contains_key(id);
         let sites = Sites::of(self);
         let demand = self.rules.get(PLACEMENT_CATALOGUE).map(|rules| sites.demand(rules));
-        voters(&sites, demand, &stay, |id| present.contains(id), is_lost)
+        // The loss of all readers must not cost the catalogue its majority.
+        let beside_voters: Vec<NodeId> =
+            stay.iter().copied().filter(|id| !self.is_only_for_readers(&self.nodes[id].region)).collect();
+        let are_enough = demand.is_none() && beside_voters.iter().filter(|id| !is_lost(id)).count() >= 3;
+        voters(&sites, demand, if are_enough { &beside_voters } else { &stay }, |id| present.contains(id), is_lost)
     }
 
     /// Returns the settings with which the cluster was initialised, once it is.
@@ -311,7 +321,7 @@ impl Catalogue {
         &self.dropped
     }
 
-    /// Returns all shards.
+    /// Returns all shards, also those of resizes that are not published.
     pub fn shards(&self) -> &BTreeMap<ShardId, Shard> {
         &self.shards
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use meridian_types::{
-    ClusterVersion, DatabaseId, Duration, FieldType, MoveId, NodeId, PolicyChange, ReplicaId, RestoreId, ShardId,
-    Timestamp, Token, TokenHash,
+    ClusterVersion, DatabaseId, Duration, EpochId, FieldType, MoveId, NodeId, PolicyChange, ReplicaId, RestoreId,
+    ShardId, Timestamp, Token, TokenHash,
 };
 use serde::{Deserialize, Serialize};
 
@@ -12,8 +12,9 @@ use crate::codec::{self, DecodeError};
 use crate::database_limits::LimitsChange;
 use crate::departures::Departure;
 use crate::moves::{MoveReason, MoveStep};
-use crate::placement::Rules;
+use crate::placement::{PlacementChange, Rules};
 use crate::recovery::RecoveryStep;
+use crate::resize::ResizeStep;
 use crate::restore::RestoreStep;
 
 /// Identifies a cluster for ever: 128 random bits, drawn by the node that is told to initialise it.
@@ -218,11 +219,11 @@ pub enum Command {
         /// The node.
         node: NodeId,
     },
-    /// Makes a placement, or changes the rules of one. Idempotent.
+    /// Makes a placement, or changes the rules of one, in a cluster before version 0.3. Idempotent.
     ApplyPlacement {
         /// Name of the placement.
         name: String,
-        /// Number of its shards, which never changes. `None` leaves it as it is, or takes the default for a new one.
+        /// Number of its shards, which cannot change. `None` leaves it as it is, or takes the default for a new one.
         shards: Option<u32>,
         /// The rules.
         rules: Rules,
@@ -304,6 +305,8 @@ pub enum Command {
     ReportSeries {
         /// Name of the database.
         database: String,
+        /// Epoch whose shards were counted.
+        epoch: EpochId,
         /// Series in all its retention policies.
         series: u64,
     },
@@ -322,6 +325,35 @@ pub enum Command {
     },
     /// Takes the recovery of a shard one step on. Idempotent.
     StepRecovery(ShardId, RecoveryStep),
+    /// Makes a placement or changes it, which may begin or cancel a resize. Idempotent.
+    ChangePlacement(PlacementChange),
+    /// Takes a resize one step on.
+    StepResize {
+        /// Name of the placement.
+        placement: String,
+        /// The attempt that the step ends. Any other than the present one is refused.
+        attempt: u64,
+        /// The step.
+        step: ResizeStep,
+    },
+    /// Removes the oldest epoch of a placement with its shards, if all its points have expired.
+    ExpireEpoch {
+        /// The epoch.
+        epoch: EpochId,
+        /// The present time.
+        now: Timestamp,
+    },
+    /// Adds, moves or removes a reader.
+    MoveReader {
+        /// The shard.
+        shard: ShardId,
+        /// Node that has the reader; `None` to add one.
+        from: Option<NodeId>,
+        /// Node that is to have one in its place; `None` to remove it.
+        to: Option<NodeId>,
+    },
+    /// Confirms that a reader has caught up, and removes the one that it replaces. Idempotent.
+    ConfirmReader(ShardId, ReplicaId),
 }
 
 impl Command {
@@ -362,7 +394,12 @@ impl Command {
             | Self::RecordBackup(_)
             | Self::Restore(..)
             | Self::Recover { .. }
-            | Self::StepRecovery(..) => ClusterVersion::V0_3,
+            | Self::StepRecovery(..)
+            | Self::ChangePlacement(_)
+            | Self::StepResize { .. }
+            | Self::ExpireEpoch { .. }
+            | Self::MoveReader { .. }
+            | Self::ConfirmReader(..) => ClusterVersion::V0_3,
         }
     }
 

@@ -49,7 +49,7 @@ impl Catalogue {
     /// True if a copy of a shard is on the node, or on its way there or away.
     pub fn holds_copies(&self, node: NodeId) -> bool {
         let moves = |moving: &Move| moving.is_under_way() && (moving.is_from(node) || moving.is_to(node));
-        let has = |shard: &Shard| shard.replicas.iter().any(|replica| replica.node == node);
+        let has = |shard: &Shard| self.replica_on(shard, node).is_some();
         let recovered = self.recoveries().values().flat_map(|recovery| &recovery.next);
         self.shards.values().chain(recovered).any(has) || self.moves().any(moves)
     }

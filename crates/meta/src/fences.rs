@@ -80,7 +80,9 @@ impl Catalogue {
     }
 
     pub(crate) fn add_fence(&mut self, database: DatabaseId, measurement: Option<String>) {
-        let Some(waiting) = self.databases.get(&database).map(|known| self.shards_of(&known.placement)) else { return };
+        let Some(waiting) = self.databases.get(&database).map(|known| self.all_shards_of(&known.placement)) else {
+            return;
+        };
         self.change([Section::Fences]);
         self.fences.pending.insert(self.version(), Fence { database, measurement, waiting });
     }
@@ -91,6 +93,13 @@ impl Catalogue {
             self.change([Section::Fences]);
         }
         Reply::Confirmed
+    }
+
+    /// Stops waiting for shards that are removed.
+    pub(crate) fn excuse_from_fences(&mut self, shards: &BTreeSet<ShardId>) {
+        self.fences.pending.values_mut().for_each(|fence| fence.waiting.retain(|shard| !shards.contains(shard)));
+        self.fences.pending.retain(|_, fence| !fence.waiting.is_empty());
+        self.changed.insert(Section::Fences);
     }
 
     /// Removes the fences of a dropped database, which the shards refuse anyway.

@@ -18,8 +18,10 @@ mod place; // nodes for the replicas of each shard
 mod placement; // rules for where replicas are
 mod plan; // moves that the cluster makes by itself
 mod policies; // retention policies
+mod readers; // read-only replicas
 mod recovery; // shards that have lost their majority
 mod reply; // replies and refusals
+mod resize; // changes of the number of shards
 mod restore; // restores under way
 mod ring; // shards for the slots of an epoch
 mod saved; // the catalogue of a backup
@@ -36,13 +38,15 @@ pub use drains::Drain;
 pub use fences::Fence;
 pub use fields::{FieldRecord, FieldTypes};
 pub use moves::{Move, MovePhase, MoveReason, MoveStep};
-pub use placement::{Apart, PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, Rules, Shortage, Voters};
+pub use placement::{Apart, PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, PlacementChange, Rules, Shortage, Voters};
 pub use plan::{
     Plan, PlannedMove, Reports, ShardUsage, StuckMove, Verdict, explain, lost, plan, preview, spread_leaders,
 };
+pub use readers::{Reader, ReaderRules};
 pub use recovery::{RecoveryStep, ShardRecovery};
 pub use reply::{FieldConflict, FieldOverLimit, Refused, Reply};
-pub use restore::{PendingRestore, RestoreStage, RestoreStep, SavedPlacement};
+pub use resize::{FuturePoint, Publication, Resize, ResizeStep, Seal, SealReplies};
+pub use restore::{PendingRestore, RestoreStage, RestoreStep, SavedEpoch, SavedPlacement};
 pub use ring::{VIRTUAL_NODES, slot_table};
 pub use saved::{SavedDatabase, SavedPolicy, field_list, is_readable_as};
 pub use sections::Change;

@@ -135,10 +135,11 @@ impl Catalogue {
         self.moves.ended.iter().chain(self.moves.running.values())
     }
 
-    /// Returns the replica of a shard that belongs on a node, be it for good or because it is on its way there.
+    /// Returns the replica of a shard that belongs on a node, be it a voter, one on its way there, or a reader.
     pub fn replica_on(&self, shard: &Shard, node: NodeId) -> Option<ReplicaId> {
         let moving = self.move_of(shard.id).and_then(|moving| moving.to.as_ref());
-        shard.replicas.iter().chain(moving).find(|replica| replica.node == node).map(|replica| replica.id)
+        let voter = shard.replicas.iter().chain(moving).find(|replica| replica.node == node).map(|replica| replica.id);
+        voter.or_else(|| Some(self.reader_on(shard.id, node)?.id))
     }
 
     /// Returns an id that is greater than those of all replicas so far.
@@ -176,6 +177,10 @@ impl Catalogue {
         if known.former.is_some() {
             return Err(Refused::Unformed(shard));
         }
+        let with_reader = from.into_iter().chain(to).find(|node| self.reader_on(shard, *node).is_some());
+        if let Some(node) = with_reader.filter(|_| reason == MoveReason::Asked) {
+            return Err(Refused::HasReader { shard, node });
+        }
         let place = |node| known.replicas.iter().find(|replica| replica.node == node).copied();
         let leaving = from.map(|node| place(node).ok_or(Refused::NoReplica { shard, node })).transpose()?;
         if let Some(node) = to.filter(|to| place(*to).is_some()) {
@@ -188,6 +193,8 @@ impl Catalogue {
             }
             _ => {}
         }
+        // A voter matters more than a reader, which the planner then places anew.
+        with_reader.into_iter().for_each(|node| self.remove_reader(shard, node));
         let to = to.map(|node| Replica { id: self.next_replica(), node });
         let id = MoveId(self.moves.count + 1);
         let new = Move { id, shard, from: leaving, to, phase: MovePhase::Copying, reason, begun: now, ended: now };

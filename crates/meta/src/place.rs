@@ -99,7 +99,11 @@ fn ranked<P: Ord>(nodes: impl Iterator<Item = NodeId>, part: impl Fn(NodeId) -> 
 
 /// Number of replicas on each node that can have some, by region.
 #[derive(Default)]
-pub(crate) struct Load(BTreeMap<usize, Region>);
+pub(crate) struct Load {
+    regions: BTreeMap<usize, Region>,
+    /// Number of other replicas on each node. It only decides between equal nodes.
+    others: BTreeMap<NodeId, u64>,
+}
 
 /// Nodes of a region, with the number of replicas that each has so far.
 #[derive(Default)]
@@ -120,14 +124,20 @@ impl Load {
     pub(crate) fn empty(sites: &Sites, nodes: impl Iterator<Item = NodeId>) -> Self {
         let mut load = Self::default();
         for id in nodes {
-            load.0.entry(sites.at(id).region).or_default().copies.insert(id, 0);
+            load.regions.entry(sites.at(id).region).or_default().copies.insert(id, 0);
         }
         load
     }
 
+    /// Makes nodes that are otherwise equal come in the order of how few of these replicas they have.
+    pub(crate) fn with_ties_broken_by(mut self, replicas: impl Iterator<Item = NodeId>) -> Self {
+        replicas.for_each(|node| *self.others.entry(node).or_default() += 1);
+        self
+    }
+
     /// Counts a replica on a node, if that can have some.
     pub(crate) fn add(&mut self, sites: &Sites, node: NodeId) {
-        let Some(region) = self.0.get_mut(&sites.at(node).region) else { return };
+        let Some(region) = self.regions.get_mut(&sites.at(node).region) else { return };
         if let Some(copies) = region.copies.get_mut(&node) {
             *copies += 1;
             region.total += 1;
@@ -146,7 +156,7 @@ impl Load {
     }
 
     fn sites(&self, sites: &Sites) -> Vec<Site> {
-        self.0.values().flat_map(|region| region.copies.keys()).map(|id| sites.at(*id)).collect()
+        self.regions.values().flat_map(|region| region.copies.keys()).map(|id| sites.at(*id)).collect()
     }
 
     /// Takes one more seat for the shard that has `taken` so far. Chooses the region with the fewest of these, among
@@ -157,7 +167,8 @@ impl Load {
         let mut full = BTreeSet::new();
         loop {
             let here = |region: usize| others.iter().filter(|site| site.region == region).count();
-            let open = self.0.iter_mut().filter(|(region, _)| demand.has_region(**region) && !full.contains(*region));
+            let open =
+                self.regions.iter_mut().filter(|(region, _)| demand.has_region(**region) && !full.contains(*region));
             let (number, region) = open.min_by(|(a_number, a), (b_number, b)| {
                 // Compares a.total / a.size with b.total / b.size, without division.
                 let by_share = (a.total * b.size()).cmp(&(b.total * a.size()));
@@ -165,7 +176,7 @@ impl Load {
             })?;
             let can = |id: &NodeId| !taken.contains(id) && demand.allows(&others, sites.at(*id));
             let mut nodes: Vec<_> = region.copies.iter_mut().filter(|(id, _)| can(id)).collect();
-            nodes.sort_by_key(|(id, copies)| (crowd(&others, sites.at(**id)).1, **copies, **id));
+            nodes.sort_by_key(|(id, copies)| (crowd(&others, sites.at(**id)).1, **copies, self.others.get(*id), **id));
             let best = nodes.into_iter().find(|(id, _)| demand.leaves_room(&others, sites.at(**id), free));
             if let Some((id, copies)) = best {
                 *copies += 1;

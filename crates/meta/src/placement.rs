@@ -1,19 +1,21 @@
 //! Placements: rules for where the copies of shards are, and the shards that go by them. Each database has the
 //! placement in which it was made.
 
+mod change; // creating and changing a placement
+mod epochs; // the epochs and shards of each placement
 mod removal; // dropping a placement
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_types::limits::{PLACEMENTS_MAX, SHARDS_MAX, VOTERS_MAX};
-use meridian_types::{Epoch, EpochId, NodeId, ReplicaId, ShardId, TimeRange, identifier_is_valid};
+use meridian_types::limits::VOTERS_MAX;
+use meridian_types::{EpochId, NodeId, ReplicaId, ShardId};
 use serde::{Deserialize, Serialize};
 
+pub use self::change::PlacementChange;
+pub(crate) use self::epochs::{PlacementEpoch, SpreadGroup};
 pub(crate) use self::removal::DroppedShards;
 use crate::catalogue::{Catalogue, Placement, Replica, Shard};
-use crate::place::{Load, place};
 use crate::reply::{Refused, Reply};
-use crate::ring::slot_table;
 use crate::sections::Section;
 use crate::sites::{Demand, Site, Sites};
 
@@ -21,9 +23,6 @@ use crate::sites::{Demand, Site, Sites};
 pub const PLACEMENT_DEFAULT: &str = "default";
 /// Name of the placement of the votes on the catalogue. It has no shards and no databases.
 pub const PLACEMENT_CATALOGUE: &str = "catalogue";
-
-/// Shards of a new placement that does not say how many.
-const SHARDS_DEFAULT: u32 = 8;
 
 /// Rules for the copies of each shard.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -178,19 +177,6 @@ impl std::fmt::Display for Shortage {
     }
 }
 
-/// The shards of a placement's epoch, which were made all at once. The shards with which the cluster began have none
-/// of these.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct PlacementEpoch {
-    pub(crate) placement: String,
-    /// Shards from this one on, as many as the epoch's table has.
-    pub(crate) first: ShardId,
-    /// The first replica of the first shard. The ids of the others follow, in the order of the shards. 0 after a
-    /// restore, whose groups nobody forms.
-    pub(crate) replica: ReplicaId,
-    pub(crate) copies: u8,
-}
-
 impl Catalogue {
     /// Returns the rules of a placement. For one that does not exist, no copy is allowed anywhere.
     pub fn rules(&self, placement: &str) -> Rules {
@@ -202,36 +188,6 @@ impl Catalogue {
     /// True if a placement was given rules.
     pub fn has_rules(&self, placement: &str) -> bool {
         self.rules.contains_key(placement)
-    }
-
-    /// Returns the placement whose shards have this epoch.
-    pub fn placement_of_epoch(&self, epoch: EpochId) -> &str {
-        self.placement_epochs.get(&epoch).map_or(PLACEMENT_DEFAULT, |made| &made.placement)
-    }
-
-    /// Returns the placement of a shard.
-    pub fn placement_of(&self, shard: ShardId) -> &str {
-        let has = |epoch: &&Epoch| epoch.table.shards().binary_search(&shard).is_ok();
-        // Few placements have epochs of their own, and the default placement has all other shards.
-        let epochs = self.placement_epochs.keys().filter_map(|epoch| self.epochs.get(epoch));
-        epochs.into_iter().find(has).map_or(PLACEMENT_DEFAULT, |epoch| self.placement_of_epoch(epoch.id))
-    }
-
-    /// Returns the shards of a placement.
-    pub fn shards_of(&self, placement: &str) -> BTreeSet<ShardId> {
-        let epochs = self.epochs.values().filter(|epoch| self.placement_of_epoch(epoch.id) == placement);
-        epochs.flat_map(|epoch| epoch.table.shards().iter().copied()).collect()
-    }
-
-    /// True if a shard still has the replicas with which it was formed. Their ids were assigned in the order of the
-    /// shards, and are never reused.
-    pub fn has_first_replicas(&self, shard: &Shard) -> bool {
-        let own = self.placement_epochs.iter().filter(|(_, made)| made.first <= shard.id);
-        let own = own.max_by_key(|(_, made)| made.first).map(|(_, made)| (made.first.0, made.replica.0, made.copies));
-        let begun = self.formation.as_ref().map(|formation| (1, 1, formation.replication));
-        let Some((first, replica, copies)) = own.or(begun) else { return false };
-        let first = replica + u64::from(shard.id.0 - first) * u64::from(copies);
-        shard.replicas.iter().map(|replica| replica.id.0).eq(first..first + u64::from(copies))
     }
 
     /// Returns the replicas that should lead a shard rather than this one, the best first. `own` is `None` if this one
@@ -265,33 +221,6 @@ impl Catalogue {
         rules.lead.iter().position(|lead| lead == region)
     }
 
-    /// Makes a placement with new shards, or changes the rules of one.
-    pub(crate) fn apply_placement(&mut self, name: &str, shards: Option<u32>, rules: &Rules) -> Result<Reply, Refused> {
-        let refused = |why: String| Err(Refused::Placement { name: name.to_owned(), why });
-        if !identifier_is_valid(name) {
-            return refused("its name must be one that a database could have".into());
-        }
-        self.check_not_restoring(None)?;
-        let (own, is_catalogue) = (self.shards_of(name).len(), name == PLACEMENT_CATALOGUE);
-        if let Some(shards) = shards.filter(|shards| (own > 0 || is_catalogue) && *shards as usize != own) {
-            return refused(format!("it has {own} shards, and their number cannot change to {shards}"));
-        }
-        self.check_rules(name, rules, &BTreeSet::new())?;
-        if self.rules(name) == *rules {
-            return Ok(Reply::Placed);
-        }
-        if own == 0 && !is_catalogue {
-            self.found(name, shards.unwrap_or(SHARDS_DEFAULT), rules)?;
-        }
-        if let Some(placement) = self.placements.get_mut(name) {
-            placement.replication = rules.copies() as u8;
-        }
-        self.rules.insert(name.to_owned(), rules.clone());
-        self.change([Section::Rules, Section::Placements, Section::Shards]);
-        self.shards_of(name).into_iter().for_each(|shard| self.choose_leader(shard));
-        Ok(Reply::Placed)
-    }
-
     /// Refuses rules that are wrong, or that the nodes cannot fulfil without those in `without`.
     pub(crate) fn check_rules(&self, name: &str, rules: &Rules, without: &BTreeSet<NodeId>) -> Result<(), Refused> {
         if let Some(why) = rules.mistake() {
@@ -300,37 +229,6 @@ impl Catalogue {
         let Some(lack) = self.lack(&self.demand(rules), rules, without) else { return Ok(()) };
         let shards = self.shards_of(name).len();
         Err(Refused::Unfulfilled(Shortage { without: without.clone(), placement: name.to_owned(), shards, lack }))
-    }
-
-    /// Makes the shards of a new placement, and the table in which they own the slots.
-    fn found(&mut self, name: &str, count: u32, rules: &Rules) -> Result<(), Refused> {
-        let sites = Sites::of(self);
-        let demand = sites.demand(rules);
-        if self.placements.len() >= PLACEMENTS_MAX {
-            let why = format!("the cluster has {PLACEMENTS_MAX} placements, the limit: change one of them");
-            return Err(Refused::Placement { name: name.to_owned(), why });
-        }
-        let last = self.last_shard().0;
-        let all = (self.shards.len() as u32).saturating_add(count);
-        if count == 0 || all > SHARDS_MAX || last.checked_add(count).is_none() {
-            return Err(Refused::ShardCount(all));
-        }
-        let mut load = Load::empty(&sites, self.nodes.keys().copied().filter(|id| self.departure(*id).is_none()));
-        self.shards.values().flat_map(|shard| &shard.replicas).for_each(|replica| load.add(&sites, replica.node));
-        let seats = place(&mut load, &sites, &demand, count).expect("it was checked that the nodes are there");
-        let (first, replica) = (ShardId(last + 1), self.next_replica());
-        let ids: Vec<ShardId> = (first.0..=last + count).map(ShardId).collect();
-        for (id, seats) in ids.iter().zip(seats) {
-            let shard = self.seat_shard(*id, &seats);
-            self.shards.insert(*id, shard);
-        }
-        let id = self.next_epoch();
-        self.epochs.insert(id, Epoch { id, range: TimeRange::ALL, table: slot_table(&ids) });
-        let copies = demand.copies as u8;
-        self.placement_epochs.insert(id, PlacementEpoch { placement: name.to_owned(), first, replica, copies });
-        self.placements.insert(name.to_owned(), Placement { name: name.to_owned(), replication: copies });
-        self.changed.extend([Section::Epochs, Section::PlacementEpochs]);
-        Ok(())
     }
 
     /// Returns the replicas of a shard that are in the best of the regions that should lead it.
@@ -427,6 +325,10 @@ impl Catalogue {
                 let shards = self.shards_of(name).len();
                 let (without, placement) = (gone.clone(), name.to_owned());
                 return Err(Refused::Unfulfilled(Shortage { without, placement, shards, lack }));
+            }
+            let readers = self.reader_rules(name);
+            if self.check_readers(name, &rules, &readers, &BTreeSet::new()).is_ok() {
+                self.check_readers(name, &rules, &readers, gone)?;
             }
         }
         Ok(())

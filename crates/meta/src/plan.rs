@@ -8,6 +8,7 @@
 mod balance; // moves that spread copies
 mod explain; // reasons for where copies are
 mod leaders; // spreads leaders
+mod readers; // read-only replicas
 mod weight; // bytes and write rates of shards and nodes
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,7 @@ use self::weight::Weights;
 use crate::catalogue::{Catalogue, Shard};
 use crate::departures::Departure;
 use crate::moves::MoveReason;
-use crate::placement::PLACEMENT_DEFAULT;
+use crate::placement::{PLACEMENT_DEFAULT, SpreadGroup};
 use crate::sites::{Demand, Site, Sites, crowd};
 
 /// Number of copies that a node gets at a time. More would slow down writes there, and not arrive any sooner.
@@ -74,8 +75,10 @@ pub struct StuckMove {
 /// Result of the planner.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Plan {
-    /// Moves to begin.
+    /// Moves of voters.
     pub moves: Vec<PlannedMove>,
+    /// Moves of readers.
+    pub readers: Vec<PlannedMove>,
     /// Copies that wait for another node.
     pub stuck: Vec<StuckMove>,
 }
@@ -84,10 +87,12 @@ pub struct Plan {
 pub fn plan(catalogue: &Catalogue, reports: &Reports) -> Plan {
     let mut planner = Planner::new(catalogue, reports);
     planner.pass();
+    planner.plan_readers(readers::CATCHING_UP_MAX);
     planner.plan
 }
 
-/// Returns all moves until none is left to make, as if each was done at once.
+/// Returns all moves until none is left to make, as if each was done at once. Includes the readers that are
+/// still catching up.
 pub fn preview(catalogue: &Catalogue, reports: &Reports) -> Plan {
     let mut planner = Planner::new(catalogue, reports);
     loop {
@@ -97,6 +102,8 @@ pub fn preview(catalogue: &Catalogue, reports: &Reports) -> Plan {
         planner.plan.stuck.clear();
         planner.pass();
         if planner.plan.moves.len() == before {
+            planner.list_unready_readers();
+            planner.plan_readers(usize::MAX);
             return planner.plan;
         }
     }
@@ -124,13 +131,14 @@ struct Planner<'a> {
     /// Demands of each placement.
     demands: BTreeMap<&'a str, Demand>,
     placements: BTreeMap<ShardId, &'a str>,
+    groups: BTreeMap<ShardId, SpreadGroup>,
     /// Nodes with a copy of each shard, once all moves so far are done.
     seats: BTreeMap<ShardId, Vec<NodeId>>,
     /// Number of copies on each node, once all moves so far are done.
-    copies: BTreeMap<NodeId, usize>,
+    copies: BTreeMap<(SpreadGroup, NodeId), usize>,
     /// Bytes and writes on each node, once all moves so far are done.
     weights: Weights,
-    /// Number of copies that each node would have if all shards were placed anew.
+    /// Number of copies that each node would have if the group that is being spread was placed anew.
     share: BTreeMap<NodeId, usize>,
     /// Number of copies that are on their way to each node.
     towards: BTreeMap<NodeId, usize>,
@@ -153,14 +161,21 @@ enum Place {
 impl<'a> Planner<'a> {
     fn new(catalogue: &'a Catalogue, reports: &'a Reports) -> Self {
         let sites = Sites::of(catalogue);
-        let demand = |name: &'a String| (name.as_str(), sites.demand(&catalogue.rules(name)));
-        let demands: BTreeMap<&str, Demand> = catalogue.placements().keys().map(demand).collect();
-        let shards = |name: &'a str| catalogue.shards_of(name).into_iter().map(move |shard| (shard, name));
+        let lost = lost(catalogue, reports);
+        let staying: Vec<NodeId> = catalogue.staying(&lost).into_iter().map(|(node, _)| node).collect();
+        let demands = catalogue.placements().keys().map(|name| {
+            (
+                name.as_str(),
+                sites.demand_beside_readers(&catalogue.rules(name), &catalogue.reader_rules(name), &staying),
+            )
+        });
+        let demands = demands.collect();
         let mut planner = Self {
             catalogue,
             reports,
-            lost: lost(catalogue, reports),
-            placements: demands.keys().copied().flat_map(shards).collect(),
+            lost,
+            placements: catalogue.shards().keys().map(|shard| (*shard, catalogue.placement_of(*shard))).collect(),
+            groups: catalogue.spread_groups(),
             sites,
             demands,
             seats: BTreeMap::new(),
@@ -182,7 +197,7 @@ impl<'a> Planner<'a> {
                 to.into_iter().for_each(|to| *planner.towards.entry(to).or_default() += 1);
                 planner.moving.insert(shard.id);
             }
-            seats.iter().for_each(|node| *planner.copies.entry(*node).or_default() += 1);
+            seats.iter().for_each(|node| *planner.copies.entry((planner.groups[&shard.id], *node)).or_default() += 1);
             seats.iter().for_each(|node| planner.weights.shift(shard.id, None, Some(*node)));
             planner.seats.insert(shard.id, seats);
         }
@@ -237,11 +252,7 @@ impl<'a> Planner<'a> {
                 self.plan.stuck.push(StuckMove { shard, from, why });
                 continue;
             }
-            let reason = match from {
-                Some(from) if self.catalogue.departure(from).is_some() => MoveReason::Leaves,
-                Some(from) if self.lost.contains(&from) => MoveReason::Silent,
-                _ => MoveReason::Rules,
-            };
+            let reason = self.reason_to_leave(from);
             if self.seats[&shard].len() > self.demand(shard).copies {
                 self.add(PlannedMove { shard, from, to: None, reason });
                 continue;
@@ -254,6 +265,14 @@ impl<'a> Planner<'a> {
                     self.plan.stuck.push(StuckMove { shard, from, why });
                 }
             }
+        }
+    }
+
+    fn reason_to_leave(&self, from: Option<NodeId>) -> MoveReason {
+        match from {
+            Some(from) if self.catalogue.departure(from).is_some() => MoveReason::Leaves,
+            Some(from) if self.lost.contains(&from) => MoveReason::Silent,
+            _ => MoveReason::Rules,
         }
     }
 
@@ -282,11 +301,14 @@ impl<'a> Planner<'a> {
     fn place_for(&self, shard: ShardId, kept: &[NodeId], free: &[Site]) -> Place {
         let (seats, demand, others) = (&self.seats[&shard], self.demand(shard), self.sites.all(kept));
         let can = |node: &NodeId| !seats.contains(node) && demand.allows(&others, self.sites.at(*node));
-        let crowd = |node: &NodeId| crowd(&others, self.sites.at(*node));
+        // A voter displaces a reader only if no other node is as safe.
+        let crowd =
+            |node: &NodeId| (crowd(&others, self.sites.at(*node)), self.catalogue.reader_on(shard, *node).is_some());
         let mut nodes: Vec<NodeId> = self.nodes_for_copies().into_iter().filter(can).collect();
         let weight = self.weights.of(shard);
         nodes.sort_by_cached_key(|node| {
-            (crowd(node), weight.cost_beside(self.weights.on(*node)), self.copies_on(*node), *node)
+            let copies = self.copies_on(self.groups[&shard], *node);
+            (crowd(node), weight.cost_beside(self.weights.on(*node)), copies, *node)
         });
         let leaves_room = |node: &&NodeId| demand.leaves_room(&others, self.sites.at(**node), free);
         let Some(least) = nodes.iter().find(leaves_room).map(crowd) else { return Place::Nowhere };
@@ -303,8 +325,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn copies_on(&self, node: NodeId) -> usize {
-        self.copies.get(&node).copied().unwrap_or(0)
+    fn copies_on(&self, group: SpreadGroup, node: NodeId) -> usize {
+        self.copies.get(&(group, node)).copied().unwrap_or(0)
     }
 
     /// Returns the sites of a shard's copies, without that on `from`.
@@ -315,9 +337,9 @@ impl<'a> Planner<'a> {
     fn add(&mut self, planned: PlannedMove) {
         let PlannedMove { shard, from, to, .. } = planned;
         exchange(self.seats.get_mut(&shard).expect("it is a known shard"), from, to);
-        from.into_iter().for_each(|from| *self.copies.entry(from).or_default() -= 1);
+        from.into_iter().for_each(|from| *self.copies.entry((self.groups[&shard], from)).or_default() -= 1);
         if let Some(to) = to {
-            *self.copies.entry(to).or_default() += 1;
+            *self.copies.entry((self.groups[&shard], to)).or_default() += 1;
             *self.towards.entry(to).or_default() += 1;
         }
         self.weights.shift(shard, from, to);

@@ -1,11 +1,12 @@
 //! Replies of the catalogue to commands. A refusal is a reply like any other: it is the same on every replica.
 
 use meridian_types::limits::{
-    DATABASES_MAX, FIELDS_MAX, FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, SHARDS_MAX, TAGS_MAX, TOKENS_MAX,
+    DATABASES_MAX, EPOCHS_MAX, FIELDS_MAX, FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, SHARD_ID_MAX, SHARDS_MAX,
+    TAGS_MAX, TOKENS_MAX,
 };
 use meridian_types::{
-    ClusterVersion, Code, DATABASE_NAMES, DatabaseId, DatabaseLimits, Failure, FieldType, MoveId, NodeId, PolicyError,
-    ReplicaId, ShardId,
+    ClusterVersion, Code, DATABASE_NAMES, DatabaseId, DatabaseLimits, EpochId, Failure, FieldType, MoveId, NodeId,
+    PolicyError, ReplicaId, ShardId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -371,6 +372,61 @@ pub enum Refused {
     /// A shard without survivors, which its placement allows on none of the other nodes.
     #[error("no node is left on which the rules allow {0}: start one, or change them with `meridian placement apply`")]
     NoNodeFor(ShardId),
+    /// A second resize during the first.
+    #[error(
+        "placement {placement:?} is being resized from {from} to {to} shards: wait until that is published, or cancel \
+         it by applying `shards = {from}`"
+    )]
+    Resizing {
+        /// Name of the placement.
+        placement: String,
+        /// Number of shards that it has.
+        from: usize,
+        /// Number of shards that it gets.
+        to: usize,
+    },
+    /// A resize of a placement whose shards may still hold the seals of a cancelled one.
+    #[error("the last resize of placement {0:?} is still being cancelled: try again once all its shards answer")]
+    CancellingResize(String),
+    /// A resize whose shards do not fit beside the present ones.
+    #[error(
+        "{wanted} shards beside the cluster's {present} do not fit the limit of {SHARDS_MAX}: ask for fewer, since old \
+         shards count until they expire"
+    )]
+    ResizeShardCount {
+        /// Number of new shards.
+        wanted: u32,
+        /// Number of shards that the cluster has.
+        present: u32,
+    },
+    /// All ids of shards are used up.
+    #[error("shard ids end at s{SHARD_ID_MAX}, and those up to {0} are used: restore a backup into a new cluster")]
+    ShardIds(ShardId),
+    /// There is no room for another epoch.
+    #[error(
+        "the cluster has {EPOCHS_MAX} epochs, the limit: wait until the shards from before a resize expire, which \
+         needs a retention on all databases of their placement"
+    )]
+    EpochCount,
+    /// A step of an attempt that is over, or one that does not fit the attempt.
+    #[error("attempt {attempt} to resize placement {placement:?} is over, or cannot take this step")]
+    ResizeStep {
+        /// Name of the placement.
+        placement: String,
+        /// The attempt.
+        attempt: u64,
+    },
+    /// An epoch that is not the oldest of several, or whose points a database still keeps.
+    #[error("epoch {0} is not due for removal")]
+    NotExpired(EpochId),
+    /// A move by hand from or to a node that has a reader of the shard.
+    #[error("{node} has a reader of {shard}, which only the cluster moves: name another node, or change `readers`")]
+    HasReader {
+        /// The shard.
+        shard: ShardId,
+        /// The node.
+        node: NodeId,
+    },
 }
 
 impl From<Refused> for Failure {
@@ -390,6 +446,9 @@ impl Refused {
             Self::Restoring(_) | Self::RestoreEnded => Code::Restoring,
             Self::DatabaseCount(_) => Code::OverLimit,
             Self::Contradiction(_) | Self::NoNodeFor(_) => Code::BadRequest,
+            Self::Resizing { .. } | Self::CancellingResize(_) => Code::Resizing,
+            Self::ResizeShardCount { .. } | Self::ShardIds(_) | Self::EpochCount => Code::OverLimit,
+            Self::ResizeStep { .. } | Self::NotExpired(_) | Self::HasReader { .. } => Code::BadRequest,
             Self::Removed(_) => Code::Removed,
             Self::RegionChanged { .. } => Code::WrongCluster,
             Self::AnotherDirectory { .. } => Code::LostDisk,

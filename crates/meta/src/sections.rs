@@ -44,6 +44,8 @@ pub(crate) enum Section {
     Restores,
     Recoveries,
     LastBackup,
+    Readers,
+    Resizes,
     Field(u64),
 }
 
@@ -61,7 +63,7 @@ impl Section {
     ];
 
     /// Sections that are missing while they are empty. The first version does not know them.
-    const LATER: [Self; 17] = [
+    const LATER: [Self; 19] = [
         Self::KeptFrom,
         Self::Versions,
         Self::Locations,
@@ -79,6 +81,8 @@ impl Section {
         Self::Restores,
         Self::Recoveries,
         Self::LastBackup,
+        Self::Readers,
+        Self::Resizes,
     ];
 
     /// Returns the key of the section. Stored: never rename.
@@ -109,6 +113,8 @@ impl Section {
             Self::Restores => b"restores".to_vec(),
             Self::Recoveries => b"recoveries".to_vec(),
             Self::LastBackup => b"last-backup".to_vec(),
+            Self::Readers => b"readers".to_vec(),
+            Self::Resizes => b"resizes".to_vec(),
             Self::Field(seq) => format!("field/{seq:016x}").into_bytes(),
         }
     }
@@ -174,6 +180,8 @@ impl Catalogue {
             restores: take_later(&mut rest, Section::Restores)?,
             recoveries: take_later(&mut rest, Section::Recoveries)?,
             last_backup: take_later(&mut rest, Section::LastBackup)?,
+            readers: take_later(&mut rest, Section::Readers)?,
+            resizes: take_later(&mut rest, Section::Resizes)?,
             changed: BTreeSet::new(),
         };
         let mut records = Vec::new();
@@ -234,6 +242,10 @@ impl Catalogue {
             Section::Recoveries => codec::encode(&self.recoveries),
             Section::LastBackup if self.last_backup.is_none() => return None,
             Section::LastBackup => codec::encode(&self.last_backup),
+            Section::Readers if self.readers == Default::default() => return None,
+            Section::Readers => codec::encode(&self.readers),
+            Section::Resizes if self.resizes == Default::default() => return None,
+            Section::Resizes => codec::encode(&self.resizes),
             Section::Field(seq) => codec::encode(self.fields.get(seq)?),
         })
     }
@@ -277,6 +289,9 @@ impl Catalogue {
         wrong.or_else(|| self.wrong_policy()).map_or(Ok(()), |wrong| Err(DecodeError::Inconsistent(wrong)))?;
         ensure(self.epochs.values().all(|e| e.range.start() < e.range.end()), "an epoch is empty")?;
         ensure(self.epochs.values().all(|e| e.table.shards().iter().all(known)), "a slot's owner is unknown")?;
+        self.wrong_resize()
+            .or_else(|| self.wrong_reader())
+            .map_or(Ok(()), |wrong| Err(DecodeError::Inconsistent(wrong)))?;
         ensure(self.fields.len() as u64 == fields, "field records are missing")?;
         ensure(self.fields.since(next_field).next().is_none(), "a field number was never given")?;
         ensure(self.fields.since(0).all(|r| self.databases.contains_key(&r.database)), "a field's database is unknown")

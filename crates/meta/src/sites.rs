@@ -7,6 +7,7 @@ use meridian_types::NodeId;
 
 use crate::catalogue::Catalogue;
 use crate::placement::{Apart, Rules, Voters};
+use crate::readers::ReaderRules;
 
 /// Place of a node. Nodes that share a number share the part. Equal zones are in one region.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,6 +57,22 @@ impl Sites {
         nodes.iter().map(|node| self.at(*node)).collect()
     }
 
+    /// Returns what the rules demand of the voters on `nodes`. Voters that may be anywhere leave enough nodes of each
+    /// region to the readers, unless the voters would be too few then.
+    pub(crate) fn demand_beside_readers(&self, rules: &Rules, readers: &ReaderRules, nodes: &[NodeId]) -> Demand {
+        let demand = self.demand(rules);
+        if readers.is_empty() || demand.regions.is_some() {
+            return demand;
+        }
+        let free = self.all(nodes);
+        let room = self.regions.iter().map(|(name, number)| {
+            let nodes = free.iter().filter(|site| site.region == *number).count();
+            (*number, readers.get(name).map_or(demand.copies, |readers| nodes.saturating_sub(usize::from(*readers))))
+        });
+        let limited = Demand { regions: Some(room.collect()), ..demand.clone() };
+        if limited.reach(&[], &free) == demand.copies { limited } else { demand }
+    }
+
     /// Returns what the rules demand. Regions without a node are counted, but nothing is allowed there.
     pub(crate) fn demand(&self, rules: &Rules) -> Demand {
         let number = |region: &String| self.regions.get(region).copied();
@@ -90,7 +107,7 @@ pub(crate) fn crowd(others: &[Site], at: Site) -> (usize, usize) {
 pub(crate) struct Demand {
     /// Number of copies.
     pub(crate) copies: usize,
-    /// Copies in each region; `None` if they may be anywhere.
+    /// Most copies in each region; `None` if they may be anywhere.
     regions: Option<BTreeMap<usize, usize>>,
     apart: BTreeSet<Apart>,
     /// Regions where leaders should be, the best first.

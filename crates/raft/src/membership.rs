@@ -40,7 +40,7 @@ pub struct MembershipId(Option<LogId>);
 /// Replicas that are not to vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Others {
-    /// They leave the group.
+    /// They leave the group, except for its readers.
     Leave,
     /// They follow its log.
     Follow,
@@ -119,7 +119,7 @@ impl<M: Machine> Group<M> {
         }
         // A node that joins needs the catalogue at once.
         if self.spec().group != meridian_types::GroupId::META {
-            self.network().backlog.set(replica, self.status().last.unwrap_or_default());
+            self.network().backlog.add(replica, self.status().last.unwrap_or_default(), &self.members());
         }
         let change = ChangeMembers::AddNodes(BTreeMap::from([(replica.0, Member { node: on })]));
         self.change(change, Others::Follow, &effective, at).await
@@ -162,7 +162,7 @@ impl<M: Machine> Group<M> {
         }
         let wanted: BTreeSet<u64> = voters.keys().map(|replica| replica.0).collect();
         let all: BTreeSet<u64> = membership.nodes().map(|(replica, _)| *replica).collect();
-        let is_alone = others == Others::Follow || all == wanted;
+        let is_alone = others == Others::Follow || all.difference(&wanted).all(|id| self.is_reader(ReplicaId(*id)));
         if membership.get_joint_config() == std::slice::from_ref(&wanted) && is_alone {
             return Ok(());
         }
@@ -175,7 +175,9 @@ impl<M: Machine> Group<M> {
         // Old voters stay in the list of nodes until the change no longer needs them. Unwanted learners leave
         // immediately.
         let old: BTreeSet<u64> = membership.voter_ids().collect();
-        let stay = membership.nodes().filter(|(replica, _)| wanted.contains(replica) || old.contains(replica));
+        let stay = membership.nodes().filter(|(replica, _)| {
+            wanted.contains(replica) || old.contains(replica) || self.is_reader(ReplicaId(**replica))
+        });
         let stay = stay.map(|(replica, member)| (*replica, *member)).collect();
         let change =
             ChangeMembers::Batch(vec![ChangeMembers::ReplaceAllNodes(stay), ChangeMembers::ReplaceAllVoters(wanted)]);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_types::NodeId;
+use meridian_types::{NodeId, ReplicaId};
 use parking_lot::RwLock;
 use tonic::metadata::MetadataMap;
 
@@ -60,11 +60,15 @@ impl<M: Machine> Group<M> {
         self.peers().memory.set(self.peers().node(), shortage);
     }
 
-    /// Returns a node that has a replica of this group and is short of memory. One that does not answer is left out.
+    /// Returns a node that has a replica of this group and is short of memory. Readers are left out, and so is a
+    /// node that does not answer.
     pub fn memory_shortage(&self) -> Option<(NodeId, MemoryShortage)> {
         let shortages = self.peers().memory.0.read().clone();
         shortages.into_iter().find(|(node, _)| {
-            self.effective().membership().nodes().any(|(_, member)| member.node == *node)
+            self.effective()
+                .membership()
+                .nodes()
+                .any(|(id, member)| member.node == *node && !self.is_reader(ReplicaId(*id)))
                 && !self.peers().reachable().contains(&(*node, false))
         })
     }

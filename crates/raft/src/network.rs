@@ -32,6 +32,7 @@ use crate::heartbeats;
 use crate::history;
 use crate::log::GroupLog;
 use crate::peers::{Peers, Purpose};
+use crate::readers::ReaderSet;
 use crate::snapshot::{self, Snapshot, SnapshotData, Transfers};
 use crate::spare::{self, Acknowledged, SpareSlot};
 use crate::types::{Member, TypeConfig, Vote};
@@ -62,6 +63,7 @@ pub(crate) struct Network {
     pub(crate) replica: ReplicaId,
     pub(crate) spare: SpareSlot,
     pub(crate) backlog: Backlog,
+    pub(crate) readers: ReaderSet,
 }
 
 impl Network {
@@ -71,7 +73,17 @@ impl Network {
         let transfers = Arc::clone(&self.transfers);
         let (peers, log) = (Arc::clone(&self.peers), self.log.clone());
         let backlog = self.backlog.clone();
-        Link { peers, transfers, log, group, node: member.node, purpose, spare: self.spare.clone(), backlog }
+        Link {
+            peers,
+            transfers,
+            log,
+            group,
+            node: member.node,
+            purpose,
+            spare: self.spare.clone(),
+            backlog,
+            readers: self.readers.clone(),
+        }
     }
 }
 
@@ -103,9 +115,14 @@ pub(crate) struct Link {
     purpose: Purpose,
     spare: SpareSlot,
     backlog: Backlog,
+    readers: ReaderSet,
 }
 
 impl Link {
+    pub(crate) fn is_to_reader(&self) -> bool {
+        self.readers.contains(self.group.to)
+    }
+
     pub(crate) fn clock(&self) -> &dyn Clock {
         &*self.peers.env.clock
     }
@@ -239,7 +256,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
             };
             let all = futures::stream::iter([first]).chain(requests).take_while(lives);
             let (acknowledged, clock) = (Acknowledged::default(), &self.peers.env.clock);
-            let all = spare::in_batches(all, self.spare.clone(), acknowledged.clone(), Arc::clone(clock)).boxed();
+            // A reader is always spare, and must not keep a voter from getting batches.
+            let slot = if self.is_to_reader() { SpareSlot::default() } else { self.spare.clone() };
+            let all = spare::in_batches(all, slot, acknowledged.clone(), Arc::clone(clock)).boxed();
             let outbound = commits::with_entries(all, Arc::clone(clock)).map(move |request| {
                 count.fetch_add(1, Ordering::Relaxed);
                 v1::AppendRequest { previous_crc: previous_crc.take(), ..wire::append_out(group, request) }
@@ -286,6 +305,10 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let SnapshotData::Own(snapshot) = snapshot.snapshot else {
             return Err(unreachable("a received snapshot is installed, not sent on").into());
         };
+        if self.is_to_reader() && self.peers.reachable().contains(&(self.node, false)) {
+            // Each try would keep the readers of other regions waiting until it times out.
+            return Err(unreachable(&format!("{} does not answer", self.node)).into());
+        }
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),

@@ -47,12 +47,22 @@ pub const FIRST_NODES_MAX: u32 = 256;
 pub const FIRST_SHARDS_MAX: u32 = 1_024;
 /// Nodes of one cluster. Each one holds the catalogue.
 pub const NODES_MAX: u32 = 512;
-/// Shards of one cluster. Those beyond the first come with further placements.
+/// Shards of one cluster. Those beyond the first come with further placements, and with resizing.
 pub const SHARDS_MAX: u32 = 4_096;
 /// Placements of one cluster. Every router holds a table of 65,536 slots for each.
 pub const PLACEMENTS_MAX: usize = 32;
 /// Copies of a shard that a placement can ask for.
 pub const VOTERS_MAX: u8 = 15;
+/// Read-only replicas of a shard that a placement can ask for. The leader sends its log to each.
+pub const READERS_MAX: u8 = 15;
+/// Epochs of one cluster: one for each placement, and one for each resize whose old shards have not expired.
+pub const EPOCHS_MAX: usize = 64;
+/// Greatest id of a shard that a resize can add. Ids are never reused.
+pub const SHARD_ID_MAX: u32 = (1 << 21) - 1;
+/// Shortest time from a resize until its new shards take over.
+pub const START_IN_NANOS_MIN: i64 = 1_000_000_000;
+/// Longest time from a resize until its new shards take over, unless points with future timestamps delay that.
+pub const START_IN_NANOS_MAX: i64 = 365 * 24 * 3_600 * 1_000_000_000;
 /// Cores for which one process can be sized, by the setting `threads`.
 pub const THREADS_MAX: usize = 1_024;
 /// Queries that one router runs at a time.
@@ -117,5 +127,9 @@ const _: () =
 const _: () = assert!(
     SNAPSHOT_FILES_MAX * (SNAPSHOT_NAME_BYTES_MAX + 48) < MESSAGE_BYTES_MAX,
     "the offer of a snapshot, with a name, a size and a hash for each file, fits a message"
+);
+const _: () = assert!(
+    SHARD_ID_MAX < 1 << (3 * 7) && EPOCHS_MAX * crate::SLOTS * 3 <= MESSAGE_BYTES_MAX / 4 * 3,
+    "the slot tables, at three bytes a slot, leave a quarter of a message for the rest of the catalogue"
 );
 const _: () = assert!(SNAPSHOT_PART_BYTES_MAX < MESSAGE_BYTES_MAX);

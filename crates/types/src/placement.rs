@@ -1,6 +1,7 @@
 //! Placement of series: the slot of a series, and the table that maps slots to shards for one epoch.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use xxhash_rust::xxh3::Xxh3;
 
@@ -31,13 +32,13 @@ pub fn slot_of(database: DatabaseId, measurement: &str, key: &SeriesKey, shard_b
     Slot((hash.digest128() >> 112) as u16)
 }
 
-/// Maps each of the [`SLOTS`] slots to the shard that owns it.
+/// Maps each of the [`SLOTS`] slots to the shard that owns it. Clones share the table.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<u32>", into = "Vec<u32>")]
 pub struct SlotTable {
-    owners: Box<[ShardId]>,
+    owners: Arc<[ShardId]>,
     /// Each owner once, ascending. Kept because every query asks for it.
-    shards: Box<[ShardId]>,
+    shards: Arc<[ShardId]>,
 }
 
 /// Error for a list that is not a valid slot table: it has another length, or an owner that is no shard. Holds the

@@ -12,6 +12,7 @@ use meridian_meta::{Catalogue, Move, MovePhase, MoveStep};
 use meridian_raft::{Group, Groups, Members, MembershipId, Others};
 use meridian_types::{ClusterVersion, LogIndex, Mutant, NodeId, ReplicaId, ShardId};
 
+use crate::control::readers;
 use crate::node::Node;
 use crate::retired::newest_catalogue;
 use crate::service::step_request;
@@ -56,8 +57,12 @@ impl MemberKeeper {
     /// Takes the next step in each group that this node leads.
     pub(crate) async fn pass(&mut self, node: &Node, groups: &Groups) {
         let catalogue = node.catalogue();
+        self.recent.retain(|shard, _| catalogue.shards().contains_key(shard));
         for shard in catalogue.shards().values() {
             let group = node.shards.read().get(&shard.id).cloned();
+            if let Some(group) = &group {
+                group.set_readers(catalogue.readers(shard.id).iter().map(|reader| reader.id).collect());
+            }
             match group.filter(Group::is_leader) {
                 Some(group) => self.tend(node, groups, &catalogue, shard, &group).await,
                 None => drop(self.recent.remove(&shard.id)),
@@ -74,7 +79,8 @@ impl MemberKeeper {
         group: &Group<Shard>,
     ) {
         let (now, status) = (node.env.clock.now(), group.status());
-        let (seen, members) = (group.membership_id(), group.members());
+        let seen = group.membership_id();
+        let members = without_readers(group, group.members());
         let (at, recent) = *self.recent.entry(shard.id).or_insert((now, None));
         if recent.is_none() || now >= at + LACKS_MAX {
             self.recent.insert(shard.id, (now, status.last));
@@ -86,6 +92,9 @@ impl MemberKeeper {
             Mutant::PromoteEarly.is_planted() || recent.is_some() && status.replication.get(&replica).copied() >= recent
         };
         let step = next_step(&members, &wanted, is_ready);
+        if step == MembershipStep::Nothing && !members.voters.is_empty() && !members.is_changing {
+            return readers::tend(node, group, catalogue.readers(shard.id), is_ready).await;
+        }
         let context = Context::own(now + STEP_MAX);
         let own = group.spec().replica;
         if step == MembershipStep::SetVoters && members.voters.len() == 1 {
@@ -106,7 +115,7 @@ impl MemberKeeper {
                 node.client.step_move(&context, request).await.map(drop).map_err(|failure| failure.to_string())
             }
             // A membership holds before it is committed, and may still be undone.
-            (MembershipStep::Finish, Some(moving)) if group.committed_members() == members => {
+            (MembershipStep::Finish, Some(moving)) if without_readers(group, group.committed_members()) == members => {
                 if moving.phase == MovePhase::Returning && !is_settled(group, &seen, context.deadline).await {
                     return;
                 }
@@ -123,6 +132,12 @@ impl MemberKeeper {
             Err(error) => tracing::warn!(shard = %shard.id, error, "the members of a shard are changed later"),
         }
     }
+}
+
+/// Returns the members that vote or may come to.
+fn without_readers(group: &Group<Shard>, mut members: Members) -> Members {
+    members.learners.retain(|replica, _| !group.is_reader(*replica));
+    members
 }
 
 /// Tells the catalogue that the group of a shard exists.
@@ -153,7 +168,10 @@ async fn set_voters(
     // An old catalogue could undo a change that was made since.
     let newest = newest_catalogue(node).await.ok_or("the newest catalogue is not known yet")?;
     let shard = ShardId(group.spec().group.0);
-    if newest.move_of(shard) != moving || newest.shards().get(&shard) != catalogue.shards().get(&shard) {
+    if newest.move_of(shard) != moving
+        || newest.shards().get(&shard) != catalogue.shards().get(&shard)
+        || newest.readers(shard) != catalogue.readers(shard)
+    {
         return Err("the catalogue has changed".into());
     }
     // The new voters were ready before that wait.

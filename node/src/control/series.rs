@@ -8,7 +8,7 @@ use futures::future::join_all;
 use meridian_env::Context;
 use meridian_meta::{Catalogue, Command};
 use meridian_proto::v1;
-use meridian_types::DatabaseId;
+use meridian_types::{DatabaseId, ShardId};
 
 use crate::node::Node;
 
@@ -46,25 +46,34 @@ pub(crate) async fn report(node: &Node) {
     let replies = join_all(nodes.map(|id| node.client.count_series(&context, *id, request.clone()))).await;
     let replies: Vec<v1::CountSeriesReply> = replies.into_iter().flatten().collect();
     let counted: BTreeSet<u32> = replies.iter().flat_map(|reply| reply.shards.clone()).collect();
-    let is_complete = catalogue.shards().keys().all(|shard| counted.contains(&shard.0));
-    for (database, series) in totals(&owners, &replies) {
-        let record = catalogue.limits()[database];
-        let is_full = series >= record.limits.series;
-        if is_full != record.is_full && (is_full || is_complete) {
-            let command = Command::ReportSeries { database: database.to_owned(), series };
-            match node.command(&command, node.env.clock.now() + ANSWER_MAX).await {
-                Ok(_) if is_full => tracing::warn!(database, series, "a database is at its limit of series"),
-                Ok(_) => tracing::info!(database, series, "a database takes new series again"),
-                Err((failure, _)) => tracing::debug!(database, %failure, "the count is reported at the next pass"),
+    for epoch in catalogue.epochs().values() {
+        let shards = epoch.table.shards();
+        let is_complete = shards.iter().all(|shard| counted.contains(&shard.0));
+        for (database, series) in totals(&owners, shards, &replies) {
+            let record = &catalogue.limits()[database];
+            let is_full = series >= record.limits.series;
+            if is_full != record.full_epochs.contains(&epoch.id) && (is_full || is_complete) {
+                let command = Command::ReportSeries { database: database.to_owned(), epoch: epoch.id, series };
+                match node.command(&command, node.env.clock.now() + ANSWER_MAX).await {
+                    Ok(_) if is_full => tracing::warn!(database, series, "a database is at its limit of series"),
+                    Ok(_) => tracing::info!(database, series, "a database takes new series again"),
+                    Err((failure, _)) => tracing::debug!(database, %failure, "the count is reported at the next pass"),
+                }
             }
         }
     }
 }
 
-/// Sums the series of each database over its policies and shards. Of a shard's replicas, the most advanced one counts.
-fn totals<'a>(owners: &BTreeMap<u32, &'a str>, replies: &[v1::CountSeriesReply]) -> BTreeMap<&'a str, u64> {
+/// Sums the series of each database over its policies and the shards of one epoch. Of a shard's replicas, the most
+/// advanced one counts.
+fn totals<'a>(
+    owners: &BTreeMap<u32, &'a str>,
+    shards: &[ShardId],
+    replies: &[v1::CountSeriesReply],
+) -> BTreeMap<&'a str, u64> {
     let mut by_shard = BTreeMap::<(u32, u32), u64>::new();
-    for count in replies.iter().flat_map(|reply| &reply.counts) {
+    let counts = replies.iter().flat_map(|reply| &reply.counts);
+    for count in counts.filter(|count| shards.binary_search(&ShardId(count.shard)).is_ok()) {
         let series = by_shard.entry((count.database, count.shard)).or_default();
         *series = count.series.max(*series);
     }
@@ -101,13 +110,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn policies_and_shards_add_up_and_replicas_do_not() {
-        let replies = [vec![(1, 1, 10), (2, 1, 5), (1, 2, 100)], vec![(1, 1, 12), (1, 9, 7)]].map(|counts| {
-            let counts =
-                counts.into_iter().map(|(shard, database, series)| v1::SeriesCount { shard, database, series });
-            v1::CountSeriesReply { shards: Vec::new(), counts: counts.collect() }
-        });
+    fn policies_and_shards_add_up_and_replicas_and_epochs_do_not() {
+        let replies =
+            [vec![(1, 1, 10), (2, 1, 5), (1, 2, 100)], vec![(1, 1, 12), (1, 9, 7), (3, 1, 17)]].map(|counts| {
+                let counts =
+                    counts.into_iter().map(|(shard, database, series)| v1::SeriesCount { shard, database, series });
+                v1::CountSeriesReply { shards: Vec::new(), counts: counts.collect() }
+            });
         let owners = [(1, "plant"), (2, "plant"), (3, "empty")].into();
-        assert_eq!(totals(&owners, &replies), [("empty", 0), ("plant", 117)].into());
+        assert_eq!(totals(&owners, &[ShardId(1), ShardId(2)], &replies), [("empty", 0), ("plant", 117)].into());
     }
 }

@@ -97,7 +97,10 @@ fn next_commands(catalogue: &Catalogue, reports: &Reports, voters: &BTreeSet<Nod
         .filter(|moving| is_hopeless(moving.phase) && moving.to.is_some_and(|to| lost.contains(&to.node)));
     let give_up = hopeless.map(|moving| Command::StepMove { id: moving.id, step: MoveStep::Cancel, now });
     let begin = |PlannedMove { shard, from, to, reason }| Command::MoveReplica { shard, from, to, reason, now };
-    let moves = meridian_meta::plan(catalogue, reports).moves.into_iter().map(begin);
+    let plan = meridian_meta::plan(catalogue, reports);
+    let readers =
+        plan.readers.into_iter().map(|PlannedMove { shard, from, to, .. }| Command::MoveReader { shard, from, to });
+    let moves = plan.moves.into_iter().map(begin).chain(readers);
     let has_copies = |id: &NodeId| catalogue.holds_copies(*id) && !Mutant::ForgetTooEarly.is_planted();
     let is_empty = |id: &NodeId| !has_copies(id) && !voters.contains(id);
     let forget = catalogue.leaving().into_iter().filter(is_empty).map(|node| Command::ForgetNode { node });

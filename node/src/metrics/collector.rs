@@ -9,7 +9,7 @@ use std::sync::Arc;
 use meridian_env::Clock;
 use meridian_meta::Catalogue;
 use meridian_raft::{Group, GroupStatus, Groups, LogFigures, Machine};
-use meridian_types::{LogIndex, NodeId, ReplicaId, ShardId, limits};
+use meridian_types::{LogIndex, NodeId, ReplicaId, ShardId, Timestamp, limits};
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
@@ -44,7 +44,7 @@ struct GroupRow {
     log_bytes: u64,
     /// True if enough voters answer for the group to accept reads and writes.
     has_majority: bool,
-    /// Number of voters on nodes that do not answer, and of replicas that are still catching up.
+    /// Number of voters on nodes that do not answer, and of replicas that still catch up to become voters.
     missing: usize,
     /// Node of each replica.
     nodes: BTreeMap<ReplicaId, NodeId>,
@@ -52,7 +52,8 @@ struct GroupRow {
 
 fn row<M: Machine>(name: String, group: &Group<M>, silent: &BTreeSet<NodeId>) -> GroupRow {
     let members = group.members();
-    let missing = members.voters.values().filter(|node| silent.contains(node)).count() + members.learners.len();
+    let filling = members.learners.keys().filter(|replica| !group.is_reader(**replica)).count();
+    let missing = members.voters.values().filter(|node| silent.contains(node)).count() + filling;
     let (status, log_bytes, has_majority) = (group.status(), group.log_bytes(), group.hears_majority());
     let nodes = members.voters.into_iter().chain(members.learners).collect();
     GroupRow { name, status, log_bytes, has_majority, missing, nodes }
@@ -88,6 +89,8 @@ impl Collector for NodeCollector {
         let help = "Time of the cut of the last complete backup; 0 if none is recorded";
         let seconds = self.catalogue.borrow().last_backup().map_or(0, |time| time.nanos() / 1_000_000_000);
         gauge(&mut encoder, "meridian_last_backup_timestamp_seconds", help, u64::try_from(seconds).unwrap_or(0))?;
+        let catalogue = Arc::clone(&self.catalogue.borrow());
+        resizes(&mut encoder, &catalogue, self.clock.wall())?;
         log(&mut encoder, &self.groups.log_figures())?;
         let help = "1 for each other node that answers this one";
         let mut reachable = encoder.encode_descriptor("meridian_node_reachable", help, None, MetricType::Gauge)?;
@@ -100,6 +103,16 @@ impl Collector for NodeCollector {
 
 fn gauge(encoder: &mut DescriptorEncoder<'_>, name: &str, help: &str, value: u64) -> fmt::Result {
     encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)
+}
+
+fn resizes(encoder: &mut DescriptorEncoder<'_>, catalogue: &Catalogue, now: Timestamp) -> fmt::Result {
+    gauge(encoder, "meridian_epochs", "Epochs of all placements", catalogue.epochs().len() as u64)?;
+    let help = "Resizes that are neither published nor fully cancelled";
+    gauge(encoder, "meridian_resizes_pending", help, catalogue.resizes().len() as u64)?;
+    let border = catalogue.resizes().values().filter_map(|resize| resize.seal.border).min().unwrap_or(now);
+    let nanos = u64::try_from(now.nanos().saturating_sub(border.nanos())).unwrap_or(0);
+    let help = "Time since the border of a resize that is sealed and not published; 0 if none has passed";
+    gauge(encoder, "meridian_resize_overdue_seconds", help, nanos.div_ceil(1_000_000_000))
 }
 
 fn log(encoder: &mut DescriptorEncoder<'_>, figures: &LogFigures) -> fmt::Result {

@@ -281,7 +281,10 @@ impl Admin for NodeService {
         request: Request<v1::ConfirmFormedRequest>,
     ) -> Result<Response<v1::ConfirmFormedReply>, Status> {
         let node = self.node()?;
-        let command = Command::ConfirmFormed { shard: ShardId(request.into_inner().shard) };
+        let command = match request.into_inner() {
+            v1::ConfirmFormedRequest { shard, reader: 0 } => Command::ConfirmFormed { shard: ShardId(shard) },
+            v1::ConfirmFormedRequest { shard, reader } => Command::ConfirmReader(ShardId(shard), ReplicaId(reader)),
+        };
         node.command(&command, deadline_in(&node.env, 0)).await.map_err(status)?;
         Ok(Response::new(v1::ConfirmFormedReply {}))
     }

@@ -52,6 +52,8 @@ pub(super) fn shards(catalogue: &Catalogue) -> v1::ShardList {
         replicas: shard.replicas.iter().map(|r| v1::Replica { id: r.id.0, node: r.node.0 }).collect(),
         preferred: shard.preferred.0,
         placement: placements::name(catalogue.placement_of(shard.id)),
+        readers: catalogue.readers(shard.id).iter().map(|r| v1::Replica { id: r.id.0, node: r.node.0 }).collect(),
+        range: None,
     };
     v1::ShardList { shards: catalogue.shards().values().map(shard).collect() }
 }
@@ -62,6 +64,7 @@ pub(super) fn epochs(catalogue: &Catalogue) -> v1::EpochList {
         range: Some(epoch.range.into()),
         slots: epoch.table.owners().iter().map(|s| s.0).collect(),
         placement: placements::name(catalogue.placement_of_epoch(epoch.id)),
+        request_floor: catalogue.request_floor(epoch.id).map(meridian_types::Timestamp::nanos),
     };
     v1::EpochList { epochs: catalogue.epochs().values().map(epoch).collect() }
 }

@@ -8,7 +8,7 @@ use meridian_proto::v1;
 use meridian_types::limits::NODES_MAX;
 use meridian_types::{ClusterVersion, Code, Failure, NodeId, ShardId, Timestamp};
 
-use super::{FailureWithLeader, deadline_in, placements};
+use super::{FailureWithLeader, deadline_in, placements, resizes};
 use crate::node::Node;
 
 /// Serves `RemoveNodes`.
@@ -77,7 +77,12 @@ pub(super) fn plan(
     let mut after = catalogue.clone();
     let leave =
         (!request.nodes.is_empty() || request.how != 0).then(|| command(&request.nodes, request.how, reports.now));
-    let place = request.placement.clone().map(placements::command);
+    if request.start_in.is_some() && request.placement.is_none() {
+        return Err(Failure::new(Code::BadRequest, "`start_in` belongs to a resize: send it with `placement`"));
+    }
+    let place = request.placement.clone().map(|placement| {
+        Ok(placements::command(catalogue, placements::change(placement, request.start_in, reports.absent.clone())?))
+    });
     for command in leave.into_iter().chain(place) {
         let command = command?;
         check_quorums(catalogue, reports.clone(), &command)?;
@@ -105,6 +110,8 @@ pub(super) fn plan(
     Ok(v1::PlanMovesReply {
         moves: planned.moves.into_iter().map(planned_move).collect(),
         stuck: planned.stuck.into_iter().map(stuck).collect(),
+        reader_moves: planned.readers.into_iter().map(planned_move).collect(),
+        resize: request.placement.as_ref().and_then(|new| resizes::planned(catalogue, &after, &new.name, reports.now)),
     })
 }
 

@@ -242,7 +242,7 @@ fn formation(catalogue: &Catalogue) -> Option<v1::Formation> {
     })
 }
 
-/// Checks that every replica that belongs here runs, knows a leader and has applied the entries that it knows to be
+/// Checks that every voter that belongs here runs, knows a leader and has applied the entries that it knows to be
 /// committed. If `is_certain`, skips groups without a majority, because these wait for other nodes and not for this
 /// one.
 fn caught_up(node: &Node, is_certain: bool) -> Result<(), String> {
@@ -251,14 +251,14 @@ fn caught_up(node: &Node, is_certain: bool) -> Result<(), String> {
         return Err(format!("{} of {} nodes have joined", catalogue.nodes().len(), begun.nodes));
     }
     let running = node.shards.read();
-    let here = catalogue.shards().values().filter(|shard| shard.replicas.iter().any(|r| r.node == node.id));
-    if let Some(shard) = here.map(|shard| shard.id).find(|shard| !running.contains_key(shard)) {
+    // The node is ready without readers, and without replicas that are still copying or own no points yet. Otherwise
+    // a resize or a distant outage would take healthy nodes out of service.
+    let voted_on = catalogue.shards().values().filter(|shard| shard.replicas.iter().any(|r| r.node == node.id));
+    let needed: Vec<ShardId> = voted_on.map(|shard| shard.id).filter(|id| catalogue.epoch_of(*id).is_some()).collect();
+    if let Some(shard) = needed.iter().find(|shard| !running.contains_key(shard)) {
         return Err(format!("the replica of {shard} has not started yet"));
     }
-    // A replica that has just been placed here may copy for hours. The node serves all others meanwhile.
-    let is_copying = |shard: &ShardId| catalogue.move_of(*shard).is_some_and(|moving| moving.is_to(node.id));
-    let shards = running.iter().filter(|(shard, _)| !is_copying(shard));
-    let shards = shards.map(|(_, group)| (group.status(), group.hears_majority()));
+    let shards = needed.iter().map(|shard| (running[shard].status(), running[shard].hears_majority()));
     for (status, hears_majority) in std::iter::once((node.meta.status(), node.meta.hears_majority())).chain(shards) {
         let group = status.spec.group;
         if is_certain && !hears_majority {

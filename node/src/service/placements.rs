@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_meta::{Apart, Catalogue, Command, PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, Rules, Voters};
+use meridian_meta::{
+    Apart, Catalogue, Command, PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, PlacementChange, ReaderRules, Rules, Voters,
+};
 use meridian_proto::v1;
-use meridian_types::limits::{NODES_MAX, VOTERS_MAX};
-use meridian_types::{Code, Failure, IDENTIFIERS, identifier_is_valid};
+use meridian_types::limits::{NODES_MAX, READERS_MAX, VOTERS_MAX};
+use meridian_types::{ClusterVersion, Code, Failure, IDENTIFIERS, NodeId, identifier_is_valid};
 
-use super::{FailureWithLeader, deadline_in};
+use super::{FailureWithLeader, deadline_in, resizes};
 use crate::join::address::check_region;
 use crate::node::Node;
 
@@ -19,8 +21,19 @@ pub(super) async fn apply(
     node: &Node,
     request: v1::ApplyPlacementRequest,
 ) -> Result<v1::ApplyPlacementReply, FailureWithLeader> {
-    let command = command(request.placement.unwrap_or_default()).map_err(|failure| (failure, None))?;
-    node.command(&command, deadline_in(&node.env, 0)).await?;
+    let change = change(request.placement.unwrap_or_default(), request.start_in, node.reports().absent)
+        .map_err(|failure| (failure, None))?;
+    let placement = change.name.clone();
+    let at = deadline_in(&node.env, 0);
+    // The command depends on the cluster's version.
+    node.read_meta(at).await?;
+    let before = node.catalogue();
+    node.command(&command(&before, change), at).await?;
+    if let Some(resize) = node.catalogue().resizes().get(&placement)
+        && !before.resizes().contains_key(&placement)
+    {
+        tracing::info!(placement, shards = resize.shards.len(), "a resize begins");
+    }
     Ok(v1::ApplyPlacementReply { version: node.catalogue().version() })
 }
 
@@ -31,14 +44,28 @@ pub(super) async fn remove(node: &Node, name: String) -> Result<v1::DropPlacemen
     Ok(v1::DropPlacementReply { version: node.catalogue().version() })
 }
 
-/// Returns the command that makes a placement, or changes its rules.
-pub(super) fn command(placement: v1::Placement) -> Result<Command, Failure> {
+/// Returns the command for a change. Before version 0.3 that is the older one, if it can express the change.
+pub(super) fn command(catalogue: &Catalogue, change: PlacementChange) -> Command {
+    let present = catalogue.newest_shards(&change.name).len();
+    let resizes = present > 0 && change.shards.is_some_and(|shards| shards as usize != present);
+    if catalogue.cluster_version() >= ClusterVersion::V0_3 || resizes || !change.readers.is_empty() {
+        return Command::ChangePlacement(change);
+    }
+    Command::ApplyPlacement { name: change.name, shards: change.shards, rules: change.rules }
+}
+
+/// Reads the placement of a request. `absent` are the nodes that do not answer.
+pub(super) fn change(
+    placement: v1::Placement,
+    start_in: Option<i64>,
+    absent: BTreeSet<NodeId>,
+) -> Result<PlacementChange, Failure> {
     let bad = |message: String| Failure::new(Code::BadRequest, message);
     check_name(&placement.name)?;
     if placement.anywhere > 0 && !placement.voters.is_empty() {
         return Err(bad("a placement has either `voters` or `anywhere`, not both".into()));
     }
-    if placement.voters.len().max(placement.lead.len()) > NODES_MAX as usize {
+    if placement.voters.len().max(placement.lead.len()).max(placement.readers.len()) > NODES_MAX as usize {
         return Err(bad(format!("a placement of more than {NODES_MAX} regions: no cluster has as many nodes")));
     }
     placement.voters.iter().map(|region| &region.region).chain(&placement.lead).try_for_each(|r| check_region(r))?;
@@ -62,7 +89,24 @@ pub(super) fn command(placement: v1::Placement) -> Result<Command, Failure> {
         apart: placement.apart.into_iter().map(apart).collect::<Result<BTreeSet<_>, _>>()?,
     };
     let shards = Some(placement.shards).filter(|shards| *shards > 0);
-    Ok(Command::ApplyPlacement { name: placement.name, shards, rules })
+    let readers = reader_rules(placement.readers)?;
+    Ok(PlacementChange { name: placement.name, shards, rules, readers, start_in: resizes::start_in(start_in)?, absent })
+}
+
+fn reader_rules(regions: Vec<v1::RegionReaders>) -> Result<ReaderRules, Failure> {
+    let mut rules = ReaderRules::new();
+    for v1::RegionReaders { region, readers } in regions {
+        check_region(&region)?;
+        let Ok(count) = u8::try_from(readers) else {
+            let message = format!("{readers} readers are over the limit of {READERS_MAX} for a shard");
+            return Err(Failure::new(Code::BadRequest, message));
+        };
+        if let Some(again) = rules.insert(region.clone(), count) {
+            let message = format!("region {region:?} is named twice: it wants {again} and {readers} readers");
+            return Err(Failure::new(Code::BadRequest, message));
+        }
+    }
+    Ok(rules)
 }
 
 /// Refuses an invalid name before it reaches the log, where every node would keep it.
@@ -91,13 +135,17 @@ pub(super) fn list(catalogue: &Catalogue) -> Vec<v1::Placement> {
             Apart::Zone => v1::Apart::Zone.into(),
             Apart::Provider => v1::Apart::Provider.into(),
         };
+        let readers = catalogue.reader_rules(name).into_iter();
         v1::Placement {
             name: name.to_owned(),
-            shards: catalogue.shards_of(name).len() as u32,
+            shards: catalogue.newest_shards(name).len() as u32,
             voters: regions.into_iter().map(|(region, n)| v1::RegionVoters { region, voters: n.into() }).collect(),
             anywhere: anywhere.into(),
             lead,
             apart: apart.into_iter().map(part).collect(),
+            readers: readers.map(|(region, count)| v1::RegionReaders { region, readers: count.into() }).collect(),
+            epochs: resizes::epochs(catalogue, name),
+            resize: resizes::pending(catalogue, name),
         }
     };
     let names = catalogue.placements().keys().map(String::as_str);
@@ -118,8 +166,12 @@ mod tests {
         let region = |region: &str, voters| v1::RegionVoters { region: region.into(), voters };
         let asia =
             || v1::Placement { name: "asia".into(), voters: vec![region("seoul", 1)], ..v1::Placement::default() };
-        let says = |placement| command(placement).map_err(|failure| failure.message);
-        assert!(matches!(says(asia()), Ok(Command::ApplyPlacement { shards: None, .. })));
+        let says = |placement| change(placement, None, BTreeSet::new()).map_err(|failure| failure.message);
+        assert!(matches!(says(asia()), Ok(PlacementChange { shards: None, .. })));
+        for start_in in [-1, 0, 999_999_999, i64::MAX] {
+            assert!(change(asia(), Some(start_in), BTreeSet::new()).unwrap_err().message.contains("1s to 365d"));
+        }
+        let london = v1::RegionReaders { region: "london".into(), readers: 1 };
         let long = "x".repeat(1 << 20);
         for (placement, why) in [
             (v1::Placement { name: long.clone(), ..asia() }, "has 1048576 bytes"),
@@ -130,6 +182,7 @@ mod tests {
             (v1::Placement { voters: vec![region("a", 256)], ..asia() }, "256 voters are over the limit of 15"),
             (v1::Placement { name: "my asia".into(), ..asia() }, "contains a blank"),
             (v1::Placement { name: "1st".into(), ..asia() }, "starts with '1'"),
+            (v1::Placement { readers: vec![london; 2], ..asia() }, "1 and 1 readers"),
             (v1::Placement { anywhere: 3, ..asia() }, "not both"),
             (v1::Placement { apart: vec![7], ..asia() }, "does not know"),
         ] {

@@ -55,7 +55,7 @@ impl Node {
             return Err(Failure::new(Code::NoGroup, format!("there is no {shard}")));
         };
         let replica = known.replicas.iter().find(|replica| replica.node == node);
-        let none = || Failure::new(Code::NoGroup, format!("{node} has no replica of {shard}"));
+        let none = || Failure::new(Code::NoGroup, format!("{node} has no replica of {shard} that votes"));
         replica.map(|replica| replica.id).ok_or_else(none)
     }
 

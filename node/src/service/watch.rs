@@ -34,7 +34,7 @@ pub struct Updates {
     databases: v1::DatabaseList,
     shards: v1::ShardList,
     authentication: Authentication,
-    /// The epochs. Each is large, and never changes.
+    /// The epochs. Each is large, and changes only when its neighbour is added or removed.
     epochs: Vec<EpochId>,
     fields: u64,
     measurements_dropped: u64,

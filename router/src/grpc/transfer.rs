@@ -57,7 +57,11 @@ fn find_shard(map: &Map, id: ShardId, to: NodeId) -> Result<&Shard, Failure> {
     };
     if !shard.replicas.values().any(|node| *node == to) {
         let nodes: Vec<String> = shard.replicas.values().map(NodeId::to_string).collect();
-        let text = format!("{to} has no replica of {id} and cannot lead it: its replicas are on {}", nodes.join(", "));
+        let nodes = nodes.join(", ");
+        let text = match map.readers(id).values().any(|node| *node == to) {
+            true => format!("{to} has a reader of {id}, which never leads: its voters are on {nodes}"),
+            false => format!("{to} has no replica of {id} and cannot lead it: its replicas are on {nodes}"),
+        };
         return Err(Failure::new(Code::NoGroup, text));
     }
     Ok(shard)

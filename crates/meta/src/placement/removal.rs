@@ -1,17 +1,18 @@
-//! Drops placements. The ids of their shards and epochs are never used again: a node that was down may still have the
+//! Removes placements, epochs and shards. Their ids are never used again: a node that was down may still have the
 //! files, and a router the slot table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_types::{Epoch, EpochId, Incarnation, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::PLACEMENT_DEFAULT;
 use crate::catalogue::{Catalogue, Shard};
+use crate::readers::ReaderRules;
 use crate::reply::{Refused, Reply};
 use crate::sections::Section;
 
-/// Ids that dropped placements have used.
+/// Ids of the shards and epochs that were removed.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct DroppedShards {
     shards: BTreeMap<ShardId, Incarnation>,
@@ -19,7 +20,7 @@ pub(crate) struct DroppedShards {
 }
 
 impl Catalogue {
-    /// Returns the shards of dropped placements. Nodes remove their replicas of these.
+    /// Returns the shards of dropped placements, expired epochs and cancelled resizes. Nodes remove their replicas.
     pub fn dropped_shards(&self) -> &BTreeMap<ShardId, Incarnation> {
         &self.dropped_shards.shards
     }
@@ -34,23 +35,38 @@ impl Catalogue {
     }
 
     pub(crate) fn remove_placement(&mut self, name: &str) {
-        let shards = self.shards_of(name);
-        for id in &shards {
-            self.shards.remove(id).iter().for_each(|shard| self.note_dropped(shard));
-            self.recoveries.pending.remove(id);
-        }
-        for Epoch { id, .. } in self.epochs_of(name) {
-            self.epochs.remove(&id);
-            self.placement_epochs.remove(&id);
-            self.dropped_shards.last_epoch = self.dropped_shards.last_epoch.max(Some(id));
-        }
-        // A dropped database waits only for shards of its own placement, and these will never confirm.
-        self.dropped.retain(|_, database| database.waiting.is_disjoint(&shards));
-        self.forget_moves_of(&shards);
+        self.discard_resize(name);
+        self.epochs_of(name).iter().for_each(|epoch| self.remove_epoch(epoch));
         self.placements.remove(name);
         self.rules.remove(name);
-        self.changed.extend([Section::Placements, Section::Rules, Section::Shards, Section::Recoveries]);
-        self.changed.extend([Section::Epochs, Section::PlacementEpochs, Section::Dropped]);
+        self.set_reader_rules(name, &ReaderRules::new());
+        self.changed.extend([Section::Placements, Section::Rules]);
+    }
+
+    /// Removes an epoch and its shards.
+    pub(crate) fn remove_epoch(&mut self, Epoch { id, table, .. }: &Epoch) {
+        self.remove_shards(&table.shards().iter().copied().collect());
+        self.epochs.remove(id);
+        self.placement_epochs.remove(id);
+        self.resizes.published.remove(id);
+        self.resizes.request_floors.remove(id);
+        self.limits.values_mut().for_each(|record| _ = record.full_epochs.remove(id));
+        self.dropped_shards.last_epoch = self.dropped_shards.last_epoch.max(Some(*id));
+        self.changed.extend([Section::Epochs, Section::PlacementEpochs, Section::Resizes, Section::Limits]);
+    }
+
+    /// Removes shards. Nothing waits for them any more, because they will never confirm.
+    pub(crate) fn remove_shards(&mut self, shards: &BTreeSet<ShardId>) {
+        for id in shards {
+            self.shards.remove(id).iter().for_each(|shard| self.note_dropped(shard));
+            self.recoveries.pending.remove(id);
+            self.take_readers(*id);
+        }
+        self.dropped.values_mut().for_each(|database| database.waiting.retain(|shard| !shards.contains(shard)));
+        self.dropped.retain(|_, database| !database.waiting.is_empty());
+        self.excuse_from_fences(shards);
+        self.forget_moves_of(shards);
+        self.changed.extend([Section::Shards, Section::Recoveries, Section::Dropped]);
     }
 
     /// Has the nodes remove what they have of a shard.

@@ -1,7 +1,7 @@
 //! Moves that no rule demands, and that spread the copies better.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_types::{NodeId, ShardId};
 
@@ -9,6 +9,7 @@ use super::weight::Weight;
 use super::{PlannedMove, Planner, TOWARDS_MAX};
 use crate::moves::MoveReason;
 use crate::place::{Load, seats};
+use crate::placement::SpreadGroup;
 use crate::sites::{Site, crowd};
 
 /// A copy moves for the number of copies only if its node has more than it should, the other one has fewer, and both
@@ -28,35 +29,46 @@ struct Room {
 impl Planner<'_> {
     /// Plans moves that spread the copies better.
     pub(super) fn spread(&mut self) {
+        for group in self.groups.values().copied().collect::<BTreeSet<_>>() {
+            self.spread_group(group);
+        }
+    }
+
+    fn spread_group(&mut self, group: SpreadGroup) {
+        let shards: Vec<ShardId> =
+            self.groups.iter().filter(|(_, of)| **of == group).map(|(shard, _)| *shard).collect();
         let nodes = self.nodes_for_copies();
-        self.share = self.shares(&nodes);
-        let mut rooms: Vec<Room> = nodes.into_iter().map(|node| self.room(node)).collect();
-        for shard in self.seats.keys().copied().collect::<Vec<_>>() {
+        self.share = self.shares(&shards, &nodes);
+        let mut rooms: Vec<Room> = nodes.into_iter().map(|node| self.room(group, node)).collect();
+        for shard in shards {
             if let Some((from, to)) =
                 self.better(shard, &rooms).filter(|_| !self.is_busy(shard) && !self.stalled.contains(&shard))
             {
                 self.add(PlannedMove { shard, from: Some(from), to: Some(to), reason: MoveReason::Balance });
-                rooms.iter_mut().filter(|room| [from, to].contains(&room.node)).for_each(|r| *r = self.room(r.node));
+                rooms
+                    .iter_mut()
+                    .filter(|room| [from, to].contains(&room.node))
+                    .for_each(|r| *r = self.room(group, r.node));
             }
         }
     }
 
-    fn room(&self, node: NodeId) -> Room {
+    fn room(&self, group: SpreadGroup, node: NodeId) -> Room {
         Room {
             node,
             at: self.sites.at(node),
-            under: self.share[&node].saturating_sub(self.copies_on(node)),
+            under: self.share[&node].saturating_sub(self.copies_on(group, node)),
             weight: self.weights.on(node),
             takes_more: self.towards.get(&node).copied().unwrap_or(0) < TOWARDS_MAX,
         }
     }
 
-    /// Returns the number of copies that each of these nodes would have if all shards were placed anew.
-    fn shares(&self, nodes: &[NodeId]) -> BTreeMap<NodeId, usize> {
+    /// Returns the number of copies that each of these nodes would have if these shards were placed anew.
+    fn shares(&self, shards: &[ShardId], nodes: &[NodeId]) -> BTreeMap<NodeId, usize> {
         let mut load = Load::empty(&self.sites, nodes.iter().copied());
         let mut share: BTreeMap<NodeId, usize> = nodes.iter().map(|node| (*node, 0)).collect();
         for (name, demand) in &self.demands {
-            let own = || self.placements.iter().filter(|(_, placement)| *placement == name).map(|(shard, _)| shard);
+            let own = || shards.iter().filter(|shard| self.placements[*shard] == *name);
             // What cannot be placed anew stays where it is.
             let anew = seats(&mut load, &self.sites, demand, own().count() as u32);
             let anew = anew.unwrap_or_else(|| own().map(|shard| self.seats[shard].clone()).collect());
@@ -74,7 +86,8 @@ impl Planner<'_> {
         let mut best = None;
         for from in seats.iter().filter(|from| self.share.contains_key(from)) {
             let (others, site) = (self.others(shard, *from), self.sites.at(*from));
-            let (here, over) = (crowd(&others, site), self.copies_on(*from).saturating_sub(self.share[from]));
+            let here = crowd(&others, site);
+            let over = self.copies_on(self.groups[&shard], *from).saturating_sub(self.share[from]);
             if here == (0, 0) && over == 0 && copy.is_nothing() {
                 continue;
             }
@@ -88,7 +101,11 @@ impl Planner<'_> {
                 let evens_weight = gain > 0 && copy.is_worth_moving(source, *weight);
                 let evens_number = gain >= 0 && uneven >= UNEVEN;
                 let is_better = regions > 0 || zones > 0 || there.1 <= here.1 && (evens_weight || evens_number);
-                if is_better && !seats.contains(to) && demand.allows(&others, *at) {
+                if is_better
+                    && !seats.contains(to)
+                    && demand.allows(&others, *at)
+                    && self.catalogue.reader_on(shard, *to).is_none()
+                {
                     best = best.max(Some(((regions, zones, gain, uneven), Reverse((*from, *to)))));
                 }
             }

@@ -22,7 +22,9 @@ pub struct Verdict {
 pub fn explain(catalogue: &Catalogue, reports: &Reports, shard: ShardId) -> Option<Vec<Verdict>> {
     let planner = Planner::new(catalogue, reports);
     let known = catalogue.shards().get(&shard)?;
-    let has_copy = |node: NodeId| known.replicas.iter().any(|replica| replica.node == node);
+    let has_copy = |node: NodeId| {
+        known.replicas.iter().any(|replica| replica.node == node) || catalogue.reader_on(shard, node).is_some()
+    };
     let verdict = |node: &NodeId| {
         let why = planner.why(shard, *node, has_copy(*node));
         Verdict { node: *node, has_copy: has_copy(*node), why }
@@ -62,14 +64,21 @@ impl Planner<'_> {
             (Some(state), true) if is_away => format!("{state}, and its copy is to go elsewhere"),
             (Some(state), true) => format!("{state}, and keeps its copy"),
             (Some(state), false) => format!("{state}, and gets no copies"),
+            (None, true) if self.catalogue.reader_on(shard, node).is_some() => format!("a reader in region {region}"),
             (None, true) if rule.is_some() => format!("placement {name} wants it elsewhere"),
             (None, true) if others == 0 => format!("the only copy in region {region}"),
             (None, true) => format!("one of {} copies in region {region}", others + 1),
             (None, false) => match rule {
+                Some(Clash::Region) if others == 0 && self.catalogue.reader_rules(name).contains_key(region) => {
+                    format!("placement {name} wants only readers in region {region}")
+                }
                 Some(Clash::Region) if others == 0 => format!("placement {name} wants no copy in region {region}"),
                 Some(Clash::Apart(part)) => format!("placement {name} allows one copy a {part}, and there is one"),
                 _ if others > 0 => format!("region {region} has {others} of the copies already"),
-                _ => format!("other nodes have them, and this one has {} copies of others", self.copies_on(node)),
+                _ => {
+                    let copies = self.seats.values().filter(|seats| seats.contains(&node)).count();
+                    format!("other nodes have them, and this one has {copies} copies of others")
+                }
             },
         }
     }

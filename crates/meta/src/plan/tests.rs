@@ -50,7 +50,7 @@ pub(crate) fn settle(catalogue: &mut Catalogue, reports: &Reports) -> Plan {
     for _ in 0..10_000 {
         let planned = plan(catalogue, reports);
         if planned.moves.is_empty() {
-            return Plan { moves: done, stuck: planned.stuck };
+            return Plan { moves: done, ..planned };
         }
         planned.moves.iter().for_each(|planned| make(catalogue, planned));
         done.extend(planned.moves);

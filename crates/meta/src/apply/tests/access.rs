@@ -26,7 +26,7 @@ fn limit(database: &str, series: u64) -> Command {
 }
 
 fn report(database: &str, series: u64) -> Command {
-    Command::ReportSeries { database: database.into(), series }
+    Command::ReportSeries { database: database.into(), epoch: EpochId(0), series }
 }
 
 #[test]
@@ -80,7 +80,11 @@ fn a_limit_on_series_covers_all_policies_and_ends_with_its_database() {
         (report("plant", 8), None),
     ] {
         catalogue.apply(&command);
-        assert_eq!(catalogue.reached_series_limit(DatabaseId(2)), reached.map(|limit| ("plant", limit)), "{command:?}");
+        assert_eq!(
+            catalogue.reached_series_limit(DatabaseId(2), ShardId(1)),
+            reached.map(|limit| ("plant", limit)),
+            "{command:?}"
+        );
     }
     catalogue.apply(&drop_("plant"));
     assert!(catalogue.limits().is_empty());
