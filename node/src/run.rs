@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::config::{Addresses, Config};
-use crate::control::{fences, leaders, reclaim, reconcile, series, steer};
+use crate::control::{fences, leaders, reclaim, reconcile, resize, series, steer};
 use crate::disk::{DiskMonitor, fit_to_volume};
 use crate::identity::{DataDir, Identity, LOG, REGISTRY};
 use crate::join::bootstrap::{FIRST_NODE, obtain_identity};
@@ -156,6 +156,7 @@ fn spawn_background_tasks(
     services.spawn(fences::run(node.clone()));
     services.spawn(backup::expire(node.clone()));
     services.spawn(series::run(node.clone()));
+    services.spawn(resize::run(node.clone()));
     services.spawn(retention::run(node.clone()));
     services.spawn(forgetting::run(node.clone(), config.storage.flush_after));
     services.spawn(reclaim::run(node.clone(), service.clone(), node.env.clock.now()));

@@ -1,25 +1,37 @@
 //! Handle to a cluster. Follows the catalogue, knows the leaders, and retries calls that certainly were not applied or
 //! are safe to repeat.
 
+mod bounded_read; // reads from any replica
+mod coverage; // reads by a map from before a resize
 mod outage; // reasons why a shard does not serve
+mod proximity; // rank of each node
+mod replica_search; // order in which replicas are asked
+mod scope; // staleness bound and session of a request
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meridian_env::{Context, Distances, Elapsed, Env, Instant, deadline};
 use meridian_proto::{CLUSTER_KEY, failure_of, leader_of};
-use meridian_types::{Code, Failure, GroupId, Kind, NodeId};
+use meridian_types::{Code, Failure, GroupId, Kind, NodeId, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tonic::Status;
 
+use self::coverage::Coverage;
 use crate::distance::{self, ProbeResult};
 use crate::follow::follow;
 use crate::map::Map;
 use crate::nodes::Channels;
 use crate::propose::Pipes;
+
+pub(crate) use bounded_read::FailedRead;
+pub(crate) use coverage::epochs_of;
+pub(crate) use proximity::{Liveness, Proximity};
+pub use scope::{ReadScope, SessionFloor};
 
 /// Pauses between attempts: doubled from the first to the last, and shortened at random, so that callers spread.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -55,6 +67,8 @@ const LOST_GAP_MAX: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct Cluster {
     pub(crate) inner: Arc<Inner>,
+    scope: Option<Arc<ReadScope>>,
+    coverage: Option<Arc<Coverage>>,
 }
 
 /// State behind all handles. Wide because calls, the watch and the probes each keep what they learn of the nodes here.
@@ -81,6 +95,10 @@ pub(crate) struct Inner {
     /// asked first. The flag is true if the call failed at once, so that asking again costs little.
     silent: Mutex<BTreeMap<NodeId, (Instant, bool)>>,
     pub(crate) probes: Mutex<BTreeMap<NodeId, ProbeResult>>,
+    /// Region of this process, if it has named one.
+    region: Mutex<Option<String>>,
+    /// True once there is a region, or a read with a staleness bound. The catalogue is then watched on a near node.
+    pub(crate) reads_nearby: AtomicBool,
     /// Set while no cluster is followed, because the seeds belong to different ones.
     pub(crate) conflict: watch::Sender<Option<Failure>>,
 }
@@ -102,6 +120,8 @@ impl Inner {
             version_apart: Mutex::default(),
             silent: Mutex::default(),
             probes: Mutex::default(),
+            region: Mutex::default(),
+            reads_nearby: AtomicBool::new(false),
             conflict: watch::Sender::new(None),
         }
     }
@@ -186,8 +206,12 @@ impl Cluster {
         conflict.clone().expect("waited for")
     }
 
+    fn new(inner: Inner) -> Self {
+        Self { inner: Arc::new(inner), scope: None, coverage: None }
+    }
+
     fn start(inner: Inner, seeds: Vec<String>) -> Self {
-        let cluster = Self { inner: Arc::new(inner) };
+        let cluster = Self::new(inner);
         tokio::spawn(follow(Arc::downgrade(&cluster.inner), seeds.into_iter().map(Arc::from).collect()));
         tokio::spawn(distance::follow(Arc::downgrade(&cluster.inner)));
         cluster
@@ -217,9 +241,10 @@ impl Cluster {
             .unwrap_or_else(|| Failure::new(Code::NotReady, "the catalogue has not reached this process in time")))
     }
 
-    /// Returns a map that holds everything acknowledged anywhere before this call.
+    /// Returns a map that holds everything acknowledged anywhere before this call, or before the staleness bound of
+    /// [`Cluster::within`].
     pub async fn refresh(&self, context: &Context) -> Result<Arc<Map>, Failure> {
-        let version = self.catalogue_version(context).await?;
+        let version = self.recent_version(context).await?;
         self.map_at(context, version).await
     }
 
@@ -263,6 +288,9 @@ impl Cluster {
                         maybe_applied = Some(tried.failure);
                     }
                     _ => return Err(tried.failure),
+                }
+                if group != GroupId::META && self.map().is_removed(ShardId(group.0)) {
+                    return Err(maybe_applied.unwrap_or_else(|| removed(ShardId(group.0))));
                 }
                 if moves < MOVES_MAX && self.known_leader(group).is_some() {
                     moves += 1;
@@ -364,7 +392,7 @@ impl Cluster {
             return Some(leader);
         }
         let map = self.map();
-        let candidates: Vec<NodeId> = match map.shards.get(&meridian_types::ShardId(group.0)) {
+        let candidates: Vec<NodeId> = match map.shards.get(&ShardId(group.0)) {
             Some(shard) => shard.preferred.into_iter().chain(shard.replicas.values().copied()).collect(),
             None => map.nodes.keys().copied().collect(),
         };
@@ -403,6 +431,11 @@ impl Cluster {
     }
 }
 
+/// Makes the failure for a call to a shard that no longer exists. The caller plans again by the map at hand.
+pub(crate) fn removed(shard: ShardId) -> Failure {
+    Failure::new(Code::StaleCatalogue, format!("{shard} was removed"))
+}
+
 /// Makes the failure for a call that was not answered in time.
 fn late(node: NodeId, patience: AttemptLimit, is_over: bool) -> Failure {
     match (patience, is_over) {
@@ -435,7 +468,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_group_that_is_long_without_a_leader_is_not_waited_for() {
         let env = SimHost::new("client", &Rng::from_seed(1)).env();
-        let cluster = Cluster { inner: Arc::new(Inner::new(&env)) };
+        let cluster = Cluster::new(Inner::new(&env));
         let node =
             Node { region: "".into(), data_address: "".into(), raft_address: "".into(), http_address: "".into() };
         let mut map = Map::default();
@@ -464,7 +497,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_new_leader_is_asked_once_it_is_named_and_a_dead_one_now_and_then() {
         let env = SimHost::new("client", &Rng::from_seed(1)).env();
-        let cluster = Cluster { inner: Arc::new(Inner::new(&env)) };
+        let cluster = Cluster::new(Inner::new(&env));
         let node =
             Node { region: "".into(), data_address: "".into(), raft_address: "".into(), http_address: "".into() };
         let nodes = [1, 2, 3].map(NodeId);

@@ -1,5 +1,6 @@
 //! Follows the catalogue by watching one node, and the next one if that fails or is behind.
 
+mod nearby; // choice of a near node
 mod seeds; // the cluster of the first addresses
 
 use std::collections::BTreeSet;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use meridian_env::{Clock, deadline};
 use meridian_proto::v1;
 
+use self::nearby::NearbyWatch;
 use crate::cluster::{Inner, PAUSE_MAX};
 use crate::map::Map;
 
@@ -19,18 +21,21 @@ const WATCH_SILENCE_MAX: Duration = Duration::from_secs(3);
 pub(crate) async fn follow(inner: Weak<Inner>, seeds: Vec<Arc<str>>) {
     bind(&inner, &seeds).await;
     let mut last = None;
+    let mut nearby = NearbyWatch::default();
     loop {
         let Some(held) = inner.upgrade() else { return };
         let map = Arc::clone(&held.map.borrow());
         let known = map.nodes.values().map(|n| Arc::clone(&n.data_address));
-        let Some(address) = next_address(known.chain(seeds.iter().cloned()), last.as_ref()) else { return };
+        let in_turn = next_address(known.chain(seeds.iter().cloned()), last.as_ref());
+        let Some(address) = nearby.choose(&held).or(in_turn) else { return };
         let clock = Arc::clone(&held.env.clock);
         drop(held);
-        if let Err(why) = watch_one(&inner, &address, &*clock).await {
+        if let Err(why) = watch_one(&inner, &address, &*clock, &nearby).await {
             tracing::debug!(%address, why, "the watch of the catalogue ended");
+            nearby.note_failure(&address, clock.now());
+            clock.sleep(PAUSE_MAX).await;
         }
         last = Some(address);
-        clock.sleep(PAUSE_MAX).await;
     }
 }
 
@@ -55,7 +60,13 @@ fn next_address(all: impl Iterator<Item = Arc<str>>, last: Option<&Arc<str>>) ->
     all.iter().skip_while(|address| Some(*address) != last).nth(1).or(all.first()).cloned()
 }
 
-async fn watch_one(inner: &Weak<Inner>, address: &Arc<str>, clock: &dyn Clock) -> Result<(), String> {
+/// Watches a node until that fails, or until a much nearer one can be watched.
+async fn watch_one(
+    inner: &Weak<Inner>,
+    address: &Arc<str>,
+    clock: &dyn Clock,
+    nearby: &NearbyWatch,
+) -> Result<(), String> {
     let held = inner.upgrade().ok_or("closed")?;
     let mut client = held.channels.shards(address);
     drop(held);
@@ -93,6 +104,9 @@ async fn watch_one(inner: &Weak<Inner>, address: &Arc<str>, clock: &dyn Clock) -
             }
             newer
         });
+        if nearby.has_nearer(&held, address) {
+            return Ok(());
+        }
     }
 }
 

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::{FutureExt, TryStreamExt, stream};
+use futures::{FutureExt, TryFutureExt, TryStreamExt, stream};
 use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, Kind, NodeId, ShardId};
 use parking_lot::Mutex;
 
-use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+use crate::cluster::{AttemptLimit, Cluster, FailedRead};
 use crate::scan::{SIGN_EVERY_MS, shard_refs};
 use crate::tags::ASKED_MAX;
 
@@ -20,11 +20,18 @@ const NAME_BYTES: usize = 48;
 /// Check that lists may take so many bytes.
 type MemoryCheck<'a> = &'a (dyn Fn(usize) -> Result<(), Failure> + Sync);
 
-/// A request to all nodes, and the union of their answers so far. A node sends names only once it is confirmed as the
-/// leader, so those of an attempt that fails later may stay.
-struct NameCollector<'a> {
+/// Receiver of the parts of a listing.
+type PartSink<'a> = &'a (dyn Fn(v1::NamesReply) -> Result<(), Failure> + Sync);
+
+/// A request to all nodes. A node sends names only once it may answer, so those of an attempt that fails later stay.
+struct NameListing<'a> {
     request: v1::NamesRequest,
     patience: AttemptLimit,
+    sink: PartSink<'a>,
+}
+
+/// The union of the answers so far.
+struct NameCollector<'a> {
     limits: Vec<u64>,
     /// The lists, and their memory.
     found: Mutex<(Vec<BTreeSet<String>>, usize)>,
@@ -57,14 +64,42 @@ impl Cluster {
         lists: Vec<v1::NameList>,
         check: MemoryCheck<'_>,
     ) -> Result<(Vec<BTreeSet<String>>, usize), Failure> {
-        let is_old = self.map().cluster_version < ClusterVersion::V0_3;
-        let only = lists.first().filter(|_| is_old && lists.len() == 1).cloned().unwrap_or_default();
         let collector = NameCollector {
-            // Nodes of 0.2 send no sign of work.
-            patience: if is_old { AttemptLimit::Repeatable } else { AttemptLimit::WhileAtWork },
             limits: lists.iter().map(|list| list.limit.unwrap_or(u64::MAX)).collect(),
             found: Mutex::new((vec![BTreeSet::new(); lists.len()], 0)),
             check,
+        };
+        self.list_names(context, shards, database, lists, &|part| collector.add(part.names, part.lists)).await?;
+        Ok(collector.found.into_inner())
+    }
+
+    /// Hands the names of one list to `visit` as they arrive, in no order and perhaps repeatedly. Keeps none of them.
+    #[doc(hidden)]
+    pub async fn visit_names(
+        &self,
+        context: &Context,
+        shards: &[ShardId],
+        database: DatabaseId,
+        list: v1::NameList,
+        visit: &(dyn Fn(Vec<String>) -> Result<(), Failure> + Sync),
+    ) -> Result<(), Failure> {
+        self.list_names(context, shards, database, vec![list], &|part| visit(part.names)).await
+    }
+
+    async fn list_names(
+        &self,
+        context: &Context,
+        shards: &[ShardId],
+        database: DatabaseId,
+        lists: Vec<v1::NameList>,
+        sink: PartSink<'_>,
+    ) -> Result<(), Failure> {
+        let is_old = self.map().cluster_version < ClusterVersion::V0_3;
+        let only = lists.first().filter(|_| is_old && lists.len() == 1).cloned().unwrap_or_default();
+        let listing = &NameListing {
+            // Nodes of 0.2 send no sign of work.
+            patience: if is_old { AttemptLimit::Repeatable } else { AttemptLimit::WhileAtWork },
+            sink,
             request: v1::NamesRequest {
                 database: database.0,
                 plan: only.plan,
@@ -76,11 +111,18 @@ impl Cluster {
                 ..Default::default()
             },
         };
-        let by_leader = self.by_leader(shards).into_iter();
-        let asks: Vec<_> =
-            by_leader.map(|(leader, led)| Ok(self.names_of_led(context, leader, led, &collector))).collect();
-        stream::iter(asks).try_buffer_unordered(ASKED_MAX).try_collect::<()>().await?;
-        Ok(collector.found.into_inner())
+        if self.shard_bound().is_some() {
+            let listed = self.on_replicas(context, shards, listing.patience, |shards, node, address| {
+                async move { self.names_at(context, &shards, listing, node, address).await }.boxed()
+            });
+            listed.await?;
+        } else {
+            let by_leader = self.by_leader(shards).into_iter();
+            let asks: Vec<_> =
+                by_leader.map(|(leader, led)| Ok(self.names_of_led(context, leader, led, listing))).collect();
+            stream::iter(asks).try_buffer_unordered(ASKED_MAX).try_collect::<()>().await?;
+        }
+        self.check_coverage(context).await
     }
 
     /// Asks a node for all shards that it leads in one call. If another node may do better, asks the leader of each.
@@ -89,19 +131,19 @@ impl Cluster {
         context: &Context,
         leader: Option<(NodeId, Arc<str>)>,
         shards: Vec<ShardId>,
-        collector: &NameCollector<'_>,
+        listing: &NameListing<'_>,
     ) -> Result<(), Failure> {
         if let Some((node, address)) = leader.filter(|_| shards.len() > 1) {
-            let call = self.names_at(context, &shards, collector, node, address).boxed();
-            match self.try_on(context, node, collector.patience, call).await {
+            let call = self.names_at(context, &shards, listing, node, address).err_into().boxed();
+            match self.try_on(context, node, listing.patience, call).await {
                 Err(tried) if matches!(tried.failure.kind(), Kind::Retry | Kind::Unknown) => {}
                 outcome => return outcome.map_err(|tried| tried.failure),
             }
         }
         let alone = |shard: ShardId| async move {
             let shards = [shard];
-            let call = |node, address| self.names_at(context, &shards, collector, node, address).boxed();
-            self.on_leader(context, shard.into(), collector.patience, call).await
+            let call = |node, address| self.names_at(context, &shards, listing, node, address).err_into().boxed();
+            self.on_leader(context, shard.into(), listing.patience, call).await
         };
         let asks: Vec<_> = shards.into_iter().map(|shard| Ok(alone(shard))).collect();
         stream::iter(asks).try_buffer_unordered(ASKED_MAX).try_collect().await
@@ -111,25 +153,27 @@ impl Cluster {
         &self,
         context: &Context,
         shards: &[ShardId],
-        collector: &NameCollector<'_>,
+        listing: &NameListing<'_>,
         node: NodeId,
         address: Arc<str>,
-    ) -> Result<(), FailedAttempt> {
-        let left = context.deadline.saturating_duration_since(self.inner.env.clock.now());
-        let deadline_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
-        let shards = shard_refs(&self.map(), shards)?;
-        let request = v1::NamesRequest { shards, deadline_ms, ..collector.request.clone() };
-        // The call changes nothing, so it may be repeated after any failure.
-        let failed = |status: tonic::Status| FailedAttempt::status(&status, false);
-        let mut replies = self.inner.channels.scans(&address).names(request).await.map_err(failed)?.into_inner();
-        while let Some(part) = replies.message().await.map_err(failed)? {
-            collector.add(part.names, part.lists).map_err(|failure| FailedAttempt { failure, leader: None })?;
-            if part.end {
+    ) -> Result<(), FailedRead> {
+        let request = v1::NamesRequest {
+            shards: shard_refs(&self.map(), shards)?,
+            deadline_ms: self.ms_left(context),
+            rules: Some(self.read_rules(shards)),
+            ..listing.request.clone()
+        };
+        let mut replies = self.inner.channels.scans(&address).names(request).await?.into_inner();
+        while let Some(part) = replies.message().await? {
+            part.report.iter().for_each(|report| self.note_report(report));
+            let is_last = part.end;
+            (listing.sink)(part)?;
+            if is_last {
                 return Ok(());
             }
             self.note_work(node);
         }
-        Err(FailedAttempt { failure: Failure::new(Code::Unreachable, "a node's answer broke off"), leader: None })
+        Err(Failure::new(Code::Unreachable, "a node's answer broke off").into())
     }
 }
 

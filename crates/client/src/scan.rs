@@ -2,20 +2,20 @@
 //! the slowest.
 //!
 //! An answer is never returned before it is confirmed, either by its node or by the votes in the replies of the nodes
-//! that were asked together.
+//! that were asked together. With a staleness bound, each node vouches for its own answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::future::{try_join, try_join_all};
+use futures::{FutureExt, TryFutureExt};
 use meridian_env::{Clock, Context, Instant, deadline};
 use meridian_proto::{failure_of, v1};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, GroupId, Kind, NodeId, ReplicaId, ShardId, Witness};
 
-use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+use crate::cluster::{AttemptLimit, Cluster, FailedRead, removed};
 use crate::map::Map;
 use crate::scan_stream::ScanStream;
 use crate::votes::Votes;
@@ -31,11 +31,13 @@ const APART_FOR: Duration = Duration::from_mins(1);
 pub struct Scan {
     /// Shards that answer, each with the position up to which it sees its log.
     pub witnesses: Vec<Witness>,
+    /// Counts only once the answer is confirmed.
+    report: v1::ReadReport,
     /// Leaderships that must still be confirmed.
     claims: Vec<v1::Claim>,
     /// Votes that the node reported on the shards of other nodes.
     votes: Vec<v1::HeldVote>,
-    /// Version of the catalogue, if it was asked for and this node leads it.
+    /// Version of the catalogue, if it was asked for and this node may tell it.
     catalogue: Option<CatalogueRead>,
     /// Tags of the measurement, if they were asked for.
     tags: Option<v1::MeasurementTags>,
@@ -117,6 +119,8 @@ impl Cluster {
     /// If the nodes asked hold a majority of each shard's replicas, no more calls are needed: each node also reports
     /// how its replicas of the other shards have voted since. A leader whose vote is not confirmed by a majority is
     /// asked again, and then asks the other replicas itself.
+    ///
+    /// [`Cluster::within`] allows staleness, and [`Cluster::covering`] checks that no shard is missing.
     pub async fn scan(
         &self,
         context: &Context,
@@ -156,13 +160,16 @@ impl Cluster {
         plan: &Bytes,
     ) -> Result<(Vec<Scan>, u64), Failure> {
         let question = |catalogue| Question { database, plan, catalogue, tags_only: false };
-        if !self.lead_catalogue(shards) {
+        let is_bounded = self.shard_bound().is_some();
+        let comes_along = if is_bounded { self.catalogue_bound().is_some() } else { self.lead_catalogue(shards) };
+        if !comes_along {
             let scans = self.scan_confirmed(context, shards, question(false));
             let ((scans, _), version) = try_join(scans, self.catalogue_version(context)).await?;
             return Ok((scans, version));
         }
         match self.scan_confirmed(context, shards, question(true)).await? {
             (scans, Some(version)) => Ok((scans, version)),
+            (scans, None) if is_bounded => Ok((scans, Box::pin(self.recent_version(context)).await?)),
             (scans, None) => {
                 *self.inner.version_apart.lock() = Some(self.inner.env.clock.now() + APART_FOR);
                 Ok((scans, self.catalogue_version(context).await?))
@@ -179,6 +186,36 @@ impl Cluster {
     }
 
     async fn scan_confirmed(
+        &self,
+        context: &Context,
+        shards: &[ShardId],
+        question: Question<'_>,
+    ) -> Result<(Vec<Scan>, Option<u64>), Failure> {
+        let (scans, version) = match self.shard_bound() {
+            Some(_) => Box::pin(self.scan_replicas(context, shards, question)).await?,
+            None => self.scan_leaders(context, shards, question).await?,
+        };
+        scans.iter().for_each(|scan| self.note_report(&scan.report));
+        self.check_coverage(context).await?;
+        Ok((scans, version))
+    }
+
+    async fn scan_replicas(
+        &self,
+        context: &Context,
+        shards: &[ShardId],
+        question: Question<'_>,
+    ) -> Result<(Vec<Scan>, Option<u64>), Failure> {
+        let scans = self.on_replicas(context, shards, AttemptLimit::WhileAtWork, |shards, node, address| {
+            async move { self.scan_at(context, (&shards, &[]), question, (node, address)).await }.boxed()
+        });
+        let scans = scans.await?;
+        // Each is within the bound, and the lowest is the first to reach this process.
+        let version = scans.iter().filter_map(|scan| Some(scan.catalogue.as_ref()?.version)).min();
+        Ok((scans, version))
+    }
+
+    async fn scan_leaders(
         &self,
         context: &Context,
         shards: &[ShardId],
@@ -249,7 +286,7 @@ impl Cluster {
         }
     }
 
-    /// True if there are several nodes, and they hold more than half of the replicas of each of these shards.
+    /// True if there are several nodes, and they hold more than half of the voters of each of these shards.
     fn hold_majorities(&self, shards: &[ShardId], nodes: &BTreeSet<NodeId>) -> bool {
         let map = self.map();
         let mut known = shards.iter().filter_map(|shard| map.shards.get(shard));
@@ -268,7 +305,7 @@ impl Cluster {
         (shards, others): (&[ShardId], &[ShardId]),
         question: Question<'_>,
     ) -> Result<Option<Scan>, Failure> {
-        let call = self.scan_at(context, (shards, others), question, (node, address)).boxed();
+        let call = self.scan_at(context, (shards, others), question, (node, address)).err_into().boxed();
         let failure = match self.try_on(context, node, AttemptLimit::WhileAtWork, call).await {
             Ok(scan) => return Ok(Some(scan)),
             Err(tried) => tried.failure,
@@ -290,7 +327,8 @@ impl Cluster {
         question: Question<'_>,
     ) -> Result<Scan, Failure> {
         let shards = [shard];
-        let call = |node, address| self.scan_at(context, (&shards, others), question, (node, address)).boxed();
+        let call =
+            |node, address| self.scan_at(context, (&shards, others), question, (node, address)).err_into().boxed();
         self.on_leader(context, shard.into(), AttemptLimit::WhileAtWork, call).await
     }
 
@@ -301,55 +339,57 @@ impl Cluster {
         (shards, others): (&[ShardId], &[ShardId]),
         question: Question<'_>,
         (node, address): (NodeId, Arc<str>),
-    ) -> Result<Scan, FailedAttempt> {
+    ) -> Result<Scan, FailedRead> {
         let map = self.map();
         let clock = Arc::clone(&self.inner.env.clock);
-        let left = context.deadline.saturating_duration_since(clock.now());
         let request = v1::ScanRequest {
             shards: shard_refs(&map, shards)?,
             map_version: map.version,
             database: question.database.0,
             plan: question.plan.clone(),
-            deadline_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX),
+            deadline_ms: self.ms_left(context),
             traceparent: context.traceparent().to_owned(),
             others: shard_refs(&map, others)?,
             sign_every_ms: SIGN_EVERY_MS,
             catalogue: question.catalogue,
             tags_only: question.tags_only,
             by_columns: true,
+            rules: Some(self.read_rules(shards)),
         };
-        // A read changes nothing, so it may be repeated after any failure.
-        let mut replies = self.send_scan(address, request).await.map_err(|s| FailedAttempt::status(&s, false))?;
+        let mut replies = self.send_scan(address, request).await?;
         let deadline = Some(context.deadline);
         let mut first = loop {
-            match replies.message().await.map_err(|s| FailedAttempt::status(&s, false))? {
+            match replies.message().await? {
                 Some(sign) if sign.at_work => self.note_work(node),
                 first => break first,
             }
         };
         let start = first.as_mut().and_then(|first| first.start.take()).unwrap_or_default();
-        let v1::ScanStart { witnesses, claims, votes, catalogue_version, tags } = start;
+        let v1::ScanStart { witnesses, claims, votes, catalogue_version, tags, report } = start;
         let (mut catalogue, claims): (Vec<_>, Vec<_>) =
             claims.into_iter().partition(|claim| claim.shard == GroupId::META.0);
         let catalogue = catalogue_version.map(|version| CatalogueRead { version, claim: catalogue.pop() });
-        let witnesses = witnesses.into_iter().map(Witness::from).collect();
-        let scan = Scan { witnesses, claims, votes, catalogue, tags, first, ended: false, replies, clock, deadline };
+        let report = v1::ReadReport { witnesses, ..report.unwrap_or_default() };
+        let witnesses = report.witnesses.iter().copied().map(Witness::from).collect();
+        let scan =
+            Scan { witnesses, report, claims, votes, catalogue, tags, first, ended: false, replies, clock, deadline };
         if scan.witnesses.iter().map(|witness| witness.shard).ne(shards.iter().copied()) {
             let failure = Failure::new(Code::Unreachable, "an answer did not begin with the witness of each shard");
-            return Err(FailedAttempt { failure, leader: None });
+            return Err(failure.into());
         }
         Ok(scan)
     }
 }
 
 /// Names shards as requests do.
-pub(crate) fn shard_refs(map: &Map, shards: &[ShardId]) -> Result<Vec<v1::ShardRef>, FailedAttempt> {
-    let known = |shard: &ShardId| {
-        let known = map.shards.get(shard).ok_or_else(|| FailedAttempt {
-            failure: Failure::new(Code::NotReady, format!("{shard} is not known here yet")),
-            leader: None,
-        })?;
-        Ok(v1::ShardRef { shard: shard.0, incarnation: known.incarnation.0 })
-    };
-    shards.iter().map(known).collect()
+pub(crate) fn shard_refs(map: &Map, shards: &[ShardId]) -> Result<Vec<v1::ShardRef>, Failure> {
+    shards.iter().map(|shard| shard_ref(map, *shard)).collect()
+}
+
+pub(crate) fn shard_ref(map: &Map, shard: ShardId) -> Result<v1::ShardRef, Failure> {
+    match map.shards.get(&shard) {
+        Some(known) => Ok(v1::ShardRef { shard: shard.0, incarnation: known.incarnation.0 }),
+        None if map.is_removed(shard) => Err(removed(shard)),
+        None => Err(Failure::new(Code::NotReady, format!("{shard} is not known here yet"))),
+    }
 }

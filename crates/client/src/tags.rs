@@ -1,14 +1,16 @@
-//! Looks up the names of tags that series have, over all shards.
+//! Looks up the names of tags that series have, over all shards of a database.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use futures::{FutureExt, Stream, StreamExt, stream};
+use futures::stream::BoxStream;
+use futures::{FutureExt, StreamExt, stream};
 use meridian_env::Context;
 use meridian_proto::v1;
-use meridian_types::{Code, DatabaseId, Failure, ShardId};
+use meridian_types::{DatabaseId, Failure, ShardId};
 
-use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+use crate::cluster::{AttemptLimit, Cluster, FailedRead, epochs_of};
+use crate::scan::shard_ref;
 
 /// Number of shards that are asked at a time.
 pub(crate) const ASKED_MAX: usize = 64;
@@ -86,18 +88,21 @@ impl Cluster {
         Ok(found)
     }
 
-    /// Sends the same request to every shard, including those that were added a moment ago: they may have series too.
-    async fn ask_all(
-        &self,
-        context: &Context,
+    /// Sends the same request to every shard of its database, including those that were added a moment ago: they may
+    /// have series too. The newest epoch has the active series, so an earlier one is asked only if the caller reads on.
+    async fn ask_all<'a>(
+        &'a self,
+        context: &'a Context,
         request: v1::TagsRequest,
-    ) -> Result<impl Stream<Item = Result<v1::TagsReply, Failure>> + Unpin, Failure> {
+    ) -> Result<BoxStream<'a, Result<v1::TagsReply, Failure>>, Failure> {
         let map = self.refresh(context).await?;
-        let asks = map
-            .shards
-            .keys()
-            .map(|shard| self.tags_in(context, *shard, v1::TagsRequest { shard: shard.0, ..request.clone() }));
-        Ok(stream::iter(asks.collect::<Vec<_>>()).buffer_unordered(ASKED_MAX))
+        let mut answers = stream::empty().boxed();
+        for epoch in epochs_of(&map, DatabaseId(request.database))? {
+            let asks: Vec<_> =
+                epoch.table.shards().iter().map(|shard| self.tags_in(context, *shard, request.clone())).collect();
+            answers = stream::iter(asks).buffer_unordered(ASKED_MAX).chain(answers).boxed();
+        }
+        Ok(answers)
     }
 
     async fn tags_in(
@@ -106,23 +111,29 @@ impl Cluster {
         shard: ShardId,
         request: v1::TagsRequest,
     ) -> Result<v1::TagsReply, Failure> {
-        let call = |_, address: Arc<str>| {
-            let mut request = request.clone();
-            async move {
-                let not_known = || Failure::new(Code::NotReady, format!("{shard} is not known here yet"));
-                let map = self.map();
-                let known =
-                    map.shards.get(&shard).ok_or_else(|| FailedAttempt { failure: not_known(), leader: None })?;
-                let left = context.deadline.saturating_duration_since(self.inner.env.clock.now());
-                request.incarnation = known.incarnation.0;
-                request.deadline_ms = u32::try_from(left.as_millis()).unwrap_or(u32::MAX);
-                context.traceparent().clone_into(&mut request.traceparent);
-                let reply = self.inner.channels.shards(&address).tags(request).await;
-                // The call changes nothing, so it may be repeated after any failure.
-                reply.map(tonic::Response::into_inner).map_err(|status| FailedAttempt::status(&status, false))
-            }
-            .boxed()
+        let found = self.read_group(context, shard.into(), AttemptLimit::Repeatable, |address| {
+            self.tags_at(context, shard, request.clone(), address).boxed()
+        });
+        found.await
+    }
+
+    async fn tags_at(
+        &self,
+        context: &Context,
+        shard: ShardId,
+        request: v1::TagsRequest,
+        address: Arc<str>,
+    ) -> Result<v1::TagsReply, FailedRead> {
+        let request = v1::TagsRequest {
+            shard: shard.0,
+            incarnation: shard_ref(&self.map(), shard)?.incarnation,
+            deadline_ms: self.ms_left(context),
+            traceparent: context.traceparent().to_owned(),
+            rules: Some(self.read_rules(&[shard])),
+            ..request
         };
-        self.on_leader(context, shard.into(), AttemptLimit::Repeatable, call).await
+        let reply = self.inner.channels.shards(&address).tags(request).await?.into_inner();
+        reply.report.iter().for_each(|report| self.note_report(report));
+        Ok(reply)
     }
 }

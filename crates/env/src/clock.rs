@@ -1,4 +1,5 @@
-//! Wall time (for data), monotonic time (for waiting), and [`deadline`], the only way to bound a wait.
+//! Wall time (for data), monotonic time (for waiting), time since boot (for staleness), and [`deadline`], the only way
+//! to bound a wait.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -9,13 +10,17 @@ use meridian_types::Timestamp;
 /// Monotonic time. It is tokio's, because a simulation can advance that.
 pub type Instant = tokio::time::Instant;
 
-/// The two clocks of a process.
+/// The clocks of a process.
 pub trait Clock: Send + Sync + Debug + 'static {
     /// Returns the wall time. Use it for stamps and default timestamps only, never for waiting, because it may jump.
     fn wall(&self) -> Timestamp;
 
     /// Returns the current monotonic time.
     fn now(&self) -> Instant;
+
+    /// Returns the time since the machine has started. Unlike [`Clock::now`], it goes on while the machine is
+    /// suspended. Use it for an age that must never be too low.
+    fn since_boot(&self) -> std::time::Duration;
 
     /// Waits until `at`.
     fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()>;

@@ -2,20 +2,24 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use meridian_env::Instant;
 use meridian_proto::v1;
-use meridian_types::{Code, Incarnation, NodeId, ReplicaId};
+use meridian_types::{Code, Incarnation, LogIndex, NodeId, ReplicaId};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::RaftEntry;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteResponse};
+use parking_lot::Mutex;
 use tonic::{Status, Streaming};
 
+use crate::confirm::Claim;
 use crate::entry;
+use crate::freshness::Freshness;
 use crate::group::Group;
 use crate::machine::Machine;
 use crate::pace::Beat;
@@ -151,5 +155,24 @@ impl<M: Machine> Replica for Group<M> {
 
     fn pace(&self, now: Instant, is_beat: bool) -> Option<Beat> {
         self.keep_pace(now, is_beat)
+    }
+
+    fn freshness(&self) -> &Mutex<Freshness> {
+        Group::freshness(self)
+    }
+
+    fn link_to_leader(&self) -> Option<(NodeId, v1::GroupRef)> {
+        let spec = self.spec();
+        let to = self.raft().metrics().borrow_watched().current_leader?;
+        let node = self.effective().membership().get_node(&to)?.node;
+        Some((node, v1::GroupRef { group: spec.group.0, incarnation: spec.incarnation.0, from: spec.replica.0, to }))
+    }
+
+    fn claimed_read_index(&self) -> Option<(LogIndex, Claim)> {
+        Group::claimed_read_index(self)
+    }
+
+    fn note_read_index(&self, asked_at: Duration, index: Option<LogIndex>) {
+        self.freshness().lock().note_reply(asked_at, index, self.reached());
     }
 }

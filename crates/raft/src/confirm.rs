@@ -15,7 +15,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use meridian_env::{Elapsed, Instant, deadline};
 use meridian_proto::v1;
-use meridian_types::{GroupId, NodeId};
+use meridian_types::{GroupId, Mutant, NodeId};
 use parking_lot::Mutex;
 
 use crate::network::RpcError;
@@ -55,7 +55,8 @@ impl Claim {
     /// Returns all voters except this node's, with their nodes.
     fn others(&self) -> impl Iterator<Item = (u64, NodeId)> {
         let membership = self.membership.membership();
-        let others = membership.voter_ids().filter(|id| *id != self.group.from);
+        let readers = membership.learner_ids().filter(|_| Mutant::CountReaderVote.is_planted());
+        let others = membership.voter_ids().chain(readers).filter(|id| *id != self.group.from);
         others.filter_map(|id| Some((id, membership.get_node(&id)?.node)))
     }
 
@@ -71,7 +72,11 @@ impl Claim {
         v1::Claim { shard, replica, term, configurations: self.configs().iter().map(voters).collect() }
     }
 
-    fn is_confirmed(&self) -> bool {
+    /// True once a majority of the voters holds the vote. Readers and other learners never count.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        if Mutant::CountReaderVote.is_planted() {
+            return self.configs().iter().all(|voters| 2 * (1 + self.held.len()) > voters.len());
+        }
         let holds = |replica: &&u64| **replica == self.group.from || self.held.contains(replica);
         self.configs().iter().all(|voters| 2 * voters.iter().filter(holds).count() > voters.len())
     }
@@ -90,7 +95,7 @@ type VotersOnNode = Vec<(usize, u64)>;
 ///
 /// Asks only as many nodes as are needed, the fastest ones. Asks the others as soon as one of these does not confirm or
 /// is late.
-pub(crate) async fn confirm(peers: &Arc<Peers>, mut claims: Vec<Claim>) -> Result<(), (GroupId, String)> {
+pub(crate) async fn confirm(peers: &Arc<Peers>, claims: &mut [Claim]) -> Result<(), (GroupId, String)> {
     let mut by_node: BTreeMap<NodeId, VotersOnNode> = BTreeMap::new();
     for (index, claim) in claims.iter().enumerate().filter(|(_, claim)| !claim.is_confirmed()) {
         claim.others().for_each(|(replica, node)| by_node.entry(node).or_default().push((index, replica)));
@@ -99,14 +104,14 @@ pub(crate) async fn confirm(peers: &Arc<Peers>, mut claims: Vec<Claim>) -> Resul
     let (now, confirm_times) = (clock.now(), peers.confirm_times());
     let mut others: Vec<(NodeId, VotersOnNode)> = by_node.into_iter().collect();
     others.sort_by_key(|(node, _)| confirm_times.of(*node));
-    let nodes_needed = nodes_needed(&claims, &others);
+    let nodes_needed = nodes_needed(claims, &others);
     let timeout =
         others[..nodes_needed].last().map_or(Duration::ZERO, |(node, _)| TIMEOUT_MIN + 4 * confirm_times.of(*node));
     let mut place = 0..;
     let (first, mut others): (Vec<_>, Vec<_>) = others
         .into_iter()
         .partition(|(node, _)| place.next() < Some(nodes_needed) || confirm_times.is_stale(*node, now));
-    let mut replies: FuturesUnordered<_> = first.into_iter().map(|asked| ask(peers, &claims, asked)).collect();
+    let mut replies: FuturesUnordered<_> = first.into_iter().map(|asked| ask(peers, claims, asked)).collect();
     while !claims.iter().all(Claim::is_confirmed) {
         let reply = match others.is_empty() {
             true => Ok(replies.next().await),
@@ -132,7 +137,7 @@ pub(crate) async fn confirm(peers: &Arc<Peers>, mut claims: Vec<Claim>) -> Resul
             Ok(None | Some((_, Err(_)))) | Err(Elapsed) => false,
         };
         if !is_enough {
-            replies.extend(others.drain(..).map(|asked| ask(peers, &claims, asked)));
+            replies.extend(others.drain(..).map(|asked| ask(peers, claims, asked)));
         }
     }
     if !replies.is_empty() {

@@ -16,6 +16,7 @@ use crate::adapter::Adapter;
 use crate::background::{EndReason, Jobs};
 use crate::disks::DiskLevel;
 use crate::entry::Header;
+use crate::freshness::Freshness;
 use crate::groups::GroupSpec;
 use crate::log::GroupLog;
 use crate::machine::{JobError, Machine, decode_mark};
@@ -98,6 +99,7 @@ struct Shared<M> {
     progress: Progress,
     pace: Pace,
     log_pin: LogPin,
+    freshness: parking_lot::Mutex<Freshness>,
 }
 
 /// The parts of a replica that stay the same over all runs of openraft.
@@ -123,8 +125,8 @@ impl<M: Machine> std::fmt::Debug for Group<M> {
 
 impl<M: Machine> Group<M> {
     pub(crate) fn new(spec: GroupSpec, parts: Parts<M>, run: Run) -> Self {
-        let (run_lock, progress, pace, log_pin) = Default::default();
-        let shared = Arc::new(Shared { parts, run: RwLock::new(run), run_lock, progress, pace, log_pin });
+        let (run_lock, progress, pace, log_pin, freshness) = Default::default();
+        let shared = Arc::new(Shared { parts, run: RwLock::new(run), run_lock, progress, pace, log_pin, freshness });
         let group = Self { spec, shared };
         group.watch();
         group
@@ -144,6 +146,10 @@ impl<M: Machine> Group<M> {
 
     pub(crate) fn pace(&self) -> &Pace {
         &self.shared.pace
+    }
+
+    pub(crate) fn freshness(&self) -> &parking_lot::Mutex<Freshness> {
+        &self.shared.freshness
     }
 
     pub(crate) fn run_lock(&self) -> &Mutex<()> {

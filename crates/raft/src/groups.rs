@@ -17,6 +17,7 @@ use crate::machine::{Machine, MachineFile};
 use crate::network::Network;
 use crate::pace;
 use crate::peers::Peers;
+use crate::read_indexes;
 use crate::run::Run;
 use crate::service::{Replicas, Service};
 use crate::snapshot::{SnapshotStaging, Transfers};
@@ -100,6 +101,7 @@ impl Groups {
         let replicas = Arc::downgrade(&groups.replicas);
         tokio::spawn(pace::keep(Arc::downgrade(&groups.peers), replicas, groups.timing));
         tokio::spawn(failover::watch(ended, Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas)));
+        tokio::spawn(read_indexes::refresh(Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas)));
         Ok(groups)
     }
 
@@ -126,6 +128,7 @@ impl Groups {
         let jobs = Jobs::new(machine, self.env.clone(), self.halted.clone());
         let network = Network {
             backlog: <_>::default(),
+            readers: <_>::default(),
             spare: SpareSlot::default(),
             peers: Arc::clone(&self.peers),
             transfers: Arc::clone(&self.transfers),

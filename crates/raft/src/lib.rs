@@ -10,7 +10,7 @@
 //!   After a restart, the machine is behind the commit index. So a replica answers a read only
 //!   if it became leader after this process started, has applied an entry of its own term, and is confirmed by a
 //!   majority. `confirm` asks the majority, for all groups that are read together at once. No read relies on a lease,
-//!   because clocks drift.
+//!   because clocks drift. A read with a staleness bound relies on such a confirmation from a while ago.
 //! - **A restarted leader does not resume its old term.** It could assign an index twice, and it has forgotten the
 //!   commit index.
 //! - **Entries are applied only after the local sync.** openraft applies an entry once a majority has synced it, even
@@ -47,12 +47,14 @@ mod answers;
 mod any_machine; // a machine without its type
 mod background;
 mod backlog; // rate limit for the log that a new learner has missed
+mod bounded_read; // reads from any replica, within a staleness bound
 mod catch_up;
 mod commits;
 mod confirm;
 mod disks; // disk space of this node and of its peers
 mod entry;
 mod failover;
+mod freshness; // staleness of one replica
 mod group;
 mod groups;
 mod heartbeats;
@@ -71,6 +73,8 @@ mod pulses; // signs of life between nodes
 mod quorum; // invariant of changes of members
 mod reachability;
 mod read;
+mod read_indexes; // keeps the staleness known
+mod readers; // learners that stay for good
 mod restart;
 mod run;
 mod service;

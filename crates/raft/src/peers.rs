@@ -56,6 +56,8 @@ pub(crate) struct Peers {
     pulses: Pulses,
     disks: Disks,
     pub(crate) memory: MemoryShortages,
+    /// Wakes `read_indexes` when a replica needs one before the next round.
+    pub(crate) urgent_read_indexes: watch::Sender<()>,
     /// Address of each node, and the time at which it became known.
     addresses: Mutex<BTreeMap<NodeId, (Arc<str>, Instant)>>,
     channels: Mutex<BTreeMap<(NodeId, Purpose), OpenChannel>>,
@@ -87,6 +89,7 @@ impl Peers {
             pulses: Pulses::default(),
             disks: Disks::new(),
             memory: MemoryShortages::default(),
+            urgent_read_indexes: watch::Sender::new(()),
             addresses: Mutex::default(),
             channels: Mutex::default(),
             removed: Mutex::default(),

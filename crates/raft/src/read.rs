@@ -53,8 +53,8 @@ impl UnconfirmedReads {
     /// Asks the other nodes, with one call to each node that is needed. Fails with the first group that no majority has
     /// confirmed.
     pub async fn confirm(self) -> Result<(), FailedRead> {
-        let Self { peers, specs, claims, until } = self;
-        deadline(&**peers.clock(), until, confirm(&peers, claims)).await.map_err(late(specs[0]))?.map_err(
+        let Self { peers, specs, mut claims, until } = self;
+        deadline(&**peers.clock(), until, confirm(&peers, &mut claims)).await.map_err(late(specs[0]))?.map_err(
             |(id, why)| {
                 let spec = specs.iter().find(|spec| spec.group == id);
                 (*spec.unwrap_or(&specs[0]), ReadError::Unconfirmed(why))
@@ -117,6 +117,21 @@ impl<M: Machine> Group<M> {
         let vote = entry::decode_vote(&self.log().vote()?).ok()?.leader_id;
         let (shard, replica) = (self.spec().group.0, self.spec().replica.0);
         Some(v1::HeldVote { shard, replica, leader: vote.node_id, term: vote.term })
+    }
+
+    /// Returns a read index for any replica of the group, and the claim that a majority must still confirm. Unlike
+    /// [`Group::prepare_read`], never waits and never wakes the Raft core.
+    pub(crate) fn claimed_read_index(&self) -> Option<(LogIndex, Claim)> {
+        let claim = self.claim().filter(|_| !self.is_damaged())?;
+        let applied = self.applied_as_leader(claim.vote())?;
+        // As in `settled_read_point`, writes may rely on entries of the catalogue that only followers have applied.
+        let is_catalogue = self.spec().group == GroupId::META;
+        Some((if is_catalogue { applied.max(self.last_logged()) } else { applied }, claim))
+    }
+
+    /// Returns the index of the last entry in the log, synced or not.
+    pub(crate) fn last_logged(&self) -> LogIndex {
+        LogIndex(self.log().state().last.unwrap_or(0))
     }
 
     /// Returns the read index, which the machine has reached, and the claim that a majority must still confirm. There

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{Stream, StreamExt};
@@ -9,17 +10,20 @@ use meridian_env::{Halt, Instant};
 use meridian_proto::v1::heartbeat_answer::Result as Part;
 use meridian_proto::v1::peer_server::{Peer, PeerServer};
 use meridian_proto::{CLUSTER_KEY, PROTOCOL_VERSION, failure_of, status_of, v1};
-use meridian_types::{Code, Failure, GroupId, Incarnation, NodeId, ReplicaId, limits};
+use meridian_types::{Code, Failure, GroupId, Incarnation, LogIndex, NodeId, ReplicaId, limits};
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::confirm::Claim;
 use crate::entry::EntryError;
 use crate::failover::StreamEnd;
+use crate::freshness::Freshness;
 use crate::heartbeats::HEARTBEATS_MAX;
 use crate::pace::Beat;
 use crate::peers::Peers;
 use crate::pulses::Pulses;
+use crate::read_indexes;
 use crate::timing::Timing;
 use crate::types::{TypeConfig, Vote};
 use crate::wire;
@@ -69,6 +73,13 @@ pub(crate) trait Replica: Send + Sync {
     /// Stops the replica's own clock while it needs none. Returns what is to be sent. Quiet leaders send nothing unless
     /// `is_beat`.
     fn pace(&self, now: Instant, is_beat: bool) -> Option<Beat>;
+    fn freshness(&self) -> &Mutex<Freshness>;
+    /// Returns the leader's node, and the ids for a call to the leader.
+    fn link_to_leader(&self) -> Option<(NodeId, v1::GroupRef)>;
+    /// Returns a leader's read index, and the claim that a majority must still confirm.
+    fn claimed_read_index(&self) -> Option<(LogIndex, Claim)>;
+    /// Records the outcome of a request for a read index that was sent at `asked_at` since boot.
+    fn note_read_index(&self, asked_at: Duration, index: Option<LogIndex>);
 }
 
 /// Replicas by group.
@@ -269,6 +280,16 @@ impl Peer for Service {
         self.peers.disks().tell(self.peers.node(), response.metadata_mut());
         self.peers.memory.tell(self.peers.node(), response.metadata_mut());
         Ok(response)
+    }
+
+    async fn read_indexes(
+        &self,
+        request: Request<v1::ReadIndexesRequest>,
+    ) -> Result<Response<v1::ReadIndexesReply>, Status> {
+        self.check(&request)?;
+        let groups = request.into_inner().groups.into_iter();
+        let claimed = groups.map(|group| self.replica(Some(group), None).ok()?.claimed_read_index()).collect();
+        Ok(Response::new(v1::ReadIndexesReply { indexes: read_indexes::confirmed(&self.peers, claimed).await }))
     }
 
     async fn transfer_leader(

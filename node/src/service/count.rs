@@ -1,15 +1,17 @@
 //! Counts the rows that a delete would remove from a shard, and finds the conditions that match none of its series.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_engine::{CountResult, PendingCount};
-use meridian_env::{Class, run};
-use meridian_proto::v1;
+use meridian_env::{Class, Instant, run};
+use meridian_proto::{attach, status_of, v1};
 use meridian_query::{MATCHERS_MAX, MatchOp, Matcher};
 use meridian_types::{Code, DatabaseId, Failure, ShardId, TimeRange};
+use tonic::{Response, Status};
 
-use super::proposal::FailureWithLeader;
-use super::tags::confirmed_group;
+use super::deadline_in;
+use super::read_rules::{ReadRules, ViewPosition, report};
 use crate::node::Node;
 use crate::shard::Shard;
 
@@ -26,42 +28,56 @@ struct CountQuery {
     range: Option<TimeRange>,
 }
 
-/// Counts all rows that were acknowledged before the call, until the caller's deadline.
-pub(super) async fn serve(node: &Node, request: v1::ShardCount) -> Result<v1::CountReply, FailureWithLeader> {
-    let plain = |failure| (failure, None);
-    let shard = ShardId(request.shard);
-    let (group, context) =
-        confirmed_group(node, (request.shard, request.incarnation), request.deadline_ms, &request.traceparent).await?;
-    let begin = move || CountQuery::check(request)?.begin(&group.machine().read());
-    let work = &*node.env.work;
-    let (unfulfilled, uncounted) = run(work, Class::Scan, begin).await.map_err(plain)?;
-    let mut counted = CountResult::default();
-    if let Some(mut uncounted) = uncounted {
-        counted = loop {
-            let clock = std::sync::Arc::clone(&node.env.clock);
-            if clock.now() >= context.deadline {
-                let text = format!("{shard} did not count its rows before the deadline");
-                return Err(plain(Failure::new(Code::Unreachable, text)));
-            }
-            // Counts in turns, so that other requests are served in between, and the work ends if the caller has gone.
-            let turn = move || {
-                let end = clock.now() + TURN_MAX;
-                let mut steps = 0;
-                let counted = uncounted.count(|| {
-                    steps += 1;
-                    steps <= STEPS_MAX && (steps == 1 || clock.now() < end)
-                });
-                (counted, uncounted)
-            };
-            let (turned, left) = run(work, Class::LongScan, turn).await;
-            if let Some(counted) = turned.map_err(|error| plain(node.files_failed(shard, error, |_| true)))? {
-                break counted;
-            }
-            uncounted = left;
-        };
-    }
+/// Counts all rows that the rules of the request demand, until the caller's deadline.
+pub(super) async fn serve(node: &Node, request: v1::ShardCount) -> Result<Response<v1::CountReply>, Status> {
+    let rules = ReadRules::new(request.rules.as_ref());
+    let shard = v1::ShardRef { shard: request.shard, incarnation: request.incarnation };
+    let until = deadline_in(&node.env, request.deadline_ms);
+    let (groups, staleness) = rules.confirm(node, &[shard], until).await?;
+    let begun = run(&*node.env.work, Class::Scan, move || {
+        let query = CountQuery::check(request)?;
+        let machine = groups[0].machine().read();
+        Ok((ViewPosition::of(&machine, rules.knows_seals)?, query.begin(&machine)?))
+    });
+    let (position, (unfulfilled, uncounted)) = begun.await.map_err(|failure: Failure| status_of(&failure))?;
+    let counted = match uncounted {
+        Some(uncounted) => count_in_turns(node, position.witness.shard, uncounted, until).await,
+        None => Ok(CountResult::default()),
+    };
+    let counted = counted.map_err(|failure| status_of(&failure))?;
     let (first, last) = counted.span.unzip();
-    Ok(v1::CountReply { rows: counted.rows, series: counted.series, first, last, unfulfilled })
+    let reply =
+        v1::CountReply { rows: counted.rows, series: counted.series, first, last, unfulfilled, ..Default::default() };
+    let mut response = Response::new(reply);
+    attach(response.metadata_mut(), &report(staleness, [position]));
+    Ok(response)
+}
+
+/// Counts in turns, so that other requests are served in between, and the work ends if the caller has gone.
+async fn count_in_turns(
+    node: &Node,
+    shard: ShardId,
+    mut uncounted: PendingCount,
+    until: Instant,
+) -> Result<CountResult, Failure> {
+    while node.env.clock.now() < until {
+        let clock = Arc::clone(&node.env.clock);
+        let turn = run(&*node.env.work, Class::LongScan, move || {
+            let end = clock.now() + TURN_MAX;
+            let mut steps = 0;
+            let counted = uncounted.count(|| {
+                steps += 1;
+                steps <= STEPS_MAX && (steps == 1 || clock.now() < end)
+            });
+            (counted, uncounted)
+        });
+        let (turned, left) = turn.await;
+        if let Some(counted) = turned.map_err(|error| node.files_failed(shard, error, |_| true))? {
+            return Ok(counted);
+        }
+        uncounted = left;
+    }
+    Err(Failure::new(Code::Unreachable, format!("{shard} did not count its rows before the deadline")))
 }
 
 impl CountQuery {

@@ -47,6 +47,7 @@ fn roles_of(path: &str) -> Option<&'static [CertificateRole]> {
         ("/grpc.reflection.v1.ServerReflection" | "/grpc.reflection.v1alpha.ServerReflection", _)
         | ("/meridian.v1.Admin", "NodeStatus" | "ClusterStatus") => &[Node, Router, Admin],
         ("/meridian.v1.Admin", "InitCluster" | "InitWithToken" | "Checksum") => &[Node, Admin],
+        ("/meridian.v1.Shards", "Seal") => &[Node],
         ("/meridian.v1.Shards", _) => &[Node, Router],
         ("/meridian.v1.Backups", method) if method != "StepRecovery" => &[Node, Router],
         ("/meridian.v1.Admin", method) if OF_ROUTERS.contains(&method) => &[Node, Router],

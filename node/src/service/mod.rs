@@ -20,6 +20,8 @@ mod policies;
 mod proposal;
 mod propose;
 mod raise;
+mod read_rules; // which replicas may answer a read
+mod resizes; // resizes and epochs on the wire
 mod scan;
 mod scan_plan;
 mod scan_shard;
@@ -27,6 +29,7 @@ mod scan_split;
 mod scan_steps;
 mod scan_stream;
 mod scan_turns;
+mod seal; // seals and high-water marks
 mod series_limit; // refuses new series
 mod states; // state of the replicas
 mod tags;
@@ -103,15 +106,22 @@ impl Shards for NodeService {
     }
 
     async fn tags(&self, request: Request<v1::TagsRequest>) -> Result<Response<v1::TagsReply>, Status> {
-        tags::serve(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
+        tags::serve(&self.node()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn names(&self, request: Request<v1::NamesRequest>) -> Result<Response<Self::NamesStream>, Status> {
-        names::serve(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
+        names::serve(&self.node()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn count(&self, request: Request<v1::ShardCount>) -> Result<Response<v1::CountReply>, Status> {
-        count::serve(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
+        count::serve(&self.node()?, request.into_inner()).await
+    }
+
+    async fn recent_version(
+        &self,
+        request: Request<v1::RecentVersionRequest>,
+    ) -> Result<Response<v1::RecentVersionReply>, Status> {
+        read_rules::recent_version(&self.node()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn refused_series(
@@ -119,6 +129,17 @@ impl Shards for NodeService {
         request: Request<v1::RefusedSeriesRequest>,
     ) -> Result<Response<v1::RefusedSeriesReply>, Status> {
         series_limit::serve(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
+    }
+
+    async fn seal(&self, request: Request<v1::SealRequest>) -> Result<Response<v1::SealReply>, Status> {
+        seal::serve(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
+    }
+
+    async fn reserve_time(
+        &self,
+        request: Request<v1::ReserveTimeRequest>,
+    ) -> Result<Response<v1::ReserveTimeReply>, Status> {
+        seal::reserve_time(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {

@@ -3,7 +3,7 @@
 //! A listing takes turns as a scan does, and only while the caller takes its parts. It holds one part at a time, and a
 //! shard's lock only to find the series of one list.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -13,12 +13,11 @@ use meridian_engine::{NamesOf, PendingNames};
 use meridian_env::{Class, Instant, deadline, run};
 use meridian_proto::v1;
 use meridian_query::Plan;
-use meridian_raft::Group;
+use meridian_raft::{Group, GroupSpec};
 use meridian_types::{Code, DatabaseId, Failure, ShardId};
 use tonic::Status;
 
-use super::proposal::FailureWithLeader;
-use super::scan::{groups_of, refused};
+use super::read_rules::{ReadRules, ViewPosition, groups_of, report};
 use super::scan_turns::{TURN_MAX, check_time};
 use super::{deadline_in, status};
 use crate::node::Node;
@@ -33,17 +32,16 @@ const NAME_BYTES: usize = 32;
 /// A part, and the listing unless that was its last.
 type ListedPart = Result<(v1::NamesReply, Option<Box<Listing>>), Failure>;
 
-/// Answers from everything that was acknowledged before the call.
+/// Answers from everything that the rules of the request demand.
 pub(super) async fn serve(
     node: &Node,
     request: v1::NamesRequest,
-) -> Result<BoxStream<'static, Result<v1::NamesReply, Status>>, FailureWithLeader> {
+) -> Result<BoxStream<'static, Result<v1::NamesReply, Status>>, Status> {
     let every = Duration::from_millis(request.sign_every_ms.into());
-    let listing = Box::new(Listing::new(node, request));
-    let until = listing.deadline;
-    let groups = groups_of(node, &listing.shards).map_err(|failure| (failure, None))?;
-    let (_, reads) = Group::prepare_read(&groups, until).await.map_err(refused)?;
-    reads.confirm().await.map_err(refused)?;
+    let mut listing = Box::new(Listing::new(node, request));
+    let (groups, staleness) = listing.rules.confirm(node, &listing.shards, listing.deadline).await?;
+    listing.replicas =
+        ListedReplicas { specs: groups.iter().map(Group::spec).collect(), staleness, positions: BTreeMap::new() };
     let first = (node.clone(), listing.next_part(Class::Scan).boxed());
     let parts = futures::stream::unfold(Some(first), move |left: Option<(Node, BoxFuture<'static, _>)>| async move {
         let (node, mut part) = left?;
@@ -66,11 +64,22 @@ struct Listing {
     node: Node,
     database: DatabaseId,
     shards: Vec<v1::ShardRef>,
+    rules: ReadRules,
+    replicas: ListedReplicas,
     deadline: Instant,
     waiting: std::iter::Enumerate<std::vec::IntoIter<v1::NameList>>,
     open: Option<OpenList>,
     found: FoundNames,
     memory: SliceMemory,
+}
+
+/// The replicas that were allowed to answer a listing.
+#[derive(Default)]
+struct ListedReplicas {
+    specs: Vec<GroupSpec>,
+    staleness: Duration,
+    /// Position of the last view of each shard.
+    positions: BTreeMap<ShardId, ViewPosition>,
 }
 
 /// The list that is being made.
@@ -97,6 +106,8 @@ impl Listing {
             node: node.clone(),
             database: DatabaseId(request.database),
             shards,
+            rules: ReadRules::new(request.rules.as_ref()),
+            replicas: ListedReplicas::default(),
             deadline: deadline_in(&node.env, request.deadline_ms),
             waiting: lists.into_iter().enumerate(),
             open: None,
@@ -113,7 +124,8 @@ impl Listing {
             check_time(&node, self.deadline)?;
             let (outcome, mut left) = run(&*node.env.work, class, move || (self.run_turn(), self)).await;
             left.memory.hold(left.found.bytes);
-            if let Some(part) = outcome? {
+            if let Some(mut part) = outcome? {
+                part.report = Some(report(left.replicas.staleness, left.replicas.positions.values().copied()));
                 let left = (!part.end).then_some(left);
                 return Ok((part, left));
             }
@@ -126,6 +138,9 @@ impl Listing {
         let began = self.node.env.clock.now();
         // A replica that has left this node since the last turn fails the listing.
         let groups = groups_of(&self.node, &self.shards)?;
+        if groups.iter().map(Group::spec).ne(self.replicas.specs.iter().copied()) {
+            return Err(Failure::new(Code::Moved, "a replica was replaced during the listing"));
+        }
         for _ in 0..self.node.env.work.steps_max() {
             if self.found.bytes >= PART_BYTES {
                 return Ok(Some(self.found.take_part()));
@@ -149,6 +164,8 @@ impl Listing {
             if machine.engine().is_dropped(self.database) {
                 return Err(Failure::new(Code::NoDatabase, "the database was dropped"));
             }
+            let position = ViewPosition::of(&machine, self.rules.knows_seals)?;
+            self.replicas.positions.insert(position.witness.shard, position);
             open.pending = machine.engine().names(self.database, &open.plan, &open.of);
             open.shards += 1;
         }

@@ -1,8 +1,8 @@
-//! Linearizable reads of shards that this node leads. Gets the read index of each shard, opens a view of it, and runs
-//! the plan over all views at the same time. The results are merged here, so the caller gets one answer for each node.
-//! A caller that asks several nodes confirms the leaders itself, by the votes in their answers.
+//! Scans of shards on this node. Checks that each replica may answer, opens a view of it, and runs the plan over all
+//! views at the same time. The results are merged here, so the caller gets one answer for each node. A caller that asks
+//! several leaders confirms them itself, by the votes in their answers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -11,18 +11,17 @@ use futures::future::{BoxFuture, try_join_all, try_join3};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use meridian_env::{Clock, Instant, Trace, deadline};
-use meridian_proto::v1;
-use meridian_raft::{FailedRead, Group, ReadError, UnconfirmedReads};
-use meridian_types::{Code, DatabaseId, Failure, ShardId, Witness};
+use meridian_proto::{status_of, v1};
+use meridian_raft::{Group, UnconfirmedReads};
+use meridian_types::{DatabaseId, Failure, Witness};
 use tonic::{Status, Streaming};
 use tracing::Instrument;
 
-use super::proposal::FailureWithLeader;
+use super::read_rules::{PreparedRead, ReadRules, ViewPosition, confirm_leaders, report};
 use super::scan_plan::ScanPlan;
 use super::scan_shard::{ScannedDatabase, ShardReader};
 use super::scan_stream::stream;
 use super::scan_turns::ShardScan;
-use super::{not_leader, status};
 use crate::node::Node;
 use crate::shard::Shard;
 
@@ -46,10 +45,10 @@ pub(super) async fn serve(node: Node, request: v1::ScanRequest) -> Result<ReplyS
     let (clock, is_reading) = (Arc::clone(&node.env.clock), Arc::default());
     let mut answer = answer(node, request, Arc::clone(&is_reading)).instrument(span).boxed();
     if every.is_zero() {
-        return answer.await.map_err(status);
+        return answer.await;
     }
     match deadline(&*clock, clock.now() + every, &mut answer).await {
-        Ok(answer) => answer.map_err(status),
+        Ok(answer) => answer,
         Err(_) => Ok(with_progress(clock, every, answer, is_reading)),
     }
 }
@@ -59,7 +58,7 @@ pub(super) async fn serve(node: Node, request: v1::ScanRequest) -> Result<ReplyS
 fn with_progress(
     clock: Arc<dyn Clock>,
     every: Duration,
-    answer: BoxFuture<'static, Result<ReplyStream, FailureWithLeader>>,
+    answer: BoxFuture<'static, Result<ReplyStream, Status>>,
     is_reading: Arc<AtomicBool>,
 ) -> ReplyStream {
     let sign = || futures::stream::once(async { Ok(v1::ScanReply { at_work: true, ..Default::default() }) }).boxed();
@@ -69,7 +68,7 @@ fn with_progress(
             let mut answer = answer?;
             loop {
                 if let Ok(answer) = deadline(&*clock, clock.now() + every, &mut answer).await {
-                    let refused = |refused| futures::stream::once(async { Err(status(refused)) }).boxed();
+                    let refused = |refused| futures::stream::once(async { Err(refused) }).boxed();
                     return Some((answer.unwrap_or_else(refused), None));
                 }
                 if is_reading.load(Ordering::Relaxed) {
@@ -84,56 +83,62 @@ fn with_progress(
 /// Returns the answer once its first part is ready. `is_reading` is true while shards are being read. The shards are
 /// read while their leaders are being confirmed. Nothing is returned before that, unless the caller confirms the
 /// leaders itself.
-async fn answer(
-    node: Node,
-    request: v1::ScanRequest,
-    is_reading: Arc<AtomicBool>,
-) -> Result<ReplyStream, FailureWithLeader> {
-    let plain = |failure: Failure| (failure, None);
-    let groups = groups_of(&node, &request.shards).map_err(plain)?;
-    let plan = ScanPlan::decode(&*node.env.work, &request.plan).await.map_err(plain)?;
-    let database = ScannedDatabase { id: DatabaseId(request.database), map_version: request.map_version };
+async fn answer(node: Node, request: v1::ScanRequest, is_reading: Arc<AtomicBool>) -> Result<ReplyStream, Status> {
+    let rules = ReadRules::new(request.rules.as_ref());
+    let plan = ScanPlan::decode(&*node.env.work, &request.plan).await.map_err(|failure| status_of(&failure))?;
+    let database = ScannedDatabase {
+        id: DatabaseId(request.database),
+        map_version: request.map_version,
+        knows_seals: rules.knows_seals,
+    };
     let until = node.env.clock.now() + Duration::from_millis(request.deadline_ms.into());
-    let (_, unconfirmed) = Group::prepare_read(&groups, until).await.map_err(refused)?;
+    let PreparedRead { groups, staleness, unconfirmed } = rules.prepare(&node, &request.shards, until).await?;
     let held = |other: &v1::ShardRef| node.shard(other.shard, other.incarnation).ok()?.held_vote();
     let mut votes: Vec<_> = request.others.iter().filter_map(held).collect();
-    let catalogue = if request.catalogue { read_catalogue(&node, until).await } else { None };
+    let catalogue = if request.catalogue { read_catalogue(&node, &rules, until).await } else { None };
+    let staleness = catalogue.as_ref().map_or(staleness, |read| read.staleness.max(staleness));
     votes.extend(node.meta.held_vote().filter(|_| request.catalogue));
     let reader = ShardReader::new(&node, database, &plan, groups.len(), until);
     is_reading.store(true, Ordering::Relaxed);
     let scans = read(&reader, groups, request.tags_only).inspect(|_| is_reading.store(false, Ordering::Relaxed));
-    let confirmed =
-        |unconfirmed: UnconfirmedReads| unconfirmed.confirm().map(move |confirmed| confirmed.map_err(refused));
     // A failed scan does not end the call. Only a confirmed leader may return the failure, and a confirmation under way
     // must not be dropped.
     let (scans, claims, catalogue_version) = if request.others.is_empty() {
         let version = async {
-            let (version, reads) = catalogue?;
-            reads.confirm().await.ok().map(|()| version)
+            let CatalogueRead { version, unconfirmed, .. } = catalogue?;
+            confirm_leaders(unconfirmed).await.ok().map(|()| version)
         };
-        let (scans, (), version) = try_join3(scans.map(Ok), confirmed(unconfirmed), version.map(Ok)).await?;
+        let (scans, (), version) = try_join3(scans.map(Ok), confirm_leaders(unconfirmed), version.map(Ok)).await?;
         (scans, Vec::new(), version)
     } else {
-        let (scans, mut claims) = (scans.await, unconfirmed.claims());
+        let scans = scans.await;
+        let of_catalogue = catalogue.iter().flat_map(|read| &read.unconfirmed);
+        let claims = unconfirmed.iter().chain(of_catalogue).flat_map(UnconfirmedReads::claims).collect();
         if scans.is_err() {
-            confirmed(unconfirmed).await?;
+            confirm_leaders(unconfirmed).await?;
         }
-        let (version, reads) = catalogue.unzip();
-        claims.extend(reads.iter().flat_map(UnconfirmedReads::claims));
-        (scans, claims, version)
+        (scans, claims, catalogue.map(|read| read.version))
     };
-    let ShardResults { witnesses, answers, tags } = scans.map_err(plain)?;
-    for Witness { shard, index, .. } in &witnesses {
+    let ShardResults { positions, answers, tags } = scans.map_err(|failure| status_of(&failure))?;
+    for Witness { shard, index, .. } in positions.iter().map(|position| position.witness) {
         tracing::debug!(%shard, %index, "reads");
     }
-    let witnesses = witnesses.into_iter().map(Into::into).collect();
-    let start = v1::ScanStart { witnesses, claims, votes, catalogue_version, tags };
+    let mut report = report(staleness, positions);
+    let witnesses = std::mem::take(&mut report.witnesses);
+    let start = v1::ScanStart { witnesses, claims, votes, catalogue_version, tags, report: Some(report) };
     Ok(stream(node.clone(), start, plan.merged(answers, request.by_columns)))
+}
+
+/// The version of this node's catalogue, for the answer to a scan.
+struct CatalogueRead {
+    version: u64,
+    staleness: Duration,
+    unconfirmed: Option<UnconfirmedReads>,
 }
 
 /// The results of all shards of a scan.
 struct ShardResults {
-    witnesses: Vec<Witness>,
+    positions: Vec<ViewPosition>,
     answers: Vec<ShardScan>,
     tags: Option<v1::MeasurementTags>,
 }
@@ -142,12 +147,12 @@ struct ShardResults {
 async fn read(reader: &ShardReader<'_>, groups: Vec<Group<Shard>>, tags_only: bool) -> Result<ShardResults, Failure> {
     if tags_only {
         let found = try_join_all(groups.into_iter().map(|group| reader.tags(group))).await?;
-        let (witnesses, tags): (_, Vec<_>) = found.into_iter().unzip();
-        return Ok(ShardResults { witnesses, answers: Vec::new(), tags: united(tags) });
+        let (positions, tags): (_, Vec<_>) = found.into_iter().unzip();
+        return Ok(ShardResults { positions, answers: Vec::new(), tags: united(tags) });
     }
     let found = try_join_all(groups.into_iter().map(|group| reader.rows(group))).await?;
-    let (witnesses, answers): (_, Vec<_>) = found.into_iter().unzip();
-    Ok(ShardResults { witnesses, answers: answers.into_iter().flatten().collect(), tags: None })
+    let (positions, answers): (_, Vec<_>) = found.into_iter().unzip();
+    Ok(ShardResults { positions, answers: answers.into_iter().flatten().collect(), tags: None })
 }
 
 /// Unites the tags of several shards. Returns `None` if a shard has too many to list them, or all have together.
@@ -157,37 +162,18 @@ fn united(tags: Vec<Option<Vec<String>>>) -> Option<v1::MeasurementTags> {
     fits.then(|| v1::MeasurementTags { tags: tags.into_iter().collect(), ..Default::default() })
 }
 
-/// Returns the replicas of some shards, at least one. A shard that is named several times is read once.
-pub(super) fn groups_of(node: &Node, shards: &[v1::ShardRef]) -> Result<Vec<Group<Shard>>, Failure> {
-    let mut groups = BTreeMap::new();
-    for asked in shards {
-        groups.insert(asked.shard, node.shard(asked.shard, asked.incarnation)?);
+/// Returns the version of the catalogue if this node may tell it. Without one, the caller asks elsewhere, so a problem
+/// of the catalogue never fails the scan of a shard.
+async fn read_catalogue(node: &Node, rules: &ReadRules, until: Instant) -> Option<CatalogueRead> {
+    if let Some(max_staleness) = rules.max_staleness {
+        let staleness = node.meta.staleness().filter(|staleness| *staleness <= max_staleness)?;
+        return Some(CatalogueRead { version: node.catalogue().version(), staleness, unconfirmed: None });
     }
-    if groups.is_empty() {
-        return Err(Failure::new(Code::BadRequest, "a scan names no shard"));
-    }
-    Ok(groups.into_values().collect())
-}
-
-/// Returns the failure of a read that this node may not answer.
-pub(super) fn refused((spec, error): FailedRead) -> FailureWithLeader {
-    let shard = ShardId(spec.group.0);
-    match error {
-        ReadError::Moved(leader) => not_leader(&shard, leader),
-        ReadError::Unconfirmed(why) => {
-            (Failure::new(Code::NoLeader, format!("{shard}: {why}")).retry_after_ms(100), None)
-        }
-    }
-}
-
-/// Returns the version of the catalogue if this node leads it, and the confirmation that is still needed. Without one,
-/// the caller asks elsewhere, so a problem of the catalogue never fails the scan of a shard.
-async fn read_catalogue(node: &Node, until: Instant) -> Option<(u64, UnconfirmedReads)> {
     if !node.meta.is_leader() {
         return None;
     }
     let (_, reads) = Group::prepare_read(std::slice::from_ref(&node.meta), until).await.ok()?;
-    Some((node.catalogue().version(), reads))
+    Some(CatalogueRead { version: node.catalogue().version(), staleness: Duration::ZERO, unconfirmed: Some(reads) })
 }
 
 #[cfg(test)]

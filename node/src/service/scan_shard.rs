@@ -9,8 +9,9 @@ use meridian_engine::View;
 use meridian_env::{Class, Instant, run};
 use meridian_query::Plan;
 use meridian_raft::Group;
-use meridian_types::{Code, DatabaseId, Failure, ShardId, Witness};
+use meridian_types::{Code, DatabaseId, Failure, ShardId};
 
+use super::read_rules::ViewPosition;
 use super::scan_plan::{ScanPlan, ScanRun};
 use super::scan_split::{parts_max, split};
 use super::scan_turns::{ScanTurn, ShardScan, check_time};
@@ -28,6 +29,8 @@ const INLINE_VALUES_MAX: u64 = 1 << 15;
 pub(super) struct ScannedDatabase {
     pub(super) id: DatabaseId,
     pub(super) map_version: u64,
+    /// False for routers before 0.3.
+    pub(super) knows_seals: bool,
 }
 
 /// Reads the shards of one scan.
@@ -53,33 +56,33 @@ impl<'a> ShardReader<'a> {
     }
 
     /// Returns the position in the log that the shard's result covers, and the parts of the result.
-    pub(super) async fn rows(&self, group: Group<Shard>) -> Result<(Witness, Vec<ShardScan>), Failure> {
+    pub(super) async fn rows(&self, group: Group<Shard>) -> Result<(ViewPosition, Vec<ShardScan>), Failure> {
         let _under_way = self.node.metrics.scans.begin(self.node.env.clock.now());
-        let Some((witness, views)) = try_views(&group, self.database, self.plan).transpose()? else {
+        let Some((position, views)) = try_views(&group, self.database, self.plan).transpose()? else {
             return Box::pin(self.read_in_turns(group, None)).await;
         };
         // Most shards have none of the series that a short query asks for.
         if views.iter().all(View::is_empty) {
-            return Ok((witness, Vec::new()));
+            return Ok((position, Vec::new()));
         }
         check_time(self.node, self.deadline)?;
         let mut run = self.plan.run(views);
         if !self.read_inline(&mut run) {
-            return Box::pin(self.read_in_turns(group, Some((witness, run)))).await;
+            return Box::pin(self.read_in_turns(group, Some((position, run)))).await;
         }
         let mut memory = SliceMemory::new(&self.node.scan_memory, self.shards);
         memory.hold(run.bytes());
-        Ok((witness, vec![ShardScan { shard: witness.shard, memory, run }]))
+        Ok((position, vec![ShardScan { shard: position.witness.shard, memory, run }]))
     }
 
     /// Returns the position in the log, and the tags of the plan's measurement at that position unless they are many.
-    pub(super) async fn tags(&self, group: Group<Shard>) -> Result<(Witness, Option<Vec<String>>), Failure> {
+    pub(super) async fn tags(&self, group: Group<Shard>) -> Result<(ViewPosition, Option<Vec<String>>), Failure> {
         let (database, source) = (self.database, self.plan.sources().first().map(Arc::clone));
         let list = move |machine: &Shard| {
-            check_database(machine, database)?;
+            let position = checked_position(machine, database)?;
             let tags = machine.engine().tags(database.id, source.as_ref().map(|plan| &*plan.measurement));
             let tags: Vec<_> = tags.names().take(INLINE_LOOKUPS_MAX).map(str::to_owned).collect();
-            Ok((machine.witness(), (tags.len() < INLINE_LOOKUPS_MAX).then_some(tags)))
+            Ok((position, (tags.len() < INLINE_LOOKUPS_MAX).then_some(tags)))
         };
         if let Some(machine) = group.machine().try_read() {
             return list(&machine);
@@ -101,8 +104,8 @@ impl<'a> ShardReader<'a> {
     async fn read_in_turns(
         &self,
         group: Group<Shard>,
-        opened: Option<(Witness, ScanRun)>,
-    ) -> Result<(Witness, Vec<ShardScan>), Failure> {
+        opened: Option<(ViewPosition, ScanRun)>,
+    ) -> Result<(ViewPosition, Vec<ShardScan>), Failure> {
         check_time(self.node, self.deadline)?;
         let node = self.node.clone();
         let database = self.database;
@@ -111,15 +114,15 @@ impl<'a> ShardReader<'a> {
         let first = run(&*self.node.env.work, Class::Scan, move || {
             let parts_max = parts_max(&*node.env.work, &plan, shards);
             // A run cannot be split, but its views were quick to open.
-            let (witness, runs) = match opened.filter(|_| parts_max == 1) {
-                Some((witness, run)) => (witness, vec![run]),
+            let (position, runs) = match opened.filter(|_| parts_max == 1) {
+                Some((position, run)) => (position, vec![run]),
                 None => open_runs(&node, &group, database, &plan, parts_max)?,
             };
-            first_turns(&node, witness.shard, runs, shards).map(|turns| (witness, turns))
+            first_turns(&node, position.witness.shard, runs, shards).map(|turns| (position, turns))
         });
-        let (witness, turns) = first.await?;
+        let (position, turns) = first.await?;
         let scans = turns.into_iter().map(|turn| turn.finish(self.node, Some(self.deadline)));
-        Ok((witness, try_join_all(scans).await?))
+        Ok((position, try_join_all(scans).await?))
     }
 }
 
@@ -130,19 +133,20 @@ fn open_runs(
     database: ScannedDatabase,
     plan: &ScanPlan,
     parts_max: usize,
-) -> Result<(Witness, Vec<ScanRun>), Failure> {
-    let (witness, mut views) = open_views(&group.machine().read(), database, plan)?;
+) -> Result<(ViewPosition, Vec<ScanRun>), Failure> {
+    let (position, mut views) = open_views(&group.machine().read(), database, plan)?;
     for view in &mut views {
-        view.load_cold()
-            .map_err(|error| node.files_failed(witness.shard, error, |engine| view.has_only_files_of(engine)))?;
+        view.load_cold().map_err(|error| {
+            node.files_failed(position.witness.shard, error, |engine| view.has_only_files_of(engine))
+        })?;
     }
     if let [view] = &views[..]
         && let Some(parts) = split(&*node.env.work, view, parts_max)
     {
         node.metrics.scans.split.inc();
-        return Ok((witness, parts.into_iter().map(|part| plan.run(vec![part])).collect()));
+        return Ok((position, parts.into_iter().map(|part| plan.run(vec![part])).collect()));
     }
-    Ok((witness, vec![plan.run(views)]))
+    Ok((position, vec![plan.run(views)]))
 }
 
 /// Gives a single run its first turn. Parts are known to be long, so they leave the threads for short queries at once.
@@ -161,7 +165,7 @@ fn try_views(
     group: &Group<Shard>,
     database: ScannedDatabase,
     plan: &ScanPlan,
-) -> Option<Result<(Witness, Vec<View>), Failure>> {
+) -> Option<Result<(ViewPosition, Vec<View>), Failure>> {
     let machine = group.machine().try_read()?;
     let sources = plan.sources();
     let is_quick =
@@ -170,18 +174,24 @@ fn try_views(
 }
 
 /// Opens a view for each source of the plan, all of one moment.
-fn open_views(machine: &Shard, database: ScannedDatabase, plan: &ScanPlan) -> Result<(Witness, Vec<View>), Failure> {
-    check_database(machine, database)?;
+fn open_views(
+    machine: &Shard,
+    database: ScannedDatabase,
+    plan: &ScanPlan,
+) -> Result<(ViewPosition, Vec<View>), Failure> {
+    let position = checked_position(machine, database)?;
     let view = |source: &Arc<Plan>| match machine.engine().outdated(database.id, source) {
         Some(field) => Err(Failure::new(Code::TypeConflict, format!("field {field:?} has become one of floats"))),
         None => Ok(machine.engine().view(database.id, source)),
     };
-    Ok((machine.witness(), plan.sources().iter().map(view).collect::<Result<_, _>>()?))
+    Ok((position, plan.sources().iter().map(view).collect::<Result<_, _>>()?))
 }
 
-fn check_database(machine: &Shard, database: ScannedDatabase) -> Result<(), Failure> {
-    match machine.engine().is_dropped(database.id) {
-        true => Err(Failure::new(Code::NoDatabase, "the database was dropped")),
-        false => machine.check_fence(database.id, database.map_version),
+/// Returns the position of a shard, unless the caller has planned its scan by an outdated catalogue.
+fn checked_position(machine: &Shard, database: ScannedDatabase) -> Result<ViewPosition, Failure> {
+    if machine.engine().is_dropped(database.id) {
+        return Err(Failure::new(Code::NoDatabase, "the database was dropped"));
     }
+    machine.check_fence(database.id, database.map_version)?;
+    ViewPosition::of(machine, database.knows_seals)
 }

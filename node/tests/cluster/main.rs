@@ -6,6 +6,7 @@ mod joining;
 mod memory;
 mod nodes;
 mod outages;
+mod reads;
 mod streams;
 mod table;
 mod threads;
@@ -90,7 +91,7 @@ async fn ask_of_tags(env: &Env, cluster: &Cluster) {
     let counted = async |matchers, range| {
         cluster.count(&context(env), database, ("m", matchers), range).await.expect("the shards count")
     };
-    let of_four = v1::CountReply { rows: 12, series: 4, first: Some(5), last: Some(19), unfulfilled: Vec::new() };
+    let of_four = v1::CountReply { rows: 12, series: 4, first: Some(5), last: Some(19), ..Default::default() };
     assert_eq!(counted(&matchers[..1], Some(TimeRange::ALL)).await, of_four);
     assert_eq!(counted(&matchers, None).await, v1::CountReply { unfulfilled: vec![1], ..Default::default() });
 }

@@ -1,7 +1,7 @@
 //! The system's clocks.
 #![expect(clippy::disallowed_methods, reason = "the place that the bans name")]
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::future::BoxFuture;
 use meridian_types::Timestamp;
@@ -23,6 +23,15 @@ impl Clock for SystemClock {
 
     fn now(&self) -> Instant {
         Instant::now()
+    }
+
+    #[expect(unsafe_code, reason = "std has no clock that counts suspended time")]
+    fn since_boot(&self) -> Duration {
+        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+        // SAFETY: the call writes only to `time`, which outlives it.
+        let result = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut time) };
+        assert_eq!(result, 0, "Linux has CLOCK_BOOTTIME");
+        Duration::from_secs(time.tv_sec.unsigned_abs()) + Duration::from_nanos(time.tv_nsec.unsigned_abs())
     }
 
     fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {

@@ -72,6 +72,11 @@ impl Clock for SimClock {
         Instant::now()
     }
 
+    /// This is the simulation's true time, which goes on while a host is paused and has no skew.
+    fn since_boot(&self) -> std::time::Duration {
+        std::time::Duration::from_nanos(self.elapsed().unsigned_abs())
+    }
+
     fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
         Box::pin(tokio::time::sleep_until(at))
     }

@@ -46,6 +46,8 @@ pub(crate) struct Transfers {
     clock: Arc<dyn Clock>,
     bytes_per_second: u64,
     permits: Semaphore,
+    /// Readers need one of these as well, so that they always leave a transfer to the voters.
+    reader_permits: Semaphore,
     /// Time at which the next part may be sent.
     next: Mutex<Option<Instant>>,
     /// Transfers in progress, each with the last entry that its files hold.
@@ -62,6 +64,7 @@ impl Transfers {
             clock,
             bytes_per_second: bytes_per_second.max(1),
             permits: Semaphore::new(TRANSFERS_MAX),
+            reader_permits: Semaphore::new(TRANSFERS_MAX - 1),
             next: Mutex::default(),
             under_way: Mutex::default(),
             suspicions: Mutex::default(),
@@ -138,7 +141,11 @@ pub(crate) async fn send(
 ) -> Result<Vote, RpcError> {
     let (last, _) = decode_mark(&snapshot.applied).map_err(|error| unreachable(&error.to_string()))?;
     let _guard = transfers.begin(GroupId(link.group.group), last.map_or(0, |id| id.index));
-    let turn = deadline(link.clock(), link.clock().now() + QUEUED_MAX, transfers.permits.acquire()).await;
+    let permits = async {
+        let for_reader = if link.is_to_reader() { transfers.reader_permits.acquire().await.ok() } else { None };
+        (for_reader, transfers.permits.acquire().await)
+    };
+    let turn = deadline(link.clock(), link.clock().now() + QUEUED_MAX, permits).await;
     let _permit = turn.map_err(|_| unreachable(&format!("{TRANSFERS_MAX} snapshots are being sent by this node")))?;
     let (parts, outbound) = mpsc::channel(PARTS_AHEAD);
     let offer = v1::SnapshotPart { part: Some(Part::Offer(offer_out(link.group, &vote, &snapshot))) };

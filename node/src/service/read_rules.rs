@@ -1,0 +1,175 @@
+//! Decides if this node's replicas may answer a read, and reports their state with the answer. It is the same for
+//! scans, listings, tags and counts: a read needs confirmed leaders, or any replicas within its staleness bound.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use meridian_env::Instant;
+use meridian_proto::{attach, status_of, v1};
+use meridian_raft::{FailedRead, Group, ReadError, UnconfirmedReads};
+use meridian_types::{Code, Failure, GroupId, Incarnation, LogIndex, ShardId, Timestamp, Witness};
+use tonic::Status;
+
+use super::proposal::FailureWithLeader;
+use super::{deadline_in, not_leader, status};
+use crate::node::Node;
+use crate::shard::Shard;
+
+/// Most replicas that a refusal names, because it travels in a header. The caller learns of others when it asks again.
+const STALE_REPLICAS_MAX: usize = 64;
+
+/// The conditions of one read.
+pub(super) struct ReadRules {
+    pub(super) max_staleness: Option<Duration>,
+    min_indexes: BTreeMap<GroupId, LogIndex>,
+    /// False for routers before 0.3.
+    pub(super) knows_seals: bool,
+}
+
+/// Replicas that may be read.
+pub(super) struct PreparedRead {
+    pub(super) groups: Vec<Group<Shard>>,
+    pub(super) staleness: Duration,
+    /// Leaderships that a majority must confirm before anything is answered.
+    pub(super) unconfirmed: Option<UnconfirmedReads>,
+}
+
+/// State of a shard when it was read. It is taken under the same lock as the view.
+#[derive(Clone, Copy)]
+pub(super) struct ViewPosition {
+    pub(super) witness: Witness,
+    border: Option<Timestamp>,
+}
+
+impl ReadRules {
+    pub(super) fn new(rules: Option<&v1::ReadRules>) -> Self {
+        let min_indexes = rules.iter().flat_map(|rules| &rules.min_indexes);
+        Self {
+            max_staleness: rules.and_then(|rules| rules.max_staleness_nanos).map(Duration::from_nanos),
+            min_indexes: min_indexes.map(|min| (GroupId(min.shard), LogIndex(min.index))).collect(),
+            knows_seals: rules.is_some(),
+        }
+    }
+
+    /// Returns the replicas of some shards and their staleness, once nothing is left to confirm.
+    pub(super) async fn confirm(
+        &self,
+        node: &Node,
+        shards: &[v1::ShardRef],
+        until: Instant,
+    ) -> Result<(Vec<Group<Shard>>, Duration), Status> {
+        let read = self.prepare(node, shards, until).await?;
+        confirm_leaders(read.unconfirmed).await?;
+        Ok((read.groups, read.staleness))
+    }
+
+    /// Returns the replicas of some shards, once they have applied all that the read must see.
+    pub(super) async fn prepare(
+        &self,
+        node: &Node,
+        shards: &[v1::ShardRef],
+        until: Instant,
+    ) -> Result<PreparedRead, Status> {
+        let groups = groups_of(node, shards).map_err(|failure| status_of(&failure))?;
+        if let Some(max_staleness) = self.max_staleness {
+            // The caller's next query may need the catalogue, even if this region is cut off by then.
+            node.meta.staleness();
+            let reads: Vec<_> =
+                groups.iter().map(|group| (group.clone(), self.min_index(group).unwrap_or_default())).collect();
+            let prepared = Box::pin(Group::prepare_bounded_read(&reads, max_staleness, until)).await;
+            let staleness = prepared.map_err(|replicas| too_stale(node, replicas))?;
+            tracing::debug!(node = %node.id, ?staleness, "a replica serves a bounded read");
+            return Ok(PreparedRead { groups, staleness, unconfirmed: None });
+        }
+        let (_, unconfirmed) = Group::prepare_read(&groups, until).await.map_err(refused).map_err(status)?;
+        for group in &groups {
+            if let Some(min_index) = self.min_index(group) {
+                group.catch_up_with_session(min_index, until).await.map_err(refused).map_err(status)?;
+            }
+        }
+        Ok(PreparedRead { groups, staleness: Duration::ZERO, unconfirmed: Some(unconfirmed) })
+    }
+
+    fn min_index(&self, group: &Group<Shard>) -> Option<LogIndex> {
+        self.min_indexes.get(&group.spec().group).copied()
+    }
+}
+
+impl ViewPosition {
+    /// Fails if the shard is sealed and the router would ignore that.
+    pub(super) fn of(machine: &Shard, knows_seals: bool) -> Result<Self, Failure> {
+        machine.check_router(knows_seals)?;
+        Ok(Self { witness: machine.witness(), border: machine.border() })
+    }
+}
+
+/// Returns the version of this node's catalogue, if that is within the bound.
+pub(super) async fn recent_version(
+    node: &Node,
+    request: v1::RecentVersionRequest,
+) -> Result<v1::RecentVersionReply, Status> {
+    let reads = [(node.meta.clone(), LogIndex::default())];
+    let max_staleness = Duration::from_nanos(request.max_staleness_nanos);
+    let prepared =
+        Group::prepare_bounded_read(&reads, max_staleness, deadline_in(&node.env, request.deadline_ms)).await;
+    let staleness = prepared.map_err(|replicas| too_stale(node, replicas))?;
+    Ok(v1::RecentVersionReply { version: node.catalogue().version(), staleness_nanos: nanos(staleness) })
+}
+
+/// Asks the other nodes for the confirmations that a read still needs.
+pub(super) async fn confirm_leaders(unconfirmed: Option<UnconfirmedReads>) -> Result<(), Status> {
+    match unconfirmed {
+        Some(unconfirmed) => unconfirmed.confirm().await.map_err(refused).map_err(status),
+        None => Ok(()),
+    }
+}
+
+/// Returns the replicas of some shards, at least one. A shard that is named several times is read once.
+pub(super) fn groups_of(node: &Node, shards: &[v1::ShardRef]) -> Result<Vec<Group<Shard>>, Failure> {
+    let mut groups = BTreeMap::new();
+    for asked in shards {
+        let shard = ShardId(asked.shard);
+        let group = node.shard(asked.shard, asked.incarnation);
+        if group.is_err() && node.catalogue().dropped_shards().get(&shard) >= Some(&Incarnation(asked.incarnation)) {
+            return Err(Failure::new(Code::StaleCatalogue, format!("{shard} was removed")));
+        }
+        groups.insert(shard, group?);
+    }
+    if groups.is_empty() {
+        return Err(Failure::new(Code::BadRequest, "a scan names no shard"));
+    }
+    Ok(groups.into_values().collect())
+}
+
+/// Makes the report for an answer.
+pub(super) fn report(staleness: Duration, positions: impl IntoIterator<Item = ViewPosition>) -> v1::ReadReport {
+    let mut report = v1::ReadReport { staleness_nanos: nanos(staleness), ..Default::default() };
+    for ViewPosition { witness, border } in positions {
+        report.witnesses.push(witness.into());
+        report.borders.extend(border.map(|border| v1::ShardBorder { shard: witness.shard.0, border: border.nanos() }));
+    }
+    report
+}
+
+/// Returns the failure of a linearizable read that this node may not answer.
+pub(super) fn refused((spec, error): FailedRead) -> FailureWithLeader {
+    let shard = ShardId(spec.group.0);
+    match error {
+        ReadError::Moved(leader) => not_leader(&shard, leader),
+        ReadError::Unconfirmed(why) => {
+            (Failure::new(Code::NoLeader, format!("{shard}: {why}")).retry_after_ms(100), None)
+        }
+    }
+}
+
+fn too_stale(node: &Node, mut replicas: Vec<v1::StaleReplica>) -> Status {
+    replicas.truncate(STALE_REPLICAS_MAX);
+    tracing::debug!(node = %node.id, ?replicas, "a replica is too stale");
+    let mut status = status_of(&Failure::new(Code::TooStale, format!("{} is too stale for this read", node.id)));
+    attach(status.metadata_mut(), &v1::StaleReplicas { replicas });
+    status
+}
+
+fn nanos(staleness: Duration) -> u64 {
+    staleness.as_nanos().try_into().unwrap_or(u64::MAX)
+}
