@@ -3,6 +3,7 @@
 import csv
 import io
 import json
+import math
 import os
 import signal
 import subprocess
@@ -14,6 +15,8 @@ from urllib.parse import quote
 import duckdb
 import pandas
 from cluster import Cluster
+from prometheus_api import PrometheusApi, succeeded
+from prometheus_wire import STALE, series
 from s3_server import s3_download, s3_request, s3_server
 from secured import wait_until
 
@@ -137,7 +140,24 @@ class Contents(ExportCase):
         self.assertEqual(self.meridian(f"{command} --measurement up")[0], f"up,job=a value=1.0 {START}\n")
         self.assertNotIn("warning", self.meridian(command)[1])
         self.meridian("write --db prom", stdin=f"up value=3i {START}\n")
-        self.assertIn('"up" is a measurement and also a metric', self.meridian(command, code=3)[1])
+        stored = f"__metrics__,__name__=up,job=a value=1.0 {START}\ncpu value=2i {START}\nup value=3i {START}\n"
+        self.assertEqual(self.meridian(command)[0], stored)
+        both = f"up value=3.0 {START}\nup,job=a value=1.0 {START}\n"
+        self.assertEqual(self.meridian(f"{command} --measurement up")[0], both)
+
+    def test_a_name_of_both_kinds_stays_apart(self):
+        self.create("both", f"__metrics__,__name__=up,job=a value=1 {START}\nup,job=b value=2 {START}\n")
+        self.assert_round_trips("both", ["up", "__metrics__"])
+
+    def test_only_parquet_keeps_stale_markers(self):
+        self.create("ended")
+        api = PrometheusApi(f"http://{self.cluster.http}")
+        samples = [(1000, 1.0), (2000, STALE), (3000, math.nan), (DAY // 10**6, STALE)]
+        succeeded(api.database("ended").write([series("up", samples)]))
+        self.assert_round_trips("ended", ["up"], ["parquet", "csv"])
+        self.assertEqual(api.database("ended-parquet").dump(), {"up{}": series("up", samples).bits()})
+        self.assertEqual(api.database("ended-csv").dump(), {"up{}": series("up", samples[::2]).bits()})
+        self.assertIn("stale markers", self.meridian("export --db ended --format csv --out -")[1])
 
     def test_other_policies_are_named(self):
         self.create("two", "m v=1 0\n")

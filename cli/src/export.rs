@@ -70,8 +70,8 @@ Examples:
 /// Runs the command.
 pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     let range = crate::query::range(args.start.as_deref(), args.end.as_deref(), server.env.clock.wall())?;
-    let source = ExportSource::connect(server, &args.db, range).await?;
-    let tables = source.tables(&args.measurements).await?;
+    let source = ExportSource::connect(server, &args, range).await?;
+    let tables = source.tables().await?;
     args.check_stdout(tables.len())?;
     let mut export = ExportRun {
         source: &source,
@@ -93,8 +93,8 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
         export.destination.abandon(&server.env).await;
         return outcome;
     }
-    if tables.iter().any(|table| table.measurement == metrics::MEASUREMENT) {
-        output::say("note: stale markers of metrics are no rows; only `meridian backup` keeps them");
+    if !source.keeps_stale_markers && tables.iter().any(|table| table.measurement == metrics::MEASUREMENT) {
+        output::say("note: the stale markers of metrics are left out; --format parquet keeps them");
     }
     export.summary.print(&args)
 }

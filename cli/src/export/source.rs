@@ -10,9 +10,11 @@ use meridian_env::Instant;
 use meridian_proto::v1::data_client::DataClient;
 use meridian_proto::{policies_from_wire, v1};
 use meridian_tabular::TableSchema;
-use meridian_types::{Code, Failure, FieldType, Kind, TimeRange, Timestamp, limits, metrics, split_policy};
+use meridian_types::{Code, Failure, Kind, TimeRange, Timestamp, limits, metrics, split_policy};
 use tonic::Streaming;
 
+use super::Args;
+use super::format::ExportFormat;
 use super::position::{RowPosition, retain_rows};
 use crate::failure::CliError;
 use crate::schema::table_schema;
@@ -29,31 +31,32 @@ pub(super) struct ExportSource<'a> {
     data: DataClient<RouterChannel>,
     database: &'a str,
     range: TimeRange,
+    /// Measurements and metrics that the user has named. Without any, all measurements are read as they are stored.
+    names: &'a [String],
+    /// True if the format keeps the bits that tell a stale marker from another NaN.
+    pub(super) keeps_stale_markers: bool,
 }
 
 impl<'a> ExportSource<'a> {
-    pub(super) async fn connect(server: &'a Server, database: &'a str, range: TimeRange) -> Result<Self, CliError> {
-        Ok(Self { server, data: server.data().await?, database, range })
+    pub(super) async fn connect(server: &'a Server, args: &'a Args, range: TimeRange) -> Result<Self, CliError> {
+        Ok(Self {
+            server,
+            data: server.data().await?,
+            database: &args.db,
+            range,
+            names: &args.measurements,
+            keeps_stale_markers: matches!(args.format, ExportFormat::Parquet),
+        })
     }
 
     /// Returns the schemas of the named measurements and metrics, or else of all stored measurements.
-    pub(super) async fn tables(&self, names: &[String]) -> Result<Vec<TableSchema>, CliError> {
-        let mut tables = Vec::new();
-        for name in BTreeSet::from_iter(names) {
-            tables.extend(self.schemas(Some(name)).await?);
+    pub(super) async fn tables(&self) -> Result<Vec<TableSchema>, CliError> {
+        if self.names.is_empty() {
+            return self.schemas(None).await;
         }
-        let stored = if names.is_empty() { self.schemas(None).await? } else { Vec::new() };
-        let has_metrics = stored.iter().any(|table| table.measurement == metrics::MEASUREMENT);
-        for table in stored {
-            if has_metrics && self.includes_metric(&table).await? {
-                let message = format!(
-                    "{:?} is a measurement and also a metric, and an export cannot keep them apart",
-                    table.measurement
-                );
-                let help = "name it with --measurement to export both as one table of floats, or use `meridian backup`";
-                return Err(CliError::with_help(Failure::new(Code::BadRequest, message), help));
-            }
-            tables.push(table);
+        let mut tables = Vec::new();
+        for name in BTreeSet::from_iter(self.names) {
+            tables.extend(self.schemas(Some(name)).await?);
         }
         Ok(tables)
     }
@@ -72,7 +75,12 @@ impl<'a> ExportSource<'a> {
     pub(super) async fn count(&self, tables: &[TableSchema]) -> Result<u64, Failure> {
         let mut rows: u64 = 0;
         for table in tables {
-            let request = v1::CountRequest { range: Some(self.range.into()), ..self.count_request(&table.measurement) };
+            let request = v1::CountRequest {
+                database: self.database.into(),
+                measurement: table.measurement.clone(),
+                range: Some(self.range.into()),
+                ..Default::default()
+            };
             rows += self.server.ask(self.data.clone().count(self.server.timed(request))).await?.into_inner().rows;
         }
         Ok(rows)
@@ -96,28 +104,15 @@ impl<'a> ExportSource<'a> {
     }
 
     async fn schemas(&self, measurement: Option<&String>) -> Result<Vec<TableSchema>, CliError> {
-        let request = v1::SchemaRequest { database: self.database.to_owned(), measurement: measurement.cloned() };
+        let request = v1::SchemaRequest {
+            database: self.database.to_owned(),
+            measurement: measurement.cloned(),
+            ..Default::default()
+        };
         // One message has the names of all tags and fields, so it grows with the database.
         let mut data = self.data.clone().max_decoding_message_size(usize::MAX);
         let reply = self.retried(async || self.server.ask(data.schema(self.server.timed(request.clone()))).await);
         reply.await?.into_inner().measurements.into_iter().map(table_schema).collect()
-    }
-
-    /// True if queries of a stored measurement also return the samples of a metric with its name.
-    async fn includes_metric(&self, table: &TableSchema) -> Result<bool, CliError> {
-        let value = table.fields.iter().find(|(name, _)| name == metrics::VALUE_FIELD);
-        if matches!(value, None | Some((_, FieldType::Bool | FieldType::Str))) {
-            return Ok(false);
-        }
-        let name =
-            v1::Matcher { tag: metrics::NAME_TAG.into(), op: v1::MatchOp::Eq.into(), value: table.measurement.clone() };
-        let request = v1::CountRequest { matchers: vec![name], ..self.count_request(metrics::MEASUREMENT) };
-        let reply = self.retried(async || self.server.ask(self.data.clone().count(request.clone())).await).await?;
-        Ok(reply.into_inner().unfulfilled.is_empty())
-    }
-
-    fn count_request(&self, measurement: &str) -> v1::CountRequest {
-        v1::CountRequest { database: self.database.into(), measurement: measurement.into(), ..Default::default() }
     }
 
     fn select(&self, table: &TableSchema, range: TimeRange) -> v1::Select {
@@ -126,6 +121,11 @@ impl<'a> ExportSource<'a> {
             measurement: table.measurement.clone(),
             fields: table.fields.iter().map(|(name, _)| name.clone()).collect(),
             range: Some(range.into()),
+            as_stored: if table.measurement == metrics::MEASUREMENT {
+                self.keeps_stale_markers
+            } else {
+                self.names.is_empty()
+            },
             ..Default::default()
         }
     }

@@ -7,7 +7,7 @@ use meridian_language::{calendar_windows, fields_with_metric, may_be_metric};
 use meridian_proto::{ConvertError, v1};
 use meridian_query::{Aggregate, Borders, CompareOp, Condition, MatchOp, Matcher, Plan, PlanError, Window};
 use meridian_query::{BORDERS_MAX, CONDITIONS_MAX, MATCHERS_MAX};
-use meridian_types::metrics::VALUE_FIELD;
+use meridian_types::metrics::{self, VALUE_FIELD};
 use meridian_types::{ClusterVersion, Code, Duration, Failure, FieldType, TimeRange, Timestamp, Value, limits};
 
 use super::steps::CheckedSteps;
@@ -118,10 +118,11 @@ impl CheckedQuery {
     pub(super) fn depends_on_metric(&self, map: &Map, database: &Database) -> bool {
         let v1::Select { measurement, fields, .. } = &self.select;
         let mut named = fields.iter().chain(self.conditions.iter().map(|condition| &condition.field));
-        map.fields(database.id, measurement).is_none_or(|stored| {
-            (fields.is_empty() || named.any(|field| field == VALUE_FIELD))
-                && stored.get(VALUE_FIELD) != Some(&FieldType::F64)
-        })
+        !self.select.as_stored
+            && map.fields(database.id, measurement).is_none_or(|stored| {
+                (fields.is_empty() || named.any(|field| field == VALUE_FIELD))
+                    && stored.get(VALUE_FIELD) != Some(&FieldType::F64)
+            })
     }
 
     /// Makes the plan of the query, with the types of the fields that it returns and compares. For functions of series,
@@ -140,7 +141,8 @@ impl CheckedQuery {
         let typed = |condition: &Condition| type_of(&condition.field).map(|t| (condition.clone(), t));
         let range = self.steps.as_ref().map_or(self.range, CheckedSteps::range);
         // Also in a database without metrics, since the map may be older than the first of them.
-        let includes_metric = known.get(VALUE_FIELD) == Some(&FieldType::F64)
+        let includes_metric = !select.as_stored
+            && known.get(VALUE_FIELD) == Some(&FieldType::F64)
             && map.cluster_version() >= ClusterVersion::V0_3
             && may_be_metric(&select.measurement);
         let plan = Plan::builder(&select.measurement, range)
@@ -154,6 +156,8 @@ impl CheckedQuery {
             // metric must differ from those of the measurement.
             return Ok(plan.keep_name_tag(includes_metric && has_stored_value).without(true).build()?);
         }
+        let has_markers = select.measurement == metrics::MEASUREMENT && map.cluster_version() >= ClusterVersion::V0_3;
+        let plan = if select.as_stored && has_markers { plan.keep_stale_markers() } else { plan };
         let plan = plan
             .window(self.window)
             .borders(Arc::clone(&self.borders))
