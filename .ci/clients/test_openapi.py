@@ -164,6 +164,14 @@ class OpenApi(unittest.TestCase):
                 with self.subTest(name, parameter=parameter):
                     self.succeed(name, query={parameter: value})
 
+    def test_bounds_and_sessions_are_answered_where_they_are_documented(self):
+        reports = {"Meridian-Staleness", "Meridian-Session"}
+        for name, operation in self.operations.items():
+            with self.subTest(name):
+                response = self.succeed(name, headers={"Meridian-Max-Staleness": "0s", "Meridian-Session": "new"})
+                documented = reports & set(operation["responses"][str(response.status_code)].get("headers", []))
+                self.assertEqual({header for header in reports if header in response.headers}, documented)
+
     def test_each_accepted_parameter_is_documented(self):
         compared = set()
         for name, operation in self.operations.items():

@@ -69,6 +69,7 @@ ADMIN |= {name: {"admin"} for name in ["InitCluster", "InitWithToken", "Checksum
 ADMIN |= {name: {"admin", "r1"} for name in ["NodeStatus", "ClusterStatus"]}
 # The same for the other services, and for methods that differ from their service.
 SERVICES = {"Shards": {"r1"}, "Backups": {"r1"}, "Backups/StepRecovery": set(), "Peer": set(), "Data": set()}
+SERVICES |= {"Shards/Seal": set()}
 # An empty message would turn authentication off.
 ENABLED = b"\x08\x01"
 

@@ -5,6 +5,7 @@ mod access;
 mod answer;
 mod convert;
 mod policies;
+mod reads;
 mod status;
 mod values; // the one message whose codec is not generated
 
@@ -29,6 +30,7 @@ pub use access::{limits_from_wire, limits_to_wire, token_hash, token_to_wire};
 pub use answer::ResultRow;
 pub use convert::{ConvertError, request_id};
 pub use policies::{policies_from_wire, policies_to_wire};
+pub use reads::{attach, attached};
 pub use status::{exit_code, failure_of, http_status, leader_of, status_naming_leader, status_of};
 
 /// Descriptors of all messages and services, for gRPC reflection.

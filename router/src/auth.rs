@@ -13,10 +13,11 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_client::Map;
+use meridian_client::{Cluster, Map};
 use meridian_env::{AuditEvent, Context, Plaintext};
-use meridian_types::{Access, Code, Failure, Kind, Policies, Roles, Token, split_policy};
+use meridian_types::{Access, Code, Failure, Kind, Policies, Roles, Token, Witness, split_policy};
 
+use crate::consistency::RequestConsistency;
 use crate::metrics::outcome_of;
 use crate::state::{RouterState, clip};
 
@@ -34,6 +35,9 @@ const EVERYTHING: &Roles = &Roles::ADMIN;
 pub(crate) struct RequestContext {
     pub(crate) context: Context,
     pub(crate) caller: Arc<Caller>,
+    /// Handle for the reads of this request, which obeys its bound and its session.
+    pub(crate) cluster: Cluster,
+    pub(crate) consistency: Option<Arc<RequestConsistency>>,
 }
 
 impl Deref for RequestContext {
@@ -47,7 +51,22 @@ impl Deref for RequestContext {
 impl RequestContext {
     /// Returns the same context with another deadline.
     pub(crate) fn until(&self, deadline: meridian_env::Instant) -> Self {
-        Self { context: Context { deadline, ..self.context.clone() }, caller: Arc::clone(&self.caller) }
+        let mut changed = self.clone();
+        changed.context.deadline = deadline;
+        changed
+    }
+
+    /// Puts the request under a bound or into a session.
+    pub(crate) fn with_consistency(self, consistency: Option<Arc<RequestConsistency>>) -> Self {
+        let Some(consistency) = consistency else { return self };
+        Self { cluster: self.cluster.within(&consistency.scope), consistency: Some(consistency), ..self }
+    }
+
+    /// Adds the positions of a write or a delete to the request's session, if it has one.
+    pub(crate) fn note_written(&self, witnesses: impl IntoIterator<Item = Witness>) {
+        if let Some(consistency) = &self.consistency {
+            consistency.note_written(witnesses);
+        }
     }
 }
 

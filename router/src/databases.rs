@@ -23,7 +23,7 @@ impl RouterState {
     /// Lists the databases on which the caller has a role.
     pub(crate) async fn list_databases(&self, context: &RequestContext) -> Result<v1::ListDatabasesReply, Failure> {
         let caller = &context.caller;
-        let map = &self.cluster.refresh(context).await?;
+        let map = &context.cluster.refresh(context).await?;
         self.authenticate(caller, "list databases")?;
         let databases = map.databases.values().filter(|database| self.lists(caller, map, &database.name));
         let mut policies = policies_to_wire(map.policies());

@@ -9,6 +9,7 @@ pub mod report; // records for operators
 
 mod auth; // who may do what
 mod buffers; // buffers of large request bodies
+mod consistency; // bounded staleness and sessions
 mod database_limits; // points and queries of each database
 mod databases; // lists and changes of databases
 mod delete; // deletes, in all shards
@@ -46,6 +47,8 @@ pub struct Config {
     pub grpc: String,
     /// gRPC addresses of some nodes of the cluster, as `host:port`. The router learns the others from them.
     pub nodes: Vec<String>,
+    /// Region of this router. Reads with a bound on staleness prefer its replicas, and then the nearest ones.
+    pub region: Option<String>,
     /// True if a write to a database or retention policy that does not exist creates it.
     pub auto_create_databases: bool,
     /// Database of Prometheus and OpenTelemetry requests that name none.
@@ -70,6 +73,7 @@ impl Default for Config {
             http: "127.0.0.1:8086".into(),
             grpc: "127.0.0.1:7171".into(),
             nodes: Vec::new(),
+            region: None,
             auto_create_databases: false,
             prometheus_database: "prometheus".into(),
             request_timeout: Duration::from_secs(10),
@@ -161,6 +165,7 @@ async fn run_router(env: Env, config: Config, started: Started<'_>, stop: BoxFut
             biased;
             served = async { tokio::try_join!(http, grpc) } => served.map(drop),
             never = router.keep_tokens_current() => match never {},
+            never = router.warn_of_unknown_region() => match never {},
             never = router.series_cache.evict_idle_forever(&router.env) => match never {},
         }
     };

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use meridian_metrics::{Page, ProcessFigures};
-use meridian_types::{Failure, Kind};
+use meridian_types::{Code, Failure, Kind};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
+
+use crate::consistency::RequestConsistency;
 
 type Labels = [(&'static str, &'static str); 2];
 
@@ -28,6 +30,8 @@ pub(crate) struct Metrics {
     pub(crate) queries_queued: Gauge,
     write_seconds: Histogram,
     query_seconds: Histogram,
+    staleness_seconds: Histogram,
+    reads_too_stale: Counter,
     in_flight: Gauge,
     map_version: Gauge,
     query_memory: Gauge,
@@ -58,6 +62,8 @@ impl Default for Metrics {
             queries_queued: Gauge::default(),
             write_seconds: seconds(),
             query_seconds: seconds(),
+            staleness_seconds: Histogram::new(exponential_buckets(0.125, 2.0, 14)),
+            reads_too_stale: Counter::default(),
             in_flight: Gauge::default(),
             map_version: Gauge::default(),
             query_memory: Gauge::default(),
@@ -89,6 +95,10 @@ impl Metrics {
         let (write, query) = (self.write_seconds.clone(), self.query_seconds.clone());
         registry.register_with_unit("write", "From arrival to answer of a write", Unit::Seconds, write);
         registry.register_with_unit("query", "From arrival to the last row of a query", Unit::Seconds, query);
+        let staleness = "Staleness of the answers to queries with a bound";
+        registry.register_with_unit("staleness", staleness, Unit::Seconds, self.staleness_seconds.clone());
+        let too_stale = "Queries that failed because no replica was fresh enough";
+        registry.register("reads_too_stale", too_stale, self.reads_too_stale.clone());
         registry.register("in_flight", "Requests under way", self.in_flight.clone());
         registry.register("queries_queued", "Places taken in the queue of queries", self.queries_queued.clone());
         registry.register("map_version", "Version of the catalogue that this router knows", self.map_version.clone());
@@ -105,6 +115,16 @@ impl Metrics {
     /// Records the duration of a query.
     pub(crate) fn query_took(&self, span: Duration) {
         self.query_seconds.observe(span.as_secs_f64());
+    }
+
+    /// Records the outcome of a read, if it has a bound.
+    pub(crate) fn note_read<T>(&self, consistency: Option<&RequestConsistency>, outcome: &Result<T, Failure>) {
+        let Some(staleness) = consistency.and_then(RequestConsistency::staleness) else { return };
+        match outcome {
+            Ok(_) => self.staleness_seconds.observe(staleness.as_secs_f64()),
+            Err(failure) if failure.code == Code::TooStale => _ = self.reads_too_stale.inc(),
+            Err(_) => {}
+        }
     }
 
     /// Records the duration of a write.

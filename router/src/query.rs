@@ -8,6 +8,7 @@ mod admission; // the queue, and the list of running queries
 mod answer_channel; // parts of an answer, its end and its timeout
 mod cardinality; // the largest counts of series and tag values
 mod checked_map; // the newest map, asked for while the query runs
+mod distinct_names; // counts of names in bounded memory
 mod listing; // lists of tags, values and series
 mod merged; // merge of the batches of all nodes
 mod select; // queries as messages
@@ -97,10 +98,18 @@ impl RouterState {
     ) {
         let mut in_flight = self.metrics.begin(summary.endpoint);
         let started = self.env.clock.now();
+        let consistency = context.consistency.clone();
+        if let Some(consistency) = &consistency {
+            consistency.set_reading(true);
+        }
         let outcome = match self.queries.admit(summary.by(&context.caller), context.deadline).await {
             Ok(ticket) => QueryDriver::new(&self, context, &ticket, &sender).supervise(&query).await,
             Err(failure) => Err(failure),
         };
+        if let Some(consistency) = &consistency {
+            consistency.set_reading(false);
+        }
+        self.metrics.note_read(consistency.as_deref(), &outcome);
         match &outcome {
             Ok(()) => in_flight.done("ok"),
             Err(_) if sender.is_client_gone() => {}
@@ -142,7 +151,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         parts: &'a AnswerSender<T>,
     ) -> Self {
         Self {
-            map: CheckedMap::at_hand(router, &context),
+            map: CheckedMap::at_hand(&context),
             slots: Vec::new(),
             handle: QueryHandle::new(Arc::clone(&router.query_memory)),
             needs_newest_map: true,
@@ -179,6 +188,10 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         loop {
             self.router.authenticate(&self.context.caller, "query")?;
             let outcome = query.attempt(self).await;
+            if outcome.as_ref().is_err_and(|failure| failure.code == Code::TooStale) {
+                // The catalogue is probably out of reach as well, and asking it would double the wait.
+                return outcome;
+            }
             let lacked_memory = self.handle.was_refused();
             self.handle = QueryHandle::new(Arc::clone(&self.router.query_memory));
             // An answer without parts, and a failure, may come of an old map as well.
@@ -187,9 +200,9 @@ impl<'a, T: Send> QueryDriver<'a, T> {
             }
             match outcome {
                 outcome if self.has_sent || self.may_have_changed => return outcome,
-                Err(failure) if may_refresh && may_be_outdated(&failure) => {
+                Err(failure) if may_refresh && may_be_outdated(&failure) || self.was_overtaken(&failure) => {
                     may_refresh = false;
-                    self.map = CheckedMap::at_hand(self.router, &self.context);
+                    self.map = CheckedMap::at_hand(&self.context);
                     self.map.is_newest().await?;
                 }
                 Err(failure) if lacked_memory => {
@@ -199,6 +212,11 @@ impl<'a, T: Send> QueryDriver<'a, T> {
                 outcome => return outcome,
             }
         }
+    }
+
+    /// True if an attempt has failed for its map, and a newer one has come since: shards were added or removed.
+    fn was_overtaken(&self, failure: &Failure) -> bool {
+        failure.code == Code::StaleCatalogue && self.router.cluster.map().version > self.map.map().version
     }
 
     /// Returns the context for a call to the nodes.
@@ -220,9 +238,12 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         if shards.is_empty() {
             return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
         }
-        let cluster = &self.router.cluster;
+        let cluster = &self.context.cluster;
         let plan = Bytes::from(plan);
-        let mut scans = if self.needs_newest_map && self.map.is_unchecked() {
+        let mut scans = if !self.needs_newest_map {
+            // Nobody asks the catalogue, so only the shards can tell of a resize.
+            cluster.covering(database, range).scan(&self.context(), &shards, database.id, &plan).await?
+        } else if self.map.is_unchecked() {
             let (scans, version) = cluster.scan_with_version(&self.context(), &shards, database.id, &plan).await?;
             self.map.note_version(version);
             scans

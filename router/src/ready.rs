@@ -3,13 +3,15 @@
 //! routers, and the data of the other shards would be out of reach as well.
 //! Shards whose disks are full are listed, but never make a router unready: queries and deletes still need it.
 //!
-//! The shards are read at most once a second, and never twice at the same time, however often clients ask.
+//! The shards are read at most once a second, and never twice at the same time, however often clients ask. The same
+//! holds for the check with a staleness bound, which keeps the routers of a region in service while it is cut off.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use meridian_client::Map;
+use meridian_client::{Cluster, Map, ReadScope};
 use meridian_env::{Context, Instant};
 use meridian_query::{MatchOp, Matcher, Plan};
 use meridian_types::{Code, DatabaseId, Failure, FieldType, ShardId, TimeRange};
@@ -21,13 +23,21 @@ use crate::state::RouterState;
 const REUSE_TIME: Duration = Duration::from_secs(1);
 /// Longest time for each step of the check.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// Bound of the reads that measure staleness. One measurement serves callers with any bound.
+const MEASURED_STALENESS_MAX: Duration = Duration::from_hours(365 * 24);
 
 /// Shards that cannot be served now, each with its failure.
 pub(crate) type UnservedShards = BTreeMap<ShardId, Failure>;
 
-/// Result of the last check and its time.
+/// Staleness of the nearest replica of each shard that can be read.
+type ShardStaleness = BTreeMap<ShardId, Duration>;
+
+/// Results of the last checks and their times.
 #[derive(Default, Debug)]
-pub(crate) struct ReadyCache(Mutex<Option<(Instant, Result<UnservedShards, Failure>)>>);
+pub(crate) struct ReadyCache {
+    linearizable: Mutex<Option<(Instant, Result<UnservedShards, Failure>)>>,
+    bounded: Mutex<Option<(Instant, ShardStaleness)>>,
+}
 
 impl RouterState {
     /// Returns the shards that cannot be served, or a failure if none can be.
@@ -35,7 +45,7 @@ impl RouterState {
         if self.is_stopping() {
             return Err(Failure::new(Code::NotReady, "this router is about to stop"));
         }
-        let mut last = self.ready.0.lock().await;
+        let mut last = self.ready.linearizable.lock().await;
         if let Some((at, answer)) = &*last
             && self.env.clock.now() < *at + REUSE_TIME
         {
@@ -44,6 +54,41 @@ impl RouterState {
         let answer = self.check_shards().await;
         *last = Some((self.env.clock.now(), answer.clone()));
         answer
+    }
+
+    /// Like [`Self::ready`], for clients that read within a bound. Asks no leader while a shard is fresh nearby.
+    pub(crate) async fn ready_within(&self, bound: Duration) -> Result<UnservedShards, Failure> {
+        let mut staleness = self.shard_staleness().await;
+        staleness.retain(|_, staleness| *staleness <= bound);
+        if staleness.is_empty() || self.is_stopping() {
+            return self.ready().await;
+        }
+        let text = format!("its nearest replica is not within the bound of {bound:?}");
+        let map = self.cluster.map();
+        let others = map.shards.keys().filter(|shard| !staleness.contains_key(shard));
+        Ok(others.map(|shard| (*shard, Failure::new(Code::TooStale, text.clone()))).collect())
+    }
+
+    async fn shard_staleness(&self) -> ShardStaleness {
+        let mut last = self.ready.bounded.lock().await;
+        if let Some((at, staleness)) = &*last
+            && self.env.clock.now() < *at + REUSE_TIME
+        {
+            return staleness.clone();
+        }
+        let map = self.cluster.map();
+        let reads = map.shards.keys().map(async |shard| Some((*shard, self.measure_staleness(*shard).await.ok()?)));
+        let staleness: ShardStaleness = join_all(reads).await.into_iter().flatten().collect();
+        *last = Some((self.env.clock.now(), staleness.clone()));
+        staleness
+    }
+
+    async fn measure_staleness(&self, shard: ShardId) -> Result<Duration, Failure> {
+        let scope = Arc::new(ReadScope::new(Some(MEASURED_STALENESS_MAX), None));
+        let cluster = self.cluster.within(&scope);
+        let map = cluster.refresh(&Context::own(self.env.clock.now() + TIMEOUT)).await?;
+        self.read_from(&cluster, &map, &[shard]).await?;
+        Ok(scope.staleness())
     }
 
     /// Reads from all shards together, and if that fails, from each one alone.
@@ -59,10 +104,10 @@ impl RouterState {
             return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
         }
         let shards: Vec<ShardId> = map.shards.keys().copied().collect();
-        if self.read_from(&map, &shards).await.is_ok() {
+        if self.read_from(&self.cluster, &map, &shards).await.is_ok() {
             return Ok(self.cluster.shards_without_space());
         }
-        let reads = shards.iter().map(async |shard| (*shard, self.read_from(&map, &[*shard]).await));
+        let reads = shards.iter().map(async |shard| (*shard, self.read_from(&self.cluster, &map, &[*shard]).await));
         let unserved = join_all(reads).await.into_iter().filter_map(|(shard, answer)| Some((shard, answer.err()?)));
         let unserved: UnservedShards = unserved.collect();
         match unserved.values().next() {
@@ -72,10 +117,10 @@ impl RouterState {
     }
 
     /// Reads from these shards with a plan that selects no row.
-    async fn read_from(&self, map: &Map, shards: &[ShardId]) -> Result<(), Failure> {
+    async fn read_from(&self, cluster: &Cluster, map: &Map, shards: &[ShardId]) -> Result<(), Failure> {
         let context = Context::own(self.env.clock.now() + TIMEOUT);
         let database = map.databases.values().next().map_or(DatabaseId(0), |database| database.id);
-        for mut scan in self.cluster.scan(&context, shards, database, &empty_plan().into()).await? {
+        for mut scan in cluster.scan(&context, shards, database, &empty_plan().into()).await? {
             while scan.next().await?.is_some() {}
         }
         Ok(())

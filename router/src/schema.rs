@@ -19,7 +19,7 @@ impl RouterState {
         let mut slots = Vec::new();
         self.usage.admit_query(&map, &database.name, &mut slots)?;
         let named = request.measurement.as_deref();
-        let mut tags = self.cluster.tags_by_measurement(context, database.id, named).await?;
+        let mut tags = context.cluster.tags_by_measurement(context, database.id, named).await?;
         // Looking up the tags has fetched the newest map.
         let map = self.cluster.map();
         if let Some(name) = named
@@ -28,7 +28,7 @@ impl RouterState {
             all_tags.extend(tags.remove(name).unwrap_or_default());
             let fields = fields_with_metric(map.fields(database.id, name).cloned()).iter().map(column).collect();
             let metric = v1::MeasurementSchema { name: name.to_owned(), fields, tags: all_tags.into_iter().collect() };
-            return Ok(v1::SchemaReply { measurements: vec![metric] });
+            return Ok(v1::SchemaReply { measurements: vec![metric], ..Default::default() });
         }
         let measurements = map.measurements(database.id).filter(|(name, _)| named.is_none_or(|named| named == *name));
         let measurements: Vec<_> = measurements
@@ -43,7 +43,7 @@ impl RouterState {
                 format!("measurement {:?} does not exist in this database: names are case-sensitive", clip(named, 512));
             return Err(Failure::new(Code::NoMeasurement, text));
         }
-        Ok(v1::SchemaReply { measurements })
+        Ok(v1::SchemaReply { measurements, ..Default::default() })
     }
 }
 

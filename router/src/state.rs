@@ -61,8 +61,12 @@ pub(crate) struct RouterState {
 impl RouterState {
     pub(crate) fn new(env: Env, config: Config, stopping: watch::Receiver<bool>) -> Self {
         let memory_bytes = usize::try_from(config.memory_limit_bytes).unwrap_or(usize::MAX);
+        let cluster = Cluster::connect(&env, config.nodes.clone());
+        if let Some(region) = &config.region {
+            cluster.set_region(region);
+        }
         Self {
-            cluster: Cluster::connect(&env, config.nodes.clone()),
+            cluster,
             sessions: Sessions::new(&env),
             series_cache: Arc::new(SeriesCache::for_memory(&env.rng, memory_bytes)),
             metadata_cache: Arc::new(MetadataCache::new(&env.rng)),
@@ -102,7 +106,9 @@ impl RouterState {
         let trace = traceparent.and_then(Trace::named).unwrap_or_else(|| Trace::new(&self.traces));
         let principal = Arc::clone(&caller.peer.address);
         let context = Context { principal, deadline: self.env.clock.now() + timeout, trace: Some(trace) };
-        RequestContext { context, caller }
+        let consistency = caller.consistency.clone();
+        RequestContext { context, caller, cluster: self.cluster.clone(), consistency: None }
+            .with_consistency(consistency)
     }
 
     /// Makes a change under a request id of this router. If a shard does not take the router's session, makes it once
@@ -157,15 +163,15 @@ impl RouterState {
         Ok(map)
     }
 
-    /// Returns the newest map. Refuses a caller that has none of these roles on the database of a name, even if the
-    /// catalogue does not answer.
+    /// Returns the newest map, or one within the request's bound. Refuses a caller that has none of these roles on the
+    /// database of a name, even if the catalogue does not answer.
     pub(crate) async fn newest_map(
         &self,
         context: &RequestContext,
         name: &str,
         any_of: &[Access],
     ) -> Result<Arc<Map>, Failure> {
-        let newest = self.cluster.refresh(context).await;
+        let newest = context.cluster.refresh(context).await;
         self.authorize(&context.caller, any_of, &newest.clone().unwrap_or_else(|_| self.cluster.map()), name)?;
         newest
     }

@@ -1,6 +1,7 @@
 //! Reads the credentials of a request, and whether a browser has sent it for a foreign site. Pure.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use axum::http::{HeaderMap, Uri, header};
 use base64::Engine;
@@ -8,6 +9,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use meridian_env::{Identity, hash_secret};
 use meridian_types::{CertificateRole, Code, Failure, TokenHash};
 
+use crate::consistency::RequestConsistency;
 use crate::state::clip;
 
 /// The sender of a request.
@@ -17,6 +19,8 @@ pub(crate) struct Caller {
     /// Hash of the secret that the request has, valid or not.
     pub(crate) token: Option<TokenHash>,
     pub(crate) has_admin_certificate: bool,
+    /// Bound and session of its HTTP headers, once the guard has checked them.
+    pub(crate) consistency: Option<Arc<RequestConsistency>>,
     /// Origin of the foreign site for which a browser has sent the request, unless that site is allowed.
     foreign_site: Option<String>,
 }
@@ -28,6 +32,7 @@ impl Caller {
             token: secret(headers, uri).filter(|secret| !secret.is_empty()).map(|secret| hash_secret(&secret)),
             has_admin_certificate: peer.role() == Some(CertificateRole::Admin),
             foreign_site: foreign_site(headers, allowed_origins).map(|origin| clip(origin, 200).to_owned()),
+            consistency: None,
             peer,
         }
     }

@@ -59,7 +59,7 @@ impl RouterState {
     }
 
     /// Waits for the first map.
-    pub(super) async fn first_map(&self, wait: Duration) -> Result<Arc<Map>, Failure> {
+    pub(crate) async fn first_map(&self, wait: Duration) -> Result<Arc<Map>, Failure> {
         self.cluster.map_at(&Context::own(self.env.clock.now() + wait), 1).await.map_err(|_| {
             let nodes = self.config.nodes.join(", ");
             let text = format!("the router has found no cluster at {nodes}: these nodes are down, or not initialized");

@@ -1,14 +1,12 @@
 //! `Data.Ask`: queries as text. Converts the request, and the parts of the answer.
 
-use std::sync::Arc;
-
 use futures::{Stream, StreamExt, stream};
 use meridian_language::{FluxQuery, Format, InfluxqlQuery, PromqlQuery, PromqlTimes};
-use meridian_proto::{status_of, v1};
+use meridian_proto::v1;
 use meridian_types::{Code, Failure, Timestamp};
 use tonic::Status;
 
-use crate::auth::RequestContext;
+use super::consistency::AdmittedCall;
 use crate::query::{TextQuery, TextReply};
 use crate::state::RouterState;
 
@@ -16,19 +14,23 @@ const NANOS_PER_MILLI: i64 = 1_000_000;
 
 /// Answers a query. The last message says that the answer is complete.
 pub(super) async fn ask(
-    router: &Arc<RouterState>,
-    context: RequestContext,
+    call: AdmittedCall,
     request: v1::AskRequest,
 ) -> Result<impl Stream<Item = Result<v1::AskReply, Status>> + Send + 'static, Failure> {
-    let query = text_query(router, request)?;
-    let (first, parts) = match router.query_text(context, query).await? {
+    let query = text_query(&call.router, request)?;
+    let (first, parts) = match call.router.query_text(call.context.clone(), query).await? {
         TextReply::Whole(bytes) => (vec![bytes.into()], None),
         TextReply::Parts(first, parts) => (first, Some(parts)),
     };
-    let part = |part| v1::AskReply { part, end: false };
-    let rest = stream::select_all(parts).map(move |next| next.map(part).map_err(|failure| status_of(&failure)));
-    let end = stream::iter([Ok(v1::AskReply { end: true, ..Default::default() })]);
-    Ok(stream::iter(first.into_iter().map(part).map(Ok)).chain(rest).chain(end))
+    let parts = stream::iter(first).map(Ok).chain(stream::select_all(parts));
+    Ok(parts.map(Some).chain(stream::iter([None])).map(move |next| match next {
+        Some(Ok(part)) => Ok(v1::AskReply { part, ..Default::default() }),
+        Some(Err(failure)) => Err(call.status(&failure)),
+        None => {
+            let (staleness, session_token) = call.reply_fields();
+            Ok(v1::AskReply { end: true, staleness, session_token, ..Default::default() })
+        }
+    }))
 }
 
 fn text_query(router: &RouterState, request: v1::AskRequest) -> Result<TextQuery, Failure> {

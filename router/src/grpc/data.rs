@@ -4,12 +4,13 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures::{Stream, StreamExt, TryStreamExt};
+use futures::{Stream, StreamExt};
 use meridian_proto::{request_id, status_of, v1};
 use meridian_types::{Code, Failure, Mutant, Witness, limits};
 use prost::Message;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::consistency::AdmittedCall;
 use super::{ask, context, query_context};
 use crate::auth::RequestContext;
 use crate::delete::selection;
@@ -41,9 +42,10 @@ impl v1::data_server::Data for Data {
         let request = request.into_inner();
         let id = request.request;
         let span = write_span("rows", &context, &request.database);
-        let written = write_rows(router, &context, request);
+        let call = AdmittedCall::change(&self.0, context, &request.session_token).await.map_err(refusal)?;
+        let written = write_rows(router, &call.context, request);
         let result = counted(router, "write_rows", span, written).await;
-        Ok(Response::new(reply(id, result.map_err(|failed| status_of(&failure_with_rows(failed)))?)))
+        Ok(Response::new(reply(&call, id, result.map_err(|failed| call.status(&failure_with_rows(failed)))?)))
     }
 
     async fn write_frames(
@@ -61,54 +63,93 @@ impl v1::data_server::Data for Data {
         let replies = frames.map(move |frame| {
             let router = Arc::clone(&router);
             let context = first.until(router.env.clock.now() + timeout);
-            async move {
-                let frame = frame?;
-                router.note_unsecured(&context.caller);
-                let id = frame.request;
-                let span = write_span("frame", &context, &frame.database);
-                let written = router.write_frame(&context, frame);
-                let result = counted(&router, "write_frames", span, written).await;
-                let failed = |failed: FailedWrite| v1::FrameReply {
-                    request: id,
-                    error: Some(failed.failure.into()),
-                    ..v1::FrameReply::default()
-                };
-                Ok(result.map_or_else(failed, |stored| reply(id, stored)))
-            }
+            async move { Ok(write_frame(&router, context, frame?).await) }
         });
         Ok(Response::new(Box::pin(replies.buffer_unordered(FRAMES_MAX))))
     }
 
     async fn delete(&self, request: Request<v1::DeleteRequest>) -> Result<Response<v1::DeleteReply>, Status> {
         let context = context(&self.0, &request, self.0.config.request_timeout);
-        let witnesses = delete_rows(&self.0, &context, request.into_inner()).await;
-        let witnesses = witnesses.map_err(|failure| status_of(&failure))?.into_iter().map(Into::into).collect();
-        Ok(Response::new(v1::DeleteReply { witnesses }))
+        let request = request.into_inner();
+        let call = AdmittedCall::change(&self.0, context, &request.session_token).await.map_err(refusal)?;
+        let witnesses = delete_rows(&self.0, &call.context, request).await;
+        let witnesses = witnesses.map_err(|failure| call.status(&failure))?.into_iter().map(Into::into).collect();
+        Ok(Response::new(v1::DeleteReply { witnesses, session_token: call.session_token() }))
     }
 
     async fn count(&self, request: Request<v1::CountRequest>) -> Result<Response<v1::CountReply>, Status> {
         let context = query_context(&self.0, &request);
-        let counted = self.0.count(&context, request.into_inner()).await;
-        counted.map(Response::new).map_err(|failure| status_of(&failure))
+        let request = request.into_inner();
+        let call = AdmittedCall::read(&self.0, context, request.max_staleness, &request.session_token)
+            .await
+            .map_err(refusal)?;
+        let outcome = self.0.count(&call.context, request).await;
+        self.0.metrics.note_read(call.context.consistency.as_deref(), &outcome);
+        let mut reply = outcome.map_err(|failure| call.status(&failure))?;
+        (reply.staleness, reply.session_token) = call.reply_fields();
+        Ok(Response::new(reply))
     }
 
     async fn schema(&self, request: Request<v1::SchemaRequest>) -> Result<Response<v1::SchemaReply>, Status> {
         let context = query_context(&self.0, &request);
-        let schema = self.0.schema(&context, request.into_inner()).await;
-        schema.map(Response::new).map_err(|failure| status_of(&failure))
+        let request = request.into_inner();
+        let call = AdmittedCall::read(&self.0, context, request.max_staleness, &request.session_token)
+            .await
+            .map_err(refusal)?;
+        let outcome = self.0.schema(&call.context, request).await;
+        self.0.metrics.note_read(call.context.consistency.as_deref(), &outcome);
+        let mut reply = outcome.map_err(|failure| call.status(&failure))?;
+        (reply.staleness, reply.session_token) = call.reply_fields();
+        Ok(Response::new(reply))
     }
 
     async fn query(&self, request: Request<v1::Select>) -> Result<Response<Self::QueryStream>, Status> {
         let context = query_context(&self.0, &request);
-        let answer = self.0.select(context, request.into_inner()).await;
-        let parts = answer.map_err(|failure| status_of(&failure))?;
-        Ok(Response::new(Box::pin(parts.map_err(|failure| status_of(&failure)))))
+        let request = request.into_inner();
+        let call = AdmittedCall::read(&self.0, context, request.max_staleness, &request.session_token)
+            .await
+            .map_err(refusal)?;
+        let parts = self.0.select(call.context.clone(), request).await.map_err(|failure| call.status(&failure))?;
+        Ok(Response::new(Box::pin(parts.map(move |part| {
+            let mut part = part.map_err(|failure| call.status(&failure))?;
+            if let Some(end) = &mut part.end {
+                (end.staleness, end.session_token) = call.reply_fields();
+            }
+            Ok(part)
+        }))))
     }
 
     async fn ask(&self, request: Request<v1::AskRequest>) -> Result<Response<Self::AskStream>, Status> {
         let context = query_context(&self.0, &request);
-        let answer = ask::ask(&self.0, context, request.into_inner()).await;
-        Ok(Response::new(Box::pin(answer.map_err(|failure| status_of(&failure))?)))
+        let request = request.into_inner();
+        let call = AdmittedCall::read(&self.0, context, request.max_staleness, &request.session_token)
+            .await
+            .map_err(refusal)?;
+        let answer = ask::ask(call.clone(), request).await;
+        Ok(Response::new(Box::pin(answer.map_err(|failure| call.status(&failure))?)))
+    }
+}
+
+fn refusal(failure: Failure) -> Status {
+    status_of(&failure)
+}
+
+async fn write_frame(router: &Arc<RouterState>, context: RequestContext, frame: v1::FrameRequest) -> v1::FrameReply {
+    router.note_unsecured(&context.caller);
+    let request = frame.request;
+    let call = match AdmittedCall::change(router, context, &frame.session_token).await {
+        Ok(call) => call,
+        Err(failure) => return v1::FrameReply { request, error: Some(failure.into()), ..Default::default() },
+    };
+    let span = write_span("frame", &call.context, &frame.database);
+    match counted(router, "write_frames", span, router.write_frame(&call.context, frame)).await {
+        Ok(stored) => reply(&call, request, stored),
+        Err(failed) => v1::FrameReply {
+            request,
+            error: Some(failed.failure.into()),
+            session_token: call.session_token(),
+            ..Default::default()
+        },
     }
 }
 
@@ -173,7 +214,7 @@ fn failure_with_rows(failed: FailedWrite) -> Failure {
     failure
 }
 
-fn reply(request: Option<v1::RequestId>, stored: WriteSummary) -> v1::FrameReply {
+fn reply(call: &AdmittedCall, request: Option<v1::RequestId>, stored: WriteSummary) -> v1::FrameReply {
     let rejection = |refusal: &Refusal| v1::Rejection {
         row: refusal.number,
         field: refusal.field.clone(),
@@ -190,6 +231,8 @@ fn reply(request: Option<v1::RequestId>, stored: WriteSummary) -> v1::FrameReply
         series_shards: stored.series.iter().map(|(shard, _)| shard.0).collect(),
         series_numbers: stored.series.iter().map(|(_, number)| number.0).collect(),
         replaced: stored.replaced,
+        session_token: call.session_token(),
+        borders: stored.borders,
     }
 }
 

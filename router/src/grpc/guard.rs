@@ -8,6 +8,7 @@ use meridian_proto::status_of;
 use tonic::Status;
 use tonic::server::NamedService;
 
+use super::consistency::refuse_headers;
 use super::otlp::{self, OtlpService};
 use crate::auth::{Caller, Requirement, of_method};
 use crate::state::RouterState;
@@ -31,6 +32,9 @@ impl CallGuard for RouterGuard {
         let refusal = if path.contains(OtlpService::NAME) { otlp::refusal } else { status_of };
         router.admit(&caller, required, path, wait).await.map_err(|failure| refusal(&failure))?;
         requirement.ok_or_else(|| Status::unimplemented("a router does not serve this method"))?;
+        if path.starts_with("/meridian.v1.Data/") {
+            refuse_headers(&call.headers).map_err(|failure| status_of(&failure))?;
+        }
         call.extensions.insert(Arc::new(caller));
         Ok(())
     }

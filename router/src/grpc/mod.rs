@@ -4,6 +4,7 @@
 mod admin; // calls of operators
 mod ask; // queries as text
 mod backups; // steps of backups, restores and recoveries
+mod consistency; // fields of bounds and sessions
 mod data; // writes, deletes and queries
 mod guard; // admission of calls
 mod health; // health checks

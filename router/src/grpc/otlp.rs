@@ -18,7 +18,9 @@ use tonic::codegen::{BoxFuture, Service};
 use tonic::server::{Grpc, NamedService, UnaryService};
 use tonic::{Request, Response, Status};
 
+use super::consistency::AdmittedCall;
 use super::{DATA_BYTES_MAX, context};
+use crate::consistency::{ConsistencyRequest, RequestKind};
 use crate::state::RouterState;
 use crate::write::{counted, is_retryable, write_span};
 
@@ -62,24 +64,38 @@ impl UnaryService<Bytes> for ExportMethod {
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
         let router = Arc::clone(&self.0);
-        Box::pin(async move { export(&router, request).await.map(Response::new).map_err(|failure| refusal(&failure)) })
+        Box::pin(async move { export_in_session(&router, request).await })
     }
 }
 
-async fn export(router: &Arc<RouterState>, request: Request<Bytes>) -> Result<ExportMetricsServiceResponse, Failure> {
+/// The messages of OTLP have no field for a session token, so it travels as metadata.
+async fn export_in_session(
+    router: &Arc<RouterState>,
+    request: Request<Bytes>,
+) -> Result<Response<ExportMetricsServiceResponse>, Status> {
     let context = context(router, &request, router.config.request_timeout);
+    let asked = ConsistencyRequest::from_headers(request.metadata().as_ref()).map_err(|failure| refusal(&failure))?;
+    let call =
+        AdmittedCall::new(router, context, asked, RequestKind::Change).await.map_err(|failure| refusal(&failure))?;
+    let mut answer = export(&call, request).await.map(Response::new).map_err(|failure| refusal(&failure));
+    call.add_token(answer.as_mut().map_or_else(Status::metadata_mut, Response::metadata_mut));
+    answer
+}
+
+async fn export(call: &AdmittedCall, request: Request<Bytes>) -> Result<ExportMetricsServiceResponse, Failure> {
+    let AdmittedCall { router, context } = call;
     let database = match request.metadata().get_all("database").iter().collect::<Vec<_>>()[..] {
         [] => router.config.prometheus_database.clone(),
         [name] => String::from_utf8_lossy(name.as_bytes()).into(),
         _ => return Err(Failure::new(Code::BadRequest, "the metadata `database` is given twice: give one")),
     };
     let body = request.into_inner();
-    let result = counted(router, "otlp_grpc", write_span("otlp_grpc", &context, &database), async {
-        router.admit_samples(&context, &database).await?;
+    let result = counted(router, "otlp_grpc", write_span("otlp_grpc", context, &database), async {
+        router.admit_samples(context, &database).await?;
         let mut held = router.budget.hold();
         held.add(body.len())?;
         router.metrics.body_bytes.inc_by(body.len() as u64);
-        let writing = router.write_samples(&context, &database, held, move |held| {
+        let writing = router.write_samples(context, &database, held, move |held| {
             Ok(otlp::decode(OtlpEncoding::Protobuf, &body, &mut |bytes| held.add(bytes))?)
         });
         writing.await

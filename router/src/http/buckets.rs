@@ -131,7 +131,7 @@ pub(super) async fn list(
         let Query(asked) = asked.map_err(|error| bad_request(error.body_text()))?;
         Parameters::of_uri(&uri, &["name", "id", "limit", "offset", "after"])?;
         let context = context(&router, caller);
-        let map = router.cluster.refresh(&context).await?;
+        let map = context.cluster.refresh(&context).await?;
         router.authenticate(&context.caller, "list buckets")?;
         if let Some(name) = &asked.name {
             router.authorize(&context.caller, &Access::ALL, &map, name)?;
@@ -278,7 +278,7 @@ pub(super) async fn name_of_id(
 
 /// Returns the database with an id, as a client of InfluxDB knows it.
 async fn find(router: &RouterState, context: &RequestContext, wanted: &str) -> Result<Arc<Database>, Failure> {
-    find_in(router, &context.caller, &*router.cluster.refresh(context).await?, wanted, &Access::ALL)
+    find_in(router, &context.caller, &*context.cluster.refresh(context).await?, wanted, &Access::ALL)
 }
 
 /// An id that the caller may not see counts as a name, so that the refusal does not tell if it exists.

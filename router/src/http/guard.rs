@@ -11,8 +11,10 @@ use meridian_env::Identity;
 use meridian_types::Failure;
 
 use super::answer::{Dialect, failure_response, write_response};
+use super::consistency::{add_report, kind_of_route};
 use super::{as_influxdb_1, influxql, nothing_here, otlp, prometheus, remote_write};
 use crate::auth::{Caller, MetricsApi, Requirement, of_route};
+use crate::consistency::ConsistencyRequest;
 use crate::state::RouterState;
 use crate::status::STATUS_WAIT_MAX;
 
@@ -31,14 +33,30 @@ pub(super) async fn guard(router: &Arc<RouterState>, mut request: Request, next:
     let mut response = match router.admit(&caller, required, uri.path(), wait).await {
         Err(failure) => refusal(&request.into_parts().0, failure),
         Ok(()) if requirement.is_none() => nothing_here(uri).await,
-        Ok(()) => {
-            request.extensions_mut().insert(Arc::new(caller));
-            next.run(request).await
-        }
+        Ok(()) => run_handler(router, caller, request, next).await,
     };
     if response.status() == StatusCode::UNAUTHORIZED {
         // After a challenge for `Basic`, a browser would send its user's token for any site.
         response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
+    response
+}
+
+/// Runs the handler under the request's bound and in its session.
+async fn run_handler(router: &RouterState, mut caller: Caller, mut request: Request, next: Next) -> Response {
+    if let Some(kind) = kind_of_route(request.method(), request.uri().path()) {
+        let asked = ConsistencyRequest::from_headers(request.headers());
+        let admitted = async { router.admit_consistency(asked?, kind).await };
+        caller.consistency = match admitted.await {
+            Ok(consistency) => consistency,
+            Err(failure) => return refusal(&request.into_parts().0, failure),
+        };
+    }
+    let consistency = caller.consistency.clone();
+    request.extensions_mut().insert(Arc::new(caller));
+    let mut response = next.run(request).await;
+    if let Some(consistency) = consistency {
+        add_report(&mut response, consistency.report_ahead(router));
     }
     response
 }

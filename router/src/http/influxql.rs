@@ -71,8 +71,9 @@ pub(super) async fn query(
 
 /// Returns the response to a request of which nothing was run.
 pub(super) fn refusal(failure: &Failure, accepted: Format) -> Response {
-    let is_syntax =
-        failure.kind() == Kind::Fix && failure.code != Code::Killed && !failure.message.starts_with("missing");
+    let is_syntax = failure.kind() == Kind::Fix
+        && !matches!(failure.code, Code::Killed | Code::BadSessionToken)
+        && !failure.message.starts_with("missing");
     // Clients look for these words.
     let text = if is_syntax { format!("error parsing query: {}", failure.message) } else { failure.message.clone() };
     let status = failure_status(failure.code);

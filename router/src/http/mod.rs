@@ -5,6 +5,7 @@ mod answer; // responses of InfluxDB 1 and 2
 mod body; // request bodies, bounded and decompressed
 mod buckets; // /api/v2/buckets and /api/v2/orgs
 mod cardinality; // GET /api/cardinality
+mod consistency; // headers of bounds and sessions
 mod console; // the files of the web console
 mod databases; // GET /api/databases
 mod delete; // POST /api/v2/delete

@@ -3,6 +3,7 @@
 //! The attribute of a handler gives both its route and its operation. This module adds all that follows from the route:
 //! the role, a unique id, and the form of a `POST`. The document is completed at the first request for it.
 
+mod consistency; // headers of bounds and sessions
 mod errors; // error responses of each dialect
 pub(super) mod headers; // request headers of several routes
 pub(super) mod influxql; // parameters and answers of /query
@@ -102,6 +103,7 @@ fn complete_path(path: &str, item: &mut PathItem) {
             prepend_parameters(operation, &prometheus::DatabaseSegment::into_params(|| None));
         }
         operation.operation_id = Some(id);
+        consistency::add_headers(operation, &method, path);
         security::add_role(operation, &method, path);
     }
 }

@@ -10,7 +10,10 @@ use meridian_metrics::ProcessFigures;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::answer::{BodyV2, failure_response};
+use super::openapi::headers::MaxStalenessHeader;
 use super::{INFLUXDB_VERSION, VERSION};
+use crate::consistency::ConsistencyRequest;
 use crate::state::RouterState;
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -83,15 +86,23 @@ pub(super) async fn health() -> Response {
 }
 
 /// Readiness check: succeeds if at least one shard can be served, and lists those that cannot.
+///
+/// With a bound, it is enough that reads within the bound can be served.
 #[utoipa::path(
-    get, path = "/ready", tag = "Cluster",
+    get, path = "/ready", tag = "Cluster", params(MaxStalenessHeader),
     responses(
         (status = 200, description = "Ready.", body = Readiness),
+        (status = 400, description = "The bound is malformed.", body = BodyV2),
         (status = 503, description = "Not ready.", body = Readiness, headers(("Retry-After" = u64))),
     ),
 )]
-pub(super) async fn ready(State(router): State<Arc<RouterState>>) -> Response {
-    match router.ready().await {
+pub(super) async fn ready(State(router): State<Arc<RouterState>>, headers: HeaderMap) -> Response {
+    let readiness = match ConsistencyRequest::from_headers(&headers).map(|request| request.max_staleness) {
+        Ok(Some(bound)) => router.ready_within(bound).await,
+        Ok(None) => router.ready().await,
+        Err(failure) => return failure_response(&failure),
+    };
+    match readiness {
         Ok(unserved) => {
             let unserved = unserved
                 .iter()

@@ -1,20 +1,20 @@
 //! The map by which a query goes. Asking whether it is the newest takes as long as a short query, so the query begins
 //! with the map at hand, and nothing is sent before the newest has come. Most scans bring its version along.
+//!
+//! Under a staleness bound, any map counts as the newest that was so within the bound.
 
 use std::sync::Arc;
 
 use meridian_client::Map;
-use meridian_env::Context;
 use meridian_types::{Code, Failure};
 use tokio::task::JoinHandle;
 
-use crate::state::RouterState;
+use crate::auth::RequestContext;
 
 /// A map that may still turn out to be old.
 #[derive(Debug)]
 pub(super) struct CheckedMap {
-    router: Arc<RouterState>,
-    context: Context,
+    context: RequestContext,
     map: Arc<Map>,
     newest: Newest,
 }
@@ -31,9 +31,8 @@ enum Newest {
 
 impl CheckedMap {
     /// Takes the map at hand.
-    pub(super) fn at_hand(router: &Arc<RouterState>, context: &Context) -> Self {
-        let (map, router) = (router.cluster.map(), Arc::clone(router));
-        Self { map, router, context: context.clone(), newest: Newest::Unknown }
+    pub(super) fn at_hand(context: &RequestContext) -> Self {
+        Self { map: context.cluster.map(), context: context.clone(), newest: Newest::Unknown }
     }
 
     /// Returns the map that is the newest as far as is known.
@@ -59,8 +58,8 @@ impl CheckedMap {
     /// Asks for the newest map, unless somebody has, and does not wait for it.
     pub(super) fn ask(&mut self) {
         if self.is_unchecked() {
-            let (router, context) = (Arc::clone(&self.router), self.context.clone());
-            self.newest = Newest::Asked(tokio::spawn(async move { router.cluster.refresh(&context).await }));
+            let context = self.context.clone();
+            self.newest = Newest::Asked(tokio::spawn(async move { context.cluster.refresh(&context).await }));
         }
     }
 
@@ -73,7 +72,7 @@ impl CheckedMap {
                 asked.await.map_err(stopped).flatten()
             }
             Newest::Version(version) if *version > self.map.version => {
-                self.router.cluster.map_at(&self.context, *version).await
+                self.context.cluster.map_at(&self.context, *version).await
             }
             Newest::Version(_) | Newest::Unknown | Newest::Taken => Ok(self.map()),
         };

@@ -156,6 +156,12 @@ impl Query for TextQuery {
     async fn attempt(&self, driver: &mut QueryDriver<'_, Bytes>) -> Result<(), Failure> {
         let catalogue = Arc::new(MapCatalogue::new(driver.router, &driver.context.caller, driver.map.map()));
         let mut run = start(driver, self.program.clone(), Arc::clone(&catalogue)).await?;
+        if let Some(consistency) = &driver.context.consistency
+            && run.has_changes()
+        {
+            // A delete that is planned by stale names would leave rows behind.
+            consistency.scope.use_leaders();
+        }
         let mut scans = OpenScans::new(self.explains);
         let mut input = RunInput::Nothing;
         loop {

@@ -10,10 +10,10 @@ mod metric; // metrics that are named like measurements
 mod refusal; // text for an unknown tag, pure
 
 use meridian_client::{Database, Map};
-use meridian_env::Context;
 use meridian_query::{Matcher, Plan, Selection};
 use meridian_types::{Code, Failure, metrics};
 
+use crate::auth::RequestContext;
 use crate::databases::DatabaseKey;
 use crate::state::RouterState;
 
@@ -57,7 +57,7 @@ impl RouterState {
     /// Names that are in the cache cost no call.
     pub(crate) async fn check_tags(
         &self,
-        context: &Context,
+        context: &RequestContext,
         database: &Database,
         request: TagRequest<'_>,
     ) -> Result<(), Failure> {
@@ -68,7 +68,7 @@ impl RouterState {
         if unknown.is_empty() {
             return Ok(());
         }
-        let mut tags = match self.cluster.tags(context, database.id, measurement, &unknown).await {
+        let mut tags = match context.cluster.tags(context, database.id, measurement, &unknown).await {
             // A node of an earlier version does not have this call. A query removes no rows, so it may go on unchecked.
             Err(failure) if failure.code == Code::NoSuchPath && matches!(request, TagRequest::Query(_)) => {
                 return Ok(());
@@ -99,7 +99,7 @@ impl RouterState {
     /// as a missing tag, and the condition could hold for every row.
     pub(crate) async fn check_no_fields(
         &self,
-        context: &Context,
+        context: &RequestContext,
         map: &Map,
         database: &Database,
         selection: &Selection,

@@ -29,7 +29,15 @@ fn list(numbers: &[u64]) -> RefusedRows {
 }
 
 fn stored(refused: RefusedRows, rows: u64) -> Result<WriteSummary, FailedWrite> {
-    Ok(WriteSummary { points: 0, replaced: 0, witnesses: Vec::new(), refused, rows, series: Vec::new() })
+    Ok(WriteSummary {
+        points: 0,
+        replaced: 0,
+        witnesses: Vec::new(),
+        refused,
+        rows,
+        series: Vec::new(),
+        borders: Vec::new(),
+    })
 }
 
 fn failed(dialect: Dialect, code: Code) -> String {

@@ -27,3 +27,19 @@ pub(in crate::http) struct GzipHeader {
     #[param(rename = "Content-Encoding", nullable = false)]
     encoding: Option<String>,
 }
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+pub(in crate::http) struct MaxStalenessHeader {
+    /// The time by which a read may lag behind acknowledged writes, such as `5s`, so that nearby replicas can answer.
+    #[param(rename = "Meridian-Max-Staleness", nullable = false)]
+    bound: Option<String>,
+}
+
+#[derive(IntoParams)]
+#[into_params(parameter_in = Header)]
+pub(in crate::http) struct SessionHeader {
+    /// `new`, or the token of the last answer. A read sees all that its session has written or read.
+    #[param(rename = "Meridian-Session", nullable = false)]
+    token: Option<String>,
+}

@@ -36,6 +36,9 @@ impl RouterState {
                 let ids = databases.iter().map(|name| database_in(map, name).map(|database| database.id));
                 let ids = ids.collect::<Result<Vec<_>, _>>()?;
                 let object = format!("{}, measurement {measurement:?}", databases.join(", "));
+                if let Some(consistency) = &context.consistency {
+                    consistency.note_untracked_change();
+                }
                 let dropping = self.cluster.drop_measurement(context, &ids, &measurement);
                 self.audited(&context.caller, "drop measurement", &object, dropping).await?;
                 tracing::info!(?databases, measurement, peer = %context.principal, "dropped");

@@ -1,0 +1,45 @@
+//! The headers of bounded staleness and sessions: the routes that take them, and their values in responses. Pure.
+
+use axum::http::{HeaderValue, Method};
+use axum::response::Response;
+use meridian_types::Access;
+
+use crate::auth::{Requirement, of_route};
+use crate::consistency::{ConsistencyReport, RequestKind, SESSION_HEADER, STALENESS_HEADER};
+
+/// Returns the kind of a route, or `None` if it touches no database.
+pub(super) fn kind_of_route(method: &Method, path: &str) -> Option<RequestKind> {
+    match of_route(method, path)? {
+        Requirement::AnyRole | Requirement::Role(Access::Read) => Some(RequestKind::Read),
+        Requirement::Role(_) => Some(RequestKind::Change),
+        Requirement::Admin => (!method.is_safe()).then_some(RequestKind::Change),
+        Requirement::Nothing | Requirement::Public | Requirement::Unserved => None,
+    }
+}
+
+/// Adds the headers. A failure has a token too, because a part of a write may be stored.
+pub(super) fn add_report(response: &mut Response, report: ConsistencyReport) {
+    let staleness = report.staleness.filter(|_| response.status().is_success());
+    let staleness = staleness.map(|staleness| format!("{}ms", staleness.as_nanos().div_ceil(1_000_000)));
+    for (name, text) in [(STALENESS_HEADER, staleness), (SESSION_HEADER, report.token)] {
+        if let Some(text) = text {
+            response.headers_mut().insert(name, HeaderValue::try_from(text).expect("both are printable ASCII"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn staleness_is_rounded_up() {
+        for (nanos, text) in [(0, "0ms"), (1, "1ms"), (5_000_000_000, "5000ms")] {
+            let mut response = Response::default();
+            add_report(&mut response, ConsistencyReport { staleness: Some(Duration::from_nanos(nanos)), token: None });
+            assert_eq!(response.headers()[STALENESS_HEADER], text);
+        }
+    }
+}
