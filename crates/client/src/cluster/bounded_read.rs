@@ -80,7 +80,7 @@ impl Cluster {
     ) -> Result<Vec<T>, Failure> {
         self.inner.reads_nearby.store(true, Ordering::Relaxed);
         let mut map = self.map();
-        let mut waiting: Vec<_> = shards.iter().map(|shard| ReplicaSearch::new(self, &map, (*shard).into())).collect();
+        let mut waiting: Vec<_> = shards.iter().map(|shard| ReplicaSearch::new(self, &map, GroupId(shard.0))).collect();
         let mut steps = FuturesUnordered::new();
         let mut answers = Vec::new();
         loop {

@@ -25,7 +25,12 @@ fn cluster(session: Option<SessionFloor>) -> Cluster {
     for (id, _, ms) in NODES {
         while !inner.distances.note(NodeId(id), Duration::from_millis(ms), env.clock.now()) {}
     }
-    let nodes = NODES.map(|(id, region, _)| v1::Node { id, region: region.into(), ..Default::default() });
+    let nodes = NODES.map(|(id, region, _)| v1::Node {
+        id,
+        region: region.into(),
+        data_address: region.into(),
+        ..Default::default()
+    });
     let replicas = NODES.map(|(node, ..)| v1::Replica { id: node.into(), node });
     let shards = [1, 2, 3].map(|id| v1::Shard {
         id,
@@ -81,6 +86,15 @@ async fn one_call_goes_to_the_own_region_or_else_to_the_nearest_node() {
     cluster.inner.probes.lock().insert(NodeId(1), ProbeResult::Down);
     cluster.set_region("seoul");
     assert_eq!(read(&cluster, |_, _| Ok(())).await.unwrap(), [(4, vec![1, 2, 3])]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_catalogue_is_read_from_the_nearest_node() {
+    let cluster = cluster(None);
+    let context = Context::own(cluster.inner.env.clock.now() + Duration::from_secs(30));
+    let read =
+        cluster.read_group(&context, GroupId::META, AttemptLimit::Repeatable, |address| async { Ok(address) }.boxed());
+    assert_eq!(&*read.await.unwrap(), "london");
 }
 
 #[tokio::test(start_paused = true)]
