@@ -42,7 +42,7 @@ def ask(server: str, query: str) -> Any:
         return json.load(error)
 
 
-def lines(draw: random.Random) -> bytes:
+def lines(draw: random.Random, start: int = START) -> bytes:
     """Returns rows of two measurements. No two series have a row at the same time."""
     rows = []
     for number, host in enumerate(HOSTS):
@@ -50,7 +50,7 @@ def lines(draw: random.Random) -> bytes:
         for step in range(HOURS * 60):
             if draw.random() < 0.2 or 100 < step < 160:
                 continue
-            time = START + step * 60 + number * 7
+            time = start + step * 60 + number * 7
             fields = [f"busy={draw.randrange(-(2**28), 2**30) / 2**24}"]
             if draw.random() < 0.8:
                 fields.append(f"idle={draw.randrange(0, 2**30) / 2**24}")
@@ -69,8 +69,9 @@ def lines(draw: random.Random) -> bytes:
 class Statements:
     """Draws statements."""
 
-    def __init__(self, draw: random.Random) -> None:
+    def __init__(self, draw: random.Random, start: int = START) -> None:
         self.draw = draw
+        self.start = start
 
     def number(self) -> str:
         """A field of numbers."""
@@ -116,7 +117,7 @@ class Statements:
         """A whole WHERE, with a range if the windows need an end."""
         parts = []
         if must_end or self.draw.random() < 0.5:
-            first = START + self.draw.randrange(0, HOURS * 1800)
+            first = self.start + self.draw.randrange(0, HOURS * 1800)
             last = first + self.draw.randrange(600, HOURS * 3600)
             parts += [f"time >= {first}s", f"time {self.draw.choice(['<', '<='])} {last}s"]
         conditions = [self.condition() for _ in range(self.draw.choice([0, 0, 1, 1, 2]))]
@@ -166,7 +167,7 @@ class Statements:
         column = draw.choice(["busy", "busy * 2", "abs(busy)"])
         rows = f"(SELECT {column} AS x FROM cpu{self.where(False)}{tags.replace(',', ' GROUP BY', 1)})"
         windows = f"(SELECT {call} AS x FROM cpu{self.where(False)} GROUP BY time(10m){tags})"
-        first = START + 1800 * draw.randrange(HOURS)
+        first = self.start + 1800 * draw.randrange(HOURS)
         where = f" WHERE time >= {first}s AND time < {first + 1800 * draw.randrange(1, 8)}s"
         where += draw.choice(["", "", " AND x > 9", " AND x * 2 < 70"])
         order = draw.choice(["", " ORDER BY time DESC"])

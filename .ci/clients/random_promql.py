@@ -66,7 +66,7 @@ GRAMMAR = {
         zone=~"east|" | zone=~".*" | zone!~".+" | job=~"(?i)A.." | host=~"h" | unknown!="x" | job="\x77eb" """,
     "shift": " |  |  | <offset> | <offset> | <offset> @ <anchor>",
     "offset": " |  offset 30s |  offset 4m |  offset -45s",
-    "anchor": f"start() | end() | {START + 400} | {START + 915}",
+    "anchor": "start() | end()",
     "span": "10s | 30s | 1m | 1m45s | 5m | 1h",
     "resolution": " | 15s | 37s | 2m",
     "grouping": " | by (<label>) | by (<label>, <label>) | without (<label>) | without () | by ()",
@@ -115,12 +115,14 @@ PROMETHEUS_3 = {
 
 
 class RandomPromql:
-    def __init__(self, seed: int, is_prometheus_3: bool) -> None:
+    def __init__(self, seed: int, is_prometheus_3: bool, start: int = START) -> None:
+        self.start = start
         self.random = random.Random(seed)
         self.is_prometheus_3 = is_prometheus_3
         self.rules: dict[str, list[str]] = {}
         for name, text in [*GRAMMAR.items(), *(PROMETHEUS_3.items() if is_prometheus_3 else [])]:
             self.rules.setdefault(name, []).extend(re.split(r" \| |\n +", text))
+        self.rules["anchor"] += [str(start + 400), str(start + 915)]
 
     def expression(self, rule: str = "query", depth: int = 0) -> str:
         is_leaf = rule in RECURSIVE and depth >= self.random.randint(2, DEPTH_MAX)
@@ -129,7 +131,7 @@ class RandomPromql:
 
     def times(self) -> dict[str, int]:
         """Returns the parameters of an instant query or a range query."""
-        start = START + self.random.randrange(-60, SECONDS, 5)
+        start = self.start + self.random.randrange(-60, SECONDS, 5)
         if self.random.random() < 0.5:
             return {"time": start}
         step = self.random.choice([1, 15, 47, 60, 400])
@@ -170,7 +172,7 @@ class RandomPromql:
     def scrape_times(self) -> list[int]:
         """Only Prometheus 3 gets samples at whole seconds, which lie on the edges of windows."""
         delays = [0, 0, 0, 1, 999, 5000] if self.is_prometheus_3 else [125, 250, 5500]
-        return [at * 1000 + self.random.choice(delays) for at in range(START, START + SECONDS, 15)]
+        return [at * 1000 + self.random.choice(delays) for at in range(self.start, self.start + SECONDS, 15)]
 
     def with_gaps(self, values: list[float]) -> list[Sample]:
         """Returns samples with two gaps, of which one begins with a stale marker."""

@@ -2,7 +2,8 @@
 
 /// Flags that are not drawn. The first four take whole queries, for which the manual's examples are run; the next two
 /// have tests of their own in the router, the next seven in `steps.rs`, and the credentials in `.ci/clients`.
-const NOT_DRAWN: [&str; 17] = [
+const NOT_DRAWN: [&str; 18] = [
+    "--max-staleness",
     "--flux",
     "--influxql",
     "--promql",

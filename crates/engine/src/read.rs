@@ -11,6 +11,7 @@ pub(crate) mod pushdown;
 pub(crate) mod shard_slices;
 pub(crate) mod sliced_answer;
 pub(crate) mod view;
+pub(crate) mod view_parts;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

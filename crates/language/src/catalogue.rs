@@ -114,6 +114,8 @@ pub struct NamesLeaf {
 pub enum NamesOf {
     /// Names of the tags.
     Tags,
+    /// The same, and perhaps further tags of the measurement, if that saves the shards a search.
+    PossibleTags,
     /// Values of one tag.
     Values(String),
     /// Series, as in line protocol, without the measurement.

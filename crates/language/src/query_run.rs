@@ -81,6 +81,11 @@ pub trait QueryRun: Send {
         Err(failure)
     }
 
+    /// True if any of its statements changes something. Such a query must not read stale data.
+    fn has_changes(&self) -> bool {
+        false
+    }
+
     /// Estimates the work, in rows, of taking so many rows or names and of the call of [`QueryRun::next`] after it.
     /// `None` if that cannot be told.
     fn work_for(&self, _rows: usize) -> Option<usize> {

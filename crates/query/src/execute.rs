@@ -54,6 +54,16 @@ pub enum ExecError {
         /// Limit on the values.
         limit: usize,
     },
+    /// The steps whose windows lie in several epochs take too much memory.
+    #[error(
+        "the steps that look back across a change of the number of shards need more than {} MiB: ask for fewer \
+         steps, series or groups, or for a shorter period",
+        limit >> 20
+    )]
+    CrossingTooLarge {
+        /// Limit in bytes.
+        limit: usize,
+    },
     /// More raw values than a shard may hold for one query.
     #[error(
         "the query asks one shard to hold more than {limit} cells at once (rows times fields, and one for each \
@@ -89,6 +99,7 @@ impl ExecError {
             Self::SumOverflow { .. } => Code::SumOverflow,
             Self::TooManyGroups { .. }
             | Self::TooManySteps { .. }
+            | Self::CrossingTooLarge { .. }
             | Self::TooManyCells { .. }
             | Self::RowTooLarge { .. } => Code::OverLimit,
             Self::OutOfOrder { .. } => Code::Internal,

@@ -70,6 +70,7 @@ pub use rows::{Column, SeriesRows, Values};
 pub use selection::{SELECTION_BYTES_MAX, Selection, SelectionBuilder, SelectionError};
 pub use slice::{Slice, SliceBound};
 pub use steps::{
-    Across, Grid, SeriesFunction, StepAnswer, StepBatch, StepExecution, StepMerge, StepPlan, StepQuery, StepSeries,
+    Across, FragmentSlice, Grid, SeriesFunction, StepAnswer, StepBatch, StepExecution, StepMerge, StepPlan, StepQuery,
+    StepSeries,
 };
 pub use wire::DecodeError;

@@ -1,8 +1,8 @@
 //! Queries that are answered at steps in time, as dashboards and PromQL ask them. At each step a function of every
 //! series is computed, such as the rate over the last five minutes, and then an aggregate of the results.
 //!
-//! Shards compute both. Where the samples that a step sees lie in two epochs, and so in two shards, these send the
-//! states of single series, and [`StepMerge`] joins them.
+//! Shards compute both. A step *crosses* a border if its window lies in several epochs, and so in several shards. For
+//! such steps the shards send the states of single series, and [`StepMerge`] joins them.
 
 mod across; // aggregates over the series of a group
 mod answer; // the answer of a shard, and its batches
@@ -10,8 +10,10 @@ mod cells; // states of a group at all steps
 mod ends; // first and last samples, and what happened in between
 mod execute; // run over the series of a shard
 mod expand; // series of the answer
+mod fragment; // states of a series at the steps that cross a border
 mod function; // functions of one series
 mod grid; // steps, and the samples that they see
+mod join; // values and groups of these steps
 mod many; // values that a group keeps one by one
 mod merge; // merge of the answers of all shards
 mod plan; // checked queries
@@ -26,6 +28,7 @@ pub use across::Across;
 pub use answer::{StepAnswer, StepBatch};
 pub use execute::StepExecution;
 pub use expand::StepSeries;
+pub use fragment::FragmentSlice;
 pub use function::SeriesFunction;
 pub use grid::Grid;
 pub use merge::StepMerge;

@@ -30,7 +30,11 @@ pub(super) enum ScanRun {
 #[derive(Debug)]
 pub(super) enum ScanAnswer {
     Rows(Box<SlicedAnswer<(ShardId, SliceMemory)>>),
-    Steps { answer: StepAnswer, _memory: Vec<SliceMemory> },
+    Steps {
+        answer: StepAnswer,
+        /// The shards by their numbers as inputs of the answer. One that is due leaves a gap until it is added again.
+        scans: Vec<Option<ShardScan>>,
+    },
 }
 
 impl ScanPlan {
@@ -71,22 +75,18 @@ impl ScanPlan {
 
     /// Merges the first slices of all shards. `by_columns` chooses the layout of raw rows.
     pub(super) fn merged(&self, scans: Vec<ShardScan>, by_columns: bool) -> ScanAnswer {
-        match self {
+        let mut answer = match self {
             Self::Rows(plan) => {
                 let batches = Batches::empty(Arc::clone(plan)).by_columns(by_columns);
-                let mut answer = ScanAnswer::Rows(Box::new(SlicedAnswer::new(batches)));
-                answer.add(scans);
-                answer
+                ScanAnswer::Rows(Box::new(SlicedAnswer::new(batches)))
             }
-            Self::Steps(plan) => {
-                let finished = scans.into_iter().filter_map(|scan| match scan.run {
-                    ScanRun::Steps(run) => Some((run.answer?, scan.memory)),
-                    ScanRun::Rows(_) => None,
-                });
-                let (answers, _memory) = finished.unzip();
-                ScanAnswer::Steps { answer: StepAnswer::merged(plan, answers), _memory }
-            }
-        }
+            Self::Steps(plan) => ScanAnswer::Steps {
+                answer: StepAnswer::new(Arc::clone(plan)),
+                scans: scans.iter().map(|_| None).collect(),
+            },
+        };
+        answer.add(scans);
+        answer
     }
 }
 
@@ -95,7 +95,7 @@ impl ScanRun {
     pub(super) fn step(&mut self, bytes_max: usize) -> Result<bool, SliceError> {
         match self {
             Self::Rows(slices) => slices.step(bytes_max),
-            Self::Steps(run) => run.step(),
+            Self::Steps(run) => run.step(bytes_max),
         }
     }
 
@@ -137,18 +137,31 @@ impl ScanRun {
 impl ScanAnswer {
     /// Removes the shards whose next slices are needed for another batch.
     pub(super) fn take_due(&mut self) -> Vec<ShardScan> {
-        let Self::Rows(answer) = self else { return Vec::new() };
-        let due = answer.take_due().into_iter();
-        due.map(|((shard, memory), slices)| ShardScan { shard, memory, run: ScanRun::Rows(slices) }).collect()
+        match self {
+            Self::Rows(answer) => {
+                let due = answer.take_due().into_iter();
+                due.map(|((shard, memory), slices)| ShardScan { shard, memory, run: ScanRun::Rows(slices) }).collect()
+            }
+            Self::Steps { answer, scans } => Vec::from_iter(answer.take_due().and_then(|input| scans[input].take())),
+        }
     }
 
     /// Adds the shards that were due, with their finished slices.
-    pub(super) fn add(&mut self, scans: Vec<ShardScan>) {
-        let Self::Rows(answer) = self else { return };
-        answer.add(scans.into_iter().filter_map(|scan| match scan.run {
-            ScanRun::Rows(slices) => Some(((scan.shard, scan.memory), slices)),
-            ScanRun::Steps(_) => None,
-        }));
+    pub(super) fn add(&mut self, due: Vec<ShardScan>) {
+        match self {
+            Self::Rows(answer) => answer.add(due.into_iter().filter_map(|scan| match scan.run {
+                ScanRun::Rows(slices) => Some(((scan.shard, scan.memory), slices)),
+                ScanRun::Steps(_) => None,
+            })),
+            Self::Steps { answer, scans } => {
+                let gaps = scans.iter_mut().enumerate().filter(|(_, scan)| scan.is_none());
+                for ((input, gap), scan) in gaps.zip(due) {
+                    if let ScanRun::Steps(run) = &mut gap.insert(scan).run {
+                        run.add_to(answer, input);
+                    }
+                }
+            }
+        }
     }
 
     /// Frees the slices, if their bytes pass a test and they can be computed again.

@@ -14,7 +14,7 @@ use meridian_types::{Access, ClusterVersion, Code, Failure, FieldType, ShardId, 
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::listing::{HELD_BYTES_MAX, calls, list_call_bytes};
+use super::listing::{calls, hold, list_call_bytes, name_list};
 use super::{Query, QueryDriver, QuerySummary};
 use crate::auth::RequestContext;
 use crate::state::RouterState;
@@ -160,17 +160,19 @@ impl CardinalityCounter<'_, '_> {
             let first = &leaves[lists.start];
             let halves = if lists.len() > 1 {
                 let middle = lists.start.midpoint(lists.end);
-                Some([(lists.start..middle, shards), (middle..lists.end, shards)])
+                [(lists.start..middle, shards), (middle..lists.end, shards)]
             } else if shards.len() > 1 && self.is_disjoint_across_shards(first) {
                 let (left, right) = shards.split_at(shards.len() / 2);
-                Some([(lists.clone(), left), (lists.clone(), right)])
+                [(lists.clone(), left), (lists.clone(), right)]
             } else {
-                None
+                let list = name_list(&first.plan, first.of.clone(), None);
+                let context = self.driver.context();
+                counts[lists.start] += context.count_names(&self.driver.handle, shards, self.database.id, list).await?;
+                continue;
             };
-            let bytes_max = if halves.is_some() { BATCH_BYTES_MAX } else { HELD_BYTES_MAX };
-            match (self.list_lengths(&leaves[lists.clone()], shards, bytes_max).await, halves) {
-                (Err(failure), Some(halves)) if failure.code == Code::OverLimit => pending.extend(halves),
-                (lengths, _) => counts[lists].iter_mut().zip(lengths?).for_each(|(count, length)| *count += length),
+            match self.list_lengths(&leaves[lists.clone()], shards).await {
+                Err(failure) if failure.code == Code::OverLimit => pending.extend(halves),
+                lengths => counts[lists].iter_mut().zip(lengths?).for_each(|(count, length)| *count += length),
             }
         }
         for (leaf, count) in leaves.into_iter().zip(counts) {
@@ -189,23 +191,16 @@ impl CardinalityCounter<'_, '_> {
         leaf.of == NamesOf::Series && self.database.epochs.len() == 1 && !is_both
     }
 
-    /// Fails with [`Code::OverLimit`] once the lists take more than `bytes_max`.
-    async fn list_lengths(
-        &self,
-        leaves: &[NamesLeaf],
-        shards: &[ShardId],
-        bytes_max: usize,
-    ) -> Result<Vec<usize>, Failure> {
-        let QueryDriver { router, handle, .. } = &*self.driver;
+    /// Fails with [`Code::OverLimit`] once the lists take more than [`BATCH_BYTES_MAX`].
+    async fn list_lengths(&self, leaves: &[NamesLeaf], shards: &[ShardId]) -> Result<Vec<usize>, Failure> {
+        let handle = &self.driver.handle;
         let context = self.driver.context();
         let mut lengths = Vec::new();
         for call in calls(leaves.iter().cloned().enumerate().collect(), list_call_bytes(&self.map)) {
             let asked = call.into_iter().map(|(_, list)| list).collect();
-            let (lists, _) = router
+            let (lists, _) = context
                 .cluster
-                .name_lists(&context, shards, self.database.id, asked, &|bytes| {
-                    if bytes <= bytes_max { handle.reserve(bytes) } else { Err(too_large(&leaves[0], bytes_max)) }
-                })
+                .name_lists(&context, shards, self.database.id, asked, &|bytes| hold(handle, bytes, BATCH_BYTES_MAX))
                 .await?;
             lengths.extend(lists.into_iter().map(|names| names.len()));
         }
@@ -245,19 +240,6 @@ impl CardinalityCounter<'_, '_> {
             tags: tags.into_sorted(|(measurement, name), values| TagCardinality { measurement, name, values }),
         }
     }
-}
-
-fn too_large(leaf: &NamesLeaf, bytes_max: usize) -> Failure {
-    let names = match &leaf.of {
-        NamesOf::Values(tag) => format!("values of tag {tag:?}"),
-        _ => "series".to_owned(),
-    };
-    let text = format!(
-        "the {names} in measurement {:?} take more than {} MiB: count a part, by SHOW ... CARDINALITY with WHERE",
-        leaf.plan.measurement,
-        bytes_max >> 20
-    );
-    Failure::new(Code::OverLimit, text)
 }
 
 /// The keys with the largest counts, and totals over all keys. A count of zero is left out.

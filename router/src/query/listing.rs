@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_client::Map;
 use meridian_language::{NamesLeaf, NamesOf, QueryHandle};
 use meridian_proto::v1;
+use meridian_query::Plan;
 use meridian_types::{Access, ClusterVersion, Code, Failure, TimeRange};
 
 use super::{QueryDriver, compute};
@@ -19,7 +20,7 @@ const CALL_BYTES: usize = 8 << 20;
 /// Bytes of a list in a call, besides its plan and its tag.
 const LIST_BYTES: usize = 32;
 /// Limit on the memory of all lists of one request.
-pub(super) const HELD_BYTES_MAX: usize = 256 << 20;
+const HELD_BYTES_MAX: usize = 256 << 20;
 
 impl<T: Send> QueryDriver<'_, T> {
     /// Returns a sorted list for each leaf.
@@ -43,6 +44,10 @@ impl<T: Send> QueryDriver<'_, T> {
             }
             let database = self.database(map, &leaf.database, NAMES_ACCESS)?;
             let range = leaf.plan.range;
+            if is_all_tags(&leaf) {
+                // Shards know these without a search. The range only chooses the shards.
+                leaf.plan.range = TimeRange::ALL;
+            }
             let shards =
                 sources.entry((database.id, range.start(), range.end())).or_insert_with(|| database.shards_in(range));
             by_shards.entry((database.id, shards.clone())).or_default().push((number, leaf));
@@ -54,10 +59,11 @@ impl<T: Send> QueryDriver<'_, T> {
             let is_quick = leaves.len() <= INLINE_LEAVES_MAX;
             for call in compute(&self.router.env, is_quick, move || calls(leaves, call_bytes)).await {
                 let (numbers, asked): (Vec<_>, Vec<_>) = call.into_iter().unzip();
-                let (found, bytes) = self
-                    .router
+                let (found, bytes) = context
                     .cluster
-                    .name_lists(&context, &shards, database, asked, &|more| hold(&self.handle, held + more))
+                    .name_lists(&context, &shards, database, asked, &|more| {
+                        hold(&self.handle, held + more, HELD_BYTES_MAX)
+                    })
                     .await?;
                 held += bytes;
                 numbers.into_iter().zip(found).for_each(|(number, names)| lists[number] = Vec::from_iter(names));
@@ -74,8 +80,8 @@ impl<T: Send> QueryDriver<'_, T> {
         leaves: &[NamesLeaf],
         mut missing: BTreeSet<String>,
     ) -> Result<Vec<Vec<String>>, Failure> {
-        let cluster = &self.router.cluster;
         let context = self.context();
+        let cluster = &context.cluster;
         let mut by_database = BTreeMap::new();
         let mut lists = Vec::new();
         for leaf in leaves {
@@ -99,24 +105,29 @@ impl<T: Send> QueryDriver<'_, T> {
 
     /// Lists the tags of a whole measurement at the cost of a short scan. Returns `None` if that is not possible.
     async fn all_tags(&mut self, map: &Map, leaf: &NamesLeaf) -> Result<Option<Vec<String>>, Failure> {
-        let has_conditions = !leaf.plan.matchers.is_empty() || leaf.plan.predicate.is_some();
-        if leaf.of != NamesOf::Tags || has_conditions || leaf.plan.includes_metric || leaf.plan.range != TimeRange::ALL
-        {
+        if !is_all_tags(leaf) {
             return Ok(None);
         }
         let database = self.database(map, &leaf.database, NAMES_ACCESS)?;
         let shards = database.shards_in(leaf.plan.range);
-        let tags =
-            self.router.cluster.scan_tags(&self.context(), &shards, database.id, &leaf.plan.encode().into()).await?;
+        let context = self.context();
+        let tags = context.cluster.scan_tags(&context, &shards, database.id, &leaf.plan.encode().into()).await?;
         Ok(tags.map(|tags| tags.into_iter().take(leaf.limit.unwrap_or(usize::MAX)).collect()))
     }
 }
 
-fn hold(handle: &QueryHandle, bytes: usize) -> Result<(), Failure> {
-    if bytes <= HELD_BYTES_MAX {
+/// True if the answer may be all tags that the measurement has in the shards of the leaf's range.
+fn is_all_tags(NamesLeaf { of, plan, .. }: &NamesLeaf) -> bool {
+    let is_whole = plan.matchers.is_empty() && plan.predicate.is_none() && !plan.includes_metric;
+    is_whole && (*of == NamesOf::PossibleTags || *of == NamesOf::Tags && plan.range == TimeRange::ALL)
+}
+
+/// Reserves the memory of lists, up to a limit.
+pub(super) fn hold(handle: &QueryHandle, bytes: usize, bytes_max: usize) -> Result<(), Failure> {
+    if bytes <= bytes_max {
         return handle.reserve(bytes);
     }
-    let text = format!("the list takes more than {} MiB: set a limit, or ask for fewer series", HELD_BYTES_MAX >> 20);
+    let text = format!("the list takes more than {} MiB: set a limit, or ask for fewer series", bytes_max >> 20);
     Err(Failure::new(Code::OverLimit, text))
 }
 
@@ -139,16 +150,7 @@ pub(super) fn calls(leaves: Vec<(usize, NamesLeaf)>, call_bytes: usize) -> Vec<V
         } else {
             conditions = (plan.matchers.clone(), plan.predicate.clone());
         }
-        let any = of == NamesOf::AnySeries;
-        let (of, tag) = match of {
-            NamesOf::Tags | NamesOf::KnownTags(_) => (v1::NamesOf::Tags, String::new()),
-            NamesOf::Values(tag) => (v1::NamesOf::Values, tag),
-            NamesOf::Fields => (v1::NamesOf::Fields, String::new()),
-            NamesOf::FieldSeries => (v1::NamesOf::FieldSeries, String::new()),
-            NamesOf::Series | NamesOf::AnySeries => (v1::NamesOf::Series, String::new()),
-        };
-        let limit = limit.map(|limit| limit as u64);
-        let list = v1::NameList { plan: plan.encode().into(), of: of.into(), tag, limit, same_conditions, any };
+        let list = v1::NameList { same_conditions, ..name_list(&plan, of, limit) };
         bytes += LIST_BYTES + list.plan.len() + list.tag.len();
         call.push((number, list));
         if bytes >= call_bytes {
@@ -160,9 +162,23 @@ pub(super) fn calls(leaves: Vec<(usize, NamesLeaf)>, call_bytes: usize) -> Vec<V
     calls
 }
 
+/// Encodes the request for one list.
+pub(super) fn name_list(plan: &Plan, of: NamesOf, limit: Option<usize>) -> v1::NameList {
+    let any = of == NamesOf::AnySeries;
+    let (of, tag) = match of {
+        NamesOf::Tags | NamesOf::PossibleTags | NamesOf::KnownTags(_) => (v1::NamesOf::Tags, String::new()),
+        NamesOf::Values(tag) => (v1::NamesOf::Values, tag),
+        NamesOf::Fields => (v1::NamesOf::Fields, String::new()),
+        NamesOf::FieldSeries => (v1::NamesOf::FieldSeries, String::new()),
+        NamesOf::Series | NamesOf::AnySeries => (v1::NamesOf::Series, String::new()),
+    };
+    let limit = limit.map(|limit| limit as u64);
+    v1::NameList { plan: plan.encode().into(), of: of.into(), tag, limit, same_conditions: false, any }
+}
+
 #[cfg(test)]
 mod tests {
-    use meridian_query::{MatchOp, Matcher, Plan};
+    use meridian_query::{MatchOp, Matcher};
     use meridian_types::FieldType;
 
     use super::*;

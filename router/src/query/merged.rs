@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_client::{Database, Scan};
 use meridian_env::Env;
+use meridian_language::QueryHandle;
 use meridian_query::{ExecError, Merge, Plan, Row, StepBatch, StepMerge, StepPlan, StepQuery, StepSeries};
 use meridian_types::{ClusterVersion, Failure, Timestamp, Witness};
 use parking_lot::Mutex;
@@ -80,6 +81,7 @@ pub(super) struct MergedSteps {
     /// Shared with one job at a time, which is awaited.
     merge: Arc<Mutex<StepMerge>>,
     bytes_received: usize,
+    handle: QueryHandle,
 }
 
 impl MergedSteps {
@@ -89,7 +91,7 @@ impl MergedSteps {
         database: &Database,
         mut query: StepQuery,
     ) -> Result<Self, Failure> {
-        let starts = database.epochs.iter().map(|epoch| epoch.range.start());
+        let starts = database.epochs.iter().skip(1).map(|epoch| epoch.range.start());
         let inside = starts.filter(|time| query.sources.first().is_some_and(|source| source.range.contains(*time)));
         query.epochs = inside.map(Timestamp::nanos).collect();
         let version = driver.map.map().cluster_version();
@@ -97,7 +99,7 @@ impl MergedSteps {
         let (plan, bytes) = compute(&driver.router.env, is_quick, move || encoded_plan(query, version)).await?;
         let scans = driver.scan(database, plan.grid.range(), bytes).await?;
         let merge = Arc::new(Mutex::new(StepMerge::new(Arc::clone(&plan), scans.len())));
-        Ok(Self { plan, scans, merge, bytes_received: 0 })
+        Ok(Self { plan, scans, merge, bytes_received: 0, handle: driver.handle.clone() })
     }
 
     pub(super) fn plan(&self) -> &Arc<StepPlan> {
@@ -121,8 +123,10 @@ impl MergedSteps {
         self.bytes_received += bytes;
         let plan = Arc::clone(&self.plan);
         let merge = Arc::clone(&self.merge);
-        compute(env, self.bytes_received <= INLINE_BYTES_MAX, move || merge_steps(&plan, &mut merge.lock(), batches))
-            .await
+        let is_quick = self.bytes_received <= INLINE_BYTES_MAX;
+        let series = compute(env, is_quick, move || merge_steps(&plan, &mut merge.lock(), batches)).await?;
+        self.handle.reserve(self.merge.lock().crossing_bytes())?;
+        Ok(series)
     }
 }
 

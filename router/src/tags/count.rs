@@ -1,8 +1,14 @@
 //! Counts the rows that a delete would remove, and finds the conditions that no series fulfils. Clients ask for this
 //! before a delete, and after a query that has found no rows.
 
+use std::sync::Arc;
+
+use meridian_client::Database;
+use meridian_language::{QueryHandle, may_be_metric};
 use meridian_proto::v1;
-use meridian_types::{Access, Failure};
+use meridian_query::{Plan, Selection};
+use meridian_types::metrics::VALUE_FIELD;
+use meridian_types::{Access, Failure, FieldType};
 use prost::Message;
 
 use super::TagRequest;
@@ -41,21 +47,53 @@ impl RouterState {
     }
 
     async fn count_all(&self, context: &RequestContext, request: v1::CountRequest) -> Result<v1::CountReply, Failure> {
-        let v1::CountRequest { database, measurement, matchers, range } = request;
+        let v1::CountRequest { database, measurement, matchers, range, .. } = request;
         let (map, database) = self.newest_database(context, &database, &[Access::Read, Access::Delete]).await?;
         let mut slots = Vec::new();
         self.usage.admit_query(&map, &database.name, &mut slots)?;
-        if range.is_some() {
-            let delete = v1::DeleteRequest {
-                measurement: Some(measurement.clone()),
-                matchers: matchers.clone(),
-                range,
-                ..Default::default()
-            };
-            let selection = self.resolve_measurement(context, &map, &database, selection(&delete)?).await?;
-            self.check_tags(context, &database, TagRequest::Delete(&selection)).await?;
+        if range.is_none() {
+            return context.cluster.count(context, database.id, (&measurement, &matchers), None).await;
         }
-        let range = range.map(TryInto::try_into).transpose()?;
-        self.cluster.count(context, database.id, (&measurement, &matchers), range).await
+        let delete =
+            v1::DeleteRequest { measurement: Some(measurement.clone()), matchers, range, ..Default::default() };
+        let asked = selection(&delete)?;
+        let resolved = self.resolve_measurement(context, &map, &database, asked.clone()).await?;
+        self.check_tags(context, &database, TagRequest::Delete(&resolved)).await?;
+        let mut reply =
+            context.cluster.count(context, database.id, (&measurement, &delete.matchers), Some(asked.range)).await?;
+        // The count may have met a newer epoch.
+        let newer = self.cluster.map().databases.get(&database.name).filter(|newer| newer.id == database.id).cloned();
+        let database = newer.unwrap_or(database);
+        if spans_epochs(&reply, &database) {
+            reply.series = self.count_series(context, &database, &measurement, asked).await?;
+        }
+        Ok(reply)
     }
+
+    /// Counts each series once, in however many shards it has rows.
+    async fn count_series(
+        &self,
+        context: &RequestContext,
+        database: &Database,
+        measurement: &str,
+        selection: Selection,
+    ) -> Result<u64, Failure> {
+        // For a list of series any field will do.
+        let plan = Plan::builder(measurement, selection.range)
+            .fields([(VALUE_FIELD.to_owned(), FieldType::F64)])
+            .include_metric(may_be_metric(measurement))
+            .keep_name_tag(may_be_metric(measurement))
+            .matchers(selection.matchers)
+            .build()
+            .map_err(|error| Failure::new(error.code(), error.to_string()))?;
+        let list = v1::NameList { plan: plan.encode().into(), of: v1::NamesOf::Series.into(), ..Default::default() };
+        let handle = QueryHandle::new(Arc::clone(&self.query_memory));
+        Ok(context.count_names(&handle, &database.shards_in(plan.range), database.id, list).await? as u64)
+    }
+}
+
+/// True if the counted rows lie in more than one epoch.
+fn spans_epochs(reply: &v1::CountReply, database: &Database) -> bool {
+    let mut starts = database.epochs.iter().map(|epoch| epoch.range.start().nanos());
+    reply.first.zip(reply.last).is_some_and(|(first, last)| starts.any(|start| first < start && start <= last))
 }

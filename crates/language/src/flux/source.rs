@@ -290,12 +290,6 @@ impl Source {
         Ok(NamesLeaf { database, of, plan, limit: None })
     }
 
-    /// Returns the request for a superset of a leaf's tags. Shards know those of a whole measurement without a search.
-    pub(crate) fn possible_tags(&self, leaf: &SourceLeaf) -> Result<NamesLeaf> {
-        let range = if leaf.conditions.is_empty() && !leaf.includes_metric { TimeRange::ALL } else { leaf.range };
-        self.names(&SourceLeaf { range, ..leaf.clone() }, NamesOf::Tags)
-    }
-
     fn hints(&self, fields: usize) -> Result<PlanHints> {
         let Some((rule, windows)) = &self.candidates else { return Ok(PlanHints::default()) };
         let (window, borders) = self.plan_windows(windows.as_ref())?;

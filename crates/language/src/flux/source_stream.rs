@@ -11,8 +11,8 @@ use super::reader::LeafReader;
 use super::source::{Shape, Source, SourceLeaf, check_field_count, is_tag};
 use super::steps::ColumnTest;
 use super::stream::{Chunk, HeldBytes, Interrupt, Partition, Pulled, RunContext, StreamEvent, TableStream};
-use crate::catalogue::NamesLeaf;
 use crate::catalogue::metric_view::MetricView;
+use crate::catalogue::{NamesLeaf, NamesOf};
 use crate::fault::{Fault, Result};
 use crate::query_run::RunRequest;
 use crate::scalar::Scalar;
@@ -49,7 +49,7 @@ impl SourceStream {
         let leaves = source.leaves(&*setup.graph.catalogue, metrics, &setup.held.scratch())?;
         check_field_count(leaves.iter().map(|leaf| leaf.fields.len()).sum())?;
         let listed = leaves.iter().filter(|_| setup.is_partitioned && source.group.is_none());
-        let tag_lists = listed.map(|leaf| source.possible_tags(leaf)).collect::<Result<_>>()?;
+        let tag_lists = listed.map(|leaf| source.names(leaf, NamesOf::PossibleTags)).collect::<Result<_>>()?;
         Ok(Self {
             source: Arc::clone(source),
             held: setup.held.sibling(),

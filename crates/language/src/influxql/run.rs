@@ -75,6 +75,7 @@ struct InfluxqlRun {
     writer: AnswerWriter,
     /// True if the query is short, and one `SELECT` without subqueries.
     is_simple: bool,
+    has_changes: bool,
     /// True if the last part was full before all rows at hand were used.
     has_rows_left: bool,
     is_done: bool,
@@ -144,6 +145,7 @@ impl InfluxqlRun {
             matches!(&statements[..], [(_, Statement::Select(select))] if select.sources.iter().all(is_measurement));
         Ok(Self {
             is_simple: query.is_short() && is_one,
+            has_changes: statements.iter().any(|(_, statement)| is_change(statement)),
             writer: AnswerWriter::new(query.format, query.epoch, context.held.sibling()),
             query,
             now,
@@ -160,7 +162,7 @@ impl InfluxqlRun {
     }
 
     fn begin(&mut self, place: Range<usize>, statement: Statement) -> Result<StatementRun> {
-        let is_change = !matches!(statement, Statement::Select(_) | Statement::Show(_) | Statement::Refused(_));
+        let is_change = is_change(&statement);
         if is_change && !self.query.may_change {
             return Err(Fault::new(
                 "this statement changes something: send it by POST, and without explain or read_only",
@@ -282,6 +284,10 @@ impl InfluxqlRun {
     }
 }
 
+fn is_change(statement: &Statement) -> bool {
+    !matches!(statement, Statement::Select(_) | Statement::Show(_) | Statement::Refused(_))
+}
+
 fn check_retention(retention: Duration) -> Result<()> {
     match (1..RETENTION_NANOS_MIN).contains(&retention.nanos()) {
         false => Ok(()),
@@ -326,6 +332,10 @@ impl QueryRun for InfluxqlRun {
             _ => Ok(()),
         };
         taken.or_else(|fault| self.failed(fault.in_text(&self.query.text)))
+    }
+
+    fn has_changes(&self) -> bool {
+        self.has_changes
     }
 
     fn work_for(&self, rows: usize) -> Option<usize> {

@@ -155,6 +155,11 @@ impl World {
         let series = seen.series(&leaf.plan).into_iter();
         let names: BTreeSet<String> = match &leaf.of {
             NamesOf::Tags => series.flat_map(|key| key.tags().map(|(name, _)| name.to_owned())).collect(),
+            NamesOf::PossibleTags => {
+                let mut all = NamesLeaf { of: NamesOf::Tags, ..leaf.clone() };
+                all.plan.range = meridian_types::TimeRange::ALL;
+                return self.names(&all);
+            }
             NamesOf::Values(tag) => series.map(|key| key.tag(tag).to_owned()).filter(|text| !text.is_empty()).collect(),
             NamesOf::AnySeries => series.map(|_| "any".to_owned()).collect(),
             NamesOf::KnownTags(names) => {

@@ -269,6 +269,22 @@ proptest! {
         prop_assert_eq!(worded(&plan, answer), reference(&question(&plan), &points));
     }
 
+    /// Each epoch has two shards of its own, and only those of the epochs in the plan's range are asked.
+    #[test]
+    fn any_cut_at_borders_gives_the_reference(
+        plan in plans(), mut points in points(), borders in prop::collection::btree_set(-30..30_i64, 1..4),
+        slots: [[bool; 4]; 4], nodes in 1..4_usize, rows_max in 1..5_usize,
+    ) {
+        for (series, time, shard, _) in &mut points {
+            let epoch = borders.range(..=*time).count();
+            *shard = 2 * epoch + usize::from(slots[epoch][*series]);
+        }
+        let first = borders.range(..=plan.range.start().nanos()).count();
+        let last = borders.range(..plan.range.end().nanos()).count();
+        let shards = shards_of(&plan, &points, 8, false).drain(2 * first..2 * last + 2).collect();
+        prop_assert_eq!(worded(&plan, answer(&plan, shards, nodes, rows_max, 0)), reference(&question(&plan), &points));
+    }
+
     #[test]
     fn the_newer_parts_of_a_plan_say_the_same_in_another_way(
         plan in plans(), points in points(), shards in 1..5_usize, nodes in 1..4_usize,

@@ -2,14 +2,16 @@
 //!
 //! ```text
 //! version:u8 record*
-//! record: 1 source:u32 tags:[str] step:u32 state       state of a series at a step, of some of the samples
+//! record: 1 fragment                                   states of a series at steps that cross a border
 //!         2 source:u32 tags:[str] cells                values of a group at all steps
 //!         3 source:u32 tags:[str] cells                some values of a group, of which the next record has more
 //! ```
-//! The notation is that of `batch.rs`, and `cells.rs` has the cells. The version is 2, or 1 for a downgraded plan. Tags
-//! are names and values in turn. All states come before the first group, and groups come in the order of the answer.
+//! The notation is that of `batch.rs`; `fragment.rs` and `cells.rs` have the rest. The version is 2, or 1 for a
+//! downgraded plan. Tags are names and values in turn. All fragments come before the first group, and groups come in
+//! the order of the answer.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
 use meridian_types::limits;
@@ -17,20 +19,20 @@ use meridian_types::limits;
 use super::StepPlan;
 use super::across::SeriesPlace;
 use super::cells::Cells;
+use super::fragment::{EncodedFragment, Fragment, FragmentSlice};
 use super::plan::GroupKey;
-use super::state::SeriesState;
 use crate::ExecError;
-use crate::batch::{BATCH_BYTES_MAX, ROW_BYTES_MAX};
+use crate::batch::BATCH_BYTES_MAX;
 use crate::place::Group;
 use crate::wire::{DecodeError, Reader, put_bytes, put_len};
 
-/// Limit on the values and states that one shard holds for a query.
+/// Limit on the values that one shard holds for a query.
 pub(super) const VALUES_MAX: usize = 4 * limits::QUERY_WINDOWS_MAX;
 /// Limit on the steps of all groups in one batch. A step without a value takes a bit there, but a cell in memory.
 pub(super) const BATCH_STEPS_MAX: usize = 1 << 17;
-/// Memory of a value or state, about.
-const VALUE_BYTES: usize = 32;
-const STATE: u8 = 1;
+/// Memory of a value, about.
+pub(super) const VALUE_BYTES: usize = 32;
+const FRAGMENT: u8 = 1;
 const GROUP: u8 = 2;
 const PART: u8 = 3;
 
@@ -38,32 +40,40 @@ const PART: u8 = 3;
 #[derive(Debug)]
 pub struct StepAnswer {
     plan: Arc<StepPlan>,
-    /// States of the series at steps that see samples of several epochs.
-    states: BTreeMap<SeriesPlace, Vec<(u32, SeriesState)>>,
+    /// The least is on top. The last one of a slice has the number of its input.
+    fragments: BinaryHeap<Reverse<(EncodedFragment, Option<usize>)>>,
+    fragment_bytes: usize,
+    /// An input whose slice is used up. Its next series may come before all that are here.
+    due: Option<usize>,
     pub(super) groups: BTreeMap<GroupKey, Cells>,
-    /// Number of states and values.
+    /// Number of values.
     count: usize,
 }
 
 impl StepAnswer {
-    pub(super) fn new(plan: Arc<StepPlan>) -> Self {
-        Self { plan, states: BTreeMap::new(), groups: BTreeMap::new(), count: 0 }
+    /// Returns the answer of no shard.
+    pub fn new(plan: Arc<StepPlan>) -> Self {
+        Self { plan, fragments: BinaryHeap::new(), fragment_bytes: 0, due: None, groups: BTreeMap::new(), count: 0 }
     }
 
-    /// Adds states of a series, each with its step.
-    pub(super) fn add_states(
-        &mut self,
-        source: u32,
-        tags: Group,
-        states: Vec<(u32, SeriesState)>,
-    ) -> Result<(), ExecError> {
-        let bytes = states.iter().map(|(_, state)| state.encoded_len()).max().unwrap_or_default();
-        if bytes > ROW_BYTES_MAX / 2 {
-            return Err(ExecError::RowTooLarge { bytes, limit: ROW_BYTES_MAX / 2 });
-        }
-        self.count_values(states.len())?;
-        self.states.entry((source, tags)).or_default().extend(states);
-        Ok(())
+    /// Adds a slice of a shard that is not finished. The caller chooses the number of this input. Panics if the slice
+    /// is empty.
+    pub fn add_slice(&mut self, input: usize, slice: FragmentSlice) {
+        let mut fragments = BinaryHeap::from(slice.fragments);
+        let last = fragments.pop().expect("a shard pauses only for the size of its fragments");
+        self.fragment_bytes += last.bytes();
+        self.fragments.push(Reverse((last, Some(input))));
+        self.add_fragments(fragments.into_vec());
+    }
+
+    pub(super) fn add_fragments(&mut self, fragments: Vec<EncodedFragment>) {
+        self.fragment_bytes += fragments.iter().map(EncodedFragment::bytes).sum::<usize>();
+        self.fragments.extend(fragments.into_iter().map(|fragment| Reverse((fragment, None))));
+    }
+
+    /// Returns the input that must add its next slice, or join its answer, before the next batch is taken.
+    pub fn take_due(&mut self) -> Option<usize> {
+        self.due.take()
     }
 
     /// Counts further values against the limit.
@@ -74,56 +84,52 @@ impl StepAnswer {
 
     /// Returns about how much memory the answer took before its first batch.
     pub fn bytes(&self) -> usize {
-        self.count * VALUE_BYTES
+        self.count * VALUE_BYTES + self.fragment_bytes
     }
 
     /// Returns the cost of encoding the whole answer, as a number of rows that take about as long.
     pub fn cost_in_rows(&self) -> usize {
-        self.groups.len() + if self.plan.has_cheap_steps() { self.count / 16 } else { self.count }
+        self.groups.len() + if self.plan.has_cheap_steps() { self.count / 16 } else { self.bytes() / VALUE_BYTES }
     }
 
-    /// Merges the answers of several shards to one plan.
-    pub fn merged(plan: &Arc<StepPlan>, answers: Vec<Self>) -> Self {
-        let merged = answers.into_iter().reduce(|mut merged, answer| {
-            merged.count += answer.count;
-            for (series, states) in answer.states {
-                merged.states.entry(series).or_default().extend(states);
+    /// Adds the answer of a finished shard to the same plan.
+    pub fn join(&mut self, mut other: Self) {
+        self.count += other.count;
+        self.fragment_bytes += other.fragment_bytes;
+        self.fragments.append(&mut other.fragments);
+        if self.groups.is_empty() {
+            self.groups = other.groups;
+            return;
+        }
+        for (place, cells) in other.groups {
+            match self.groups.get_mut(&place) {
+                Some(known) => known.join(cells),
+                None => drop(self.groups.insert(place, cells)),
             }
-            for (place, cells) in answer.groups {
-                match merged.groups.get_mut(&place) {
-                    Some(known) => known.join(cells),
-                    None => drop(merged.groups.insert(place, cells)),
-                }
-            }
-            merged
-        });
-        merged.unwrap_or_else(|| Self::new(Arc::clone(plan)))
+        }
     }
 
     /// True if all batches have been taken.
     pub fn is_done(&self) -> bool {
-        self.states.is_empty() && self.groups.is_empty()
+        self.due.is_none() && self.fragments.is_empty() && self.groups.is_empty()
     }
 
     /// Removes the next part of the answer, and encodes it for [`StepBatch::decode`]. Takes about 1 MiB, unless one
-    /// record is larger.
+    /// record is larger or an input becomes due.
     pub fn next_batch(&mut self) -> Vec<u8> {
         let mut out = vec![version(&self.plan)];
         let mut steps = 0;
-        while out.len() < BATCH_BYTES_MAX && steps < BATCH_STEPS_MAX {
-            if let Some(mut series) = self.states.first_entry() {
-                if let Some((step, state)) = series.get_mut().pop() {
-                    let (source, tags) = series.key();
-                    put_head(&mut out, STATE, *source, tags);
-                    out.extend_from_slice(&step.to_le_bytes());
-                    state.put(&mut out);
-                } else {
-                    series.remove();
-                }
+        while out.len() < BATCH_BYTES_MAX && steps < BATCH_STEPS_MAX && self.due.is_none() {
+            if let Some(Reverse((fragment, due))) = self.fragments.pop() {
+                self.due = due;
+                self.fragment_bytes -= fragment.bytes();
+                out.push(FRAGMENT);
+                fragment.put(&mut out);
             } else if let Some((place, cells)) = self.groups.pop_first() {
                 steps += self.plan.grid.count;
                 let (part, rest) = cells.split();
-                put_head(&mut out, if rest.is_some() { PART } else { GROUP }, place.source, &place.tags);
+                out.push(if rest.is_some() { PART } else { GROUP });
+                put_series(&mut out, place.source, &place.tags);
                 part.put(&self.plan, &mut out);
                 self.groups.extend(rest.map(|rest| (place, rest)));
             } else {
@@ -138,11 +144,6 @@ fn version(plan: &StepPlan) -> u8 {
     if plan.is_downgraded { 1 } else { 2 }
 }
 
-fn put_head(out: &mut Vec<u8>, kind: u8, source: u32, tags: &[String]) {
-    out.push(kind);
-    put_series(out, source, tags);
-}
-
 pub(super) fn put_series(out: &mut Vec<u8>, source: u32, tags: &[String]) {
     out.extend_from_slice(&source.to_le_bytes());
     put_len(out, tags.len());
@@ -152,7 +153,7 @@ pub(super) fn put_series(out: &mut Vec<u8>, source: u32, tags: &[String]) {
 /// A part of an answer, as a router gets it.
 #[derive(Debug)]
 pub struct StepBatch {
-    pub(super) states: Vec<(SeriesPlace, (u32, SeriesState))>,
+    pub(super) fragments: Vec<Fragment>,
     pub(super) groups: Vec<GroupPart>,
 }
 
@@ -170,17 +171,12 @@ impl StepBatch {
     pub fn decode(plan: &StepPlan, bytes: &[u8]) -> Result<Self, DecodeError> {
         const WHAT: &str = "an answer at steps";
         let reader = &mut Reader::new(bytes, version(plan))?;
-        let mut batch = Self { states: Vec::new(), groups: Vec::new() };
+        let mut batch = Self { fragments: Vec::new(), groups: Vec::new() };
         while reader.end(WHAT).is_err() {
-            let kind = reader.u8(WHAT)?;
-            let (source, tags) = read_series(plan, reader)?;
-            match kind {
-                STATE => {
-                    let step = reader.u32(WHAT)?;
-                    reader.check(((step as usize) < plan.grid.count).then_some(()), WHAT)?;
-                    batch.states.push(((source, tags), (step, SeriesState::take(plan.function, reader)?)));
-                }
-                GROUP | PART => {
+            match reader.u8(WHAT)? {
+                FRAGMENT => batch.fragments.push(Fragment::take(plan, reader)?),
+                kind @ (GROUP | PART) => {
+                    let (source, tags) = read_series(plan, reader)?;
                     let is_full = batch.groups.len() * plan.grid.count >= BATCH_STEPS_MAX;
                     reader.check((!is_full).then_some(()), "the number of groups")?;
                     let (place, cells) = (plan.place(tags, source), Cells::take(plan, reader)?);

@@ -31,14 +31,30 @@ pub(super) enum Cells {
 impl Cells {
     /// Returns the states of a group without series.
     pub(super) fn new(plan: &StepPlan) -> Self {
-        let steps = plan.grid.count;
-        match plan.across {
+        Self::with_steps(plan.across, plan.grid.count)
+    }
+
+    /// Like [`Cells::new`], for only some of a plan's steps.
+    pub(super) fn with_steps(across: Option<Across>, steps: usize) -> Self {
+        match across {
             None | Some(Across::Min | Across::Max | Across::Count | Across::Group) => {
-                Self::Values(plan.across, vec![None; steps])
+                Self::Values(across, vec![None; steps])
             }
             Some(across) if across.keeps_many() => Self::Many(across, vec![Many::new(across); steps]),
             Some(across) => Self::Sums(across, (0..steps).map(|_| CompactMoments::default()).collect()),
         }
+    }
+
+    /// Turns the cells of only these steps into those of all steps.
+    pub(super) fn scattered(self, plan: &StepPlan, steps: &[usize]) -> Self {
+        let mut all = Self::new(plan);
+        match (&mut all, self) {
+            (Self::Values(_, all), Self::Values(_, some)) => scatter(all, steps, some),
+            (Self::Sums(_, all), Self::Sums(_, some)) => scatter(all, steps, some),
+            (Self::Many(_, all), Self::Many(_, some)) => scatter(all, steps, some),
+            _ => unreachable!("states of one aggregate are of one kind"),
+        }
+        all
     }
 
     /// Adds the values of a series. Returns the number of further values that are held, beyond one for each step.
@@ -143,6 +159,10 @@ impl Cells {
         }?;
         Ok(taken)
     }
+}
+
+fn scatter<T>(all: &mut [T], steps: &[usize], some: Vec<T>) {
+    steps.iter().zip(some).for_each(|(step, cell)| all[*step] = cell);
 }
 
 #[inline]

@@ -1,7 +1,6 @@
 //! Runs a plan with steps over the series of one shard. Holds the samples of one series, as far as later steps see
-//! them, and the states of all groups.
+//! them, the states of all groups, and the fragments that are not taken yet.
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use meridian_types::{Map, SeriesKey};
@@ -9,10 +8,10 @@ use meridian_types::{Map, SeriesKey};
 use super::StepPlan;
 use super::answer::StepAnswer;
 use super::cells::Cells;
+use super::fragment::FragmentSlice;
 use super::plan::GroupKey;
 use super::samples::Samples;
-use super::sliding::{StepValue, slide};
-use super::state::SeriesState;
+use super::sliding::{StepValue, slide, slide_states};
 use crate::condition::Filter;
 use crate::place::pairs_of;
 use crate::{ExecError, NeededRange, SeriesRows};
@@ -32,6 +31,7 @@ pub struct StepExecution {
     values: Vec<StepValue>,
     /// Groups by [`StepPlan::group_bytes`]. They go into the answer at the end.
     groups: Map<Vec<u8>, (GroupKey, Cells)>,
+    fragments: FragmentSlice,
     answer: StepAnswer,
 }
 
@@ -46,6 +46,7 @@ impl StepExecution {
             samples: Samples::new(plan.function),
             values: Vec::new(),
             groups: Map::default(),
+            fragments: FragmentSlice::default(),
             answer: StepAnswer::new(Arc::clone(&plan)),
             plan,
         }
@@ -58,7 +59,7 @@ impl StepExecution {
 
     /// Returns about how much memory the answer so far takes.
     pub fn bytes(&self) -> usize {
-        self.answer.bytes()
+        self.answer.bytes() + self.fragments.bytes()
     }
 
     /// Adds the rows of a series of this source, or a part of them. The parts of one series follow each other, in the
@@ -67,10 +68,9 @@ impl StepExecution {
     /// Panics if the rows break the contract of [`SeriesRows`] about the source's fields.
     pub fn push(&mut self, source: usize, rows: SeriesRows) -> Result<(), ExecError> {
         if source != self.source as usize {
-            self.answer_before(i64::MAX)?;
+            self.close_series()?;
             self.source = source as u32;
             self.filter = Filter::new(&self.plan.sources[source]);
-            self.open = None;
         }
         let rows = self.filter.apply(rows);
         let (Some(Some(column)), Some(oldest)) = (rows.columns.first(), rows.times.first()) else { return Ok(()) };
@@ -84,9 +84,23 @@ impl StepExecution {
         Ok(())
     }
 
-    /// Returns the answer of the shard.
-    pub fn finish(mut self) -> Result<StepAnswer, ExecError> {
+    /// Ends the last series, and returns the memory of the fragments that are not taken yet.
+    pub fn close_series(&mut self) -> Result<usize, ExecError> {
         self.answer_before(i64::MAX)?;
+        self.open = None;
+        Ok(self.fragments.bytes())
+    }
+
+    /// Removes the fragments of the closed series, for [`StepAnswer::add_slice`]. All further series must be of later
+    /// sources, or have greater keys.
+    pub fn take_slice(&mut self) -> FragmentSlice {
+        std::mem::take(&mut self.fragments)
+    }
+
+    /// Returns the answer of the shard, without the slices that were taken.
+    pub fn finish(mut self) -> Result<StepAnswer, ExecError> {
+        self.close_series()?;
+        self.answer.add_fragments(self.fragments.fragments);
         self.answer.groups = self.groups.into_values().collect();
         Ok(self.answer)
     }
@@ -98,41 +112,24 @@ impl StepExecution {
         let steps = *next..plan.grid.steps_before(time);
         *next = steps.end;
         self.values.clear();
-        if !steps.is_empty() {
-            slide(&self.samples, plan.ahead, &plan.grid, steps.clone(), &mut self.values);
+        let mut from = steps.start;
+        for run in plan.crossing_runs(steps.clone()) {
+            slide(&self.samples, plan.ahead, &plan.grid, from..run.start, &mut self.values);
+            from = run.end;
+            let series = (self.source, key.clone());
+            slide_states(&self.samples, &plan.grid, run, |step, state| self.fragments.push(&series, step, &state))?;
         }
-        let states = states_across_epochs(plan, &self.samples, steps);
+        slide(&self.samples, plan.ahead, &plan.grid, from..steps.end, &mut self.values);
         self.samples.forget_up_to(if *next < plan.grid.count { plan.grid.start(*next) } else { i64::MAX });
-        if !states.is_empty() {
-            self.values.retain(|(step, _)| plan.cuts(*step).is_empty());
-            self.answer.add_states(self.source, pairs_of(key, |_| true), states)?;
-        }
         if self.values.is_empty() {
             return Ok(());
         }
         let mut held = 0;
         let (_, cells) = self.groups.entry(plan.group_bytes(self.source, key)).or_insert_with(|| {
             held = plan.grid.count;
-            (plan.place(pairs_of(key, |tag| plan.groups_by(|name| name == tag)), self.source), Cells::new(plan))
+            (plan.place_of(self.source, key), Cells::new(plan))
         });
         held += cells.add(&self.values, || (self.source, pairs_of(key, |_| true)));
         self.answer.count_values(held)
     }
-}
-
-/// Returns a state for each epoch of those steps that see several.
-fn states_across_epochs(plan: &StepPlan, samples: &Samples, steps: Range<usize>) -> Vec<(u32, SeriesState)> {
-    let mut states = Vec::new();
-    if plan.epochs.is_empty() {
-        return states;
-    }
-    for (step, rows) in samples.windows(plan.grid, steps).filter(|(step, _)| !plan.cuts(*step).is_empty()) {
-        let cuts = plan.cuts(step).iter().map(|cut| samples.times.partition_point(|time| time < cut));
-        let mut from = rows.start;
-        for to in cuts.chain([rows.end]) {
-            states.extend(SeriesState::of(samples, from..to, plan.grid.time(step)).map(|state| (step as u32, state)));
-            from = to;
-        }
-    }
-    states
 }

@@ -44,6 +44,16 @@ impl Grid {
         time.abs_diff(self.first).div_ceil(self.every.unsigned_abs().max(1)).min(self.count as u64) as usize
     }
 
+    /// Returns the steps that see times both before a border and from it on. The borders ascend.
+    pub(super) fn crossing(&self, borders: &[i64]) -> Vec<usize> {
+        let mut steps = Vec::new();
+        for border in borders.iter().filter(|border| **border > Timestamp::MIN.nanos()) {
+            let first = self.steps_before(*border).max(steps.last().map_or(0, |last| last + 1));
+            steps.extend(first..self.steps_before(border.saturating_add(self.reach - 1)));
+        }
+        steps
+    }
+
     /// True if a step sees any of the times from `first` to `last`.
     pub fn sees(&self, (first, last): (i64, i64)) -> bool {
         let step = self.steps_before(first);

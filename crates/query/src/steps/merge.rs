@@ -1,15 +1,15 @@
-//! Merges the answers of several nodes to a plan with steps. Holds one group of each node, and the states of the series
-//! whose samples lie in several epochs.
+//! Merges the answers of several nodes to a plan with steps. Holds one batch of each node, and the values of all
+//! groups at the steps that cross a border.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::across::SeriesPlace;
-use super::answer::{BATCH_STEPS_MAX, GroupPart, StepBatch, VALUES_MAX};
+use super::answer::{BATCH_STEPS_MAX, GroupPart, StepBatch};
 use super::cells::Cells;
 use super::expand::{GroupSeries, StepSeries};
+use super::fragment::{Fragment, SourceSeries};
+use super::join::FragmentJoin;
 use super::plan::GroupKey;
-use super::state::SeriesState;
 use super::{Across, StepPlan};
 use crate::ExecError;
 
@@ -18,13 +18,9 @@ use crate::ExecError;
 pub struct StepMerge {
     plan: Arc<StepPlan>,
     inputs: Vec<Input>,
-    /// Inputs that have no group and are not finished. As long as there are any, no group is certain.
+    /// Inputs that are empty and not finished. As long as there are any, nothing is certain.
     waiting: BTreeSet<usize>,
-    states: BTreeMap<SeriesPlace, Vec<(u32, SeriesState)>>,
-    /// Number of these states.
-    state_count: usize,
-    /// Groups of the joined states. `None` until all states have come.
-    joined: Option<BTreeMap<GroupKey, Cells>>,
+    joined: FragmentJoin,
     /// The rest of the group that was taken last, if it has several series.
     open: Option<GroupSeries>,
     failed: Option<ExecError>,
@@ -32,6 +28,9 @@ pub struct StepMerge {
 
 #[derive(Default, Debug)]
 struct Input {
+    fragments: VecDeque<Fragment>,
+    /// Series of the last fragment so far.
+    last_series: Option<SourceSeries>,
     groups: VecDeque<(GroupKey, Cells)>,
     finished: bool,
     /// Place of the last group so far.
@@ -47,9 +46,7 @@ impl StepMerge {
             plan,
             inputs: (0..inputs).map(|_| Input::default()).collect(),
             waiting: (0..inputs).collect(),
-            states: BTreeMap::new(),
-            state_count: 0,
-            joined: None,
+            joined: FragmentJoin::default(),
             open: None,
             failed: None,
         }
@@ -58,20 +55,12 @@ impl StepMerge {
     /// Adds the next batch of an input. Batches out of order make [`StepMerge::take`] fail.
     pub fn push(&mut self, input: usize, batch: StepBatch) {
         let state = &mut self.inputs[input];
-        let is_late = state.last.is_some() && !batch.states.is_empty();
-        if is_late || !batch.groups.into_iter().all(|part| state.push(part)) {
+        if !state.push_fragments(batch.fragments) || !batch.groups.into_iter().all(|part| state.push(part)) {
             self.failed = Some(ExecError::OutOfOrder { input });
             return;
         }
-        if !state.groups.is_empty() {
+        if !state.is_empty() {
             self.waiting.remove(&input);
-        }
-        self.state_count += batch.states.len();
-        if self.state_count > VALUES_MAX {
-            self.failed = Some(ExecError::TooManySteps { limit: VALUES_MAX });
-        }
-        for (series, state) in batch.states {
-            self.states.entry(series).or_default().push(state);
         }
     }
 
@@ -92,16 +81,26 @@ impl StepMerge {
 
     /// True if all groups have been taken. A failed merge is never done.
     pub fn done(&self) -> bool {
-        let is_empty = |joined: &BTreeMap<GroupKey, Cells>| joined.is_empty();
         self.failed.is_none()
             && self.waiting.is_empty()
             && self.open.is_none()
-            && self.joined.as_ref().map_or(self.states.is_empty(), is_empty)
-            && self.inputs.iter().all(|input| input.groups.is_empty())
+            && self.joined.is_empty()
+            && self.inputs.iter().all(Input::is_empty)
+    }
+
+    /// Returns about how much memory the steps that cross a border take.
+    pub fn crossing_bytes(&self) -> usize {
+        self.joined.bytes()
     }
 
     /// Returns the next groups that are certain by now: some, if there are many.
     pub fn take(&mut self) -> Result<Vec<StepSeries>, ExecError> {
+        while self.failed.is_none()
+            && self.waiting.is_empty()
+            && let Some(fragment) = self.pop_fragment()
+        {
+            self.failed = self.joined.push(&self.plan, fragment).err();
+        }
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
@@ -113,7 +112,7 @@ impl StepMerge {
                     None => self.open = None,
                 }
             } else if self.waiting.is_empty()
-                && let Some((place, cells)) = self.pop()
+                && let Some((place, cells)) = self.pop_group()
             {
                 match self.plan.across.is_some_and(Across::gives_several) {
                     true => self.open = Some(GroupSeries::of(&self.plan, place, cells)),
@@ -126,13 +125,25 @@ impl StepMerge {
         Ok(taken)
     }
 
-    /// Removes the first group of the answer from all inputs that have it.
-    fn pop(&mut self) -> Option<(GroupKey, Cells)> {
-        let (plan, states) = (&self.plan, &mut self.states);
-        let joined = self.joined.get_or_insert_with(|| groups_of(plan, std::mem::take(states)));
+    /// Removes the fragment with the least series.
+    fn pop_fragment(&mut self) -> Option<Fragment> {
+        let inputs = self.inputs.iter().enumerate();
+        let (_, number) =
+            inputs.filter_map(|(number, input)| Some((&input.fragments.front()?.series, number))).min()?;
+        let input = &mut self.inputs[number];
+        let fragment = input.fragments.pop_front();
+        if input.is_empty() && !input.finished {
+            self.waiting.insert(number);
+        }
+        fragment
+    }
+
+    /// Removes the first group of the answer from all inputs that have it. No input has further fragments.
+    fn pop_group(&mut self) -> Option<(GroupKey, Cells)> {
+        self.joined.close_series(&self.plan);
         let heads = self.inputs.iter().filter_map(|input| input.groups.front().map(|(place, _)| place));
-        let first = heads.chain(joined.keys().next()).min()?.clone();
-        let mut cells = joined.remove(&first);
+        let first = heads.chain(self.joined.first_group()).min()?.clone();
+        let mut cells = self.joined.remove_group(&self.plan, &first);
         for (number, input) in self.inputs.iter_mut().enumerate() {
             if let Some((_, more)) = input.groups.pop_front_if(|(place, _)| *place == first) {
                 match &mut cells {
@@ -149,6 +160,19 @@ impl StepMerge {
 }
 
 impl Input {
+    fn is_empty(&self) -> bool {
+        self.fragments.is_empty() && self.groups.is_empty()
+    }
+
+    /// Adds fragments. Returns false if they are out of order, or follow a group.
+    fn push_fragments(&mut self, fragments: Vec<Fragment>) -> bool {
+        let Some(last) = fragments.last() else { return true };
+        let is_sorted = self.last_series.iter().chain(fragments.iter().map(|fragment| &fragment.series)).is_sorted();
+        self.last_series = Some(last.series.clone());
+        self.fragments.extend(fragments);
+        is_sorted && self.last.is_none()
+    }
+
     /// Adds values of a group. Returns false if they are out of order.
     fn push(&mut self, part: GroupPart) -> bool {
         let GroupPart { place, mut cells, has_more } = part;
@@ -168,25 +192,4 @@ impl Input {
         }
         true
     }
-}
-
-/// Joins the states of each series, and adds the results to its group.
-fn groups_of(plan: &StepPlan, states: BTreeMap<SeriesPlace, Vec<(u32, SeriesState)>>) -> BTreeMap<GroupKey, Cells> {
-    let mut groups: BTreeMap<GroupKey, Cells> = BTreeMap::new();
-    for (series, mut states) in states {
-        states.sort_by_key(|(step, state)| (*step, state.start()));
-        let mut states = states.into_iter().peekable();
-        let mut values = Vec::new();
-        while let Some((step, mut state)) = states.next() {
-            while let Some((_, later)) = states.next_if(|(other, _)| *other == step) {
-                state.join(plan.function, later);
-            }
-            let step = step as usize;
-            values.extend(state.value(plan.function, plan.ahead, &plan.grid, step).map(|value| (step, value)));
-        }
-        if !values.is_empty() {
-            groups.entry(plan.place_of(&series)).or_insert_with(|| Cells::new(plan)).add(&values, || series);
-        }
-    }
-    groups
 }

@@ -1,14 +1,13 @@
 //! Checked queries that are answered at steps.
 
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 use meridian_types::{FieldType, SeriesKey, limits};
 
-use super::across::SeriesPlace;
 use super::state::StateKind;
 use super::{Across, Grid, SeriesFunction};
-use crate::place::Group;
+use crate::place::{Group, pairs_of};
 use crate::{Plan, PlanError};
 
 /// Limit on the epochs that one query touches.
@@ -36,7 +35,7 @@ pub struct StepQuery {
     pub by_source: bool,
     /// Tags whose values come first in the order of the groups.
     pub order: Vec<String>,
-    /// Times at which epochs begin, ascending. The samples before and after each may lie in different shards.
+    /// Times at which epochs begin, ascending. A shard has samples of only one epoch.
     pub epochs: Vec<i64>,
 }
 
@@ -44,6 +43,8 @@ pub struct StepQuery {
 #[derive(Clone, PartialEq, Debug)]
 pub struct StepPlan {
     query: StepQuery,
+    /// Steps whose windows lie in several epochs, ascending.
+    pub(super) crossing: Vec<usize>,
     /// True if the plan and its answers have the formats of 0.2.
     pub(super) is_downgraded: bool,
 }
@@ -98,13 +99,14 @@ impl StepPlan {
         for source in query.sources.iter_mut().filter(|source| source.skips_stale_markers()) {
             Arc::make_mut(source).keeps_stale_markers = true;
         }
-        Ok(Self { query, is_downgraded: false })
+        Ok(Self { crossing: query.grid.crossing(&query.epochs), query, is_downgraded: false })
     }
 
     /// Returns the plan for nodes of 0.2, or `None` if they cannot run it.
     pub fn downgraded(self) -> Option<Self> {
-        let is_known =
-            self.sources.len() <= limits::QUERY_STEP_FIELDS_MAX && self.function != SeriesFunction::Timestamp;
+        let is_known = self.sources.len() <= limits::QUERY_STEP_FIELDS_MAX
+            && self.function != SeriesFunction::Timestamp
+            && self.crossing.is_empty();
         is_known.then_some(Self { is_downgraded: true, ..self })
     }
 
@@ -112,7 +114,12 @@ impl StepPlan {
     pub fn has_cheap_steps(&self) -> bool {
         matches!(StateKind::of(self.function), StateKind::Ends | StateKind::Extreme)
             && self.across.is_none_or(|across| !across.keeps_many() && !across.needs_squares() && !self.is_downgraded)
-            && self.epochs.is_empty()
+            && self.crossing.is_empty()
+    }
+
+    /// Returns the number of steps whose windows lie in several epochs.
+    pub fn crossing_steps(&self) -> usize {
+        self.crossing.len()
     }
 
     /// True if all series of a group share the tag with this name.
@@ -130,9 +137,8 @@ impl StepPlan {
     }
 
     /// Returns the place of the group that a series belongs to.
-    pub(super) fn place_of(&self, (source, tags): &SeriesPlace) -> GroupKey {
-        let shared = tags.chunks_exact(2).filter(|pair| self.groups_by(|name| name == pair[0]));
-        self.place(shared.flatten().cloned().collect(), *source)
+    pub(super) fn place_of(&self, source: u32, key: &SeriesKey) -> GroupKey {
+        self.place(pairs_of(key, |tag| self.groups_by(|name| name == tag)), source)
     }
 
     /// Returns the place of the group that has these tags, for a source.
@@ -148,11 +154,9 @@ impl StepPlan {
         if self.across.is_none() || self.by_source { source } else { 0 }
     }
 
-    /// Returns the times at which epochs begin inside the span that a step sees.
-    pub(super) fn cuts(&self, step: usize) -> &[i64] {
-        let (start, end) = (self.grid.start(step), self.grid.time(step));
-        let from = self.epochs.partition_point(|epoch| *epoch <= start.saturating_add(1));
-        let to = self.epochs.partition_point(|epoch| *epoch <= end);
-        &self.epochs[from.min(to)..to]
+    /// Returns the unbroken runs of those `steps` that cross a border.
+    pub(super) fn crossing_runs(&self, steps: Range<usize>) -> impl Iterator<Item = Range<usize>> {
+        let [from, to] = [steps.start, steps.end].map(|edge| self.crossing.partition_point(|step| *step < edge));
+        self.crossing[from.min(to)..to].chunk_by(|a, b| a + 1 == *b).map(|run| run[0]..run[0] + run.len())
     }
 }

@@ -8,6 +8,7 @@ use super::many::{of_rank, rank};
 use super::samples::Samples;
 use super::state::{SeriesState, StateKind, value_of_moments};
 use super::{Across, Grid, SeriesFunction};
+use crate::ExecError;
 use crate::kernels::CompactMoments;
 
 /// The number of a step, and the value there.
@@ -29,6 +30,9 @@ impl SeriesFunction {
 
 /// Appends the values at some steps.
 pub(super) fn slide(samples: &Samples, ahead: f64, grid: &Grid, steps: Range<usize>, out: &mut Vec<StepValue>) {
+    if steps.is_empty() {
+        return;
+    }
     let function = samples.function;
     let windows = samples.windows(*grid, steps);
     match StateKind::of(function) {
@@ -49,11 +53,36 @@ pub(super) fn slide(samples: &Samples, ahead: f64, grid: &Grid, steps: Range<usi
                 let value = sums
                     .as_mut()
                     .and_then(|sums| sums.advance(samples, rows.clone()))
+                    .map(|moments| value_of_moments(function, moments))
                     .or_else(|| SeriesState::of(samples, rows, grid.time(step))?.value(function, ahead, grid, step));
                 out.extend(value.map(|value| (step, value)));
             }
         }
     }
+}
+
+/// Like [`slide`], for steps that also see samples of other shards: passes each step and its state to `take`.
+pub(super) fn slide_states(
+    samples: &Samples,
+    grid: &Grid,
+    steps: Range<usize>,
+    mut take: impl FnMut(usize, SeriesState) -> Result<(), ExecError>,
+) -> Result<(), ExecError> {
+    let kind = StateKind::of(samples.function);
+    if kind == StateKind::Extreme {
+        let mut values = Vec::new();
+        slide(samples, 0.0, grid, steps, &mut values);
+        return values.into_iter().try_for_each(|(step, value)| take(step, SeriesState::Extreme(value)));
+    }
+    let mut sums = (kind == StateKind::Moments).then(SlidingMoments::default);
+    for (step, rows) in samples.windows(*grid, steps) {
+        let slid = sums.as_mut().and_then(|sums| sums.advance(samples, rows.clone())).cloned();
+        if let Some(state) = slid.map(SeriesState::Moments).or_else(|| SeriesState::of(samples, rows, grid.time(step)))
+        {
+            take(step, state)?;
+        }
+    }
+    Ok(())
 }
 
 /// The minimum of a sliding window, as a queue of two stacks.
@@ -92,8 +121,8 @@ struct SlidingMoments {
 }
 
 impl SlidingMoments {
-    /// Returns the value of the function, unless values are left out.
-    fn advance(&mut self, samples: &Samples, rows: Range<usize>) -> Option<f64> {
+    /// Returns the sums, unless values are left out.
+    fn advance(&mut self, samples: &Samples, rows: Range<usize>) -> Option<&CompactMoments> {
         if rows.start >= self.rows.end {
             *self = Self { rows: rows.start..rows.start, ..Self::default() };
         }
@@ -105,6 +134,6 @@ impl SlidingMoments {
             if (value * value).is_finite() { self.moments.add(*value, squared) } else { self.left_out += 1 }
         }
         self.rows = rows;
-        (self.left_out == 0).then(|| value_of_moments(samples.function, &self.moments))
+        (self.left_out == 0).then_some(&self.moments)
     }
 }

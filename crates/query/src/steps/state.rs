@@ -7,7 +7,7 @@ use super::ends::Ends;
 use super::samples::Samples;
 use super::trend::Trend;
 use super::{Grid, SeriesFunction};
-use crate::kernels::{CompactMoments, Moments};
+use crate::kernels::CompactMoments;
 use crate::wire::{DecodeError, Reader};
 
 /// See the module. The function decides the variant.
@@ -123,7 +123,7 @@ impl SeriesState {
         match self {
             Self::Ends(ends) => ends.put(out),
             Self::Extreme(value) => out.extend_from_slice(&value.to_le_bytes()),
-            Self::Moments(moments) => moments.widened().put(out),
+            Self::Moments(moments) => moments.put(out),
             Self::Trend(trend) => trend.put(out),
         }
     }
@@ -133,7 +133,7 @@ impl SeriesState {
         Ok(match StateKind::of(function) {
             StateKind::Ends => Self::Ends(Ends::take(reader)?),
             StateKind::Extreme => Self::Extreme(reader.f64("an extreme")?),
-            StateKind::Moments => Self::Moments(Moments::take(reader)?.into()),
+            StateKind::Moments => Self::Moments(CompactMoments::take(reader)?),
             StateKind::Trend => Self::Trend(Box::new(Trend::take(reader)?)),
         })
     }

@@ -1,6 +1,8 @@
 //! Compares functions of series with their definitions, however the samples are spread.
 
-use std::collections::BTreeMap;
+mod borders;
+
+use std::collections::{BTreeMap, btree_map};
 use std::sync::Arc;
 
 use meridian_types::metrics::STALE_MARKER as STALE;
@@ -53,35 +55,81 @@ fn parts(plan: &StepQuery, (_, tags): &Key, samples: &BTreeMap<i64, f64>, rows_m
 
 /// Runs a query on shards that hold the data of each, and merges their answers as a router does.
 fn run(query: &StepQuery, shards: &[Data], rows_max: usize) -> Vec<StepSeries> {
+    run_inspected(query, shards, rows_max, |_, _| {})
+}
+
+/// Like [`run`], and calls `inspect` after each round of batches.
+fn run_inspected(
+    query: &StepQuery,
+    shards: &[Data],
+    rows_max: usize,
+    mut inspect: impl FnMut(&[NodeRun<'_>], &StepMerge),
+) -> Vec<StepSeries> {
     let plan = StepPlan::new(query.clone()).expect("valid");
     // An odd `rows_max` also chooses the formats of 0.2.
     let plan = Arc::new(plan.clone().downgraded().filter(|_| rows_max % 2 == 1).unwrap_or(plan));
     assert_eq!(StepPlan::decode(&plan.encode()).as_ref(), Ok(&*plan));
-    let answer = |data: &Data| {
-        let mut execution = StepExecution::new(Arc::clone(&plan));
-        for (key, samples) in data {
-            for part in parts(query, key, samples, rows_max) {
-                execution.push(key.0, part).expect("small");
-            }
-        }
-        execution.finish().expect("small")
-    };
-    // The first two shards are on one node.
-    let (one, others) = shards.split_at(shards.len().min(2));
-    let mut nodes = vec![StepAnswer::merged(&plan, one.iter().map(answer).collect())];
-    nodes.extend(others.iter().map(answer));
+    // Two shards share a node.
+    let mut nodes: Vec<_> = shards.chunks(2).map(|shards| NodeRun::new(&plan, shards, rows_max)).collect();
     let (mut merge, mut series) = (StepMerge::new(Arc::clone(&plan), nodes.len()), Vec::new());
     while !merge.done() {
         for input in merge.wanted() {
             let batch = StepBatch::decode(&plan, &nodes[input].next_batch()).expect("what was encoded");
             merge.push(input, batch);
-            if nodes[input].is_done() {
+            if nodes[input].answer.is_done() {
                 merge.finish_input(input);
             }
         }
         series.extend(merge.take().expect("in order"));
+        inspect(&nodes, &merge);
     }
     series
+}
+
+/// The shards of a node, which compute their slices when these are due.
+struct NodeRun<'a> {
+    plan: Arc<StepPlan>,
+    /// Each shard that is not finished, with its unread series.
+    shards: BTreeMap<usize, (StepExecution, btree_map::Iter<'a, Key, BTreeMap<i64, f64>>)>,
+    rows_max: usize,
+    answer: StepAnswer,
+}
+
+impl<'a> NodeRun<'a> {
+    fn new(plan: &Arc<StepPlan>, shards: &'a [Data], rows_max: usize) -> Self {
+        let runs = shards.iter().map(|data| (StepExecution::new(Arc::clone(plan)), data.iter()));
+        let answer = StepAnswer::new(Arc::clone(plan));
+        let mut node = Self { plan: Arc::clone(plan), shards: runs.enumerate().collect(), rows_max, answer };
+        (0..shards.len()).for_each(|input| node.add_slice(input));
+        node
+    }
+
+    fn next_batch(&mut self) -> Vec<u8> {
+        if let Some(input) = self.answer.take_due() {
+            self.add_slice(input);
+        }
+        self.answer.next_batch()
+    }
+
+    /// `rows_max` also chooses the size of a slice. Its series are not read in the order of their keys.
+    fn add_slice(&mut self, input: usize) {
+        let (mut execution, mut unread) = self.shards.remove(&input).expect("not finished");
+        while unread.len() > 0 {
+            let mut next: Vec<_> = unread.by_ref().take(1 + self.rows_max % 3).collect();
+            next.reverse();
+            for (key, samples) in next {
+                for part in parts(&self.plan, key, samples, self.rows_max) {
+                    execution.push(key.0, part).expect("small");
+                }
+            }
+            if execution.close_series().expect("small") > 16 * self.rows_max {
+                self.answer.add_slice(input, execution.take_slice());
+                self.shards.insert(input, (execution, unread));
+                return;
+            }
+        }
+        self.answer.join(execution.finish().expect("small"));
+    }
 }
 
 /// Returns the value that PromQL defines, computed from its definition.
@@ -235,28 +283,6 @@ proptest! {
             let expected = (!values.is_empty()).then(|| across.evaluate(&mut values).to_string());
             prop_assert_eq!(found.first().and_then(|one| one.values[step]).map(|value| value.to_string()), expected);
         }
-    }
-
-    /// Each part of a series between two epochs is on any shard.
-    #[test]
-    fn no_spread_over_shards_and_epochs_changes_the_answer(
-        data in series_data(),
-        query in step_query(),
-        epochs in prop::collection::btree_set(-10..110_i64, 0..3),
-        shards in prop::collection::vec(0..4_usize, 24),
-        rows_max in 1..50_usize,
-    ) {
-        let whole = run(&query, std::slice::from_ref(&data), 1_000);
-        let mut spread = vec![Data::new(); 4];
-        for (number, (key, samples)) in data.iter().enumerate() {
-            for (second, value) in samples {
-                let epoch = epochs.iter().filter(|epoch| *epoch <= second).count();
-                let shard = shards[(number * 4 + epoch) % shards.len()];
-                spread[shard].entry(key.clone()).or_default().insert(*second, *value);
-            }
-        }
-        let query = StepQuery { epochs: epochs.iter().map(|epoch| epoch * SECOND).collect(), ..query };
-        prop_assert_eq!(bits(&run(&query, &spread, rows_max)), bits(&whole));
     }
 
     #[test]

@@ -89,7 +89,7 @@ impl QueriedRows {
                 }
             }
         }
-        reply.end = Some(v1::QueryEnd { witnesses: self.witnesses(), rows: count });
+        reply.end = Some(v1::QueryEnd { witnesses: self.witnesses(), rows: count, ..Default::default() });
         driver.send(reply).await.map(|()| count)
     }
 }
