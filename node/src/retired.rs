@@ -69,8 +69,12 @@ pub(crate) async fn remove(
         node.shards.write().remove(&id);
         groups.remove(id.into(), *incarnation).await?;
         let (disk, dir, shards) = (Arc::clone(&node.env.disk), files_of(node, id), node.dir.join(SHARDS));
+        let is_gone_for_good = moved.is_none();
         let wipe = move || {
             Shard::wipe(Arc::clone(&disk), &dir)?;
+            if is_gone_for_good && let Err(error) = remove_empty_dirs(&*disk, &dir) {
+                tracing::debug!(shard = %id, %error, "the empty directory of a removed shard stays");
+            }
             damage::remove(&*disk, &shards, id)
         };
         if finished(id, meridian_env::run(&*node.env.work, Class::Serial, wipe).await)? {
@@ -80,6 +84,11 @@ pub(crate) async fn remove(
         }
     }
     Ok(done)
+}
+
+fn remove_empty_dirs(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    disk.list(dir)?.iter().try_for_each(|name| disk.remove_dir(&dir.join(name)))?;
+    disk.remove_dir(dir)
 }
 
 /// Keeps the replicas of a shard up to `last` from ever starting here again.

@@ -92,7 +92,7 @@ impl MemberKeeper {
             Mutant::PromoteEarly.is_planted() || recent.is_some() && status.replication.get(&replica).copied() >= recent
         };
         let step = next_step(&members, &wanted, is_ready);
-        if step == MembershipStep::Nothing && !members.voters.is_empty() && !members.is_changing {
+        if step == MembershipStep::Nothing {
             return readers::tend(node, group, catalogue.readers(shard.id), is_ready).await;
         }
         let context = Context::own(now + STEP_MAX);

@@ -14,13 +14,16 @@ use crate::shard::Shard;
 /// Longest time for one step.
 const STEP_MAX: Duration = Duration::from_secs(5);
 
-/// Takes the next step for each reader, up to the first that fails.
+/// Takes the next step for each reader, up to the first that fails. Any other change of members ends first.
 pub(super) async fn tend(
     node: &Node,
     group: &Group<Shard>,
     readers: &[Reader],
     has_caught_up: impl Fn(ReplicaId) -> bool,
 ) {
+    if readers.is_empty() || group.members().is_changing || group.committed_members() != group.members() {
+        return;
+    }
     let shard = ShardId(group.spec().group.0);
     for reader in readers {
         let at = node.env.clock.now() + STEP_MAX;

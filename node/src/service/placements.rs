@@ -162,6 +162,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_readers_and_resizing_need_version_0_3() {
+        let mut catalogue = Catalogue::default();
+        catalogue.apply(&Command::Init { cluster: meridian_meta::ClusterId(7), nodes: 1, shards: 2, replication: 1 });
+        let [addr_data, addr_raft, addr_http] = [1, 2, 3].map(|port| format!("n1:{port}"));
+        catalogue.apply(&Command::Join { nonce: 1, region: "a".into(), addr_data, addr_raft, addr_http });
+        catalogue.apply(&Command::Form);
+        let reader = v1::RegionReaders { region: "a".into(), readers: 1 };
+        for (name, shards, readers, since) in [
+            ("default", 2, vec![], ClusterVersion::V0_2),
+            ("asia", 4, vec![], ClusterVersion::V0_2),
+            ("default", 4, vec![], ClusterVersion::V0_3),
+            ("default", 2, vec![reader], ClusterVersion::V0_3),
+        ] {
+            let placement = v1::Placement { name: name.into(), shards, anywhere: 1, readers, ..<_>::default() };
+            assert_eq!(command(&catalogue, change(placement, None, BTreeSet::new()).unwrap()).since(), since);
+        }
+    }
+
+    #[test]
     fn what_no_cluster_can_have_is_refused_before_it_reaches_the_log() {
         let region = |region: &str, voters| v1::RegionVoters { region: region.into(), voters };
         let asia =
