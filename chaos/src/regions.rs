@@ -1,0 +1,74 @@
+//! Simulation of reads from a far region. Voters are in Asia, and readers in London. Clients in both read with and
+//! without a staleness bound, alone and in sessions, while the cluster goes through a few episodes.
+
+mod changes; // episodes in which an operator acts
+mod clients; // writes, deletes and checked reads
+mod deployment; // the cluster and its distances
+mod model; // the answers that requests allow
+mod outages; // episodes of faults
+mod requests; // single requests over gRPC and HTTP
+mod rest; // checks at the end
+mod rows; // rows and queries
+
+use meridian_proto::v1;
+
+use self::clients::RegionClients;
+pub(crate) use self::deployment::{Deployment, LONDON, SEOUL};
+pub(crate) use self::requests::ask;
+use self::rows::DATABASE;
+use crate::testbed::{Checked, Testbed};
+
+/// Situations that a sweep must meet.
+pub(crate) const REQUIRED: &[&str] = &[
+    clients::OUTDATED_ANSWER,
+    clients::SESSION_ON_REPLICA,
+    clients::TOO_STALE,
+    clients::DELETE,
+    outages::ANSWER_WHILE_CUT_OFF,
+    outages::WRITE_WITHOUT_READERS,
+    outages::DEPOSED_BESIDE_READER,
+    outages::RESTART_WHILE_CUT_OFF,
+    changes::RESIZE,
+    changes::READER_REPLACED,
+    changes::READERS_REAPPLIED,
+    rest::ASLEEP,
+];
+
+const EPISODES: usize = 3;
+
+pub(crate) async fn play(bed: &Testbed) -> Checked {
+    // The shards of `default` get their readers later, and those of a new placement begin with them.
+    let name = bed.pick(&["default", "asia"]);
+    let shards = bed.pick(&[1, 2, 2, 3]);
+    let deployment = Deployment::start(bed, if name == "default" { shards } else { 1 }).await?;
+    let placement = Deployment::placement(name, shards);
+    deployment.create_database(DATABASE, &placement).await?;
+    let placement = v1::Placement { shards: 0, ..placement };
+    let clients = RegionClients::begin(&deployment).await?;
+    let episodes = async {
+        for _ in 0..EPISODES {
+            play_episode(&clients, &placement).await?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        biased;
+        broken = deployment.watch_readers() => broken?,
+        played = clients.during(episodes) => played?,
+    }
+    rest::check(&clients, name).await
+}
+
+async fn play_episode(clients: &RegionClients<'_>, placement: &v1::Placement) -> Checked {
+    clients.wait_for_local_reads().await?;
+    match clients.bed.rng.below(16) {
+        0..3 => outages::cut_off_london(clients).await,
+        3 | 4 => outages::lose_readers(clients).await,
+        5..8 => outages::depose_beside_reader(clients, &placement.name).await,
+        8 => outages::restart_while_cut_off(clients).await,
+        9..12 => outages::random_faults(clients).await,
+        12 | 13 => changes::resize(clients, placement).await,
+        14 => changes::replace_reader_node(clients, &placement.name).await,
+        _ => changes::reapply_readers(clients, placement).await,
+    }
+}

@@ -1,0 +1,21 @@
+//! Bounded staleness, readers and sessions under faults.
+
+use crate::{fresh_seeds, jobs, must_hold, must_repeat};
+
+#[test]
+fn reads_from_a_far_region_hold() {
+    must_hold(&["regions", "--seed", "1"]);
+}
+
+#[test]
+#[ignore = "long: .ci/full seeds"]
+fn fresh_seeds_hold_and_repeat() {
+    (1..4).for_each(|seed| must_repeat("regions", seed));
+    must_hold(&["regions", "--seeds", &fresh_seeds(200), "--jobs", &jobs()]);
+}
+
+#[test]
+#[ignore = "long: .ci/full mutants"]
+fn the_planted_faults_are_found() {
+    must_hold(&["mutants", "fresh-on-reply", "count-reader-vote", "--seeds", "50"]);
+}
