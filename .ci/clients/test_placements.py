@@ -102,7 +102,7 @@ class Resizing(PodCase):
         cluster.wait_healthy()
         cluster.kill("n3")
         stalling = "shards = 2\nvoters = { n3 = 1 }"
-        cluster.expect(apply(cluster, stalling, "edge") + " --timeout 8s", "from 1 to 2 shards", "goes on", code=7)
+        cluster.expect(apply(cluster, stalling, "edge") + " --timeout 8s", "from 1 to 2 shards", "goes on", code=8)
         cluster.expect("cluster status", "writes and reads work", "edge waits for a leader of s4, s5")
         cluster.expect("shard list", "pending")
         before = cluster.listed("placement list")
@@ -134,10 +134,11 @@ class Resizing(PodCase):
         rows = pods("new", 20, resize(cluster, 1) + 3600)
         cluster.put(rows)
         self.assertEqual([shard["expires"] for shard in cluster.listed("shard list")], [None] * 3)
+        wait_until(lambda: cluster.shard_files("s[12]/**/*"), "the old shards have files")
         cluster.expect("db alter plant --retention 3s --yes")
         wait_until(lambda: cluster.expect(f"backup create {self.store}") and len(layout(cluster)) == 1, "they are gone")
         self.assertEqual(layout(cluster), [(None, None)])
-        wait_until(lambda: not list(cluster.folder.glob("n1-data/shards/s[12]")), "their files are gone")
+        wait_until(lambda: not cluster.shard_files("s[12]/**/*"), "their files are gone")
         self.assert_rows(cluster, rows)
         cluster.expect(apply(cluster, "shards = 2\nvoters = 1"), "s4 to s5 take")
 
@@ -161,6 +162,21 @@ class Backups(PodCase):
             target.stop()
         source.expect(f"backup restore {self.store} --db plant --as copy")
         self.assert_rows(source, rows, "copy")
+
+    def test_those_taken_during_a_resize_take_points_of_any_time(self):
+        source = self.pod_cluster()
+        source.expect("db create plant")
+        rows = put_around(source, NOW)
+        for shards in (4, 1):
+            with source.spawn(apply(source, f"shards = {shards}\nvoters = 1")) as resizing:
+                while resizing.poll() is None:
+                    source.expect(f"backup create {self.store}")
+                self.assertEqual(resizing.returncode, 0, resizing.stderr.read())
+        backups = source.backup_ids(self.store)
+        for backup in backups[:: math.ceil(len(backups) / 6)]:
+            source.expect("db drop plant --yes")
+            source.expect(f"backup restore {self.store} --id {backup}")
+            self.assert_rows(source, rows + put_around(source, NOW + 7200))
 
     def test_a_delete_from_before_a_resize_is_not_repeated_after_a_restore(self):
         source = self.pod_cluster()
@@ -207,8 +223,9 @@ class Readers(PodCase):
         cluster.revive("n4")
         wait_until(lambda: readers(cluster) == ["n5"] * 3, "the new node has the readers")
 
+        wait_until(lambda: list(cluster.folder.glob("n4-data/shards/*/MANIFEST")), "they have files")
         cluster.expect(apply(cluster, voters), "3 readers to be removed")
-        wait_until(lambda: not list(cluster.folder.glob("n4-data/shards/s*")), "their files are gone")
+        wait_until(lambda: not list(cluster.folder.glob("n4-data/shards/*/MANIFEST")), "their files are gone")
         self.assert_rows(cluster, rows)
         cluster.expect("db drop plant --yes")
         cluster.expect(f"backup restore {self.store}")
