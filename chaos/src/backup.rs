@@ -9,5 +9,6 @@ mod loss; // the loss of a majority
 mod recovery; // the scenario of both recoveries
 mod restore; // restores under faults
 
+pub(crate) use commands::CommandRun;
 pub(crate) use create::play as play_backup;
 pub(crate) use recovery::play as play_recovery;

@@ -4,8 +4,6 @@
 mod clients; // writes, deletes and checked reads
 mod disturbance; // faults and operations while series are marked
 mod interleavings; // situations that really came about
-mod model; // the answers that requests allow
-mod pods; // series and queries
 mod rest; // exact checks at the end
 
 use std::time::Duration;
@@ -20,7 +18,7 @@ use self::clients::{ChurnClients, RowLifetime, WritePath};
 use self::disturbance::Disturbance;
 use self::interleavings::MARKED;
 pub(crate) use self::interleavings::REQUIRED;
-use self::pods::{Pod, RowScope};
+use crate::pods::{Pod, RowScope};
 use crate::testbed::{Checked, ClusterPlan, TestCluster, Testbed, violation};
 
 /// Apps that come and go. App 0 is there before them, and stays.
@@ -47,9 +45,7 @@ pub(crate) async fn play(bed: &Testbed) -> Checked {
 
     let events = bed.events.list().clone();
     interleavings::find(&events).into_iter().for_each(|situation| bed.count(situation));
-    // A cluster replaces damaged and differing replicas by itself, which would hide them from the other checks.
-    let error = events.iter().find(|event| event.is_error && event.fields.contains_key("shard"));
-    error.map_or(Ok(()), |error| Err(violation(format!("a node has logged the error {:?}", error.fields))))
+    bed.events.check_no_shard_error()
 }
 
 /// Gives each node its own pace, so that replicas have different series in memory and in files.

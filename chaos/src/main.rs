@@ -24,11 +24,14 @@ mod ledger; // results of seeds
 mod members; // nodes that join, fail during moves, and are lost for good
 mod mutants; // checks that planted faults are found
 mod operator; // who moves copies and leaders
+mod pods; // series and their model, for churn and resizing
 mod processes; // what has happened to each process
 mod real; // tests with real processes
 mod record; // the record of a run
+mod regions; // bounded staleness, readers and sessions
 mod releases; // which release each node runs
 mod report; // a run as a page
+mod resize; // changes of the number of shards
 mod rest; // checks of a cluster whose moves are done
 mod scenario; // the course of every run
 mod script; // parses stories
@@ -36,7 +39,7 @@ mod secured; // a cluster with TLS and tokens
 mod shape; // size and kinds of faults of a simulated cluster
 mod story; // plays stories
 mod sweep; // runs many seeds
-mod testbed; // clusters and faults for the scenarios of backups and churn
+mod testbed; // clusters and faults for scenarios that have their own subcommand
 mod time;
 mod trace;
 mod trouble; // faults of links, disks, clocks and routers
@@ -169,6 +172,10 @@ enum Command {
     Recovery(testbed::SeedOptions),
     /// Let series come and go, with faults and writes between marking and forgetting them
     Churn(testbed::SeedOptions),
+    /// Change the number of shards under load, with faults at each step
+    Resize(testbed::SeedOptions),
+    /// Read with a staleness bound and in sessions, from a far region with readers, under faults
+    Regions(testbed::SeedOptions),
     /// Start a cluster of real processes, let the machine break it, and demand the same of it
     Real(real::Options),
     /// Judge once more what a run of real processes has written down
@@ -250,6 +257,8 @@ fn main() -> ExitCode {
         Command::Backup(options) => options.run("backup", backup::play_backup, &[]),
         Command::Recovery(options) => options.run("recovery", backup::play_recovery, &[]),
         Command::Churn(options) => options.run("churn", churn::play, churn::REQUIRED),
+        Command::Resize(options) => options.run("resize", resize::play, &resize::required()),
+        Command::Regions(options) => options.run("regions", regions::play, regions::REQUIRED),
         Command::Real(options) => real::run(options),
         Command::Judge { history } => real::judge(&history),
         Command::Ledger { files, commit, book } => sum(&files, commit.as_deref(), book.as_deref()),

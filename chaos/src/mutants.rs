@@ -54,6 +54,8 @@ fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result
             command.arg("backup")
         }
         Mutant::ForgetWritten => command.arg("churn"),
+        Mutant::PublishUnsealed | Mutant::RecordSealed => command.arg("resize"),
+        Mutant::FreshOnReply | Mutant::CountReaderVote => command.arg("regions"),
         _ => command.args(["run", "--seconds", &seconds.to_string()]),
     };
     command.args(["--seed", &seed.to_string()]);

@@ -87,7 +87,7 @@ async fn change_rules(env: &Env, shape: &Shape, rules: &Rng, via: &str) -> Optio
     let voters = voters.into_iter().map(|(region, voters)| v1::RegionVoters { region, voters }).collect();
     let placement = Some(v1::Placement { name: "default".into(), voters, lead, ..v1::Placement::default() });
     tracing::debug!(?placement, "changes the rules");
-    let request = v1::ApplyPlacementRequest { placement };
+    let request = v1::ApplyPlacementRequest { placement, start_in: None };
     AdminClient::new(connect(env, via)).apply_placement(request).await.ok().map(|_| wanted)
 }
 

@@ -17,7 +17,7 @@ use meridian_env::{Env, Rng};
 use meridian_trial::{TrialError, Violation};
 use meridian_types::{Failure, Kind};
 
-pub(crate) use self::cluster::{ClusterPlan, TestCluster, hosts_by_id};
+pub(crate) use self::cluster::{ClusterPlan, TestCluster, hosts_by_id, leader_of};
 pub(crate) use self::command::SeedOptions;
 use self::coverage::Coverage;
 pub(crate) use self::events::{ShardEvent, ShardEvents};
@@ -38,6 +38,8 @@ pub(crate) type Checked<T = ()> = Result<T, TrialError>;
 pub(crate) struct Testbed {
     pub(crate) env: Env,
     pub(crate) rng: Rng,
+    /// Machine of the clients, whose environment is `env`.
+    pub(crate) operator: SimHost,
     /// Machine of the commands. Its disk has the archive.
     pub(crate) workstation: SimHost,
     pub(crate) events: ShardEvents,
@@ -46,14 +48,20 @@ pub(crate) struct Testbed {
 }
 
 /// Plays a scenario to its end, and returns a summary.
-fn run(seed: u64, events: ShardEvents, play: impl AsyncFnOnce(&Testbed) -> Checked + 'static) -> Checked<String> {
+pub(crate) fn run(
+    seed: u64,
+    events: ShardEvents,
+    play: impl AsyncFnOnce(&Testbed) -> Checked + 'static,
+) -> Checked<String> {
     time::set(Duration::ZERO);
     seed_ambient(seed);
     let rng = Rng::from_seed(seed);
     let mut machines = Machines::new(&rng);
     let actions = WorldActions::default();
+    let operator = SimHost::new(OPERATOR, &rng);
     let bed = Testbed {
-        env: SimHost::new(OPERATOR, &rng).env(),
+        env: operator.env(),
+        operator,
         rng: rng.child("scenario"),
         workstation: SimHost::new("workstation", &rng),
         events,

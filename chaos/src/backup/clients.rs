@@ -145,7 +145,7 @@ async fn create_databases(cluster: &TestCluster<'_>) -> Checked {
         let rules =
             v1::Placement { name: "own".into(), shards: 1, anywhere: cluster.plan.replication, ..Default::default() };
         requests[1].placement.clone_from(&rules.name);
-        let apply = v1::ApplyPlacementRequest { placement: Some(rules) };
+        let apply = v1::ApplyPlacementRequest { placement: Some(rules), start_in: None };
         cluster
             .bed
             .retry("placement apply", async || {

@@ -17,10 +17,10 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const ARCHIVE: &str = "/backups";
 
 /// One run of a command.
-pub(super) struct CommandRun<'a> {
+pub(crate) struct CommandRun<'a> {
     cluster: &'a TestCluster<'a>,
-    pub(super) session: AdminSession,
-    pub(super) archive: Archive,
+    pub(crate) session: AdminSession,
+    pub(crate) archive: Archive,
     progress: watch::Sender<CommandProgress>,
 }
 
@@ -31,7 +31,7 @@ struct CommandProgress {
 }
 
 impl<'a> CommandRun<'a> {
-    pub(super) fn new(cluster: &'a TestCluster<'a>) -> Self {
+    pub(crate) fn new(cluster: &'a TestCluster<'a>) -> Self {
         let env = cluster.bed.workstation.env();
         let channel = connect(&env, &format!("{}:7171", cluster.routers[0]));
         let progress = watch::Sender::new(CommandProgress::default());

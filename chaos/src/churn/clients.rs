@@ -9,14 +9,14 @@ use meridian_proto::v1;
 use meridian_proto::v1::data_client::DataClient;
 use meridian_trial::call::call;
 use meridian_trial::{ClientOutcome, post_lines};
-use meridian_types::{Code, Failure, SeriesKey, Timestamp, ValueRef};
+use meridian_types::{Code, Failure};
 use tokio::sync::Mutex;
 use tonic::transport::Channel;
-use tonic::{Response, Status};
 
 use super::interleavings::{EXPIRY, STALE_WRITER};
-use super::model::{AnsweredQuery, ChurnModel};
-use super::pods::{DATABASE, MEASUREMENTS, PODS_PER_APP, Pod, PodRow, QueryKind, RowScope};
+use crate::pods::{
+    AnsweredQuery, DATABASE, MEASUREMENTS, PODS_PER_APP, Pod, PodModel, PodRow, QueryKind, RowScope, ask_influxql,
+};
 use crate::testbed::{Checked, TestCluster, Testbed, is_transient, must_succeed, violation};
 
 const RETENTION_NANOS: i64 = 1_000_000_000;
@@ -44,7 +44,7 @@ impl WritePath {
 
 pub(super) struct ChurnClients<'a> {
     pub(super) cluster: &'a TestCluster<'a>,
-    pub(super) model: RefCell<ChurnModel>,
+    pub(super) model: RefCell<PodModel>,
     bed: &'a Testbed,
     writers: [Mutex<Writer>; 2],
     sessions: Sessions,
@@ -161,8 +161,7 @@ impl<'a> ChurnClients<'a> {
     }
 
     async fn post(&self, router: usize, rows: &[PodRow]) -> Checked<ClientOutcome> {
-        let lines: String =
-            rows.iter().map(|row| format!("{} v={}i {}\n", row.pod.key(), row.value, row.time)).collect();
+        let lines: String = rows.iter().map(|row| row.line("")).collect();
         let http = format!("{}:8086", self.cluster.routers[router]);
         let reply = post_lines(&self.bed.env, &http, DATABASE, &lines, None).await.unwrap_or_default();
         let reply = String::from_utf8_lossy(&reply);
@@ -180,11 +179,8 @@ impl<'a> ChurnClients<'a> {
         let mut row_numbers = Vec::new();
         let mut numbered = Vec::new();
         for row in rows {
-            let tags = row.pod.tags();
-            let key = SeriesKey::from_tags(&mut tags.each_ref().map(|(key, value)| (key.as_str(), value.as_str())));
-            let series = writer.series(row.pod.measurement(), &key.expect("valid tags"));
-            let time = Timestamp::new(row.time).expect("a time of this century");
-            row_numbers.push(writer.push_to(&series, time, &[("v", ValueRef::I64(row.value))]).await?);
+            let series = row.pod.series_in(&mut writer);
+            row_numbers.push(row.push(&mut writer).await?);
             numbered.extend(series.number().map(|number| (series, number)));
         }
         let report = writer.flush().await?;
@@ -207,22 +203,12 @@ impl<'a> ChurnClients<'a> {
     /// Repeats a delete under one request id until it is acknowledged.
     pub(super) async fn delete(&self, scope: RowScope) -> Checked {
         let pending = self.sessions.request();
-        let op = v1::MatchOp::Eq.into();
-        let request = v1::DeleteRequest {
-            database: DATABASE.into(),
-            measurement: scope.measurement.map(Into::into),
-            matchers: Vec::from_iter(scope.app.map(|app| v1::Matcher {
-                tag: "app".into(),
-                op,
-                value: app.to_string(),
-            })),
-            range: Some(v1::TimeRange { start: scope.times.start, end: scope.times.end }),
-            request: Some(pending.id.into()),
-            pending_from: pending.pending_from(),
-        };
+        let request = scope.delete_request(&pending);
         let number = self.model.borrow_mut().begin_delete(scope.clone());
         self.bed
-            .retry("a delete", async || call(&self.bed.env, self.any_router().delete(request.clone())).await)
+            .retry("a delete", async || {
+                call(&self.bed.env, DataClient::new(self.any_router()).delete(request.clone())).await
+            })
             .await?;
         tracing::debug!(?scope, "deleted");
         self.model.borrow_mut().acknowledge_delete(number);
@@ -237,35 +223,15 @@ impl<'a> ChurnClients<'a> {
     pub(super) async fn read(&self, kind: QueryKind, scope: RowScope) -> Checked<Vec<String>> {
         let text = kind.influxql(&scope);
         let sent = self.model.borrow_mut().now();
-        let csv = self.bed.retry(&text, async || call(&self.bed.env, self.ask(&text)).await).await?;
-        let lines = csv.lines().filter(|line| !line.is_empty() && !line.starts_with("name,")).map(Into::into).collect();
+        let lines = self.bed.retry(&text, async || ask_influxql(&self.bed.env, self.any_router(), &text).await).await?;
         let query = AnsweredQuery { kind, scope, sent, cutoff: self.cutoff(), lines };
         tracing::debug!(text, lines = ?query.lines);
         self.model.borrow().check(&query).map_err(|why| violation(format!("{text}: {why}")))?;
         Ok(query.lines)
     }
 
-    async fn ask(&self, text: &str) -> Result<Response<String>, Status> {
-        let request = v1::AskRequest {
-            database: DATABASE.into(),
-            language: v1::Language::Influxql.into(),
-            text: text.into(),
-            strict: true,
-            ..Default::default()
-        };
-        let mut replies = self.any_router().ask(request).await?.into_inner();
-        let mut csv = String::new();
-        while let Some(reply) = replies.message().await? {
-            csv += &String::from_utf8_lossy(&reply.part);
-            if reply.end {
-                return Ok(Response::new(csv));
-            }
-        }
-        Err(Status::unavailable("the answer broke off"))
-    }
-
-    fn any_router(&self) -> DataClient<Channel> {
-        DataClient::new(self.bed.pick(&self.cluster.channels))
+    fn any_router(&self) -> Channel {
+        self.bed.pick(&self.cluster.channels)
     }
 
     /// Returns the time before which rows may have expired.

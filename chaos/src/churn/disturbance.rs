@@ -1,13 +1,12 @@
 //! Faults and operations that hit a shard while it has marked series.
 
-use meridian_client::health::ClusterHealth;
 use meridian_proto::v1;
 use meridian_trial::call::call;
 use meridian_types::NodeId;
 
 use super::PASS_MS;
 use super::interleavings::LEADER_CHANGED;
-use crate::testbed::{HostFault, TestCluster, hosts_by_id};
+use crate::testbed::{HostFault, TestCluster, hosts_by_id, leader_of};
 
 #[derive(Clone, Debug)]
 pub(super) enum Disturbance {
@@ -82,8 +81,4 @@ impl Disturbance {
         }
         Some(())
     }
-}
-
-fn leader_of(status: &v1::ClusterStatusReply, shard: u32) -> Option<NodeId> {
-    ClusterHealth::of(status).groups().iter().find(|group| group.id.0 == shard)?.leader
 }

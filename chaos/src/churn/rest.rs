@@ -10,7 +10,7 @@ use meridian_trial::call::call;
 use meridian_types::{Code, Failure};
 
 use super::clients::{ChurnClients, FIRST_SLOT, RowLifetime, WritePath};
-use super::pods::{DATABASE, QueryKind, RowScope};
+use crate::pods::{DATABASE, QueryKind, RowScope};
 use crate::testbed::{Checked, PATIENCE, TestCluster};
 
 pub(super) async fn check(clients: &ChurnClients<'_>) -> Checked {

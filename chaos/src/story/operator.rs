@@ -47,7 +47,7 @@ impl StoryClients {
         outcomes: &OneOf<Outcome>,
         within: &Within,
     ) -> Result<(), StoryError> {
-        let request = v1::ApplyPlacementRequest { placement: Some(placement) };
+        let request = v1::ApplyPlacementRequest { placement: Some(placement), start_in: None };
         let apply = async || {
             let mut client = AdminClient::new(connect(&self.env, "r1:7171"));
             call::call(&self.env, client.apply_placement(request.clone())).await.map(drop)

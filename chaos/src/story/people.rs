@@ -81,7 +81,7 @@ impl StoryClients {
         let make = async || {
             let mut admin = AdminClient::new(connect(env, "r1:7171"));
             if placement.is_some() {
-                let request = v1::ApplyPlacementRequest { placement: placement.clone() };
+                let request = v1::ApplyPlacementRequest { placement: placement.clone(), start_in: None };
                 call::call(env, admin.apply_placement(request)).await?;
             }
             call::call(env, admin.create_database(request.clone())).await

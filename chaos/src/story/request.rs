@@ -83,6 +83,7 @@ pub(super) fn request(env: &Env, deed: &ClientChange) -> Request {
             request: id,
             pending_from: 0,
             rows: rows.iter().map(row).collect(),
+            ..Default::default()
         }),
         ClientChange::Delete((measurement, tags), start, end) => Request::Delete(v1::DeleteRequest {
             database: DATABASE.into(),
@@ -91,6 +92,7 @@ pub(super) fn request(env: &Env, deed: &ClientChange) -> Request {
             range: Some(v1::TimeRange { start: *start, end: *end }),
             request: id,
             pending_from: 0,
+            ..Default::default()
         }),
     }
 }

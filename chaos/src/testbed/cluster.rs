@@ -162,3 +162,8 @@ pub(crate) fn hosts_by_id(status: &v1::ClusterStatusReply) -> BTreeMap<NodeId, S
     let nodes = status.nodes.iter().flat_map(|state| &state.node);
     nodes.map(|node| (NodeId(node.id), node.data_address.trim_end_matches(":7172").into())).collect()
 }
+
+/// Returns the leader of a shard, or of the catalogue for 0.
+pub(crate) fn leader_of(status: &v1::ClusterStatusReply, shard: u32) -> Option<NodeId> {
+    ClusterHealth::of(status).groups().iter().find(|group| group.id.0 == shard)?.leader
+}

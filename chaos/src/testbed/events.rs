@@ -1,16 +1,19 @@
-//! Records the log events of the product that name a shard. A scenario aims its faults by them, and shows what it has
-//! covered.
+//! Records the log events of the product that name a shard or a placement, and those of writes in routers. A scenario
+//! aims its faults by them, and shows what it has covered.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use meridian_types::{Timestamp, parse_time};
 use parking_lot::{Mutex, MutexGuard};
 use tracing::field::Field;
 use tracing::{Event, Level, Metadata};
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::layer::Context;
 use tracing_subscriber::{Layer, Registry};
+
+use super::{Checked, violation};
 
 /// Fields by which events name their shard.
 const SHARD_FIELDS: [&str; 2] = ["shard", "group"];
@@ -28,19 +31,27 @@ pub(crate) struct ShardEvent {
 impl ShardEvents {
     /// Returns the layer that records, whatever the filter of the trace is.
     pub(super) fn layer(&self) -> impl Layer<Registry> + use<> {
-        self.clone().with_filter(filter_fn(names_shard).with_max_level_hint(Level::DEBUG))
+        self.clone().with_filter(filter_fn(is_recorded).with_max_level_hint(Level::DEBUG))
     }
 
     /// Returns the events so far. Its caller must not log until it has dropped them.
     pub(crate) fn list(&self) -> MutexGuard<'_, Vec<ShardEvent>> {
         self.0.lock()
     }
+
+    /// A cluster replaces damaged and differing replicas by itself, which would hide them from the other checks.
+    pub(crate) fn check_no_shard_error(&self) -> Checked {
+        let events = self.list();
+        let error = events.iter().find(|event| event.is_error && event.fields.contains_key("shard"));
+        error.map_or(Ok(()), |error| Err(violation(format!("a node has logged the error {:?}", error.fields))))
+    }
 }
 
-fn names_shard(metadata: &Metadata<'_>) -> bool {
-    metadata.is_event()
-        && *metadata.level() <= Level::DEBUG
-        && metadata.fields().iter().any(|field| SHARD_FIELDS.contains(&field.name()))
+fn is_recorded(metadata: &Metadata<'_>) -> bool {
+    let mut names = metadata.fields().iter().map(|field| field.name());
+    let has_subject = names.any(|name| SHARD_FIELDS.contains(&name) || name == "placement");
+    let is_of_write = metadata.target().starts_with("meridian_router::write");
+    metadata.is_event() && *metadata.level() <= Level::DEBUG && (has_subject || is_of_write)
 }
 
 impl Layer<Registry> for ShardEvents {
@@ -59,6 +70,10 @@ impl ShardEvent {
     /// Returns 0 for the catalogue.
     pub(crate) fn shard(&self) -> u32 {
         SHARD_FIELDS.iter().map(|field| self.number(field) as u32).max().unwrap_or(0)
+    }
+
+    pub(crate) fn time(&self, field: &str) -> Option<Timestamp> {
+        parse_time(self.fields.get(field)?, Timestamp::MIN).ok()
     }
 
     /// Returns the number with which a field ends, as ids and log positions do; 0 if there is none.

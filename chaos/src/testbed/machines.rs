@@ -78,6 +78,12 @@ impl Machines {
         self.nodes[name].borrow_mut()
     }
 
+    /// Sets the time by which the wall clock of a host is ahead.
+    pub(crate) fn set_clock(&self, name: &str, ahead_nanos: i64) {
+        tracing::info!(name, ahead_nanos, "clock");
+        self.hosts[name].parts.clock().set_offset_nanos(ahead_nanos);
+    }
+
     /// Makes one step, and cuts the power of the hosts whose sync has come.
     pub(crate) fn step(&mut self) -> turmoil::Result {
         time::set(self.sim.elapsed());

@@ -2,7 +2,9 @@
 
 mod backup;
 mod churn;
+mod regions;
 mod replay;
+mod resize;
 mod secured;
 mod stories;
 

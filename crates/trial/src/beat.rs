@@ -76,6 +76,7 @@ impl Beat {
             request: Some(pending.id.into()),
             pending_from: pending.pending_from(),
             rows: (0..self.series).map(row).collect(),
+            ..Default::default()
         };
         loop {
             let mut client = DataClient::new(self.channel.clone());

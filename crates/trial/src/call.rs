@@ -72,6 +72,7 @@ pub(crate) fn proto_delete(delete: &Delete, id: RequestId, pending_from: u64) ->
         range: Some(delete.range.into()),
         request: Some(id.into()),
         pending_from,
+        ..Default::default()
     }
 }
 

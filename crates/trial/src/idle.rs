@@ -34,7 +34,9 @@ pub async fn stay_idle(env: &Env, cluster: &Cluster, span: Duration) -> Result<I
     let placement =
         v1::Placement { name: PLACEMENT.into(), shards: GROUPS - begun, anywhere: NODES as u32, ..Default::default() };
     let mut admin = AdminClient::new(meridian_client::connect(env, &cluster.fronts()[0]));
-    let applied = call(env, admin.apply_placement(v1::ApplyPlacementRequest { placement: Some(placement) })).await;
+    let applied =
+        call(env, admin.apply_placement(v1::ApplyPlacementRequest { placement: Some(placement), start_in: None }))
+            .await;
     applied.map_err(|failure| TrialError::Liveness(format!("the placement is not made: {failure}")))?;
     env.clock.sleep(CALM).await;
     wait_settled(env, &cluster.nodes(), NODES, env.clock.now() + SETTLE_MAX).await?;

@@ -74,7 +74,7 @@ fn line(out: &mut String, row: &Row) {
 }
 
 /// Returns a new `Idempotency-Key`, a UUID of version 7.
-pub(crate) fn key(env: &Env) -> String {
+pub fn idempotency_key(env: &Env) -> String {
     let millis = env.clock.wall().nanos().unsigned_abs() / 1_000_000;
     let (fine, nonce) = (env.rng.below(1 << 12), env.rng.u64() >> 2 | 1 << 63);
     let high = millis << 16 | 7 << 12 | fine;

@@ -251,7 +251,7 @@ impl Load {
         while self.is_running() {
             let (op, rows) = self.begin_write(&env);
             let body = lines::Body::of(&rows, &env);
-            let key = env.rng.chance(0.5).then(|| lines::key(&env));
+            let key = env.rng.chance(0.5).then(|| lines::idempotency_key(&env));
             let mut told = ClientOutcome::Refused;
             for _ in 0..if key.is_some() { 1 + env.rng.below(TRIES_MAX) } else { 1 } {
                 match lines::post(&env, &http, &body, key.as_deref()).await {
@@ -331,6 +331,7 @@ fn proto_write(rows: &[Row], pending: &Pending) -> v1::WriteRequest {
         request: Some(pending.id.into()),
         pending_from: pending.pending_from(),
         rows: rows.iter().map(call::proto_row).collect(),
+        ..Default::default()
     }
 }
 

@@ -165,7 +165,8 @@ async fn send(env: &Env, channels: &[Channel], session: &Session, part: &Step) -
         let sent = match part {
             Step::Write(rows) => {
                 let rows = rows.iter().map(proto_row).collect();
-                let request = v1::WriteRequest { database: DATABASE.into(), request, pending_from, rows };
+                let request =
+                    v1::WriteRequest { database: DATABASE.into(), request, pending_from, rows, ..Default::default() };
                 call::write(env, channel, request).await
             }
             Step::Delete(delete) => {
@@ -176,6 +177,7 @@ async fn send(env: &Env, channels: &[Channel], session: &Session, part: &Step) -
                     range: Some(delete.range.into()),
                     request,
                     pending_from,
+                    ..Default::default()
                 };
                 call::delete(env, channel, request).await
             }

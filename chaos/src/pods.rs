@@ -1,17 +1,24 @@
-//! The series of the churn, the queries for them, and the lines that a row adds to each answer. Pure.
+//! The data of the scenarios of churn and resizing: series, the queries for them, and the lines that a row adds to each
+//! answer. Pure, but for `requests`.
+
+mod model; // the answers that requests allow
+mod requests; // the forms that routers take
 
 use std::ops::Range;
 
-pub(super) const DATABASE: &str = "pods";
-pub(super) const MEASUREMENTS: [&str; 2] = ["cpu", "mem"];
-pub(super) const PODS_PER_APP: u64 = 16;
+pub(crate) use self::model::{AnsweredQuery, PodModel};
+pub(crate) use self::requests::ask_influxql;
+
+pub(crate) const DATABASE: &str = "pods";
+pub(crate) const MEASUREMENTS: [&str; 2] = ["cpu", "mem"];
+pub(crate) const PODS_PER_APP: u64 = 16;
 
 /// A series. Those of one app are born together.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Pod(pub(super) u64);
+pub(crate) struct Pod(pub(crate) u64);
 
 impl Pod {
-    pub(super) fn all_of(app: u64) -> impl Iterator<Item = Self> {
+    pub(crate) fn all_of(app: u64) -> impl Iterator<Item = Self> {
         (app * PODS_PER_APP..(app + 1) * PODS_PER_APP).map(Self)
     }
 
@@ -19,42 +26,42 @@ impl Pod {
         self.0 / PODS_PER_APP
     }
 
-    pub(super) fn measurement(self) -> &'static str {
+    pub(crate) fn measurement(self) -> &'static str {
         MEASUREMENTS[usize::from(self.0.is_multiple_of(3))]
     }
 
     /// Returns the sorted tags. Each app has a tag key of its own.
-    pub(super) fn tags(self) -> [(String, String); 3] {
+    pub(crate) fn tags(self) -> [(String, String); 3] {
         let app = self.app();
         [("app".into(), app.to_string()), (format!("label{app}"), "on".into()), ("pod".into(), format!("p{}", self.0))]
     }
 
     /// Returns the series key as in line protocol.
-    pub(super) fn key(self) -> String {
+    pub(crate) fn key(self) -> String {
         self.measurement().to_owned() + &self.tags().map(|(key, value)| format!(",{key}={value}")).concat()
     }
 }
 
 /// A row, whose value no other one has. Of two rows in one request, the later has the higher value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct PodRow {
-    pub(super) pod: Pod,
-    pub(super) time: i64,
-    pub(super) value: i64,
+pub(crate) struct PodRow {
+    pub(crate) pod: Pod,
+    pub(crate) time: i64,
+    pub(crate) value: i64,
 }
 
 /// The rows that a delete or a query covers.
 #[derive(Clone, Debug)]
-pub(super) struct RowScope {
-    pub(super) measurement: Option<&'static str>,
-    pub(super) app: Option<u64>,
-    pub(super) times: Range<i64>,
+pub(crate) struct RowScope {
+    pub(crate) measurement: Option<&'static str>,
+    pub(crate) app: Option<u64>,
+    pub(crate) times: Range<i64>,
 }
 
 impl RowScope {
-    pub(super) const ALL: Self = Self { measurement: None, app: None, times: 0..1 << 62 };
+    pub(crate) const ALL: Self = Self { measurement: None, app: None, times: 0..1 << 62 };
 
-    pub(super) fn covers(&self, row: PodRow) -> bool {
+    pub(crate) fn covers(&self, row: PodRow) -> bool {
         self.measurement.is_none_or(|measurement| measurement == row.pod.measurement())
             && self.app.is_none_or(|app| app == row.pod.app())
             && self.times.contains(&row.time)
@@ -62,7 +69,7 @@ impl RowScope {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum QueryKind {
+pub(crate) enum QueryKind {
     Rows,
     Series,
     TagValues,
@@ -70,9 +77,9 @@ pub(super) enum QueryKind {
 }
 
 impl QueryKind {
-    pub(super) const ALL: [Self; 4] = [Self::Rows, Self::Series, Self::TagValues, Self::TagKeys];
+    pub(crate) const ALL: [Self; 4] = [Self::Rows, Self::Series, Self::TagValues, Self::TagKeys];
 
-    pub(super) fn influxql(self, scope: &RowScope) -> String {
+    pub(crate) fn influxql(self, scope: &RowScope) -> String {
         let from = scope.measurement.map_or_else(|| MEASUREMENTS.join(", "), str::to_owned);
         let statement = match self {
             Self::Rows => format!("SELECT pod, v FROM {from}"),
@@ -89,7 +96,7 @@ impl QueryKind {
     }
 
     /// Returns the lines of CSV that an answer has if it covers the row.
-    pub(super) fn lines(self, row: PodRow) -> Vec<String> {
+    pub(crate) fn lines(self, row: PodRow) -> Vec<String> {
         let PodRow { pod, time, value } = row;
         let measurement = pod.measurement();
         match self {

@@ -1,0 +1,59 @@
+//! A backup that is taken during a resize, and restored into a cluster of one node.
+
+use meridian_backup::{BackupSource, RestoreOptions, create, restore};
+use meridian_types::ClusterVersion;
+
+use super::clients::{ResizeClients, WriteForm};
+use super::operator::ResizeOperator;
+use super::steps::{RESTORE, ResizeStep};
+use crate::backup::CommandRun;
+use crate::pods::{PodModel, RowScope};
+use crate::testbed::{Checked, ClusterPlan, Machines, TestCluster, must_succeed};
+
+/// The content that the one backup of a run may have.
+pub(super) struct ResizeBackup {
+    /// The model's moment at which the backup began.
+    began: u64,
+    /// All requests until it ended.
+    model: PodModel,
+    /// The border of the resize, at which shards may have been sealed.
+    border: i64,
+}
+
+impl ResizeBackup {
+    pub(super) async fn take(clients: &ResizeClients<'_>) -> Checked<Self> {
+        let bed = clients.bed;
+        clients.steps.reaches(bed.pick(&ResizeStep::OF_EVERY_RESIZE)).await;
+        let run = CommandRun::new(clients.cluster);
+        let creating = bed.retry("backup create", async || {
+            let began = clients.model.borrow_mut().now();
+            create(&run.session, &run.archive, BackupSource::Cut).await?;
+            Ok(Self { began, model: clients.model.borrow().clone(), border: clients.border() })
+        });
+        creating.await
+    }
+
+    /// Checks the restored rows. No seal of the unfinished resize may refuse later ones, or stop another resize.
+    pub(super) async fn restore(self, source: &ResizeClients<'_>) -> Checked {
+        let bed = source.bed;
+        let target = TestCluster::start(bed, "target", ClusterPlan::draw(bed, 1, 1, ClusterVersion::NEWEST)).await?;
+        let run = CommandRun::new(&target);
+        let options = RestoreOptions { ignore_placement: true, ..Default::default() };
+        must_succeed("backup restore", restore(&run.session, &run.archive, &options).await)?;
+
+        let clients = ResizeClients::new(&target);
+        clients.model.replace(self.model);
+        clients.last_value.set(source.last_value.get());
+        let rows = clients.select_as_of(self.began, 0, RowScope::ALL).await?;
+        clients.model.borrow_mut().settle(&rows);
+        for time in [self.border - 1, self.border] {
+            clients.write(WriteForm::Rows, 0, clients.row_of_every_pod(time)).await?;
+        }
+        ResizeOperator::new(&clients).resize(false).await?;
+        clients.write_across_border(0).await?;
+        clients.check_every_epoch().await?;
+        bed.act_on(&target.servers(), Machines::power_off).await;
+        bed.count(RESTORE);
+        Ok(())
+    }
+}

@@ -1,0 +1,21 @@
+//! Changes of the number of shards under faults.
+
+use crate::{fresh_seeds, jobs, must_hold, must_repeat};
+
+#[test]
+fn a_seed_holds_and_repeats() {
+    must_repeat("resize", 1);
+}
+
+#[test]
+#[ignore = "long: .ci/full seeds"]
+fn fresh_seeds_hold_and_repeat() {
+    (1..5).for_each(|seed| must_repeat("resize", seed));
+    must_hold(&["resize", "--seeds", &fresh_seeds(200), "--jobs", &jobs()]);
+}
+
+#[test]
+#[ignore = "long: .ci/full mutants"]
+fn planted_faults_of_resizing_are_found() {
+    must_hold(&["mutants", "publish-unsealed", "record-sealed", "--seeds", "50"]);
+}
