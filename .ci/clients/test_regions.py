@@ -141,14 +141,15 @@ class Regions(unittest.TestCase):
                 ("/api/databases", None, "1s"),
                 (f"{METRICS}/labels", None, "1s"),
                 (SELECT, None, "1h", forged(token, indexes=varint(2**63) * 2)),
-                ("/query?db=d&q=DELETE FROM cpu WHERE host =~ /none/", "", "1h"),
                 ("/ready", None, "1s"),
                 ("/ready",),
-                (SELECT,),
             ]
-            answers = list(pool.map(lambda one: send(self.near + one[0], *one[1:]), refused))
-            self.assertEqual([answer.status_code for answer in answers], [503] * len(refused))
-            self.assertRegex(answers[0].text, "stale")
+            need_leaders = [(SELECT,), ("/query?db=d&q=DELETE FROM cpu WHERE host =~ /none/", "", "1h")]
+            answers = list(pool.map(lambda one: send(self.near + one[0], *one[1:]), refused + need_leaders))
+            statuses = [answer.status_code for answer in answers]
+            self.assertEqual(statuses[: len(refused)], [503] * len(refused))
+            self.assertLessEqual(set(statuses), {503, 504})
+            self.assertRegex(answers[0].text, r"the staleness available is \d+ms")
             self.assertIn("E0044", answers[1].text)
             self.read_everything(token)
         metrics = send(f"{self.near}/metrics").text

@@ -82,13 +82,11 @@ impl RouterState {
         let map = tokio::select! {
             biased;
             Ok(map) = self.cluster.map_at(&context, token.catalogue_version) => map,
-            newest = self.cluster.refresh(&context) => newest.map_err(|failure| {
-                Failure::new(Code::TooStale, format!("this router's catalogue is older than the session's: {failure}"))
-            })?,
+            newest = self.cluster.refresh(&context) => newest.map_err(catalogue_unconfirmed)?,
         };
         token.reconcile(&map)?;
         if token.coverage == TokenCoverage::Nothing && kind == RequestKind::Read {
-            self.cluster.refresh(&context).await?;
+            self.cluster.refresh(&context).await.map_err(catalogue_unconfirmed)?;
             token.coverage = TokenCoverage::ListedShards;
         }
         Ok(token)
@@ -108,6 +106,10 @@ impl RouterState {
         }
         std::future::pending().await
     }
+}
+
+fn catalogue_unconfirmed(failure: Failure) -> Failure {
+    Failure::new(Code::TooStale, format!("the session may have seen a newer catalogue than this router: {failure}"))
 }
 
 impl RequestConsistency {
