@@ -84,11 +84,11 @@ class Borders(unittest.TestCase):
 
     @classmethod
     def resize(cls, border, shards):
-        """The border is `--start-in` after the newest point, rounded up to a second."""
-        write(f"http://{cls.resized.http}", "marks", f"mark v=1 {border * 1000 - 1500}", precision="ms")
+        """The border is `--start-in` after the newest point, rounded up. A shorter one would grow with a retry."""
+        write(f"http://{cls.resized.http}", "marks", f"mark v=1 {border * 1000 - 20_500}", precision="ms")
         file = cls.folder / "default.toml"
         file.write_text(f'name = "default"\nshards = {shards}\nvoters = 3\n')
-        applied = json.loads(cls.resized.meridian("placement", "apply", str(file), "--start-in", "1s", "--json"))
+        applied = json.loads(cls.resized.meridian("placement", "apply", str(file), "--start-in", "20s", "--json"))
         assert datetime.fromisoformat(applied["border"]).timestamp() == border, applied
 
     def same(self, ask, *arguments, **parameters):
