@@ -4,7 +4,7 @@ use crate::{fresh_seeds, jobs, must_hold, must_repeat};
 
 #[test]
 fn a_seed_holds_and_repeats() {
-    must_repeat("resize", 1);
+    must_repeat("resize", 27);
 }
 
 #[test]
