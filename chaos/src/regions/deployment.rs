@@ -187,17 +187,14 @@ impl<'a> Deployment<'a> {
     }
 }
 
-pub(super) fn shards_of<'a>(
-    status: &'a v1::ClusterStatusReply,
-    placement: &'a str,
-) -> impl Iterator<Item = &'a v1::Shard> {
+fn shards_of<'a>(status: &'a v1::ClusterStatusReply, placement: &'a str) -> impl Iterator<Item = &'a v1::Shard> {
     status
         .shards
         .iter()
         .filter(move |shard| placement == if shard.placement.is_empty() { "default" } else { &shard.placement })
 }
 
-async fn set_distances(bed: &Testbed, hosts: Vec<String>) {
+pub(super) async fn set_distances(bed: &Testbed, hosts: Vec<String>) {
     let cities = Vec::from_iter(hosts.iter().map(|host| City::named(city_of(host)).expect("a city of the table")));
     let acted = bed.act(move |machines| {
         for a in 0..hosts.len() {

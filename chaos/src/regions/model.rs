@@ -59,7 +59,7 @@ impl StalenessModel {
             };
             if !(earliest..=latest).contains(&stage) {
                 return Err(match self.confirmed_before(marker, earliest, promise.horizon) {
-                    Some(by) => format!("it is {by:?} staler than it says: {marker} was {earliest:?}"),
+                    Some(by) => format!("it is staler than that: {marker} was {earliest:?} {by:?} earlier"),
                     None => format!("it is older than its session, which knows {marker} as {earliest:?}"),
                 });
             }

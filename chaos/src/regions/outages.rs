@@ -6,11 +6,12 @@ use futures::future::{join_all, try_join_all};
 use meridian_types::Code;
 
 use super::clients::{ClientSession, HOUR_NANOS, RegionClients, USUAL_STALENESS};
-use super::deployment::{Deployment, LONDON, SEOUL, shards_of};
+use super::deployment::{Deployment, LONDON, SEOUL, set_distances};
 use super::rows::MarkerQuery;
-use crate::testbed::{Checked, HostFault, Testbed, hosts_by_id, leader_of, must_succeed, violation};
+use crate::testbed::{Checked, HostFault, Testbed, must_succeed, violation};
 
 pub(super) const ANSWER_WHILE_CUT_OFF: &str = "answer while cut off";
+pub(super) const SLOW_OCEAN: &str = "slow link to the reader";
 pub(super) const WRITE_WITHOUT_READERS: &str = "write without readers";
 pub(super) const DEPOSED_BESIDE_READER: &str = "deposed leader beside a reader";
 pub(super) const RESTART_WHILE_CUT_OFF: &str = "restart while cut off";
@@ -66,6 +67,25 @@ pub(super) async fn cut_off_london(clients: &RegionClients<'_>) -> Checked {
     Ok(())
 }
 
+/// Slows the links to the reader, so that writes are acknowledged while a read index is on its way.
+pub(super) async fn slow_down_ocean(clients: &RegionClients<'_>) -> Checked {
+    let RegionClients { bed, deployment, .. } = clients;
+    let reader = deployment.reader_node();
+    let latency = Duration::from_millis(250 + bed.rng.below(200));
+    bed.act_on(&deployment.cluster.nodes, move |machines, voter| {
+        machines.sim.set_link_latency(voter, &*reader, latency)
+    })
+    .await;
+    for _ in 0..25 {
+        let outcome = clients.read_in_london(MarkerQuery::SelectField, Some(Duration::from_mins(1))).await?;
+        must_succeed("a query beside a reader with slow links", outcome)?;
+        bed.sleep_ms(50..200).await;
+    }
+    set_distances(bed, deployment.servers()).await;
+    bed.count(SLOW_OCEAN);
+    Ok(())
+}
+
 /// Every write must succeed without the readers. Two of three voters must still be a quorum.
 pub(super) async fn lose_readers(clients: &RegionClients<'_>) -> Checked {
     let RegionClients { bed, deployment, .. } = clients;
@@ -91,11 +111,12 @@ pub(super) async fn lose_readers(clients: &RegionClients<'_>) -> Checked {
 /// Cuts off a leader together with London. Its reader keeps following it, while the other voters elect another.
 pub(super) async fn depose_beside_reader(clients: &RegionClients<'_>, placement: &str) -> Checked {
     let RegionClients { bed, deployment, .. } = clients;
-    let leader = deployment.wait_for("a shard has a leader", |status| {
-        let shard = shards_of(status, placement).last()?.id;
-        hosts_by_id(status).remove(&leader_of(status, shard)?)
-    });
-    let split = NetworkSplit::begin(deployment, [deployment.london(), vec![leader.await?]].concat()).await;
+    // A query of all shards can succeed on the wrong side only if that has all leaders.
+    let leader = bed.pick(&deployment.cluster.nodes);
+    let (id, shards) = tokio::try_join!(deployment.id_of(&leader), deployment.wait_for_readers(placement))?;
+    join_all(shards.iter().map(|shard| deployment.cluster.transfer_leader(*shard, id))).await;
+    bed.sleep_ms(300..800).await;
+    let split = NetworkSplit::begin(deployment, [deployment.london(), vec![leader]].concat()).await;
     // These overlap, because each may wait for its timeout.
     let probes = (0..6).map(async |_| {
         bed.sleep_ms(0..2_000).await;

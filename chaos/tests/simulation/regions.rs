@@ -4,7 +4,7 @@ use crate::{fresh_seeds, jobs, must_hold, must_repeat};
 
 #[test]
 fn reads_from_a_far_region_hold() {
-    must_hold(&["regions", "--seed", "1"]);
+    must_hold(&["regions", "--seed", "2"]);
 }
 
 #[test]
