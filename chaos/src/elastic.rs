@@ -3,7 +3,10 @@
 
 mod large; // a catalogue of hundreds of nodes
 mod processes; // rows with real processes
+mod readers; // rows on a reader in a far region
+mod resize; // rows on a change of the number of shards
 mod simulated; // rows in the simulation
+mod timed; // timed writes and checked queries
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -58,6 +61,10 @@ enum RowName {
     Idle,
     /// Copies are planned for hundreds of nodes
     Large,
+    /// Queries beside a reader, and writes whose reader is far away
+    Readers,
+    /// Writes, queries and memory after a change from 8 to 16 shards
+    Resize,
 }
 
 /// A figure, and what is demanded of it.
@@ -80,7 +87,7 @@ enum Method {
 
 type Measure = fn(&Options) -> io::Result<Row>;
 
-const MEASUREMENTS: [(RowName, Method, Measure); 13] = [
+const MEASUREMENTS: [(RowName, Method, Measure); 17] = [
     (RowName::Far, Method::Simulated, |options| Ok(simulated::far(options.quick))),
     (RowName::Far, Method::Links, processes::far),
     (RowName::Kill, Method::Processes, processes::kill),
@@ -94,6 +101,10 @@ const MEASUREMENTS: [(RowName, Method, Measure); 13] = [
     (RowName::Idle, Method::Simulated, |options| Ok(simulated::idle(options.quick))),
     (RowName::Idle, Method::Processes, processes::idle),
     (RowName::Large, Method::Simulated, |_| Ok(large::measure(&*real::clock()))),
+    (RowName::Readers, Method::Simulated, |options| Ok(readers::queries(options.quick))),
+    (RowName::Readers, Method::Simulated, |options| Ok(readers::writes(options.quick))),
+    (RowName::Resize, Method::Processes, resize::cost),
+    (RowName::Resize, Method::Processes, resize::border),
 ];
 
 /// Prints each row. The exit code is 0 only if every one holds. Each measurement has a process of its own, because a
@@ -126,7 +137,7 @@ pub(crate) fn run(options: &Options) -> io::Result<u8> {
 }
 
 fn heading(name: RowName, method: Method) -> String {
-    format!("{:7}{:10}", format!("{name:?}"), format!("{method:?}")).to_lowercase()
+    format!("{:8}{:10}", format!("{name:?}"), format!("{method:?}")).to_lowercase()
 }
 
 impl Row {

@@ -1,6 +1,7 @@
 //! Rows of `elastic-bars` that run real processes.
 
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use meridian_env::{Env, real};
@@ -115,11 +116,21 @@ fn measured(
     bar: &'static str,
     run: impl AsyncFnOnce(&Env, &mut Cluster) -> Result<(String, bool), TrialError>,
 ) -> io::Result<Row> {
+    run_trial(options, bar, async |env, meridian| {
+        on_a_cluster(env, meridian, faults, async |cluster| run(env, cluster).await).await
+    })
+}
+
+/// Runs a trial that starts its own clusters of the binary at the given path.
+pub(super) fn run_trial(
+    options: &Options,
+    bar: &'static str,
+    trial: impl AsyncFnOnce(&Env, &Path) -> Result<(String, bool), TrialError>,
+) -> io::Result<Row> {
     // All processes die with the thread that starts them, so there is only this one.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let env = real::env()?;
     let beside = || std::env::current_exe().map(|own| own.with_file_name("meridian"));
     let meridian = options.meridian.clone().map_or_else(beside, Ok)?;
-    let trial = on_a_cluster(&env, &meridian, faults, async |cluster| run(&env, cluster).await);
-    Ok(Row::of(runtime.block_on(trial), bar))
+    Ok(Row::of(runtime.block_on(trial(&env, &meridian)), bar))
 }

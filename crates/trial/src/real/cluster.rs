@@ -68,6 +68,8 @@ pub struct Cluster {
     network: Option<Network>,
     /// File systems of the nodes, or none.
     disks: Vec<Disk>,
+    /// True if processes start with small limits and short timeouts.
+    has_small_limits: bool,
     // Declared after the processes, so that it is dropped after them, and none of them loses its directory.
     dir: TempDir,
 }
@@ -82,7 +84,8 @@ impl Cluster {
         let has_disks = kinds.iter().any(|kind| matches!(kind, Kind::PowerCut | Kind::FullDisk | Kind::FailingSync));
         let disks = (0..if has_disks { NODES } else { 0 }).map(disk).collect::<Result<_, _>>()?;
         let meridian = meridian.to_owned();
-        let mut cluster = Self { meridian, nodes: Vec::new(), routers: Vec::new(), network, disks, dir };
+        let mut cluster =
+            Self { meridian, nodes: Vec::new(), routers: Vec::new(), network, disks, has_small_limits: true, dir };
         let mut ports = Ports { env: env.clone(), taken: Vec::new() };
         for node in 0..NODES {
             let host = cluster.network.as_ref().map(|_| network::address(node));
@@ -119,6 +122,29 @@ impl Cluster {
         self.routers.iter().map(|router| router.http.clone()).collect()
     }
 
+    /// Returns the binary, set up as a client of all routers.
+    pub fn command(&self) -> Command {
+        let mut command = Command::new(&self.meridian);
+        clean(&mut command).env("MERIDIAN_SERVER", self.fronts().join(","));
+        command
+    }
+
+    /// Restarts all processes with the limits and timeouts that users have, to measure speed or memory.
+    pub fn restart_with_defaults(&mut self) -> Result<(), TrialError> {
+        self.has_small_limits = false;
+        (0..self.routers.len()).for_each(|router| self.kill_router(router));
+        (0..self.nodes.len()).for_each(|node| self.kill(node));
+        (0..self.nodes.len()).try_for_each(|node| self.start_node(node))?;
+        (0..self.routers.len()).try_for_each(|router| self.start_router(router))
+    }
+
+    /// Kills a router, if it runs.
+    pub fn kill_router(&mut self, router: usize) {
+        if let Some(process) = self.routers[router].process.take() {
+            process.kill();
+        }
+    }
+
     /// Kills a node, if it runs.
     pub fn kill(&mut self, node: usize) {
         if let Some(process) = self.nodes[node].process.take() {
@@ -149,17 +175,18 @@ impl Cluster {
 
     /// Returns what a node answers to an HTTP request, if it succeeds.
     pub(crate) async fn get(&self, env: &Env, node: usize, path: &str) -> Option<String> {
-        let at = &self.nodes[node].at.http;
-        let ask = async {
-            let mut conn = env.net.connect(at).await?;
-            let request = format!("GET {path} HTTP/1.1\r\nhost: {at}\r\nconnection: close\r\n\r\n");
-            conn.write_all(request.as_bytes()).await?;
-            let mut answer = Vec::new();
-            conn.read_to_end(&mut answer).await.map(|_| answer)
-        };
-        let answer = deadline(&*env.clock, env.clock.now() + ANSWER_MAX, ask).await.ok()?.ok()?;
-        let answer = String::from_utf8(answer).ok()?;
-        answer.starts_with("HTTP/1.1 200").then_some(answer)
+        http_get(env, &self.nodes[node].at.http, path).await
+    }
+
+    /// Returns the processor time of all nodes and routers, in seconds.
+    pub async fn cpu_seconds(&self, env: &Env) -> Result<f64, TrialError> {
+        let nodes = self.nodes.iter().map(|node| &node.at.http);
+        sum_metric(env, nodes.chain(self.routers.iter().map(|router| &router.http)), "process_cpu_seconds_total").await
+    }
+
+    /// Returns the resident memory of all nodes.
+    pub async fn node_memory_bytes(&self, env: &Env) -> Result<f64, TrialError> {
+        sum_metric(env, self.nodes.iter().map(|node| &node.at.http), "process_resident_memory_bytes").await
     }
 
     /// Starts a node on its directory.
@@ -173,7 +200,10 @@ impl Cluster {
         command.arg("node").arg("--data").arg(data);
         command.args(["--region", &format!("r{}", node + 1), "--join", &self.nodes().join(",")]);
         command.args(["--listen-data", &at.data, "--listen-raft", &at.raft, "--listen-http", &at.http]);
-        clean(&mut command).envs(SMALL_LIMITS).args(self.network.as_ref().map(|_| INSECURE));
+        clean(&mut command).args(self.network.as_ref().map(|_| INSECURE));
+        if self.has_small_limits {
+            command.envs(SMALL_LIMITS);
+        }
         self.nodes[node].process = Some(Process::start(&name, command, &self.log(&name))?);
         Ok(())
     }
@@ -248,12 +278,15 @@ impl Cluster {
         Err(TrialError::Liveness("the first node does not listen".into()))
     }
 
-    fn start_router(&mut self, router: usize) -> Result<(), TrialError> {
+    /// Starts a router at its addresses.
+    pub fn start_router(&mut self, router: usize) -> Result<(), TrialError> {
         let Router { http, grpc, .. } = &self.routers[router];
         let mut command = Command::new(&self.meridian);
         command.args(["router", "--nodes", &self.nodes().join(","), "--http", http, "--grpc", grpc]);
-        // Many pauses are longer than this timeout, so that some outcomes are unknown.
-        command.args(["--request-timeout", "1s"]);
+        if self.has_small_limits {
+            // Many pauses are longer than this timeout, so that some outcomes are unknown.
+            command.args(["--request-timeout", "1s"]);
+        }
         clean(&mut command).args(self.network.as_ref().map(|_| INSECURE));
         let name = format!("router{}", router + 1);
         self.routers[router].process = Some(Process::start(&name, command, &self.log(&name))?);
@@ -263,6 +296,30 @@ impl Cluster {
     fn log(&self, name: &str) -> PathBuf {
         self.dir.path().join(format!("{name}.log"))
     }
+}
+
+/// Adds up a metric without labels over the processes at these HTTP addresses.
+async fn sum_metric(env: &Env, addresses: impl Iterator<Item = &String>, name: &str) -> Result<f64, TrialError> {
+    let mut sum = 0.0;
+    for at in addresses {
+        let page = http_get(env, at, "/metrics").await.unwrap_or_default();
+        let value = page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<f64>().ok());
+        sum += value.ok_or_else(|| TrialError::Harness(format!("{at} does not report {name}")))?;
+    }
+    Ok(sum)
+}
+
+async fn http_get(env: &Env, at: &str, path: &str) -> Option<String> {
+    let ask = async {
+        let mut conn = env.net.connect(at).await?;
+        let request = format!("GET {path} HTTP/1.1\r\nhost: {at}\r\nconnection: close\r\n\r\n");
+        conn.write_all(request.as_bytes()).await?;
+        let mut answer = Vec::new();
+        conn.read_to_end(&mut answer).await.map(|_| answer)
+    };
+    let answer = deadline(&*env.clock, env.clock.now() + ANSWER_MAX, ask).await.ok()?.ok()?;
+    let answer = String::from_utf8(answer).ok()?;
+    answer.starts_with("HTTP/1.1 200").then_some(answer)
 }
 
 /// Removes the settings of the machine's owner, which are for another cluster.
