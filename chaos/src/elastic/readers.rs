@@ -1,5 +1,5 @@
-//! Rows of `elastic-bars` on a reader in London whose leaders are in Seoul, 240 ms away. Times are simulated: they count
-//! the way of each message and sync, and no computation.
+//! Rows of `elastic-bars` on a reader in London whose leaders are in Seoul, 240 ms away. Times are simulated: they
+//! count the way of each message and sync, and no computation.
 
 use std::cell::Cell;
 use std::rc::Rc;

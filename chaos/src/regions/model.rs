@@ -1,5 +1,5 @@
 //! The answers that requests allow. A marker appears once and may be deleted once, so its life has three stages. An
-//! answer may show no stage that has not begun, and none before the one that its staleness or its session demands. Pure.
+//! answer may show no stage that has not begun, nor one before that which its staleness or its session demands. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
