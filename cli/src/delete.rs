@@ -72,6 +72,7 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
         measurement: args.measurement.clone(),
         matchers: args.matchers().cloned().collect(),
         range: Some(range.into()),
+        ..Default::default()
     };
     let count = count::count(server, data.clone(), asked).await.map_err(|failure| failed(failure, &args.db))?;
     if let Ok(found) = &count
@@ -94,6 +95,7 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
         range: Some(range.into()),
         request: Some(pending.id.into()),
         pending_from: pending.pending_from(),
+        ..Default::default()
     };
     let by = server.deadline();
     let outcome = until_settled(&server.env, by, async || {
@@ -164,7 +166,7 @@ mod tests {
              1970-01-01T00:00:01Z"
         );
         let witness = |shard| v1::Witness { shard, ..Default::default() };
-        let reply = v1::DeleteReply { witnesses: vec![witness(1), witness(4)] };
+        let reply = v1::DeleteReply { witnesses: vec![witness(1), witness(4)], ..Default::default() };
         assert_eq!(done("it", &reply), "deleted it; done on 2 shards: s1, s4");
     }
 }

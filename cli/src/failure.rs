@@ -96,12 +96,11 @@ mod tests {
     #[test]
     fn errors_teach() {
         let no_database = Failure::new(Code::NoDatabase, "database \"x\" does not exist");
-        let refused = io::Error::new(io::ErrorKind::ConnectionRefused, "connect to 127.0.0.1:7171: refused");
         let errors = [
             about_database(no_database.clone(), "x"),
             about_database(Failure::new(Code::BadQuery, "the range is empty"), "x"),
             CliError::from(no_database),
-            unreachable("127.0.0.1:7171", &refused),
+            unreachable(&["127.0.0.1:7171: connect to 127.0.0.1:7171: refused".into()]),
             CliError::from(Failure::new(Code::Overloaded, "512 MiB are under way")),
             CliError::from(Failure::new(Code::Unknown, "127.0.0.1:7171 did not answer within 30s")),
             CliError::usage("nobody is there to be asked", "meridian db drop x --yes"),

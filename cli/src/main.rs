@@ -62,7 +62,7 @@ use crate::settings::Values;
 #[derive(Debug, Parser)]
 #[command(name = "meridian", version, after_help = AFTER_HELP)]
 struct Cli {
-    /// Router to talk to, its gRPC address [default: 127.0.0.1:7171]
+    /// gRPC address of a router, or several with commas to fail over [default: 127.0.0.1:7171]
     #[arg(
         long,
         global = true,
@@ -228,6 +228,10 @@ fn start(cli: Cli) -> Result<(), CliError> {
 async fn run(cli: Cli, env: Env, values: Values) -> Result<(), CliError> {
     let role = cli.command.server_role();
     let address = cli.server.unwrap_or_else(|| role.default_address().to_owned());
+    if role == ServerRole::Node && address.contains(',') {
+        let message = format!("--server {address:?} is a list, but this command is sent to one node");
+        return Err(CliError::usage(message, "name the gRPC port of one storage node (7172 by default)"));
+    }
     let server = match cli.command.is_client() {
         true => Server::new(
             cli.credentials.env(&env, role).await?,
@@ -324,6 +328,7 @@ mod tests {
             "shard transfer-leader 3 --to 2 --json",
             "inspect ./meridian-data/n1 --force --json",
             "smoke --json --server r1:7171",
+            "query cpu --db m --max-staleness 5s --server r1:7171,r2:7171",
             "smoke --quick 127.0.0.1:8086 --timeout 2s",
             "completion elvish",
             "query cpu --db m --fields a,b --where host=a --where region!~eu.* --start -1h --end now --desc --limit 5",

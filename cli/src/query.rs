@@ -59,12 +59,11 @@ pub(crate) struct Args {
     /// Latest first
     #[arg(long)]
     desc: bool,
-    /// Rows of each group, or of all where there are no groups
-    #[arg(long, value_name = "ROWS")]
-    group_limit: Option<u64>,
-    /// Rows of the whole answer
-    #[arg(long, value_name = "ROWS")]
-    limit: Option<u64>,
+    #[command(flatten)]
+    limits: RowLimits,
+    /// Let nearby replicas answer that are at most this far behind, such as 5s [default: ask the leaders]
+    #[arg(long, value_name = "SPAN", allow_hyphen_values = true, value_parser = parse_duration)]
+    max_staleness: Option<Duration>,
     /// Format of the rows
     #[arg(long, value_enum, default_value_t = Format::Table)]
     format: Format,
@@ -154,6 +153,17 @@ struct Windows {
     group_by: Vec<String>,
 }
 
+/// Limits on the rows of an answer.
+#[derive(Debug, clap::Args)]
+struct RowLimits {
+    /// Rows of each group, or of all where there are no groups
+    #[arg(long, value_name = "ROWS")]
+    group_limit: Option<u64>,
+    /// Rows of the whole answer
+    #[arg(long, value_name = "ROWS")]
+    limit: Option<u64>,
+}
+
 /// Length of windows.
 #[derive(Clone, Copy, Debug)]
 enum WindowLength {
@@ -217,6 +227,7 @@ Examples:
   meridian query cpu --db metrics --start -1d --every 1h --agg mean,max --group-by host
   meridian query cpu --db metrics --group-by host --desc --group-limit 1
   meridian query cpu --db metrics --agg count --format json
+  meridian query cpu --db metrics --start -1h --max-staleness 5s --server r1:7171,r2:7171
   meridian query cpu --db metrics --start 2026-01-01 --every 1mo --time-zone Asia/Seoul --agg sum
   meridian query http --db metrics --start -1h --every 1m --function rate --period 5m --agg sum
   meridian query --flux 'from(bucket: \"metrics\") |> range(start: -1h) |> count()'
@@ -238,27 +249,36 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
         database: select.database.clone(),
         measurement: select.measurement.clone(),
         matchers: select.matchers.clone(),
-        range: None,
+        max_staleness: select.max_staleness,
+        ..Default::default()
     };
     let stream = server.ask(data.query(server.timed(select))).await.map_err(|failure| about_database(failure, &db))?;
     let mut answer = Answer { stream: stream.into_inner(), server, rows: 0 };
     let mut part = answer.part(&db).await?;
     let header = part.header.take().ok_or_else(|| malformed("does not begin with its header"))?;
     let mut printer = Printer::new(format, layout.with(header));
-    loop {
-        let (rows, is_end) = answer.rows(part)?;
+    let end = loop {
+        let (rows, end) = answer.rows(part)?;
         output::print(printer.rows(rows)?)?;
-        if is_end {
-            break;
+        if let Some(end) = end {
+            break end;
         }
         part = answer.part(&db).await?;
-    }
+    };
     output::print(printer.end())?;
     output::say(&counted(answer.rows, "row"));
+    say_staleness(end.staleness);
     if answer.rows == 0 && !conditions.matchers.is_empty() {
         output::say(&unfulfilled(server, data, conditions).await);
     }
     Ok(())
+}
+
+/// Reports the staleness of an answer to a query with a bound.
+fn say_staleness(nanos: Option<i64>) {
+    if let Some(nanos) = nanos {
+        output::say(&format!("staleness: {}ms", nanos.unsigned_abs().div_ceil(1_000_000)));
+    }
 }
 
 /// An answer that is still being received.
@@ -276,8 +296,8 @@ impl Answer<'_> {
         next.ok_or_else(|| self.broken(cut(), db))
     }
 
-    /// Returns the rows of a part, and true if it is the last part.
-    fn rows(&mut self, part: v1::QueryReply) -> Result<(Vec<ResultRow>, bool), CliError> {
+    /// Returns the rows of a part, and the end if it is the last part.
+    fn rows(&mut self, part: v1::QueryReply) -> Result<(Vec<ResultRow>, Option<v1::QueryEnd>), CliError> {
         if part.header.is_some() {
             return Err(malformed("has two headers"));
         }
@@ -288,7 +308,7 @@ impl Answer<'_> {
             Some(end) if end.rows != self.rows => {
                 Err(malformed(&format!("has {} rows and its end says {}", self.rows, end.rows)))
             }
-            end => Ok((rows, end.is_some())),
+            end => Ok((rows, end)),
         }
     }
 
@@ -356,6 +376,8 @@ impl Args {
             start: start.map(Timestamp::nanos),
             end: end.map(Timestamp::nanos),
             step,
+            max_staleness: self.max_staleness.map(Duration::nanos),
+            ..Default::default()
         }))
     }
 
@@ -402,10 +424,12 @@ impl Args {
             aggregates: self.windows.aggregates.into_iter().map(|a| aggregate(a).into()).collect(),
             group_by: self.windows.group_by,
             descending: self.desc,
-            group_limit: self.group_limit,
-            limit: self.limit,
+            group_limit: self.limits.group_limit,
+            limit: self.limits.limit,
             conditions,
             steps,
+            max_staleness: self.max_staleness.map(Duration::nanos),
+            ..Default::default()
         })
     }
 }

@@ -41,6 +41,12 @@ impl Program for Router {
             help: "Where to listen for gRPC",
         },
         Setting {
+            key: "region",
+            shape: Shape::One("NAME"),
+            default: Some(""),
+            help: "Region whose replicas are asked first by queries that allow staleness; else the nearest ones",
+        },
+        Setting {
             key: "auto_create_databases",
             shape: Shape::Switch,
             default: Some("false"),
@@ -140,6 +146,7 @@ fn config(values: &mut Values, security: &SecuritySettings) -> Config {
         http,
         grpc,
         nodes: values.take("nodes", settings::addresses),
+        region: values.take("region", |text| Ok((!text.is_empty()).then(|| text.to_owned()))),
         auto_create_databases: values.take("auto_create_databases", settings::switch),
         prometheus_database: values.take("prometheus_database", settings::database),
         request_timeout: values.take("request_timeout", settings::span),

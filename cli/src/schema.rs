@@ -49,7 +49,7 @@ struct View {
 
 /// Runs the command.
 pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
-    let request = v1::SchemaRequest { database: args.db.clone(), measurement: args.measurement };
+    let request = v1::SchemaRequest { database: args.db.clone(), measurement: args.measurement, ..Default::default() };
     let mut data = server.data().await?;
     let reply = server.ask(data.schema(server.timed(request))).await;
     let measurements = reply.map_err(|failure| about_database(failure, &args.db))?.into_inner().measurements;

@@ -4,11 +4,13 @@
 mod diagnosis; // finds out what answers at a wrong address
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use meridian_backup::AdminSession;
-use meridian_client::{BearerToken, connect};
+use meridian_client::{BearerToken, connect_any};
 use meridian_env::{Env, Instant, TlsError, deadline};
 use meridian_proto::failure_of;
 use meridian_proto::v1::admin_client::AdminClient;
@@ -32,16 +34,17 @@ const HTTP2_GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0
 /// A channel that sends the command's token with each call.
 pub(crate) type RouterChannel = InterceptedService<Channel, BearerToken>;
 
-/// A router's address and how long to wait for it.
+/// The routers of a command, and how long to wait for them.
 #[derive(Debug)]
 pub(crate) struct Server {
     /// Access to the clock, the network and the rest of the system.
     pub(crate) env: Env,
+    /// Value of `--server`: one address, or several with commas between them.
     address: String,
     token: BearerToken,
     timeout: Duration,
-    /// True once the address has accepted a connection.
-    has_connected: AtomicBool,
+    /// The first address that has accepted a connection.
+    reached: OnceLock<String>,
 }
 
 impl Server {
@@ -52,7 +55,7 @@ impl Server {
             address,
             token,
             timeout: Duration::from_nanos(timeout.nanos().unsigned_abs()),
-            has_connected: AtomicBool::new(false),
+            reached: OnceLock::new(),
         }
     }
 
@@ -82,22 +85,33 @@ impl Server {
     /// connection, after which the request may or may not have been executed. An address where nothing listens is the
     /// commonest mistake, and this check makes it a certain failure.
     async fn connect(&self) -> Result<Channel, CliError> {
-        self.check_address()?;
+        let addresses = self.check_address()?;
         let at = self.env.clock.now() + CONNECT_MAX.min(self.timeout);
-        match deadline(&*self.env.clock, at, self.probe()).await {
-            Ok(Ok(())) => {
-                self.has_connected.store(true, Ordering::Relaxed);
-                Ok(connect(&self.env, &self.address))
+        let mut probes: FuturesUnordered<_> = addresses
+            .iter()
+            .map(|address| async move { (address, deadline(&*self.env.clock, at, self.probe(address)).await) })
+            .collect();
+        let mut causes = Vec::new();
+        let mut tls_failure = None;
+        while let Some((address, probed)) = probes.next().await {
+            match probed {
+                Ok(Ok(())) => {
+                    self.reached.get_or_init(|| address.clone());
+                    return Ok(connect_any(&self.env, &addresses));
+                }
+                Ok(Err(error)) if TlsError::of(&error).is_some() => {
+                    tls_failure = Some(Failure::new(Code::Tls, error.to_string()));
+                }
+                Ok(Err(error)) => causes.push(format!("{address}: {error}")),
+                Err(_) => causes.push(format!("{address}: no answer")),
             }
-            Ok(Err(error)) if TlsError::of(&error).is_some() => Err(Failure::new(Code::Tls, error.to_string()).into()),
-            Ok(Err(error)) => Err(unreachable(&self.address, &error)),
-            Err(_) => Err(unreachable(&self.address, &io::Error::new(io::ErrorKind::TimedOut, "no answer"))),
         }
+        Err(tls_failure.map_or_else(|| unreachable(&causes), CliError::from))
     }
 
     /// Connects. With TLS, also waits for the server's first byte: it refuses a certificate only after the handshake.
-    async fn probe(&self) -> io::Result<()> {
-        let mut connection = self.env.net.connect(&self.address).await?;
+    async fn probe(&self, address: &str) -> io::Result<()> {
+        let mut connection = self.env.net.connect(address).await?;
         if !connection.peer.is_encrypted {
             return Ok(());
         }
@@ -110,10 +124,10 @@ impl Server {
         }
     }
 
-    /// Refuses an address that is not `HOST:PORT`.
-    pub(crate) fn check_address(&self) -> Result<(), CliError> {
-        if settings::address(&self.address).is_ok() {
-            return Ok(());
+    /// Refuses an address that is not `HOST:PORT`. Returns the addresses, at least one.
+    pub(crate) fn check_address(&self) -> Result<Vec<String>, CliError> {
+        if let Some(addresses) = settings::addresses(&self.address).ok().filter(|list| !list.is_empty()) {
+            return Ok(addresses);
         }
         let failure = Failure::new(Code::Unreachable, format!("--server {:?} is not HOST:PORT", self.address));
         let help = "write it without http:// and with the gRPC port: 7171 for a router, 7172 for `cluster init`";
@@ -163,9 +177,10 @@ impl Server {
     }
 }
 
-/// Makes the error for a router that cannot be reached at `address`.
-pub(crate) fn unreachable(address: &str, error: &io::Error) -> CliError {
-    let failure = Failure::new(Code::Unreachable, format!("no router could be reached at {address}: {error}"));
+/// Makes the error for routers that cannot be reached. Each cause begins with an address.
+pub(crate) fn unreachable(causes: &[String]) -> CliError {
+    let failure =
+        Failure::new(Code::Unreachable, format!("no router could be reached at {}", causes.join("; nor at ")));
     CliError::with_help(failure, "start one with `meridian dev`, or name another with --server HOST:PORT")
 }
 

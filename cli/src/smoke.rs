@@ -196,6 +196,7 @@ impl<'a> Trial<'a> {
             request: Some(pending.id.into()),
             pending_from: pending.pending_from(),
             rows: (0..ROWS).map(row).collect(),
+            ..Default::default()
         };
         let by = self.by();
         let reply = until_settled(&self.server.env, by, async || {
@@ -230,6 +231,7 @@ impl<'a> Trial<'a> {
             range: Some(TimeRange::ALL.into()),
             request: Some(pending.id.into()),
             pending_from: pending.pending_from(),
+            ..Default::default()
         };
         let by = self.by();
         let deleting = until_settled(&self.server.env, by, async || {

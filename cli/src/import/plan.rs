@@ -79,7 +79,7 @@ fn inspect(
 /// returns `None` if the token may not read them.
 pub(super) async fn stored_tables(server: &Server, database: &str) -> Result<Option<Arc<[TableSchema]>>, CliError> {
     let mut data = server.data().await?;
-    let request = v1::SchemaRequest { database: database.to_owned(), measurement: None };
+    let request = v1::SchemaRequest { database: database.to_owned(), ..Default::default() };
     let reply = until_settled(&server.env, server.deadline(), async || {
         server.ask(data.schema(server.timed(request.clone()))).await
     });

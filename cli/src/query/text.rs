@@ -6,8 +6,8 @@ use meridian_tabular::BYTE_ORDER_MARK;
 use meridian_types::{Code, Failure};
 
 use super::excel::FormulaFilter;
-use super::promql;
 use super::rows::Format;
+use super::{promql, say_staleness};
 use crate::failure::CliError;
 use crate::output;
 use crate::server::{Server, about_database};
@@ -36,7 +36,12 @@ pub(super) async fn run(server: &Server, request: v1::AskRequest, format: Format
             output::print(&part.part)?;
         }
         if part.end {
-            return if has_samples { promql::print(&text, format) } else { output::print(tables(&text)) };
+            match has_samples {
+                true => promql::print(&text, format)?,
+                false => output::print(tables(&text))?,
+            }
+            say_staleness(part.staleness);
+            return Ok(());
         }
     }
 }

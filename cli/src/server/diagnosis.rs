@@ -1,7 +1,7 @@
 //! Finds out, after a command has failed, whether `--server` names the wrong port or process. Changes the message and
 //! the help, never the error code.
 
-use std::sync::atomic::Ordering;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use meridian_env::deadline;
@@ -44,11 +44,11 @@ impl Server {
     pub(crate) async fn diagnose(&self, error: CliError, wanted: ServerRole) -> CliError {
         let CliError::Failed { failure, .. } = &error else { return error };
         let is_suspect = failure.code == Code::NoSuchPath || matches!(failure.kind(), Kind::Retry | Kind::Unknown);
-        if !is_suspect || !self.has_connected.load(Ordering::Relaxed) {
-            return error;
-        }
+        let Some(address) = self.reached.get().filter(|_| is_suspect).cloned() else { return error };
+        let suspect =
+            Self { env: self.env.clone(), address, token: self.token.clone(), reached: OnceLock::new(), ..*self };
         let clock = &*self.env.clock;
-        match deadline(clock, clock.now() + DIAGNOSIS_MAX, self.find_cause(failure, wanted)).await {
+        match deadline(clock, clock.now() + DIAGNOSIS_MAX, suspect.find_cause(failure, wanted)).await {
             Ok(Some((message, help))) => CliError::with_help(Failure::new(failure.code, message), help),
             _ => error,
         }

@@ -165,6 +165,7 @@ impl<S: AsyncFn(&v1::WriteRequest) -> Result<v1::FrameReply, Failure>> Flow<'_, 
             request: Some(pending.id.into()),
             pending_from: pending.pending_from(),
             rows: std::mem::take(&mut batch.rows),
+            ..Default::default()
         };
         let outcome = (self.send)(&request).await;
         batch.rows = request.rows;

@@ -4,6 +4,8 @@
 //! the random choices, but not the timing of the machine. `cargo test -p meridian-cli kill` runs these tests alone.
 //! `meridian-chaos real` does more to a cluster, and needs root.
 
+mod resize;
+
 use std::path::Path;
 use std::time::Duration;
 

@@ -13,6 +13,7 @@ mod count;
 mod credentials;
 mod delete;
 mod distance;
+mod failover;
 mod follow;
 #[doc(hidden)]
 pub mod health;
@@ -23,21 +24,25 @@ mod placement_file;
 mod propose;
 mod scan;
 mod scan_stream;
+mod seal;
 mod session;
 mod tags;
 mod toml_error;
 mod votes;
 mod writer;
 
-pub use cluster::Cluster;
+pub use cluster::{Cluster, ReadScope, SessionFloor};
 pub use conflicts::{Conflicts, Extent, Fields, Times, hash_series, row_points};
 pub use credentials::{BearerToken, TlsSettings, with_tls};
 pub use delete::Deletion;
+pub use failover::connect_any;
 pub use map::{Database, Map, Node, Shard};
 pub use nodes::connect;
 pub use placement_file::{PlacementFileError, read_placement};
 pub use propose::{Proposal, Written};
 pub use scan::Scan;
+#[doc(hidden)]
+pub use seal::ShardSeal;
 pub use session::{Pending, Session, Sessions};
 pub use tags::Tags;
 #[doc(hidden)]

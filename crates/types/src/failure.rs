@@ -151,6 +151,15 @@ codes! {
         docs/backup.md.";
     /// A restore is under way, or has replaced this one.
     Restoring = 42, Overloaded, "Try again when the restore has ended. That of a killed command ends after a minute.";
+    /// The shard takes no points at or after the border of a resize.
+    Sealed = 43, Retry, "Retry; routers do so by themselves. If it lasts, the resize cannot be published: see \
+        `meridian cluster status`, and bring back a majority of the catalogue.";
+    /// No replica that can be reached is fresh enough for the query.
+    TooStale = 44, Retry, "Allow the staleness that the message names, or retry when the leaders can be reached.";
+    /// The placement is being resized.
+    Resizing = 45, Exists, "Wait until that resize is published, or cancel it by applying the old number of shards.";
+    /// The session token is malformed, or belongs to another cluster or to data from before a recovery.
+    BadSessionToken = 46, Fix, "Send the token of the last answer unchanged, or start again with the token `new`.";
 }
 
 impl Code {

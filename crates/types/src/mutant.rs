@@ -82,6 +82,14 @@ mutants! {
     RestartLog = "restart-log",
     /// A series is forgotten although it was written after its mark.
     ForgetWritten = "forget-written",
+    /// A resize is published before all old shards are sealed.
+    PublishUnsealed = "publish-unsealed",
+    /// The refusal of a sealed shard is recorded as the outcome of its request.
+    RecordSealed = "record-sealed",
+    /// A replica counts its staleness from the arrival of the read index, not from its request.
+    FreshOnReply = "fresh-on-reply",
+    /// The vote of a reader counts towards the quorum that confirms a leader.
+    CountReaderVote = "count-reader-vote",
 }
 
 impl Mutant {
