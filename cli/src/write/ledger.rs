@@ -23,6 +23,7 @@ pub(super) struct Part {
 
 /// Outcome of a request.
 #[derive(Clone, PartialEq, Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly every request is answered")]
 pub(super) enum End {
     /// Every row was stored or refused.
     Answered(v1::FrameReply),
