@@ -92,7 +92,10 @@ fn rows(rows: &[ResultRow]) -> v1::QueryReply {
 }
 
 fn end(rows: u64) -> v1::QueryReply {
-    v1::QueryReply { end: Some(v1::QueryEnd { witnesses: Vec::new(), rows }), ..Default::default() }
+    v1::QueryReply {
+        end: Some(v1::QueryEnd { witnesses: Vec::new(), rows, ..Default::default() }),
+        ..Default::default()
+    }
 }
 
 fn whole(all: &[ResultRow]) -> Vec<v1::QueryReply> {
