@@ -63,7 +63,7 @@ fn the_page_of_error_codes_is_current() {
     assert!(tree::read(ERRORS) == page, "{ERRORS} is old: MERIDIAN_BLESS=1 cargo test -p meridian-tidy");
 }
 
-/// Computes a constant that is written as numbers with `*` and `<<`.
+/// Computes a constant that is written as numbers with `*`, `-` and `<<`.
 fn compute(written: &syn::Expr) -> u64 {
     match written {
         syn::Expr::Lit(syn::ExprLit { lit: syn::Lit::Int(number), .. }) => number.base10_parse().expect("a number"),
@@ -73,7 +73,11 @@ fn compute(written: &syn::Expr) -> u64 {
         syn::Expr::Binary(syn::ExprBinary { left, op: syn::BinOp::Shl(_), right, .. }) => {
             compute(left) << compute(right)
         }
-        _ => panic!("a limit is a number, or numbers with * and <<"),
+        syn::Expr::Binary(syn::ExprBinary { left, op: syn::BinOp::Sub(_), right, .. }) => {
+            compute(left) - compute(right)
+        }
+        syn::Expr::Paren(inner) => compute(&inner.expr),
+        _ => panic!("a limit is a number, or numbers with *, - and <<"),
     }
 }
 
