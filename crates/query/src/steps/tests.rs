@@ -86,11 +86,13 @@ fn run_inspected(
     series
 }
 
+type UnreadSeries<'a> = btree_map::Iter<'a, Key, BTreeMap<i64, f64>>;
+
 /// The shards of a node, which compute their slices when these are due.
 struct NodeRun<'a> {
     plan: Arc<StepPlan>,
     /// Each shard that is not finished, with its unread series.
-    shards: BTreeMap<usize, (StepExecution, btree_map::Iter<'a, Key, BTreeMap<i64, f64>>)>,
+    shards: BTreeMap<usize, (StepExecution, UnreadSeries<'a>)>,
     rows_max: usize,
     answer: StepAnswer,
 }
