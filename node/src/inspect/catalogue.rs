@@ -67,7 +67,7 @@ pub struct ShardReport {
     pub preferred: String,
     /// Replicas of the shard.
     pub replicas: Vec<ReplicaReport>,
-    /// Its read-only replicas.
+    /// Read-only replicas of the shard.
     pub readers: Vec<ReplicaReport>,
     /// Data time that it owns: `all`, a half-open range such as `..2026-12-28T09:10:00Z`, or `pending`.
     pub times: String,
