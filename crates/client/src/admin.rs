@@ -19,9 +19,10 @@ impl Cluster {
         patience: AttemptLimit,
         call: impl Fn(AdminClient<NodeChannel>) -> BoxFuture<'static, Result<Response<T>, Status>>,
     ) -> Result<T, Failure> {
+        let may_apply = patience != AttemptLimit::ShortRead;
         let call = |_, address: Arc<str>| {
             let reply = call(self.inner.channels.admin(&address));
-            async move { reply.await.map(Response::into_inner).map_err(|status| FailedAttempt::status(&status, true)) }
+            async move { reply.await.map(Response::into_inner).map_err(|status| FailedAttempt::status(&status, may_apply)) }
                 .boxed()
         };
         self.on_leader(context, GroupId::META, patience, call).await
@@ -32,7 +33,7 @@ impl Cluster {
         let request = v1::CatalogueVersionRequest {};
         let call =
             |mut client: AdminClient<NodeChannel>| async move { client.catalogue_version(request).await }.boxed();
-        Ok(self.meta(context, AttemptLimit::Repeatable, call).await?.version)
+        Ok(self.meta(context, AttemptLimit::ShortRead, call).await?.version)
     }
 
     /// Creates a database, and returns once this process knows it.
@@ -220,7 +221,7 @@ impl Cluster {
     pub async fn moves(&self, context: &Context) -> Result<Vec<v1::Move>, Failure> {
         let request = v1::ListMovesRequest {};
         let call = |mut client: AdminClient<NodeChannel>| async move { client.list_moves(request).await }.boxed();
-        Ok(self.meta(context, AttemptLimit::Repeatable, call).await?.moves)
+        Ok(self.meta(context, AttemptLimit::ShortRead, call).await?.moves)
     }
 
     /// Keeps a node from leading for a while, or ends that. Returns once this process knows.
@@ -281,7 +282,7 @@ impl Cluster {
     pub async fn placements(&self, context: &Context) -> Result<Vec<v1::Placement>, Failure> {
         let request = v1::ListPlacementsRequest {};
         let call = |mut client: AdminClient<NodeChannel>| async move { client.list_placements(request).await }.boxed();
-        Ok(self.meta(context, AttemptLimit::Repeatable, call).await?.placements)
+        Ok(self.meta(context, AttemptLimit::ShortRead, call).await?.placements)
     }
 
     /// Returns the moves that the cluster will make by itself.
@@ -295,14 +296,14 @@ impl Cluster {
             let request = request.clone();
             async move { client.plan_moves(request).await }.boxed()
         };
-        self.meta(context, AttemptLimit::Repeatable, call).await
+        self.meta(context, AttemptLimit::ShortRead, call).await
     }
 
     /// Returns why each node has a copy of a shard, or why it has none.
     pub async fn explain_shard(&self, context: &Context, shard: ShardId) -> Result<v1::ExplainShardReply, Failure> {
         let request = v1::ExplainShardRequest { shard: shard.0 };
         let call = |mut client: AdminClient<NodeChannel>| async move { client.explain_shard(request).await }.boxed();
-        self.meta(context, AttemptLimit::Repeatable, call).await
+        self.meta(context, AttemptLimit::ShortRead, call).await
     }
 
     /// Asks the leader of a shard to hand over to `to`, and returns once that node leads.

@@ -130,9 +130,10 @@ impl Inner {
     fn note_no_answer(&self, group: GroupId, since: Instant) -> bool {
         let (now, mut lost) = (self.env.clock.now(), self.unanswered.lock());
         let Some(lost) = lost.get_mut(&group) else { return false };
-        let (first, last) = lost.get_or_insert((since, now));
+        // The group may have served until a moment ago, however old the call is.
+        let (first, last) = lost.get_or_insert((now, now));
         if now > *last + LOST_GAP_MAX {
-            *first = since;
+            *first = now;
         }
         *last = now;
         now > *first + LOST_AFTER && now > since + LOST_WAIT_MAX
@@ -151,6 +152,10 @@ pub(crate) enum AttemptLimit {
     UntilDeadline,
     /// As long as such an answer may take. The call may be repeated.
     Repeatable,
+    /// The same for a call that changes nothing, so that its outcome is never unknown.
+    ShortRead,
+    /// As long as the node answers probes. For a long read that sends no signs of work.
+    WhileReachable,
     /// As long as the node shows that it is at work. A repeated call would begin the same work again.
     WhileAtWork,
 }
@@ -249,8 +254,8 @@ impl Cluster {
     }
 
     /// Calls the node that should lead `group`, then the others, until the call succeeds, its failure is final, or the
-    /// deadline passes. An unknown outcome is retried too, except with [`Patience::Whole`]. If the group has long had
-    /// no leader, gives up after a moment.
+    /// deadline passes. An unknown outcome is retried too, except with [`AttemptLimit::UntilDeadline`]. If the group
+    /// has long had no leader, gives up after a moment.
     pub(crate) async fn on_leader<'a, T>(
         &'a self,
         context: &'a Context,
@@ -277,6 +282,10 @@ impl Cluster {
                     // The same bytes would get the same answer.
                     _ if matches!(tried.failure.code, Code::SendKeys | Code::StaleCatalogue) => {
                         return Err(tried.failure);
+                    }
+                    // A redirect does not say why the call fails.
+                    Kind::Retry if tried.failure.code == Code::Moved && tried.leader.is_some() => {
+                        last.retry_after_ms = last.retry_after_ms.or(tried.failure.retry_after_ms);
                     }
                     Kind::Retry => last = tried.failure,
                     // An earlier attempt may have been applied, and this refusal says nothing about it.
@@ -317,8 +326,8 @@ impl Cluster {
         call: BoxFuture<'_, Result<T, FailedAttempt>>,
     ) -> Result<T, FailedAttempt> {
         let now = self.inner.env.clock.now();
-        let end =
-            if patience == AttemptLimit::Repeatable { context.deadline.min(now + TRY_MAX) } else { context.deadline };
+        let is_short = matches!(patience, AttemptLimit::Repeatable | AttemptLimit::ShortRead);
+        let end = if is_short { context.deadline.min(now + TRY_MAX) } else { context.deadline };
         let mut tried = match self.patiently(node, patience, end, call).await {
             Ok(tried) => tried,
             Err(_) => {
@@ -357,9 +366,14 @@ impl Cluster {
         let clock = &*self.inner.env.clock;
         loop {
             let since = clock.now();
-            let step =
-                if patience == AttemptLimit::UntilDeadline { end } else { end.min(since + self.silence_max(node)) };
+            let is_reachable = patience == AttemptLimit::WhileReachable && self.inner.liveness(node) != Liveness::Down;
+            let step = match patience {
+                AttemptLimit::UntilDeadline => end,
+                _ if is_reachable => end.min(since + SILENCE_MAX),
+                _ => end.min(since + self.silence_max(node)),
+            };
             match deadline(clock, step, &mut call).await {
+                Err(_) if step < end && is_reachable && self.inner.liveness(node) != Liveness::Down => {}
                 Err(_) if step < end && self.is_alive(node, since) => {}
                 ended => return ended,
             }
@@ -447,6 +461,9 @@ fn late(node: NodeId, patience: AttemptLimit, is_over: bool) -> Failure {
             ),
         ),
         (AttemptLimit::WhileAtWork, false) => Failure::new(Code::Unreachable, format!("{node} fell silent")),
+        (AttemptLimit::ShortRead | AttemptLimit::WhileReachable, _) => {
+            Failure::new(Code::Unreachable, format!("{node} did not answer in time"))
+        }
         _ => Failure::new(Code::Unknown, format!("{node} did not answer in time")),
     }
 }

@@ -43,8 +43,8 @@ impl Cluster {
         shard: ShardId,
         request: v1::ShardCount,
     ) -> Result<v1::CountReply, Failure> {
-        // A count may take long, and beginning it again elsewhere would take even longer. So it has all the time.
-        let counted = self.read_group(context, shard.into(), AttemptLimit::UntilDeadline, |address| {
+        // A count may take long, and beginning it again elsewhere would take even longer.
+        let counted = self.read_group(context, shard.into(), AttemptLimit::WhileReachable, |address| {
             self.count_at(context, shard, request.clone(), address).boxed()
         });
         counted.await

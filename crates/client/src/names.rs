@@ -98,7 +98,7 @@ impl Cluster {
         let only = lists.first().filter(|_| is_old && lists.len() == 1).cloned().unwrap_or_default();
         let listing = &NameListing {
             // Nodes of 0.2 send no sign of work.
-            patience: if is_old { AttemptLimit::Repeatable } else { AttemptLimit::WhileAtWork },
+            patience: if is_old { AttemptLimit::ShortRead } else { AttemptLimit::WhileAtWork },
             sink,
             request: v1::NamesRequest {
                 database: database.0,

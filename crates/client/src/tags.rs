@@ -111,7 +111,7 @@ impl Cluster {
         shard: ShardId,
         request: v1::TagsRequest,
     ) -> Result<v1::TagsReply, Failure> {
-        let found = self.read_group(context, shard.into(), AttemptLimit::Repeatable, |address| {
+        let found = self.read_group(context, shard.into(), AttemptLimit::ShortRead, |address| {
             self.tags_at(context, shard, request.clone(), address).boxed()
         });
         found.await

@@ -38,7 +38,7 @@ impl Cluster {
     /// Returns a version of the catalogue that is as new as the scope demands.
     pub(crate) async fn recent_version(&self, context: &Context) -> Result<u64, Failure> {
         let Some(bound) = self.catalogue_bound() else { return self.catalogue_version(context).await };
-        let asked = self.read_group(context, GroupId::META, AttemptLimit::Repeatable, |address| {
+        let asked = self.read_group(context, GroupId::META, AttemptLimit::ShortRead, |address| {
             let request =
                 v1::RecentVersionRequest { max_staleness_nanos: nanos(bound), deadline_ms: self.ms_left(context) };
             async move { Ok(self.inner.channels.shards(&address).recent_version(request).await?.into_inner()) }.boxed()

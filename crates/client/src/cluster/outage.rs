@@ -30,8 +30,8 @@ impl Cluster {
     /// Returns the last failure of a call to `group`, with the nodes that are down as its message if they explain it.
     pub(super) fn explain(&self, group: GroupId, failure: Failure) -> Failure {
         let map = self.map();
-        let mut down = self.probed(ProbeResult::Down);
-        down.extend(self.inner.silent.lock().keys());
+        // An unanswered call proves nothing: a leader that is up holds its calls while it waits for a majority.
+        let down = self.probed(ProbeResult::Down);
         // The map does not list the voters of the catalogue, so any shard stands for it.
         let mut shards = map.shards.iter().filter(|(id, _)| group == GroupId::META || group == (**id).into());
         let Some((shard, down)) = shards.find_map(|(id, shard)| Some((id, lost_majority(shard, &down)?))) else {

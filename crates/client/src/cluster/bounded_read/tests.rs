@@ -1,4 +1,5 @@
-//! The order in which a router in London asks replicas. Nodes 1 to 3 are voters in Asia, and node 4 is a reader.
+//! The order in which a router in London asks replicas, and its failures.
+//! Nodes 1 to 3 are voters in Asia, and node 4 is a reader.
 
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ async fn read(cluster: &Cluster, answer: impl Fn(u32, &[u32]) -> Result<(), Stat
     let context = Context::own(cluster.inner.env.clock.now() + Duration::from_secs(30));
     let calls = Mutex::new(Vec::new());
     let all = [1, 2, 3].map(ShardId);
-    let read = cluster.on_replicas(&context, &all, AttemptLimit::Repeatable, |shards, node, _| {
+    let read = cluster.on_replicas(&context, &all, AttemptLimit::ShortRead, |shards, node, _| {
         let numbers: Vec<_> = shards.iter().map(|shard| shard.0).collect();
         let answered = answer(node.0, &numbers);
         calls.lock().push((node.0, numbers));
@@ -93,7 +94,7 @@ async fn the_catalogue_is_read_from_the_nearest_node() {
     let cluster = cluster(None);
     let context = Context::own(cluster.inner.env.clock.now() + Duration::from_secs(30));
     let read =
-        cluster.read_group(&context, GroupId::META, AttemptLimit::Repeatable, |address| async { Ok(address) }.boxed());
+        cluster.read_group(&context, GroupId::META, AttemptLimit::ShortRead, |address| async { Ok(address) }.boxed());
     assert_eq!(&*read.await.unwrap(), "london");
 }
 
@@ -144,4 +145,59 @@ async fn an_election_is_waited_for_but_not_for_ever() {
     let began = clock.now();
     let failure = read(&cluster, |_, shards| refuse(shards)).await.unwrap_err();
     assert_eq!((failure.code, (clock.now() - began).as_secs()), (Code::TooStale, 5));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_read_moves_on_only_when_its_node_fails_a_probe() {
+    for (probe, expected) in [(ProbeResult::Up, "london"), (ProbeResult::Down, "seoul")] {
+        let cluster = &cluster(None);
+        let clock = &cluster.inner.env.clock;
+        let context = Context::own(clock.now() + Duration::from_secs(30));
+        let read = cluster.read_group(&context, GroupId(1), AttemptLimit::WhileReachable, |address| {
+            Box::pin(async move {
+                clock.sleep(Duration::from_secs(4)).await;
+                cluster.inner.probes.lock().insert(NodeId(4), probe);
+                clock.sleep(Duration::from_secs(16)).await;
+                Ok(address)
+            })
+        });
+        assert_eq!(&*read.await.unwrap(), expected);
+    }
+}
+
+/// Returns the failure of a call that n1 never answers, while the others name it as the leader.
+async fn ask_silent_leader(cluster: &Cluster, patience: AttemptLimit) -> Failure {
+    let context = Context::own(cluster.inner.env.clock.now() + Duration::from_secs(2));
+    let asked = cluster.on_leader::<()>(&context, GroupId(1), patience, |node, _| {
+        let moved = FailedAttempt { failure: Failure::new(Code::Moved, "as told"), leader: Some(NodeId(1)) };
+        if node == NodeId(1) { std::future::pending().boxed() } else { async { Err(moved) }.boxed() }
+    });
+    asked.await.unwrap_err()
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unanswered_read_is_neither_unknown_nor_a_redirect() {
+    for patience in [AttemptLimit::ShortRead, AttemptLimit::WhileReachable, AttemptLimit::WhileAtWork] {
+        assert_eq!(ask_silent_leader(&cluster(None), patience).await.code, Code::Unreachable, "{patience:?}");
+    }
+    assert_eq!(ask_silent_leader(&cluster(None), AttemptLimit::Repeatable).await.code, Code::Unknown);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_waits_for_its_majority_is_not_named_as_down() {
+    let cluster = cluster(None);
+    cluster.inner.probes.lock().extend([2, 3].map(|node| (NodeId(node), ProbeResult::Down)));
+    let failure = ask_silent_leader(&cluster, AttemptLimit::Repeatable).await;
+    assert_eq!(failure.message, "s1 has no majority: n2 and n3 are down");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_failure_of_a_long_call_does_not_make_its_group_lost() {
+    let inner = cluster(None).inner;
+    inner.unanswered.lock().insert(GroupId(1), None);
+    let began = inner.env.clock.now();
+    for is_lost in [false, true] {
+        inner.env.clock.sleep(Duration::from_secs(9)).await;
+        assert_eq!(inner.note_no_answer(GroupId(1), began), is_lost);
+    }
 }
