@@ -243,7 +243,8 @@ async fn start(node: &Node, groups: &Groups, shard: &meridian_meta::Shard, repli
             return Ok(());
         }
     };
-    let group = groups.start(GroupSpec { group: id.into(), incarnation, replica }, machine).await?;
+    let voters: Vec<_> = shard.members().into_values().collect();
+    let group = groups.start_among(GroupSpec { group: id.into(), incarnation, replica }, machine, &voters).await?;
     if shard.former == Some(replica) {
         group.initialize(&shard.members()).await?;
     }

@@ -124,6 +124,17 @@ impl Groups {
 
     /// Starts this node's replica of a group. The machine then catches up with the log by itself.
     pub async fn start<M: Machine>(&self, spec: GroupSpec, machine: M) -> Result<Group<M>, Halt> {
+        self.start_among(spec, machine, &[]).await
+    }
+
+    /// Like [`Groups::start`], with timeouts that suit the known distances to these voters. A new group of far replicas
+    /// would otherwise restart them all and change its leader, just as its first writes arrive.
+    pub async fn start_among<M: Machine>(
+        &self,
+        spec: GroupSpec,
+        machine: M,
+        voters: &[NodeId],
+    ) -> Result<Group<M>, Halt> {
         self.remove_earlier(spec.group, spec.incarnation).await?;
         let jobs = Jobs::new(machine, self.env.clone(), self.halted.clone());
         let network = Network {
@@ -137,7 +148,9 @@ impl Groups {
             incarnation: spec.incarnation,
             replica: spec.replica,
         };
-        let run = Run::begin(spec, Arc::clone(&jobs) as _, self.env.clone(), network.clone(), self.timing).await?;
+        let farthest = timeouts::farthest(&self.peers, voters.iter().copied());
+        let timing = farthest.map_or(self.timing, |farthest| self.timing.stretched(farthest));
+        let run = Run::begin(spec, Arc::clone(&jobs) as _, self.env.clone(), network.clone(), timing).await?;
         let (env, staging, halted) = (self.env.clone(), self.staging(spec.group), self.halted.clone());
         let group = Group::new(spec, Parts { env, jobs, network, staging, halted }, run);
         self.replicas.write().insert(spec.group, Arc::new(group.clone()));

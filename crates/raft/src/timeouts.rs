@@ -34,8 +34,7 @@ pub(crate) async fn adjust(peers: Weak<Peers>, replicas: Weak<RwLock<ReplicaMap>
         since.retain(|group, _| all.contains_key(group));
         let mut changes = Vec::new();
         for (group, replica) in all {
-            let others = replica.voters().into_iter().filter(|node| *node != peers.node());
-            let farthest = others.filter_map(|node: NodeId| peers.distances().to(node)).max();
+            let farthest = farthest(&peers, replica.voters());
             let Some(change) = farthest.and_then(|farthest| change(replica.timing(), near, farthest)) else {
                 since.remove(&group);
                 continue;
@@ -58,6 +57,11 @@ pub(crate) async fn adjust(peers: Weak<Peers>, replicas: Weak<RwLock<ReplicaMap>
         drop((peers, replicas));
         clock.sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Returns the longest of the known round trips to these nodes.
+pub(crate) fn farthest(peers: &Peers, nodes: impl IntoIterator<Item = NodeId>) -> Option<Duration> {
+    nodes.into_iter().filter(|node| *node != peers.node()).filter_map(|node| peers.distances().to(node)).max()
 }
 
 fn log_changes(reachability: &mut Reachability, peers: &Peers) {

@@ -1,6 +1,7 @@
 //! Tests of three nodes with three groups, through the public API alone: over turmoil with crashes and partitions, and
 //! over TCP. Machines and the log have their own tests.
 
+mod far; // groups whose replicas are far apart
 mod formed; // groups whose first candidate is lost
 mod ledger; // proposals and their outcomes
 mod list; // the machine
