@@ -43,20 +43,26 @@ pub(super) fn border(options: &Options) -> io::Result<Row> {
         for _ in 0..if options.quick { 1 } else { 7 } {
             let [first, border] =
                 on_a_cluster(env, meridian, &[], async |cluster| cross_border(env, cluster, series).await).await?;
-            trials.push((border.div_duration_f64(first), border, first));
+            // A higher median shows a cost of every request, and a higher p99 alone shows a stall.
+            let medians = quantile(border.clone(), 0.5).div_duration_f64(quantile(first.clone(), 0.5));
+            let [first, border] = [first, border].map(|times| quantile(times, 0.99));
+            trials.push((border.div_duration_f64(first), border, first, medians));
         }
         trials.sort_by(|a, b| a.0.total_cmp(&b.0));
-        let (ratio, border, first) = trials[trials.len() / 2];
+        let (ratio, border, first, medians) = trials[trials.len() / 2];
         let spread = format!("{:.2} to {:.2} in {} trials", trials[0].0, trials[trials.len() - 1].0, trials.len());
+        let load = format!("{series} series in {} requests", series / REQUEST_ROWS);
         Ok((
-            format!("{series} series: p99 {border:.1?} against {first:.1?}: {ratio:.2} times ({spread})"),
+            format!(
+                "{load}: p99 {border:.1?} against {first:.1?}: {ratio:.2} times ({spread}), p50 {medians:.2} times"
+            ),
             ratio <= 1.5,
         ))
     })
 }
 
-/// Returns the p99 of the first round, and that of the round at the border.
-async fn cross_border(env: &Env, cluster: &mut Cluster, series: u64) -> Checked<[Duration; 2]> {
+/// Returns the times of the requests in the first round, and in the round at the border.
+async fn cross_border(env: &Env, cluster: &mut Cluster, series: u64) -> Checked<[Vec<Duration>; 2]> {
     let mut client = prepare(env, cluster, OLD_SHARDS).await?;
     let first = write_rounds(&client, series, 0..1).await?;
     write_rounds(&client, series, 1..HISTORY.end).await?;
@@ -64,7 +70,7 @@ async fn cross_border(env: &Env, cluster: &mut Cluster, series: u64) -> Checked<
     client.origin = resize(&client).await?;
     let border = write_rounds(&client, series, 0..1).await?;
     client.query_all(series, 0..1).await?;
-    Ok([first, border].map(|times| quantile(times, 0.99)))
+    Ok([first, border])
 }
 
 /// Compares a resized cluster with one that began with the new number. Both get the same requests, in turns.
