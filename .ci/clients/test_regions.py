@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import queue
 import signal
 import tempfile
 import time
@@ -25,6 +26,7 @@ TOKEN_FIELDS = ["cluster", "version", "coverage", "shards", "incarnations", "ind
 HOUR_NS = 3_600 * 10**9
 NOW = int(time.time())
 PLACEMENT = 'name = "far"\nshards = 2\nvoters = { r1 = 1, r2 = 1, r3 = 1 }\nreaders = { r4 = 1 }\n'
+GOLDEN_FRAME = Path(__file__).resolve().parents[2] / "crates/frame/testdata/frame_v2.hex"
 SELECT = "/query?db=d&q=SELECT v FROM cpu"
 METRICS = "/prometheus/d/api/v1"
 # The path, the body of a POST, and a part of the answer.
@@ -147,8 +149,7 @@ class Regions(unittest.TestCase):
             need_leaders = [(SELECT,), ("/query?db=d&q=DELETE FROM cpu WHERE host =~ /none/", "", "1h")]
             answers = list(pool.map(lambda one: send(self.near + one[0], *one[1:]), refused + need_leaders))
             statuses = [answer.status_code for answer in answers]
-            self.assertEqual(statuses[: len(refused)], [503] * len(refused))
-            self.assertLessEqual(set(statuses), {503, 504})
+            self.assertEqual(statuses, [503] * len(answers))
             self.assertRegex(answers[0].text, r"the staleness available is \d+ms")
             self.assertIn("E0044", answers[1].text)
             self.read_everything(token)
@@ -199,6 +200,36 @@ class Regions(unittest.TestCase):
             reply = self.call(method, request, reply_type)
             indexes = b"".join(varint(witness.index) for witness in reply.witnesses)
             self.assertEqual(token_fields(reply.session_token)["indexes"], indexes)
+
+    def test_each_frame_of_a_stream_has_its_own_token(self):
+        self.cluster.meridian("db", "create", "frames", "--placement", "far")
+        data = self.messages
+        golden = bytes.fromhex(" ".join(line.partition("#")[0] for line in GOLDEN_FRAME.read_text().splitlines()))
+        session = {"birth": time.time_ns(), "nonce": 1}
+        frames = queue.SimpleQueue()
+        self.addCleanup(frames.put, None)
+        replies = self.channel.stream_stream("/meridian.v1.Data/WriteFrames")(iter(frames.get, None), timeout=90)
+
+        def write(seq, token, frame=golden):
+            request_id = {"session": session, "seq": seq}
+            request = data.FrameRequest(database="frames", request=request_id, frame=frame, session_token=token)
+            frames.put(request.SerializeToString())
+            reply = data.FrameReply.FromString(next(replies))
+            self.assertEqual(reply.request, request.request)
+            return reply
+
+        select = "/query?db=frames&q=SELECT free FROM mem"
+        self.assertIn("malformed", write(1, "old").error.text)
+        self.assertNotIn("values", self.read(select, bound=None).text)
+        stored = write(2, "new")
+        indexes = b"".join(varint(witness.index) for witness in stored.witnesses)
+        self.assertEqual(token_fields(stored.session_token)["indexes"], indexes)
+        self.assertIn(str(2**64 - 1), self.read(select, token=stored.session_token).text)
+        refused = write(3, stored.session_token, golden[:-1])
+        self.assertTrue(refused.HasField("error"))
+        self.assertEqual(token_fields(refused.session_token)["indexes"], indexes)
+        plain = write(4, "")
+        self.assertEqual((plain.points, plain.session_token), (stored.points, ""))
 
     def test_a_streamed_answer_sends_only_the_next_read_to_leaders(self):
         windows = f"SELECT max(v) FROM cpu WHERE time > {NOW}s - 2d AND time <= {NOW}s GROUP BY time(1s)"
