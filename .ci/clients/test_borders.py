@@ -167,13 +167,19 @@ class Borders(unittest.TestCase):
                 self.assertNotIn("error", answer)
 
     def test_long_windows_of_many_series(self):
-        """A million states cross the border, in many slices. The series' numbers differ from shard to shard."""
+        """Samples cross the border, and states for `deriv`. Series' numbers differ between shards."""
         border = BORDERS[-1]
         times = [border - 20, border - 1, border, border + 600]
         lines = [f"m,host={host},rack={host % 7} v={host * at % 1000} {at}" for host in range(2500) for at in times]
         random.Random(SEED).shuffle(lines)
         self.create("many", "\n".join(lines))
-        for query, step in ("sum by (rack) (rate(m_v[1h]))", 5), ("topk(3, avg_over_time(m_v[1h]))", 10), ("m_v", 10):
+        steps = {
+            "sum by (rack) (rate(m_v[1h]))": 1,
+            "topk(3, avg_over_time(m_v[1h]))": 10,
+            "max(deriv(m_v[1h]))": 200,
+            "m_v": 10,
+        }
+        for query, step in steps.items():
             answer = self.same(promql, query, db="many", start=border - 50, end=border + 1000, step=step)
             self.assertIn('"metric"', answer)
 

@@ -2,7 +2,7 @@
 //! series is computed, such as the rate over the last five minutes, and then an aggregate of the results.
 //!
 //! Shards compute both. A step *crosses* a border if its window lies in several epochs, and so in several shards. For
-//! such steps the shards send the states of single series, and [`StepMerge`] joins them.
+//! such steps the shards send the states or samples of single series, and [`StepMerge`] joins them.
 
 mod across; // aggregates over the series of a group
 mod answer; // the answer of a shard, and its batches
@@ -10,7 +10,7 @@ mod cells; // states of a group at all steps
 mod ends; // first and last samples, and what happened in between
 mod execute; // run over the series of a shard
 mod expand; // series of the answer
-mod fragment; // states of a series at the steps that cross a border
+mod fragment; // states or samples of a series at the steps that cross a border
 mod function; // functions of one series
 mod grid; // steps, and the samples that they see
 mod join; // values and groups of these steps

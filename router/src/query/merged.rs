@@ -123,7 +123,8 @@ impl MergedSteps {
         self.bytes_received += bytes;
         let plan = Arc::clone(&self.plan);
         let merge = Arc::clone(&self.merge);
-        let is_quick = self.bytes_received <= INLINE_BYTES_MAX;
+        // A few samples can stand for all steps that cross a border.
+        let is_quick = self.bytes_received.saturating_mul(plan.crossing_steps().max(1)) <= INLINE_BYTES_MAX;
         let series = compute(env, is_quick, move || merge_steps(&plan, &mut merge.lock(), batches)).await?;
         self.handle.reserve(self.merge.lock().crossing_bytes())?;
         Ok(series)

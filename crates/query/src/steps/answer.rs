@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! version:u8 record*
-//! record: 1 fragment                                   states of a series at steps that cross a border
+//! record: 1 fragment                                   part of a series at steps that cross a border
 //!         2 source:u32 tags:[str] cells                values of a group at all steps
 //!         3 source:u32 tags:[str] cells                some values of a group, of which the next record has more
 //! ```
@@ -28,7 +28,7 @@ use crate::wire::{DecodeError, Reader, put_bytes, put_len};
 
 /// Limit on the values that one shard holds for a query.
 pub(super) const VALUES_MAX: usize = 4 * limits::QUERY_WINDOWS_MAX;
-/// Limit on the steps of all groups in one batch. A step without a value takes a bit there, but a cell in memory.
+/// Limit on the steps of all records in one batch. A step may take a bit there or less, but a cell or work in a router.
 pub(super) const BATCH_STEPS_MAX: usize = 1 << 17;
 /// Memory of a value, about.
 pub(super) const VALUE_BYTES: usize = 32;
@@ -122,6 +122,7 @@ impl StepAnswer {
         while out.len() < BATCH_BYTES_MAX && steps < BATCH_STEPS_MAX && self.due.is_none() {
             if let Some(Reverse((fragment, due))) = self.fragments.pop() {
                 self.due = due;
+                steps += fragment.steps;
                 self.fragment_bytes -= fragment.bytes();
                 out.push(FRAGMENT);
                 fragment.put(&mut out);

@@ -11,7 +11,7 @@ use super::cells::Cells;
 use super::fragment::FragmentSlice;
 use super::plan::GroupKey;
 use super::samples::Samples;
-use super::sliding::{StepValue, slide, slide_states};
+use super::sliding::{StepValue, slide};
 use crate::condition::Filter;
 use crate::place::pairs_of;
 use crate::{ExecError, NeededRange, SeriesRows};
@@ -116,8 +116,7 @@ impl StepExecution {
         for run in plan.crossing_runs(steps.clone()) {
             slide(&self.samples, plan.ahead, &plan.grid, from..run.start, &mut self.values);
             from = run.end;
-            let series = (self.source, key.clone());
-            slide_states(&self.samples, &plan.grid, run, |step, state| self.fragments.push(&series, step, &state))?;
+            self.fragments.push(&(self.source, key.clone()), &self.samples, &plan.grid, run)?;
         }
         slide(&self.samples, plan.ahead, &plan.grid, from..steps.end, &mut self.values);
         self.samples.forget_up_to(if *next < plan.grid.count { plan.grid.start(*next) } else { i64::MAX });

@@ -101,6 +101,9 @@ impl StepMerge {
         {
             self.failed = self.joined.push(&self.plan, fragment).err();
         }
+        if self.failed.is_none() && self.waiting.is_empty() {
+            self.failed = self.joined.close_series(&self.plan).err();
+        }
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
@@ -140,7 +143,6 @@ impl StepMerge {
 
     /// Removes the first group of the answer from all inputs that have it. No input has further fragments.
     fn pop_group(&mut self) -> Option<(GroupKey, Cells)> {
-        self.joined.close_series(&self.plan);
         let heads = self.inputs.iter().filter_map(|input| input.groups.front().map(|(place, _)| place));
         let first = heads.chain(self.joined.first_group()).min()?.clone();
         let mut cells = self.joined.remove_group(&self.plan, &first);

@@ -156,7 +156,12 @@ impl StepPlan {
 
     /// Returns the unbroken runs of those `steps` that cross a border.
     pub(super) fn crossing_runs(&self, steps: Range<usize>) -> impl Iterator<Item = Range<usize>> {
-        let [from, to] = [steps.start, steps.end].map(|edge| self.crossing.partition_point(|step| *step < edge));
+        let [from, to] = [steps.start, steps.end].map(|edge| self.crossing_before(edge));
         self.crossing[from.min(to)..to].chunk_by(|a, b| a + 1 == *b).map(|run| run[0]..run[0] + run.len())
+    }
+
+    /// Returns the number of earlier steps that cross a border.
+    pub(super) fn crossing_before(&self, step: usize) -> usize {
+        self.crossing.partition_point(|other| *other < step)
     }
 }

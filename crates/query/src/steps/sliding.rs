@@ -85,6 +85,15 @@ pub(super) fn slide_states(
     Ok(())
 }
 
+/// True if the work for these values grows with samples times steps.
+pub(super) fn reads_windows_anew(function: SeriesFunction, values: &[f64]) -> bool {
+    match StateKind::of(function) {
+        StateKind::Ends | StateKind::Extreme => false,
+        StateKind::Moments => values.iter().any(|value| !(value * value).is_finite()),
+        StateKind::Trend => true,
+    }
+}
+
 /// The minimum of a sliding window, as a queue of two stacks.
 #[derive(Default)]
 struct SlidingMinimum {

@@ -80,18 +80,60 @@ fn memory_does_not_grow_with_the_series() {
     let (data, query) = counters(1_000);
     let found = run_inspected(&query, &spread(&data, &query.epochs, &[0, 1, 2]), 1_000, |nodes, merge| {
         let bytes = merge.crossing_bytes() + nodes.iter().map(|node| node.answer.bytes()).sum::<usize>();
-        assert!(bytes < 256 << 10, "{bytes} bytes, and all states have 6 MB");
+        assert!(bytes < 256 << 10, "{bytes} bytes, and all fragments have 1.4 MB");
     });
     assert_eq!(found, run(&StepQuery { epochs: Vec::new(), ..query }, &[data], 1_000));
 }
 
 #[test]
 fn a_series_may_have_more_states_than_a_batch_holds() {
-    let (data, query) = counters(2);
+    let (mut data, query) = counters(2);
+    data.values_mut().for_each(|samples| samples.retain(|second, _| second % 20 == 10));
     let grid = Grid { every: SECOND / 500, count: limits::QUERY_STEPS_MAX, ..query.grid };
-    let whole = plan(grid, SeriesFunction::Rate, None);
+    let whole = plan(grid, SeriesFunction::Slope, None);
     let shards = spread(&data, &query.epochs, &[0]);
     assert_eq!(run(&StepQuery { epochs: query.epochs, ..whole.clone() }, &shards, 30), run(&whole, &[data], 1_000));
+}
+
+#[test]
+fn a_shard_sends_the_smaller_of_samples_and_states() {
+    let (data, query) = counters(1);
+    let shards = spread(&data, &query.epochs, &[0]);
+    for (count, bytes_max) in [(1, 200), (100, 1_000), (10_000, 1_000)] {
+        let grid = Grid { every: 1, count, ..query.grid };
+        let query = StepQuery { epochs: query.epochs.clone(), ..plan(grid, query.function, query.across) };
+        let plan = Arc::new(StepPlan::new(query).expect("valid"));
+        let mut node = NodeRun::new(&plan, &shards, 1_000);
+        let bytes = node.next_batch().len();
+        assert!(node.answer.is_done() && bytes <= bytes_max, "{bytes} bytes for {count} steps");
+    }
+}
+
+#[test]
+fn a_batch_of_few_samples_stands_for_a_bounded_number_of_steps() {
+    let (data, query) = counters(100);
+    let grid = Grid { every: 1, count: 10_000, ..query.grid };
+    let query = StepQuery { epochs: query.epochs, ..plan(grid, query.function, query.across) };
+    let plan = Arc::new(StepPlan::new(query).expect("valid"));
+    let batch =
+        StepBatch::decode(&plan, &NodeRun::new(&plan, &[data], 1 << 20).next_batch()).expect("what was encoded");
+    assert_eq!(batch.fragments.len(), answer::BATCH_STEPS_MAX.div_ceil(grid.count));
+}
+
+/// The samples are dense on one side of the border. Short parts make a shard choose anew every few steps.
+#[test]
+fn the_samples_of_one_shard_join_the_states_of_another() {
+    for (dense, rows_max) in [(0..50, 1_000), (50..100, 1_000), (0..50, 2), (50..100, 8), (45..70, 4)] {
+        let (mut data, query) = counters(2);
+        data.values_mut().for_each(|samples| samples.retain(|second, _| dense.contains(second) || second % 9 == 0));
+        let shards = spread(&data, &query.epochs, &[0, 1]);
+        let grid = Grid { first: 40 * SECOND, every: 6 * SECOND, count: 12, ..query.grid };
+        for function in SeriesFunction::ALL {
+            let whole = plan(grid, function, None);
+            let found = run(&StepQuery { epochs: query.epochs.clone(), ..whole.clone() }, &shards, rows_max);
+            assert_eq!(bits(&found), bits(&run(&whole, std::slice::from_ref(&data), 1_000)), "{function:?} {dense:?}");
+        }
+    }
 }
 
 #[test]
