@@ -166,9 +166,11 @@ impl<'a> Cluster<'a> {
     /// Tells the router of all changes since the last update.
     fn update(&mut self) -> Result<(), String> {
         let began = self.clock.now();
-        let sent = self.updates.next(&self.catalogue).encode_to_vec();
-        let received = meridian_proto::v1::CatalogueUpdate::decode(&*sent).map_err(|error| error.to_string())?;
-        self.map = self.map.updated(received).map_err(|error| error.to_string())?;
+        while self.map.version < self.catalogue.version() {
+            let sent = self.updates.next(&self.catalogue).encode_to_vec();
+            let received = meridian_proto::v1::CatalogueUpdate::decode(&*sent).map_err(|error| error.to_string())?;
+            self.map = self.map.updated(received).map_err(|error| error.to_string())?;
+        }
         self.updating = self.updating.max(self.clock.now() - began);
         Ok(())
     }

@@ -20,6 +20,8 @@ const REPEAT_EVERY: Duration = Duration::from_secs(1);
 
 /// Bytes of field entries after which an update is cut. A message has a size limit, but the number of fields has none.
 const FIELDS_BYTES_MAX: usize = 1 << 20;
+/// Number of epochs that share an update with other sections. All slot tables may fill three quarters of a message.
+const SHARING_EPOCHS_MAX: usize = 8;
 
 /// The updates for one watcher, with the content that it has already received. Wide because it has each section of the
 /// catalogue.
@@ -28,7 +30,7 @@ pub struct Updates {
     cluster: String,
     knows_placements: bool,
     begun: bool,
-    /// True if fields of the current version are still to be sent.
+    /// True if parts of the current version are still to be sent.
     more: bool,
     nodes: v1::NodeList,
     databases: v1::DatabaseList,
@@ -46,9 +48,14 @@ impl Updates {
         Self { cluster: cluster.to_owned(), knows_placements: true, ..Self::default() }
     }
 
-    /// Returns the next update. It has version 0 while fields are left over, so that a watcher does not take a part of
-    /// the catalogue for the whole.
+    /// Returns the next update. It has version 0 while something is left over, so that a watcher does not take a part
+    /// of the catalogue for the whole.
     pub fn next(&mut self, catalogue: &Catalogue) -> v1::CatalogueUpdate {
+        let epochs = self.next_epochs(catalogue);
+        if epochs.as_ref().is_some_and(|list| list.epochs.len() > SHARING_EPOCHS_MAX) {
+            self.more = true;
+            return v1::CatalogueUpdate { cluster: self.cluster.clone(), epochs, ..<_>::default() };
+        }
         let replace = !self.begun || self.measurements_dropped != catalogue.measurements_dropped();
         if replace {
             self.fields = 0;
@@ -56,16 +63,8 @@ impl Updates {
         }
         let fields = v1::FieldList { replace, fields: self.next_fields(catalogue) };
         self.begun = true;
-        let is_told = |placement: &str| placement.is_empty() || self.knows_placements;
         let mut databases = convert::databases(catalogue);
-        databases.databases.retain(|database| is_told(&database.placement));
-        let ids: Vec<EpochId> = catalogue.epochs().keys().copied().collect();
-        let epochs = (self.epochs != ids).then(|| {
-            let mut epochs = convert::epochs(catalogue);
-            epochs.epochs.retain(|epoch| is_told(&epoch.placement));
-            epochs
-        });
-        self.epochs = ids;
+        databases.databases.retain(|database| self.is_told(&database.placement));
         let authentication = (self.authentication != *catalogue.authentication()).then(|| {
             self.authentication.clone_from(catalogue.authentication());
             catalogue.authentication().into()
@@ -81,6 +80,17 @@ impl Updates {
             cluster_version: catalogue.cluster_version().number(),
             authentication,
         }
+    }
+
+    fn next_epochs(&mut self, catalogue: &Catalogue) -> Option<v1::EpochList> {
+        changed(&mut self.epochs, catalogue.epochs().keys().copied().collect())?;
+        let mut list = convert::epochs(catalogue);
+        list.epochs.retain(|epoch| self.is_told(&epoch.placement));
+        Some(list)
+    }
+
+    fn is_told(&self, placement: &str) -> bool {
+        placement.is_empty() || self.knows_placements
     }
 
     /// Returns the fields that the watcher lacks, as many as fit one update.
@@ -128,4 +138,70 @@ fn changed<T: PartialEq + Clone>(sent: &mut T, now: T) -> Option<T> {
         *sent = now.clone();
         now
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_client::Map;
+    use meridian_meta::{ClusterId, Command, Reply, Rules};
+    use meridian_types::{ClusterVersion, SLOTS, limits};
+    use prost::Message;
+
+    use super::*;
+
+    fn catalogue_with_epochs(count: usize) -> Catalogue {
+        let mut catalogue = Catalogue::default();
+        catalogue.apply(&Command::Init { cluster: ClusterId(7), nodes: 1, shards: 1, replication: 1 });
+        let [addr_data, addr_raft, addr_http] = [1, 2, 3].map(|port| format!("n1:{port}"));
+        catalogue.apply(&Command::Join { nonce: 1, region: "a".into(), addr_data, addr_raft, addr_http });
+        catalogue.apply(&Command::Form);
+        let nodes = catalogue.nodes().keys().map(|node| (*node, ClusterVersion::V0_2)).collect();
+        catalogue.apply(&Command::RaiseVersion { to: ClusterVersion::V0_2, nodes });
+        for name in (1..count).map(|number| format!("p{number}")) {
+            let command = Command::ApplyPlacement { name, shards: Some(1), rules: Rules::anywhere(1) };
+            assert_eq!(catalogue.apply(&command), Reply::Placed);
+        }
+        catalogue
+    }
+
+    /// Returns the size of an update with so many epochs, and with the most shards and databases, if it has those
+    /// sections. Ids, lists of replicas and the names of placements are as long as they can be.
+    fn bytes_at_limits(mut update: v1::CatalogueUpdate, epochs: usize) -> usize {
+        let placement = "𝛼".repeat(64);
+        if let Some(list) = &mut update.epochs {
+            list.epochs[0].slots = vec![limits::SHARD_ID_MAX; SLOTS];
+            list.epochs[0].placement.clone_from(&placement);
+            list.epochs = vec![list.epochs[0].clone(); epochs];
+        }
+        if let Some(list) = &mut update.shards {
+            let [replicas, readers] = [limits::VOTERS_MAX, limits::READERS_MAX]
+                .map(|count| vec![v1::Replica { id: u64::MAX, node: u32::MAX }; count.into()]);
+            let shard = v1::Shard { id: limits::SHARD_ID_MAX, replicas, readers, placement, ..list.shards[0].clone() };
+            list.shards = vec![shard; limits::SHARDS_MAX as usize];
+            let database = v1::Database { shard_by: vec!["t".repeat(limits::SHARD_BY_BYTES_MAX)], ..<_>::default() };
+            update.databases.get_or_insert_default().databases = vec![database; limits::DATABASES_MAX];
+        }
+        update.encoded_len() + update.fields.map_or(0, |_| FIELDS_BYTES_MAX)
+    }
+
+    #[test]
+    fn the_most_epochs_and_shards_fit_the_messages() {
+        for (epochs, most, parts) in
+            [(SHARING_EPOCHS_MAX, SHARING_EPOCHS_MAX, 1), (SHARING_EPOCHS_MAX + 1, limits::EPOCHS_MAX, 2)]
+        {
+            let catalogue = catalogue_with_epochs(epochs);
+            let mut updates = Updates::new("cluster");
+            let mut map = Map::default();
+            for part in 1..=parts {
+                assert_eq!(map.version, 0, "a part is not the whole");
+                let update = updates.next(&catalogue);
+                assert_eq!(updates.more, part < parts);
+                let bytes = bytes_at_limits(update.clone(), most);
+                assert!(bytes <= limits::MESSAGE_BYTES_MAX, "{bytes} bytes with {most} epochs");
+                map = map.updated(update).unwrap();
+            }
+            assert_eq!(map.version, catalogue.version());
+            assert_eq!(map.shards.keys().filter_map(|shard| map.epoch_of(*shard)).count(), epochs);
+        }
+    }
 }
