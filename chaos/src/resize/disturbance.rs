@@ -62,7 +62,7 @@ impl<'a> ResizeDisturbance<'a> {
 
     pub(super) async fn crash(&self, step: ResizeStep) -> Checked {
         let bed = self.bed;
-        if !self.reaches(step).await {
+        if step == ResizeStep::Lifting && !self.stall_seals().await || !self.reaches(step).await {
             return Ok(());
         }
         // A step is a few messages and syncs long.
@@ -74,6 +74,17 @@ impl<'a> ResizeDisturbance<'a> {
         };
         bed.count(step.crash_situation());
         self.write_under(HostFault::PowerLoss(victims)).await
+    }
+
+    /// Holds the seals until the catalogue's leader gives up on them, after half of the lead time of a second. Otherwise
+    /// the publication outruns most cancellations, and no seal is lifted. Returns false if no seal is sent.
+    async fn stall_seals(&self) -> bool {
+        let is_sealing = self.reaches(ResizeStep::Sealing).await;
+        if is_sealing {
+            let others = self.cluster.nodes.iter().filter(|node| **node != self.catalogue_leader).cloned().collect();
+            HostFault::Pause(self.catalogue_leader.clone(), others).last_ms(self.bed, 510..600).await;
+        }
+        is_sealing
     }
 
     async fn write_under(&self, fault: HostFault) -> Checked {
