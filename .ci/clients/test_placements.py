@@ -50,6 +50,7 @@ class Resizing(PodCase):
         cluster.expect("db create plant")
         command = apply(cluster, "shards = 4\nvoters = 1")
         cluster.expect(f"{command} --dry-run", "s3 to s6 would take", "never expire", "indexed in both")
+        self.assertTrue(cluster.listed(f"{command} --dry-run")[0]["is_border_estimated"])
         self.assertEqual(layout(cluster), [(None, None)] * 2)
 
         cluster.expect("db alter plant --retention 30d --yes")
@@ -131,14 +132,18 @@ class Resizing(PodCase):
         cluster.expect("db create plant")
         cluster.expect("db create brief --retention 1s")
         cluster.put(pods("old", 20))
-        rows = pods("new", 20, resize(cluster, 1) + 3600)
+        border = resize(cluster, 1)
+        rows = pods("new", 20, border + 3600)
         cluster.put(rows)
         self.assertEqual([shard["expires"] for shard in cluster.listed("shard list")], [None] * 3)
         wait_until(lambda: cluster.shard_files("s[12]/**/*"), "the old shards have files")
         cluster.expect("db alter plant --retention 3s --yes")
+        # The old shards stay for a minute. Backups run through its end.
+        time.sleep(max(0, border + 57 - time.time()))
         wait_until(lambda: cluster.expect(f"backup create {self.store}") and len(layout(cluster)) == 1, "they are gone")
         self.assertEqual(layout(cluster), [(None, None)])
         wait_until(lambda: not cluster.shard_files("s[12]/**/*"), "their files are gone")
+        self.assertEqual(resize(cluster, 1), border)
         self.assert_rows(cluster, rows)
         cluster.expect(apply(cluster, "shards = 2\nvoters = 1"), "s4 to s5 take")
 

@@ -121,9 +121,12 @@ struct Outcome {
     moves: Vec<PlannedRecord>,
     /// Copies that wait until another node is there.
     stuck: Vec<StuckRecord>,
-    /// Time from which the newest shards take the points, if there are older ones. In a dry run, the earliest one.
+    /// Time from which the newest shards take the points, if a resize has made them.
     #[serde(skip_serializing_if = "Option::is_none")]
     border: Option<String>,
+    /// True if `border` is only the earliest possible one, as in the dry run of a resize.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_border_estimated: bool,
 }
 
 async fn apply(args: &Apply, server: &Server) -> Result<(), CliError> {
@@ -159,6 +162,7 @@ async fn apply(args: &Apply, server: &Server) -> Result<(), CliError> {
         removed_replicas: change.removed,
         moves: PlannedRecord::all(&planned),
         border: resize.border().map(|border| border.to_string()),
+        is_border_estimated: !goes_on && matches!(resize, ResizeEffect::Resized(_)),
         stuck: planned.stuck.iter().map(StuckRecord::from).collect(),
     };
     outcome.stuck.iter().for_each(|stuck| output::say(&stuck.text()));

@@ -10,7 +10,7 @@ pub(super) enum ResizeEffect {
     Unchanged(Option<i64>),
     /// A resize is cancelled, and these shards stay the newest.
     Cancelled(Vec<u32>),
-    /// New shards take over.
+    /// New shards take over. There are no old ones if they have expired already.
     Resized(v1::Resize),
 }
 
@@ -42,11 +42,11 @@ impl ResizeEffect {
             (Some(planned), [.., newest]) if newest.shards == planned.old_shards => {
                 Self::Cancelled(newest.shards.clone())
             }
-            (Some(_), [.., old, new]) => Self::Resized(v1::Resize {
-                old_shards: old.shards.clone(),
+            (Some(_), [older @ .., new]) => Self::Resized(v1::Resize {
+                old_shards: older.last().map(|old| old.shards.clone()).unwrap_or_default(),
                 new_shards: new.shards.clone(),
                 border: newest_start(after),
-                expires: old.expires,
+                expires: older.last().and_then(|old| old.expires),
                 delayed_by: new.delayed_by.clone(),
                 ..v1::Resize::default()
             }),
@@ -54,7 +54,7 @@ impl ResizeEffect {
         })
     }
 
-    /// Returns the time from which the newest shards take the points, if older ones have the rest.
+    /// Returns the time from which the newest shards take the points, if a resize has made them.
     pub(super) fn border(&self) -> Option<Timestamp> {
         let nanos = match self {
             Self::Unchanged(start) => *start,
@@ -78,25 +78,28 @@ impl ResizeEffect {
 }
 
 fn newest_start(placement: &v1::Placement) -> Option<i64> {
-    Some(placement.epochs.last()?.range?.start)
+    let newest = placement.epochs.last()?;
+    newest.border.or(newest.range.map(|range| range.start))
 }
 
 fn resize_text(resize: &v1::Resize, is_applied: bool) -> String {
     let border = resize.border.map_or_else(|| "the border".to_owned(), time);
     let earliest = if is_applied { "" } else { ", at the earliest" };
     let expiry = match resize.expires.map(time) {
-        Some(expires) => format!("until they expire on {}", expires.split('T').next().unwrap_or_default()),
+        Some(expires) => format!("until they expire on {}{earliest}", expires.split('T').next().unwrap_or_default()),
         None => "for ever: they never expire unless every database has a retention".to_owned(),
     };
-    let mut text = format!(
-        "{} the points from {border} on{earliest}\n{} the earlier ones {expiry}\n",
-        subject(&resize.new_shards, "take", is_applied),
-        subject(&resize.old_shards, "keep", is_applied),
-    );
+    let earlier = match &resize.old_shards[..] {
+        [] => "the earlier ones have expired, and their shards are removed".to_owned(),
+        shards => format!("{} the earlier ones {expiry}", subject(shards, "keep", is_applied)),
+    };
+    let takers = subject(&resize.new_shards, "take", is_applied);
+    let mut text = format!("{takers} the points from {border} on{earliest}\n{earlier}\n");
     if let Some(v1::FuturePoint { database, time: newest }) = &resize.delayed_by {
         text += &format!("the start is delayed: database {database:?} has stored a point at {}\n", time(*newest));
     }
     if !is_applied {
+        text += "points with future timestamps would delay the start: a dry run does not look for them\n";
         text += "active series are indexed in both sets of shards until the old one expires, which takes memory\n";
     }
     text
@@ -152,9 +155,23 @@ mod tests {
     }
 
     #[test]
-    fn a_dry_run_names_the_cost() {
+    fn the_border_is_reported_after_the_old_shards_have_expired() {
+        let range = Some(meridian_types::TimeRange::ALL.into());
+        let new = v1::PlacementEpoch { shards: vec![9], range, border: Some(BORDER), ..<_>::default() };
+        let after = v1::Placement { shards: 1, epochs: vec![new], ..<_>::default() };
+        let [first, again] = [plan(), <_>::default()].map(|plan| ResizeEffect::applied(&after, &plan, &after).unwrap());
+        assert_eq!([first.border(), again.border()], [Timestamp::new(BORDER).ok(); 2]);
+        assert_eq!(
+            first.text(true),
+            "s9 takes the points from 2026-12-28T09:10:00Z on\n\
+             the earlier ones have expired, and their shards are removed\n"
+        );
+    }
+
+    #[test]
+    fn a_dry_run_names_the_cost_and_promises_no_border() {
         let text = ResizeEffect::planned(&plan(), None).text(false);
-        for part in ["s9 would take", "never expire", "indexed in both"] {
+        for part in ["s9 would take", "at the earliest", "future timestamps", "never expire", "indexed in both"] {
             assert!(text.contains(part), "{text}");
         }
     }

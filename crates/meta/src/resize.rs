@@ -60,6 +60,8 @@ pub struct Publication {
     pub time: Timestamp,
     /// Point that has delayed its border.
     pub delayed_by: Option<FuturePoint>,
+    /// Its start, before the removal of older epochs extends it backwards.
+    pub border: Timestamp,
 }
 
 /// A step that ends an attempt.
@@ -227,7 +229,7 @@ impl Catalogue {
                 let delayed_by = resize.delayed_by.clone();
                 let epoch = self.publish_resize(placement, border).ok_or(refused)?;
                 self.change([]);
-                self.resizes.published.insert(epoch, Publication { time: *now, delayed_by });
+                self.resizes.published.insert(epoch, Publication { time: *now, delayed_by, border });
             }
             _ => return Err(refused),
         }

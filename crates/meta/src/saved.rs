@@ -152,8 +152,10 @@ impl Catalogue {
     pub fn learn_epochs(&mut self, oldest_rows: &BTreeMap<ShardId, Timestamp>, now: Timestamp) {
         for (placement, resize) in self.resizes().clone() {
             let border = resize.shards.iter().filter_map(|shard| oldest_rows.get(shard)).min();
-            if let Some(epoch) = border.and_then(|border| self.publish_resize(&placement, *border)) {
-                self.resizes.published.insert(epoch, Publication { time: now, delayed_by: None });
+            if let Some(&border) = border
+                && let Some(epoch) = self.publish_resize(&placement, border)
+            {
+                self.resizes.published.insert(epoch, Publication { time: now, delayed_by: None, border });
             }
         }
         for (shard, oldest) in oldest_rows {

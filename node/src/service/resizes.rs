@@ -22,6 +22,7 @@ pub(super) fn epochs(catalogue: &Catalogue, placement: &str) -> Vec<v1::Placemen
         shards: numbers(epoch.table.shards()),
         expires: catalogue.expiry(placement, epoch.range.end()).map(Timestamp::nanos),
         delayed_by: catalogue.publication(epoch.id).and_then(|record| record.delayed_by.as_ref()).map(future_point),
+        border: catalogue.publication(epoch.id).map(|record| record.border.nanos()),
     });
     epochs.collect()
 }

@@ -7,8 +7,9 @@ use crate::catalogue::Catalogue;
 use crate::reply::{Refused, Reply};
 use crate::sections::Section;
 
-/// Time for which a placement without databases keeps an ended epoch, so that the operator can see the result.
-const UNUSED_NANOS: i64 = 60 * 1_000_000_000;
+/// Longest wait for the time of a publication. One that is further ahead comes from a clock that was once wrong, and
+/// could keep the shards for years.
+const PUBLICATION_WAIT_NANOS_MAX: i64 = 3_600 * 1_000_000_000;
 
 impl Catalogue {
     /// Returns the time before which a request may have been applied by removed shards without knowing this epoch. A
@@ -17,18 +18,19 @@ impl Catalogue {
         self.resizes.request_floors.get(&epoch).copied()
     }
 
-    /// Returns the time at which all points of a placement before `border` have expired; `None` if they never do.
+    /// Returns the time from which the shards of a placement before `border` can go; `None` if their points never
+    /// expire. However short the retention, they stay for as long as a request id may be ahead of the clock.
     pub fn expiry(&self, placement: &str, border: Timestamp) -> Option<Timestamp> {
-        let mut longest = None;
+        let mut longest = SESSION_AHEAD_NANOS_MAX;
         for database in self.databases.values().filter(|database| database.placement == placement) {
             let nanos = match database.retention.nanos() {
                 _ if self.kept_from(database.id) >= Some(border) => 0,
                 0 => return None,
                 nanos => nanos,
             };
-            longest = longest.max(Some(nanos));
+            longest = longest.max(nanos);
         }
-        Some(border.saturating_add(longest.unwrap_or(UNUSED_NANOS))).filter(|time| *time < Timestamp::END)
+        Some(border.saturating_add(longest)).filter(|time| *time < Timestamp::END)
     }
 
     /// Returns the oldest epoch of each placement, if it can be removed at `now`.
@@ -36,7 +38,10 @@ impl Catalogue {
         // The databases of a restore are not listed yet.
         let placements = self.placements.keys().filter(|_| self.restores().is_empty());
         let expired = placements.filter_map(|name| match self.epochs_of(name).as_slice() {
-            [oldest, _, ..] => (self.expiry(name, oldest.range.end())? <= now).then_some(oldest.id),
+            [oldest, next, ..] => {
+                let due = self.expiry(name, oldest.range.end())?.max(self.knows_requests_from(next.id, now));
+                (due <= now).then_some(oldest.id)
+            }
             _ => None,
         });
         expired.collect()
@@ -49,12 +54,19 @@ impl Catalogue {
         }
         let placement = self.placement_of_epoch(epoch).to_owned();
         let next = self.epochs_of(&placement)[1].id;
-        let known_from = self.publication(next).map_or(now, |next| next.time.saturating_add(SESSION_AHEAD_NANOS_MAX));
-        let floor = known_from.min(now).max(self.request_floor(epoch).unwrap_or(Timestamp::MIN));
+        let floor = self.knows_requests_from(next, now).max(self.request_floor(epoch).unwrap_or(Timestamp::MIN));
         self.resizes.request_floors.insert(next, floor);
         self.remove_oldest_epoch(&placement);
         self.change([]);
         Ok(Reply::Done)
+    }
+
+    /// Returns a time after the ids of all requests from before an epoch was published. The epoch before it stays until
+    /// then, because a floor in the future would refuse new requests too.
+    fn knows_requests_from(&self, epoch: EpochId, now: Timestamp) -> Timestamp {
+        let published = self.publication(epoch).map(|record| record.time);
+        let credible = published.filter(|time| *time <= now.saturating_add(PUBLICATION_WAIT_NANOS_MAX));
+        credible.map_or(now, |time| time.saturating_add(SESSION_AHEAD_NANOS_MAX))
     }
 
     /// Removes the oldest of several epochs with its shards, and gives its time to the next one.

@@ -218,6 +218,24 @@ fn old_shards_go_when_the_longest_retention_has_passed() {
 }
 
 #[test]
+fn old_shards_outlast_the_request_ids_of_fast_clocks() {
+    // The border is at 10. It is published in time, after an outage, and by a clock that was once far ahead.
+    for (published, removed, floor) in [(0, 70, 60), (5_000, 5_060, 5_060), (1_000_000, 70, 70)] {
+        let mut catalogue = formed(&["a"; 3], 2, 3);
+        catalogue.apply(&create("brief", 1));
+        ask_for(&mut catalogue, 1).unwrap();
+        form_all(&mut catalogue);
+        advance(&mut catalogue, 0, 0, 0);
+        advance(&mut catalogue, 0, 0, published);
+        let outcomes = [removed - 1, removed]
+            .map(|now| apply(&mut catalogue, Command::ExpireEpoch { epoch: EpochId(0), now: at(now) }));
+        assert_eq!(outcomes, [Err(Refused::NotExpired(EpochId(0))), Ok(())], "{published}");
+        assert_eq!(catalogue.request_floor(EpochId(1)), Some(at(floor)));
+        assert_eq!(catalogue.publication(EpochId(1)).unwrap().border, at(10));
+    }
+}
+
+#[test]
 fn a_database_at_its_series_limit_continues_after_the_border() {
     let mut catalogue = cluster();
     let change = LimitsChange { series: Some(5), ..LimitsChange::default() };
