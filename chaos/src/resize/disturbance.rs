@@ -76,7 +76,7 @@ impl<'a> ResizeDisturbance<'a> {
         self.write_under(HostFault::PowerLoss(victims)).await
     }
 
-    /// Holds the seals until the catalogue's leader gives up on them, after half of the lead time of a second. Otherwise
+    /// Holds the seals until the catalogue's leader gives up on them, after half its lead time of a second. Otherwise
     /// the publication outruns most cancellations, and no seal is lifted. Returns false if no seal is sent.
     async fn stall_seals(&self) -> bool {
         let is_sealing = self.reaches(ResizeStep::Sealing).await;
