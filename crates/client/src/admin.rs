@@ -22,8 +22,11 @@ impl Cluster {
         let may_apply = patience != AttemptLimit::ShortRead;
         let call = |_, address: Arc<str>| {
             let reply = call(self.inner.channels.admin(&address));
-            async move { reply.await.map(Response::into_inner).map_err(|status| FailedAttempt::status(&status, may_apply)) }
-                .boxed()
+            async move {
+                let reply = reply.await.map_err(|status| FailedAttempt::status(&status, may_apply))?;
+                Ok(reply.into_inner())
+            }
+            .boxed()
         };
         self.on_leader(context, GroupId::META, patience, call).await
     }
