@@ -60,7 +60,7 @@ pub struct Publication {
     pub time: Timestamp,
     /// Point that has delayed its border.
     pub delayed_by: Option<FuturePoint>,
-    /// Its start, before the removal of older epochs extends it backwards.
+    /// Start of the epoch as published. Removing older epochs does not change it.
     pub border: Timestamp,
 }
 
