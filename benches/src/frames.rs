@@ -224,6 +224,14 @@ mod tests {
         type WriteFramesStream = Replies<v1::FrameReply>;
         type QueryStream = Replies<v1::QueryReply>;
         type AskStream = Replies<v1::AskReply>;
+        type ChangesStream = Replies<v1::ChangeEvent>;
+
+        async fn changes(
+            &self,
+            _: tonic::Request<v1::ChangesRequest>,
+        ) -> Result<tonic::Response<Self::ChangesStream>, tonic::Status> {
+            Err(tonic::Status::unimplemented("not here"))
+        }
 
         async fn write(
             &self,

@@ -61,6 +61,7 @@ fn error_of(status: &tonic::Status) -> Option<v1::Error> {
 fn grpc_code(code: Code) -> tonic::Code {
     match code.kind() {
         _ if code == Code::Unauthenticated => tonic::Code::Unauthenticated,
+        _ if code == Code::PositionGone => tonic::Code::OutOfRange,
         Kind::Fix => tonic::Code::InvalidArgument,
         Kind::NotFound => tonic::Code::NotFound,
         Kind::Exists => tonic::Code::AlreadyExists,
@@ -77,6 +78,7 @@ pub fn http_status(code: Code) -> u16 {
     match (code, code.kind()) {
         (Code::OverLimit, _) => 413,
         (Code::Unauthenticated, _) => 401,
+        (Code::PositionGone, _) => 410,
         (_, Kind::Fix) => 400,
         (_, Kind::NotFound) => 404,
         (_, Kind::Exists) => 409,

@@ -26,6 +26,7 @@ mod scan;
 mod scan_stream;
 mod seal;
 mod session;
+mod shard_changes;
 mod tags;
 mod toml_error;
 mod votes;
@@ -44,6 +45,8 @@ pub use scan::Scan;
 #[doc(hidden)]
 pub use seal::ShardSeal;
 pub use session::{Pending, Session, Sessions};
+#[doc(hidden)]
+pub use shard_changes::{ChangedRanges, ShardPositions};
 pub use tags::Tags;
 #[doc(hidden)]
 pub use toml_error::describe_toml_error;

@@ -160,6 +160,8 @@ codes! {
     Resizing = 45, Exists, "Wait until that resize is published, or cancel it by applying the old number of shards.";
     /// The session token is malformed, or belongs to another cluster or to data from before a recovery.
     BadSessionToken = 46, Fix, "Send the token of the last answer unchanged, or start again with the token `new`.";
+    /// The change feed cannot continue after this position.
+    PositionGone = 47, Fix, "Empty the copy, and read again from `start`. To accept a gap, read from `now`.";
 }
 
 impl Code {

@@ -90,6 +90,12 @@ mutants! {
     FreshOnReply = "fresh-on-reply",
     /// The vote of a reader counts towards the quorum that confirms a leader.
     CountReaderVote = "count-reader-vote",
+    /// The change feed sends a position before the events that it covers.
+    PositionEarly = "position-early",
+    /// The change feed does not resend the rows that a delete event has erased from the copy.
+    SkipResend = "skip-resend",
+    /// A continuous query ignores rows that arrive after their window has ended.
+    IgnoreLateRow = "ignore-late-row",
 }
 
 impl Mutant {

@@ -142,6 +142,25 @@ impl Shards for NodeService {
         seal::reserve_time(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
     }
 
+    async fn changed_ranges(
+        &self,
+        _: Request<v1::ChangedRangesRequest>,
+    ) -> Result<Response<v1::ChangedRangesReply>, Status> {
+        Err(Status::unimplemented("not here"))
+    }
+
+    async fn poll_changes(&self, _: Request<v1::PollChangesRequest>) -> Result<Response<v1::PollChangesReply>, Status> {
+        Err(Status::unimplemented("not here"))
+    }
+
+    async fn read_page(&self, _: Request<v1::ReadPageRequest>) -> Result<Response<v1::ReadPageReply>, Status> {
+        Err(Status::unimplemented("not here"))
+    }
+
+    async fn series_keys(&self, _: Request<v1::SeriesKeysRequest>) -> Result<Response<v1::SeriesKeysReply>, Status> {
+        Err(Status::unimplemented("not here"))
+    }
+
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         self.serve_stream(request, |node, request| watch::serve(node, request.knows_placements))
     }

@@ -21,6 +21,11 @@ impl v1::data_server::Data for Played {
     type WriteFramesStream = BoxStream<'static, Result<v1::FrameReply, Status>>;
     type QueryStream = BoxStream<'static, Result<v1::QueryReply, Status>>;
     type AskStream = BoxStream<'static, Result<v1::AskReply, Status>>;
+    type ChangesStream = BoxStream<'static, Result<v1::ChangeEvent, Status>>;
+
+    async fn changes(&self, _: Request<v1::ChangesRequest>) -> Result<Response<Self::ChangesStream>, Status> {
+        Err(Status::unimplemented("not here"))
+    }
 
     async fn write(&self, _: Request<v1::WriteRequest>) -> Result<Response<v1::FrameReply>, Status> {
         Err(Status::unimplemented("not here"))

@@ -35,6 +35,11 @@ impl v1::data_server::Data for Script {
     type WriteFramesStream = Replies<v1::FrameReply>;
     type QueryStream = Replies<v1::QueryReply>;
     type AskStream = Replies<v1::AskReply>;
+    type ChangesStream = Replies<v1::ChangeEvent>;
+
+    async fn changes(&self, _: Request<v1::ChangesRequest>) -> Result<Response<Self::ChangesStream>, Status> {
+        Err(Status::unimplemented("not here"))
+    }
 
     async fn write(&self, _: Request<v1::WriteRequest>) -> Result<Response<v1::FrameReply>, Status> {
         Err(Status::unimplemented("not here"))

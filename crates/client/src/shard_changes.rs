@@ -1,0 +1,138 @@
+//! Asks the leaders of shards what has changed: the calls behind the change feed and continuous queries. None of them
+//! leaves state on a node, so a caller that stalls holds nothing there.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use meridian_env::Context;
+use meridian_proto::v1;
+use meridian_types::{DatabaseId, Failure, Incarnation, LogIndex, ShardId, TimeRange};
+use tonic::{Response, Status};
+
+use crate::cluster::{AttemptLimit, Cluster, FailedAttempt, epochs_of};
+use crate::scan::shard_ref;
+use crate::tags::ASKED_MAX;
+
+/// For each shard, the last entry that a reader of changes has seen. A shard that is missing is read from its start.
+pub type ShardPositions = BTreeMap<ShardId, (Incarnation, LogIndex)>;
+
+/// The data time into which a database was written between two positions.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ChangedRanges {
+    /// Ascending and disjoint. They cover all of these rows, and may be as wide as all time.
+    pub ranges: Vec<TimeRange>,
+    /// The later position.
+    pub positions: ShardPositions,
+}
+
+impl Cluster {
+    /// Returns the data time into which a database was written after a position. Deletes do not count. A shard that
+    /// has another incarnation by now is read from its start.
+    #[doc(hidden)]
+    pub async fn changed_ranges(
+        &self,
+        context: &Context,
+        database: DatabaseId,
+        after: &ShardPositions,
+    ) -> Result<ChangedRanges, Failure> {
+        let map = self.map();
+        let mut asks = Vec::new();
+        for shard in epochs_of(&map, database)?.iter().flat_map(|epoch| epoch.table.shards()) {
+            let incarnation = shard_ref(&map, *shard)?.incarnation;
+            let source = v1::ShardDatabase { shard: shard.0, incarnation, database: database.0 };
+            let seen = after.get(shard).filter(|(seen, _)| seen.0 == incarnation);
+            asks.push(self.changed_ranges_of(context, source, seen.map_or(0, |(_, index)| index.0)));
+        }
+        let replies: Vec<_> = stream::iter(asks).buffer_unordered(ASKED_MAX).try_collect().await?;
+        let mut changed = ChangedRanges::default();
+        for (source, reply) in replies {
+            changed.positions.insert(ShardId(source.shard), (Incarnation(source.incarnation), LogIndex(reply.index)));
+            for range in reply.ranges {
+                changed.ranges.push(range.try_into()?);
+            }
+        }
+        changed.ranges = TimeRange::union(changed.ranges);
+        Ok(changed)
+    }
+
+    /// Returns the changes of a shard after an index, waiting at most `wait` for one.
+    #[doc(hidden)]
+    pub async fn poll_changes(
+        &self,
+        context: &Context,
+        source: v1::ShardDatabase,
+        after: Option<u64>,
+        wait: Duration,
+    ) -> Result<v1::PollChangesReply, Failure> {
+        let wait_ms = wait.as_millis().try_into().unwrap_or(u32::MAX);
+        self.ask_leader(context, source, |address, deadline_ms| async move {
+            let request = v1::PollChangesRequest { source: Some(source), after, wait_ms, deadline_ms };
+            self.inner.channels.shards(&address).poll_changes(request).await
+        })
+        .await
+    }
+
+    /// Returns a page of the rows of a shard.
+    #[doc(hidden)]
+    pub async fn read_page(
+        &self,
+        context: &Context,
+        source: v1::ShardDatabase,
+        request: &v1::ReadPageRequest,
+    ) -> Result<v1::ReadPageReply, Failure> {
+        self.ask_leader(context, source, |address, deadline_ms| async move {
+            let request = v1::ReadPageRequest { source: Some(source), deadline_ms, ..request.clone() };
+            self.inner.channels.shards(&address).read_page(request).await
+        })
+        .await
+    }
+
+    /// Returns the names of the first of these series.
+    #[doc(hidden)]
+    pub async fn series_keys(
+        &self,
+        context: &Context,
+        source: v1::ShardDatabase,
+        series: &[u32],
+    ) -> Result<v1::SeriesKeysReply, Failure> {
+        self.ask_leader(context, source, |address, deadline_ms| async move {
+            let request = v1::SeriesKeysRequest { source: Some(source), series: series.to_vec(), deadline_ms };
+            self.inner.channels.shards(&address).series_keys(request).await
+        })
+        .await
+    }
+
+    async fn changed_ranges_of(
+        &self,
+        context: &Context,
+        source: v1::ShardDatabase,
+        after: u64,
+    ) -> Result<(v1::ShardDatabase, v1::ChangedRangesReply), Failure> {
+        let reply = self.ask_leader(context, source, |address, deadline_ms| async move {
+            let request = v1::ChangedRangesRequest { source: Some(source), after, deadline_ms };
+            self.inner.channels.shards(&address).changed_ranges(request).await
+        });
+        Ok((source, reply.await?))
+    }
+
+    /// Makes a call that changes nothing. `call` gets the address of a node and the milliseconds that are left.
+    async fn ask_leader<'a, T, F>(
+        &'a self,
+        context: &'a Context,
+        source: v1::ShardDatabase,
+        call: impl Fn(Arc<str>, u32) -> F,
+    ) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<Response<T>, Status>> + Send + 'a,
+    {
+        self.on_leader(context, ShardId(source.shard).into(), AttemptLimit::WhileReachable, |_, address| {
+            let reply = call(address, self.ms_left(context));
+            reply
+                .map(|reply| reply.map(Response::into_inner).map_err(|status| FailedAttempt::status(&status, false)))
+                .boxed()
+        })
+        .await
+    }
+}

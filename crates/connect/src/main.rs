@@ -1,0 +1,2 @@
+//! Pipelines.
+fn main() {}
