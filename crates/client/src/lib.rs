@@ -1,12 +1,13 @@
 //! Access to a cluster, for routers and for Rust programs that know which shard owns a series. It offers the map of the
 //! cluster and its watch, calls that follow leaders, deadlines on everything, and retries with the same request id.
-//! There is also a writer for programs that go through a router.
+//! There are also a writer and a reader of the change feed, for programs that go through a router.
 //!
 //! Retries happen here and at no other layer. This crate knows no storage and no openraft.
 
 mod access;
 mod admin;
 mod backups;
+mod changes;
 mod cluster;
 mod conflicts;
 mod count;
@@ -32,6 +33,7 @@ mod toml_error;
 mod votes;
 mod writer;
 
+pub use changes::{Change, ChangeReader, DeletedRows, JsonStyle, RowJsonWriter, TagCondition, WrittenRow, WrittenRows};
 pub use cluster::{Cluster, ReadScope, SessionFloor};
 pub use conflicts::{Conflicts, Extent, Fields, Times, hash_series, row_points};
 pub use credentials::{BearerToken, TlsSettings, with_tls};

@@ -16,7 +16,6 @@ mod query_run;
 mod scalar;
 mod span;
 mod table;
-mod utc_writer; // times as text
 
 pub use budget::QueryHandle;
 pub use catalogue::metric_view::{fields_with_metric, may_be_metric, metric_plan};

@@ -17,6 +17,7 @@ mod policies;
 mod request;
 mod series;
 mod time;
+mod utc_writer;
 mod value;
 mod version;
 
@@ -41,5 +42,6 @@ pub use series::{
     name_is_valid, policy_database,
 };
 pub use time::{Duration, TimeError, TimeRange, Timestamp, parse_duration, parse_time};
+pub use utc_writer::UtcWriter;
 pub use value::{FieldType, Value, ValueRef};
 pub use version::ClusterVersion;

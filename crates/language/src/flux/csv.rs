@@ -2,13 +2,12 @@
 
 use std::io::Write;
 
-use meridian_types::Timestamp;
+use meridian_types::{Timestamp, UtcWriter};
 
 use super::stream::Chunk;
 use crate::query_run::PART_BYTES_MAX;
 use crate::scalar::{Kind, Scalar};
 use crate::table::{Cells, Column, Name, Table};
-use crate::utc_writer::UtcWriter;
 
 /// Form of the CSV that a client asks for.
 #[derive(Clone, Debug)]

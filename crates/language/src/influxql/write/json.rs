@@ -3,12 +3,11 @@
 use std::io::Write;
 
 use jiff::tz::TimeZone;
-use meridian_types::Timestamp;
+use meridian_types::{Timestamp, UtcWriter};
 
 use super::{AnswerEncoder, ResultEnd, SeriesLayout};
 use crate::influxql::rows::GroupKey;
 use crate::scalar::Scalar;
-use crate::utc_writer::UtcWriter;
 
 const INFALLIBLE: &str = "a vector takes all that is written, and texts and numbers are valid JSON";
 

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use meridian_types::Timestamp;
+use crate::Timestamp;
 
 const SECOND: i64 = 1_000_000_000;
 const DAY_SECONDS: i64 = 86_400;
@@ -11,14 +11,14 @@ const DATE_BYTES: usize = 11;
 
 /// Prints times as [`Timestamp`] does.
 #[derive(Default, Debug)]
-pub(crate) struct UtcWriter {
+pub struct UtcWriter {
     /// The last day since 1970 that was printed, and its date.
     last: Option<(i64, [u8; DATE_BYTES])>,
 }
 
 impl UtcWriter {
     /// Appends a time.
-    pub(crate) fn write(&mut self, out: &mut Vec<u8>, time: Timestamp) {
+    pub fn write(&mut self, out: &mut Vec<u8>, time: Timestamp) {
         let (seconds, mut fraction) = (time.nanos().div_euclid(SECOND), time.nanos().rem_euclid(SECOND));
         let (day, second) = (seconds.div_euclid(DAY_SECONDS), seconds.rem_euclid(DAY_SECONDS));
         let Some((_, date)) = self.last.filter(|(last, _)| *last == day) else {

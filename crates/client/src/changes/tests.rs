@@ -1,0 +1,1 @@
+//! Tests the JSON of events, and the reader against a scripted router.
