@@ -7,6 +7,7 @@ mod allocator;
 mod auth;
 mod backup;
 mod cert;
+mod changes;
 mod cluster;
 mod completion;
 mod confirm;
@@ -115,6 +116,7 @@ enum Command {
     /// Ask for raw points or aggregates of one measurement
     Query(Box<query::Args>),
     Schema(schema::Args),
+    Changes(changes::Args),
     /// Delete rows of one measurement in a range of time
     Delete(delete::Args),
     /// Initialize a cluster; see nodes, shards and leaders
@@ -250,6 +252,7 @@ async fn run(cli: Cli, env: Env, values: Values) -> Result<(), CliError> {
         Command::Export(args) => Box::pin(export::run(args, &server)).await,
         Command::Query(args) => until_interrupt(query::run(*args, &server)).await,
         Command::Schema(args) => until_interrupt(schema::run(args, &server)).await,
+        Command::Changes(args) => until_interrupt(changes::run(args, &server)).await,
         Command::Delete(args) => until_interrupt(delete::run(args, &server)).await,
         Command::Cluster(args) => until_interrupt(cluster::run(args, &server)).await,
         Command::Shard(args) => until_interrupt(shard::run(args, &server)).await,

@@ -10,9 +10,10 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use meridian_backup::AdminSession;
-use meridian_client::{BearerToken, connect_any};
+use meridian_client::{BearerToken, ChangeReader, connect_any};
 use meridian_env::{Env, Instant, TlsError, deadline};
 use meridian_proto::failure_of;
+use meridian_proto::v1::ChangesRequest;
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::data_client::DataClient;
 use meridian_types::{Code, Failure, limits};
@@ -75,6 +76,12 @@ impl Server {
     pub(crate) async fn session(&self) -> Result<AdminSession, CliError> {
         let session = AdminSession::new(&self.env, self.connect().await?, self.token.clone(), self.timeout);
         Ok(session.on_progress(crate::backup::say_progress))
+    }
+
+    /// Returns a reader of the change feed, after a check that the router can be reached.
+    pub(crate) async fn changes(&self, request: ChangesRequest) -> Result<ChangeReader, CliError> {
+        let reader = ChangeReader::open_with_token(&self.env, self.connect().await?, self.token.clone(), request);
+        Ok(reader.with_patience(self.timeout))
     }
 
     async fn channel(&self) -> Result<RouterChannel, CliError> {
