@@ -1,0 +1,89 @@
+//! Surroundings of one running pipeline: its name, its metrics, the signal to stop, and pauses during an outage.
+
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use meridian_env::Env;
+use tokio::sync::watch;
+
+use crate::metrics::PipelineMetrics;
+
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// Everything that a source or target gets besides its settings. Its log lines carry the pipeline's name by a span.
+#[derive(Clone, Debug)]
+pub(crate) struct PipelineContext {
+    /// Name of the file, without folder and extension. Unique in the process.
+    pub(crate) name: String,
+    pub(crate) env: Env,
+    pub(crate) metrics: PipelineMetrics,
+    /// Value of `--state`.
+    pub(crate) state: Option<PathBuf>,
+    /// Becomes true on SIGTERM or ctrl-C.
+    pub(crate) stop: watch::Receiver<bool>,
+}
+
+impl PipelineContext {
+    /// Waits for the signal to stop. The pipeline then finishes the batch under way, saves its progress and returns.
+    /// If that takes too long, it is dropped.
+    pub(crate) async fn stopped(&self) {
+        // Without a sender, the process is ending too.
+        drop(self.stop.clone().wait_for(|stop| *stop).await);
+    }
+
+    /// Logs and counts a row or message that is left out for good.
+    pub(crate) fn reject(&self, origin: impl Display, reason: impl Display) {
+        self.metrics.rejected.inc();
+        tracing::warn!(origin = origin.to_string(), reason = reason.to_string(), "rejected");
+    }
+}
+
+/// Failures in a row of one peer. While it has any, the pipeline counts as failing.
+#[derive(Debug)]
+pub(crate) struct Outage {
+    context: PipelineContext,
+    /// Name of the peer for the log, such as `kafka`.
+    peer: &'static str,
+    failures: u32,
+}
+
+impl Outage {
+    pub(crate) fn new(context: &PipelineContext, peer: &'static str) -> Self {
+        Self { context: context.clone(), peer, failures: 0 }
+    }
+
+    /// Logs and counts a failure.
+    pub(crate) fn note(&mut self, why: impl Display) {
+        if self.failures == 0 {
+            self.context.metrics.outages.inc();
+        }
+        self.failures = self.failures.saturating_add(1);
+        self.context.metrics.errors.inc();
+        tracing::warn!(peer = self.peer, why = why.to_string(), "failed, and will be tried again");
+    }
+
+    /// Notes a failure, and returns the pause before the next attempt. It grows from 100 ms to 5 s.
+    pub(crate) fn pause(&mut self, why: impl Display) -> impl Future<Output = ()> + 'static {
+        let pause = PAUSE_MIN.saturating_mul(1 << self.failures.min(16)).min(PAUSE_MAX);
+        self.note(why);
+        self.context.env.clock.sleep(pause)
+    }
+
+    /// Notes a success.
+    pub(crate) fn end(&mut self) {
+        if std::mem::take(&mut self.failures) > 0 {
+            self.context.metrics.outages.dec();
+            tracing::info!(peer = self.peer, "works again");
+        }
+    }
+}
+
+impl Drop for Outage {
+    fn drop(&mut self) {
+        if self.failures > 0 {
+            self.context.metrics.outages.dec();
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! Sources of pipelines.
+
+pub(crate) mod changes;
