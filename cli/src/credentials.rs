@@ -47,6 +47,13 @@ impl CredentialArgs {
         Ok(with_tls(env, TlsSettings { to_nodes: server == ServerRole::Node, ..settings }).await?)
     }
 
+    /// Returns the arguments that give another program the same options.
+    pub(crate) fn arguments(&self) -> impl Iterator<Item = String> {
+        let files = [("ca-cert", &self.ca_cert), ("certs", &self.certs), ("token-file", &self.token_file)];
+        let files = files.into_iter().filter_map(|(flag, file)| Some(format!("--{flag}={}", file.as_ref()?)));
+        files.chain(self.tls.then(|| "--tls".to_owned()))
+    }
+
     /// Returns the token to send, which may be none.
     pub(crate) async fn token(&self, env: &Env) -> Result<BearerToken, CliError> {
         let variable = std::env::var_os(TOKEN_VARIABLE).filter(|value| !value.is_empty());

@@ -11,6 +11,7 @@ mod changes;
 mod cluster;
 mod completion;
 mod confirm;
+mod connect;
 mod credentials;
 mod db;
 mod delete;
@@ -117,6 +118,7 @@ enum Command {
     Query(Box<query::Args>),
     Schema(schema::Args),
     Changes(changes::Args),
+    Connect(connect::Args),
     /// Delete rows of one measurement in a range of time
     Delete(delete::Args),
     /// Initialize a cluster; see nodes, shards and leaders
@@ -194,6 +196,10 @@ fn main() -> ExitCode {
 
 /// Refuses the global flags of clients on a server, where they could be mistaken for its settings.
 fn check_client_flags(matches: &ArgMatches) -> Result<(), CliError> {
+    if matches.subcommand_name() == Some("connect") && matches.value_source("timeout") == Some(ValueSource::CommandLine)
+    {
+        return Err(CliError::usage("`meridian connect` has no --timeout: it retries without limit", "leave it out"));
+    }
     let Some(command @ ("node" | "router" | "dev")) = matches.subcommand_name() else { return Ok(()) };
     // Nodes and routers have --certs as a setting.
     let mut flags =
@@ -209,6 +215,10 @@ fn check_client_flags(matches: &ArgMatches) -> Result<(), CliError> {
 }
 
 fn start(cli: Cli) -> Result<(), CliError> {
+    if let Command::Connect(args) = &cli.command {
+        let server = cli.server.iter().map(|server| format!("--server={server}"));
+        return Err(connect::run(args, server.chain(cli.credentials.arguments()).chain(cli.log.arguments())));
+    }
     let cli = Cli { log: cli.log.or(cli.command.log_default()), ..cli };
     cli.log.start()?;
     let mut values = cli.command.settings()?;
@@ -252,6 +262,7 @@ async fn run(cli: Cli, env: Env, values: Values) -> Result<(), CliError> {
         Command::Export(args) => Box::pin(export::run(args, &server)).await,
         Command::Query(args) => until_interrupt(query::run(*args, &server)).await,
         Command::Schema(args) => until_interrupt(schema::run(args, &server)).await,
+        Command::Connect(_) => unreachable!("`start` has run the other binary"),
         Command::Changes(args) => until_interrupt(changes::run(args, &server)).await,
         Command::Delete(args) => until_interrupt(delete::run(args, &server)).await,
         Command::Cluster(args) => until_interrupt(cluster::run(args, &server)).await,
@@ -334,6 +345,8 @@ mod tests {
             "query cpu --db m --max-staleness 5s --server r1:7171,r2:7171",
             "smoke --quick 127.0.0.1:8086 --timeout 2s",
             "completion elvish",
+            "connect sensors.toml upload.toml --state state --http 127.0.0.1:9273",
+            "connect --dry-run 5 sensors.toml",
             "query cpu --db m --fields a,b --where host=a --where region!~eu.* --start -1h --end now --desc --limit 5",
             "query cpu --db m --where usage>90 --where usage<=99.5 --where up==true --where state<>idle --where host=a",
             "delete cpu --db m --where host=a --where region!=eu --start -1h --end now --yes",

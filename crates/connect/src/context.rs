@@ -36,7 +36,17 @@ impl PipelineContext {
     /// Logs and counts a row or message that is left out for good.
     pub(crate) fn reject(&self, origin: impl Display, reason: impl Display) {
         self.metrics.rejected.inc();
-        tracing::warn!(origin = origin.to_string(), reason = reason.to_string(), "rejected");
+        tracing::warn!(target: "rejected", origin = origin.to_string(), reason = reason.to_string(), "left out");
+    }
+
+    /// Logs and counts that a broker has dropped messages before they were read.
+    pub(crate) fn report_gap(&self, why: impl Display) {
+        self.metrics.gaps.inc();
+        self.metrics.errors.inc();
+        tracing::error!(
+            why = why.to_string(),
+            "gap: messages may be lost, and the pipeline goes on with those that are left"
+        );
     }
 }
 

@@ -1,3 +1,76 @@
-//! Sources of pipelines.
+//! Sources of pipelines: the change feed of a database, and brokers with messages.
 
 pub(crate) mod changes;
+pub(crate) mod kafka;
+pub(crate) mod mqtt;
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use meridian_types::{Failure, Timestamp};
+
+use crate::rows::TagList;
+
+/// Limits at which a source hands over its messages.
+const BATCH_MESSAGES_MAX: usize = 8_192;
+const BATCH_BYTES_MAX: usize = 2 << 20;
+
+/// Part of a message that is kept to show it in a rejection.
+pub(crate) const SHOWN_BYTES_MAX: usize = 64 << 10;
+
+/// A message of a broker.
+#[derive(Debug)]
+pub(crate) struct Message {
+    pub(crate) topic: Arc<str>,
+    /// Partition and offset in Kafka.
+    pub(crate) offset: Option<(i32, i64)>,
+    /// Time of rows that have none: Kafka's record time, or the time of arrival.
+    pub(crate) time: Timestamp,
+    /// Only its start, if the message is too large.
+    pub(crate) payload: Bytes,
+    /// Size of the whole payload.
+    pub(crate) bytes: usize,
+    /// Tags from the topic, or the reason why the message is rejected whatever it holds.
+    pub(crate) tags: Result<TagList, String>,
+}
+
+impl Message {
+    /// Makes a message without tags. A payload over `bytes_max` is cut, and the message will be rejected.
+    fn new(topic: Arc<str>, time: Timestamp, payload: &[u8], bytes_max: usize) -> Self {
+        let bytes = payload.len();
+        let (kept, tags) = match bytes <= bytes_max {
+            true => (payload, Ok(Vec::new())),
+            false => (
+                &payload[..bytes.min(SHOWN_BYTES_MAX)],
+                Err(format!("the message has {bytes} bytes, over the limit of {bytes_max}: raise max_message_bytes")),
+            ),
+        };
+        Self { topic, offset: None, time, payload: Bytes::copy_from_slice(kept), bytes, tags }
+    }
+}
+
+impl fmt::Display for Message {
+    /// Prints where the message is from.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.offset {
+            Some((partition, offset)) => write!(f, "{}, partition {partition}, offset {offset}", self.topic),
+            None => f.write_str(&self.topic),
+        }
+    }
+}
+
+/// A broker. It connects again by itself after an outage. An error stops the pipeline.
+pub(crate) trait MessageSource {
+    /// Waits for messages, and returns at least one. If this is cancelled, no message is lost.
+    async fn receive(&mut self) -> Result<Vec<Message>, Failure>;
+
+    /// Keeps the session with the broker alive while the last messages are stored. Ends only with an error.
+    async fn keep_alive(&mut self) -> Failure;
+
+    /// Tells the broker that the messages of the last `receive` are stored or rejected.
+    fn acknowledge(&mut self, messages: &[Message]);
+
+    /// Sends the acknowledgements that are left, and ends the session.
+    async fn close(self);
+}

@@ -81,11 +81,10 @@ pub(crate) struct Section<'a> {
     table: &'a DeTable<'a>,
     /// Keys that were asked for.
     known: Vec<String>,
-    file: &'a FileText<'a>,
+    file: &'a FileContext<'a>,
 }
 
-struct FileText<'a> {
-    text: &'a str,
+struct FileContext<'a> {
     folder: &'a Path,
     /// Offsets and messages.
     mistakes: RefCell<Vec<(usize, String)>>,
@@ -106,7 +105,7 @@ pub(crate) fn read_file<T>(
         let message = if described == error.to_string() { error.message().to_owned() } else { described };
         vec![Mistake { line: line(error.span().map_or(0, |span| span.start)), message }]
     })?;
-    let file = FileText { text, folder, mistakes: RefCell::default() };
+    let file = FileContext { folder, mistakes: RefCell::default() };
     let value = Section { name: String::new(), offset: 0, table: table.get_ref(), known: Vec::new(), file: &file }
         .read_all(read);
     let mut mistakes = file.mistakes.take();
@@ -198,7 +197,13 @@ impl<'a> Section<'a> {
         Some(Section { name, offset, table, known: Vec::new(), file: self.file }.read_all(read))
     }
 
-    /// Returns all keys in the order of the file, for tables whose keys the user chooses.
+    /// Reads each key of the table under `key`, for tables whose keys the user chooses.
+    pub(crate) fn entries<T>(&mut self, key: &str, mut read: impl FnMut(&mut Self, &str) -> Option<T>) -> Vec<T> {
+        let entries = self.table(key, |table| table.keys().iter().filter_map(|key| read(table, key)).collect());
+        entries.unwrap_or_default()
+    }
+
+    /// Returns all keys in the order of the file.
     pub(crate) fn keys(&self) -> Vec<String> {
         let mut keys: Vec<_> = self.table.keys().collect();
         keys.sort_by_key(|key| key.span().start);
@@ -207,6 +212,15 @@ impl<'a> Section<'a> {
 
     pub(crate) fn has(&self, key: &str) -> bool {
         self.table.contains_key(key)
+    }
+
+    pub(crate) fn has_table(&self, key: &str) -> bool {
+        self.table.get(key).is_some_and(|value| value.get_ref().is_table())
+    }
+
+    /// Returns the number of mistakes in the whole file so far.
+    pub(crate) fn mistake_count(&self) -> usize {
+        self.file.mistakes.borrow().len()
     }
 
     /// Notes a mistake if the key is missing.
@@ -265,7 +279,7 @@ impl<'a> Section<'a> {
     }
 
     fn note(&self, offset: usize, message: String) {
-        self.file.mistakes.borrow_mut().push((offset.min(self.file.text.len()), message));
+        self.file.mistakes.borrow_mut().push((offset, message));
     }
 }
 

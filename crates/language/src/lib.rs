@@ -20,7 +20,7 @@ mod table;
 pub use budget::QueryHandle;
 pub use catalogue::metric_view::{fields_with_metric, may_be_metric, metric_plan};
 pub use catalogue::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, RunningQuery};
-pub use flux::{Dialect, FluxQuery};
+pub use flux::{Dialect, FluxQuery, RowExpression};
 pub use influxql::{Format, InfluxqlQuery};
 pub use memory_pool::MemoryPool;
 pub use promql::api::*;

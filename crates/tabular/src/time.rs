@@ -50,6 +50,26 @@ pub(crate) fn looks_like_time(text: &str) -> bool {
     spelled.is_some_and(|spelled| DATE_ORDERS.iter().any(|order| spelled.civil(*order).is_some()))
 }
 
+/// Reads a time that has no column to decide its reading, by a pattern of `strptime` if there is one. Without a zone it
+/// is UTC. Returns nanoseconds since 1970.
+pub(crate) fn parse_single_time(text: &str, format: Option<&str>) -> Result<i64, String> {
+    let options = TimeOptions { format: format.map(str::to_owned), ..TimeOptions::default() };
+    let parser = TimeParser::new(&options).map_err(|error| error.to_string())?;
+    let spelled = parser.spelled(text).ok_or_else(|| parser.unreadable(text))?;
+    match (spelled.date, &spelled.zone) {
+        (SpelledDate::Unordered { .. }, _) => {
+            return Err(format!("the order of day and month in {} is not known: set time_format", excerpt(text)));
+        }
+        (_, SpelledZone::Abbreviation(_)) => {
+            return Err(format!("the zone of {} is ambiguous: send an offset such as +01:00", excerpt(text)));
+        }
+        _ => {}
+    }
+    let civil = spelled.civil(DateOrder::DayFirst).ok_or_else(|| parser.unreadable(text))?;
+    let nanos = parser.resolve(civil, &spelled.zone).map_err(|_| format!("{} is no single instant", excerpt(text)))?;
+    storable(nanos).ok_or_else(|| out_of_range(text))
+}
+
 impl TimeParser {
     pub(crate) fn new(options: &TimeOptions) -> Result<Self, TableReadError> {
         if options.format.is_some() && (options.unit_nanos.is_some() || options.date_order.is_some()) {

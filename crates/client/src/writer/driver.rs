@@ -14,7 +14,7 @@ use meridian_env::{Env, Instant};
 use meridian_proto::{request_id, v1};
 use meridian_types::{Code, Failure, RequestId};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tonic::transport::Channel;
 
 use super::WriterSettings;
@@ -85,6 +85,8 @@ pub(super) struct Driver {
     frames: u64,
     conflicts: Conflicts<Times>,
     settling: Option<oneshot::Sender<()>>,
+    /// The latest failure after which a frame is sent again.
+    pub(super) retried: watch::Sender<Option<Failure>>,
 }
 
 impl Driver {
@@ -111,6 +113,7 @@ impl Driver {
             frames: 0,
             conflicts: Conflicts::default(),
             settling: None,
+            retried: watch::Sender::default(),
         }
     }
 
@@ -253,6 +256,7 @@ impl Driver {
         let now = self.env.clock.now();
         self.line.stream = Stream::Closed(now + pause(&self.env, self.line.failures));
         self.line.failures += 1;
+        self.retried.send_replace(Some(failure.clone()));
         self.flights.values_mut().for_each(|flight| flight.lost_stream(failure, now));
         if matches!(failure.code, Code::Unauthenticated | Code::Forbidden | Code::Tls) {
             // Another stream would be refused as well.
@@ -289,6 +293,7 @@ impl Driver {
             Fate::Again => {
                 let asked = failure.retry_after_ms.map(|ms| Duration::from_millis(ms.into()));
                 let wait = asked.unwrap_or_else(|| pause(&self.env, flight.tries - 1));
+                self.retried.send_replace(Some(failure.clone()));
                 flight.again(failure, now, wait);
                 self.flights.insert(id, flight);
             }

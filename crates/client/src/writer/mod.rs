@@ -27,7 +27,7 @@ use std::time::Duration;
 use meridian_env::Env;
 use meridian_types::{Code, Failure, SeriesKey, Timestamp, ValueRef};
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tonic::transport::Channel;
 
 pub use encode::{Bounds, Encoder, Made};
@@ -83,6 +83,7 @@ pub struct Writer {
     leaving: Option<Made>,
     jobs: mpsc::Sender<Job>,
     report: Arc<Mutex<Report>>,
+    retried: watch::Receiver<Option<Failure>>,
 }
 
 impl Writer {
@@ -105,6 +106,7 @@ impl Writer {
         let (jobs, receiver) = mpsc::channel(1);
         let report = Arc::<Mutex<Report>>::default();
         let driver = Driver::new(env, (router, token), database, &settings, receiver, Arc::clone(&report));
+        let retried = driver.retried.subscribe();
         let evicting = evict_idle_forever(Arc::clone(&known), Arc::clone(&env.clock));
         tokio::spawn(async move {
             tokio::select! {
@@ -113,7 +115,13 @@ impl Writer {
                 () = driver.run() => {}
             }
         });
-        Self { known, encoder: Encoder::new(settings.frame), leaving: None, jobs, report }
+        Self { known, encoder: Encoder::new(settings.frame), leaving: None, jobs, report, retried }
+    }
+
+    /// Returns a watch of the latest failure after which the writer has tried again. It tells why a push or a flush
+    /// takes long.
+    pub fn retried_failures(&self) -> watch::Receiver<Option<Failure>> {
+        self.retried.clone()
     }
 
     /// Writes a row: the values `fields` of the series `key` of `measurement` at `time`. Waits while the window is

@@ -321,6 +321,7 @@ fn what_is_put_off_comes_again_under_the_same_id() {
         };
         let (report, seq) = flush(writer, put_off).await;
         assert_eq!((report.rows, seq), (1, 0));
+        assert_eq!(writer.retried_failures().borrow().as_ref().map(|failure| failure.code), Some(Code::Unknown));
     });
 }
 

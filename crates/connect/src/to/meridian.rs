@@ -1,34 +1,269 @@
-//! The target `[to.meridian]`.
+//! The target `[to.meridian]`: rows through a `Writer`, and deletes in order with them.
+//!
+//! A row is rejected only if the cluster refuses it for its content. All other failures are retried or stop the
+//! pipeline, so that no mistake in the setup makes it drop rows.
 
-use meridian_types::Failure;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_client::{BearerToken, DeletedRows, Report, Sessions, TagCondition, Writer, WriterSettings, WrittenRows};
+use meridian_env::deadline;
+use meridian_proto::v1::data_client::DataClient;
+use meridian_proto::{failure_of, v1};
+use meridian_types::{Code, DATABASE_NAMES, Failure, Kind, SeriesKey, database_name_is_valid, split_policy};
+use tokio::sync::watch;
+use tonic::transport::Channel;
 
 use super::{Change, ChangeTarget};
 use crate::cluster::ClusterSettings;
-use crate::context::PipelineContext;
+use crate::context::{Outage, PipelineContext};
+use crate::rows::{Row, TagList, with_tags};
 use crate::section::Section;
+
+/// Rows between two flushes. A writer takes no more while 10,000 are refused.
+const FLUSH_ROWS_MAX: usize = 8_192;
+/// Time for which frames keep their request ids. Until then a late copy of one cannot overwrite newer rows.
+const PATIENCE: Duration = Duration::from_mins(10);
+/// Pause between reports on a write that takes long.
+const REPORT_EVERY: Duration = Duration::from_secs(3);
+const DELETE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) struct MeridianTargetSettings {
     pub(crate) cluster: ClusterSettings,
     pub(crate) database: String,
+    /// Tags that every row gets, and to which every delete is limited.
+    pub(crate) tags: TagList,
 }
 
 impl MeridianTargetSettings {
     pub(crate) fn read(section: &mut Section<'_>) -> Self {
-        Self { cluster: ClusterSettings::read(section), database: section.required("database") }
+        let database: String = section.required("database");
+        if !database.is_empty() && !database_name_is_valid(split_policy(&database).0) {
+            section.refuse("database", format!("{database:?} is no name of a database: use {DATABASE_NAMES}"));
+        }
+        let tags: TagList = section.entries("tags", |tags, name| Some((name.into(), tags.optional(name)?)));
+        if let Err(why) = with_tags(SeriesKey::default(), &tags) {
+            section.refuse("tags", why);
+        }
+        Self { cluster: ClusterSettings::read(section), database, tags }
     }
 }
 
-pub(crate) struct MeridianTarget;
+pub(crate) struct MeridianTarget {
+    settings: MeridianTargetSettings,
+    channel: Channel,
+    token: BearerToken,
+    /// `None` after a failure that a new session may cure.
+    writer: Option<Writer>,
+    outage: Outage,
+    context: PipelineContext,
+}
+
+/// Outcome of one attempt to store some rows.
+#[derive(Default, Debug)]
+struct Attempt {
+    /// Indexes of the rows that are refused for their content, with the reasons.
+    refused: Vec<(usize, String)>,
+    /// The first row that must be sent again, and the reason.
+    unsettled: Option<(usize, Failure)>,
+}
 
 impl MeridianTarget {
-    pub(crate) async fn open(_: MeridianTargetSettings, _: &PipelineContext) -> Result<Self, Failure> {
-        Ok(Self)
+    pub(crate) async fn open(settings: MeridianTargetSettings, context: &PipelineContext) -> Result<Self, Failure> {
+        let (channel, token) = settings.cluster.open(&context.env).await?;
+        let outage = Outage::new(context, "meridian");
+        Ok(Self { settings, channel, token, writer: None, outage, context: context.clone() })
+    }
+
+    /// Stores rows in their order. Returns the indexes of those that the cluster refuses, with the reasons.
+    pub(crate) async fn store(&mut self, rows: &[Row]) -> Result<Vec<(usize, String)>, Failure> {
+        let (mut refused, mut done, mut step) = (Vec::new(), 0, FLUSH_ROWS_MAX);
+        while done < rows.len() {
+            let part = &rows[done..rows.len().min(done + step)];
+            let attempt = self.attempt(part).await?;
+            // Later rows are sent again too, because the repeated one could overwrite them.
+            let settled = attempt.unsettled.as_ref().map_or(part.len(), |unsettled| unsettled.0);
+            let own: Vec<_> = attempt.refused.into_iter().filter(|row| row.0 < settled).collect();
+            self.context.metrics.rows.inc_by((settled - own.len()) as u64);
+            refused.extend(own.into_iter().map(|(row, reason)| (done + row, reason)));
+            done += settled;
+            match attempt.unsettled.map(|unsettled| unsettled.1) {
+                None => {
+                    self.outage.end();
+                    step = FLUSH_ROWS_MAX.min(2 * step);
+                }
+                Some(failure) if is_denied(&failure) => return Err(failure),
+                // Some shards have refused their part. Fewer rows at a time tell which.
+                Some(failure) if failure.code == Code::PartlyRefused && part.len() > 1 => step = part.len() / 2,
+                Some(failure) => {
+                    self.writer = None;
+                    self.outage.pause(format!("{}: {failure}", failure.code)).await;
+                    // One row finds out if the cause is gone.
+                    step = 1;
+                }
+            }
+        }
+        refused.sort_unstable();
+        Ok(refused)
+    }
+
+    async fn attempt(&mut self, rows: &[Row]) -> Result<Attempt, Failure> {
+        let writer = self.writer.get_or_insert_with(|| {
+            let settings = WriterSettings { patience: PATIENCE, ..WriterSettings::default() };
+            let (channel, token) = (self.channel.clone(), self.token.clone());
+            Writer::open_with_token(&self.context.env, channel, token, &self.settings.database, settings)
+        });
+        let retried = writer.retried_failures();
+        tokio::select! {
+            biased;
+            attempt = write(writer, rows) => attempt,
+            never = report_delay(retried, &mut self.outage, &self.context) => match never {},
+        }
+    }
+
+    /// Stores rows of the feed, and logs those that are refused.
+    async fn copy(&mut self, rows: Vec<Row>) -> Result<(), Failure> {
+        for (index, reason) in self.store(&rows).await? {
+            let Row { measurement, key, time, .. } = &rows[index];
+            self.context.reject(format_args!("{measurement} {key:?} {time}"), reason);
+        }
+        Ok(())
+    }
+
+    /// Adds rows of the feed to `rows`, with the tags of the target.
+    fn convert(&self, written: &WrittenRows, rows: &mut Vec<Row>) {
+        let measurement: Arc<str> = written.measurement().into();
+        let names: Vec<Arc<str>> = written.fields().iter().map(|field| field.0.as_str().into()).collect();
+        let keys = written.series().iter().map(|series| {
+            let mut tags: Vec<(&str, &str)> = series.tags.iter().map(|tag| (&*tag.key, &*tag.value)).collect();
+            with_tags(SeriesKey::from_tags(&mut tags).map_err(|error| error.to_string())?, &self.settings.tags)
+        });
+        let keys: Vec<_> = keys.collect();
+        for row in written.iter() {
+            let values = names.iter().zip(row.values());
+            let fields = values.filter_map(|(name, value)| Some((Arc::clone(name), value?.to_value()))).collect();
+            match keys[row.series()].clone() {
+                Ok(key) => rows.push(Row { measurement: Arc::clone(&measurement), key, time: row.time(), fields }),
+                Err(reason) => self.context.reject(format_args!("{measurement} {}", row.time()), reason),
+            }
+        }
+    }
+
+    async fn delete(&mut self, deleted: &DeletedRows) -> Result<(), Failure> {
+        let own = self.settings.tags.iter();
+        let own = own.map(|(tag, value)| TagCondition { tag: tag.to_string(), is_equal: true, value: value.clone() });
+        let request = v1::DeleteRequest {
+            database: self.settings.database.clone(),
+            measurement: deleted.measurement.clone(),
+            matchers: deleted.conditions.iter().cloned().chain(own).map(Into::into).collect(),
+            range: Some(deleted.range.into()),
+            ..v1::DeleteRequest::default()
+        };
+        let env = self.context.env.clone();
+        let mut client = DataClient::with_interceptor(self.channel.clone(), self.token.clone());
+        // Attempts share an id, so that a late one cannot delete the rows that follow.
+        let mut pending = Sessions::new(&env).request();
+        loop {
+            let id = Some(pending.id.into());
+            let call = client.delete(v1::DeleteRequest {
+                request: id,
+                pending_from: pending.pending_from(),
+                ..request.clone()
+            });
+            let failure = match deadline(&*env.clock, env.clock.now() + DELETE_MAX, call).await {
+                Ok(Ok(_)) => break,
+                Ok(Err(status)) => failure_of(&status, true),
+                Err(_) => Failure::new(Code::Unknown, format!("a delete was not answered within {DELETE_MAX:?}")),
+            };
+            match failure.code {
+                Code::NoMeasurement => break,
+                Code::SessionExpired => pending = Sessions::new(&env).request(),
+                _ if is_denied(&failure) || failure.kind() == Kind::Fix => {
+                    return Err(Failure::new(failure.code, format!("the target refuses a delete: {failure}")));
+                }
+                _ => {}
+            }
+            self.outage.pause(format!("{}: {failure}", failure.code)).await;
+        }
+        self.outage.end();
+        self.context.metrics.deletes.inc();
+        Ok(())
     }
 }
 
 impl ChangeTarget for MeridianTarget {
-    async fn apply(&mut self, _: &[Change], _: Option<&str>) -> Result<(), Failure> {
-        Err(Failure::new(meridian_types::Code::Internal, "the target is not built"))
+    async fn apply(&mut self, changes: &[Change], _position: Option<&str>) -> Result<(), Failure> {
+        let mut rows = Vec::new();
+        for change in changes {
+            match change {
+                Change::Write(written) => self.convert(written, &mut rows),
+                Change::Delete(deleted) => {
+                    self.copy(std::mem::take(&mut rows)).await?;
+                    self.delete(deleted).await?;
+                }
+            }
+        }
+        self.copy(rows).await
     }
+}
+
+/// Pushes rows and waits for their outcomes.
+async fn write(writer: &mut Writer, rows: &[Row]) -> Result<Attempt, Failure> {
+    let (mut attempt, mut fields) = (Attempt::default(), Vec::new());
+    // For each accepted row its number, and its index in `rows`.
+    let mut accepted = Vec::with_capacity(rows.len());
+    for (index, row) in rows.iter().enumerate() {
+        fields.clear();
+        fields.extend(row.fields.iter().map(|(name, value)| (&**name, value.as_ref())));
+        match writer.push(&row.measurement, &row.key, row.time, &fields).await {
+            Ok(number) => accepted.push((number, index)),
+            Err(failure) if failure.kind() == Kind::Fix => attempt.refused.push((index, failure.message)),
+            Err(failure) => return Err(failure),
+        }
+    }
+    let Report { refused, unknown, .. } = writer.flush().await?;
+    let outcomes = refused.iter().map(|rows| (rows, is_about_content(&rows.failure)));
+    for (unstored, is_final) in outcomes.chain(unknown.iter().map(|rows| (rows, false))) {
+        for number in &unstored.rows {
+            let index = accepted[(number - accepted[0].0) as usize].1;
+            if is_final {
+                attempt.refused.push((index, unstored.failure.message.clone()));
+            } else if attempt.unsettled.as_ref().is_none_or(|first| index < first.0) {
+                attempt.unsettled = Some((index, unstored.failure.clone()));
+            }
+        }
+    }
+    Ok(attempt)
+}
+
+/// Reports why a write takes long, for as long as it is polled.
+async fn report_delay(
+    mut retried: watch::Receiver<Option<Failure>>,
+    outage: &mut Outage,
+    context: &PipelineContext,
+) -> Infallible {
+    retried.mark_unchanged();
+    loop {
+        context.env.clock.sleep(REPORT_EVERY).await;
+        let failure = retried.borrow_and_update();
+        match failure.as_ref().filter(|_| failure.has_changed()) {
+            Some(failure) => outage.note(format!("{}: {failure}", failure.code)),
+            None => outage.note("a write is not answered yet"),
+        }
+    }
+}
+
+/// True if the cluster refuses a row for what it holds. `BadRequest` is not among the codes: the writer sends no
+/// malformed rows, and a router also gives it to a client whose clock is ahead. A limit with a time to retry is a
+/// shortage of memory, which passes.
+fn is_about_content(failure: &Failure) -> bool {
+    matches!(failure.code, Code::TypeConflict | Code::TimeOutOfRange | Code::OverLimit | Code::SeriesLimit)
+        && failure.retry_after_ms.is_none()
+}
+
+/// True if the token is refused. It is read only at the start, so no retry helps.
+fn is_denied(failure: &Failure) -> bool {
+    matches!(failure.code, Code::Unauthenticated | Code::Forbidden)
 }

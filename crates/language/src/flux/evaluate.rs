@@ -53,7 +53,8 @@ impl<'g> Machine<'g> {
         Self { graph: Some(graph), ..Self::without_tables(now, TimeZone::UTC, handle) }
     }
 
-    fn without_tables(now: i64, zone: TimeZone, handle: QueryHandle) -> Self {
+    /// Evaluates expressions that cannot use tables.
+    pub(crate) fn without_tables(now: i64, zone: TimeZone, handle: QueryHandle) -> Self {
         Self { graph: None, now, zone, budget: Budget::new(&handle), handle, steps: 0, calls: 0, depth: 0 }
     }
 

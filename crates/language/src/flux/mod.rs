@@ -17,6 +17,7 @@ mod parse; // text to tree
 mod pipeline; // a node of the graph while it runs
 mod reader; // rows of the shards to tables
 mod row_calls; // functions of the program, called for each row
+mod row_expression; // an expression over one row, outside of queries
 mod row_order; // rows of several tables in order
 mod run; // the answer, step by step
 mod source; // stored data with what is pushed down
@@ -29,4 +30,5 @@ mod value;
 mod vector; // functions for rows, on whole columns // values of a running program
 
 pub use csv::Dialect;
+pub use row_expression::RowExpression;
 pub use run::FluxQuery;

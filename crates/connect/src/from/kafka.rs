@@ -1,0 +1,271 @@
+//! The source `[from.kafka]`: a member of a consumer group.
+//!
+//! An offset is stored only when all messages before it are, and librdkafka commits stored offsets each second, before
+//! a rebalance and at the end. So a rebalance at any moment can repeat messages, but cannot skip one.
+
+mod events; // callbacks of librdkafka
+mod offsets; // lag, and where partitions begin
+mod publisher; // the topic of [rejected]
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use meridian_env::{Instant, deadline};
+use meridian_types::{Code, Failure, Timestamp};
+use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::consumer::{BaseConsumer, Consumer as _};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::BorrowedMessage;
+use rdkafka::{Message as _, Offset, TopicPartitionList};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+use self::events::ConsumerEvents;
+pub(crate) use self::publisher::KafkaPublisher;
+use super::{BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, Message, MessageSource};
+use crate::context::PipelineContext;
+use crate::kafka::{KafkaConnection, topic_name};
+use crate::section::Section;
+
+/// Shortest time between two batches that are not full. Larger batches cost both sides less.
+const BATCH_EVERY: Duration = Duration::from_millis(20);
+/// Time for which a batch may take before the partitions are paused.
+const PAUSE_AFTER: Duration = Duration::from_secs(3);
+/// Longest time without a poll.
+const POLL_EVERY: Duration = Duration::from_millis(100);
+
+const CONSUMER_SETTINGS: [(&str, &str); 8] = [
+    ("enable.auto.offset.store", "false"),
+    ("auto.commit.interval.ms", "1000"),
+    ("auto.offset.reset", "earliest"),
+    // The partitions of a killed process wait this long.
+    ("session.timeout.ms", "10000"),
+    // A broker that has waited in vain is asked again soon, and so is one after the local queue was full.
+    ("fetch.wait.max.ms", "25"),
+    ("fetch.queue.backoff.ms", "10"),
+    // New topics and partitions are found within this time.
+    ("topic.metadata.refresh.interval.ms", "10000"),
+    ("check.crcs", "true"),
+];
+
+type GroupConsumer = BaseConsumer<ConsumerEvents>;
+
+#[derive(Debug)]
+pub(crate) struct KafkaSourceSettings {
+    connection: KafkaConnection,
+    topics: Vec<String>,
+    group: String,
+}
+
+impl KafkaSourceSettings {
+    pub(crate) fn read(section: &mut Section<'_>) -> Self {
+        let mut topics = section.required_list("topics");
+        topics.iter().filter_map(|topic| topic_name(topic).err()).for_each(|why| section.refuse("topics", why));
+        topics.sort_unstable();
+        topics.dedup();
+        Self { topics, group: section.required("group"), connection: KafkaConnection::read(section) }
+    }
+
+    /// Checks the topic of `[rejected]`.
+    pub(crate) fn rejected_topic(&self, topic: &str) -> Result<String, String> {
+        match self.topics.iter().any(|own| own == topic) {
+            true => Err(format!("the pipeline reads {topic:?}, so it would reject its own rejections")),
+            false => topic_name(topic),
+        }
+    }
+}
+
+pub(crate) struct KafkaSource {
+    /// Holds the task that measures the lag.
+    tasks: JoinSet<()>,
+    consumer: Arc<GroupConsumer>,
+    /// Signalled when the consumer's queue is no longer empty.
+    has_events: Arc<Notify>,
+    topics: Vec<Arc<str>>,
+    bytes_max: usize,
+    /// Messages that are polled and not handed over.
+    polled: Vec<Message>,
+    polled_bytes: usize,
+    last_batch: Instant,
+    context: PipelineContext,
+}
+
+impl KafkaSource {
+    /// Joins the group.
+    pub(crate) fn join(
+        settings: &KafkaSourceSettings,
+        bytes_max: usize,
+        context: &PipelineContext,
+    ) -> Result<Self, Failure> {
+        let mut source = Self::new(settings, bytes_max, true, context)?;
+        let topics: Vec<&str> = settings.topics.iter().map(String::as_str).collect();
+        source.consumer.subscribe(&topics).map_err(refused)?;
+        source.tasks.spawn(offsets::measure_lag(Arc::clone(&source.consumer), settings.topics.clone()));
+        Ok(source)
+    }
+
+    /// Reads all partitions from the group's offsets, without joining it and without commits.
+    pub(crate) async fn peek(
+        settings: &KafkaSourceSettings,
+        bytes_max: usize,
+        context: &PipelineContext,
+    ) -> Result<Self, Failure> {
+        let mut source = Self::new(settings, bytes_max, false, context)?;
+        loop {
+            let topics = settings.topics.clone();
+            let found = offsets::ask(&source.consumer, move |consumer| offsets::partitions(consumer, &topics)).await;
+            source.poll()?;
+            let pause = match found {
+                Ok(partitions) => return source.consumer.assign(&partitions).map_err(refused).map(|()| source),
+                Err(why) => source.consumer.context().outage.lock().pause(why),
+            };
+            pause.await;
+        }
+    }
+
+    fn new(
+        settings: &KafkaSourceSettings,
+        bytes_max: usize,
+        commits: bool,
+        context: &PipelineContext,
+    ) -> Result<Self, Failure> {
+        let mut config = settings.connection.config();
+        config.extend(CONSUMER_SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        config.set("group.id", &settings.group).set("enable.auto.commit", commits.to_string());
+        config.set_log_level(RDKafkaLogLevel::Warning);
+        let mut consumer: GroupConsumer = config.create_with_context(ConsumerEvents::new(context)).map_err(refused)?;
+        let has_events = Arc::new(Notify::new());
+        let signal = Arc::clone(&has_events);
+        consumer.set_nonempty_callback(move || signal.notify_one());
+        Ok(Self {
+            tasks: JoinSet::new(),
+            consumer: Arc::new(consumer),
+            has_events,
+            topics: settings.topics.iter().map(|topic| topic.as_str().into()).collect(),
+            bytes_max,
+            polled: Vec::new(),
+            polled_bytes: 0,
+            last_batch: context.env.clock.now(),
+            context: context.clone(),
+        })
+    }
+
+    fn is_full(&self) -> bool {
+        self.polled.len() >= BATCH_MESSAGES_MAX || self.polled_bytes >= BATCH_BYTES_MAX
+    }
+
+    /// Takes messages and runs callbacks, until the queue is empty or the batch is full. Polls at least once.
+    fn poll(&mut self) -> Result<(), Failure> {
+        let events = self.consumer.context();
+        loop {
+            let handled = events.handled.load(Ordering::Relaxed);
+            match self.consumer.poll(Duration::ZERO) {
+                Some(Ok(record)) => {
+                    let message = self.message(&record);
+                    self.polled_bytes += message.payload.len();
+                    self.polled.push(message);
+                    events.unacknowledged.fetch_add(1, Ordering::Relaxed);
+                }
+                Some(Err(error)) if is_final(&error, events.was_accepted.load(Ordering::Relaxed)) => {
+                    let code = if is_denial(&error) { Code::Forbidden } else { Code::Internal };
+                    return Err(Failure::new(code, format!("Kafka: {}", events.last_error.lock())));
+                }
+                Some(Err(_)) => {}
+                // A poll that has run a callback returns nothing, although more may be queued.
+                None if events.handled.load(Ordering::Relaxed) != handled => {}
+                None => return Ok(()),
+            }
+            if self.is_full() {
+                return Ok(());
+            }
+        }
+    }
+
+    fn message(&self, record: &BorrowedMessage<'_>) -> Message {
+        let name = record.topic();
+        let topic = self.topics.iter().find(|topic| ***topic == *name).map_or_else(|| name.into(), Arc::clone);
+        let time = match record.timestamp().to_millis() {
+            Some(millis) => Timestamp::default().saturating_add(millis.saturating_mul(1_000_000)),
+            None => self.context.env.clock.wall(),
+        };
+        let message = Message::new(topic, time, record.payload().unwrap_or_default(), self.bytes_max);
+        Message { offset: Some((record.partition(), record.offset())), ..message }
+    }
+}
+
+impl MessageSource for KafkaSource {
+    async fn receive(&mut self) -> Result<Vec<Message>, Failure> {
+        let clock = Arc::clone(&self.context.env.clock);
+        self.consumer.context().set_paused(&self.consumer, false);
+        loop {
+            self.poll()?;
+            let (now, due) = (clock.now(), self.last_batch + BATCH_EVERY);
+            if self.polled.is_empty() {
+                deadline(&*clock, now + POLL_EVERY, self.has_events.notified()).await.unwrap_or_default();
+            } else if now < due && !self.is_full() {
+                clock.sleep_until(due).await;
+            } else {
+                (self.last_batch, self.polled_bytes) = (now, 0);
+                return Ok(std::mem::take(&mut self.polled));
+            }
+        }
+    }
+
+    /// A consumer that does not poll is put out of its group. So this polls, with paused partitions.
+    async fn keep_alive(&mut self) -> Failure {
+        self.context.env.clock.sleep(PAUSE_AFTER).await;
+        self.consumer.context().set_paused(&self.consumer, true);
+        loop {
+            if let Err(failure) = self.poll() {
+                return failure;
+            }
+            self.context.env.clock.sleep(POLL_EVERY).await;
+        }
+    }
+
+    fn acknowledge(&mut self, messages: &[Message]) {
+        let mut next = BTreeMap::new();
+        for (topic, (partition, offset)) in messages.iter().filter_map(|one| Some((&*one.topic, one.offset?))) {
+            next.insert((partition, topic), offset + 1);
+        }
+        let mut offsets = TopicPartitionList::new();
+        for ((partition, topic), offset) in next {
+            offsets.add_partition_offset(topic, partition, Offset::Offset(offset)).unwrap_or_default();
+        }
+        if let Err(error) = self.consumer.store_offsets(&offsets) {
+            tracing::debug!(%error, "a partition was revoked, and its next owner repeats the last batch");
+        }
+        self.consumer.context().unacknowledged.fetch_sub(messages.len() as i64, Ordering::Relaxed);
+    }
+
+    /// The consumer commits and leaves its group when it is dropped.
+    async fn close(mut self) {
+        self.tasks.shutdown().await;
+    }
+}
+
+/// True if the consumer cannot go on. Credentials that have worked before are tried again: the broker may be at fault.
+fn is_final(error: &KafkaError, was_accepted: bool) -> bool {
+    matches!(error, KafkaError::MessageConsumptionFatal(_))
+        || error.rdkafka_error_code() == Some(RDKafkaErrorCode::Fatal)
+        || is_denial(error) && !was_accepted
+}
+
+fn is_denial(error: &KafkaError) -> bool {
+    use RDKafkaErrorCode::{GroupAuthorizationFailed, SaslAuthenticationFailed, TopicAuthorizationFailed};
+    matches!(
+        error.rdkafka_error_code(),
+        Some(GroupAuthorizationFailed | TopicAuthorizationFailed | SaslAuthenticationFailed)
+    )
+}
+
+/// Makes the failure for settings that librdkafka does not take.
+fn refused(error: KafkaError) -> Failure {
+    match error {
+        // The error has the value too, which may be a password.
+        KafkaError::ClientConfig(_, why, key, _) => Failure::new(Code::BadRequest, format!("Kafka: {key}: {why}")),
+        other => Failure::new(Code::BadRequest, format!("Kafka: {other}")),
+    }
+}

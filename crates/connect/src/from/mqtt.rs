@@ -1,0 +1,152 @@
+//! The source `[from.mqtt]`: a subscriber with QoS 1 and a persistent session.
+//!
+//! A broker sends only a few messages that are not acknowledged, so a batch is whatever has arrived.
+
+mod connection; // address and credentials
+mod publisher; // the topic of [rejected]
+mod subscriber; // the task that talks to the broker
+mod topic; // filters that make tags
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_env::deadline;
+use meridian_types::{Code, Failure};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+
+use self::connection::MqttConnection;
+pub(crate) use self::publisher::MqttPublisher;
+use self::subscriber::{Receipt, Subscriber};
+use self::topic::TopicPattern;
+use super::{BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, Message, MessageSource};
+use crate::context::PipelineContext;
+use crate::section::Section;
+
+/// Longest wait for the last acknowledgements to leave.
+const CLOSE_MAX: Duration = Duration::from_secs(2);
+/// Limit on client ids and topics. MQTT has 65,535 bytes, and suffixes need room.
+const NAME_BYTES_MAX: usize = 65_000;
+
+#[derive(Debug)]
+pub(crate) struct MqttSourceSettings {
+    connection: MqttConnection,
+    topics: Vec<TopicPattern>,
+    client_id: String,
+}
+
+impl MqttSourceSettings {
+    pub(crate) fn read(section: &mut Section<'_>) -> Self {
+        let topics = section.required_list("topics");
+        let topics = topics
+            .iter()
+            .filter_map(|text| TopicPattern::parse(text).map_err(|why| section.refuse("topics", why)).ok());
+        let topics = topics.collect();
+        let client_id: String = section.required("client_id");
+        if client_id.len() > NAME_BYTES_MAX || client_id.trim() != client_id {
+            section.refuse("client_id", format!("use up to {NAME_BYTES_MAX} bytes, without blanks around them"));
+        }
+        Self { connection: MqttConnection::read(section), topics, client_id }
+    }
+
+    /// Returns the names of the tags that topics make.
+    pub(crate) fn tag_names(&self) -> Vec<Arc<str>> {
+        let mut names: Vec<_> = self.topics.iter().flat_map(TopicPattern::tag_names).cloned().collect();
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    /// Checks the topic of `[rejected]`.
+    pub(crate) fn rejected_topic(&self, topic: &str) -> Result<String, String> {
+        if topic.contains(['+', '#', '{', '}']) || topic.starts_with('$') || topic.len() > NAME_BYTES_MAX {
+            return Err(format!("{topic:?} is no topic to publish to: leave out +, #, braces and a leading $"));
+        }
+        match self.topics.iter().any(|pattern| pattern.tags_of(topic).is_some()) {
+            true => Err(format!("the pipeline subscribes to {topic:?}, so it would reject its own rejections")),
+            false => Ok(topic.to_owned()),
+        }
+    }
+
+    pub(crate) fn is_same_client(&self, other: &Self) -> bool {
+        self.connection.address == other.connection.address && self.client_id == other.client_id
+    }
+}
+
+pub(crate) struct MqttSource {
+    arrivals: mpsc::UnboundedReceiver<(Message, Receipt)>,
+    /// One for each message of the last batch.
+    receipts: Vec<Receipt>,
+    /// The task disconnects when this is dropped.
+    stay: oneshot::Sender<()>,
+    task: JoinHandle<Result<(), Failure>>,
+    context: PipelineContext,
+}
+
+impl MqttSource {
+    /// Resumes the session of the client id, or begins it.
+    pub(crate) fn resume(
+        settings: MqttSourceSettings,
+        bytes_max: usize,
+        context: &PipelineContext,
+    ) -> Result<Self, Failure> {
+        let mut options = settings.connection.options(&settings.client_id)?;
+        options.set_clean_session(false).set_manual_acks(true);
+        Ok(Self::start(Subscriber::new(options, settings.topics, bytes_max, context), context))
+    }
+
+    /// Subscribes as another client, without a persistent session, and without taking a share of the messages.
+    pub(crate) fn peek(
+        settings: MqttSourceSettings,
+        bytes_max: usize,
+        context: &PipelineContext,
+    ) -> Result<Self, Failure> {
+        let options = settings.connection.options(&format!(
+            "{}-dry-{:04x}",
+            settings.client_id,
+            context.env.rng.below(1 << 16)
+        ))?;
+        let topics = settings.topics.into_iter().map(TopicPattern::unshared).collect();
+        Ok(Self::start(Subscriber::new(options, topics, bytes_max, context), context))
+    }
+
+    fn start(subscriber: Subscriber, context: &PipelineContext) -> Self {
+        let ((sender, arrivals), (stay, leave)) = (mpsc::unbounded_channel(), oneshot::channel());
+        let task = tokio::spawn(subscriber.run(sender, leave));
+        Self { arrivals, receipts: Vec::new(), stay, task, context: context.clone() }
+    }
+}
+
+impl MessageSource for MqttSource {
+    async fn receive(&mut self) -> Result<Vec<Message>, Failure> {
+        let Some(first) = self.arrivals.recv().await else { return Err(self.keep_alive().await) };
+        self.receipts.clear();
+        let (mut messages, mut bytes) = (Vec::new(), 0);
+        for (message, receipt) in [first].into_iter().chain(std::iter::from_fn(|| self.arrivals.try_recv().ok())) {
+            bytes += message.payload.len();
+            messages.push(message);
+            self.receipts.push(receipt);
+            if messages.len() >= BATCH_MESSAGES_MAX || bytes >= BATCH_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(messages)
+    }
+
+    /// The task keeps the connection alive.
+    async fn keep_alive(&mut self) -> Failure {
+        let ended = (&mut self.task).await.ok().and_then(Result::err);
+        ended.unwrap_or_else(|| Failure::new(Code::Internal, "the task of the MQTT connection has ended"))
+    }
+
+    fn acknowledge(&mut self, _: &[Message]) {
+        self.receipts.drain(..).for_each(Receipt::acknowledge);
+    }
+
+    async fn close(self) {
+        drop((self.stay, self.arrivals, self.receipts));
+        let clock = &*self.context.env.clock;
+        // Messages whose acknowledgements do not leave in time come again.
+        drop(deadline(clock, clock.now() + CLOSE_MAX, self.task).await);
+    }
+}

@@ -1,0 +1,207 @@
+//! A pipeline file: the tables that it may have, and the pairs of source and target that exist. Reading connects to
+//! nothing.
+
+use std::path::Path;
+
+use meridian_client::JsonStyle;
+use meridian_env::real;
+use meridian_types::Failure;
+
+use crate::arguments::Arguments;
+use crate::cluster::ClusterSettings;
+use crate::context::PipelineContext;
+use crate::from::changes::{self, ChangesSettings};
+use crate::ingest::{self, BrokerSettings, IngestSettings};
+use crate::section::{self, Section};
+use crate::to::http::{HttpTarget, HttpTargetSettings};
+use crate::to::kafka::{KafkaTarget, KafkaTargetSettings};
+use crate::to::meridian::{MeridianTarget, MeridianTargetSettings};
+use crate::to::postgres::{PostgresTarget, PostgresTargetSettings};
+
+/// A pipeline whose file has no mistake.
+pub(crate) struct Pipeline {
+    pub(crate) name: String,
+    route: Route,
+}
+
+enum Route {
+    Messages(Box<IngestSettings>),
+    Changes(Box<(ChangesSettings, TargetSettings)>),
+}
+
+enum SourceSettings {
+    Broker(BrokerSettings),
+    Changes(ChangesSettings),
+}
+
+enum TargetSettings {
+    Meridian(MeridianTargetSettings),
+    Kafka(KafkaTargetSettings),
+    Http(HttpTargetSettings),
+    Postgres(PostgresTargetSettings),
+}
+
+/// Reads all files, and returns the mistakes of all. `cluster` is the one of the command line.
+pub(crate) fn read_all(arguments: &Arguments, cluster: &ClusterSettings) -> Result<Vec<Pipeline>, Vec<String>> {
+    let (mut pipelines, mut mistakes) = (Vec::new(), Vec::new());
+    for file in &arguments.files {
+        match read(file, &pipelines, arguments, cluster) {
+            Ok(pipeline) => pipelines.push(pipeline),
+            Err(found) => mistakes.extend(found),
+        }
+    }
+    if mistakes.is_empty() { Ok(pipelines) } else { Err(mistakes) }
+}
+
+fn read(
+    file: &Path,
+    others: &[Pipeline],
+    arguments: &Arguments,
+    cluster: &ClusterSettings,
+) -> Result<Pipeline, Vec<String>> {
+    let text = real::read_text(file).map_err(|error| vec![error.to_string()])?;
+    let (name, shown) = (file.file_stem().unwrap_or_default().to_string_lossy().into_owned(), file.display());
+    if others.iter().any(|other| other.name == name) {
+        return Err(vec![format!("{shown}: another pipeline is called {name:?} too: rename one of the files")]);
+    }
+    if name.contains(|c: char| c.is_control() || matches!(c, '"' | '\\')) {
+        return Err(vec![format!("{shown}: the name labels metrics, so it cannot have quotes or backslashes")]);
+    }
+    let folder = file.parent().unwrap_or(Path::new(""));
+    let route = section::read_file(&text, folder, |file| {
+        read_route(file, cluster).inspect(|route| check_surroundings(file, route, others, arguments))
+    });
+    match route {
+        Ok(route) => Ok(Pipeline { name, route: route.expect("a file without a route has a mistake") }),
+        Err(found) => Err(found.iter().map(|one| format!("{shown}, line {}: {}", one.line, one.message)).collect()),
+    }
+}
+
+fn read_route(file: &mut Section<'_>, cluster: &ClusterSettings) -> Option<Route> {
+    let source = read_one(file, "from", "[from.kafka], [from.mqtt] or [from.changes]", |from| {
+        vec![
+            from.table("kafka", BrokerSettings::read_kafka).map(SourceSettings::Broker),
+            from.table("mqtt", BrokerSettings::read_mqtt).map(SourceSettings::Broker),
+            from.table("changes", ChangesSettings::read).map(SourceSettings::Changes),
+        ]
+    });
+    let target = read_one(file, "to", "[to.meridian], [to.kafka], [to.http] or [to.postgres]", |to| {
+        vec![
+            to.table("meridian", MeridianTargetSettings::read).map(TargetSettings::Meridian),
+            to.table("kafka", KafkaTargetSettings::read).map(TargetSettings::Kafka),
+            to.table("http", HttpTargetSettings::read).map(TargetSettings::Http),
+            to.table("postgres", PostgresTargetSettings::read).map(TargetSettings::Postgres),
+        ]
+    });
+    match (source, target) {
+        (Some(SourceSettings::Changes(source)), target) => read_changes_route(file, source, target, cluster),
+        (Some(SourceSettings::Broker(broker)), Some(TargetSettings::Meridian(mut target))) => {
+            target.cluster = target.cluster.or(cluster);
+            IngestSettings::read(file, Some(broker), Some(target)).map(Box::new).map(Route::Messages)
+        }
+        (Some(SourceSettings::Broker(broker)), target) => {
+            if target.is_some() {
+                file.refuse("to", "messages go only to [to.meridian]: pass them on by a pipeline with [from.changes]");
+            }
+            IngestSettings::read(file, Some(broker), None).and(None)
+        }
+        (None, _) => IngestSettings::read(file, None, None).and(None),
+    }
+}
+
+/// Reads the table `from` or `to`, which must hold exactly one of the tables that `read` asks for.
+fn read_one<T>(
+    file: &mut Section<'_>,
+    key: &str,
+    choices: &str,
+    read: impl FnOnce(&mut Section<'_>) -> Vec<Option<T>>,
+) -> Option<T> {
+    let (tables, keys) = file.table(key, |section| (read(section), section.keys())).unwrap_or_default();
+    let mut tables: Vec<T> = tables.into_iter().flatten().collect();
+    if keys.is_empty() {
+        file.refuse(key, format!("a pipeline needs {choices}"));
+    }
+    if tables.len() > 1 {
+        file.refuse(key, format!("a pipeline has only one of {}: put the other into a second file", keys.join(", ")));
+    }
+    tables.pop().filter(|_| tables.is_empty())
+}
+
+fn read_changes_route(
+    file: &mut Section<'_>,
+    mut source: ChangesSettings,
+    target: Option<TargetSettings>,
+    cluster: &ClusterSettings,
+) -> Option<Route> {
+    for table in ingest::TABLES {
+        file.forbid(table, "it is for messages of Kafka and MQTT, and [from.changes] copies rows as they are");
+    }
+    source.cluster = source.cluster.or(cluster);
+    let mut target = target?;
+    if let TargetSettings::Meridian(target) = &mut target {
+        // Another cluster must not get the token of the source.
+        if target.cluster.servers.is_empty() {
+            target.cluster = target.cluster.clone().or(cluster);
+        }
+        if target.cluster.servers == source.cluster.servers && target.database == source.database {
+            file.refuse("to", "the pipeline would read its own writes: name another server or database");
+        }
+    }
+    Some(Route::Changes(Box::new((source, target))))
+}
+
+/// Notes what is wrong only together with the command line or with other pipelines.
+fn check_surroundings(file: &Section<'_>, route: &Route, others: &[Pipeline], arguments: &Arguments) {
+    match route {
+        Route::Changes(route) if !matches!(route.1, TargetSettings::Postgres(_)) => {
+            if arguments.state.is_none() && arguments.dry_run.is_none() {
+                file.refuse("from", "[from.changes] needs a folder for its position: add --state DIR");
+            }
+        }
+        Route::Changes(_) => {}
+        Route::Messages(own) => {
+            for other in others {
+                if matches!(&other.route, Route::Messages(theirs) if theirs.shares_session_with(own)) {
+                    file.refuse(
+                        "from",
+                        format!("{:?} has the same client_id, and each would end the other's connection", other.name),
+                    );
+                }
+            }
+        }
+    }
+}
+
+impl Pipeline {
+    /// Runs until the process stops, or until something fails that no retry can repair.
+    pub(crate) async fn run(self, context: &PipelineContext) -> Result<(), Failure> {
+        let (source, target) = match self.route {
+            Route::Messages(settings) => return ingest::run(*settings, context).await,
+            Route::Changes(route) => *route,
+        };
+        match target {
+            TargetSettings::Meridian(to) => {
+                changes::run(source, MeridianTarget::open(to, context).await?, context).await
+            }
+            TargetSettings::Kafka(to) => changes::run(source, KafkaTarget::open(to, context).await?, context).await,
+            TargetSettings::Http(to) => changes::run(source, HttpTarget::open(to, context).await?, context).await,
+            TargetSettings::Postgres(to) => {
+                changes::run(source, PostgresTarget::open(to, context).await?, context).await
+            }
+        }
+    }
+
+    /// Prints the first rows. Does not connect to the target.
+    pub(crate) async fn dry_run(self, rows: u64, context: &PipelineContext) -> Result<(), Failure> {
+        let (source, target) = match self.route {
+            Route::Messages(settings) => return ingest::dry_run(*settings, rows, context).await,
+            Route::Changes(route) => *route,
+        };
+        let style = match target {
+            TargetSettings::Kafka(to) => to.style,
+            TargetSettings::Http(to) => to.style,
+            TargetSettings::Meridian(_) | TargetSettings::Postgres(_) => JsonStyle::Nested,
+        };
+        changes::dry_run(source, rows, style, context).await
+    }
+}
