@@ -98,6 +98,14 @@ impl WrittenRows {
         self.rows.times.is_empty()
     }
 
+    /// Returns about the bytes that the rows take in memory, for callers that bound their batches.
+    pub fn size_bytes(&self) -> usize {
+        let tags = self.series().iter().flat_map(|set| &set.tags).flat_map(|tag| [&tag.key, &tag.value]);
+        let names = self.fields.iter().map(|(name, _)| name).chain([&self.measurement]);
+        let texts = self.rows.columns.iter().flat_map(|values| &values.text).chain(tags).chain(names);
+        texts.map(|text| size_of::<String>() + text.len()).sum::<usize>() + self.len() * (12 + 8 * self.fields.len())
+    }
+
     /// Returns the rows in their order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = WrittenRow<'_>> {
         (0..self.len()).map(|index| WrittenRow { of: self, index })

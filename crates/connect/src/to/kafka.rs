@@ -1,30 +1,282 @@
-//! The target `[to.kafka]`.
+//! The target `[to.kafka]`: one record of JSON for each row, keyed by its series.
+//!
+//! Kafka orders records only within a partition. A delete has no one series, so each partition gets a copy of it,
+//! which applies to the series of that partition.
 
-use meridian_types::Failure;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
 
-use super::{Change, ChangeTarget};
-use crate::context::PipelineContext;
+use meridian_client::{DeletedRows, JsonStyle, RowJsonWriter, WrittenRow, WrittenRows};
+use meridian_env::{Class, deadline, run};
+use meridian_types::{Code, Failure};
+use parking_lot::Mutex;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::producer::{DeliveryFuture, FutureProducer, FutureRecord, Producer as _};
+use rdkafka::{ClientConfig, ClientContext};
+
+use super::{Change, ChangeTarget, json_style, row_name, series_name};
+use crate::context::{Outage, PipelineContext};
+use crate::kafka::{KafkaConnection, topic_name};
 use crate::section::Section;
 
+const COMPRESSIONS: [(&str, &str); 5] =
+    [("none", "none"), ("gzip", "gzip"), ("snappy", "snappy"), ("lz4", "lz4"), ("zstd", "zstd")];
+/// Kafka's default limit on a batch of records is a little above this.
+const MESSAGE_BYTES_DEFAULT: u64 = 1_000_000;
+const MESSAGE_BYTES_MIN: u64 = 1_000;
+/// Bytes of the records that wait for an acknowledgement, and so the limit on one.
+const QUEUE_BYTES_MAX: u64 = 32 << 20;
+/// Wait for the brokers after which they count as failing.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// The keys of `[to.kafka]`.
 #[derive(Debug)]
-pub(crate) struct KafkaTargetSettings {}
+pub(crate) struct KafkaTargetSettings {
+    connection: KafkaConnection,
+    topic: String,
+    pub(crate) style: JsonStyle,
+    compression: &'static str,
+    message_bytes_max: u64,
+}
 
 impl KafkaTargetSettings {
-    pub(crate) fn read(_: &mut Section<'_>) -> Self {
-        Self {}
+    pub(crate) fn read(section: &mut Section<'_>) -> Self {
+        section.require("topic");
+        let settings = Self {
+            connection: KafkaConnection::read(section),
+            topic: section.parsed("topic", topic_name).unwrap_or_default(),
+            style: json_style(section),
+            compression: section.choice("compression", &COMPRESSIONS).unwrap_or("lz4"),
+            message_bytes_max: section.optional("max_message_bytes").unwrap_or(MESSAGE_BYTES_DEFAULT),
+        };
+        if !(MESSAGE_BYTES_MIN..=QUEUE_BYTES_MAX).contains(&settings.message_bytes_max) {
+            section.refuse("max_message_bytes", format!("it must be from {MESSAGE_BYTES_MIN} to {QUEUE_BYTES_MAX}"));
+        }
+        settings
+    }
+
+    fn config(&self) -> ClientConfig {
+        let mut config = self.connection.config();
+        config.set("enable.idempotence", "true").set("compression.type", self.compression);
+        // A record that timed out could still arrive, after the newer values of its series.
+        config.set("message.timeout.ms", "0");
+        // Java's clients choose the same partition for a key.
+        config.set("partitioner", "murmur2_random");
+        config.set("message.max.bytes", self.message_bytes_max.to_string());
+        config.set("queue.buffering.max.kbytes", (QUEUE_BYTES_MAX >> 10).to_string());
+        config
     }
 }
 
-pub(crate) struct KafkaTarget;
+/// Keeps the last error of librdkafka, which retries by itself and tells only this way why records wait.
+#[derive(Clone, Default, Debug)]
+struct LastBrokerError(Arc<Mutex<Option<String>>>);
+
+impl ClientContext for LastBrokerError {
+    fn error(&self, error: KafkaError, reason: &str) {
+        // This one follows the errors that name a cause.
+        if error.rdkafka_error_code() != Some(RDKafkaErrorCode::AllBrokersDown) {
+            *self.0.lock() = Some(reason.to_owned());
+        }
+    }
+}
+
+/// A producer to one topic.
+pub(crate) struct KafkaTarget {
+    settings: KafkaTargetSettings,
+    context: PipelineContext,
+    producer: FutureProducer<LastBrokerError>,
+    last_error: LastBrokerError,
+    /// Records that are not acknowledged, oldest first.
+    pending: VecDeque<DeliveryFuture>,
+    outage: Outage,
+}
+
+/// One attempt to send a batch.
+#[derive(Default)]
+struct BatchAttempt<'a> {
+    /// True to wait for each row, in order to learn which of them the brokers refuse.
+    is_one_by_one: bool,
+    partitions: Option<i32>,
+    rows: u64,
+    deletes: u64,
+    rejected: Vec<(&'a str, WrittenRow<'a>, String)>,
+}
 
 impl KafkaTarget {
-    pub(crate) async fn open(_: KafkaTargetSettings, _: &PipelineContext) -> Result<Self, Failure> {
-        Ok(Self)
+    pub(crate) async fn open(settings: KafkaTargetSettings, context: &PipelineContext) -> Result<Self, Failure> {
+        let last_error = LastBrokerError::default();
+        let producer = producer(&settings, &last_error)?;
+        let outage = Outage::new(context, "kafka");
+        Ok(Self { settings, context: context.clone(), producer, last_error, pending: VecDeque::new(), outage })
+    }
+
+    async fn send_all<'a>(&mut self, changes: &'a [Change], attempt: &mut BatchAttempt<'a>) -> Result<(), KafkaError> {
+        for change in changes {
+            match change {
+                Change::Write(rows) => self.send_rows(rows, attempt).await?,
+                Change::Delete(deleted) => self.send_delete(deleted, attempt).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_rows<'a>(&mut self, rows: &'a WrittenRows, attempt: &mut BatchAttempt<'a>) -> Result<(), KafkaError> {
+        let mut json = RowJsonWriter::new(rows, self.settings.style);
+        let (mut value, mut key, mut series) = (Vec::new(), String::new(), None);
+        for row in rows.iter() {
+            if series.replace(row.series()) != Some(row.series()) {
+                key = series_name(rows.measurement(), row);
+            }
+            value.clear();
+            json.write(row, &mut value);
+            let mut refusal = self.send(key.as_bytes(), &value, None).await?;
+            if attempt.is_one_by_one {
+                match self.settle().await {
+                    Err(error) if is_about_content(&error) => refusal = Some(error),
+                    settled => settled?,
+                }
+            }
+            match refusal {
+                None => attempt.rows += 1,
+                Some(error) => {
+                    let (bytes, limit) = (key.len() + value.len(), self.settings.message_bytes_max);
+                    let why = format!("{error}; the record has {bytes} bytes, and max_message_bytes is {limit}");
+                    attempt.rejected.push((rows.measurement(), row, why));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_delete(&mut self, deleted: &DeletedRows, attempt: &mut BatchAttempt<'_>) -> Result<(), KafkaError> {
+        let partitions = match attempt.partitions {
+            Some(known) => known,
+            None => *attempt.partitions.insert(self.count_partitions().await?),
+        };
+        let mut value = Vec::new();
+        deleted.write_json(self.settings.style, &mut value);
+        for partition in 0..partitions {
+            // A compacted topic needs a key, and keeps the last record of each.
+            self.send(&value, &value, Some(partition)).await?.map_or(Ok(()), Err)?;
+        }
+        if attempt.is_one_by_one {
+            self.settle().await?;
+        }
+        attempt.deletes += 1;
+        Ok(())
+    }
+
+    /// Queues a record. Returns the reason if this record is refused, and fails if an earlier one has failed.
+    async fn send(&mut self, key: &[u8], value: &[u8], to: Option<i32>) -> Result<Option<KafkaError>, KafkaError> {
+        loop {
+            let record =
+                FutureRecord { partition: to, ..FutureRecord::to(&self.settings.topic).key(key).payload(value) };
+            let error = match self.producer.send_result(record) {
+                Ok(delivery) => {
+                    self.pending.push_back(delivery);
+                    return Ok(None);
+                }
+                Err((error, _)) => error,
+            };
+            if is_about_content(&error) {
+                return Ok(Some(error));
+            }
+            if error.rdkafka_error_code() != Some(RDKafkaErrorCode::QueueFull) || self.pending.is_empty() {
+                return Err(error);
+            }
+            self.settle().await?;
+        }
+    }
+
+    /// Waits for the outcome of every pending record, and returns the first failure.
+    async fn settle(&mut self) -> Result<(), KafkaError> {
+        let clock = &*self.context.env.clock;
+        let mut outcome = Ok(());
+        while let Some(delivery) = self.pending.front_mut() {
+            let Ok(report) = deadline(clock, clock.now() + SILENCE_MAX, delivery).await else {
+                let cause = self.last_error.0.lock().clone();
+                let cause = cause.unwrap_or_else(|| "the topic may be missing, or have no leader".to_owned());
+                self.outage.note(format!("{:?} takes no records: {cause}", self.settings.topic));
+                continue;
+            };
+            self.pending.pop_front();
+            outcome = outcome.and(match report {
+                Ok(delivered) => delivered.map(drop).map_err(|(error, _)| error),
+                Err(_) => Err(KafkaError::Canceled),
+            });
+        }
+        outcome
+    }
+
+    async fn count_partitions(&self) -> Result<i32, KafkaError> {
+        let (producer, topic) = (self.producer.clone(), self.settings.topic.clone());
+        let count = move || {
+            let metadata = producer.client().fetch_metadata(Some(&topic), SILENCE_MAX)?;
+            match metadata.topics().first().map(|topic| (topic.error(), topic.partitions().len())) {
+                Some((Some(error), _)) => Err(KafkaError::MetadataFetch(error.into())),
+                Some((None, partitions @ 1..)) => Ok(partitions as i32),
+                _ => Err(KafkaError::MetadataFetch(RDKafkaErrorCode::UnknownTopic)),
+            }
+        };
+        run(&*self.context.env.work, Class::LongScan, count).await
+    }
+
+    /// Stops the pipeline, or pauses before the batch is sent again.
+    async fn recover(&mut self, error: KafkaError) -> Result<(), Failure> {
+        let topic = &self.settings.topic;
+        if is_about_content(&error) {
+            let text = format!("{topic:?} refuses a delete: {error}; raise max_message_bytes, and the topic's limit");
+            return Err(Failure::new(Code::OverLimit, text));
+        }
+        if let Some(RDKafkaErrorCode::TopicAuthorizationFailed | RDKafkaErrorCode::ClusterAuthorizationFailed) =
+            error.rdkafka_error_code()
+        {
+            return Err(Failure::new(Code::Forbidden, format!("{error}: let this user write to the topic {topic:?}")));
+        }
+        self.outage.pause(format!("{topic:?} takes no records: {error}")).await;
+        if self.producer.client().fatal_error().is_some() {
+            self.producer = producer(&self.settings, &self.last_error)?;
+        }
+        Ok(())
     }
 }
 
 impl ChangeTarget for KafkaTarget {
-    async fn apply(&mut self, _: &[Change], _: Option<&str>) -> Result<(), Failure> {
-        Err(Failure::new(meridian_types::Code::Internal, "the target is not built"))
+    async fn apply(&mut self, changes: &[Change], _: Option<&str>) -> Result<(), Failure> {
+        let mut is_one_by_one = false;
+        // A failed record leaves a gap in its partition, so the whole batch goes again.
+        let attempt = loop {
+            let mut attempt = BatchAttempt { is_one_by_one, ..BatchAttempt::default() };
+            let queued = self.send_all(changes, &mut attempt).await;
+            match self.settle().await.and(queued) {
+                Ok(()) => break attempt,
+                Err(error) if is_about_content(&error) && !is_one_by_one => is_one_by_one = true,
+                Err(error) => self.recover(error).await?,
+            }
+        };
+        self.outage.end();
+        self.last_error.0.lock().take();
+        self.context.metrics.rows.inc_by(attempt.rows);
+        self.context.metrics.deletes.inc_by(attempt.deletes);
+        for (measurement, row, why) in attempt.rejected {
+            self.context.reject(row_name(measurement, row), why);
+        }
+        Ok(())
     }
+}
+
+fn producer(
+    settings: &KafkaTargetSettings,
+    errors: &LastBrokerError,
+) -> Result<FutureProducer<LastBrokerError>, Failure> {
+    let created = settings.config().create_with_context(errors.clone());
+    created.map_err(|error| Failure::new(Code::BadRequest, format!("[to.kafka] cannot be used: {error}")))
+}
+
+/// True if the same record would be refused again, while others would not.
+fn is_about_content(error: &KafkaError) -> bool {
+    use RDKafkaErrorCode::{InvalidRecord, MessageBatchTooLarge, MessageSizeTooLarge};
+    matches!(error.rdkafka_error_code(), Some(MessageSizeTooLarge | MessageBatchTooLarge | InvalidRecord))
 }

@@ -1,30 +1,109 @@
-//! The target `[to.postgres]`.
+//! The target `[to.postgres]`: keeps a table for each measurement. The upserts and deletes of a batch, its new tables
+//! and columns, and its position are one transaction.
 
-use meridian_types::Failure;
+mod settings; // keys of the file, and the connection
 
+mod error; // kinds of PostgreSQL's errors
+
+mod names; // identifiers
+
+mod schema; // the schema, and its tables of bookkeeping
+
+mod table; // columns of one table
+
+mod upsert; // rows into one statement
+
+mod transaction; // one batch
+
+use meridian_types::{Code, Failure};
+use tokio_postgres::Client;
+
+use self::error::PostgresError;
+use self::schema::CopySchema;
+pub(crate) use self::settings::PostgresTargetSettings;
+use self::transaction::{BatchOutcome, BatchTransaction};
 use super::{Change, ChangeTarget};
-use crate::context::PipelineContext;
-use crate::section::Section;
+use crate::context::{Outage, PipelineContext};
 
-#[derive(Debug)]
-pub(crate) struct PostgresTargetSettings {}
-
-impl PostgresTargetSettings {
-    pub(crate) fn read(_: &mut Section<'_>) -> Self {
-        Self {}
-    }
+/// A copy in one schema of PostgreSQL.
+pub(crate) struct PostgresTarget {
+    settings: PostgresTargetSettings,
+    context: PipelineContext,
+    schema: CopySchema,
+    /// `None` after any failure: a new connection has no transaction that is half done.
+    client: Option<Client>,
+    outage: Outage,
 }
 
-pub(crate) struct PostgresTarget;
-
 impl PostgresTarget {
-    pub(crate) async fn open(_: PostgresTargetSettings, _: &PipelineContext) -> Result<Self, Failure> {
-        Ok(Self)
+    pub(crate) async fn open(settings: PostgresTargetSettings, context: &PipelineContext) -> Result<Self, Failure> {
+        let schema = CopySchema::new(&settings.schema, &context.name, context.env.rng.u64().cast_signed());
+        Ok(Self { settings, context: context.clone(), schema, client: None, outage: Outage::new(context, "postgres") })
+    }
+
+    /// Connects, and returns the stored position.
+    async fn connect(&mut self) -> Result<Option<String>, PostgresError> {
+        let client = self.settings.connect(&self.context.env).await?;
+        self.schema.prepare(&client).await?;
+        let position = self.schema.claim_position(&client).await?;
+        self.schema.load_tables(&client).await?;
+        self.client = Some(client);
+        Ok(position)
+    }
+
+    async fn commit(&mut self, changes: &[Change], position: Option<&str>) -> Result<BatchOutcome, PostgresError> {
+        let client = self.client.take().ok_or_else(|| PostgresError::Outage("there is no connection".into()))?;
+        let outcome = match BatchTransaction::new(&client, &mut self.schema, false).run(changes, position).await {
+            Err(PostgresError::Content(_)) => {
+                client.batch_execute("ROLLBACK").await?;
+                self.schema.load_tables(&client).await?;
+                BatchTransaction::new(&client, &mut self.schema, true).run(changes, position).await?
+            }
+            outcome => outcome?,
+        };
+        self.client = Some(client);
+        Ok(outcome)
+    }
+
+    /// Pauses after an outage. Returns any other error, which stops the pipeline.
+    async fn recover(&mut self, error: PostgresError) -> Result<(), Failure> {
+        match error {
+            PostgresError::Outage(why) => self.outage.pause(why).await,
+            PostgresError::Content(why) => return Err(Failure::new(Code::BadRequest, why)),
+            PostgresError::Refused(failure) => return Err(failure),
+        }
+        Ok(())
     }
 }
 
 impl ChangeTarget for PostgresTarget {
-    async fn apply(&mut self, _: &[Change], _: Option<&str>) -> Result<(), Failure> {
-        Err(Failure::new(meridian_types::Code::Internal, "the target is not built"))
+    fn position_place(&self) -> Option<String> {
+        Some(self.schema.position_place())
+    }
+
+    async fn position(&mut self) -> Result<Option<String>, Failure> {
+        loop {
+            match self.connect().await {
+                Ok(position) => return Ok(position),
+                Err(error) => self.recover(error).await?,
+            }
+        }
+    }
+
+    async fn apply(&mut self, changes: &[Change], position: Option<&str>) -> Result<(), Failure> {
+        let outcome = match self.commit(changes, position).await {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                self.recover(error).await?;
+                return Err(Failure::new(Code::Unreachable, "the transaction may or may not have committed"));
+            }
+        };
+        self.outage.end();
+        self.context.metrics.rows.inc_by(outcome.rows);
+        self.context.metrics.deletes.inc_by(outcome.deletes);
+        for (row, why) in outcome.rejected {
+            self.context.reject(row, why);
+        }
+        Ok(())
     }
 }

@@ -1,0 +1,161 @@
+//! The saved position of a pipeline, and its file in `--state`.
+//!
+//! Format: one line of JSON, as in `{"version":1,"database":"plant","measurement":null,"position":"AQgx"}`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use meridian_env::{Class, Disk, Env, Lock, run};
+use meridian_types::{Code, Failure};
+use serde::{Deserialize, Serialize};
+
+use super::ChangesSettings;
+use crate::context::{Outage, PipelineContext};
+
+const VERSION: u32 = 1;
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// A position, and the feed that it belongs to. With another filter, the same position would skip rows silently.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Checkpoint {
+    version: u32,
+    database: String,
+    measurement: Option<String>,
+    position: String,
+}
+
+impl Checkpoint {
+    pub(super) fn new(settings: &ChangesSettings, position: &str) -> Self {
+        let (database, measurement) = (settings.database.clone(), settings.measurement.clone());
+        Self { version: VERSION, database, measurement, position: position.to_owned() }
+    }
+
+    pub(super) fn to_text(&self) -> String {
+        serde_json::to_string(self).expect("strings and numbers are always JSON")
+    }
+
+    /// Returns the position in a checkpoint that was read from `place`, if it is one of this feed.
+    pub(super) fn position_for(text: &str, settings: &ChangesSettings, place: &str) -> Result<String, Failure> {
+        let saved = serde_json::from_str::<Self>(text).ok();
+        let Some(saved) = saved.filter(|saved| saved.version == VERSION && !saved.position.is_empty()) else {
+            let text = format!("{place} is damaged or of a newer release: restore it, or delete it to start anew");
+            return Err(Failure::new(Code::BadRequest, text));
+        };
+        if (&saved.database, &saved.measurement) != (&settings.database, &settings.measurement) {
+            let text = format!(
+                "{place} is a position in {}, but the pipeline now reads {}: change it back, or delete the position to \
+                 start anew",
+                describe(&saved.database, saved.measurement.as_deref()),
+                describe(&settings.database, settings.measurement.as_deref()),
+            );
+            return Err(Failure::new(Code::PositionGone, text));
+        }
+        Ok(saved.position)
+    }
+}
+
+fn describe(database: &str, measurement: Option<&str>) -> String {
+    match measurement {
+        Some(measurement) => format!("the measurement {measurement:?} of {database:?}"),
+        None => format!("all of {database:?}"),
+    }
+}
+
+/// The file `NAME.position`, which no other process uses while this lives.
+#[derive(Debug)]
+pub(super) struct CheckpointFile {
+    context: PipelineContext,
+    path: PathBuf,
+    _lock: Box<dyn Lock>,
+}
+
+impl CheckpointFile {
+    /// Creates the folder, and locks `NAME.lock` in it.
+    pub(super) async fn lock(context: &PipelineContext) -> Result<Self, Failure> {
+        let PipelineContext { env, name, state, .. } = context;
+        let no_folder =
+            || Failure::new(Code::BadRequest, "[from.changes] needs a folder for its position: --state DIR");
+        let folder = state.clone().ok_or_else(no_folder)?;
+        let (path, lock_path) = (folder.join(format!("{name}.position")), folder.join(format!("{name}.lock")));
+        match on_disk(env, move |disk| disk.create_dir(&folder).and_then(|()| disk.lock(&lock_path))).await {
+            Ok(lock) => Ok(Self { context: context.clone(), path, _lock: lock }),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                let text = format!("another process runs the pipeline {name:?}, and uses {}", path.display());
+                Err(Failure::new(Code::InUse, text))
+            }
+            Err(error) => Err(unusable(&path, &error)),
+        }
+    }
+
+    /// Names the file for messages.
+    pub(super) fn place(&self) -> String {
+        format!("the file {}", self.path.display())
+    }
+
+    pub(super) async fn load(&self) -> Result<Option<String>, Failure> {
+        let path = self.path.clone();
+        match on_disk(&self.context.env, move |disk| disk.read(&path, FILE_BYTES_MAX)).await {
+            Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(unusable(&self.path, &error)),
+        }
+    }
+
+    /// Replaces the file atomically and durably. Waits while the disk is full.
+    pub(super) async fn save(&self, text: &str) -> Result<(), Failure> {
+        let mut outage = Outage::new(&self.context, "state");
+        loop {
+            let (path, line) = (self.path.clone(), format!("{text}\n"));
+            match on_disk(&self.context.env, move |disk| disk.replace(&path, line.as_bytes())).await {
+                Err(error) if meridian_env::is_full(&error) => outage.pause(unusable(&self.path, &error)).await,
+                saved => return saved.map_err(|error| unusable(&self.path, &error)),
+            }
+        }
+    }
+}
+
+async fn on_disk<T: Send + 'static>(env: &Env, job: impl FnOnce(&dyn Disk) -> T + Send + 'static) -> T {
+    let disk = Arc::clone(&env.disk);
+    run(&*env.work, Class::Serial, move || job(&*disk)).await
+}
+
+fn unusable(path: &Path, error: &io::Error) -> Failure {
+    let text = format!("cannot keep the position in {}: {error}; --state must be a writable folder", path.display());
+    Failure::new(Code::BadRequest, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::ClusterSettings;
+
+    const GOLDEN: &str = r#"{"version":1,"database":"plant","measurement":null,"position":"AQgx"}"#;
+
+    fn settings(database: &str, measurement: Option<&str>) -> ChangesSettings {
+        let (database, measurement) = (database.to_owned(), measurement.map(str::to_owned));
+        ChangesSettings { cluster: ClusterSettings::default(), database, measurement, after: "start".into() }
+    }
+
+    #[test]
+    fn the_format_stays() {
+        assert_eq!(Checkpoint::new(&settings("plant", None), "AQgx").to_text(), GOLDEN);
+        assert_eq!(Checkpoint::position_for(GOLDEN, &settings("plant", None), "it"), Ok("AQgx".into()));
+    }
+
+    #[test]
+    fn a_position_of_another_feed_is_refused() {
+        for other in [settings("mill", None), settings("plant", Some("sensors"))] {
+            let failure = Checkpoint::position_for(GOLDEN, &other, "it").expect_err("another feed");
+            assert_eq!(failure.code, Code::PositionGone, "{failure}");
+        }
+    }
+
+    #[test]
+    fn damage_is_never_taken_for_a_first_run() {
+        let cut = (0..GOLDEN.len()).map(|bytes| GOLDEN[..bytes].to_owned());
+        for text in cut.chain([GOLDEN.replace(":1,", ":2,"), GOLDEN.replace("AQgx", "")]) {
+            assert!(Checkpoint::position_for(&text, &settings("plant", None), "it").is_err(), "{text}");
+        }
+    }
+}
