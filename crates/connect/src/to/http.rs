@@ -152,7 +152,7 @@ impl ChangeTarget for HttpTarget {
 fn refusal(status: StatusCode) -> Option<(Code, &'static str)> {
     match status.as_u16() {
         408 | 425 | 429 | 500.. => None,
-        300..400 => Some((Code::BadRequest, "redirects are not followed: set url to the final address")),
+        300..=399 => Some((Code::BadRequest, "redirects are not followed: set url to the final address")),
         401 => Some((Code::Unauthenticated, "check the token or password of [to.http]")),
         403 => Some((Code::Forbidden, "check the token or password of [to.http]")),
         404 | 405 => Some((Code::NoSuchPath, "check the url of [to.http]")),
