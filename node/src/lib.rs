@@ -4,6 +4,7 @@
 //! `Env`.
 
 mod backup; // this node's part in backups, restores and recoveries
+mod change_buffers; // applied writes, for the change feed
 mod compare; // compares the replicas of a shard
 mod config;
 mod control; // control loops for replicas, voters and leaders

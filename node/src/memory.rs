@@ -82,6 +82,7 @@ impl MemoryPressure {
 /// Measures for as long as the node lives.
 pub(crate) async fn track(node: &Node) -> Infallible {
     loop {
+        node.change_buffers.expire(node.env.clock.now());
         let groups = shards(node);
         let log_bytes = groups.iter().map(|(_, group)| group.log_bytes()).sum();
         let all: Stats = join_all(groups.iter().map(|(_, group)| stats(node, group))).await.into_iter().sum();

@@ -20,6 +20,7 @@ use tokio::sync::watch::{Receiver, Sender};
 
 use crate::StorageSettings;
 use crate::backup::BackupState;
+use crate::change_buffers::ChangeBuffers;
 use crate::control::reports::{Silence, UsageReports};
 use crate::damage::Damage;
 use crate::disk::DiskStatus;
@@ -62,6 +63,7 @@ pub(crate) struct NodeParts {
     /// Memory that the node uses, and its limits.
     pub(crate) pressure: Arc<MemoryPressure>,
     pub(crate) scan_memory: Arc<ScanMemory>,
+    pub(crate) change_buffers: ChangeBuffers,
     pub(crate) disk: Arc<DiskStatus>,
     /// Replicas that left service because their files are damaged.
     pub(crate) damages: Arc<Mutex<BTreeMap<ShardId, Damage>>>,
@@ -109,6 +111,7 @@ impl Node {
         let (shards, damages) = (Arc::default(), Arc::default());
         let budget = Arc::new(Semaphore::new(limits::NODE_PROPOSAL_BYTES_MAX));
         let scan_memory = Arc::new(ScanMemory::new(storage.settings.scan_memory_bytes));
+        let change_buffers = ChangeBuffers::default();
         let collector = NodeCollector {
             groups: storage.groups.clone(),
             meta: meta.clone(),
@@ -118,6 +121,7 @@ impl Node {
             budget: Arc::clone(&budget),
             scans: ScanMetrics::default(),
             scan_memory: Arc::clone(&scan_memory),
+            change_buffers: change_buffers.clone(),
             clock: Arc::clone(&env.clock),
         };
         Self(Arc::new(NodeParts {
@@ -134,6 +138,7 @@ impl Node {
             metrics: Arc::new(Metrics::new(collector)),
             pressure: Arc::new(MemoryPressure::new(storage.settings)),
             scan_memory,
+            change_buffers,
             disk: storage.disk,
             damages,
             dir: storage.dir.into(),

@@ -3,9 +3,11 @@
 //! their manifest.
 
 mod batch; // writes that share an entry
+mod change_index; // the minutes and deletes of recent entries
 mod changes; // writes and deletes, each applied once
 mod checksum; // the hash by which replicas are compared
 pub(crate) mod command; // entries as values
+mod feed; // changes for readers
 mod fences; // refuses routers whose catalogue is too old
 mod files; // directory of the shard, and its time partitions
 pub(crate) mod offline; // a shard outside of its group, for restores and recoveries
@@ -31,9 +33,11 @@ use meridian_raft::{
     Answer, AppliedMark, Entry, Garbage, Header, Job, JobError, Machine, MachineFile, MachineSnapshot, ReceivedSnapshot,
 };
 use meridian_types::{
-    ClusterVersion, Code, Failure, Incarnation, LogIndex, Mutant, ReplicaId, ShardId, Stamp, Witness, limits,
+    ClusterVersion, Code, DatabaseId, Failure, Incarnation, LogIndex, Mutant, ReplicaId, ShardId, Stamp, Witness,
+    limits,
 };
 
+use self::change_index::ChangeIndex;
 use self::command::{CommandError, KIND_BATCH};
 pub(crate) use self::command::{KIND_WRITE, ShardCommand};
 use self::fences::ShardFences;
@@ -46,6 +50,7 @@ use self::seal::{HighWaterMarks, SealState};
 pub(crate) use self::seal::{Seal, old_router_refusal};
 use self::state::ShardState;
 use self::write_rate::WriteRate;
+use crate::change_buffers::{BufferedChange, ChangeBuffers};
 
 /// Limits of the request table. It is replicated state, so changing them changes the format of the log.
 pub(crate) const REQUEST_TABLE_LIMITS: TableLimits =
@@ -66,6 +71,10 @@ pub(crate) struct Shard {
     sealing: SealState,
     /// Newest times that this process has stored by the rules before 0.3, which keep no marks. Not replicated.
     unmarked: HighWaterMarks,
+    change_index: ChangeIndex,
+    buffers: ChangeBuffers,
+    /// Changes of the entry that is being applied, for `buffers`.
+    unpublished: Vec<(DatabaseId, BufferedChange)>,
     index: LogIndex,
     stamp: Stamp,
     /// Version by whose rules entries are applied.
@@ -97,6 +106,9 @@ impl Shard {
             fences: ShardFences::new(),
             sealing: SealState::default(),
             unmarked: HighWaterMarks::default(),
+            change_index: ChangeIndex::default(),
+            buffers: files.as_ref().map(|files| files.buffers.clone()).unwrap_or_default(),
+            unpublished: Vec::new(),
             index: LogIndex(0),
             stamp: Stamp::default(),
             version: ClusterVersion::V0_1,
@@ -147,9 +159,11 @@ impl Shard {
         self.checksum_due = LogIndex(0);
         self.fences.clear();
         self.sealing = SealState::default();
+        self.change_index = ChangeIndex::default();
+        self.buffers.close(self.id);
         self.set_version(ClusterVersion::V0_1);
         let Some(FlushPoint { index, mark, state }) = self.engine.durable() else { return Ok(()) };
-        let ShardState { version, stamp, requests, fences, sealing } =
+        let ShardState { version, stamp, requests, fences, sealing, change_index } =
             state::decode(&state).map_err(|error| match error {
                 state::StateError::Version(_) => JobError::Halt(Halt::new(format!("{}: {error}", self.id))),
                 state::StateError::Malformed => JobError::Damaged(format!("{}: {error}", self.id)),
@@ -160,6 +174,9 @@ impl Shard {
         self.sealing = sealing;
         self.publish_stamp();
         self.set_version(version);
+        if let Some(change_index) = change_index {
+            self.change_index = change_index;
+        }
         Ok(())
     }
 
@@ -220,6 +237,7 @@ impl Shard {
             return Err(Halt::new(format!("{}: entry {}: {fault}", self.id, entry.index)));
         }
         answer(reply);
+        self.publish_changes();
         self.store_if_many(unstored);
         Ok(())
     }
@@ -242,12 +260,13 @@ impl Shard {
             ShardCommand::Drop => {
                 self.engine.drop_database(header.database);
                 self.fences.remove(&header.database);
-                self.forget_dropped_marks();
+                self.forget_dropped();
                 Reply::Dropped
             }
             ShardCommand::Fence { version, measurement } => self.apply_fence(header.database, version, &measurement),
             ShardCommand::Cutoff(time) => {
                 self.engine.cut_off(header.database, time);
+                self.change_index.cut_off(header.database, time);
                 Reply::Cut
             }
             ShardCommand::Checksum => self.apply_checksum(),
@@ -257,6 +276,12 @@ impl Shard {
             ShardCommand::Seal { seal, stored } => self.apply_seal(seal, &stored),
             ShardCommand::ReserveTime(time) => self.reserve_time(header.database, time),
         })
+    }
+
+    /// Removes what the shard keeps of databases that the engine has dropped.
+    fn forget_dropped(&mut self) {
+        self.forget_dropped_marks();
+        self.change_index.retain(|database| !self.engine.is_dropped(database));
     }
 
     /// Stores the rows of accepted writes if they take much memory.
@@ -338,7 +363,7 @@ impl Machine for Shard {
     fn freeze(&mut self) -> Option<Job<EngineOutcome>> {
         let files = self.files.as_ref()?;
         let catalogue = Arc::clone(&files.catalogue.borrow());
-        let state = state::encode(self.version, self.stamp, &self.requests, &self.fences, &self.sealing);
+        let state = state::encode(self);
         let point = FlushPoint { index: self.index.0, mark: self.mark.0.to_vec(), state };
         self.engine.freeze(point, |database| partition(files, &catalogue, database)).map(job)
     }
@@ -399,7 +424,7 @@ impl Machine for Shard {
 #[cfg(test)]
 mod tests {
     use meridian_frame::FrameBuilder;
-    use meridian_types::{DatabaseId, RequestId, SeriesKey, SessionId, Timestamp, ValueRef};
+    use meridian_types::{RequestId, SeriesKey, SessionId, Timestamp, ValueRef};
 
     use super::*;
 

@@ -9,6 +9,7 @@ pub mod report; // records for operators
 
 mod auth; // who may do what
 mod buffers; // buffers of large request bodies
+mod changes; // the change feed
 mod consistency; // bounded staleness and sessions
 mod database_limits; // points and queries of each database
 mod databases; // lists and changes of databases
@@ -16,6 +17,7 @@ mod delete; // deletes, in all shards
 mod grpc; // gRPC services
 mod http; // HTTP paths for clients and operators
 mod metrics; // counters and histograms
+mod opaque; // text of tokens and positions
 mod policies; // changes of retention policies
 mod query; // queries
 mod ready; // readiness check

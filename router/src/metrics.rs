@@ -26,6 +26,8 @@ pub(crate) struct Metrics {
     pub(crate) exemplars_dropped: Counter,
     pub(crate) body_bytes: Counter,
     pub(crate) rows_read: Counter,
+    pub(crate) feed_rows: Counter,
+    pub(crate) feeds: Gauge,
     pub(crate) node_status_calls: Counter,
     pub(crate) queries_queued: Gauge,
     write_seconds: Histogram,
@@ -58,6 +60,8 @@ impl Default for Metrics {
             exemplars_dropped: Counter::default(),
             body_bytes: Counter::default(),
             rows_read: Counter::default(),
+            feed_rows: Counter::default(),
+            feeds: Gauge::default(),
             node_status_calls: Counter::default(),
             queries_queued: Gauge::default(),
             write_seconds: seconds(),
@@ -90,6 +94,8 @@ impl Metrics {
             self.body_bytes.clone(),
         );
         registry.register("rows_read", "Rows of answers", self.rows_read.clone());
+        registry.register("feed_rows", "Rows sent to readers of the change feed", self.feed_rows.clone());
+        registry.register("feeds", "Change feeds that are open", self.feeds.clone());
         let calls = "Calls to nodes for the status of the cluster";
         registry.register("node_status_calls", calls, self.node_status_calls.clone());
         let (write, query) = (self.write_seconds.clone(), self.query_seconds.clone());

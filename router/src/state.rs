@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use crate::Config;
 use crate::auth::{Caller, RequestContext, TokenConfirmation, UnsecuredClients};
 use crate::buffers::BufferPool;
+use crate::changes::FeedSlots;
 use crate::database_limits::DatabaseUsage;
 use crate::metrics::Metrics;
 use crate::query::QueryAdmission;
@@ -45,6 +46,7 @@ pub(crate) struct RouterState {
     pub(crate) queries: QueryAdmission,
     /// Memory of the queries in Flux, InfluxQL and PromQL.
     pub(crate) query_memory: Arc<MemoryPool>,
+    pub(crate) feeds: FeedSlots,
     pub(crate) metrics: Metrics,
     pub(crate) ready: ReadyCache,
     pub(crate) status_poll: SharedPoll,
@@ -75,6 +77,7 @@ impl RouterState {
             combiners: Combiners::default(),
             queries: QueryAdmission::new(&env),
             query_memory: Arc::new(MemoryPool::new(usize::try_from(config.query_memory_bytes).unwrap_or(usize::MAX))),
+            feeds: FeedSlots::default(),
             metrics: Metrics::default(),
             ready: ReadyCache::default(),
             status_poll: SharedPoll::default(),

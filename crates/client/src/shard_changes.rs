@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use meridian_env::Context;
@@ -57,18 +56,16 @@ impl Cluster {
         Ok(changed)
     }
 
-    /// Returns the changes of a shard after an index, waiting at most `wait` for one.
+    /// Returns the changes of a shard after an index, or waits for one.
     #[doc(hidden)]
     pub async fn poll_changes(
         &self,
         context: &Context,
         source: v1::ShardDatabase,
-        after: Option<u64>,
-        wait: Duration,
+        request: v1::PollChangesRequest,
     ) -> Result<v1::PollChangesReply, Failure> {
-        let wait_ms = wait.as_millis().try_into().unwrap_or(u32::MAX);
         self.ask_leader(context, source, |address, deadline_ms| async move {
-            let request = v1::PollChangesRequest { source: Some(source), after, wait_ms, deadline_ms };
+            let request = v1::PollChangesRequest { source: Some(source), deadline_ms, ..request };
             self.inner.channels.shards(&address).poll_changes(request).await
         })
         .await

@@ -116,6 +116,11 @@ impl Engine {
         self.dropped.contains(&database)
     }
 
+    /// Returns the databases that may have rows.
+    pub fn written_databases(&self) -> impl Iterator<Item = DatabaseId> {
+        self.databases.iter().filter(|(_, db)| db.stats.series > 0).map(|(id, _)| *id)
+    }
+
     /// Returns the number of series of a database.
     pub fn series_of(&self, database: DatabaseId) -> u64 {
         self.databases.get(&database).map_or(0, |db| db.stats.series)

@@ -23,6 +23,7 @@
 //! - `read` finds the chunks of a series. `pushdown` applies `conditions` and aggregates to single chunks.
 //! - `merge` merges all chunks of a series into one sequence of rows.
 //! - `shard_slices` computes the answer of a view in slices of bounded size, and `sliced_answer` merges those of views.
+//! - `read::page` reads the rows as they are stored, for the change feed.
 //!
 //! `content` hashes everything, to compare replicas. `tags` lists the names of tags, `names` those of the series that a
 //! query reads, and `count` counts the rows that a delete would remove. `manifest` is the list of files, `store` has
@@ -83,6 +84,7 @@ pub use index::forget::{EmptySeriesSearch, SearchScope};
 pub use inspect::{BlockInspection, Inspection, inspect};
 pub use names::{NamesOf, PendingNames};
 pub use open::{SnapshotContent, SnapshotFile};
+pub use read::page::{PendingPage, RowCursor, RowPage};
 pub use read::shard_slices::{ShardSlices, SliceError};
 pub use read::sliced_answer::SlicedAnswer;
 pub use read::view::{Reading, Step, View};

@@ -4,6 +4,7 @@
 //! Changes nothing, and never reads a file for a series that was not asked for.
 
 pub(crate) mod conditions;
+pub(crate) mod page;
 pub(crate) mod parts;
 mod plan_columns;
 mod presence;

@@ -15,6 +15,7 @@ mod integers_to_floats;
 mod metrics;
 mod needed;
 mod newest;
+mod pages;
 mod replaced;
 mod shared_tables;
 mod small_series;

@@ -81,6 +81,16 @@ pub const QUERY_STEPS_MAX: usize = 11_000;
 pub const QUERY_STEP_FIELDS_MAX: usize = 32;
 /// Fields, of all measurements, that one PromQL selector reads.
 pub const QUERY_STEP_SOURCES_MAX: usize = 10_000;
+/// Ranges of data time in the change index of one shard. Beyond that, the least recently written neighbours merge.
+pub const CHANGED_RANGES_MAX: usize = 16_384;
+/// Latest deletes that one shard keeps for the change feed. A position from before them cannot continue.
+pub const KEPT_DELETES_BYTES_MAX: usize = 1 << 20;
+/// Writes that one node buffers for the change feed. A reader that is further behind catches up from the stored rows.
+pub const CHANGE_BUFFERS_BYTES_MAX: usize = 64 << 20;
+/// Change feeds that one router serves at a time. A feed counts once for each 32 shards of its database.
+pub const FEEDS_MAX: usize = 256;
+/// Events that one delete becomes in the change feed: one for each combination of the tag values that it lists.
+pub const DELETE_EVENTS_MAX: usize = 100_000;
 /// Sessions that a shard keeps in its request table.
 pub const SESSIONS_MAX: usize = 10_000;
 /// Outcomes that a shard keeps for one session.

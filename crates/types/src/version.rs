@@ -15,7 +15,8 @@ impl ClusterVersion {
     /// Adds: databases can be altered and can have names in any script; integer fields can become float fields.
     pub const V0_2: Self = Self(2);
     /// Adds: retention policies; measurements and placements can be dropped; deletes take lists of values; tokens;
-    /// limits of databases; restores, and recovery from a lost majority; readers and resizing.
+    /// limits of databases; restores, and recovery from a lost majority; readers and resizing; the change index, and
+    /// continuous queries.
     pub const V0_3: Self = Self(3);
     /// The newest version that this program can read.
     pub const NEWEST: Self = Self::V0_3;

@@ -17,6 +17,7 @@ use prometheus_client::metrics::MetricType;
 use tokio::sync::{Semaphore, watch};
 
 use super::ScanMetrics;
+use crate::change_buffers::ChangeBuffers;
 use crate::damage::Damage;
 use crate::meta::Meta;
 use crate::scan_memory::ScanMemory;
@@ -34,6 +35,7 @@ pub(crate) struct NodeCollector {
     pub(crate) budget: Arc<Semaphore>,
     pub(crate) scans: ScanMetrics,
     pub(crate) scan_memory: Arc<ScanMemory>,
+    pub(crate) change_buffers: ChangeBuffers,
     pub(crate) clock: Arc<dyn Clock>,
 }
 
@@ -79,6 +81,8 @@ impl Collector for NodeCollector {
         gauge(&mut encoder, "meridian_node_damaged_replicas", help, self.damages.lock().len() as u64)?;
         let help = "Memory of answers that scans have computed and not sent yet";
         gauge(&mut encoder, "meridian_node_scan_memory_bytes", help, self.scan_memory.held() as u64)?;
+        let help = "Memory of the writes that are kept for readers of the change feed";
+        gauge(&mut encoder, "meridian_node_change_buffer_bytes", help, self.change_buffers.bytes() as u64)?;
         let (scans, oldest) = self.scans.under_way(self.clock.now());
         gauge(&mut encoder, "meridian_node_scans_under_way", "Reads of a shard that are under way", scans)?;
         let help = "How long the oldest of them has been";

@@ -5,6 +5,7 @@ mod admin;
 mod affiliation; // keeps clusters apart
 mod backups;
 mod batcher;
+mod changes; // the change feed, and changed ranges
 mod commands; // requests as commands of the catalogue
 mod convert;
 mod count;
@@ -144,21 +145,27 @@ impl Shards for NodeService {
 
     async fn changed_ranges(
         &self,
-        _: Request<v1::ChangedRangesRequest>,
+        request: Request<v1::ChangedRangesRequest>,
     ) -> Result<Response<v1::ChangedRangesReply>, Status> {
-        Err(Status::unimplemented("not here"))
+        changes::changed_ranges(&self.node()?, request.into_inner()).await.map(Response::new)
     }
 
-    async fn poll_changes(&self, _: Request<v1::PollChangesRequest>) -> Result<Response<v1::PollChangesReply>, Status> {
-        Err(Status::unimplemented("not here"))
+    async fn poll_changes(
+        &self,
+        request: Request<v1::PollChangesRequest>,
+    ) -> Result<Response<v1::PollChangesReply>, Status> {
+        changes::poll(&self.node()?, request.into_inner()).await.map(Response::new)
     }
 
-    async fn read_page(&self, _: Request<v1::ReadPageRequest>) -> Result<Response<v1::ReadPageReply>, Status> {
-        Err(Status::unimplemented("not here"))
+    async fn read_page(&self, request: Request<v1::ReadPageRequest>) -> Result<Response<v1::ReadPageReply>, Status> {
+        changes::read_page(&self.node()?, request.into_inner()).await.map(Response::new)
     }
 
-    async fn series_keys(&self, _: Request<v1::SeriesKeysRequest>) -> Result<Response<v1::SeriesKeysReply>, Status> {
-        Err(Status::unimplemented("not here"))
+    async fn series_keys(
+        &self,
+        request: Request<v1::SeriesKeysRequest>,
+    ) -> Result<Response<v1::SeriesKeysReply>, Status> {
+        changes::series_keys(&self.node()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {

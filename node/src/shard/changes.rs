@@ -52,6 +52,7 @@ impl Shard {
                 Ok(selection) => shard.engine.delete(shard.index.0, database, selection),
                 Err(error) => return Ok(refused(Code::BadRequest, error.to_string())),
             }
+            shard.record_delete(database, selection);
             Ok(Reply::Deleted { witness: shard.witness(), newest_border })
         })
     }
@@ -119,7 +120,8 @@ impl Shard {
                 self.write_rate.add(*points, self.stamp);
                 let runs = accepted.frame().tables().iter().flat_map(|table| table.runs());
                 let keyed = runs.zip(series).filter(|(run, _)| run.series.number().is_none());
-                let series = keyed.map(|(_, number)| *number).collect();
+                let series: Vec<_> = keyed.map(|(_, number)| *number).collect();
+                self.record_write(database, accepted.frame(), &series);
                 (Reply::Written { witness: self.witness(), points: *points, series }, Some(accepted))
             }
             Err(error) => (refused(error.code(), error.to_string()), None),

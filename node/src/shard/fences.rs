@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use meridian_types::{Code, DatabaseId, Failure};
+use meridian_query::Selection;
+use meridian_types::{Code, DatabaseId, Failure, TimeRange};
 
 use super::{Reply, Shard};
 
@@ -28,6 +29,9 @@ impl Shard {
         if is_new && !self.engine.is_dropped(database) {
             self.fences.insert(database, version);
             self.engine.drop_measurement(self.index.0, database, measurement);
+            if let Ok(all) = Selection::builder(TimeRange::ALL).measurement(Some(measurement.to_owned())).build() {
+                self.record_delete(database, &all.encode());
+            }
         }
         Reply::Marked { index: self.index }
     }

@@ -10,6 +10,7 @@ use meridian_types::{ClusterVersion, DatabaseId, Incarnation, ReplicaId, ShardId
 use tokio::sync::watch;
 
 use super::ShardVersions;
+use crate::change_buffers::ChangeBuffers;
 
 /// Shortest time partition. Shorter ones would make too many small files.
 const PARTITION_NANOS_MIN: i64 = 1_000_000_000;
@@ -27,6 +28,8 @@ pub(crate) struct ShardFiles {
     pub(crate) stamps: Arc<AtomicI64>,
     /// Cluster versions of this node's shards.
     pub(crate) versions: ShardVersions,
+    /// Changes that this node keeps for readers.
+    pub(crate) buffers: ChangeBuffers,
     /// Newest version that this program can follow.
     pub(crate) newest: ClusterVersion,
 }
@@ -46,6 +49,7 @@ impl ShardFiles {
             catalogue: watch::channel(catalogue).1,
             stamps: Arc::default(),
             versions: ShardVersions::default(),
+            buffers: ChangeBuffers::default(),
             newest: ClusterVersion::NEWEST,
         }
     }

@@ -8,7 +8,7 @@ use meridian_env::Halt;
 use meridian_types::{ClusterVersion, ShardId};
 use parking_lot::RwLock;
 
-use super::{Reply, Shard};
+use super::{ChangeIndex, Reply, Shard};
 
 /// Cluster versions of a node's shards. Clones share one list.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +23,9 @@ impl ShardVersions {
 impl Shard {
     /// Applies entries by the rules of this version from now on, and tells the node.
     pub(super) fn set_version(&mut self, version: ClusterVersion) {
+        if self.version < ClusterVersion::V0_3 && version >= ClusterVersion::V0_3 {
+            self.change_index = ChangeIndex::with_unknown_rows(self.engine.written_databases(), self.index);
+        }
         self.version = version;
         self.engine.mix_numbers(version >= ClusterVersion::V0_2);
         self.engine.page_series(version >= ClusterVersion::V0_3);

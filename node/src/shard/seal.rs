@@ -125,7 +125,7 @@ impl Shard {
     /// Replaces the seal of a shard that starts from files. The border is published, so rows beyond it are deleted: the
     /// log of a survivor may end with entries that were never committed.
     pub(super) fn reset_seal(&mut self, seal: Seal) {
-        self.forget_dropped_marks();
+        self.forget_dropped();
         self.sealing.seal = seal;
         let Some(beyond) = seal.border.and_then(|border| TimeRange::new(border, TimeRange::ALL.end()).ok()) else {
             return;

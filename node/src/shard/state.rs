@@ -1,5 +1,6 @@
-//! State that a shard keeps beside the engine's, as bytes in the manifest: stamp, request table, fences and seal.
-//! Layout: docs/formats/manifest.md. The order of variants and fields is stored: only append, never reorder.
+//! State that a shard keeps beside the engine's, as bytes in the manifest: stamp, request table, fences, seal and
+//! change index. Layout: docs/formats/manifest.md. The order of variants and fields is stored: only append, never
+//! reorder.
 
 use meridian_types::{
     ClusterVersion, Code, Failure, Incarnation, LogIndex, Mutant, SessionId, ShardId, Stamp, Timestamp, Witness,
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::shard::fences::ShardFences;
 use crate::shard::requests::{Outcome, RequestTable, SessionParts};
 use crate::shard::seal::SealState;
-use crate::shard::{REQUEST_TABLE_LIMITS, Reply};
+use crate::shard::{ChangeIndex, REQUEST_TABLE_LIMITS, Reply, Shard};
 
 /// First layout: the state alone. Written while the shard follows the rules of the first cluster version.
 const PLAIN: u8 = 1;
@@ -17,8 +18,10 @@ const PLAIN: u8 = 1;
 const VERSION: u8 = 2;
 /// Third layout: the fences follow. Written once there is one.
 const FENCED: u8 = 3;
-/// Fourth layout: the seal and the high-water marks follow the fences. Written once there is one of them.
+/// Fourth layout: the seal and the high-water marks follow the fences.
 const MARKED: u8 = 4;
+/// Fifth layout: the change index follows. Written from the rules of 0.3 on.
+const INDEXED: u8 = 5;
 
 /// The decoded state.
 #[derive(Debug)]
@@ -28,6 +31,7 @@ pub(crate) struct ShardState {
     pub(crate) requests: RequestTable<Reply>,
     pub(crate) fences: ShardFences,
     pub(crate) sealing: SealState,
+    pub(crate) change_index: Option<ChangeIndex>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -68,20 +72,15 @@ struct StoredWitness {
 /// Error for bytes that are no state of a version known here.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum StateError {
-    #[error("the shard's state has format version {0}, this binary reads versions {PLAIN} to {MARKED}")]
+    #[error("the shard's state has format version {0}, this binary reads versions {PLAIN} to {INDEXED}")]
     Version(u8),
     #[error("the shard's state cannot be read")]
     Malformed,
 }
 
-/// Encodes the state for [`decode`].
-pub(crate) fn encode(
-    version: ClusterVersion,
-    stamp: Stamp,
-    requests: &RequestTable<Reply>,
-    fences: &ShardFences,
-    sealing: &SealState,
-) -> Vec<u8> {
+/// Encodes the state of a shard for [`decode`].
+pub(super) fn encode(shard: &Shard) -> Vec<u8> {
+    let Shard { version, stamp, requests, fences, sealing, change_index, .. } = shard;
     let (floor, sessions) = requests.parts();
     let session = |parts: SessionParts<Reply>| Session {
         id: parts.id,
@@ -90,12 +89,12 @@ pub(crate) fn encode(
         outcomes: parts.outcomes.into_iter().map(|(seq, o)| (seq, o.check, stored(o.reply))).collect(),
     };
     let sessions = sessions.filter(|_| !Mutant::DropRequests.is_planted()).map(session).collect();
-    let state = State { stamp, floor, sessions };
-    let encoded = match version {
+    let state = State { stamp: *stamp, floor, sessions };
+    let encoded = match *version {
         ClusterVersion::V0_1 => postcard::to_extend(&state, vec![PLAIN]),
-        _ if *sealing != SealState::default() => postcard::to_extend(&(version, state, fences, sealing), vec![MARKED]),
-        _ if fences.is_empty() => postcard::to_extend(&(version, state), vec![VERSION]),
-        _ => postcard::to_extend(&(version, state, fences), vec![FENCED]),
+        ClusterVersion::V0_2 if fences.is_empty() => postcard::to_extend(&(version, state), vec![VERSION]),
+        ClusterVersion::V0_2 => postcard::to_extend(&(version, state, fences), vec![FENCED]),
+        _ => postcard::to_extend(&(version, state, fences, sealing, change_index), vec![INDEXED]),
     };
     encoded.expect("numbers and texts are encoded into memory")
 }
@@ -103,13 +102,17 @@ pub(crate) fn encode(
 /// Decodes any of the layouts.
 pub(crate) fn decode(bytes: &[u8]) -> Result<ShardState, StateError> {
     let (&layout, mut body) = bytes.split_first().ok_or(StateError::Malformed)?;
-    if !(PLAIN..=MARKED).contains(&layout) {
+    if !(PLAIN..=INDEXED).contains(&layout) {
         return Err(StateError::Version(layout));
     }
     let version = if layout >= VERSION { take(&mut body)? } else { ClusterVersion::V0_1 };
     let state: State = take(&mut body)?;
     let fences = if layout >= FENCED { take(&mut body)? } else { ShardFences::new() };
     let sealing = if layout >= MARKED { take(&mut body)? } else { SealState::default() };
+    let change_index: Option<ChangeIndex> = if layout >= INDEXED { Some(take(&mut body)?) } else { None };
+    if change_index.as_ref().is_some_and(|index| !index.is_sound()) {
+        return Err(StateError::Malformed);
+    }
     // The request table relies on this: ids and sequence numbers rise, and no session was used after the last entry.
     let is_sound = |session: &Session| session.used <= state.stamp && session.outcomes.is_sorted_by(|a, b| a.0 < b.0);
     if !state.sessions.iter().all(is_sound) || !state.sessions.is_sorted_by(|a, b| a.id < b.id) {
@@ -118,7 +121,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<ShardState, StateError> {
     let sessions: Option<Vec<_>> = state.sessions.into_iter().map(session).collect();
     let sessions = sessions.ok_or(StateError::Malformed)?;
     let requests = RequestTable::restore(REQUEST_TABLE_LIMITS, state.floor, sessions);
-    Ok(ShardState { version, stamp: state.stamp, requests, fences, sealing })
+    Ok(ShardState { version, stamp: state.stamp, requests, fences, sealing, change_index })
 }
 
 fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, StateError> {
@@ -198,12 +201,16 @@ mod tests {
         requests
     }
 
+    fn shard_at(version: ClusterVersion, stamp: i64, requests: RequestTable<Reply>) -> Shard {
+        Shard { version, stamp: Stamp(stamp), requests, ..crate::shard::tests::shard() }
+    }
+
     #[test]
     fn what_is_stored_comes_back_and_answers_alike() {
         let before = example();
-        for (written, first) in [(ClusterVersion::V0_1, 1), (ClusterVersion::V0_2, 2)] {
-            let bytes = encode(written, Stamp(102), &before, &ShardFences::new(), &SealState::default());
-            assert_eq!(bytes[0], first, "older releases read the first layout alone");
+        for (written, first) in [(ClusterVersion::V0_1, 1), (ClusterVersion::V0_2, 2), (ClusterVersion::V0_3, 5)] {
+            let bytes = encode(&shard_at(written, 102, example()));
+            assert_eq!(bytes[0], first, "older releases read their own layouts alone");
             let ShardState { version, stamp, requests: after, .. } = decode(&bytes).expect("it was just encoded");
             assert_eq!((version, stamp), (written, Stamp(102)));
             for (id, check) in
@@ -211,40 +218,40 @@ mod tests {
             {
                 assert_eq!(after.find(id, check), before.find(id, check), "{id:?}");
             }
-            assert_eq!(encode(version, stamp, &after, &ShardFences::new(), &SealState::default()), bytes);
+            assert_eq!(encode(&shard_at(version, stamp.0, after)), bytes);
         }
     }
 
     /// These bytes are in stored manifests. If this test fails, the format needs a new version.
     #[test]
     fn states_are_written_as_they_were() {
-        let empty = RequestTable::new(REQUEST_TABLE_LIMITS);
-        assert_eq!(
-            encode(ClusterVersion::V0_1, Stamp(3), &empty, &ShardFences::new(), &SealState::default()),
-            [1, 6, 0, 0]
-        );
-        assert_eq!(
-            encode(ClusterVersion::V0_2, Stamp(3), &empty, &ShardFences::new(), &SealState::default()),
-            [2, 2, 6, 0, 0]
-        );
-        let fences = ShardFences::from([(meridian_types::DatabaseId(4), 9)]);
-        let fenced = encode(ClusterVersion::V0_3, Stamp(3), &empty, &fences, &SealState::default());
-        assert_eq!(fenced, [3, 3, 6, 0, 0, 1, 4, 9]);
-        assert_eq!(decode(&fenced).expect("it was just encoded").fences, fences);
-        let sealing = SealState {
+        let empty = |version| shard_at(version, 3, RequestTable::new(REQUEST_TABLE_LIMITS));
+        assert_eq!(encode(&empty(ClusterVersion::V0_1)), [1, 6, 0, 0]);
+        assert_eq!(encode(&empty(ClusterVersion::V0_2)), [2, 2, 6, 0, 0]);
+        let database = meridian_types::DatabaseId(4);
+        let mut shard = empty(ClusterVersion::V0_3);
+        shard.fences.insert(database, 9);
+        shard.sealing = SealState {
             seal: crate::shard::Seal { attempt: 7, border: Timestamp::new(10).ok() },
-            marks: [(meridian_types::DatabaseId(4), Timestamp::new(8).expect("in range"))].into_iter().collect(),
+            marks: [(database, Timestamp::new(8).expect("in range"))].into_iter().collect(),
         };
-        let marked = encode(ClusterVersion::V0_3, Stamp(3), &empty, &fences, &sealing);
-        assert_eq!(marked, [4, 3, 6, 0, 0, 1, 4, 9, 7, 1, 20, 1, 4, 16]);
-        assert_eq!(decode(&marked).expect("it was just encoded").sealing, sealing);
+        assert_eq!(decode(&[3, 3, 6, 0, 0, 1, 4, 9]).expect("the third layout").fences, shard.fences);
+        let marked = decode(&[4, 3, 6, 0, 0, 1, 4, 9, 7, 1, 20, 1, 4, 16]).expect("the fourth layout");
+        assert_eq!((&marked.sealing, marked.change_index), (&shard.sealing, None));
+        let frame = meridian_frame::Frame::check(crate::shard::tests::frame(1)).expect("a frame");
+        shard.change_index.note_write(database, LogIndex(5), &frame);
+        shard.change_index.note_delete(database, LogIndex(6), &[8]);
+        let indexed = encode(&shard);
+        assert_eq!(indexed, [5, 3, 6, 0, 0, 1, 4, 9, 7, 1, 20, 1, 4, 16, 1, 4, 1, 0, 2, 5, 1, 4, 6, 1, 8, 0]);
+        shard.change_index = decode(&indexed).expect("it was just encoded").change_index.expect("the fifth layout");
+        assert_eq!(encode(&shard), indexed);
     }
 
     #[test]
     fn other_bytes_are_refused() {
-        let bytes = encode(ClusterVersion::V0_2, Stamp(102), &example(), &ShardFences::new(), &SealState::default());
-        assert!(matches!(decode(&[5]), Err(StateError::Version(5))));
-        let ahead = encode(ClusterVersion::V0_1, Stamp(101), &example(), &ShardFences::new(), &SealState::default());
+        let bytes = encode(&shard_at(ClusterVersion::V0_3, 102, example()));
+        assert!(matches!(decode(&[6]), Err(StateError::Version(6))));
+        let ahead = encode(&shard_at(ClusterVersion::V0_1, 101, example()));
         assert!(matches!(decode(&ahead), Err(StateError::Malformed)), "a session was used after the last entry");
         (0..bytes.len()).for_each(|at| assert!(decode(&bytes[..at]).is_err(), "cut at {at}"));
     }

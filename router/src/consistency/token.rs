@@ -1,16 +1,14 @@
 //! The session token: the state of a cluster that a client has written or read, and its text. Pure.
 //!
-//! The text is base64url without padding of: the format version u8, a [`TokenMessage`], and a CRC-32 of both. A token
-//! grants nothing, so it is not signed. A forged one can only delay or fail the requests that carry it.
+//! The [opaque] text holds a [`TokenMessage`]. A forged one can only delay or fail the requests that carry it.
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use meridian_client::{Map, SessionFloor};
 use meridian_types::{Code, Failure, Incarnation, LogIndex, ShardId, Witness};
 use prost::Message;
 
+use crate::opaque;
 use crate::state::clip;
 
 /// Limit on the text of a token. Proxies refuse headers of a few KiB.
@@ -92,11 +90,9 @@ impl SessionToken {
         if text.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::TooLong(text.len()));
         }
-        let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| TokenError::Malformed)?;
-        match bytes.split_last_chunk().filter(|(content, sum)| checksum(content) == **sum) {
-            Some(([FORMAT_VERSION, message @ ..], _)) => Self::decode_message(message).ok_or(TokenError::Malformed),
-            Some(([format, ..], _)) => Err(TokenError::OtherFormat(*format)),
-            _ => Err(TokenError::Malformed),
+        match opaque::decode(text).ok_or(TokenError::Malformed)? {
+            (FORMAT_VERSION, message) => Self::decode_message(&message).ok_or(TokenError::Malformed),
+            (format, _) => Err(TokenError::OtherFormat(format)),
         }
     }
 
@@ -135,7 +131,7 @@ impl SessionToken {
             incarnations: self.positions.values().map(|(incarnation, _)| incarnation.0).collect(),
             indexes: self.positions.values().map(|(_, index)| index.0).collect(),
         };
-        token_text(FORMAT_VERSION, &message.encode_to_vec())
+        opaque::encode(FORMAT_VERSION, &message.encode_to_vec())
     }
 
     /// Refuses the token of another cluster.
@@ -190,18 +186,6 @@ impl SessionToken {
     }
 }
 
-fn token_text(format: u8, message: &[u8]) -> String {
-    let mut bytes = [&[format], message].concat();
-    bytes.extend(checksum(&bytes));
-    URL_SAFE_NO_PAD.encode(bytes)
-}
-
-fn checksum(bytes: &[u8]) -> [u8; 4] {
-    let mut crc = flate2::Crc::new();
-    crc.update(bytes);
-    crc.sum().to_le_bytes()
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -254,7 +238,7 @@ mod tests {
                 assert_eq!(SessionToken::decode(&changed).is_ok(), changed == GOLDEN, "{changed}");
             }
         }
-        assert_eq!(SessionToken::decode(&token_text(2, b"")), Err(TokenError::OtherFormat(2)));
+        assert_eq!(SessionToken::decode(&opaque::encode(2, b"")), Err(TokenError::OtherFormat(2)));
         assert_eq!(SessionToken::decode(&"A".repeat(2_049)), Err(TokenError::TooLong(2_049)));
     }
 
@@ -293,11 +277,10 @@ mod tests {
 
         #[test]
         fn any_message_with_a_valid_checksum_is_a_token_or_refused(changes in vec(any::<(usize, u8)>(), 0..4)) {
-            let bytes = URL_SAFE_NO_PAD.decode(GOLDEN).unwrap();
-            let mut message = bytes[1..bytes.len() - 4].to_vec();
+            let (_, mut message) = opaque::decode(GOLDEN).unwrap();
             let length = message.len();
             changes.into_iter().for_each(|(at, byte)| message[at % length] = byte);
-            match SessionToken::decode(&token_text(FORMAT_VERSION, &message)) {
+            match SessionToken::decode(&opaque::encode(FORMAT_VERSION, &message)) {
                 Ok(token) => prop_assert_eq!(SessionToken::decode(&token.encode()), Ok(token)),
                 Err(error) => prop_assert_eq!(error, TokenError::Malformed),
             }

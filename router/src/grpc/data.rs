@@ -37,10 +37,6 @@ impl v1::data_server::Data for Data {
     type AskStream = Replies<v1::AskReply>;
     type ChangesStream = Replies<v1::ChangeEvent>;
 
-    async fn changes(&self, _: Request<v1::ChangesRequest>) -> Result<Response<Self::ChangesStream>, Status> {
-        Err(Status::unimplemented("not here"))
-    }
-
     async fn write(&self, request: Request<v1::WriteRequest>) -> Result<Response<v1::FrameReply>, Status> {
         let router = &*self.0;
         let context = context(router, &request, router.config.request_timeout);
@@ -106,6 +102,12 @@ impl v1::data_server::Data for Data {
         let mut reply = outcome.map_err(|failure| call.status(&failure))?;
         (reply.staleness, reply.session_token) = call.reply_fields();
         Ok(Response::new(reply))
+    }
+
+    async fn changes(&self, request: Request<v1::ChangesRequest>) -> Result<Response<Self::ChangesStream>, Status> {
+        let context = context(&self.0, &request, self.0.config.request_timeout);
+        let events = self.0.changes(context, request.into_inner()).await.map_err(refusal)?;
+        Ok(Response::new(Box::pin(events.map(|event| event.map_err(refusal)))))
     }
 
     async fn query(&self, request: Request<v1::Select>) -> Result<Response<Self::QueryStream>, Status> {

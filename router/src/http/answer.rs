@@ -101,6 +101,13 @@ pub(super) fn failure_response(failure: &Failure) -> Response {
     add_retry_after(error_response(Dialect::V2, "", failure, &[]), failure)
 }
 
+/// Returns the body of [`failure_response`], for a failure after the status was sent.
+pub(super) fn failure_json(failure: &Failure) -> String {
+    let message = format!("{}: {}", failure.code, failure.message);
+    let body = BodyV2 { code: name_v2(failure.code), message: &message, lines: Vec::new() };
+    serde_json::to_string(&body).expect("it has only texts")
+}
+
 /// Tells the client when to ask again, if that can help.
 pub(super) fn add_retry_after(mut response: Response, failure: &Failure) -> Response {
     if matches!(failure.kind(), Kind::Retry | Kind::Overloaded) {

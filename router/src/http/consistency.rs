@@ -7,9 +7,10 @@ use meridian_types::Access;
 use crate::auth::{Requirement, of_route};
 use crate::consistency::{ConsistencyReport, RequestKind, SESSION_HEADER, STALENESS_HEADER};
 
-/// Returns the kind of a route, or `None` if it touches no database.
+/// Returns the kind of a route, or `None` if it takes neither header.
 pub(super) fn kind_of_route(method: &Method, path: &str) -> Option<RequestKind> {
     match of_route(method, path)? {
+        _ if path == super::changes::PATH => None,
         Requirement::AnyRole | Requirement::Role(Access::Read) => Some(RequestKind::Read),
         Requirement::Role(_) => Some(RequestKind::Change),
         Requirement::Admin => (!method.is_safe()).then_some(RequestKind::Change),

@@ -5,6 +5,7 @@ mod answer; // responses of InfluxDB 1 and 2
 mod body; // request bodies, bounded and decompressed
 mod buckets; // /api/v2/buckets and /api/v2/orgs
 mod cardinality; // GET /api/cardinality
+mod changes; // GET /api/changes
 mod consistency; // headers of bounds and sessions
 mod console; // the files of the web console
 mod databases; // GET /api/databases
@@ -96,6 +97,7 @@ fn routes() -> OpenApiRouter<Arc<RouterState>> {
         .routes(routes!(status::status))
         .routes(routes!(databases::list))
         .routes(routes!(cardinality::cardinality))
+        .routes(routes!(changes::changes))
         .routes(routes!(console::root))
         .routes(routes!(console::folder))
         .routes(routes!(console::index))
