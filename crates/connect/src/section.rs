@@ -81,6 +81,8 @@ pub(crate) struct Section<'a> {
     table: &'a DeTable<'a>,
     /// Keys that were asked for.
     known: Vec<String>,
+    /// Keys that are refused with a reason of their own.
+    forbidden: Vec<String>,
     file: &'a FileContext<'a>,
 }
 
@@ -102,12 +104,20 @@ pub(crate) fn read_file<T>(
     let table = DeTable::parse(text).map_err(|error| {
         let described = meridian_client::describe_toml_error(text, &error);
         // The parser's own text quotes the line, which may hold a secret.
-        let message = if described == error.to_string() { error.message().to_owned() } else { described };
-        vec![Mistake { line: line(error.span().map_or(0, |span| span.start)), message }]
+        let message = if described == error.to_string() { error.message() } else { &described };
+        let line = line(error.span().map_or(0, |span| span.start));
+        vec![Mistake { line, message: message.trim_start_matches(&format!("line {line}, ")).to_owned() }]
     })?;
     let file = FileContext { folder, mistakes: RefCell::default() };
-    let value = Section { name: String::new(), offset: 0, table: table.get_ref(), known: Vec::new(), file: &file }
-        .read_all(read);
+    let value = Section {
+        name: String::new(),
+        offset: 0,
+        table: table.get_ref(),
+        known: Vec::new(),
+        forbidden: Vec::new(),
+        file: &file,
+    }
+    .read_all(read);
     let mut mistakes = file.mistakes.take();
     mistakes.sort_by_key(|(offset, _)| *offset);
     match mistakes.is_empty() {
@@ -194,7 +204,7 @@ impl<'a> Section<'a> {
             return None;
         };
         let (name, offset) = (self.name_of(key), self.offset_of(key));
-        Some(Section { name, offset, table, known: Vec::new(), file: self.file }.read_all(read))
+        Some(Section { name, offset, table, known: Vec::new(), forbidden: Vec::new(), file: self.file }.read_all(read))
     }
 
     /// Reads each key of the table under `key`, for tables whose keys the user chooses.
@@ -233,7 +243,7 @@ impl<'a> Section<'a> {
     /// Notes a mistake if the key is there.
     pub(crate) fn forbid(&mut self, key: &str, why: impl fmt::Display) {
         if self.has(key) {
-            self.known.push(key.to_owned());
+            self.forbidden.push(key.to_owned());
             self.refuse(key, why);
         }
     }
@@ -255,9 +265,8 @@ impl<'a> Section<'a> {
 
     fn read_all<T>(mut self, read: impl FnOnce(&mut Self) -> T) -> T {
         let value = read(&mut self);
-        let known: Vec<&str> = self.known.iter().map(String::as_str).collect();
-        for key in self.keys().iter().filter(|key| !known.contains(&key.as_str())) {
-            self.refuse(key, format!("unknown key; the known ones are {}", known.join(", ")));
+        for key in self.keys().iter().filter(|key| !self.known.contains(key) && !self.forbidden.contains(key)) {
+            self.refuse(key, format!("unknown key; the known ones are {}", self.known.join(", ")));
         }
         value
     }
