@@ -35,6 +35,19 @@ fn the_binary_that_ships_cannot_simulate() {
     assert_none("in the binary that ships", &simulating("meridian-cli"));
 }
 
+#[test]
+fn the_server_links_neither_openssl_nor_librdkafka() {
+    assert_none("in the server, with all its features", &system_libraries(&["--package=meridian-cli", "--all-features"]));
+    let found = system_libraries(&["--package=meridian-connect"]);
+    assert!(found.len() == 1 && found[0].starts_with("rdkafka-sys "), "OpenSSL needs the feature `tls`: {found:?}");
+}
+
+/// Returns the bindings of OpenSSL and librdkafka in a build.
+fn system_libraries(arguments: &[&str]) -> Vec<String> {
+    let lines = resolved(&[&["--edges=normal"], arguments].concat()).into_iter();
+    lines.filter(|line| line.starts_with("openssl-sys ") || line.starts_with("rdkafka-sys ")).collect()
+}
+
 /// Returns the crates that have the feature `sim` or `mutants` in a build of this package.
 fn simulating(package: &str) -> Vec<String> {
     let lines = resolved(&["--edges=normal", "--package", package]).into_iter();

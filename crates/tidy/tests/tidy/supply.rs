@@ -7,7 +7,8 @@ use toml::{Table, Value};
 
 use crate::{assert_none, tree};
 
-/// Returns all packages of the lock file that are built on this platform.
+/// Returns all packages of the lock file that are built on this platform with the default features. None of them may be
+/// banned, not even behind the `wrappers` of a ban.
 fn packages() -> Vec<Package> {
     let platform = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     let options = ["--offline", "--locked", "--filter-platform", &platform].map(str::to_owned);
