@@ -42,11 +42,22 @@ def unique(prefix: str) -> str:
 def influxql(url: str, database: str, text: str) -> list[dict[str, Any]]:
     """Returns the rows of one statement. Times are in nanoseconds."""
     body = urllib.parse.urlencode({"db": database, "q": text, "epoch": "ns"}).encode()
-    with urllib.request.urlopen(f"{url}/query", body, timeout=60) as answer:
-        [result] = json.load(answer)["results"]
+    [result] = until(lambda: post(f"{url}/query", body))["results"]
     if "error" in result:
         raise AssertionError(f"{text}: {result['error']}")
     return [dict(zip(one["columns"], row, strict=True)) for one in result.get("series", []) for row in one["values"]]
+
+
+def post(url: str, body: bytes) -> dict[str, Any] | None:
+    """Returns the JSON answer, or None while a shard has no leader."""
+    try:
+        with urllib.request.urlopen(url, body, timeout=60) as answer:
+            return json.load(answer)
+    except urllib.error.HTTPError as error:
+        if error.code != 503:
+            raise
+        error.close()
+        return None
 
 
 def listens(port: int) -> bool:

@@ -31,6 +31,12 @@ def kept(numbers):
     return {n for n in numbers if n % 50}
 
 
+def start_router(cluster):
+    """Unlike the cluster's first router, this one creates no database by itself."""
+    cluster.start("router", "router", "--nodes", cluster.addresses(), "--http", cluster.http, "--grpc", cluster.grpc)
+    cluster.wait_ready()
+
+
 class Faults(PipelineTest):
     def setUp(self):
         super().setUp()
@@ -101,7 +107,7 @@ class Faults(PipelineTest):
         second = Connect(self, self.from_kafka(), "--server", cluster.grpc)
         first.logs("assigned partitions=2")
         self.assertEqual(self.kafka.committed(self.group, self.topic), 1000)
-        cluster.start("router", "router", "--nodes", cluster.addresses(), "--http", cluster.http, "--grpc", cluster.grpc)
+        start_router(cluster)
         first.until(lambda: self.kafka.committed(self.group, self.topic) == 3000)
 
         # The partitions that were paused when they left come back.
@@ -112,8 +118,12 @@ class Faults(PipelineTest):
         first.until(lambda: first.metric("lag_messages", "kafka") == 0 and first.get("/ready")[0] == 200)
 
     def test_a_dead_target_and_a_missing_database_lose_nothing_and_stop_no_other(self):
-        broker = Mosquitto(self)
-        connect = Connect(self, self.from_kafka(f'server = "127.0.0.1:{free_port()}"'), self.from_mqtt(broker))
+        cluster, broker = self.own_cluster(), Mosquitto(self)
+        cluster.end("router")
+        start_router(cluster)
+        self.database = unique("later")
+        dead = self.from_kafka(f'server = "127.0.0.1:{free_port()}"')
+        connect = Connect(self, dead, self.from_mqtt(broker), "--server", cluster.grpc)
         connect.logs("subscribed")
         self.kafka.send(self.topic, messages(range(1, 40)))
         broker.send("plant/1", messages(range(1, 40)))
@@ -157,7 +167,7 @@ class Faults(PipelineTest):
         self.assertRegex(connect.log(), "ERROR.*gap.*expired.*offset 10")
 
         self.group = unique("forgotten")
-        Connect(self, self.from_kafka()).logs("its offsets have expired")
+        Connect(self, self.from_kafka()).logs("offsets have expired")
 
     def test_a_broker_that_has_lost_the_session_is_reported(self):
         self.create()

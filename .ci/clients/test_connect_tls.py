@@ -29,11 +29,12 @@ class SecuredBrokers(PipelineTest):
 
     def from_mqtt(self, name, keys):
         source = f'[from.mqtt]\nurl = "mqtts://127.0.0.1:{self.port}"\ntopics = ["t"]\nclient_id = "{name}"\n'
-        return self.pipeline(name, f'{source}username = "ingest"\ncert = "client.crt"\nkey = "client.key"\n{keys}\n{self.target}')
+        client = 'username = "ingest"\ncert = "client.crt"\nkey = "client.key"\n'
+        return self.pipeline(name, f"{source}{client}{keys}\n{self.target}")
 
     def test_mosquitto(self):
         self.call("mosquitto_passwd", "-c", "-b", "passwords", "ingest", "correct horse")
-        files = {"password_file": "passwords", "certfile": "broker.crt", "keyfile": "broker.key", "cafile": "client.crt"}
+        files = dict(password_file="passwords", certfile="broker.crt", keyfile="broker.key", cafile="client.crt")
         settings = "".join(f"{key} {self.folder / file}\n" for key, file in files.items())
         broker = Mosquitto(self, f"listener {self.port} 127.0.0.1\nrequire_certificate true\n{settings}")
         os.environ["WRONG_PASSWORD"] = "wrong horse"

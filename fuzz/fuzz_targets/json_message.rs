@@ -4,8 +4,16 @@
 use meridian_tabular::{JsonDecoder, JsonMapping, JsonPath};
 use meridian_types::{FieldType, SeriesKey};
 
-const STARTS: [&str; 8] =
-    ["", "[{\"f\":1},", "{\"i\":", "{\"s\":\"", "{\"f\":1,\"t\":", "{\"f\":1,\"t\":\"", "{\"f\":1,\"g\":", "{\"n\":[{\"v\":"];
+const STARTS: [&str; 8] = [
+    "",
+    r#"[{"f":1},"#,
+    r#"{"i":"#,
+    r#"{"s":""#,
+    r#"{"f":1,"t":"#,
+    r#"{"f":1,"t":""#,
+    r#"{"f":1,"g":"#,
+    r#"{"n":[{"v":"#,
+];
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let Some((choice, rest)) = bytes.split_first() else { return };

@@ -75,7 +75,8 @@ impl IngestSettings {
 
     /// True if both would connect to an MQTT broker as the same client.
     pub(crate) fn shares_session_with(&self, other: &Self) -> bool {
-        matches!((&self.source.broker, &other.source.broker), (Broker::Mqtt(one), Broker::Mqtt(two)) if one.is_same_client(two))
+        let brokers = (&self.source.broker, &other.source.broker);
+        matches!(brokers, (Broker::Mqtt(one), Broker::Mqtt(two)) if one.is_same_client(two))
     }
 }
 
@@ -145,7 +146,9 @@ pub(crate) async fn dry_run(settings: IngestSettings, rows: u64, context: &Pipel
     let IngestSettings { source: BrokerSettings { broker, options }, maker, .. } = settings;
     match broker {
         Broker::Kafka(kafka) => tokio::select! {
-            source = KafkaSource::peek(&kafka, options.bytes_max, context) => print(source?, &maker, rows, context).await,
+            source = KafkaSource::peek(&kafka, options.bytes_max, context) => {
+                print(source?, &maker, rows, context).await
+            }
             () = context.stopped() => Ok(()),
         },
         Broker::Mqtt(mqtt) => print(MqttSource::peek(mqtt, options.bytes_max, context)?, &maker, rows, context).await,

@@ -1,5 +1,5 @@
-//! Rejected messages and rows. Each is logged and counted. With `[rejected]` it is also published at the source's broker,
-//! before the message that it came from is acknowledged.
+//! Rejected messages and rows. Each is logged and counted. With `[rejected]` it is also published at the source's
+//! broker, before the message that it came from is acknowledged.
 
 use base64::Engine as _;
 use meridian_types::Failure;

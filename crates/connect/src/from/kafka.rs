@@ -254,11 +254,8 @@ fn is_final(error: &KafkaError, was_accepted: bool) -> bool {
 }
 
 fn is_denial(error: &KafkaError) -> bool {
-    use RDKafkaErrorCode::{GroupAuthorizationFailed, SaslAuthenticationFailed, TopicAuthorizationFailed};
-    matches!(
-        error.rdkafka_error_code(),
-        Some(GroupAuthorizationFailed | TopicAuthorizationFailed | SaslAuthenticationFailed)
-    )
+    use RDKafkaErrorCode::{Authentication, GroupAuthorizationFailed, TopicAuthorizationFailed};
+    matches!(error.rdkafka_error_code(), Some(Authentication | GroupAuthorizationFailed | TopicAuthorizationFailed))
 }
 
 /// Makes the failure for settings that librdkafka does not take.

@@ -42,7 +42,8 @@ fn elements_are_checked_and_completed_one_by_one() {
         r#"check "range" failed <- {"v":101}"#,
         r#"check "range" failed: the row has no "v" <- {"q":1}"#,
         r#"set "a" gives inf <- {"v":1,"q":0}"#,
-        r#"the time would be 1970-01-21T10:53:45.6Z, and seems to be in seconds: set time_unit = "s" <- {"v":1,"t":1767225600}"#,
+        "the time would be 1970-01-21T10:53:45.6Z, and seems to be in seconds: set time_unit = \"s\" <- \
+         {\"v\":1,\"t\":1767225600}",
     ];
     assert_eq!(found, expected);
 }

@@ -1,5 +1,5 @@
-//! One Flux expression over the row `r`, for programs that check rows or compute fields outside of a query. It is parsed
-//! once, and evaluated for each row.
+//! One Flux expression over the row `r`, for programs that check rows or compute fields outside of a query. It is
+//! parsed once, and evaluated for each row.
 
 use std::sync::Arc;
 

@@ -94,7 +94,7 @@ proptest! {
 
     #[test]
     fn a_damaged_message_gives_rows_only_if_it_is_json(edits: Vec<(prop::sample::Index, u8)>, count in 0_usize..4) {
-        let mut message = br#"[{"t":"2026-01-01T00:00:00Z","f":1.5e3,"i":-2,"city":"a\n","list":[0,{"v":1}]}]"#.to_vec();
+        let mut message = br#"[{"t":"2026-01-01T00:00Z","f":1.5e3,"i":-2,"city":"a\n","list":[0,{"v":1}]}]"#.to_vec();
         for (at, byte) in edits.into_iter().take(count) {
             *at.get_mut(&mut message) = byte;
         }

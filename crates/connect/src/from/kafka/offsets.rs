@@ -95,7 +95,7 @@ pub(super) fn warn_of_late_starts(consumer: &GroupConsumer, partitions: &TopicPa
         Ok(starts) if starts.is_empty() => {}
         Ok(starts) => tracing::warn!(
             starts = starts.join(", "),
-            "the group is new or its offsets have expired, and earlier messages have expired: unless it is new, that is a gap"
+            "earlier messages are gone: that is a gap, unless the group is new and not one whose offsets have expired"
         ),
         Err(error) => tracing::warn!(%error, "cannot tell if the offsets of the group have expired"),
     }

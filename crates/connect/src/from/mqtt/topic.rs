@@ -107,7 +107,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_pattern_matches_as_in_the_library(text in "((a|b|\\+|)/){0,3}(a|\\+|#|\\{t\\})", topic in "([ab]?/){0,3}[ab]") {
+        fn a_pattern_matches_as_in_the_library(
+            text in "((a|b|\\+|)/){0,3}(a|\\+|#|\\{t\\})",
+            topic in "([ab]?/){0,3}[ab]",
+        ) {
             let pattern = TopicPattern::parse(&text).expect("a pattern");
             prop_assert_eq!(pattern.tags_of(&topic).is_some(), rumqttc::matches(&topic, &pattern.filter()));
         }
