@@ -65,6 +65,7 @@ class OpenApi(unittest.TestCase):
         buckets = json.loads(self.cluster.request("root", "GET", "/api/v2/buckets").text)["buckets"]
         ids = {bucket["name"]: bucket["id"] for bucket in buckets}
         self.values = {"db": "demo", "id": ids["doomed"], "bucketID": ids["demo"], "path": "index.html"}
+        self.values["follow"] = "false"
 
     def examples(self, operation, place):
         """Returns a value for each parameter of the path or the query."""
@@ -77,7 +78,7 @@ class OpenApi(unittest.TestCase):
     def least_query(self, name):
         """Returns the required parameters, and those that name the database."""
         operation = self.operations[name]
-        needed = {"db", "bucket", *(one["name"] for one in operation["parameters"] if one["required"])}
+        needed = {"db", "bucket", "follow", *(one["name"] for one in operation["parameters"] if one["required"])}
         needed.update(bodies(operation).get(FORM, {}).get("schema", {}).get("required", []))
         return {key: value for key, value in self.examples(operation, "query").items() if key in needed}
 
@@ -168,7 +169,9 @@ class OpenApi(unittest.TestCase):
         reports = {"Meridian-Staleness", "Meridian-Session"}
         for name, operation in self.operations.items():
             with self.subTest(name):
-                response = self.succeed(name, headers={"Meridian-Max-Staleness": "0s", "Meridian-Session": "new"})
+                headers = {"Meridian-Max-Staleness": "0s", "Meridian-Session": "new"}
+                response = self.call(name, headers=headers)
+                self.assertEqual(response.ok, name != "get_changes", response.text)
                 documented = reports & set(operation["responses"][str(response.status_code)].get("headers", []))
                 self.assertEqual({header for header in reports if header in response.headers}, documented)
 

@@ -23,6 +23,7 @@ ROUTES = {
     ("GET", "/api/status"): ("root", "", ""),
     ("GET", "/api/databases"): ("other", "", ""),
     ("GET", "/api/cardinality"): ("read", "?db=a", ""),
+    ("GET", "/api/changes"): ("read", "?db=a&follow=false", ""),
     ("GET", "/api/v2/orgs"): ("other", "", ""),
     ("GET", "/api/v2/buckets"): ("other", "", ""),
     ("GET", "/api/v2/buckets/{id}"): ("read", "", ""),
@@ -56,7 +57,7 @@ METRICS_ROUTES = {
 ROUTES |= METRICS_ROUTES
 ROUTES |= {(method, "/prometheus/{database}" + path): route for (method, path), route in METRICS_ROUTES.items()}
 ROUTES |= {("POST", f"/api/v1/prom/{role}"): (role, "?db=a", SNAPPY) for role in ["read", "write"]}
-DATA = {"Ask": "read", "Query": "read", "Schema": "read", "Count": "read"}
+DATA = {"Ask": "read", "Query": "read", "Schema": "read", "Count": "read", "Changes": "read"}
 DATA |= {"Write": "write", "WriteFrames": "write", "Delete": "delete"}
 FOR_CLIENTS = """AlterDatabase ApplyPlacement ChangePolicy CreateDatabase CreateToken DrainNode DropDatabase
     DropPlacement ExplainShard ListDatabases ListMoves ListPlacements MoveReplica PlanMoves RaiseVersion RemoveNodes
@@ -145,6 +146,7 @@ class Roles(unittest.TestCase):
             "Query": messages.Select(database="a", measurement="m", fields=["v"], range={"start": 0, "end": 9}),
             "Schema": messages.SchemaRequest(database="a"),
             "Count": messages.CountRequest(database="a", measurement="m", range={"start": 0, "end": 9}),
+            "Changes": messages.ChangesRequest(database="a", follow=False),
             "Write": messages.WriteRequest(database="a", rows=[row]),
             "WriteFrames": messages.FrameRequest(database="a", request={"session": {"birth": 1}, "seq": 1}),
             "Delete": messages.DeleteRequest(database="a", measurement="gone", range={"start": 0, "end": 9}),
@@ -284,7 +286,7 @@ class Roles(unittest.TestCase):
         requests += [("POST", "/api/v2/delete?bucket={}", ALL_TIME), ("GET", "/api/v2/buckets?name={}&org=o", "")]
         requests += [("GET", "/query?db={}&q=SELECT+*+FROM+m", ""), ("POST", "/query?db={}&q=DELETE+FROM+m", "")]
         requests += [("GET", "/prometheus/{}/api/v1/" + name, "") for name in ["query?query=m_v", "labels", "rules"]]
-        requests += [("GET", "/api/cardinality?db={}", "")]
+        requests += [("GET", "/api/cardinality?db={}", ""), ("GET", "/api/changes?db={}", "")]
         for (method, target, body), encoding in itertools.product(requests, ["identity", "gzip"]):
             hidden, absent = (
                 self.cluster.request("other", method, target.format(name), body, content_encoding=encoding)

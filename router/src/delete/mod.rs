@@ -31,7 +31,10 @@ const NAME_BYTES_MAX: usize = 512;
 /// Describes the rows of a delete, for the audit log.
 fn described(database: &str, selection: &Selection) -> String {
     let measurement = selection.measurement.as_ref().map(|name| format!(", measurement {name:?}")).unwrap_or_default();
-    let conditions = selection.matchers.iter().map(|one| format!(", {}{}{:?}", one.tag(), one.op(), one.value()));
+    let conditions = selection.matchers.iter().map(|one| match one.texts() {
+        Some(texts) if texts.len() != 1 => format!(", {} in {texts:?}", one.tag()),
+        _ => format!(", {}{}{:?}", one.tag(), one.op(), one.value()),
+    });
     let (start, end) = (selection.range.start(), selection.range.end());
     format!("{database}{measurement}, from {start} to {end}{}", conditions.collect::<String>())
 }
@@ -161,5 +164,21 @@ impl RouterState {
             RequestIds::IdempotencyKey(session) => delete(RequestId { session, seq: 0 }, 0).await,
             RequestIds::Client { request, pending_from } => delete(request, pending_from).await,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_query::{MatchOp, Matcher};
+    use meridian_types::TimeRange;
+
+    use super::*;
+
+    #[test]
+    fn the_audit_log_names_each_value_of_a_list() {
+        let matchers = [Matcher::among("city", &["rome", "oslo"]), Matcher::new("site", MatchOp::NotEq, "a")];
+        let selection = Selection::builder(TimeRange::ALL).matchers(matchers.map(Result::unwrap)).build().unwrap();
+        let text = described("plant", &selection);
+        assert!(text.ends_with(r#", city in ["oslo", "rome"], site!="a""#), "{text}");
     }
 }
