@@ -1,10 +1,11 @@
 //! Generates the wire types from `meridian/v1/*.proto` without an installed protoc.
 
-const FILES: [&str; 8] = [
+const FILES: [&str; 9] = [
     "meridian/v1/types.proto",
     "meridian/v1/access.proto",
     "meridian/v1/data.proto",
     "meridian/v1/shard_changes.proto",
+    "meridian/v1/continuous.proto",
     "meridian/v1/shards.proto",
     "meridian/v1/admin.proto",
     "meridian/v1/peer.proto",

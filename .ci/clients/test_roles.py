@@ -69,7 +69,7 @@ ADMIN |= {name: {"admin"} for name in ["InitCluster", "InitWithToken", "Checksum
 ADMIN |= {name: {"admin", "r1"} for name in ["NodeStatus", "ClusterStatus"]}
 # The same for the other services, and for methods that differ from their service.
 SERVICES = {"Shards": {"r1"}, "Backups": {"r1"}, "Backups/StepRecovery": set(), "Peer": set(), "Data": set()}
-SERVICES |= {"Shards/Seal": set()}
+SERVICES |= {"Shards/Seal": set(), "ContinuousQueries": {"r1"}}
 # An empty message would turn authentication off.
 ENABLED = b"\x08\x01"
 
@@ -197,6 +197,20 @@ class Roles(unittest.TestCase):
             answer = json.loads(self.cluster.request(token, "GET", "/prometheus/hidden/api/v1/labels").text)
             self.assertEqual((answer["status"], answer["errorType"]), ("error", error_type))
 
+    def test_into_needs_both_roles_and_continuous_queries_are_listed_to_readers(self):
+        cluster = self.cluster
+        cluster.influxql("root", "CREATE DATABASE rollups")
+        self.addCleanup(cluster.influxql, "root", "DROP DATABASE rollups")
+        cluster.create_token("copier", "--read", "a", "--write", "rollups")
+        for token, status in {"copier": 200, "read": 403, "write": 403}.items():
+            self.assertEqual(cluster.influxql(token, "SELECT v INTO rollups..copy FROM m", "a").status, status, token)
+        select = "SELECT max(v) INTO hourly FROM a..m GROUP BY time(1h)"
+        create = f"CREATE CONTINUOUS QUERY hourly ON rollups BEGIN {select} END"
+        self.assertEqual([cluster.influxql(token, create).status for token in ["copier", "root"]], [403, 200])
+        for token, is_listed in {"root": True, "copier": False, "read": False}.items():
+            self.assertEqual("hourly" in cluster.influxql(token, "SHOW CONTINUOUS QUERIES").text, is_listed, token)
+        wait_until(lambda: '"values"' in cluster.influxql("root", "SELECT * FROM hourly", "rollups").text, "a rollup")
+
     def test_each_method_of_a_node(self):
         cluster = self.cluster
         cluster.cli("cert", "create-ca", "--out", "foreign-ca")
@@ -237,12 +251,14 @@ class Roles(unittest.TestCase):
             "ALTER RETENTION POLICY week ON a DEFAULT",
             "CREATE RETENTION POLICY x ON a DURATION 1d REPLICATION 1",
         ]
+        hourly = "CREATE CONTINUOUS QUERY q ON a BEGIN SELECT max(v) INTO copy FROM m GROUP BY time(1h) END"
+        changes += ["SELECT * INTO copy FROM m", "SELECT * INTO absent..copy FROM absent_rows"]
+        changes += [hourly, "DROP CONTINUOUS QUERY q ON a"]
         for text in [read.format(name) for read in reads for name in ["hidden", "absent"]] + changes:
             with self.subTest(text):
                 answer = cluster.influxql("read", text, "a")
                 self.assertEqual(answer.status, 403, answer.text)
                 self.assertEqual(cluster.attempt_as("read", "query", "--db", "a", "--influxql", text).returncode, 5)
-        self.assertIn("error", cluster.influxql("read", "SELECT * INTO copy FROM m", "a").text)
 
         ids = self.buckets("root")
         own = 'from(bucket: "a") |> range(start: 0)'

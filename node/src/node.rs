@@ -28,7 +28,7 @@ use crate::memory::MemoryPressure;
 use crate::meta::Meta;
 use crate::metrics::{Metrics, NodeCollector, ScanMetrics};
 use crate::scan_memory::ScanMemory;
-use crate::service::Batcher;
+use crate::service::{Batcher, ContinuousLease};
 use crate::shard::{Reply, Shard, ShardCommand, ShardVersions};
 
 /// Handle that the services share once the node belongs to a cluster. Clones are the same node.
@@ -78,6 +78,7 @@ pub(crate) struct NodeParts {
     /// Sizes and write rates that the nodes have reported to this one.
     pub(crate) usage: Arc<UsageReports>,
     pub(crate) backups: BackupState,
+    pub(crate) continuous_lease: ContinuousLease,
     /// Longest time partition of a block.
     pub(crate) partition_max: std::time::Duration,
     /// First local fault that was found outside of Raft.
@@ -148,6 +149,7 @@ impl Node {
             silence: Arc::default(),
             raft: storage.groups.clone(),
             backups: BackupState::default(),
+            continuous_lease: ContinuousLease::default(),
             partition_max: storage.settings.partition_max,
             halted: Sender::new(None),
             client,

@@ -3,6 +3,7 @@
 
 mod access;
 mod answer;
+mod continuous;
 mod convert;
 mod policies;
 mod reads;

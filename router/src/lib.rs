@@ -11,6 +11,7 @@ mod auth; // who may do what
 mod buffers; // buffers of large request bodies
 mod changes; // the change feed
 mod consistency; // bounded staleness and sessions
+mod continuous; // continuous queries
 mod database_limits; // points and queries of each database
 mod databases; // lists and changes of databases
 mod delete; // deletes, in all shards
@@ -168,6 +169,7 @@ async fn run_router(env: Env, config: Config, started: Started<'_>, stop: BoxFut
             served = async { tokio::try_join!(http, grpc) } => served.map(drop),
             never = router.keep_tokens_current() => match never {},
             never = router.warn_of_unknown_region() => match never {},
+            never = router.run_continuous_queries() => match never {},
             never = router.series_cache.evict_idle_forever(&router.env) => match never {},
         }
     };

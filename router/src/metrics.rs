@@ -11,6 +11,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
 use crate::consistency::RequestConsistency;
+use crate::continuous::ContinuousMetrics;
 
 type Labels = [(&'static str, &'static str); 2];
 
@@ -30,6 +31,7 @@ pub(crate) struct Metrics {
     pub(crate) feeds: Gauge,
     pub(crate) node_status_calls: Counter,
     pub(crate) queries_queued: Gauge,
+    pub(crate) continuous: ContinuousMetrics,
     write_seconds: Histogram,
     query_seconds: Histogram,
     staleness_seconds: Histogram,
@@ -64,6 +66,7 @@ impl Default for Metrics {
             feeds: Gauge::default(),
             node_status_calls: Counter::default(),
             queries_queued: Gauge::default(),
+            continuous: ContinuousMetrics::default(),
             write_seconds: seconds(),
             query_seconds: seconds(),
             staleness_seconds: Histogram::new(exponential_buckets(0.125, 2.0, 14)),
@@ -80,6 +83,7 @@ impl Default for Metrics {
 impl Metrics {
     fn register(&mut self) {
         let registry = &mut self.registry;
+        self.continuous.register(registry);
         registry.register("requests", "Requests by endpoint and outcome", self.requests.clone());
         registry.register("points_written", "Field values acknowledged", self.points_written.clone());
         let replaced = "Field values acknowledged that a later row of their request replaced";

@@ -10,6 +10,7 @@ mod backups;
 mod changes;
 mod cluster;
 mod conflicts;
+mod continuous;
 mod count;
 mod credentials;
 mod delete;

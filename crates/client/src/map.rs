@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use meridian_proto::{ConvertError, limits_from_wire, policies_from_wire, v1};
 use meridian_types::{
-    Authentication, ClusterVersion, DatabaseId, DatabaseLimits, Duration, Epoch, EpochId, FieldType, Incarnation,
-    NodeId, Policies, ReplicaId, SeriesKey, ShardId, Slot, SlotTable, TimeRange, Timestamp, slot_of,
+    Authentication, ClusterVersion, ContinuousDefinition, ContinuousQueryId, DatabaseId, DatabaseLimits, Duration,
+    Epoch, EpochId, FieldType, Incarnation, NodeId, Policies, ReplicaId, SeriesKey, ShardId, Slot, SlotTable,
+    TimeRange, Timestamp, slot_of,
 };
 
 /// Region and addresses of a node. Each address is `host:port`.
@@ -107,6 +108,7 @@ pub struct Map {
     policies: Arc<Policies>,
     limits: Arc<BTreeMap<String, DatabaseLimits>>,
     authentication: Arc<Authentication>,
+    continuous_queries: Arc<BTreeMap<ContinuousQueryId, ContinuousDefinition>>,
     /// Shards by id, also those of resizes that are not published.
     pub shards: Arc<BTreeMap<ShardId, Shard>>,
     readers: Arc<BTreeMap<ShardId, BTreeMap<ReplicaId, NodeId>>>,
@@ -148,6 +150,12 @@ impl Map {
     #[doc(hidden)]
     pub fn authentication(&self) -> &Authentication {
         &self.authentication
+    }
+
+    /// Returns the continuous queries of all databases, oldest first.
+    #[doc(hidden)]
+    pub fn continuous_queries(&self) -> &Arc<BTreeMap<ContinuousQueryId, ContinuousDefinition>> {
+        &self.continuous_queries
     }
 
     /// True once the cluster has shards.
@@ -276,6 +284,9 @@ impl Map {
         if let Some(authentication) = update.authentication {
             map.authentication = Arc::new(authentication.try_into()?);
         }
+        if let Some(list) = update.continuous_queries {
+            map.continuous_queries = Arc::new(list.queries.into_iter().map(continuous_in).collect::<Result<_, _>>()?);
+        }
         if let Some(list) = update.fields {
             map.add_fields(list)?;
         }
@@ -336,6 +347,10 @@ fn shard_in(shard: v1::Shard) -> (ShardId, Shard) {
 
 fn replicas_in(replicas: &[v1::Replica]) -> BTreeMap<ReplicaId, NodeId> {
     replicas.iter().map(|replica| (ReplicaId(replica.id), NodeId(replica.node))).collect()
+}
+
+fn continuous_in(entry: v1::ContinuousQueryEntry) -> Result<(ContinuousQueryId, ContinuousDefinition), ConvertError> {
+    Ok((ContinuousQueryId(entry.id), entry.definition.ok_or(ConvertError::Missing("continuous query"))?.into()))
 }
 
 fn request_floor_in(epoch: &v1::Epoch) -> Option<(String, Timestamp)> {

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use meridian_env::{ChannelSettings, ConnectionCount, Env, NodeChannel, channel};
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::backups_client::BackupsClient;
+use meridian_proto::v1::continuous_queries_client::ContinuousQueriesClient;
 use meridian_proto::v1::shards_client::ShardsClient;
 use meridian_types::limits;
 use parking_lot::Mutex;
@@ -128,6 +129,10 @@ impl Channels {
     /// Returns a client that checks if a server answers.
     pub(crate) fn health(&self, address: &Arc<str>) -> HealthClient<NodeChannel> {
         HealthClient::new(self.channel(address, Traffic::Calls(0)))
+    }
+
+    pub(crate) fn continuous_queries(&self, address: &Arc<str>) -> ContinuousQueriesClient<NodeChannel> {
+        ContinuousQueriesClient::new(self.channel(address, Traffic::Calls(0)))
     }
 
     pub(crate) fn admin(&self, address: &Arc<str>) -> AdminClient<NodeChannel> {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_query::Plan;
-use meridian_types::{Access, Duration, Failure, FieldType, Policies};
+use meridian_types::{Access, ContinuousDefinition, Duration, Failure, FieldType, Policies};
 
 /// Fields of a measurement, with their types.
 pub type Fields = Arc<BTreeMap<String, FieldType>>;
@@ -74,6 +74,11 @@ pub trait Catalogue: std::fmt::Debug + Send + Sync {
 
     /// Returns the queries of this router, by id.
     fn running_queries(&self) -> Vec<RunningQuery> {
+        Vec::new()
+    }
+
+    /// Returns the continuous queries of the databases that the client may read, oldest first.
+    fn continuous_queries(&self) -> Vec<ContinuousDefinition> {
         Vec::new()
     }
 

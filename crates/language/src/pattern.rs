@@ -21,6 +21,8 @@ const LARGE_COST: usize = 8 << 20;
 /// A pattern that matches any part of a text.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern {
+    /// As it was written.
+    source: String,
     /// In the syntax of the `regex` crate.
     text: String,
     /// The texts of a list between `^` and `$`, as dashboards write it. The index answers it without a pattern.
@@ -32,10 +34,11 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    pub(crate) fn new(text: &str) -> Result<Self> {
-        let text = go_syntax::translate(text);
+    pub(crate) fn new(source: &str) -> Result<Self> {
+        let text = go_syntax::translate(source);
         if let Some(list) = anchored_list(&text) {
             return Ok(Self {
+                source: source.to_owned(),
                 list: Some(list),
                 regex: OnceLock::new(),
                 cost: 2 * SMALL_BYTES_MAX + 8 * text.len(),
@@ -55,7 +58,7 @@ impl Pattern {
             small => (small, 2 * SMALL_BYTES_MAX),
         };
         let regex = regex.map_err(|error| Fault::new(format!("the pattern cannot be used: {error}")))?;
-        Ok(Self { text, list: None, regex: regex.into(), cost })
+        Ok(Self { source: source.to_owned(), text, list: None, regex: regex.into(), cost })
     }
 
     /// Compiles a pattern, and counts it against a budget.
@@ -67,6 +70,10 @@ impl Pattern {
     /// Counts the pattern against a budget.
     pub(crate) fn hold(&self, budget: &mut Budget) -> Result<()> {
         hold_pattern(self.cost, budget)
+    }
+
+    pub(crate) fn source(&self) -> &str {
+        &self.source
     }
 
     pub(crate) fn is_match(&self, text: &str) -> bool {

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use meridian_query::{RowBatch, Selection, StepQuery, StepSeries};
-use meridian_types::{Failure, PolicyChange};
+use meridian_types::{Failure, PolicyChange, Value};
 
 use crate::catalogue::{Leaf, NamesLeaf};
+use crate::influxql::ContinuousQuery;
 
 /// Size from which a part of an answer is sent.
 pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 10;
@@ -58,6 +59,47 @@ pub enum Change {
     KillQuery(u64),
     /// Deletes rows. Each selection is checked, and comes with the name of its stored database.
     Delete(Vec<(String, Selection)>),
+    /// Stores a batch of the rows of `SELECT … INTO`. A statement may ask for many.
+    Write {
+        /// The retention policy, as `database/policy`.
+        database: String,
+        /// The rows, of which there is at least one.
+        rows: Vec<OutputRow>,
+    },
+    /// Creates a continuous query, unless it exists just so. It is not compared with the others yet.
+    CreateContinuous(Box<ContinuousQuery>),
+    /// Drops a continuous query, if it exists.
+    DropContinuous {
+        /// Name of its database.
+        database: String,
+        /// Name of the query.
+        name: String,
+    },
+}
+
+/// A row that a query writes.
+#[derive(Clone, PartialEq, Debug)]
+pub struct OutputRow {
+    /// Name of the measurement.
+    pub measurement: Arc<str>,
+    /// Names and values of the tags, of which none is empty.
+    pub tags: Vec<(Arc<str>, Arc<str>)>,
+    /// Nanoseconds since 1970.
+    pub time: i64,
+    /// Names and values of the fields, of which there is at least one.
+    pub fields: Vec<(Arc<str>, Value)>,
+}
+
+impl OutputRow {
+    /// Returns about how many bytes the row takes in a request.
+    pub fn bytes(&self) -> usize {
+        let tags = self.tags.iter().map(|(name, value)| name.len() + value.len());
+        let fields = self.fields.iter().map(|(name, value)| match value {
+            Value::Str(text) => name.len() + text.len(),
+            _ => name.len() + size_of::<f64>(),
+        });
+        size_of_val(&self.time) + self.measurement.len() + tags.chain(fields).sum::<usize>()
+    }
 }
 
 /// A query that is being answered. Pure: reads no clock and waits for nothing.
@@ -75,6 +117,9 @@ pub trait QueryRun: Send {
 
     /// Takes the lists that were asked for, in that order. Each is sorted, and has no name twice.
     fn names(&mut self, names: Vec<Vec<String>>) -> Result<(), Failure>;
+
+    /// Takes the number of rows that the last [`Change::Write`] has not stored, and the reason for the first of them.
+    fn rows_refused(&mut self, _rows: u64, _reason: String) {}
 
     /// Takes the failure of the last request. Returns it if the whole query has failed.
     fn failed(&mut self, failure: Failure) -> Result<(), Failure> {

@@ -103,6 +103,7 @@ impl Catalogue {
             Command::ExpireEpoch { epoch, now } => self.expire_epoch(*epoch, *now),
             Command::MoveReader { shard, from, to } => self.move_reader(*shard, *from, *to),
             Command::ConfirmReader(shard, replica) => Ok(self.confirm_reader(*shard, *replica)),
+            Command::Continuous(change) => self.change_continuous(change),
         }
     }
 

@@ -9,6 +9,7 @@ use meridian_types::{
 use serde::{Deserialize, Serialize};
 
 use crate::command::{ClusterId, Location, NodeSpec};
+use crate::continuous::ContinuousQueries;
 use crate::database_limits::LimitRecord;
 use crate::departures::Departure;
 use crate::drains::Drain;
@@ -179,6 +180,8 @@ pub struct Catalogue {
     pub(crate) last_backup: Option<Timestamp>,
     pub(crate) readers: Readers,
     pub(crate) resizes: Resizes,
+    pub(crate) continuous: ContinuousQueries,
+    pub(crate) continuous_progress: Vec<u8>,
     /// Sections that the store does not have yet. Not part of the replicated state.
     pub(crate) changed: BTreeSet<Section>,
 }
@@ -221,6 +224,8 @@ impl Default for Catalogue {
             last_backup: None,
             readers: Readers::default(),
             resizes: Resizes::default(),
+            continuous: ContinuousQueries::default(),
+            continuous_progress: Vec::new(),
             changed: Section::FIXED.into(),
         }
     }

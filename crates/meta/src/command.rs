@@ -9,6 +9,7 @@ use meridian_types::{
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{self, DecodeError};
+use crate::continuous::ContinuousChange;
 use crate::database_limits::LimitsChange;
 use crate::departures::Departure;
 use crate::moves::{MoveReason, MoveStep};
@@ -354,6 +355,8 @@ pub enum Command {
     },
     /// Confirms that a reader has caught up, and removes the one that it replaces. Idempotent.
     ConfirmReader(ShardId, ReplicaId),
+    /// Creates or drops a continuous query, or saves the progress of all.
+    Continuous(ContinuousChange),
 }
 
 impl Command {
@@ -399,7 +402,8 @@ impl Command {
             | Self::StepResize { .. }
             | Self::ExpireEpoch { .. }
             | Self::MoveReader { .. }
-            | Self::ConfirmReader(..) => ClusterVersion::V0_3,
+            | Self::ConfirmReader(..)
+            | Self::Continuous(_) => ClusterVersion::V0_3,
         }
     }
 

@@ -8,6 +8,7 @@ mod apply; // applies commands to the catalogue
 mod catalogue; // the state, and how it is read
 mod codec; // version byte and postcard
 mod command; // commands in the log
+mod continuous; // continuous queries, and their progress
 mod database_limits; // limits of databases
 mod departures; // nodes that leave the cluster
 mod drains; // nodes that should lead nothing
@@ -32,6 +33,7 @@ mod tokens; // tokens, and the switch that enforces them
 pub use catalogue::{Catalogue, Database, Dropped, Formation, Placement, Replica, Shard};
 pub use codec::DecodeError;
 pub use command::{ClusterId, Command, Location, NodeSpec};
+pub use continuous::{ContinuousChange, ContinuousRefusal};
 pub use database_limits::{LimitRecord, LimitsChange};
 pub use departures::Departure;
 pub use drains::Drain;

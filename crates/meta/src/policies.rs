@@ -78,6 +78,7 @@ impl Catalogue {
                 self.changed.insert(Section::Limits);
             }
             ids.iter().for_each(|id| self.remove_database(*id));
+            self.drop_continuous(|query| query.database == name);
         } else {
             let stored = self.database(name).ok_or_else(|| Refused::NoDatabase(name.to_owned()))?.name.clone();
             ids.extend(self.drop_policy(&stored));

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::catalogue::Database;
 use crate::codec::{self, DecodeError};
 use crate::command::ClusterId;
+use crate::continuous::ContinuousRefusal;
 use crate::moves::{Move, MovePhase};
 use crate::placement::Shortage;
 
@@ -427,6 +428,9 @@ pub enum Refused {
         /// The node.
         node: NodeId,
     },
+    /// A continuous query that cannot be created.
+    #[error("{0}")]
+    Continuous(ContinuousRefusal),
 }
 
 impl From<Refused> for Failure {
@@ -442,6 +446,7 @@ impl Refused {
             Self::NotInitialised | Self::NotFormed { .. } | Self::Unformed(_) | Self::Moves { .. } => Code::NotReady,
             Self::AlreadyInitialised(_) => Code::ClusterExists,
             Self::Policy(error) => error.code(),
+            Self::Continuous(refusal) => refusal.code(),
             Self::Dropping(_) => Code::NotReady,
             Self::Restoring(_) | Self::RestoreEnded => Code::Restoring,
             Self::DatabaseCount(_) => Code::OverLimit,

@@ -6,7 +6,7 @@ mod placements; // stages, starts and publishes the shards of a full restore
 
 use std::collections::BTreeMap;
 
-use meridian_types::{DatabaseId, FieldType, RestoreId, ShardId, Timestamp, Token, TokenHash};
+use meridian_types::{ContinuousDefinition, DatabaseId, FieldType, RestoreId, ShardId, Timestamp, Token, TokenHash};
 use serde::{Deserialize, Serialize};
 
 use self::placements::StagedPlacement;
@@ -53,6 +53,8 @@ pub enum RestoreStage {
     Start(BTreeMap<DatabaseId, Timestamp>),
     /// The next epoch of a placement, whose shards get ids and replicas, and do not run yet.
     Epoch(String, SavedEpoch),
+    /// A continuous query of a staged database. It starts without progress.
+    ContinuousQuery(ContinuousDefinition),
 }
 
 impl RestoreStage {
@@ -82,6 +84,7 @@ pub struct PendingRestore {
     pub is_started: bool,
     placements: BTreeMap<String, StagedPlacement>,
     tokens: BTreeMap<TokenHash, Token>,
+    continuous_queries: Vec<ContinuousDefinition>,
 }
 
 impl PendingRestore {
@@ -186,6 +189,8 @@ impl Catalogue {
                     known.entry(measurement.clone()).or_default().insert(field.clone(), *field_type);
                 }
             }
+            RestoreStage::ContinuousQuery(query) if restore.continuous_queries.contains(query) => {}
+            RestoreStage::ContinuousQuery(query) => restore.continuous_queries.push(query.clone()),
             _ if restore.name.is_some() => return Err(malformed("only a full restore has this step")),
             RestoreStage::SkipIdsBelow(id) => self.counters.next_database = self.counters.next_database.max(id.0),
             RestoreStage::Placement(placement) => self.stage_placement(restore, placement)?,
@@ -212,7 +217,7 @@ impl Catalogue {
                 Err(refused) => return Err(refused),
             }
         }
-        Ok(())
+        restore.continuous_queries.iter().try_for_each(|query| self.create_continuous(query))
     }
 
     fn abort_restore(&mut self, id: RestoreId) {

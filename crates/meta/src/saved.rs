@@ -99,6 +99,7 @@ impl Catalogue {
     pub fn encode_for_backup(mut self) -> Vec<u8> {
         self.counters.version = 0;
         self.last_backup = None;
+        self.continuous_progress.clear();
         // They name versions.
         self.drains.clear();
         self.encode()

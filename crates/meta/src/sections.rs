@@ -46,6 +46,8 @@ pub(crate) enum Section {
     LastBackup,
     Readers,
     Resizes,
+    ContinuousQueries,
+    ContinuousProgress,
     Field(u64),
 }
 
@@ -63,7 +65,7 @@ impl Section {
     ];
 
     /// Sections that are missing while they are empty. The first version does not know them.
-    const LATER: [Self; 19] = [
+    const LATER: [Self; 21] = [
         Self::KeptFrom,
         Self::Versions,
         Self::Locations,
@@ -83,6 +85,8 @@ impl Section {
         Self::LastBackup,
         Self::Readers,
         Self::Resizes,
+        Self::ContinuousQueries,
+        Self::ContinuousProgress,
     ];
 
     /// Returns the key of the section. Stored: never rename.
@@ -115,6 +119,8 @@ impl Section {
             Self::LastBackup => b"last-backup".to_vec(),
             Self::Readers => b"readers".to_vec(),
             Self::Resizes => b"resizes".to_vec(),
+            Self::ContinuousQueries => b"continuous-queries".to_vec(),
+            Self::ContinuousProgress => b"continuous-progress".to_vec(),
             Self::Field(seq) => format!("field/{seq:016x}").into_bytes(),
         }
     }
@@ -182,6 +188,8 @@ impl Catalogue {
             last_backup: take_later(&mut rest, Section::LastBackup)?,
             readers: take_later(&mut rest, Section::Readers)?,
             resizes: take_later(&mut rest, Section::Resizes)?,
+            continuous: take_later(&mut rest, Section::ContinuousQueries)?,
+            continuous_progress: take_later(&mut rest, Section::ContinuousProgress)?,
             changed: BTreeSet::new(),
         };
         let mut records = Vec::new();
@@ -246,6 +254,10 @@ impl Catalogue {
             Section::Readers => codec::encode(&self.readers),
             Section::Resizes if self.resizes == Default::default() => return None,
             Section::Resizes => codec::encode(&self.resizes),
+            Section::ContinuousQueries if self.continuous == Default::default() => return None,
+            Section::ContinuousQueries => codec::encode(&self.continuous),
+            Section::ContinuousProgress if self.continuous_progress.is_empty() => return None,
+            Section::ContinuousProgress => codec::encode(&self.continuous_progress),
             Section::Field(seq) => codec::encode(self.fields.get(seq)?),
         })
     }
@@ -291,6 +303,7 @@ impl Catalogue {
         ensure(self.epochs.values().all(|e| e.table.shards().iter().all(known)), "a slot's owner is unknown")?;
         self.wrong_resize()
             .or_else(|| self.wrong_reader())
+            .or_else(|| self.wrong_continuous())
             .map_or(Ok(()), |wrong| Err(DecodeError::Inconsistent(wrong)))?;
         ensure(self.fields.len() as u64 == fields, "field records are missing")?;
         ensure(self.fields.since(next_field).next().is_none(), "a field number was never given")?;

@@ -37,6 +37,8 @@ id!(/// Generation of a shard's data. Starts at 1, and rises when the shard is r
     Incarnation(u32), "i");
 id!(/// One run of `meridian backup restore`. Drawn at random by the command.
     RestoreId(u64), "");
+id!(/// A continuous query. Assigned by the meta log from 1 on, and never reused.
+    ContinuousQueryId(u64), "q");
 id!(/// One version of the table that maps slots to shards.
     EpochId(u32), "e");
 id!(/// Position in one group's Raft log. The first entry has index 0, as openraft counts.

@@ -4,6 +4,7 @@
 //! crate of the workspace.
 
 mod access;
+mod continuous;
 mod database_limits;
 mod dictionary;
 mod failure;
@@ -22,12 +23,13 @@ mod value;
 mod version;
 
 pub use access::{ALL_DATABASES, Access, Authentication, CertificateRole, Roles, Token, TokenHash};
+pub use continuous::ContinuousDefinition;
 pub use database_limits::DatabaseLimits;
 pub use dictionary::{Dictionary, DictionaryCode};
 pub use failure::{Code, Failure, Kind};
 pub use ids::{
-    DatabaseId, EpochId, GroupId, Incarnation, LogIndex, LogPosition, MoveId, NodeId, ReplicaId, RestoreId,
-    SeriesNumber, ShardId, Slot,
+    ContinuousQueryId, DatabaseId, EpochId, GroupId, Incarnation, LogIndex, LogPosition, MoveId, NodeId, ReplicaId,
+    RestoreId, SeriesNumber, ShardId, Slot,
 };
 pub use map::{Map, MapHasher, Set};
 pub use mutant::Mutant;

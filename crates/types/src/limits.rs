@@ -33,6 +33,10 @@ pub const STRING_VALUE_BYTES_MAX: usize = 64 << 10;
 pub const FUTURE_DEFAULT_NANOS: i64 = 24 * 3_600 * 1_000_000_000;
 /// Databases of one cluster. Kept low because every router holds the whole catalogue.
 pub const DATABASES_MAX: usize = 1_000;
+/// Continuous queries of one cluster. Every router holds all of them, and one runs them.
+pub const CONTINUOUS_QUERIES_MAX: usize = 500;
+/// Statement of one continuous query, as `SHOW CONTINUOUS QUERIES` lists it.
+pub const CONTINUOUS_QUERY_BYTES_MAX: usize = 8 << 10;
 /// Tokens of one cluster. Every router holds all of them.
 pub const TOKENS_MAX: usize = 1_000;
 /// Database names in the roles of one token.
@@ -143,3 +147,7 @@ const _: () = assert!(
     "the slot tables, at three bytes a slot, leave a quarter of a message for the rest of the catalogue"
 );
 const _: () = assert!(SNAPSHOT_PART_BYTES_MAX < MESSAGE_BYTES_MAX);
+const _: () = assert!(
+    CONTINUOUS_QUERIES_MAX * 3 * CONTINUOUS_QUERY_BYTES_MAX < MESSAGE_BYTES_MAX,
+    "all continuous queries, each with its name beside its statement, fit a message"
+);

@@ -69,6 +69,12 @@ pub(super) fn epochs(catalogue: &Catalogue) -> v1::EpochList {
     v1::EpochList { epochs: catalogue.epochs().values().map(epoch).collect() }
 }
 
+pub(super) fn continuous_queries(catalogue: &Catalogue) -> v1::ContinuousQueryList {
+    let all = catalogue.continuous_queries().iter();
+    let queries = all.map(|(id, query)| v1::ContinuousQueryEntry { id: id.0, definition: Some(query.clone().into()) });
+    v1::ContinuousQueryList { queries: queries.collect() }
+}
+
 pub(super) fn field(record: &FieldRecord) -> v1::FieldEntry {
     v1::FieldEntry {
         database: record.database.0,

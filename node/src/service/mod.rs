@@ -7,6 +7,7 @@ mod backups;
 mod batcher;
 mod changes; // the change feed, and changed ranges
 mod commands; // requests as commands of the catalogue
+mod continuous; // continuous queries, and their lease
 mod convert;
 mod count;
 mod delete;
@@ -48,6 +49,7 @@ use tonic::{Request, Response, Status, Streaming};
 use self::proposal::FailureWithLeader;
 
 pub(crate) use batcher::Batcher;
+pub(crate) use continuous::ContinuousLease;
 pub(crate) use convert::nodes as node_list;
 pub(crate) use guard::{PeerGuard, check_role};
 pub(crate) use join::JOIN_MAX;

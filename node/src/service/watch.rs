@@ -9,7 +9,7 @@ use futures::stream::BoxStream;
 use meridian_env::deadline;
 use meridian_meta::Catalogue;
 use meridian_proto::v1;
-use meridian_types::{Authentication, EpochId};
+use meridian_types::{Authentication, ContinuousQueryId, EpochId};
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -38,6 +38,8 @@ pub struct Updates {
     authentication: Authentication,
     /// The epochs. Each is large, and changes only when its neighbour is added or removed.
     epochs: Vec<EpochId>,
+    /// The continuous queries, none of which ever changes.
+    continuous_queries: Vec<ContinuousQueryId>,
     fields: u64,
     measurements_dropped: u64,
 }
@@ -51,6 +53,12 @@ impl Updates {
     /// Returns the next update. It has version 0 while something is left over, so that a watcher does not take a part
     /// of the catalogue for the whole.
     pub fn next(&mut self, catalogue: &Catalogue) -> v1::CatalogueUpdate {
+        if changed(&mut self.continuous_queries, catalogue.continuous_queries().keys().copied().collect()).is_some() {
+            // They may fill most of a message.
+            self.more = true;
+            let continuous_queries = Some(convert::continuous_queries(catalogue));
+            return v1::CatalogueUpdate { cluster: self.cluster.clone(), continuous_queries, ..<_>::default() };
+        }
         let epochs = self.next_epochs(catalogue);
         if epochs.as_ref().is_some_and(|list| list.epochs.len() > SHARING_EPOCHS_MAX) {
             self.more = true;
@@ -79,6 +87,7 @@ impl Updates {
             fields: (fields.replace || !fields.fields.is_empty()).then_some(fields),
             cluster_version: catalogue.cluster_version().number(),
             authentication,
+            continuous_queries: None,
         }
     }
 
@@ -143,8 +152,8 @@ fn changed<T: PartialEq + Clone>(sent: &mut T, now: T) -> Option<T> {
 #[cfg(test)]
 mod tests {
     use meridian_client::Map;
-    use meridian_meta::{ClusterId, Command, Reply, Rules};
-    use meridian_types::{ClusterVersion, SLOTS, limits};
+    use meridian_meta::{ClusterId, Command, ContinuousChange, Reply, Rules};
+    use meridian_types::{ClusterVersion, ContinuousDefinition, PolicyAction, PolicyChange, SLOTS, limits};
     use prost::Message;
 
     use super::*;
@@ -182,6 +191,31 @@ mod tests {
             update.databases.get_or_insert_default().databases = vec![database; limits::DATABASES_MAX];
         }
         update.encoded_len() + update.fields.map_or(0, |_| FIELDS_BYTES_MAX)
+    }
+
+    #[test]
+    fn continuous_queries_are_sent_when_they_change_and_their_progress_never() {
+        let mut catalogue = catalogue_with_epochs(1);
+        let node = catalogue.nodes().values().next().unwrap().clone();
+        catalogue.apply(&Command::Register { node, location: <_>::default(), newest: ClusterVersion::V0_3 });
+        catalogue.apply(&Command::RaiseVersion { to: ClusterVersion::V0_3, nodes: vec![] });
+        let change = PolicyChange::new(PolicyAction::CreateDatabase, "d", "");
+        catalogue.apply(&Command::ChangePolicy { change, now: <_>::default() });
+        let definition = ContinuousDefinition { database: "d".into(), name: "q".into(), statement: "text".into() };
+        let (mut updates, mut map) = (Updates::new("cluster"), Map::default());
+        for (change, parts, queries) in [
+            (ContinuousChange::Create { definition, checked_against: <_>::default() }, 2, 1),
+            (ContinuousChange::SaveProgress(vec![7; 1_000]), 1, 1),
+            (ContinuousChange::Drop { database: "d".into(), name: "q".into() }, 2, 0),
+        ] {
+            assert_eq!(catalogue.apply(&Command::Continuous(change)), Reply::Done);
+            for _ in 0..parts {
+                let update = updates.next(&catalogue);
+                assert!(parts > 1 || update.encoded_len() < 100);
+                map = map.updated(update).unwrap();
+            }
+            assert_eq!((map.version, map.continuous_queries().len()), (catalogue.version(), queries));
+        }
     }
 
     #[test]

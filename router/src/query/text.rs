@@ -6,19 +6,21 @@
 mod catalogue; // the map of the cluster, as queries see it
 mod change; // changes that statements ask for
 mod explain; // what runs where
+mod into; // rows that statements write
 mod open_scans; // scans that a query has begun
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_language::{
-    Change, FluxQuery, InfluxqlQuery, PrometheusRequest, PromqlQuery, QueryHandle, QueryRun, RunRequest,
+    Change, ContinuousTask, FluxQuery, InfluxqlQuery, PrometheusRequest, PromqlQuery, QueryHandle, QueryRun, RunRequest,
 };
 use meridian_query::{RowBatch, StepSeries};
 use meridian_types::{Failure, Timestamp};
 
 use super::{AnswerStream, Query, QueryDriver, QuerySummary, compute};
 use crate::auth::RequestContext;
+use crate::continuous::PieceQuery;
 use crate::state::RouterState;
 use catalogue::MapCatalogue;
 use open_scans::OpenScans;
@@ -42,6 +44,7 @@ enum QueryProgram {
     Influxql(InfluxqlQuery),
     Promql(PromqlQuery),
     PrometheusApi(PrometheusRequest),
+    Continuous(PieceQuery, ContinuousTask),
 }
 
 /// The answer to a query.
@@ -57,6 +60,8 @@ enum RunInput {
     Rows(RowBatch, bool),
     Series(Vec<StepSeries>, bool),
     Names(Vec<Vec<String>>),
+    /// The number of rows that a write has not stored, and the first reason.
+    Refused(u64, String),
     Failed(Failure),
 }
 
@@ -80,6 +85,10 @@ impl TextQuery {
     pub(crate) fn prometheus_api(request: PrometheusRequest) -> Self {
         Self { program: QueryProgram::PrometheusApi(request), explains: false }
     }
+
+    pub(crate) fn continuous(query: PieceQuery, task: ContinuousTask) -> Self {
+        Self { program: QueryProgram::Continuous(query, task), explains: false }
+    }
 }
 
 impl TextReply {
@@ -102,6 +111,10 @@ impl QueryProgram {
                 let text = request.describe();
                 QuerySummary::new("prometheus_api", &request.database, &text, text.len())
             }
+            Self::Continuous(piece, _) => {
+                let definition = piece.query.definition();
+                QuerySummary::new("continuous", &definition.database, &definition.statement, definition.statement.len())
+            }
         }
     }
 
@@ -111,6 +124,7 @@ impl QueryProgram {
             Self::Influxql(query) => query.is_short(),
             Self::Promql(query) => query.is_short(),
             Self::Flux(..) | Self::PrometheusApi(_) => false,
+            Self::Continuous(..) => true,
         }
     }
 
@@ -125,6 +139,7 @@ impl QueryProgram {
             Self::Influxql(query) => query.start(catalogue, now, handle),
             Self::Promql(query) => query.start(catalogue, now, handle),
             Self::PrometheusApi(request) => request.start(catalogue, handle),
+            Self::Continuous(piece, task) => Ok(piece.query.start(task, catalogue, now, handle)),
         }
     }
 }
@@ -173,9 +188,14 @@ impl Query for TextQuery {
                 RunRequest::Rows(leaf) => scans.next_batch(driver, &catalogue.map(), leaf).await,
                 RunRequest::Steps(leaf) => Box::pin(scans.next_series(driver, &catalogue.map(), &leaf)).await,
                 RunRequest::Names(leaves) => driver.names(&catalogue.map(), leaves).await.map(RunInput::Names),
-                RunRequest::Change(asked) => {
+                RunRequest::Change(mut asked) => {
                     driver.check_map().await?;
-                    change(driver, &catalogue, asked).await.map(|()| RunInput::Nothing)
+                    if let (QueryProgram::Continuous(piece, _), Change::Write { rows, .. }) =
+                        (&self.program, &mut asked)
+                    {
+                        Box::pin(piece.keep_valid(driver.router, &driver.context(), rows)).await?;
+                    }
+                    change(driver, &catalogue, asked).await
                 }
                 RunRequest::Part(_) if self.explains => Ok(RunInput::Nothing),
                 RunRequest::Part(part) => {
@@ -197,7 +217,7 @@ impl RunInput {
     /// Returns the number of rows, values or names.
     fn len(&self) -> usize {
         match self {
-            Self::Nothing | Self::Failed(_) => 0,
+            Self::Nothing | Self::Refused(..) | Self::Failed(_) => 0,
             Self::Rows(rows, _) => rows.len(),
             Self::Series(all, _) => all.iter().map(|series| series.tags.len() + series.values.len()).sum(),
             Self::Names(lists) => lists.iter().map(Vec::len).sum(),
@@ -221,13 +241,18 @@ fn resume(mut run: Box<dyn QueryRun>, input: RunInput) -> Result<(Box<dyn QueryR
         RunInput::Rows(rows, is_last) => run.rows(rows, is_last)?,
         RunInput::Series(series, is_last) => run.series(series, is_last)?,
         RunInput::Names(lists) => run.names(lists)?,
+        RunInput::Refused(rows, reason) => run.rows_refused(rows, reason),
         RunInput::Failed(failure) => run.failed(failure)?,
     }
     let request = run.next()?;
     Ok((run, request))
 }
 
-async fn change(driver: &mut QueryDriver<'_, Bytes>, catalogue: &MapCatalogue, change: Change) -> Result<(), Failure> {
+async fn change(
+    driver: &mut QueryDriver<'_, Bytes>,
+    catalogue: &MapCatalogue,
+    change: Change,
+) -> Result<RunInput, Failure> {
     let had_changed = std::mem::replace(&mut driver.may_have_changed, true);
     let changed = Box::pin(driver.router.change(&driver.context(), &catalogue.map(), change)).await;
     driver.may_have_changed = had_changed || changed.is_ok();

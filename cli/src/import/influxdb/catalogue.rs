@@ -99,7 +99,11 @@ async fn warn_of_continuous_queries(client: &InfluxClient<'_>, readable: &str, o
     let lists = client.list::<(String, IgnoredAny)>(readable, "SHOW CONTINUOUS QUERIES").await.unwrap_or_default();
     for list in lists.iter().filter(|list| only_database.is_none_or(|only| only == list.name)) {
         for (name, _) in &list.values {
-            warn(&format!("continuous query {name:?} of {:?} is not copied, only the rows that it wrote", list.name));
+            warn(&format!(
+                "continuous query {name:?} of {:?} is not copied, only the rows that it wrote: create it after the \
+                 import, as SHOW CONTINUOUS QUERIES lists it in InfluxDB",
+                list.name
+            ));
         }
     }
 }

@@ -46,6 +46,7 @@ impl RestorePlan {
             policy.stored.retention = options.retention.unwrap_or(policy.stored.retention);
         }
         plan.stages.extend(plan.databases.iter().cloned().map(RestoreStage::Database));
+        plan.add_continuous_queries(session, saved, options.database.as_ref());
         if options.with_tokens {
             plan.add_tokens(session, saved, &target);
         }
@@ -80,6 +81,18 @@ impl RestorePlan {
         });
         let stages = placements.chain([RestoreStage::SkipIdsBelow(saved.next_database())]).collect();
         Self { name: None, databases: saved.saved_databases(), stages }
+    }
+
+    /// A statement names its database and its policies, so it is restored only with all of them, under their names.
+    fn add_continuous_queries(&mut self, session: &AdminSession, saved: &Catalogue, choice: Option<&DatabaseChoice>) {
+        let all = saved.continuous_queries().values();
+        for query in all.filter(|query| choice.is_none_or(|choice| choice.name == query.database)) {
+            if self.name.as_ref().is_none_or(|name| *name == query.database) {
+                self.stages.push(RestoreStage::ContinuousQuery(query.clone()));
+            } else {
+                session.notice(format!("left out, because the database gets another name: {}", query.statement));
+            }
+        }
     }
 
     fn add_tokens(&mut self, session: &AdminSession, saved: &Catalogue, target: &Catalogue) {

@@ -52,7 +52,7 @@ impl CallResults {
     pub(super) fn push(&mut self, point: Point, frame: &TimeFrame) -> Result<()> {
         if (self.kind.is_none() || frame.descending && self.times.start.is_none())
             && let (Some(windows), Some(end)) = (&frame.windows, self.times.end)
-            && frame.fill != Fill::None
+            && frame.fills_windows
             && self.function.is_filled()
         {
             let start = self.times.start.unwrap_or(point.time);

@@ -14,6 +14,8 @@ pub(super) struct TimeFrame {
     pub(super) times: Times,
     pub(super) windows: Option<Windows>,
     pub(super) fill: Fill,
+    /// True if windows without rows get values.
+    pub(super) fills_windows: bool,
     pub(super) descending: bool,
 }
 
@@ -24,7 +26,8 @@ impl TimeFrame {
             times.end.get_or_insert(now.saturating_add(1));
         }
         let descending = select.descending == Some(true);
-        Ok(Self { times, windows: windows.transpose()?, fill: select.fill.clone(), descending })
+        let fills_windows = select.fill != Fill::None && !select.skips_empty_windows;
+        Ok(Self { times, windows: windows.transpose()?, fill: select.fill.clone(), fills_windows, descending })
     }
 
     /// Returns the range with the windows that a transformation needs before its first value. These come last in time

@@ -2,7 +2,7 @@
 
 use super::policies::{PolicyScope, stored_databases};
 use super::select::Context;
-use super::syntax::{MeasurementSource, Names, Select, ShowKind, Source, Statement};
+use super::syntax::{Names, ShowKind, Statement};
 use crate::catalogue::metric_view::{MetricLookup, has_metrics};
 use crate::fault::Result;
 
@@ -10,7 +10,9 @@ use crate::fault::Result;
 pub(super) fn lookup(context: &Context, statement: &Statement) -> Result<MetricLookup> {
     let mut lookup = MetricLookup::default();
     let (sources, database, scope) = match statement {
-        Statement::Select(select) => (sources_of(select), None, PolicyScope::Select),
+        Statement::Select(select) | Statement::Into { select, .. } | Statement::LastTime(select) => {
+            (select.measurements(), None, PolicyScope::Select)
+        }
         Statement::Show(show) if is_of_measurements(&show.what) => {
             (show.sources.iter().collect(), show.database.as_ref(), PolicyScope::Show)
         }
@@ -40,18 +42,13 @@ pub(super) fn lookup(context: &Context, statement: &Statement) -> Result<MetricL
     Ok(lookup)
 }
 
-/// Returns the measurements of a `SELECT` and of its subqueries.
-fn sources_of(select: &Select) -> Vec<&MeasurementSource> {
-    let mut all = Vec::new();
-    for source in &select.sources {
-        match source {
-            Source::MeasurementSource(named) => all.push(named),
-            Source::Select(inner) => all.extend(sources_of(inner)),
-        }
-    }
-    all
-}
-
 fn is_of_measurements(what: &ShowKind) -> bool {
-    !matches!(what, ShowKind::Databases | ShowKind::RetentionPolicies | ShowKind::Queries | ShowKind::Nothing(_))
+    !matches!(
+        what,
+        ShowKind::Databases
+            | ShowKind::RetentionPolicies
+            | ShowKind::Queries
+            | ShowKind::ContinuousQueries
+            | ShowKind::Nothing(_)
+    )
 }

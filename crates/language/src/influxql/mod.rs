@@ -2,12 +2,14 @@
 //! is computed here, batch by batch.
 
 mod condition; // WHERE
+mod continuous; // continuous queries
 mod delete; // DELETE and DROP SERIES
 mod fill; // windows without rows
 mod fold; // functions over rows, window by window
 mod frame; // range, windows and order
 mod functions; // the functions over rows
 mod held; // memory of the steps
+mod into; // rows that a SELECT writes
 mod math; // operators on single values
 mod merge; // several sources as one
 mod metrics; // the metrics that a statement may cover
@@ -16,6 +18,7 @@ mod parse; // text to tree: SELECT
 mod parse_other; // the other statements
 mod policies; // the retention policies that a statement covers
 mod prepare; // columns of an answer
+mod print; // tree to text
 mod row_test; // conditions that shards cannot test
 mod rows; // rows between the steps
 mod run; // statements, one after the other
@@ -32,5 +35,6 @@ mod transformation; // functions over series
 mod wildcards; // * and patterns among the columns
 mod write; // JSON, CSV and MessagePack
 
+pub use continuous::{ContinuousQuery, ContinuousTask};
 pub use run::InfluxqlQuery;
 pub use write::Format;

@@ -1,5 +1,6 @@
 //! Parses InfluxQL statements. Keywords may be in any case.
 
+mod continuous; // INTO, and continuous queries
 mod expression; // operators, calls and literals
 mod policy; // databases and retention policies
 
@@ -11,7 +12,7 @@ use jiff::tz::TimeZone;
 use serde_json::Value as Json;
 
 use super::syntax::{
-    ColumnKind, Dimension, Expression, Field, Fill, MeasurementSource, Names, Select, Source, Statement,
+    ColumnKind, Dimension, Expression, Field, Fill, IntoTarget, MeasurementSource, Names, Select, Source, Statement,
 };
 use super::token::{Token, tokens};
 use crate::budget::Budget;
@@ -203,7 +204,8 @@ impl Parser {
         }
     }
 
-    pub(super) fn select(&mut self) -> Result<Select> {
+    /// Parses a `SELECT`, with its target if it has `INTO`.
+    pub(super) fn select(&mut self) -> Result<(Select, Option<IntoTarget>)> {
         let at = self.at();
         self.expect("select")?;
         self.depth += 1;
@@ -211,9 +213,10 @@ impl Parser {
             return Err(Fault::at(at, format!("more than {DEPTH_MAX} queries are nested here")));
         }
         let fields = self.fields()?;
-        if self.is_word("into") {
-            return Err(Fault::at(self.at(), "INTO is not supported: write the rows by /write"));
+        if self.is_word("into") && self.depth > 1 {
+            return Err(Fault::at(self.at(), "a subquery takes no INTO: put it into the outermost SELECT"));
         }
+        let target = if self.takes(&["into"]) { Some(self.target()?) } else { None };
         self.expect("from")?;
         let sources = self.sources(true)?;
         let condition = self.condition()?;
@@ -224,7 +227,7 @@ impl Parser {
         let (series_limit, series_offset) = (self.count("slimit")?, self.count("soffset")?);
         let zone = if self.takes(&["tz"]) { self.zone()? } else { TimeZone::UTC };
         self.depth -= 1;
-        Ok(Select {
+        let select = Select {
             fields,
             sources,
             condition,
@@ -232,13 +235,15 @@ impl Parser {
             inherits_windows: false,
             dimensions,
             fill,
+            skips_empty_windows: false,
             descending,
             limit,
             offset,
             series_limit,
             series_offset,
             zone,
-        })
+        };
+        Ok((select, target))
     }
 
     fn fields(&mut self) -> Result<Vec<Field>> {
@@ -262,7 +267,7 @@ impl Parser {
                     let text = format!("the statement has more than {SUBQUERIES_MAX} subqueries: split it");
                     return Err(Fault::limit(text).or_at(self.at()));
                 }
-                sources.push(Source::Select(Box::new(self.select()?)));
+                sources.push(Source::Select(Box::new(self.select()?.0)));
                 self.expect_sign(")")?;
             } else {
                 sources.push(Source::MeasurementSource(self.measured()?));

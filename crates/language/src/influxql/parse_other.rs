@@ -12,14 +12,16 @@ use crate::pattern::Pattern;
 use crate::table::Name;
 
 const NO_USERS: &str = "users and grants are not supported: put a proxy with a login in front of the router";
-const NO_CONTINUOUS: &str = "continuous queries are not supported: run the query by a timer, and write its rows";
 const NO_SUBSCRIPTIONS: &str = "subscriptions are not supported: let the writer send to both places";
 const NO_SHARDS: &str = "shards are seen by `meridian cluster status`";
 
 impl Parser {
     pub(super) fn statement(&mut self) -> Result<Statement> {
         if self.is_word("select") {
-            return Ok(Statement::Select(Box::new(self.select()?)));
+            return Ok(match self.select()? {
+                (select, Some(target)) => Statement::Into { select: Box::new(select), target, compared: None },
+                (select, None) => Statement::Select(Box::new(select)),
+            });
         }
         if self.takes(&["explain"]) {
             return self.refused("EXPLAIN is not supported");
@@ -68,7 +70,7 @@ impl Parser {
             return self.retention_policy(PolicyAction::Create);
         }
         if self.takes(&["continuous"]) {
-            return self.refused(NO_CONTINUOUS);
+            return self.create_continuous();
         }
         if self.takes(&["subscription"]) {
             return self.refused(NO_SUBSCRIPTIONS);
@@ -107,12 +109,10 @@ impl Parser {
         if self.takes(&["retention", "policy"]) {
             return self.retention_policy(PolicyAction::Drop);
         }
-        for (word, instead) in [
-            ("continuous", NO_CONTINUOUS),
-            ("subscription", NO_SUBSCRIPTIONS),
-            ("user", NO_USERS),
-            ("shard", NO_SHARDS),
-        ] {
+        if self.takes(&["continuous"]) {
+            return self.drop_continuous();
+        }
+        for (word, instead) in [("subscription", NO_SUBSCRIPTIONS), ("user", NO_USERS), ("shard", NO_SHARDS)] {
             if self.takes(&[word]) {
                 return self.refused(instead);
             }
@@ -155,7 +155,7 @@ impl Parser {
         } else if self.takes(&["queries"]) {
             ShowKind::Queries
         } else if self.takes(&["continuous", "queries"]) {
-            ShowKind::Nothing(&["name", "query"])
+            ShowKind::ContinuousQueries
         } else if self.takes(&["subscriptions"]) {
             ShowKind::Nothing(&["retention_policy", "name", "mode", "destinations"])
         } else if self.takes(&["shards"]) || self.takes(&["shard", "groups"]) {
@@ -175,7 +175,7 @@ impl Parser {
 
     fn shown(&mut self, mut what: ShowKind, mut cardinality: Option<Cardinality>) -> Result<Statement> {
         let not_taken: &[&str] = match what {
-            ShowKind::Databases | ShowKind::Queries => &["ON", "FROM", "WITH", "WHERE"],
+            ShowKind::Databases | ShowKind::Queries | ShowKind::ContinuousQueries => &["ON", "FROM", "WITH", "WHERE"],
             ShowKind::RetentionPolicies => &["FROM", "WITH", "WHERE"],
             ShowKind::FieldKeys => &["WHERE"],
             _ => &[],

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use meridian_types::Access;
+use meridian_types::{Access, Policy};
 
 use super::parse_other::all_names;
 use super::select::{Context, no_database};
@@ -74,5 +74,25 @@ pub(super) fn stored_databases(
             Ok(stored) => Ok(vec![stored.into()]),
             Err(error) => Err(Fault::with_code(error.code(), &error)),
         },
+    }
+}
+
+/// Returns one policy with the name of its database, if the client may have this access. Names that are missing are
+/// those of the request.
+pub(super) fn locate(
+    context: &Context,
+    access: Access,
+    database: Option<&str>,
+    policy: Option<&str>,
+) -> Result<(String, Policy)> {
+    let database = database.unwrap_or(&context.database);
+    if database.is_empty() {
+        return Err(no_database(database));
+    }
+    let policy = policy.unwrap_or(if *database == *context.database { &context.policy } else { "" });
+    context.catalogue.authorize(access, database, policy)?;
+    match context.catalogue.policies().locate(database, policy) {
+        Ok((owner, found)) => Ok((owner.to_owned(), found.clone())),
+        Err(error) => Err(Fault::with_code(error.code(), &error)),
     }
 }

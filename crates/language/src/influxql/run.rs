@@ -5,25 +5,29 @@ use std::iter::Enumerate;
 use std::ops::Range;
 use std::sync::Arc;
 
+use jiff::tz::TimeZone;
 use meridian_query::RowBatch;
 use meridian_types::{Code, Duration, Failure, Kind, TimeRange, Timestamp, split_policy};
 use serde_json::Value as Json;
 
+use super::continuous::ContinuousQuery;
 use super::delete::DeletePlanner;
 use super::held::HeldBytes;
+use super::into::{Destination, IntoRun};
 use super::metrics;
 use super::parse::parse;
 use super::policies::{PolicyScope, stored_databases};
-use super::rows::{Pulled, RowSource, ScannedBatch};
+use super::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
 use super::select::{Context, SelectStream, SelectTree};
 use super::show::ShowRun;
-use super::syntax::{Source, Statement};
+use super::syntax::{Fill, Select, Source, Statement};
 use super::write::{AnswerWriter, Format, ResultEnd, SeriesLayout};
 use crate::budget::{Budget, QueryHandle};
 use crate::catalogue::metric_view::{MetricLookup, MetricView};
 use crate::catalogue::{Catalogue, Leaf, NamesLeaf};
 use crate::fault::{Fault, Result};
 use crate::query_run::{ANSWER_BYTES_MAX, Change, PART_BYTES_MAX, QueryRun, RunRequest};
+use crate::scalar::Scalar;
 
 /// Shortest retention of a policy, as in InfluxDB. It keeps `6m`, meant as months, from deleting nearly everything.
 const RETENTION_NANOS_MIN: i64 = 3_600 * 1_000_000_000;
@@ -87,14 +91,25 @@ enum StatementRun {
     /// A statement whose metrics are not known yet.
     Parsed(Box<Statement>, MetricLookup),
     /// A `SELECT` whose columns are not known yet.
-    Unresolved(Box<SelectTree>),
+    Unresolved(Box<SelectTree>, SelectOutput),
     Select(Box<SelectStream>),
+    Into(Box<IntoRun>),
+    /// A `SELECT`, with the latest time of its rows so far.
+    LastTime(Box<SelectStream>, Option<i64>),
     Show(Box<ShowRun>),
     Delete(Box<DeletePlanner>),
     /// A change, until it is handed out.
     Change(Option<Change>),
     /// The writer has all rows of the statement.
     Written,
+}
+
+/// The use of the rows of a `SELECT`.
+#[derive(Debug)]
+enum SelectOutput {
+    Answer,
+    Into(Destination),
+    LastTime,
 }
 
 impl InfluxqlQuery {
@@ -117,6 +132,20 @@ impl InfluxqlQuery {
     }
 }
 
+/// Starts a statement that was made of `text`, and that names the database of each measurement. It answers as JSON with
+/// times in nanoseconds, or fails as a whole.
+pub(super) fn start_statement(
+    text: &str,
+    statement: Statement,
+    catalogue: Arc<dyn Catalogue>,
+    now: Timestamp,
+    handle: QueryHandle,
+) -> Box<dyn QueryRun> {
+    let query =
+        InfluxqlQuery { text: text.into(), epoch: Some(1), may_change: true, is_strict: true, ..<_>::default() };
+    Box::new(InfluxqlRun::with_statements(query, vec![(0..text.len(), statement)], catalogue, now, handle))
+}
+
 impl InfluxqlRun {
     /// Parses the statements of a query that begins at `now`.
     fn new(
@@ -126,6 +155,16 @@ impl InfluxqlRun {
         handle: QueryHandle,
     ) -> Result<Self, Failure> {
         let statements = parse(&query.text, &query.parameters).map_err(|fault| fault.in_text(&query.text))?;
+        Ok(Self::with_statements(query, statements, catalogue, now, handle))
+    }
+
+    fn with_statements(
+        query: InfluxqlQuery,
+        statements: Vec<(Range<usize>, Statement)>,
+        catalogue: Arc<dyn Catalogue>,
+        now: Timestamp,
+        handle: QueryHandle,
+    ) -> Self {
         let (database, policy) = match &*query.policy {
             "" => split_policy(&query.database),
             policy => (&*query.database, policy),
@@ -143,7 +182,7 @@ impl InfluxqlRun {
         let is_measurement = |source: &Source| matches!(source, Source::MeasurementSource(_));
         let is_one =
             matches!(&statements[..], [(_, Statement::Select(select))] if select.sources.iter().all(is_measurement));
-        Ok(Self {
+        Self {
             is_simple: query.is_short() && is_one,
             has_changes: statements.iter().any(|(_, statement)| is_change(statement)),
             writer: AnswerWriter::new(query.format, query.epoch, context.held.sibling()),
@@ -158,7 +197,7 @@ impl InfluxqlRun {
             arrived: None,
             has_rows_left: false,
             is_done: false,
-        })
+        }
     }
 
     fn begin(&mut self, place: Range<usize>, statement: Statement) -> Result<StatementRun> {
@@ -187,13 +226,26 @@ impl InfluxqlRun {
     }
 
     fn plan(&mut self, statement: Statement) -> Result<StatementRun> {
-        let mut budget = self.context.budget.clone();
-        budget.check()?;
+        self.context.budget.check()?;
         let change = |change| Ok(StatementRun::Change(Some(change)));
         match statement {
-            Statement::Select(select) => {
-                self.writer.layout.zone = Some(select.zone.clone());
-                Ok(StatementRun::Unresolved(Box::new(SelectTree::new(&self.context, *select, &mut budget)?)))
+            Statement::Select(select) => self.plan_select(*select, SelectOutput::Answer),
+            Statement::LastTime(select) => self.plan_select(*select, SelectOutput::LastTime),
+            Statement::Into { mut select, target, compared } => {
+                // As in InfluxDB, not even a count of 0 is written.
+                if select.fill == Fill::Null {
+                    select.fill = Fill::None;
+                }
+                self.plan_select(*select, SelectOutput::Into(Destination::new(&self.context, target, compared)?))
+            }
+            Statement::CreateContinuous(statement) => {
+                let query = ContinuousQuery::new(&self.context, *statement)?;
+                let warnings = self.warning.as_deref().into_iter().chain(query.warning());
+                self.warning = warnings.map(str::to_owned).reduce(|first, second| format!("{first}; {second}"));
+                change(Change::CreateContinuous(Box::new(query)))
+            }
+            Statement::DropContinuous { database, name } => {
+                change(Change::DropContinuous { database: database.to_string(), name: name.to_string() })
             }
             Statement::Show(show) => Ok(StatementRun::Show(Box::new(ShowRun::new(&self.context, show)?))),
             Statement::Policy(policy) => {
@@ -212,6 +264,12 @@ impl InfluxqlRun {
             }
             Statement::Refused(instead) => Err(Fault::new(instead)),
         }
+    }
+
+    fn plan_select(&mut self, select: Select, output: SelectOutput) -> Result<StatementRun> {
+        self.writer.layout.zone = Some(select.zone.clone());
+        let tree = SelectTree::new(&self.context, select, &mut self.context.budget.clone())?;
+        Ok(StatementRun::Unresolved(Box::new(tree), output))
     }
 
     /// Does a bounded piece of work. Returns what is needed to go on, if anything.
@@ -235,7 +293,7 @@ impl InfluxqlRun {
                 }
             },
             StatementRun::Parsed(..) => self.take_metrics(Vec::new())?,
-            StatementRun::Unresolved(_) => self.start_select(Vec::new())?,
+            StatementRun::Unresolved(..) => self.start_select(Vec::new())?,
             StatementRun::Select(select) => match select.pull(&mut self.arrived)? {
                 Pulled::Part(part) => self.writer.add(part),
                 Pulled::Scan(_) if self.writer.ready_bytes() >= ANSWER_BYTES_MAX => {
@@ -243,6 +301,19 @@ impl InfluxqlRun {
                 }
                 Pulled::Scan(leaf) => return Ok(Some(RunRequest::Rows(Arc::clone(self.asked.insert(leaf))))),
                 Pulled::End => self.end(),
+            },
+            StatementRun::Into(into) => match into.advance(&mut self.arrived)? {
+                Some(RunRequest::Rows(leaf)) => return Ok(Some(RunRequest::Rows(Arc::clone(self.asked.insert(leaf))))),
+                Some(write) => return Ok(Some(write)),
+                None => {
+                    let written = Scalar::Int(into.outcome()?.cast_signed());
+                    self.answer_with(Some(0), &[("written", written)]);
+                }
+            },
+            StatementRun::LastTime(select, last) => match (select.pull(&mut self.arrived)?, *last) {
+                (Pulled::Part(part), before) => *last = part.times.into_iter().max().max(before),
+                (Pulled::Scan(leaf), _) => return Ok(Some(RunRequest::Rows(Arc::clone(self.asked.insert(leaf))))),
+                (Pulled::End, time) => self.answer_with(time, &[]),
             },
             StatementRun::Show(show) => {
                 let columns = show.columns().iter().map(|column| (*column).into()).collect();
@@ -260,7 +331,7 @@ impl InfluxqlRun {
     fn wanted_names(&mut self) -> Result<Vec<NamesLeaf>> {
         match &mut self.current {
             StatementRun::Parsed(_, lookup) => Ok(lookup.leaves(TimeRange::ALL)),
-            StatementRun::Unresolved(tree) => tree.wanted_tags(),
+            StatementRun::Unresolved(tree, _) => tree.wanted_tags(),
             StatementRun::Show(show) => show.wanted(),
             StatementRun::Delete(planner) => planner.wanted(),
             _ => Ok(Vec::new()),
@@ -268,14 +339,31 @@ impl InfluxqlRun {
     }
 
     fn start_select(&mut self, tags: Vec<Vec<String>>) -> Result<()> {
-        if let StatementRun::Unresolved(tree) = std::mem::replace(&mut self.current, StatementRun::Written) {
+        if let StatementRun::Unresolved(tree, output) = std::mem::replace(&mut self.current, StatementRun::Written) {
             let select = tree.start(&self.context, tags)?;
             let prepared = &select.plan.prepared;
             self.writer.layout.columns = std::iter::once(&prepared.time_name).chain(&prepared.names).cloned().collect();
             self.writer.layout.tags.clone_from(&select.plan.dimensions);
-            self.current = StatementRun::Select(Box::new(select));
+            self.current = match output {
+                SelectOutput::Answer => StatementRun::Select(Box::new(select)),
+                SelectOutput::Into(destination) => StatementRun::Into(Box::new(IntoRun::new(select, destination)?)),
+                SelectOutput::LastTime => StatementRun::LastTime(Box::new(select), None),
+            };
         }
         Ok(())
+    }
+
+    /// Answers the statement with one row of these columns, or with none if there is no time.
+    fn answer_with(&mut self, time: Option<i64>, values: &[(&str, Scalar)]) {
+        let columns = ["time"].into_iter().chain(values.iter().map(|(name, _)| *name)).map(Into::into).collect();
+        self.writer.layout = SeriesLayout { tags: Vec::new(), columns, zone: Some(TimeZone::UTC) };
+        if let Some(time) = time {
+            let key = Arc::new(GroupKey { name: "result".into(), tags: Vec::new() });
+            let mut part = SeriesPart::new(&key, values.len());
+            part.push(time, values.iter().map(|(_, value)| value.clone()));
+            self.writer.add(part);
+        }
+        self.current = StatementRun::Written;
     }
 
     fn end(&mut self) {
@@ -285,7 +373,7 @@ impl InfluxqlRun {
 }
 
 fn is_change(statement: &Statement) -> bool {
-    !matches!(statement, Statement::Select(_) | Statement::Show(_) | Statement::Refused(_))
+    !matches!(statement, Statement::Select(_) | Statement::LastTime(_) | Statement::Show(_) | Statement::Refused(_))
 }
 
 fn check_retention(retention: Duration) -> Result<()> {
@@ -326,12 +414,18 @@ impl QueryRun for InfluxqlRun {
     fn names(&mut self, names: Vec<Vec<String>>) -> Result<(), Failure> {
         let taken = match &mut self.current {
             StatementRun::Parsed(..) => self.take_metrics(names),
-            StatementRun::Unresolved(_) => self.start_select(names),
+            StatementRun::Unresolved(..) => self.start_select(names),
             StatementRun::Show(show) => show.names(names),
             StatementRun::Delete(planner) => planner.names(names),
             _ => Ok(()),
         };
         taken.or_else(|fault| self.failed(fault.in_text(&self.query.text)))
+    }
+
+    fn rows_refused(&mut self, rows: u64, reason: String) {
+        if let StatementRun::Into(into) = &mut self.current {
+            into.note_refused(rows, reason);
+        }
     }
 
     fn has_changes(&self) -> bool {

@@ -87,6 +87,9 @@ impl ShowRun {
         };
         match server::rows(&run.show, context)? {
             Some(rows) => _ = run.found.insert(run.series_name(&Name::default()), rows),
+            None if matches!(run.show.what, ShowKind::ContinuousQueries) => {
+                run.found = server::continuous_queries(context)
+            }
             None => run.find_measurements(context)?,
         }
         let wants_tags = !run.left.is_empty()
@@ -271,6 +274,7 @@ impl ShowRun {
             (ShowKind::Databases | ShowKind::Measurements, _) => &["name"],
             (ShowKind::RetentionPolicies, _) => &["name", "duration", "shardGroupDuration", "replicaN", "default"],
             (ShowKind::Queries, _) => &["qid", "query", "database", "duration", "status"],
+            (ShowKind::ContinuousQueries, _) => &["name", "query"],
             (ShowKind::Nothing(columns), _) => columns,
             (ShowKind::FieldKeys, _) => &["fieldKey", "fieldType"],
             (ShowKind::TagKeys, _) => &["tagKey"],
@@ -294,7 +298,7 @@ impl ShowRun {
         let taken = taken(self.show.offset, self.show.limit);
         let mut parts = Vec::new();
         for (name, mut rows) in std::mem::take(&mut self.found) {
-            if !matches!(self.show.what, ShowKind::RetentionPolicies) {
+            if !matches!(self.show.what, ShowKind::RetentionPolicies | ShowKind::ContinuousQueries) {
                 rows.sort();
                 rows.dedup();
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
-use meridian_types::PolicyChange;
+use meridian_types::{PolicyChange, TimeRange};
 
 use crate::pattern::Pattern;
 use crate::scalar::{Kind, Scalar};
@@ -14,6 +14,20 @@ use crate::table::Name;
 #[derive(Clone, Debug)]
 pub(crate) enum Statement {
     Select(Box<Select>),
+    /// `SELECT … INTO`.
+    Into {
+        select: Box<Select>,
+        target: IntoTarget,
+        /// The range of all its rows, if only those values are written that differ from the target.
+        compared: Option<TimeRange>,
+    },
+    /// The time of the last row of a `SELECT`. No text stands for it.
+    LastTime(Box<Select>),
+    CreateContinuous(Box<ContinuousStatement>),
+    DropContinuous {
+        database: Name,
+        name: Name,
+    },
     Show(Show),
     /// `CREATE DATABASE`, and statements about a retention policy.
     Policy(PolicyChange),
@@ -41,6 +55,8 @@ pub(crate) struct Select {
     pub(crate) inherits_windows: bool,
     pub(crate) dimensions: Vec<Dimension>,
     pub(crate) fill: Fill,
+    /// True if windows without rows are left out, whatever `fill` says.
+    pub(crate) skips_empty_windows: bool,
     /// `None` without `ORDER BY`.
     pub(crate) descending: Option<bool>,
     /// Limits, of which 0 is none.
@@ -49,6 +65,41 @@ pub(crate) struct Select {
     pub(crate) series_limit: usize,
     pub(crate) series_offset: usize,
     pub(crate) zone: TimeZone,
+}
+
+impl Select {
+    /// Returns its measurements, and those of its subqueries.
+    pub(crate) fn measurements(&self) -> Vec<&MeasurementSource> {
+        let mut all = Vec::new();
+        for source in &self.sources {
+            match source {
+                Source::MeasurementSource(named) => all.push(named),
+                Source::Select(inner) => all.extend(inner.measurements()),
+            }
+        }
+        all
+    }
+}
+
+/// The measurement that follows `INTO`.
+#[derive(Clone, Debug)]
+pub(crate) struct IntoTarget {
+    pub(crate) database: Option<Name>,
+    pub(crate) policy: Option<Name>,
+    /// `None` for `:MEASUREMENT`, which is that of each row.
+    pub(crate) measurement: Option<Name>,
+}
+
+/// A `CREATE CONTINUOUS QUERY`.
+#[derive(Clone, Debug)]
+pub(crate) struct ContinuousStatement {
+    pub(crate) name: Name,
+    pub(crate) database: Name,
+    pub(crate) resample_every: Option<Span>,
+    /// Only listed: every window is repaired, however old it is.
+    pub(crate) resample_for: Option<Span>,
+    pub(crate) select: Select,
+    pub(crate) target: IntoTarget,
 }
 
 /// A column of a `SELECT`.
@@ -234,6 +285,7 @@ pub(crate) enum ShowKind {
     Series,
     RetentionPolicies,
     Queries,
+    ContinuousQueries,
     /// A list that is always empty here, with its columns.
     Nothing(&'static [&'static str]),
 }

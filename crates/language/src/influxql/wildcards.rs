@@ -65,7 +65,8 @@ pub(super) fn expand(select: &Select, schema: &Schema, dimensions: &[Name], mut 
     Ok(fields)
 }
 
-fn wildcard_of(expression: &Expression) -> Option<Names> {
+/// Returns the pattern of a wildcard, unless it is `*`.
+pub(super) fn wildcard_of(expression: &Expression) -> Option<Names> {
     match expression {
         Expression::Pattern(pattern) => Some(Names::Matching(Arc::clone(pattern))),
         Expression::Call(_, _, arguments) => wildcard_of(arguments.first()?),
@@ -94,7 +95,8 @@ fn accepts(function: &str, kind: Kind) -> bool {
     }
 }
 
-fn with_column(expression: &Expression, column: &Name) -> Expression {
+/// Replaces a wildcard by a field.
+pub(super) fn with_column(expression: &Expression, column: &Name) -> Expression {
     match expression {
         Expression::Call(at, name, arguments) => {
             let mut arguments = arguments.clone();

@@ -1,6 +1,7 @@
 //! Behaviour tests of the query languages as text: stored rows, questions and whole answers. Each question runs on one
 //! shard and on several.
 
+mod continuous; // rows that continuous queries write
 mod extremes; // questions with extreme times and numbers
 mod forgotten; // series and tags that are gone
 mod golden; // answers that were checked once, and stay

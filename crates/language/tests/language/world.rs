@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use meridian_dialect::line_protocol::{Lines, NoHeadCache, Precision};
-use meridian_language::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, QueryRun, RunRequest};
+use meridian_language::{
+    Catalogue, Change, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, OutputRow, QueryRun, RunRequest,
+};
 use meridian_query::{
     Column, ExecError, Merge, NeededRange, Plan, RowBatch, SeriesRows, StepBatch, StepExecution, StepMerge, StepPlan,
     StepQuery, StepSeries, execute,
@@ -191,7 +193,7 @@ impl World {
         Ok(String::from_utf8(out).expect("text"))
     }
 
-    /// Passes the parts of the answer to `take`. A change is not made, but described in a part.
+    /// Passes the parts of the answer to `take`. A change is not made, but described in a part: rows as lines.
     pub(crate) fn parts(
         &self,
         mut run: Box<dyn QueryRun>,
@@ -217,6 +219,7 @@ impl World {
                     }
                 }
                 RunRequest::Names(leaves) => run.names(leaves.iter().map(|leaf| self.names(leaf)).collect())?,
+                RunRequest::Change(Change::Write { rows, .. }) => rows.iter().for_each(|row| take(line(row))),
                 RunRequest::Change(change) => take(format!("{change:?}").into_bytes()),
                 RunRequest::Part(part) => take(part),
                 RunRequest::Steps(leaf) => run.series(self.steps(&leaf.query).map_err(failed)?, true)?,
@@ -235,6 +238,17 @@ impl Catalogue for World {
         let all = self.fields.iter().map(|(name, fields)| (name.clone(), Arc::clone(fields)));
         (database == "answers").then(|| all.collect())
     }
+}
+
+/// Returns line protocol with times in seconds, for numbers and plain names.
+fn line(OutputRow { measurement, tags, time, fields }: &OutputRow) -> Vec<u8> {
+    let tags: String = tags.iter().flat_map(|(name, value)| [",", name, "=", value]).collect();
+    let fields = fields.iter().map(|(name, value)| match value {
+        Value::F64(number) => format!("{name}={number}"),
+        Value::I64(number) => format!("{name}={number}i"),
+        other => format!("{name}={other:?}"),
+    });
+    format!("{measurement}{tags} {} {}\n", Vec::from_iter(fields).join(","), time / 1_000_000_000).into_bytes()
 }
 
 fn failed(error: ExecError) -> Failure {

@@ -2,6 +2,7 @@
 
 mod access;
 mod commands;
+mod continuous;
 mod left;
 mod moved;
 mod policies;

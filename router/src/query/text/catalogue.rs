@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_client::Map;
 use meridian_language::{Catalogue, DatabaseEntry, Fields, RunningQuery};
-use meridian_types::{Access, ClusterVersion, Failure, Policies};
+use meridian_types::{Access, ClusterVersion, ContinuousDefinition, Failure, Policies};
 use parking_lot::RwLock;
 
 use crate::auth::Caller;
@@ -71,6 +71,12 @@ impl Catalogue for MapCatalogue {
             Ok(roles) => self.router.queries.list(self.caller.token.filter(|_| !roles.is_admin)),
             Err(_) => Vec::new(),
         }
+    }
+
+    fn continuous_queries(&self) -> Vec<ContinuousDefinition> {
+        let (map, newest) = (self.map(), self.router.cluster.map());
+        let Ok(roles) = self.router.roles_of(&self.caller, &newest) else { return Vec::new() };
+        map.continuous_queries().values().filter(|query| roles.allow(Access::Read, &query.database)).cloned().collect()
     }
 
     fn measurements(&self, database: &str) -> Option<Vec<(String, Fields)>> {

@@ -7,6 +7,7 @@ use meridian_language::Change;
 use meridian_query::Selection;
 use meridian_types::{Access, ClusterVersion, Code, Failure, PolicyAction, PolicyChange, TimeRange};
 
+use super::RunInput;
 use crate::auth::{Caller, RequestContext};
 use crate::policies::{described, needs_upgrade};
 use crate::state::{RouterState, database_in};
@@ -20,10 +21,21 @@ const SINGLE_VALUES_MAX: usize = 256;
 
 impl RouterState {
     /// Makes a change that was planned by this map.
-    pub(super) async fn change(&self, context: &RequestContext, map: &Map, change: Change) -> Result<(), Failure> {
+    pub(super) async fn change(
+        &self,
+        context: &RequestContext,
+        map: &Map,
+        change: Change,
+    ) -> Result<RunInput, Failure> {
         self.authorize_change(&context.caller, map, &change)?;
         let is_upgraded = map.cluster_version() >= ClusterVersion::V0_3;
-        match change {
+        let changed = match change {
+            Change::Write { database, rows } => {
+                let refused = self.write_output(context, &database, rows).await?;
+                return Ok(refused.map_or(RunInput::Nothing, |(rows, reason)| RunInput::Refused(rows, reason)));
+            }
+            Change::CreateContinuous(query) => self.create_continuous(context, *query).await,
+            Change::DropContinuous { database, name } => self.drop_continuous(context, database, name).await,
             Change::Policy(change) => self.change_policy(context, change).await,
             Change::KillQuery(id) => {
                 self.audited(&context.caller, "kill query", &id.to_string(), async { self.queries.kill(id) }).await
@@ -55,7 +67,8 @@ impl RouterState {
             }
             Change::Delete(selections) if is_upgraded => self.delete_each(context, map, selections).await,
             Change::Delete(selections) => self.delete_each(context, map, without_lists(selections)?).await,
-        }
+        };
+        changed.map(|()| RunInput::Nothing)
     }
 
     fn authorize_change(&self, caller: &Caller, map: &Map, change: &Change) -> Result<(), Failure> {
@@ -69,6 +82,13 @@ impl RouterState {
             Change::Policy(change) => {
                 let (action, object) = described(change);
                 self.authorize_admin(caller, action, &object)
+            }
+            Change::Write { database, .. } => self.authorize(caller, &[Access::Write], map, database),
+            Change::CreateContinuous(query) => {
+                self.authorize_admin(caller, "create continuous query", &query.definition().to_string())
+            }
+            Change::DropContinuous { database, name } => {
+                self.authorize_admin(caller, "drop continuous query", &format!("{name:?} on {database:?}"))
             }
             Change::KillQuery(id) => self.authorize_admin(caller, "kill query", &id.to_string()),
             Change::DropDatabase(name) => self.authorize_admin(caller, "drop database", name),

@@ -1,4 +1,4 @@
-//! Lists what belongs to no measurement: databases, retention policies and running queries.
+//! Lists what belongs to no measurement: databases, retention policies, and running and continuous queries.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,9 @@ use crate::fault::Result;
 use crate::influxql::select::{Context, no_database};
 use crate::influxql::syntax::{Show, ShowKind};
 use crate::scalar::Scalar;
+use crate::table::Name;
 
-/// Returns the rows of a statement, unless it is about measurements.
+/// Returns the rows of a statement, unless it has a series for each measurement or database.
 pub(super) fn rows(show: &Show, context: &Context) -> Result<Option<Vec<Vec<Scalar>>>> {
     Ok(Some(match show.what {
         ShowKind::Databases => databases(context),
@@ -19,6 +20,18 @@ pub(super) fn rows(show: &Show, context: &Context) -> Result<Option<Vec<Vec<Scal
         ShowKind::Nothing(_) => Vec::new(),
         _ => return Ok(None),
     }))
+}
+
+/// Returns the rows of each database, also of those without a continuous query.
+pub(super) fn continuous_queries(context: &Context) -> BTreeMap<Name, Vec<Vec<Scalar>>> {
+    let policies = context.catalogue.policies();
+    let listed = policies.0.keys().filter(|name| context.catalogue.is_listed(name));
+    let mut found: BTreeMap<Name, Vec<_>> = listed.map(|name| (name.as_str().into(), Vec::new())).collect();
+    for query in context.catalogue.continuous_queries() {
+        let row = vec![Scalar::text(&query.name), Scalar::text(&query.statement)];
+        found.entry(query.database.into()).or_default().push(row);
+    }
+    found
 }
 
 fn databases(context: &Context) -> Vec<Vec<Scalar>> {

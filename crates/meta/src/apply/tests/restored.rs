@@ -73,6 +73,19 @@ fn shards(catalogue: &Catalogue) -> Vec<u32> {
 }
 
 #[test]
+fn a_restore_brings_continuous_queries_back_with_their_database() {
+    let query = super::continuous::definition("a", "q", "text");
+    let stages =
+        vec![RestoreStage::Database(saved().saved_databases().remove(0)), RestoreStage::ContinuousQuery(query.clone())];
+    let steps = commands(1, Some("a"), stages);
+    let mut target = current(2);
+    accept(&mut target, &steps[..3]);
+    assert!(target.continuous_queries().is_empty(), "it is not published yet");
+    accept(&mut target, &steps[3..]);
+    assert!(target.continuous_queries().values().eq([&query]));
+}
+
+#[test]
 fn a_full_restore_replaces_the_shards_and_brings_its_ids_back() {
     let mut target = current(2);
     target.apply(&create("smoke", false));

@@ -1,0 +1,91 @@
+//! Calls of the service `ContinuousQueries`, for routers. All go to the leader of the catalogue.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use meridian_env::{Context, NodeChannel};
+use meridian_proto::v1;
+use meridian_proto::v1::continuous_queries_client::ContinuousQueriesClient as Client;
+use meridian_types::{Failure, GroupId};
+use tonic::{Response, Status};
+
+use crate::admin::done_but_not_seen;
+use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+
+impl Cluster {
+    /// Resolves once the map has a continuous query. Makes no call.
+    #[doc(hidden)]
+    pub async fn wait_for_continuous_queries(&self) {
+        let mut maps = self.inner.map.subscribe();
+        drop(maps.wait_for(|map| !map.continuous_queries().is_empty()).await);
+    }
+
+    /// Creates a continuous query, and returns once this process knows.
+    #[doc(hidden)]
+    pub async fn create_continuous_query(
+        &self,
+        context: &Context,
+        request: v1::CreateContinuousRequest,
+    ) -> Result<(), Failure> {
+        let call = |mut client: Client<_>, request| async move { client.create_query(request).await };
+        let reply = self.call_continuous(context, AttemptLimit::Repeatable, request, call).await?;
+        self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
+    }
+
+    /// Drops a continuous query if it exists, and returns once this process knows.
+    #[doc(hidden)]
+    pub async fn drop_continuous_query(
+        &self,
+        context: &Context,
+        request: v1::DropContinuousRequest,
+    ) -> Result<(), Failure> {
+        let call = |mut client: Client<_>, request| async move { client.drop_query(request).await };
+        let reply = self.call_continuous(context, AttemptLimit::UntilDeadline, request, call).await?;
+        self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
+    }
+
+    /// Takes or renews the lease under which one router runs the continuous queries.
+    #[doc(hidden)]
+    pub async fn lease_continuous_queries(
+        &self,
+        context: &Context,
+        request: v1::ContinuousLeaseRequest,
+    ) -> Result<v1::ContinuousLeaseReply, Failure> {
+        let call = |mut client: Client<_>, request| async move { client.lease(request).await };
+        self.call_continuous(context, AttemptLimit::ShortRead, request, call).await
+    }
+
+    /// Returns the progress of the continuous queries that was saved last.
+    #[doc(hidden)]
+    pub async fn load_continuous_progress(&self, context: &Context) -> Result<v1::ContinuousProgress, Failure> {
+        let call = |mut client: Client<_>, request| async move { client.load_progress(request).await };
+        self.call_continuous(context, AttemptLimit::ShortRead, v1::LoadProgressRequest {}, call).await
+    }
+
+    /// Replaces the progress of the continuous queries.
+    #[doc(hidden)]
+    pub async fn save_continuous_progress(
+        &self,
+        context: &Context,
+        progress: v1::ContinuousProgress,
+    ) -> Result<(), Failure> {
+        let call = |mut client: Client<_>, request| async move { client.save_progress(request).await };
+        self.call_continuous(context, AttemptLimit::UntilDeadline, progress, call).await.map(drop)
+    }
+
+    async fn call_continuous<R: Clone, T, F: Future<Output = Result<Response<T>, Status>> + Send + 'static>(
+        &self,
+        context: &Context,
+        patience: AttemptLimit,
+        request: R,
+        method: fn(Client<NodeChannel>, R) -> F,
+    ) -> Result<T, Failure> {
+        let may_apply = patience != AttemptLimit::ShortRead;
+        self.on_leader(context, GroupId::META, patience, |_, address: Arc<str>| {
+            method(self.inner.channels.continuous_queries(&address), request.clone())
+                .map(move |reply| reply.map(Response::into_inner).map_err(|s| FailedAttempt::status(&s, may_apply)))
+                .boxed()
+        })
+        .await
+    }
+}

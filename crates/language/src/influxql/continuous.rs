@@ -1,0 +1,187 @@
+//! Continuous queries: statements whose every window depends on its own rows alone, so that any range of windows can
+//! be computed at any time. Knows no schedule: the router decides which windows are due.
+
+mod check; // refuses what reads across windows
+mod overlap; // refuses cycles, and two queries for one point
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meridian_types::limits::CONTINUOUS_QUERY_BYTES_MAX;
+use meridian_types::{Access, ContinuousDefinition, Failure, TimeRange, Timestamp};
+
+use self::overlap::FieldNames;
+use super::frame::nominal_nanos;
+use super::parse::parse;
+use super::policies::locate;
+use super::run::start_statement;
+use super::select::Context;
+use super::syntax::{ColumnKind, ContinuousStatement, Expression, Field, Fill, Operator, Select, Source, Statement};
+use crate::budget::QueryHandle;
+use crate::catalogue::Catalogue;
+use crate::fault::{Fault, Result};
+use crate::query_run::QueryRun;
+use crate::scalar::Scalar;
+use crate::span::Windows;
+use crate::table::Name;
+
+/// A continuous query that is valid by itself.
+#[derive(Clone, Debug)]
+pub struct ContinuousQuery {
+    definition: ContinuousDefinition,
+    statement: ContinuousStatement,
+    windows: Windows,
+    /// The fields that it may write.
+    fields: Vec<FieldNames>,
+}
+
+/// A run of a continuous query on a range of time. Its answer is JSON, with one row at most.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ContinuousTask {
+    /// Finds the last row of the sources. Its time is the first column, in nanoseconds.
+    FindLastRow(TimeRange),
+    /// Computes these whole windows, and writes the values that differ from the target. Answers as `INTO` does.
+    Refresh(TimeRange),
+}
+
+impl ContinuousQuery {
+    /// Reads the statement of a [`ContinuousDefinition`].
+    pub fn parse(text: &str) -> Result<Self, Failure> {
+        Self::read(text).map_err(|fault| fault.in_text(text))
+    }
+
+    /// Checks a statement of a client, and gives each of its measurements a database and a retention policy.
+    pub(super) fn new(context: &Context, mut statement: ContinuousStatement) -> Result<Self> {
+        check::select(&statement.select)?;
+        let own = Arc::clone(&statement.database);
+        context.catalogue.authorize(Access::Read, &own, "")?;
+        if !context.catalogue.policies().0.contains_key(&*own) {
+            return Err(super::select::no_database(&own));
+        }
+        let target = &mut statement.target;
+        qualify(context, &own, &mut target.database, &mut target.policy)?;
+        qualify_sources(context, &own, &mut statement.select)?;
+        let text = statement.to_string();
+        if text.len() > CONTINUOUS_QUERY_BYTES_MAX {
+            let (bytes, limit) = (text.len(), CONTINUOUS_QUERY_BYTES_MAX);
+            return Err(Fault::limit(format!("the continuous query has {bytes} bytes, over the limit of {limit}")));
+        }
+        // A place would be one in the printed text, which the client has not seen.
+        Self::read(&text).map_err(|fault| Fault { at: None, ..fault })
+    }
+
+    fn read(text: &str) -> Result<Self> {
+        let Some((_, Statement::CreateContinuous(statement))) = parse(text, &BTreeMap::new())?.pop() else {
+            return Err(Fault::new("expected CREATE CONTINUOUS QUERY"));
+        };
+        let windows = check::select(&statement.select)?;
+        check::names(&statement)?;
+        let (database, name) = (statement.database.to_string(), statement.name.to_string());
+        Ok(Self {
+            definition: ContinuousDefinition { database, name, statement: text.to_owned() },
+            fields: FieldNames::of(&statement.select)?,
+            statement: *statement,
+            windows,
+        })
+    }
+
+    /// Returns the query as the catalogue stores it.
+    pub fn definition(&self) -> &ContinuousDefinition {
+        &self.definition
+    }
+
+    /// Returns the database and the retention policy that it writes into.
+    pub fn target_policy(&self) -> (&str, &str) {
+        policy_of(&self.statement.target.database, &self.statement.target.policy)
+    }
+
+    /// Returns the database and the retention policy of each of its sources.
+    pub fn source_policies(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.statement.select.measurements().into_iter().map(|source| policy_of(&source.database, &source.policy))
+    }
+
+    /// Returns the usual length of its windows. Those that follow a calendar may be longer or shorter.
+    pub fn window_nanos(&self) -> i64 {
+        nominal_nanos(self.windows.every)
+    }
+
+    /// Returns the start and the end of the window that holds a time, as far as they can be stored.
+    pub fn window_around(&self, time: Timestamp) -> (Timestamp, Timestamp) {
+        let start = self.windows.start_of(time.nanos());
+        [start, self.windows.next(start)].map(|nanos| Timestamp::default().saturating_add(nanos)).into()
+    }
+
+    /// Returns the time of `RESAMPLE EVERY`.
+    pub fn resample_nanos(&self) -> Option<i64> {
+        self.statement.resample_every.map(nominal_nanos)
+    }
+
+    /// Returns what its creator should know.
+    pub(super) fn warning(&self) -> Option<&'static str> {
+        matches!(self.statement.select.fill, Fill::Number(_)).then_some(
+            "a continuous query writes no window without rows, so fill() only fills the missing columns of the others: \
+             use fill() when you read the rollup",
+        )
+    }
+
+    /// Starts a run, which begins at `now`.
+    pub fn start(
+        &self,
+        task: ContinuousTask,
+        catalogue: Arc<dyn Catalogue>,
+        now: Timestamp,
+        handle: QueryHandle,
+    ) -> Box<dyn QueryRun> {
+        let whole = &self.statement.select;
+        let statement = match task {
+            ContinuousTask::FindLastRow(range) => Statement::LastTime(Box::new(Select {
+                fields: vec![Field { expression: Expression::All(Some(ColumnKind::Fields)), alias: None }],
+                sources: whole.measurements().into_iter().cloned().map(Source::MeasurementSource).collect(),
+                condition: Some(within(range, None)),
+                every: None,
+                dimensions: Vec::new(),
+                fill: Fill::None,
+                descending: Some(true),
+                limit: 1,
+                ..whole.clone()
+            })),
+            ContinuousTask::Refresh(range) => {
+                let condition = Some(within(range, whole.condition.clone()));
+                let select = Box::new(Select { condition, skips_empty_windows: true, ..whole.clone() });
+                Statement::Into { select, target: self.statement.target.clone(), compared: Some(range) }
+            }
+        };
+        start_statement(&self.definition.statement, statement, catalogue, now, handle)
+    }
+}
+
+fn qualify_sources(context: &Context, own: &str, select: &mut Select) -> Result<()> {
+    select.sources.iter_mut().try_for_each(|source| match source {
+        Source::MeasurementSource(named) => qualify(context, own, &mut named.database, &mut named.policy),
+        Source::Select(inner) => qualify_sources(context, own, inner),
+    })
+}
+
+/// Names the policy that is meant today, so that a later change of the default one does not affect the query.
+fn qualify(context: &Context, own: &str, database: &mut Option<Name>, policy: &mut Option<Name>) -> Result<()> {
+    let named = (Some(database.as_deref().unwrap_or(own)), Some(policy.as_deref().unwrap_or("")));
+    let (owner, found) = locate(context, Access::Read, named.0, named.1)?;
+    (*database, *policy) = (Some(owner.into()), Some(found.name.into()));
+    Ok(())
+}
+
+fn policy_of<'a>(database: &'a Option<Name>, policy: &'a Option<Name>) -> (&'a str, &'a str) {
+    (database.as_deref().unwrap_or_default(), policy.as_deref().unwrap_or_default())
+}
+
+/// Returns a condition that also limits time to a range.
+fn within(range: TimeRange, condition: Option<Expression>) -> Expression {
+    let [start, end] = [(Operator::Ge, range.start()), (Operator::Lt, range.end())].map(|(operator, time)| {
+        let bound = Expression::Literal(Scalar::Int(time.nanos()));
+        Expression::Binary(Box::new(Expression::Column("time".into(), None)), vec![(operator, bound)])
+    });
+    Expression::Binary(Box::new(start), [end].into_iter().chain(condition).map(|part| (Operator::And, part)).collect())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,135 @@
+//! Continuous queries as text: how they are printed, and which are refused.
+
+use proptest::prelude::*;
+
+use super::*;
+
+fn statement(select: &str) -> String {
+    format!("CREATE CONTINUOUS QUERY q ON d BEGIN SELECT {select} END")
+}
+
+fn query(select: &str) -> Result<ContinuousQuery, Failure> {
+    ContinuousQuery::parse(&statement(select))
+}
+
+fn printed(text: &str) -> String {
+    ContinuousQuery::parse(text).expect(text).statement.to_string()
+}
+
+#[test]
+fn a_statement_is_printed_in_one_form_which_reads_back() {
+    for (written, expected) in [
+        (
+            "mean(\"v\")\n into y.m from m -- why\n group by time(60m), *",
+            "mean(v) INTO y.m FROM m GROUP BY time(1h), *",
+        ),
+        (
+            r#"MEAN(*) as "x y", -min(v::float)*(2+1.5), (max(v)-(max(w)-1))/2.0, count(distinct v) INTO o..:measurement
+               FROM /a\/b/, y."a \"b\"" WHERE a='it\'s' and (b=~/\d/ or v<>-3) AND "true" = true
+               GROUP BY time(90m,-5m), "name", /b/ fill(0) tz('Europe/Berlin')"#,
+            concat!(
+                r#"mean(*) AS "x y", (-1 * min(v::float)) * 3.5, (max(v) - (max(w) - 1)) / 2.0, count(distinct(v)) "#,
+                r#"INTO o..:MEASUREMENT FROM /a\/b/, y."a \"b\"" WHERE a = 'it\'s' AND (b =~ /\d/ OR v != -3) AND "#,
+                r#""true" = true GROUP BY time(90m, -5m), "name", /b/ fill(0) TZ('Europe/Berlin')"#
+            ),
+        ),
+        (
+            "sum(x) INTO d.y.z FROM (select max(v) as x from m) group by time(1mo)",
+            "sum(x) INTO d.y.z FROM (SELECT max(v) AS x FROM m) GROUP BY time(1mo)",
+        ),
+    ] {
+        assert_eq!(printed(&statement(written)), statement(expected));
+        assert_eq!(printed(&statement(expected)), statement(expected));
+    }
+    let resampled = "CREATE CONTINUOUS QUERY \"end\" ON \"d-1\" RESAMPLE EVERY 10s FOR 2h BEGIN SELECT max(v) INTO y FROM \
+                     m GROUP BY time(1h) END";
+    assert_eq!(printed(resampled), resampled);
+}
+
+#[test]
+fn what_cannot_be_computed_window_by_window_is_refused() {
+    for (select, reason) in [
+        ("v INTO t FROM m", "needs GROUP BY time"),
+        ("v INTO t FROM m GROUP BY time(1h)", "requires at least one aggregate"),
+        ("mean(v) FROM m GROUP BY time(1h)", "expected INTO"),
+        ("mean(v) INTO t FROM m GROUP BY time(0s)", "longer than nothing"),
+        ("average(*) INTO t FROM m GROUP BY time(1h)", "undefined function"),
+        ("derivative(mean(*)) INTO t FROM m GROUP BY time(1h)", "across windows"),
+        ("1 + cumulative_sum(sum(v)) INTO t FROM m GROUP BY time(1h)", "across windows"),
+        ("integral(v) INTO t FROM m GROUP BY time(1h)", "across windows"),
+        ("mean(v) INTO t FROM m GROUP BY time(1h) fill(previous)", "across windows"),
+        ("mean(v) INTO t FROM m GROUP BY time(1h) fill(linear)", "across windows"),
+        ("mean(v) INTO t FROM m GROUP BY time(1h) LIMIT 1", "across windows"),
+        ("mean(v) INTO t FROM m GROUP BY time(1h), * SLIMIT 1", "across windows"),
+        ("mean(d) INTO t FROM (SELECT difference(v) AS d FROM m) GROUP BY time(1h)", "across windows"),
+        ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m GROUP BY time(1m) fill(0)) GROUP BY time(1h)", "across"),
+        ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m GROUP BY time(7m)) GROUP BY time(1h)", "lie across"),
+        ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m GROUP BY time(1m, 1s)) GROUP BY time(1h)", "lie across"),
+        ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m) GROUP BY time(1d) tz('Asia/Tokyo')", "lie across"),
+        ("sum(x) INTO t FROM (SELECT max(v) AS x INTO u FROM m) GROUP BY time(1h)", "subquery takes no INTO"),
+        ("mean(v) INTO t FROM m WHERE time > now() - 1d GROUP BY time(1h)", "leave time out"),
+        ("mean(v) INTO t FROM m WHERE mean(v) > 1 GROUP BY time(1h)", "invalid function call"),
+        ("top(v, 3) INTO t FROM m GROUP BY time(1h)", "keeps the times"),
+        ("sample(v, 1) INTO t FROM m GROUP BY time(1h)", "other rows each time"),
+        ("distinct(v) INTO t FROM m GROUP BY time(1h)", "several values"),
+        ("mean(v) AS time INTO t FROM m GROUP BY time(1h)", "no field named time"),
+        ("mean(v) INTO t FROM m, n GROUP BY time(1h)", ":MEASUREMENT"),
+        ("mean(v) INTO t FROM /m/ GROUP BY time(1h)", ":MEASUREMENT"),
+        ("mean(v) INTO \"\" FROM m GROUP BY time(1h)", "not empty"),
+    ] {
+        let message = query(select).expect_err(select).message;
+        assert!(message.contains(reason), "{select}: {message}");
+    }
+    for select in [
+        "max(v), host INTO t FROM m WHERE v > 1 GROUP BY time(1h) fill(0)",
+        "mean(top) INTO t FROM (SELECT top(v, 3) FROM m) GROUP BY time(1h)",
+        "mean(x) INTO t FROM (SELECT v * w AS x FROM m) GROUP BY time(1d) tz('Asia/Tokyo')",
+        "sum(x) INTO t FROM (SELECT max(v) AS x FROM m GROUP BY time(5m), *) GROUP BY time(1mo) tz('Asia/Tokyo')",
+    ] {
+        query(select).expect(select);
+    }
+}
+
+#[test]
+fn cycles_and_two_queries_for_one_point_are_refused() {
+    let hourly = |select: &str| query(&format!("{select} GROUP BY time(1h)")).expect(select);
+    for (existing, new, reason) in [
+        (&[][..], "mean(v) INTO d.a.m FROM d.a.m", "cycle"),
+        (&[], "mean(*) INTO d.a.:MEASUREMENT FROM d.a./.*/", "cycle"),
+        (&[], "mean(value) INTO d.a.__metrics__ FROM d.a.up", "cycle"),
+        (&[], "mean(v) INTO d.a.n FROM d.a.m", ""),
+        (
+            &["mean(v) INTO d.b.m FROM d.a.m", "max(v) INTO e.c.:MEASUREMENT FROM d.b./m/"],
+            "min(v) INTO d.a.m FROM e.c.m",
+            "cycle",
+        ),
+        (&["mean(v) INTO d.b.m FROM d.a.m"], "mean(mean) INTO d.c.m FROM d.b.m", ""),
+        (&["mean(v) INTO d.b.m FROM d.a.m"], "mean(w) INTO d.b.m FROM d.a.n", "same points"),
+        (&["mean(v) INTO d.b.m FROM d.a.m"], "mean(w) AS w, max(v) INTO d.b.m FROM d.a.m", ""),
+        (&["mean(*) INTO d.b.:MEASUREMENT FROM d.a./.*/"], "max(v) AS mean_v INTO d.b.m FROM d.a.m", "same points"),
+        (&["mean(*) INTO d.b.:MEASUREMENT FROM d.a./.*/"], "max(*) INTO d.b.:MEASUREMENT FROM d.a./.*/", ""),
+        (&["mean(*) INTO d.b.:MEASUREMENT FROM d.a./^cpu/"], "mean(*) INTO d.b.:MEASUREMENT FROM d.a./^mem/", ""),
+        (&["mean(*) INTO d.b.:MEASUREMENT FROM d.a./^ab?/"], "mean(*) INTO d.b.:MEASUREMENT FROM d.a./^ac/", "same"),
+        (&["mean(*) INTO d.b.:MEASUREMENT FROM d.a./^a|c/"], "mean(*) INTO d.b.:MEASUREMENT FROM d.a./^c/", "same"),
+        (&["mean(/^a/) INTO d.b.m FROM d.a.m"], "mean(/^b/), max(v) AS mean_c INTO d.b.m FROM d.a.m", ""),
+    ] {
+        let existing = Vec::from_iter(existing.iter().map(|select| hourly(select)));
+        let message = hourly(new).check_beside(&Vec::from_iter(&existing)).err().map(|failure| failure.message);
+        assert_eq!(message.is_none(), reason.is_empty(), "{new}: {message:?}");
+        assert!(message.unwrap_or_default().contains(reason), "{new}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn any_name_and_text_read_back(name in "(?s).{1,8}", text in "(?s).{0,8}") {
+        let mut statement = query("max(v) INTO t FROM m WHERE a = '' GROUP BY time(1h)").unwrap().statement;
+        statement.name = name.as_str().into();
+        let literal = Expression::Literal(Scalar::text(&text));
+        let column = Box::new(Expression::Column(name.as_str().into(), Some(ColumnKind::Tags)));
+        statement.select.condition = Some(Expression::Binary(column, vec![(Operator::Eq, literal)]));
+        let read = ContinuousQuery::parse(&statement.to_string()).unwrap().statement;
+        prop_assert_eq!(read.name, statement.name);
+        prop_assert_eq!(format!("{:?}", read.select.condition), format!("{:?}", statement.select.condition));
+    }
+}

@@ -1,0 +1,93 @@
+//! The rows that a continuous query writes: they do not depend on its pieces, and only differences are written.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use meridian_language::{ContinuousQuery, ContinuousTask, QueryHandle};
+use meridian_types::{TimeRange, Timestamp};
+use proptest::prelude::*;
+use proptest::sample::select;
+
+use super::script::{WAYS, now};
+use super::world::{Way, World};
+
+const SELECTS: [&str; 6] = [
+    "mean(v), count(w) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), *",
+    "sum(*) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), b",
+    "max(v), w INTO answers.autogen.t FROM answers.autogen.m WHERE a != 'x' GROUP BY time(10s, 3s)",
+    "median(v), last(w) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), a fill(7)",
+    "min(v) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), a, b tz('Asia/Kolkata')",
+    "sum(x) INTO answers.autogen.t FROM (SELECT max(v) AS x FROM answers.autogen.m GROUP BY time(5s), *) \
+     GROUP BY time(10s), a",
+];
+
+fn query(select: &str) -> ContinuousQuery {
+    ContinuousQuery::parse(&format!("CREATE CONTINUOUS QUERY q ON answers BEGIN SELECT {select} END")).expect(select)
+}
+
+/// Returns the range between the starts of the windows around two seconds.
+fn windows(query: &ContinuousQuery, start: i64, end: i64) -> TimeRange {
+    let [start, end] =
+        [start, end].map(|second| query.window_around(Timestamp::new(second * 1_000_000_000).unwrap()).0);
+    TimeRange::new(start, end).unwrap()
+}
+
+/// Returns the lines that are written, and the answer.
+fn run(lines: &str, query: &ContinuousQuery, task: ContinuousTask, way: Way) -> (BTreeSet<String>, String) {
+    let world = World::load(lines);
+    let run = query.start(task, Arc::new(world.clone()), now(), QueryHandle::default());
+    let text = world.answer(run, way).expect("an answer");
+    let (answer, written): (Vec<_>, Vec<_>) = text.lines().partition(|line| line.starts_with('{'));
+    (written.into_iter().map(|line| format!("{line}\n")).collect(), answer.concat())
+}
+
+fn any_line() -> impl Strategy<Value = String> {
+    let tags = select(&["", ",a=x", ",a=y", ",b=x", ",a=x,b=y", ",a=xx,b=x"][..]);
+    (tags, select(&["v=", "w=", "w=1,v="][..]), 0..9, 0..90)
+        .prop_map(|(tags, fields, value, second)| format!("m{tags} {fields}{value} {second}\n"))
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn pieces_give_the_rows_of_the_whole_and_a_second_run_writes_none(
+        lines in prop::collection::vec(any_line(), 1..30),
+        text in select(&SELECTS[..]),
+        way in select(&WAYS[..]),
+        border in 0_i64..90,
+    ) {
+        let (source, query) = (lines.concat(), query(text));
+        let refresh = |lines: &str, start, end| {
+            run(lines, &query, ContinuousTask::Refresh(windows(&query, start, end)), way).0
+        };
+        let whole = refresh(&source, -20, 120);
+        prop_assert_eq!(&(&refresh(&source, -20, border) | &refresh(&source, border, 120)), &whole);
+        // A series with a further tag is not the one that the query writes.
+        let strangers = String::from_iter(whole.iter().map(|line| line.replacen(' ', ",z=1 ", 1)));
+        prop_assert_eq!(&refresh(&(source.clone() + &strangers), -20, 120), &whole);
+        let lost: BTreeSet<_> = whole.iter().step_by(3).cloned().collect();
+        let kept = String::from_iter(&whole - &lost);
+        prop_assert_eq!(refresh(&(source + &strangers + &kept), -20, 120), lost);
+    }
+}
+
+#[test]
+fn only_the_fields_that_differ_are_written_and_integers_equal_their_floats() {
+    let query = query(SELECTS[0]);
+    let lines = "m v=1,w=1 1\nm v=3,w=1 11\nt mean=1,count=1 0\nt mean=2,count=1 10\n";
+    let (written, answer) = run(lines, &query, ContinuousTask::Refresh(windows(&query, 0, 20)), WAYS[0]);
+    assert_eq!(Vec::from_iter(written), ["t mean=3 10\n"]);
+    assert!(answer.contains(r#""columns":["time","written"],"values":[[0,1]]"#), "{answer}");
+}
+
+#[test]
+fn the_last_row_is_that_of_any_source() {
+    let query = query("max(v) INTO answers.autogen.:MEASUREMENT FROM answers.autogen./^[mn]/ GROUP BY time(10s)");
+    let lines = "m,a=x v=1 5\nm,a=y v=1 25\nn w=1 37\nn w=1 50\nother v=1 45\n";
+    for way in WAYS {
+        let last = |start, end| run(lines, &query, ContinuousTask::FindLastRow(windows(&query, start, end)), way).1;
+        assert!(last(0, 50).contains("[[37000000000]]") && last(0, 30).contains("[[25000000000]]"), "{}", last(0, 50));
+        assert!(!last(10, 20).contains("values"));
+    }
+}

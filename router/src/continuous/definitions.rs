@@ -1,0 +1,92 @@
+//! Creates and drops continuous queries for a caller that is authorized, and reads those of the catalogue.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use meridian_env::{Class, Context, run};
+use meridian_language::ContinuousQuery;
+use meridian_proto::v1;
+use meridian_types::{ClusterVersion, Code, ContinuousDefinition, ContinuousQueryId, Failure};
+
+use super::databases::QueryDatabases;
+use crate::auth::RequestContext;
+use crate::policies::needs_upgrade;
+use crate::state::RouterState;
+
+pub(super) type Definitions = BTreeMap<ContinuousQueryId, ContinuousDefinition>;
+
+impl RouterState {
+    /// Creates a query, and returns once this router knows of it.
+    pub(crate) async fn create_continuous(
+        &self,
+        context: &RequestContext,
+        query: ContinuousQuery,
+    ) -> Result<(), Failure> {
+        let query = Arc::new(query);
+        let creating = async {
+            loop {
+                match self.check_and_create(context, &query).await {
+                    Err(failure) if failure.code == Code::StaleCatalogue => {}
+                    outcome => return outcome,
+                }
+            }
+        };
+        self.audited(&context.caller, "create continuous query", &query.definition().to_string(), creating).await
+    }
+
+    async fn check_and_create(&self, context: &Context, query: &Arc<ContinuousQuery>) -> Result<(), Failure> {
+        let map = self.cluster.refresh(context).await?;
+        if map.cluster_version() < ClusterVersion::V0_3 {
+            return Err(needs_upgrade("a continuous query"));
+        }
+        QueryDatabases::find(&map, query)?;
+        let (new, existing) = (Arc::clone(query), Arc::clone(map.continuous_queries()));
+        run(&*self.env.work, Class::LongScan, move || check_new(&new, &existing)).await?;
+        let request = v1::CreateContinuousRequest {
+            definition: Some(query.definition().clone().into()),
+            checked_against: map.continuous_queries().keys().next_back().map_or(0, |id| id.0),
+        };
+        self.cluster.create_continuous_query(context, request).await
+    }
+
+    /// Drops a query if it exists, and returns once this router knows of that.
+    pub(crate) async fn drop_continuous(
+        &self,
+        context: &RequestContext,
+        database: String,
+        name: String,
+    ) -> Result<(), Failure> {
+        let object = format!("{name:?} on {database:?}");
+        let dropping = async {
+            if self.cluster.refresh(context).await?.cluster_version() < ClusterVersion::V0_3 {
+                return Ok(());
+            }
+            self.cluster.drop_continuous_query(context, v1::DropContinuousRequest { database, name }).await
+        };
+        self.audited(&context.caller, "drop continuous query", &object, dropping).await
+    }
+}
+
+fn check_new(query: &ContinuousQuery, existing: &Definitions) -> Result<(), Failure> {
+    let ContinuousDefinition { database, name, .. } = query.definition();
+    if existing.values().any(|known| known.database == *database && known.name == *name) {
+        // The catalogue tells a repetition from another query of this name.
+        return Ok(());
+    }
+    let others = Vec::from_iter(existing.values().filter_map(|known| ContinuousQuery::parse(&known.statement).ok()));
+    query.check_beside(&Vec::from_iter(&others))
+}
+
+/// Reads all queries. One that conflicts with an older one is refused: a restore brings queries without that check.
+pub(super) fn read_all(
+    definitions: &Definitions,
+) -> BTreeMap<ContinuousQueryId, Result<Arc<ContinuousQuery>, Failure>> {
+    let mut all: BTreeMap<_, Result<Arc<ContinuousQuery>, _>> = BTreeMap::new();
+    for (id, definition) in definitions {
+        let older: Vec<&ContinuousQuery> = all.values().flatten().map(|query| &**query).collect();
+        let query = ContinuousQuery::parse(&definition.statement);
+        let query = query.and_then(|query| query.check_beside(&older).map(|()| Arc::new(query)));
+        all.insert(*id, query);
+    }
+    all
+}

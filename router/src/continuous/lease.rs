@@ -1,0 +1,87 @@
+//! Takes and renews the lease from the leader of the catalogue. Each reply also sets the clock by which windows end and
+//! expire, so that a router's own clock decides neither.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_env::{Context, Instant};
+use meridian_proto::v1;
+use meridian_types::{Failure, Timestamp};
+use parking_lot::Mutex;
+
+use crate::state::RouterState;
+
+/// Time between two requests, of the holder and of the other routers.
+const ASK_EVERY: Duration = Duration::from_secs(2);
+/// Longest wait for the answer to a router that does not hold the lease.
+const ANSWER_MAX: Duration = Duration::from_secs(3);
+
+/// The lease, while this router holds it.
+#[derive(Debug)]
+pub(super) struct Lease {
+    router_id: u64,
+    first_end: Instant,
+    pub(super) clock: Arc<LeaderClock>,
+}
+
+/// The clock of the catalogue's leader. It errs ahead, which is the safe side for retention.
+#[derive(Debug)]
+pub(super) struct LeaderClock(Mutex<ClockReading>);
+
+#[derive(Clone, Copy, Debug)]
+struct ClockReading {
+    time: Timestamp,
+    asked_at: Instant,
+}
+
+impl Lease {
+    /// Waits until there is a continuous query, and no other router holds the lease.
+    pub(super) async fn acquire(router: &RouterState, router_id: u64) -> Self {
+        loop {
+            router.cluster.wait_for_continuous_queries().await;
+            match ask(router, router_id, router.env.clock.now() + ANSWER_MAX).await {
+                Ok(Some((first_end, reading))) => {
+                    return Self { router_id, first_end, clock: Arc::new(LeaderClock(Mutex::new(reading))) };
+                }
+                Ok(None) => {}
+                Err(failure) => tracing::debug!(%failure, "the lease of the continuous queries is asked for again"),
+            }
+            router.env.clock.sleep(ASK_EVERY).await;
+        }
+    }
+
+    /// Renews the lease. Returns the reason why it has ended.
+    pub(super) async fn keep(&self, router: &RouterState) -> String {
+        let mut end = self.first_end;
+        loop {
+            router.env.clock.sleep(ASK_EVERY).await;
+            if router.cluster.map().continuous_queries().is_empty() {
+                return "no query is left".into();
+            }
+            if router.env.clock.now() >= end {
+                return "it has expired".into();
+            }
+            match ask(router, self.router_id, end).await {
+                Ok(Some((next_end, reading))) => (end, *self.clock.0.lock()) = (next_end, reading),
+                Ok(None) => return "another router holds it".into(),
+                Err(failure) => return failure.message,
+            }
+        }
+    }
+}
+
+impl LeaderClock {
+    pub(super) fn time_at(&self, now: Instant) -> Timestamp {
+        let ClockReading { time, asked_at } = *self.0.lock();
+        time.saturating_add(now.saturating_duration_since(asked_at).as_nanos().try_into().unwrap_or(i64::MAX))
+    }
+}
+
+/// Returns the end of the lease and the leader's time, unless another router holds it.
+async fn ask(router: &RouterState, id: u64, until: Instant) -> Result<Option<(Instant, ClockReading)>, Failure> {
+    let asked_at = router.env.clock.now();
+    let request = v1::ContinuousLeaseRequest { router: id, time: router.env.clock.wall().nanos() };
+    let reply = router.cluster.lease_continuous_queries(&Context::own(until), request).await?;
+    let reading = ClockReading { time: Timestamp::default().saturating_add(reply.time), asked_at };
+    Ok((reply.lease_ms > 0).then(|| (asked_at + Duration::from_millis(reply.lease_ms.into()), reading)))
+}

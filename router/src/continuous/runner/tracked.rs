@@ -1,0 +1,168 @@
+//! One continuous query in the runner: its databases, its backlog, and what operators are told of it. Makes no call.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_client::Map;
+use meridian_env::Instant;
+use meridian_language::ContinuousQuery;
+use meridian_types::{DatabaseId, Failure, Mutant, TimeRange, Timestamp};
+
+use crate::continuous::backlog::{Backlog, Piece};
+use crate::continuous::databases::QueryDatabases;
+use crate::continuous::metrics::ContinuousMetrics;
+use crate::continuous::piece::PieceOutcome;
+use crate::continuous::ranges::RangeSet;
+
+/// Shortest time between two warnings about one query.
+const WARN_EVERY: Duration = Duration::from_mins(1);
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct TrackedQuery {
+    /// Name and database, for the log.
+    label: String,
+    query: Result<Arc<ContinuousQuery>, Failure>,
+    /// `None` while the query cannot run.
+    databases: Option<QueryDatabases>,
+    database_ids: BTreeSet<DatabaseId>,
+    backlog: Backlog,
+    /// Time from which `RESAMPLE EVERY` allows the next run of the open window.
+    next_resample: Instant,
+    last_turn: Instant,
+    /// All that was written before this time is rolled up.
+    current_at: Instant,
+    next_warning: Instant,
+}
+
+impl TrackedQuery {
+    pub(super) fn new(label: String, query: Result<Arc<ContinuousQuery>, Failure>, now: Instant) -> Self {
+        Self {
+            label,
+            query,
+            databases: None,
+            database_ids: BTreeSet::new(),
+            backlog: Backlog::new(now),
+            next_resample: now,
+            last_turn: now,
+            current_at: now,
+            next_warning: now,
+        }
+    }
+
+    /// Takes the query as it was read anew. A conflict may have ended with another query.
+    pub(super) fn define(&mut self, query: Result<Arc<ContinuousQuery>, Failure>) {
+        self.query = query;
+    }
+
+    /// Finds the databases by a map. Returns true if they are others than before, so that all windows are due.
+    pub(super) fn bind(&mut self, map: &Map, now: Instant, metrics: &ContinuousMetrics) -> bool {
+        let found = self.query.clone().and_then(|query| QueryDatabases::find(map, &query));
+        if let Err(failure) = &found
+            && self.warn(failure, now)
+        {
+            metrics.errors.inc();
+        }
+        self.databases = found.ok();
+        let ids = self.databases.as_ref().map(QueryDatabases::ids).unwrap_or_default();
+        let is_new = ids != self.database_ids;
+        if is_new {
+            self.database_ids = ids;
+            self.backlog.add([TimeRange::ALL]);
+        }
+        is_new
+    }
+
+    /// Replaces the backlog by a saved one.
+    pub(super) fn resume(&mut self, saved: &RangeSet, now: Instant) {
+        self.backlog = Backlog::new(now);
+        self.backlog.add(saved.ranges().iter().copied());
+    }
+
+    /// Adds the windows that overlap these ranges, which had changed by `time`.
+    pub(super) fn note_changes(&mut self, ranges: &[TimeRange], time: Timestamp) {
+        let Ok(query) = &self.query else { return };
+        let first = if Mutant::IgnoreLateRow.is_planted() { time } else { Timestamp::MIN };
+        self.backlog.add(ranges.iter().filter(|range| range.end() > first).filter_map(|range| {
+            let (start, _) = query.window_around(range.start().max(first));
+            let (_, end) = query.window_around(range.end().saturating_add(-1));
+            TimeRange::new(start, end).ok()
+        }));
+    }
+
+    /// Forgets the windows that have expired by `time`. The backlog has all changes from before `polled_at`.
+    pub(super) fn advance(&mut self, time: Timestamp, polled_at: Instant) {
+        let (Ok(query), Some(databases)) = (&self.query, &self.databases) else { return };
+        self.backlog.expire(databases.first_window(query, time));
+        if self.backlog.is_done_before(query.window_around(time).0) {
+            self.current_at = self.current_at.max(polled_at);
+        }
+    }
+
+    /// Starts the next piece, if one is due.
+    pub(super) fn start(&mut self, time: Timestamp, now: Instant) -> Option<(Arc<ContinuousQuery>, Piece)> {
+        let query = self.query.as_ref().ok().filter(|_| self.databases.is_some())?;
+        let (open_start, open_end) = query.window_around(time);
+        let resample = query.resample_nanos().filter(|_| now >= self.next_resample);
+        let piece = self.backlog.start(if resample.is_some() { open_end } else { open_start }, now)?;
+        if let Some(nanos) = resample.filter(|_| piece.range.end() > open_start) {
+            self.next_resample = now + Duration::from_nanos(nanos.unsigned_abs());
+        }
+        self.last_turn = now;
+        Some((Arc::clone(query), piece))
+    }
+
+    pub(super) fn finish(&mut self, outcome: PieceOutcome, took: Duration, now: Instant, metrics: &ContinuousMetrics) {
+        let PieceOutcome { from, written } = outcome;
+        self.backlog.finish(from, written.as_ref().err().map(|failure| failure.code), took, now);
+        metrics.runs.inc();
+        match written {
+            Ok(0) => {}
+            Ok(rows) => {
+                metrics.rows_written.inc_by(rows);
+                tracing::debug!(query = self.label, %from, rows, "a continuous query has written rows that differed");
+            }
+            Err(failure) => {
+                metrics.errors.inc();
+                self.warn(&failure, now);
+            }
+        }
+    }
+
+    /// Logs a failure, unless the last one is recent. Returns true if it has.
+    fn warn(&mut self, failure: &Failure, now: Instant) -> bool {
+        let is_due = now >= self.next_warning;
+        if is_due {
+            self.next_warning = now + WARN_EVERY;
+            let (code, why) = (failure.code, &failure.message);
+            tracing::warn!(query = self.label, %code, why, "a continuous query fails, and is tried again");
+        }
+        is_due
+    }
+
+    /// Returns the stored databases that it reads and writes; none while it cannot run.
+    pub(super) fn databases(&self) -> &BTreeSet<DatabaseId> {
+        &self.database_ids
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.backlog.is_running()
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.databases.is_none() || self.backlog.is_failing()
+    }
+
+    pub(super) fn last_turn(&self) -> Instant {
+        self.last_turn
+    }
+
+    pub(super) fn current_at(&self) -> Instant {
+        self.current_at
+    }
+
+    pub(super) fn left(&self) -> RangeSet {
+        self.backlog.left()
+    }
+}
