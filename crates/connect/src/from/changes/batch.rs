@@ -12,8 +12,8 @@ use crate::to::Change;
 
 /// Size in memory at which a batch ends.
 const BATCH_BYTES: usize = 2 << 20;
-/// Longest wait for the position that follows rows.
-const POSITION_WAIT: Duration = Duration::from_millis(50);
+/// Longest wait for the position that follows rows. A router sends at most ten a second.
+const POSITION_WAIT: Duration = Duration::from_millis(150);
 /// Longest wait for the position that follows a delete. The rows that survive it come first, and readers of a target
 /// with transactions should not miss them in between.
 const RESEND_WAIT: Duration = Duration::from_secs(5);
