@@ -211,7 +211,9 @@ class CommandLine(FeedTest):
         node = cluster.busiest()
         cluster.kill_node(node)
         cluster.start_node(node)
-        wait_until(lambda: post(f"{self.db.url}/query", "", db=self.db.name, q="SELECT * FROM tanks")[0] == 200, "it reads")
+        wait_until(
+            lambda: post(f"{self.db.url}/query", "", db=self.db.name, q="SELECT * FROM tanks")[0] == 200, "it reads"
+        )
         workload.run(60)
         command = cluster.processes["router"].args[1:]
         cluster.end("router")
@@ -234,7 +236,9 @@ class Roles(unittest.TestCase):
         for token, status, code in [("", 401, 5), ("writer", 403, 5), ("other", 403, 5), ("reader", 200, 0)]:
             with self.subTest(token):
                 self.assertEqual(cluster.request(token, "GET", "/api/changes?db=plant&follow=false").status, status)
-                self.assertEqual(cluster.attempt_as(token, "changes", "--db", "plant", "--follow=false").returncode, code)
+                self.assertEqual(
+                    cluster.attempt_as(token, "changes", "--db", "plant", "--follow=false").returncode, code
+                )
 
         (cluster.folder / "reader.token").write_text(cluster.secrets["reader"])
         flags = ["--server", cluster.routers["r1"][1], "--ca-cert", cluster.ca_cert]

@@ -8,6 +8,7 @@ use meridian_env::{Instant, deadline};
 use meridian_types::{Failure, Kind};
 
 use crate::context::{Outage, PipelineContext};
+use crate::metrics::seconds;
 use crate::to::Change;
 
 /// Size in memory at which a batch ends.
@@ -79,7 +80,7 @@ impl BatchReader {
         };
         metrics.received.inc_by(count as u64);
         if metrics.behind_since.get() == 0.0 {
-            metrics.behind_since.set(env.clock.wall().nanos() as f64 / 1e9);
+            metrics.behind_since.set(seconds(env.clock.wall()));
         }
         batch.changes.push(change);
         size_of::<Change>() + bytes

@@ -1,0 +1,509 @@
+"""Pipelines from the change feed to another cluster, to Kafka (librdkafka's mock), to HTTP and to PostgreSQL."""
+
+import base64
+import json
+import os
+import random
+import ssl
+import subprocess
+import tempfile
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from feed_copies import NEW_YEAR, Database, RandomChanges, copy_of, nanoseconds
+from influx_http import small_cluster, unused_address
+from postgres_server import PASSWORD, PostgresServer
+from secured import is_ready, send, wait_until
+
+SEED = int(os.environ.get("MERIDIAN_TEST_SEED", "1"))
+CONNECT = Path(os.environ["MERIDIAN_BIN"]).with_name("meridian-connect")
+
+
+class PipelineRun:
+    """`meridian-connect` with one file."""
+
+    def __init__(self, test, file, *flags):
+        self.log_file, self.name, self.http = (
+            test.folder / f"{file.stem}-{time.time_ns()}.log",
+            file.stem,
+            unused_address(),
+        )
+        command = [CONNECT, file, "--server", test.cluster.grpc, "--http", self.http, *flags]
+        with self.log_file.open("w") as log:
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log, env={"SECRET": PASSWORD})
+        test.addCleanup(self.kill)
+
+    def kill(self):
+        self.process.kill()
+        self.process.wait()
+
+    def stop(self):
+        self.process.terminate()
+        assert self.process.wait(90) == 0, self.log()
+
+    def log(self):
+        return self.log_file.read_text()
+
+    def metric(self, name):
+        wait_until(lambda: is_ready(self.http, "/health"), "it serves metrics")
+        page = send(self.http, None, ("GET", "/metrics", ""), {}).text
+        return next(float(line.split()[1]) for line in page.splitlines() if line.startswith(f"meridian_connect_{name}"))
+
+    def wait_until(self, is_true, what):
+        def holds():
+            assert self.process.poll() is None, f"it has ended before {what}:\n{self.log()}"
+            return is_true()
+
+        wait_until(holds, what)
+
+
+class PipelineTest(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.shared = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
+        cls.cluster = small_cluster(str(cls.shared))
+        cls.addClassCleanup(cls.cluster.stop)
+        for ca in ("ca", "other-ca"):
+            cls.cluster.meridian("cert", "create-ca", "--out", cls.shared / ca)
+        cls.cluster.meridian(
+            "cert", "create", "router", "localhost", "--ca", cls.shared / "ca", "--out", cls.shared / "tls"
+        )
+
+    def setUp(self):
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.db = Database(self.cluster.http, self.id().rsplit(".test_")[1][:40])
+
+    def file(self, target, source="", name="copy"):
+        file = self.folder / f"{name}.toml"
+        file.write_text(f'[from.changes]\ndatabase = "{self.db.name}"\n{source}\n{target}\n')
+        return file
+
+    def start(self, file):
+        return PipelineRun(self, file, "--state", self.folder / "state")
+
+    def assert_stops(self, run, code, text):
+        self.assertEqual(run.process.wait(90), code, run.log())
+        self.assertIn(text, run.log())
+
+    def assert_becomes_equal(self, run, copy, expected):
+        try:
+            run.wait_until(lambda: copy() == expected, "the copy is equal")
+        except AssertionError:
+            self.assertEqual(copy(), expected, run.log())
+            raise
+
+    def kill_five_times(self, file, workload):
+        """Kills the pipeline at random moments while the database changes. Returns its sixth run."""
+        draw = random.Random(SEED)
+        with ThreadPoolExecutor() as pool:
+            for _ in range(5):
+                run, changing = self.start(file), pool.submit(workload.run, 40)
+                run.wait_until(lambda run=run: run.metric("received") > 0, "it reads")
+                time.sleep(draw.uniform(0, 0.5))
+                run.kill()
+                changing.result()
+                workload.run(5)
+        return self.start(file)
+
+
+class EdgeSite(PipelineTest):
+    def test_it_catches_up_and_erases_no_other_site(self):
+        central = small_cluster(self.enterContext(tempfile.TemporaryDirectory()))
+        self.addCleanup(central.stop)
+        copy, workload = Database(central.http, "plant"), RandomChanges(self.db, SEED)
+        copy.write(*(f"{name},city=oslo,site=b level=1 {workload.time()}" for name in ["pumps", "tanks"] * 40))
+        other_site = copy.rows()
+        file = self.file(f'[to.meridian]\nserver = "{central.grpc}"\ndatabase = "plant"\ntags = {{ site = "a" }}')
+        run = self.kill_five_times(file, workload)
+
+        router = central.processes["router"].args[1:]
+        central.end("router")
+        workload.run(60)
+        self.db.influxql("DROP MEASUREMENT tanks")
+        run.wait_until(lambda: run.metric("outages") > 0 and run.metric("lag_seconds") > 0, "it reports the outage")
+        run.kill()
+        run = self.start(file)
+        central.start("router", *router)
+        central.wait_ready()
+        own = {(name, (*tags, ("site", "a")), at): fields for (name, tags, at), fields in self.db.rows().items()}
+        self.assert_becomes_equal(run, copy.rows, other_site | own)
+
+
+class Endpoint(ThreadingHTTPServer):
+    """Takes JSON lines. `statuses` are the answers to the next requests."""
+
+    def __init__(self, test, certs=None):
+        super().__init__(("127.0.0.1", 0), EndpointHandler)
+        self.events, self.requests, self.statuses, self.bytes_max = [], [], [], 1 << 20
+        if certs:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(certs / "tls.crt", certs / "tls.key")
+            self.socket = context.wrap_socket(self.socket, server_side=True)
+        url = f"https://localhost:{self.server_port}" if certs else f"http://127.0.0.1:{self.server_port}"
+        self.target = f'[to.http]\nurl = "{url}/in?site=a"\n'
+        threading.Thread(target=self.serve_forever).start()
+        test.addCleanup(self.server_close)
+        test.addCleanup(self.shutdown)
+
+    def copy(self):
+        return copy_of(list(self.events))
+
+
+class EndpointHandler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        server, body = self.server, self.rfile.read(int(self.headers["Content-Length"]))
+        server.requests.append(self)
+        status = server.statuses.pop(0) if server.statuses else 413 if len(body) > server.bytes_max else 204
+        if status == 204:
+            server.events.extend(json.loads(line) for line in body.splitlines())
+        if status != "hang up":
+            self.send_response(status)
+            self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+class Http(PipelineTest):
+    def test_the_copy_is_equal_through_errors_and_kills(self):
+        endpoint = Endpoint(self)
+        endpoint.statuses = [503, 204, "hang up", 429, 204, 500] * 3
+        run = self.kill_five_times(self.file(endpoint.target), RandomChanges(self.db, SEED))
+        self.assert_becomes_equal(run, endpoint.copy, self.db.rows())
+
+    def test_flat_rows_headers_and_tls(self):
+        endpoint = Endpoint(self, self.shared / "tls")
+        self.db.write(f"sensors,city=oslo value=25 {NEW_YEAR}")
+        run = self.start(self.file(endpoint.target + f'ca_cert = "{self.shared}/other-ca/ca.crt"'))
+        run.wait_until(lambda: "TLS to" in run.log(), "the certificate is refused")
+        self.assertEqual(endpoint.requests, [])
+        keys = endpoint.target + f'ca_cert = "{self.shared}/ca/ca.crt"\nflat = true\nheaders = {{ X-Site = "a" }}\n'
+        logins = [
+            ('token_env = "SECRET"', "Authorization", f"Bearer {PASSWORD}"),
+            ('token_env = "SECRET"\ntoken_header = "X-Key"', "X-Key", PASSWORD),
+            (
+                'username = "é"\npassword_env = "SECRET"',
+                "Authorization",
+                "Basic " + base64.b64encode(f"é:{PASSWORD}".encode()).decode(),
+            ),
+        ]
+        for number, (login, header, value) in enumerate(logins):
+            run = self.start(self.file(keys + login, name=f"login{number}"))
+            run.wait_until(lambda number=number: len(endpoint.events) > number, "the row has come")
+            request = endpoint.requests[-1]
+            sent = [request.headers[name] for name in (header, "X-Site", "Content-Type")]
+            self.assertEqual([request.path, *sent], ["/in?site=a", value, "a", "application/x-ndjson"])
+        row = {"event": "write", "measurement": "sensors", "city": "oslo", "value": 25, "time": "2026-01-01T00:00:00Z"}
+        self.assertEqual(endpoint.events, [row] * 3)
+
+    def test_only_a_row_that_is_too_large_is_left_out(self):
+        endpoint = Endpoint(self)
+        endpoint.bytes_max = 2_000
+        self.db.write(*(f'm v="{"x" * (3_000 if at == 7 else 9)}" {at}' for at in range(100)))
+        run = self.start(self.file(endpoint.target))
+        self.assert_becomes_equal(run, endpoint.copy, {key: row for key, row in self.db.rows().items() if key[2] != 7})
+        self.assertEqual(run.metric("rejected"), 1)
+
+    def test_a_refusal_stops_it_and_loses_nothing(self):
+        endpoint = Endpoint(self)
+        endpoint.statuses = [401]
+        self.db.write("m v=1 1")
+        self.assert_stops(self.start(self.file(endpoint.target)), 5, "401")
+        self.assert_becomes_equal(self.start(self.file(endpoint.target)), endpoint.copy, self.db.rows())
+
+
+class Positions(PipelineTest):
+    def test_now_holds_while_the_target_is_down(self):
+        self.db.write("m v=1 1")
+        run = self.start(self.file(f'[to.http]\nurl = "http://{unused_address()}"', 'after = "now"'))
+        run.wait_until((self.folder / "state/copy.position").exists, "the position is saved")
+        self.db.write(f"m v=2 {NEW_YEAR}")
+        run.wait_until(lambda: run.metric("errors") > 0, "it has tried to send")
+        run.kill()
+        endpoint = Endpoint(self)
+        run = self.start(self.file(endpoint.target, 'after = "now"'))
+        self.assert_becomes_equal(run, endpoint.copy, {("m", (), NEW_YEAR): {"v": 2}})
+
+    def test_a_second_process_another_filter_and_a_gone_position_are_refused(self):
+        target = Endpoint(self).target
+        run = self.start(self.file(target))
+        run.wait_until((self.folder / "state/copy.position").exists, "the position is saved")
+        self.assert_stops(self.start(self.file(target)), 4, "another process")
+        run.stop()
+        self.assert_stops(self.start(self.file(target, 'measurement = "m"')), 3, "now reads the measurement")
+        self.db.influxql(f"DROP DATABASE {self.db.name}")
+        self.db.influxql(f"CREATE DATABASE {self.db.name}")
+        self.assert_stops(self.start(self.file(target)), 3, f"delete the file {self.folder}/state/copy.position")
+
+    def test_a_dry_run_prints_rows_and_saves_nothing(self):
+        endpoint = Endpoint(self)
+        self.db.write(*(f"m v=1 {at}" for at in range(7)))
+        command = [CONNECT, self.file(endpoint.target), "--server", self.cluster.grpc, "--state", self.folder / "state"]
+        for asked, printed in [("5", 5), ("9", 7)]:
+            lines = subprocess.check_output([*command, "--dry-run", asked], timeout=90).splitlines()
+            self.assertEqual(len(copy_of(map(json.loads, lines))), printed)
+        self.assertEqual((endpoint.requests, (self.folder / "state").exists()), ([], False))
+
+    def test_mistakes_have_their_lines_and_quote_no_secret(self):
+        for target, text in [
+            ('[to.http]\nurl = "http://me:hunter2@localhost"', "without a user or password"),
+            ('[to.http]\nheaders = { Authorization = "hunter2" }\nurl = "http://localhost"', "token_file"),
+            ('[to.postgres]\nurl = "postgres://me:hunter2@localhost/db"', "password_file"),
+            ('[to.postgres]\nurl = "postgres://localhost/db?sslmode=prefer"', "sslmode must be"),
+            ('[to.kafka]\ncompression = "rar"\nbrokers = ["localhost:1"]\ntopic = "t"', "zstd"),
+        ]:
+            run = self.start(self.file(target))
+            self.assert_stops(run, 2, text)
+            self.assertIn("copy.toml, line 5", run.log())
+            self.assertNotIn("hunter2", run.log())
+
+
+class Kafka(PipelineTest):
+    def setUp(self):
+        super().setUp()
+        self.mock = Producer({"test.mock.num.brokers": 3, "log_level": 0})
+        self.brokers = [f"{broker.host}:{broker.port}" for broker in self.mock.list_topics(timeout=30).brokers.values()]
+
+    def target(self, topic, keys=""):
+        return f'[to.kafka]\nbrokers = {json.dumps(self.brokers)}\ntopic = "{topic}"\n{keys}'
+
+    def read(self, topic):
+        """Returns a function that gives the records so far, by partition."""
+        records = {partition: [] for partition in self.mock.list_topics(topic, timeout=30).topics[topic].partitions}
+        consumer = Consumer(
+            {"bootstrap.servers": ",".join(self.brokers), "group.id": "test", "enable.auto.commit": False}
+        )
+        self.addCleanup(consumer.close)
+        consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in records])
+
+        def poll():
+            for record in consumer.consume(100_000, 0.2):
+                self.assertIsNone(record.error())
+                records[record.partition()].append((record.key().decode(), json.loads(record.value())))
+            return records
+
+        return poll
+
+    @staticmethod
+    def copy(records):
+        """Applies each partition by itself."""
+        return {key: row for part in records.values() for key, row in copy_of(event for _, event in part).items()}
+
+    def test_each_partition_is_a_copy_of_its_series(self):
+        poll = self.read("changes")
+        run = self.kill_five_times(self.file(self.target("changes")), RandomChanges(self.db, SEED))
+        self.assert_becomes_equal(run, lambda: self.copy(poll()), self.db.rows())
+        places = {(key, at) for at, part in poll().items() for key, event in part if event["event"] == "write"}
+        self.assertEqual(len(places), len(dict(places)), "a series has one partition")
+        self.assertIn("pumps,city=oslo,line=1", dict(places))
+        self.assertGreater(len({at for _, at in places}), 1)
+
+    def test_all_compressions_and_a_row_that_is_too_large(self):
+        self.db.write(*(f'm v="{"x" * (30_000 if at == 7 else 99)}" {at}' for at in range(100)))
+        expected = {key: row for key, row in self.db.rows().items() if key[2] != 7}
+        for codec in ["none", "gzip", "snappy", "lz4", "zstd"]:
+            poll = self.read(codec)
+            run = self.start(
+                self.file(self.target(codec, f'compression = "{codec}"\nmax_message_bytes = 20000'), name=codec)
+            )
+            self.assert_becomes_equal(run, lambda poll=poll: self.copy(poll()), expected)
+            run.wait_until(lambda run=run: run.metric("rejected") == 1, "the row is rejected")
+
+    def test_dead_brokers_are_an_outage_that_loses_nothing(self):
+        self.db.write("m v=1 1")
+        run = self.start(self.file(f'[to.kafka]\nbrokers = ["{unused_address()}"]\ntopic = "t"'))
+        run.wait_until(lambda: "takes no records" in run.log(), "the outage is logged")
+        self.assertEqual((run.metric("outages"), run.metric("rows")), (1, 0))
+        run.stop()
+        poll = self.read("t")
+        self.assert_becomes_equal(self.start(self.file(self.target("t"))), lambda: self.copy(poll()), self.db.rows())
+
+
+def quote(name):
+    return '"' + name.replace('"', '""') + '"'
+
+
+class Postgres(PipelineTest):
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.server = PostgresServer(cls.shared / "tls")
+        cls.addClassCleanup(cls.server.stop)
+
+    def setUp(self):
+        super().setUp()
+        self.schema = quote(f"\"{self.db.name}' S")
+        self.target = f'[to.postgres]\nurl = "{self.server.url()}"\npassword_env = "SECRET"\n'
+        self.target += f"schema = {json.dumps(self.schema[2:-1])}\n"
+
+    def start(self, file):
+        return PipelineRun(self, file)
+
+    def sql(self, text):
+        return self.server.execute(f"SET search_path = {self.schema}; {text}").splitlines()
+
+    def copy(self):
+        """Reads all tables back, by the bookkeeping."""
+        rows, select = {}, self.server.select
+        if self.sql("SELECT to_regclass('meridian_columns')") == [""]:
+            return rows
+        for table in select(f"SELECT * FROM {self.schema}.meridian_tables"):
+            stored = select(f"SELECT * FROM {self.schema}.{quote(table['table_name'])}")
+            columns = select(f"SELECT * FROM {self.schema}.meridian_columns")
+            columns = [column for column in columns if column["table_name"] == table["table_name"]]
+            for row in stored:
+                cells = [
+                    (c["type"], c["name"], row[c["column_name"]])
+                    for c in columns
+                    if row.get(c["column_name"]) is not None
+                ]
+                tags = tuple(sorted((name, value) for kind, name, value in cells if kind == "tag"))
+                key = (table["measurement"], tags, nanoseconds(row["time"].removesuffix("+00:00")) + row["time_ns"])
+                self.assertNotIn(key, rows)
+                rows[key] = {name: value for kind, name, value in cells if kind != "tag"}
+        return rows
+
+    def assert_copied(self, run):
+        self.assert_becomes_equal(run, self.copy, self.db.rows())
+
+    def test_the_copy_is_equal_after_five_kills_and_a_crash_of_postgres(self):
+        workload = RandomChanges(self.db, SEED)
+        run = self.kill_five_times(self.file(self.target), workload)
+        self.assert_copied(run)
+        self.server.crash()
+        workload.run(40)
+        self.server.start()
+        self.assert_copied(run)
+        run.wait_until(lambda: run.metric("outages") == 0, "the outage has ended")
+        self.assertEqual(run.metric("rejected"), 0)
+
+    def test_it_continues_from_the_position_that_postgres_has(self):
+        self.db.write("m v=1 1")
+        run = self.start(self.file(self.target))
+        self.assert_copied(run)
+        self.sql("CREATE TABLE earlier AS SELECT position FROM meridian_positions")
+        self.db.write(f"m v=2 {NEW_YEAR}")
+        self.assert_copied(run)
+        # A replica that lacks the last transaction takes over.
+        self.sql(
+            "BEGIN; UPDATE meridian_positions SET position = (TABLE earlier); DELETE FROM m WHERE v = 2;"
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'meridian-connect'; COMMIT"
+        )
+        self.assert_copied(run)
+
+    def test_a_table_is_plain_sql(self):
+        run = self.start(self.file(self.target))
+        self.db.write(f'sensors,city=oslo value=3.5,big=18446744073709551615u,note="a\0b" {NEW_YEAR + 1_001}')
+        self.db.write(f"sensors,city=oslo value=4.5,ok=true {NEW_YEAR + 1_001}", "sensors value=1 -1")
+        run.wait_until(lambda: sorted(map(len, self.copy().values())) == [1, 4], "the rows have come")
+        self.assertEqual(
+            self.sql("SELECT time, time_ns, city, value, big, note, ok FROM sensors ORDER BY time"),
+            [
+                "1969-12-31 23:59:59.999999+00|999||1|||",
+                "2026-01-01 00:00:00.000001+00|1|oslo|4.5|18446744073709551615|a\ufffdb|t",
+            ],
+        )
+
+    def test_no_names_merge_and_no_foreign_table_is_touched(self):
+        self.sql(f"CREATE SCHEMA {self.schema}; CREATE TABLE mine AS SELECT 1 AS kept")
+        long, draw = "é" * 40, random.Random(SEED)
+        names = ["m", "M", "m_pkey", "mine", "meridian_tables", long + "a", long + "b", "x';--\"$1%I"]
+        fields = ["v", "V", "xmin", "time_ns", "series_id", "select", long + "a", long + "b", "a';--$1"]
+        lines = [f"{name},ctid=t {','.join(f'{field}={at}' for at, field in enumerate(fields))} 1" for name in names]
+        lines.append("m," + ",".join(f"k{at}={draw.randbytes(2_000).hex()}" for at in range(8)) + " v=1 1")
+        self.db.write(*lines)
+        run = self.start(self.file(self.target))
+        self.assert_copied(run)
+        run.stop()
+
+        self.db.influxql("DELETE FROM /.*/ WHERE ctid = 't'")
+        self.db.write(*lines[::2])
+        run = self.start(self.file(self.target))
+        self.assert_copied(run)
+        self.db.write("both,x=tag x=1 1")
+        run.wait_until(lambda: self.copy().get(("both", (("x", "tag"),), 1)) == {"x": 1}, "the row has come")
+        self.assertEqual(self.sql('SELECT x, x_field FROM "both"; TABLE mine'), ["tag|1", "1"])
+
+    def test_fields_change_their_types(self):
+        run = self.start(self.file(self.target))
+        self.db.write("m v=1i 1", "n v=1i 1")
+        self.assert_copied(run)
+        self.cluster.meridian("db", "alter", self.db.name, "--float", "m", "v")
+        self.db.influxql("DROP MEASUREMENT n")
+        self.db.write("m v=2.5 2", 'n v="text" 2')
+        self.assert_copied(run)
+        types = self.sql("SELECT DISTINCT pg_typeof(m.v), pg_typeof(n.v) FROM m, n")
+        self.assertEqual(types, ["double precision|text"])
+
+    def test_only_a_row_that_fits_no_page_is_left_out(self):
+        self.db.write("m f0=1 1", "m " + ",".join(f"f{at}=1" for at in range(1_024)) + " 2", "m f1023=1 3")
+        run = self.start(self.file(self.target))
+        self.assert_becomes_equal(run, self.copy, {("m", (), 1): {"f0": 1}, ("m", (), 3): {"f1023": 1}})
+        run.wait_until(lambda: run.metric("rejected") == 1, "the row is rejected")
+        self.assertIn("row is too big", run.log())
+
+    def test_a_full_table_still_takes_rows_that_need_no_new_column(self):
+        self.db.write(*("m," + ",".join(f"t{row}_{at}=a" for at in range(50)) + " v=1 1" for row in range(31)))
+        run = self.start(self.file(self.target))
+        run.wait_until(lambda: run.metric("rows") >= 31, "the rows have come")
+        self.db.write("m," + ",".join(f"more{at}=a" for at in range(50)) + f" v=2 {NEW_YEAR}", f"m v=3 {NEW_YEAR}")
+        run.wait_until(lambda: run.metric("rejected") > 0 and run.metric("rows") > 31, "one row is rejected")
+        self.assertEqual(self.sql("SELECT DISTINCT v FROM m ORDER BY v"), ["1", "3"])
+
+    def test_a_table_can_be_partitioned_by_time(self):
+        workload, run = RandomChanges(self.db, SEED), self.start(self.file(self.target))
+        workload.run(20)
+        self.assert_copied(run)
+        self.sql(
+            "BEGIN; ALTER TABLE pumps RENAME TO old;"
+            "CREATE TABLE pumps (LIKE old INCLUDING ALL) PARTITION BY RANGE (time);"
+            "CREATE TABLE early PARTITION OF pumps FOR VALUES FROM (MINVALUE) TO ('2026-01-01 00:10Z');"
+            "CREATE TABLE late PARTITION OF pumps DEFAULT; INSERT INTO pumps TABLE old; DROP TABLE old; COMMIT"
+        )
+        workload.run(60)
+        self.assert_copied(run)
+
+    def test_many_rows_take_few_statements(self):
+        self.db.write("m,s=0 v=0 0")
+        run = self.start(self.file(self.target))
+        self.assert_copied(run)
+        self.sql(
+            "CREATE SEQUENCE statements; CREATE FUNCTION tick() RETURNS trigger LANGUAGE plpgsql SET search_path FROM "
+            "CURRENT AS $$BEGIN PERFORM nextval('statements'); RETURN NULL; END$$;"
+            "CREATE TRIGGER tick AFTER INSERT ON m EXECUTE FUNCTION tick()"
+        )
+        self.db.write(*(f"m,s={at % 100} v={at} {at}" for at in range(50_000)))
+        run.wait_until(lambda: self.sql("SELECT count(*) FROM m") == ["50000"], "the rows have come")
+        self.assertLess(int(self.sql("SELECT last_value FROM statements")[0]), 100)
+
+    def test_refusals_stop_it(self):
+        self.db.write("m v=1 1")
+        (self.folder / "wrong").write_text("wrong")
+        wrong = self.target.replace('password_env = "SECRET"', 'password_file = "wrong"')
+        self.assert_stops(self.start(self.file(wrong)), 5, "password authentication failed")
+        first = self.start(self.file(self.target))
+        self.assert_copied(first)
+        self.assert_stops(self.start(self.file(self.target, name="other")), 4, "set another schema")
+        second = self.start(self.file(self.target))
+        self.assert_stops(first, 4, "taken over")
+        self.db.write("m v=2 2")
+        self.assert_copied(second)
+
+    def test_tls_checks_the_server(self):
+        self.db.write("m v=1 1")
+        target = self.target.replace("127.0.0.1", "localhost")
+        run = self.start(self.file(target + f'ca_cert = "{self.shared}/other-ca/ca.crt"'))
+        run.wait_until(lambda: "certificate verify failed" in run.log(), "the certificate is refused")
+        run.stop()
+        self.assert_copied(self.start(self.file(target + f'ca_cert = "{self.shared}/ca/ca.crt"')))
+        sessions = "SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name ~ 'connect'"
+        self.assertEqual(self.sql(sessions), ["t"])
+
+
+if __name__ == "__main__":
+    unittest.main()
