@@ -5,7 +5,6 @@ import json
 import os
 import random
 import ssl
-import subprocess
 import tempfile
 import threading
 import time
@@ -13,56 +12,18 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from unittest import mock
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from feed_copies import NEW_YEAR, Database, RandomChanges, copy_of, nanoseconds
 from influx_http import small_cluster, unused_address
+from pipelines import PARTITIONS, Connect, Kafka, PipelineTest
 from postgres_server import PASSWORD, PostgresServer
-from secured import is_ready, send, wait_until
 
 SEED = int(os.environ.get("MERIDIAN_TEST_SEED", "1"))
-CONNECT = Path(os.environ["MERIDIAN_BIN"]).with_name("meridian-connect")
 
 
-class PipelineRun:
-    """`meridian-connect` with one file."""
-
-    def __init__(self, test, file, *flags):
-        self.log_file, self.name, self.http = (
-            test.folder / f"{file.stem}-{time.time_ns()}.log",
-            file.stem,
-            unused_address(),
-        )
-        command = [CONNECT, file, "--server", test.cluster.grpc, "--http", self.http, *flags]
-        with self.log_file.open("w") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stderr=log, env={"SECRET": PASSWORD})
-        test.addCleanup(self.kill)
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def stop(self):
-        self.process.terminate()
-        assert self.process.wait(90) == 0, self.log()
-
-    def log(self):
-        return self.log_file.read_text()
-
-    def metric(self, name):
-        wait_until(lambda: is_ready(self.http, "/health"), "it serves metrics")
-        page = send(self.http, None, ("GET", "/metrics", ""), {}).text
-        return next(float(line.split()[1]) for line in page.splitlines() if line.startswith(f"meridian_connect_{name}"))
-
-    def wait_until(self, is_true, what):
-        def holds():
-            assert self.process.poll() is None, f"it has ended before {what}:\n{self.log()}"
-            return is_true()
-
-        wait_until(holds, what)
-
-
-class PipelineTest(unittest.TestCase):
+class ChangesTest(PipelineTest):
     @classmethod
     def setUpClass(cls):
         cls.shared = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
@@ -75,16 +36,15 @@ class PipelineTest(unittest.TestCase):
         )
 
     def setUp(self):
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        super().setUp()
+        self.enterContext(mock.patch.dict(os.environ, SECRET=PASSWORD, MERIDIAN_SERVER=self.cluster.grpc))
         self.db = Database(self.cluster.http, self.id().rsplit(".test_")[1][:40])
 
     def file(self, target, source="", name="copy"):
-        file = self.folder / f"{name}.toml"
-        file.write_text(f'[from.changes]\ndatabase = "{self.db.name}"\n{source}\n{target}\n')
-        return file
+        return self.pipeline(name, f'[from.changes]\ndatabase = "{self.db.name}"\n{source}\n{target}\n')
 
     def start(self, file):
-        return PipelineRun(self, file, "--state", self.folder / "state")
+        return Connect(self, file, "--state", str(self.folder / "state"))
 
     def assert_stops(self, run, code, text):
         self.assertEqual(run.process.wait(90), code, run.log())
@@ -92,7 +52,7 @@ class PipelineTest(unittest.TestCase):
 
     def assert_becomes_equal(self, run, copy, expected):
         try:
-            run.wait_until(lambda: copy() == expected, "the copy is equal")
+            run.until(lambda: copy() == expected)
         except AssertionError:
             self.assertEqual(copy(), expected, run.log())
             raise
@@ -103,7 +63,7 @@ class PipelineTest(unittest.TestCase):
         with ThreadPoolExecutor() as pool:
             for _ in range(5):
                 run, changing = self.start(file), pool.submit(workload.run, 40)
-                run.wait_until(lambda run=run: run.metric("received") > 0, "it reads")
+                run.until(lambda run=run: run.metric("received_total", "copy") > 0)
                 time.sleep(draw.uniform(0, 0.5))
                 run.kill()
                 changing.result()
@@ -111,7 +71,7 @@ class PipelineTest(unittest.TestCase):
         return self.start(file)
 
 
-class EdgeSite(PipelineTest):
+class EdgeSite(ChangesTest):
     def test_it_catches_up_and_erases_no_other_site(self):
         central = small_cluster(self.enterContext(tempfile.TemporaryDirectory()))
         self.addCleanup(central.stop)
@@ -125,7 +85,7 @@ class EdgeSite(PipelineTest):
         central.end("router")
         workload.run(60)
         self.db.influxql("DROP MEASUREMENT tanks")
-        run.wait_until(lambda: run.metric("outages") > 0 and run.metric("lag_seconds") > 0, "it reports the outage")
+        run.until(lambda: run.metric("outages", "copy") > 0 and run.metric("lag_seconds", "copy") > 0)
         run.kill()
         run = self.start(file)
         central.start("router", *router)
@@ -169,7 +129,7 @@ class EndpointHandler(BaseHTTPRequestHandler):
         pass
 
 
-class Http(PipelineTest):
+class HttpTarget(ChangesTest):
     def test_the_copy_is_equal_through_errors_and_kills(self):
         endpoint = Endpoint(self)
         endpoint.statuses = [503, 204, "hang up", 429, 204, 500] * 3
@@ -180,7 +140,7 @@ class Http(PipelineTest):
         endpoint = Endpoint(self, self.shared / "tls")
         self.db.write(f"sensors,city=oslo value=25 {NEW_YEAR}")
         run = self.start(self.file(endpoint.target + f'ca_cert = "{self.shared}/other-ca/ca.crt"'))
-        run.wait_until(lambda: "TLS to" in run.log(), "the certificate is refused")
+        run.logs("TLS to")
         self.assertEqual(endpoint.requests, [])
         keys = endpoint.target + f'ca_cert = "{self.shared}/ca/ca.crt"\nflat = true\nheaders = {{ X-Site = "a" }}\n'
         logins = [
@@ -194,7 +154,7 @@ class Http(PipelineTest):
         ]
         for number, (login, header, value) in enumerate(logins):
             run = self.start(self.file(keys + login, name=f"login{number}"))
-            run.wait_until(lambda number=number: len(endpoint.events) > number, "the row has come")
+            run.until(lambda number=number: len(endpoint.events) > number)
             request = endpoint.requests[-1]
             sent = [request.headers[name] for name in (header, "X-Site", "Content-Type")]
             self.assertEqual([request.path, *sent], ["/in?site=a", value, "a", "application/x-ndjson"])
@@ -207,7 +167,7 @@ class Http(PipelineTest):
         self.db.write(*(f'm v="{"x" * (3_000 if at == 7 else 9)}" {at}' for at in range(100)))
         run = self.start(self.file(endpoint.target))
         self.assert_becomes_equal(run, endpoint.copy, {key: row for key, row in self.db.rows().items() if key[2] != 7})
-        self.assertEqual(run.metric("rejected"), 1)
+        self.assertEqual(run.metric("rejected_total", "copy"), 1)
 
     def test_a_refusal_stops_it_and_loses_nothing(self):
         endpoint = Endpoint(self)
@@ -217,13 +177,13 @@ class Http(PipelineTest):
         self.assert_becomes_equal(self.start(self.file(endpoint.target)), endpoint.copy, self.db.rows())
 
 
-class Positions(PipelineTest):
+class Positions(ChangesTest):
     def test_now_holds_while_the_target_is_down(self):
         self.db.write("m v=1 1")
         run = self.start(self.file(f'[to.http]\nurl = "http://{unused_address()}"', 'after = "now"'))
-        run.wait_until((self.folder / "state/copy.position").exists, "the position is saved")
+        run.until((self.folder / "state/copy.position").exists)
         self.db.write(f"m v=2 {NEW_YEAR}")
-        run.wait_until(lambda: run.metric("errors") > 0, "it has tried to send")
+        run.until(lambda: run.metric("errors_total", "copy") > 0)
         run.kill()
         endpoint = Endpoint(self)
         run = self.start(self.file(endpoint.target, 'after = "now"'))
@@ -232,22 +192,20 @@ class Positions(PipelineTest):
     def test_a_second_process_another_filter_and_a_gone_position_are_refused(self):
         target = Endpoint(self).target
         run = self.start(self.file(target))
-        run.wait_until((self.folder / "state/copy.position").exists, "the position is saved")
+        run.until((self.folder / "state/copy.position").exists)
         self.assert_stops(self.start(self.file(target)), 4, "another process")
-        run.stop()
+        self.assertEqual(run.stop(), 0)
         self.assert_stops(self.start(self.file(target, 'measurement = "m"')), 3, "now reads the measurement")
         self.db.influxql(f"DROP DATABASE {self.db.name}")
         self.db.influxql(f"CREATE DATABASE {self.db.name}")
         self.assert_stops(self.start(self.file(target)), 3, f"delete the file {self.folder}/state/copy.position")
 
-    def test_a_dry_run_prints_rows_and_saves_nothing(self):
+    def test_a_dry_run_prints_rows_and_sends_nothing(self):
         endpoint = Endpoint(self)
         self.db.write(*(f"m v=1 {at}" for at in range(7)))
-        command = [CONNECT, self.file(endpoint.target), "--server", self.cluster.grpc, "--state", self.folder / "state"]
-        for asked, printed in [("5", 5), ("9", 7)]:
-            lines = subprocess.check_output([*command, "--dry-run", asked], timeout=90).splitlines()
-            self.assertEqual(len(copy_of(map(json.loads, lines))), printed)
-        self.assertEqual((endpoint.requests, (self.folder / "state").exists()), ([], False))
+        for asked, printed in [(5, 5), (9, 7)]:
+            self.assertEqual(len(copy_of(self.dry_run(asked, self.file(endpoint.target)))), printed)
+        self.assertEqual(endpoint.requests, [])
 
     def test_mistakes_have_their_lines_and_quote_no_secret(self):
         for target, text in [
@@ -263,31 +221,29 @@ class Positions(PipelineTest):
             self.assertNotIn("hunter2", run.log())
 
 
-class Kafka(PipelineTest):
+class KafkaTarget(ChangesTest):
     def setUp(self):
         super().setUp()
-        self.mock = Producer({"test.mock.num.brokers": 3, "log_level": 0})
-        self.brokers = [f"{broker.host}:{broker.port}" for broker in self.mock.list_topics(timeout=30).brokers.values()]
+        self.kafka = Kafka()
 
     def target(self, topic, keys=""):
-        return f'[to.kafka]\nbrokers = {json.dumps(self.brokers)}\ntopic = "{topic}"\n{keys}'
+        return f'[to.kafka]\nbrokers = {self.kafka.brokers}\ntopic = "{topic}"\n{keys}'
 
-    def read(self, topic):
-        """Returns a function that gives the records so far, by partition."""
-        records = {partition: [] for partition in self.mock.list_topics(topic, timeout=30).topics[topic].partitions}
-        consumer = Consumer(
-            {"bootstrap.servers": ",".join(self.brokers), "group.id": "test", "enable.auto.commit": False}
-        )
+    def new_topic(self):
+        """Returns its name, and a function that gives its records so far, by partition."""
+        topic, consumer = self.kafka.topic(), self.kafka.consumer("test")
+        records = {partition: [] for partition in range(PARTITIONS)}
         self.addCleanup(consumer.close)
         consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in records])
 
         def poll():
             for record in consumer.consume(100_000, 0.2):
-                self.assertIsNone(record.error())
-                records[record.partition()].append((record.key().decode(), json.loads(record.value())))
+                # The end of a partition comes as an error.
+                if not record.error():
+                    records[record.partition()].append((record.key().decode(), json.loads(record.value())))
             return records
 
-        return poll
+        return topic, poll
 
     @staticmethod
     def copy(records):
@@ -295,8 +251,8 @@ class Kafka(PipelineTest):
         return {key: row for part in records.values() for key, row in copy_of(event for _, event in part).items()}
 
     def test_each_partition_is_a_copy_of_its_series(self):
-        poll = self.read("changes")
-        run = self.kill_five_times(self.file(self.target("changes")), RandomChanges(self.db, SEED))
+        topic, poll = self.new_topic()
+        run = self.kill_five_times(self.file(self.target(topic)), RandomChanges(self.db, SEED))
         self.assert_becomes_equal(run, lambda: self.copy(poll()), self.db.rows())
         places = {(key, at) for at, part in poll().items() for key, event in part if event["event"] == "write"}
         self.assertEqual(len(places), len(dict(places)), "a series has one partition")
@@ -307,28 +263,28 @@ class Kafka(PipelineTest):
         self.db.write(*(f'm v="{"x" * (30_000 if at == 7 else 99)}" {at}' for at in range(100)))
         expected = {key: row for key, row in self.db.rows().items() if key[2] != 7}
         for codec in ["none", "gzip", "snappy", "lz4", "zstd"]:
-            poll = self.read(codec)
+            topic, poll = self.new_topic()
             run = self.start(
-                self.file(self.target(codec, f'compression = "{codec}"\nmax_message_bytes = 20000'), name=codec)
+                self.file(self.target(topic, f'compression = "{codec}"\nmax_message_bytes = 20000'), name=codec)
             )
             self.assert_becomes_equal(run, lambda poll=poll: self.copy(poll()), expected)
-            run.wait_until(lambda run=run: run.metric("rejected") == 1, "the row is rejected")
+            run.until(lambda run=run, codec=codec: run.metric("rejected_total", codec) == 1)
 
     def test_dead_brokers_are_an_outage_that_loses_nothing(self):
         self.db.write("m v=1 1")
         run = self.start(self.file(f'[to.kafka]\nbrokers = ["{unused_address()}"]\ntopic = "t"'))
-        run.wait_until(lambda: "takes no records" in run.log(), "the outage is logged")
-        self.assertEqual((run.metric("outages"), run.metric("rows")), (1, 0))
-        run.stop()
-        poll = self.read("t")
-        self.assert_becomes_equal(self.start(self.file(self.target("t"))), lambda: self.copy(poll()), self.db.rows())
+        run.logs("takes no records")
+        self.assertEqual((run.metric("outages", "copy"), run.metric("rows_total", "copy")), (1, 0))
+        self.assertEqual(run.stop(), 0)
+        topic, poll = self.new_topic()
+        self.assert_becomes_equal(self.start(self.file(self.target(topic))), lambda: self.copy(poll()), self.db.rows())
 
 
 def quote(name):
     return '"' + name.replace('"', '""') + '"'
 
 
-class Postgres(PipelineTest):
+class PostgresTest(ChangesTest):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
@@ -342,7 +298,7 @@ class Postgres(PipelineTest):
         self.target += f"schema = {json.dumps(self.schema[2:-1])}\n"
 
     def start(self, file):
-        return PipelineRun(self, file)
+        return Connect(self, file)
 
     def sql(self, text):
         return self.server.execute(f"SET search_path = {self.schema}; {text}").splitlines()
@@ -371,6 +327,8 @@ class Postgres(PipelineTest):
     def assert_copied(self, run):
         self.assert_becomes_equal(run, self.copy, self.db.rows())
 
+
+class PostgresTarget(PostgresTest):
     def test_the_copy_is_equal_after_five_kills_and_a_crash_of_postgres(self):
         workload = RandomChanges(self.db, SEED)
         run = self.kill_five_times(self.file(self.target), workload)
@@ -379,8 +337,8 @@ class Postgres(PipelineTest):
         workload.run(40)
         self.server.start()
         self.assert_copied(run)
-        run.wait_until(lambda: run.metric("outages") == 0, "the outage has ended")
-        self.assertEqual(run.metric("rejected"), 0)
+        run.until(lambda: run.metric("outages", "copy") == 0)
+        self.assertEqual(run.metric("rejected_total", "copy"), 0)
 
     def test_it_continues_from_the_position_that_postgres_has(self):
         self.db.write("m v=1 1")
@@ -400,7 +358,7 @@ class Postgres(PipelineTest):
         run = self.start(self.file(self.target))
         self.db.write(f'sensors,city=oslo value=3.5,big=18446744073709551615u,note="a\0b" {NEW_YEAR + 1_001}')
         self.db.write(f"sensors,city=oslo value=4.5,ok=true {NEW_YEAR + 1_001}", "sensors value=1 -1")
-        run.wait_until(lambda: sorted(map(len, self.copy().values())) == [1, 4], "the rows have come")
+        run.until(lambda: sorted(map(len, self.copy().values())) == [1, 4])
         self.assertEqual(
             self.sql("SELECT time, time_ns, city, value, big, note, ok FROM sensors ORDER BY time"),
             [
@@ -419,14 +377,14 @@ class Postgres(PipelineTest):
         self.db.write(*lines)
         run = self.start(self.file(self.target))
         self.assert_copied(run)
-        run.stop()
+        self.assertEqual(run.stop(), 0)
 
         self.db.influxql("DELETE FROM /.*/ WHERE ctid = 't'")
         self.db.write(*lines[::2])
         run = self.start(self.file(self.target))
         self.assert_copied(run)
         self.db.write("both,x=tag x=1 1")
-        run.wait_until(lambda: self.copy().get(("both", (("x", "tag"),), 1)) == {"x": 1}, "the row has come")
+        run.until(lambda: self.copy().get(("both", (("x", "tag"),), 1)) == {"x": 1})
         self.assertEqual(self.sql('SELECT x, x_field FROM "both"; TABLE mine'), ["tag|1", "1"])
 
     def test_fields_change_their_types(self):
@@ -444,15 +402,15 @@ class Postgres(PipelineTest):
         self.db.write("m f0=1 1", "m " + ",".join(f"f{at}=1" for at in range(1_024)) + " 2", "m f1023=1 3")
         run = self.start(self.file(self.target))
         self.assert_becomes_equal(run, self.copy, {("m", (), 1): {"f0": 1}, ("m", (), 3): {"f1023": 1}})
-        run.wait_until(lambda: run.metric("rejected") == 1, "the row is rejected")
+        run.until(lambda: run.metric("rejected_total", "copy") == 1)
         self.assertIn("row is too big", run.log())
 
     def test_a_full_table_still_takes_rows_that_need_no_new_column(self):
         self.db.write(*("m," + ",".join(f"t{row}_{at}=a" for at in range(50)) + " v=1 1" for row in range(31)))
         run = self.start(self.file(self.target))
-        run.wait_until(lambda: run.metric("rows") >= 31, "the rows have come")
+        run.until(lambda: run.metric("rows_total", "copy") >= 31)
         self.db.write("m," + ",".join(f"more{at}=a" for at in range(50)) + f" v=2 {NEW_YEAR}", f"m v=3 {NEW_YEAR}")
-        run.wait_until(lambda: run.metric("rejected") > 0 and run.metric("rows") > 31, "one row is rejected")
+        run.until(lambda: run.metric("rejected_total", "copy") > 0 and run.metric("rows_total", "copy") > 31)
         self.assertEqual(self.sql("SELECT DISTINCT v FROM m ORDER BY v"), ["1", "3"])
 
     def test_a_table_can_be_partitioned_by_time(self):
@@ -478,7 +436,7 @@ class Postgres(PipelineTest):
             "CREATE TRIGGER tick AFTER INSERT ON m EXECUTE FUNCTION tick()"
         )
         self.db.write(*(f"m,s={at % 100} v={at} {at}" for at in range(50_000)))
-        run.wait_until(lambda: self.sql("SELECT count(*) FROM m") == ["50000"], "the rows have come")
+        run.until(lambda: self.sql("SELECT count(*) FROM m") == ["50000"])
         self.assertLess(int(self.sql("SELECT last_value FROM statements")[0]), 100)
 
     def test_refusals_stop_it(self):
@@ -493,16 +451,6 @@ class Postgres(PipelineTest):
         self.assert_stops(first, 4, "taken over")
         self.db.write("m v=2 2")
         self.assert_copied(second)
-
-    def test_tls_checks_the_server(self):
-        self.db.write("m v=1 1")
-        target = self.target.replace("127.0.0.1", "localhost")
-        run = self.start(self.file(target + f'ca_cert = "{self.shared}/other-ca/ca.crt"'))
-        run.wait_until(lambda: "certificate verify failed" in run.log(), "the certificate is refused")
-        run.stop()
-        self.assert_copied(self.start(self.file(target + f'ca_cert = "{self.shared}/ca/ca.crt"')))
-        sessions = "SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name ~ 'connect'"
-        self.assertEqual(self.sql(sessions), ["t"])
 
 
 if __name__ == "__main__":

@@ -37,7 +37,10 @@ fn the_binary_that_ships_cannot_simulate() {
 
 #[test]
 fn the_server_links_neither_openssl_nor_librdkafka() {
-    assert_none("in the server, with all its features", &system_libraries(&["--package=meridian-cli", "--all-features"]));
+    assert_none(
+        "in the server, with all its features",
+        &system_libraries(&["--package=meridian-cli", "--all-features"]),
+    );
     let found = system_libraries(&["--package=meridian-connect"]);
     assert!(found.len() == 1 && found[0].starts_with("rdkafka-sys "), "OpenSSL needs the feature `tls`: {found:?}");
 }

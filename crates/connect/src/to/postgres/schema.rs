@@ -105,7 +105,7 @@ impl CopySchema {
 
     fn taken_over(&self) -> PostgresError {
         let text = format!(
-            "{} was taken over by another process, deleted or restored: run each pipeline once, under a name of its own",
+            "{} was taken over by another process, deleted or restored: run each pipeline once, under its own name",
             self.position_place()
         );
         PostgresError::Refused(Failure::new(Code::InUse, text))

@@ -188,7 +188,8 @@ impl CopyTable {
         ];
         // Only the plain bounds let PostgreSQL skip partitions.
         let mut sql = format!(
-            "DELETE FROM {} WHERE time BETWEEN $1 AND $3 AND (time, time_ns) >= ($1, $2) AND (time, time_ns) < ($3, $4)",
+            "DELETE FROM {}
+             WHERE time BETWEEN $1 AND $3 AND (time, time_ns) >= ($1, $2) AND (time, time_ns) < ($3, $4)",
             self.sql
         );
         for condition in &deleted.conditions {
