@@ -13,6 +13,7 @@ compile_error!(
 mod actions; // lets simulated clients act on machines
 mod backup; // backup, restore and recovery
 mod bars; // requirements on the judge itself
+mod changes; // the change feed and continuous queries
 mod churn; // series that come and go
 mod cities; // how far regions are apart
 mod drills; // single faults under which service must go on
@@ -24,7 +25,7 @@ mod ledger; // results of seeds
 mod members; // nodes that join, fail during moves, and are lost for good
 mod mutants; // checks that planted faults are found
 mod operator; // who moves copies and leaders
-mod pods; // series and their model, for churn and resizing
+mod pods; // series and their model, for churn, resizing and changes
 mod processes; // what has happened to each process
 mod real; // tests with real processes
 mod record; // the record of a run
@@ -176,6 +177,8 @@ enum Command {
     Resize(testbed::SeedOptions),
     /// Read with a staleness bound and in sessions, from a far region with readers, under faults
     Regions(testbed::SeedOptions),
+    /// Build copies from the change feed, and rollups by continuous queries, under faults
+    Changes(testbed::SeedOptions),
     /// Start a cluster of real processes, let the machine break it, and demand the same of it
     Real(real::Options),
     /// Judge once more what a run of real processes has written down
@@ -259,6 +262,7 @@ fn main() -> ExitCode {
         Command::Churn(options) => options.run("churn", churn::play, churn::REQUIRED),
         Command::Resize(options) => options.run("resize", resize::play, &resize::required()),
         Command::Regions(options) => options.run("regions", regions::play, regions::REQUIRED),
+        Command::Changes(options) => options.run("changes", changes::play, &changes::required()),
         Command::Real(options) => real::run(options),
         Command::Judge { history } => real::judge(&history),
         Command::Ledger { files, commit, book } => sum(&files, commit.as_deref(), book.as_deref()),

@@ -56,6 +56,7 @@ fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result
         Mutant::ForgetWritten => command.arg("churn"),
         Mutant::PublishUnsealed | Mutant::RecordSealed => command.arg("resize"),
         Mutant::FreshOnReply | Mutant::CountReaderVote => command.arg("regions"),
+        Mutant::PositionEarly | Mutant::SkipResend | Mutant::IgnoreLateRow => command.arg("changes"),
         _ => command.args(["run", "--seconds", &seconds.to_string()]),
     };
     command.args(["--seed", &seed.to_string()]);

@@ -1,5 +1,5 @@
-//! The data of the scenarios of churn and resizing: series, the queries for them, and the lines that a row adds to each
-//! answer. Pure, but for `requests`.
+//! The data of the scenarios of churn, resizing and changes: series, the queries for them, and the lines that a row
+//! adds to each answer. Pure, but for `requests`.
 
 mod model; // the answers that requests allow
 mod requests; // the forms that routers take

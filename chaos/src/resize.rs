@@ -14,15 +14,15 @@ use std::time::Duration;
 use meridian_node::StorageSettings;
 use meridian_types::ClusterVersion;
 
-use self::clients::ResizeClients;
+pub(crate) use self::clients::{RepeatableRequest, ResizeClients, WriteForm};
 use self::disturbance::ResizeDisturbance;
-use self::operator::ResizeOperator;
+pub(crate) use self::operator::ResizeOperator;
 use self::restore::ResizeBackup;
 use self::steps::ResizeStep;
 pub(crate) use self::steps::required;
 use crate::testbed::{Checked, ClusterPlan, TestCluster, Testbed};
 
-const SECOND: i64 = 1_000_000_000;
+pub(crate) const SECOND: i64 = 1_000_000_000;
 
 pub(crate) async fn play(bed: &Testbed) -> Checked {
     let nodes = bed.pick(&[3, 4]);

@@ -17,7 +17,7 @@ use meridian_env::{Env, Rng};
 use meridian_trial::{TrialError, Violation};
 use meridian_types::{Failure, Kind};
 
-pub(crate) use self::cluster::{ClusterPlan, TestCluster, hosts_by_id, leader_of};
+pub(crate) use self::cluster::{ClusterPlan, TestCluster, hosts_by_id, leader_of, leading_host};
 pub(crate) use self::command::SeedOptions;
 use self::coverage::Coverage;
 pub(crate) use self::events::{ShardEvent, ShardEvents};

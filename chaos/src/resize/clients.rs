@@ -17,7 +17,7 @@ use crate::pods::{AnsweredQuery, DATABASE, Pod, PodModel, PodRow, QueryKind, Row
 use crate::testbed::{Checked, TestCluster, Testbed, is_transient, must_succeed, violation};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum WriteForm {
+pub(crate) enum WriteForm {
     /// Line protocol without an id, which routers combine. It is sent once.
     Lines,
     KeyedLines,
@@ -28,33 +28,33 @@ pub(super) enum WriteForm {
 }
 
 impl WriteForm {
-    pub(super) const ALL: [Self; 4] = [Self::Lines, Self::KeyedLines, Self::Rows, Self::Writer];
+    pub(crate) const ALL: [Self; 4] = [Self::Lines, Self::KeyedLines, Self::Rows, Self::Writer];
 }
 
 /// A request with an id, and the rows that it changes.
 #[derive(Clone)]
-pub(super) enum RepeatableRequest {
+pub(crate) enum RepeatableRequest {
     Lines { key: String, text: String, rows: Vec<PodRow> },
     Rows { request: v1::WriteRequest, rows: Vec<PodRow> },
     Delete { request: v1::DeleteRequest, scope: RowScope },
 }
 
-pub(super) struct ResizeClients<'a> {
-    pub(super) bed: &'a Testbed,
-    pub(super) cluster: &'a TestCluster<'a>,
-    pub(super) model: RefCell<PodModel>,
+pub(crate) struct ResizeClients<'a> {
+    pub(crate) bed: &'a Testbed,
+    pub(crate) cluster: &'a TestCluster<'a>,
+    pub(crate) model: RefCell<PodModel>,
     /// Published borders, ascending, including those of removed epochs.
     pub(super) borders: RefCell<Vec<i64>>,
     /// Steps of the latest resize.
     pub(super) steps: StepWatch<'a>,
     /// Acknowledged requests, each with the number of borders before it was sent.
-    pub(super) acknowledged: RefCell<Vec<(RepeatableRequest, usize)>>,
+    pub(crate) acknowledged: RefCell<Vec<(RepeatableRequest, usize)>>,
     pub(super) last_value: Cell<i64>,
     writers: [Mutex<Writer>; 2],
 }
 
 impl<'a> ResizeClients<'a> {
-    pub(super) fn new(cluster: &'a TestCluster<'a>) -> Self {
+    pub(crate) fn new(cluster: &'a TestCluster<'a>) -> Self {
         let bed = cluster.bed;
         let writers = [[0, 1], [1, 0]].map(|order| {
             let routers = connect_any(&bed.env, order.map(|router| format!("{}:7171", cluster.routers[router])));
@@ -74,13 +74,13 @@ impl<'a> ResizeClients<'a> {
     }
 
     /// Returns a row with a value of its own.
-    pub(super) fn row(&self, pod: Pod, time: i64) -> PodRow {
+    pub(crate) fn row(&self, pod: Pod, time: i64) -> PodRow {
         self.last_value.update(|value| value + 1);
         PodRow { pod, time, value: self.last_value.get() }
     }
 
     /// Writes rows, at first through `router`. All forms but [`WriteForm::Lines`] must be acknowledged in the end.
-    pub(super) async fn write(&self, form: WriteForm, router: usize, rows: Vec<PodRow>) -> Checked {
+    pub(crate) async fn write(&self, form: WriteForm, router: usize, rows: Vec<PodRow>) -> Checked {
         match form {
             WriteForm::Lines => self.post_once(router, &rows).await.map(drop),
             WriteForm::KeyedLines => self.post_keyed(router, lines_of(&rows), rows).await,
@@ -100,7 +100,7 @@ impl<'a> ResizeClients<'a> {
         }
     }
 
-    pub(super) async fn post_once(&self, router: usize, rows: &[PodRow]) -> Checked<ClientOutcome> {
+    pub(crate) async fn post_once(&self, router: usize, rows: &[PodRow]) -> Checked<ClientOutcome> {
         self.begin_write(WriteForm::Lines, router, rows);
         let outcome = match self.post(router, DATABASE, &lines_of(rows), None).await {
             Err(failure) if is_transient(&failure) => told(&failure),
@@ -110,7 +110,7 @@ impl<'a> ResizeClients<'a> {
         Ok(outcome)
     }
 
-    pub(super) async fn post_keyed(&self, router: usize, text: String, rows: Vec<PodRow>) -> Checked {
+    pub(crate) async fn post_keyed(&self, router: usize, text: String, rows: Vec<PodRow>) -> Checked {
         let key = idempotency_key(&self.bed.env);
         self.begin_write(WriteForm::KeyedLines, router, &rows);
         self.complete(router, RepeatableRequest::Lines { key, text, rows: rows.clone() }).await?;
@@ -149,7 +149,7 @@ impl<'a> ResizeClients<'a> {
         rows.iter().for_each(|row| self.model.borrow_mut().end_write(*row, outcome));
     }
 
-    pub(super) async fn delete(&self, router: usize, scope: RowScope) -> Checked {
+    pub(crate) async fn delete(&self, router: usize, scope: RowScope) -> Checked {
         let request = scope.delete_request(&Session::begin(&self.bed.env).request());
         let number = self.model.borrow_mut().begin_delete(scope.clone());
         self.complete(router, RepeatableRequest::Delete { request, scope }).await?;
@@ -165,11 +165,11 @@ impl<'a> ResizeClients<'a> {
         Ok(())
     }
 
-    pub(super) async fn send_until_acknowledged(&self, router: usize, request: &RepeatableRequest) -> Checked {
+    pub(crate) async fn send_until_acknowledged(&self, router: usize, request: &RepeatableRequest) -> Checked {
         self.retry_from(router, "a request with an id", async |router| self.send(router, request).await).await
     }
 
-    pub(super) async fn send(&self, router: usize, request: &RepeatableRequest) -> Result<(), Failure> {
+    pub(crate) async fn send(&self, router: usize, request: &RepeatableRequest) -> Result<(), Failure> {
         let env = &self.bed.env;
         let mut data = DataClient::new(self.cluster.channels[router].clone());
         match request {
@@ -194,7 +194,7 @@ impl<'a> ResizeClients<'a> {
     }
 
     /// Posts lines. A failure has the kind that its HTTP status stands for.
-    pub(super) async fn post(
+    pub(crate) async fn post(
         &self,
         router: usize,
         database: &str,
@@ -226,7 +226,7 @@ impl<'a> ResizeClients<'a> {
     }
 
     /// Reads rows by the router's present map, and checks them.
-    pub(super) async fn select(&self, router: usize, scope: RowScope) -> Checked {
+    pub(crate) async fn select(&self, router: usize, scope: RowScope) -> Checked {
         let sent = self.model.borrow_mut().now();
         self.select_as_of(sent, router, scope).await.map(drop)
     }

@@ -1,7 +1,6 @@
 //! Faults and operations that hit a resize at one of its steps, each with the requests that it puts at risk.
 
 use futures::future::try_join_all;
-use meridian_proto::v1;
 use meridian_trial::ClientOutcome;
 use meridian_trial::moves::begin_move;
 
@@ -9,7 +8,7 @@ use super::clients::{ResizeClients, WriteForm};
 use super::operator::ResizeOperator;
 use super::steps::{MOVE, NO_CATALOGUE, ROUTER_OUTAGE, ResizeStep};
 use crate::pods::{QueryKind, RowScope};
-use crate::testbed::{Checked, HostFault, OPERATOR, TestCluster, Testbed, hosts_by_id, leader_of};
+use crate::testbed::{Checked, HostFault, OPERATOR, TestCluster, Testbed, leading_host};
 
 /// The router that is kept from learning of a resize. The operator uses the other one.
 const OUTDATED_ROUTER: usize = 0;
@@ -201,8 +200,4 @@ impl<'a> ResizeDisturbance<'a> {
     async fn reaches(&self, step: ResizeStep) -> bool {
         self.clients.steps.reaches(step).await
     }
-}
-
-fn leading_host(status: &v1::ClusterStatusReply, group: u32) -> String {
-    hosts_by_id(status)[&leader_of(status, group).expect("every group of a healthy cluster has a leader")].clone()
 }

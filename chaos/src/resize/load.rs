@@ -144,7 +144,7 @@ impl ResizeClients<'_> {
     }
 
     /// Returns the newest border that is published or attempted, or the time if none is within the retention.
-    pub(super) fn border(&self) -> i64 {
+    pub(crate) fn border(&self) -> i64 {
         let attempted = self.steps.attempted_borders().into_iter().take(CONTESTED_ATTEMPTS).next_back();
         attempted
             .max(self.borders.borrow().last().copied())
@@ -152,12 +152,12 @@ impl ResizeClients<'_> {
             .unwrap_or(self.now())
     }
 
-    pub(super) fn row_of_every_pod(&self, time: i64) -> Vec<PodRow> {
+    pub(crate) fn row_of_every_pod(&self, time: i64) -> Vec<PodRow> {
         (0..APPS).flat_map(Pod::all_of).map(|pod| self.row(pod, time)).collect()
     }
 
     /// Draws rows of a few pods, so that a series often has several.
-    pub(super) fn draw_rows(&self, times: &[i64]) -> Vec<PodRow> {
+    pub(crate) fn draw_rows(&self, times: &[i64]) -> Vec<PodRow> {
         let bed = self.bed;
         let pods = [(); 3].map(|()| Pod(bed.rng.below(APPS * PODS_PER_APP)));
         (0..bed.pick(&[2, 4, 7])).map(|_| self.row(bed.pick(&pods), bed.pick(times))).collect()
@@ -180,11 +180,11 @@ impl ResizeClients<'_> {
         RowScope { measurement: Some(self.bed.pick(&MEASUREMENTS)), app: Some(self.bed.rng.below(APPS)), times }
     }
 
-    pub(super) fn any_router(&self) -> usize {
+    pub(crate) fn any_router(&self) -> usize {
         self.bed.pick(&[0, 1])
     }
 
-    pub(super) fn now(&self) -> i64 {
+    pub(crate) fn now(&self) -> i64 {
         self.bed.env.clock.wall().nanos() / TIME_STEP * TIME_STEP
     }
 

@@ -15,8 +15,8 @@ use crate::testbed::{Checked, Testbed, is_transient, must_succeed, violation};
 
 const SHARDS_MAX: u32 = 3;
 
-pub(super) struct ResizeOperator<'a> {
-    pub(super) clients: &'a ResizeClients<'a>,
+pub(crate) struct ResizeOperator<'a> {
+    pub(crate) clients: &'a ResizeClients<'a>,
     pub(super) has_one_catalogue_voter: Cell<bool>,
     bed: &'a Testbed,
     /// The epoch of each shard that was ever published.
@@ -24,7 +24,7 @@ pub(super) struct ResizeOperator<'a> {
 }
 
 impl<'a> ResizeOperator<'a> {
-    pub(super) fn new(clients: &'a ResizeClients<'a>) -> Self {
+    pub(crate) fn new(clients: &'a ResizeClients<'a>) -> Self {
         Self { clients, has_one_catalogue_voter: Cell::new(false), bed: clients.bed, epochs: RefCell::default() }
     }
 
@@ -37,7 +37,7 @@ impl<'a> ResizeOperator<'a> {
     }
 
     /// Changes the number of shards, and waits for the end. A cancellation that comes too late is a second resize.
-    pub(super) async fn resize(&self, cancels: bool) -> Checked {
+    pub(crate) async fn resize(&self, cancels: bool) -> Checked {
         let bed = self.bed;
         let before = self.wait_for("a list", |_| true).await?;
         let mut wanted = bed.pick(&Vec::from_iter((1..=SHARDS_MAX).filter(|shards| *shards != before.shards)));

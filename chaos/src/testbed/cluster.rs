@@ -167,3 +167,8 @@ pub(crate) fn hosts_by_id(status: &v1::ClusterStatusReply) -> BTreeMap<NodeId, S
 pub(crate) fn leader_of(status: &v1::ClusterStatusReply, shard: u32) -> Option<NodeId> {
     ClusterHealth::of(status).groups().iter().find(|group| group.id.0 == shard)?.leader
 }
+
+/// Returns the host of a group's leader, by the status of a healthy cluster.
+pub(crate) fn leading_host(status: &v1::ClusterStatusReply, group: u32) -> String {
+    hosts_by_id(status)[&leader_of(status, group).expect("every group of a healthy cluster has a leader")].clone()
+}

@@ -1,5 +1,5 @@
-//! Records the log events of the product that name a shard or a placement, and those of writes in routers. A scenario
-//! aims its faults by them, and shows what it has covered.
+//! Records the log events of the product that name a shard or a placement, and those of writes, feeds and continuous
+//! queries in routers. A scenario aims its faults by them, and shows what it has covered.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -17,6 +17,8 @@ use super::{Checked, violation};
 
 /// Fields by which events name their shard.
 const SHARD_FIELDS: [&str; 2] = ["shard", "group"];
+/// Modules of which all events are recorded.
+const ROUTER_TARGETS: [&str; 3] = ["meridian_router::write", "meridian_router::changes", "meridian_router::continuous"];
 
 /// The events of all hosts, in their order. Clones share the list.
 #[derive(Clone, Default)]
@@ -39,6 +41,11 @@ impl ShardEvents {
         self.0.lock()
     }
 
+    /// Returns the number of events so far with this message.
+    pub(crate) fn count(&self, message: &str) -> usize {
+        self.list().iter().filter(|event| event.message() == message).count()
+    }
+
     /// A cluster replaces damaged and differing replicas by itself, which would hide them from the other checks.
     pub(crate) fn check_no_shard_error(&self) -> Checked {
         let events = self.list();
@@ -50,8 +57,8 @@ impl ShardEvents {
 fn is_recorded(metadata: &Metadata<'_>) -> bool {
     let mut names = metadata.fields().iter().map(|field| field.name());
     let has_subject = names.any(|name| SHARD_FIELDS.contains(&name) || name == "placement");
-    let is_of_write = metadata.target().starts_with("meridian_router::write");
-    metadata.is_event() && *metadata.level() <= Level::DEBUG && (has_subject || is_of_write)
+    let is_of_router = ROUTER_TARGETS.iter().any(|target| metadata.target().starts_with(target));
+    metadata.is_event() && *metadata.level() <= Level::DEBUG && (has_subject || is_of_router)
 }
 
 impl Layer<Registry> for ShardEvents {

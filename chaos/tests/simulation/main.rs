@@ -1,6 +1,7 @@
 //! Runs the simulation as a developer does. `cargo test` ignores the long tests, and `.ci/full` runs them.
 
 mod backup;
+mod changes;
 mod churn;
 mod regions;
 mod replay;

@@ -23,7 +23,7 @@ use meridian_env::{Env, Rng};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-pub use self::cluster::{Cluster, NODES};
+pub use self::cluster::{Cluster, NODES, http_get};
 pub use self::plan::Kind;
 pub(crate) use self::plan::NetworkCut;
 use self::plan::{FailingBlocks, FaultAction, FaultPlan, FaultStep};

@@ -103,6 +103,7 @@ impl Compactor<'_> {
                 self.has_worked = true;
                 self.looks.again(shard.into());
                 self.node.metrics.storage.compacted();
+                tracing::debug!(%shard, "compacted");
             }
             Ok(false) => {}
             Err(JobError::Halt(halt)) => return Err(halt),

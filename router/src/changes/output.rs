@@ -119,6 +119,7 @@ impl FeedOutput {
             let step = move || (decoder.step(&map, &mut pending), decoder, pending);
             let ((events, end), mut decoder, rest) = run(&*router.env.work, Class::Scan, step).await;
             if let DecodeEnd::Unknown(asked) = &end {
+                tracing::debug!(%shard, series = asked.len(), "a feed asks for the names of series");
                 let named = router.cluster.series_keys(&self.call_context(Duration::ZERO), source, asked).await?;
                 decoder.learn(shard, asked, named)?;
             }

@@ -96,6 +96,8 @@ impl FeedRun {
                 (shard.position.index, shard.position.backlog) = (reply.index, is_from_start.then(Backlog::default));
             } else if shard.position.backlog.is_none() {
                 shard.receive(reply);
+            } else {
+                tracing::debug!(shard = shard.position.shard, "a feed continues a scan");
             }
         }
         Ok(feed)

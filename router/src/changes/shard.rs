@@ -46,6 +46,9 @@ impl ShardFeed {
 
     /// Takes the reply to a poll after the present position.
     pub(super) fn receive(&mut self, reply: v1::PollChangesReply) {
+        if reply.lacks_writes {
+            tracing::debug!(shard = self.position.shard, after = self.position.index, "a feed is behind the buffer");
+        }
         let backlog = reply.lacks_writes.then_some(Backlog { changed_after: self.position.index, from: None });
         let after = ShardPosition { index: reply.index, backlog, ..self.position };
         (self.is_polling, self.is_current) = (false, reply.index >= reply.applied);

@@ -309,7 +309,8 @@ async fn sum_metric(env: &Env, addresses: impl Iterator<Item = &String>, name: &
     Ok(sum)
 }
 
-async fn http_get(env: &Env, at: &str, path: &str) -> Option<String> {
+/// Returns the whole answer to a request, if its status is 200.
+pub async fn http_get(env: &Env, at: &str, path: &str) -> Option<String> {
     let ask = async {
         let mut conn = env.net.connect(at).await?;
         let request = format!("GET {path} HTTP/1.1\r\nhost: {at}\r\nconnection: close\r\n\r\n");
