@@ -39,6 +39,12 @@ pub(crate) enum Measure {
     Deletes,
     /// Many new measurements, against a tenth as many.
     Measurements,
+    /// Writes with a reader of the change feed, against writes without. The rows that a reader gets after a pause.
+    Feed,
+    /// The repair of a rollup after a late row, with 30 days against one.
+    Rollups,
+    /// A pipeline from Kafka, against a Python script. The time until its rows are visible.
+    Connect,
     /// Writes with default settings, against the binary of --baseline.
     Baseline,
     /// All of remote-write, promql and active-series.

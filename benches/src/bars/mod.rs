@@ -9,9 +9,11 @@ mod baseline; // CPU time against an earlier binary
 mod churn; // ten generations of series against one
 mod clients; // thousands of connections
 mod cluster; // clusters of real processes
+mod connect; // a pipeline from Kafka
 mod cores; // serial shares of the CPU time
 mod deletes; // a count after many deletes
 mod disk; // the disk alone
+mod feed; // readers of the change feed
 mod files; // imports and exports
 mod idle; // a cluster without work
 mod isolation; // writes beside heavy queries
@@ -22,6 +24,7 @@ mod measurements; // the creation of many measurements
 mod million; // a million series, asked and started
 mod pods; // rows of pods, and checked queries
 mod prometheus; // remote write and PromQL
+mod rollups; // the repair after a late row
 mod security; // TLS, tokens and limits
 mod table; // figures, and their report
 mod tables; // many measurements against one
@@ -92,7 +95,7 @@ pub(crate) struct Args {
     /// Only this measure; may be given more than once. The bars of the others do not hold then.
     #[arg(long, value_enum)]
     only: Vec<Measure>,
-    /// The Python that has the modules duckdb, chdb and pyarrow.
+    /// The Python that has the modules duckdb, chdb and pyarrow, and for `connect` confluent-kafka and influxdb-client.
     #[arg(long, value_name = "PATH", default_value = "python3")]
     python: PathBuf,
     /// An earlier `meridian`, with which the measure `baseline` compares.
@@ -142,6 +145,11 @@ struct Effort {
     steady_points_per_second: u64,
     /// The larger number of new measurements; a multiple of 200.
     measurements: u64,
+    /// Series of the day whose last hour a reader misses.
+    feed_series: u64,
+    rollup_series: u64,
+    /// Messages of one turn. They must fit the mock broker, which keeps 5 MiB in each of four partitions.
+    kafka_messages: u64,
 }
 
 const FULL: Effort = Effort {
@@ -162,6 +170,9 @@ const FULL: Effort = Effort {
     queried_rows_per_pod: 1_000,
     steady_points_per_second: 500_000,
     measurements: 20_000,
+    feed_series: 200,
+    rollup_series: 4_000,
+    kafka_messages: 100_000,
 };
 const QUICK: Effort = Effort {
     runs: 2,
@@ -181,6 +192,9 @@ const QUICK: Effort = Effort {
     queried_rows_per_pod: 100,
     steady_points_per_second: 100_000,
     measurements: 2_000,
+    feed_series: 20,
+    rollup_series: 400,
+    kafka_messages: 10_000,
 };
 
 /// Runs the measurements. Returns the report, and an exit code that is 0 only if all bars hold.
@@ -226,6 +240,9 @@ async fn measure(env: &Env, args: &Args, program: &Path) -> Vec<Figure> {
             Measure::Measurements => {
                 measurements::measurements(env, program, &parent, &effort).await.map_err(BarsError::Cluster)
             }
+            Measure::Feed => feed::feed(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
+            Measure::Rollups => rollups::rollups(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
+            Measure::Connect => connect::connect(env, args, program, &effort).await.map_err(BarsError::Cluster),
             Measure::Baseline => {
                 baseline::baseline(env, program, earlier, &parent, &effort).await.map_err(BarsError::Cluster)
             }

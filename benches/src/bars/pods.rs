@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 use std::ops::Range;
+use std::time::Duration;
 
 use super::cluster::{CONCURRENCY, ClusterResult, ProcessCluster};
 use crate::lines::Connections;
@@ -81,6 +82,20 @@ pub(super) struct CheckedQuery {
 impl CheckedQuery {
     pub(super) fn influxql(text: &str, column: &'static str, total: u64) -> Self {
         Self { path: path("/query", &[("db", DATABASE), ("q", text)]), body: String::new(), column, total }
+    }
+
+    /// Repeats the query until its total is right. Pauses in between, so that it takes little from the work.
+    pub(super) async fn wait(&self, cluster: &ProcessCluster, patience: Duration) -> ClusterResult<()> {
+        let clock = &cluster.env.clock;
+        let start = clock.now();
+        while let Err(error) = self.run(cluster).await {
+            let waited = clock.now() - start;
+            if waited > patience {
+                return Err(error);
+            }
+            clock.sleep(Duration::from_millis(100).max(waited / 5)).await;
+        }
+        Ok(())
     }
 
     /// Runs the query on a new connection, and returns the seconds from the request to the last byte.

@@ -24,7 +24,7 @@ pub(crate) struct Bar {
 }
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 61] = [
+pub(crate) const BARS: [Bar; 68] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
@@ -365,6 +365,21 @@ pub(crate) const BARS: [Bar; 61] = [
         measure: Measure::Measurements,
         command: "bars --only measurements",
     },
+    FEED,
+    Bar { key: "feed_frames_cpu_ratio", name: "the same, frames", ..FEED },
+    Bar { key: "feed_stalled_memory_ratio", name: "stalled reader: memory less buffers by none", ..FEED_EXCESS },
+    Bar { key: "feed_missed_rows_ratio", name: "after an hour away: rows read by rows missed", ..FEED_EXCESS },
+    Bar {
+        key: "rollup_repair_ratio",
+        name: "repair of a rollup: CPU with 30 days by one",
+        rule: Rule::AtMost,
+        bar: 2.0,
+        aim: 1.2,
+        measure: Measure::Rollups,
+        command: "bars --only rollups",
+    },
+    CONNECT,
+    Bar { key: "connect_p99_ms", name: "Kafka to visible at 10,000/s: p99 in ms", bar: 100.0, aim: 50.0, ..CONNECT },
     BASELINE,
     Bar { key: "baseline_lines_cpu_ratio", name: "the same, lines of 10,000 rows a request", ..BASELINE },
     Bar { key: "baseline_10_cpu_ratio", name: "the same, lines of 10 rows a request", ..BASELINE },
@@ -442,6 +457,25 @@ const SHARE: Bar = Bar {
     aim: 0.07,
     measure: Measure::Cores,
     command: "bars --only cores",
+};
+const FEED: Bar = Bar {
+    key: "feed_lines_cpu_ratio",
+    name: "lines with a reader of the feed: CPU by none",
+    rule: Rule::AtMost,
+    bar: 1.5,
+    aim: 1.25,
+    measure: Measure::Feed,
+    command: "bars --only feed",
+};
+const FEED_EXCESS: Bar = Bar { bar: 1.1, aim: 1.02, ..FEED };
+const CONNECT: Bar = Bar {
+    key: "connect_cpu_ratio",
+    name: "Kafka message: CPU by a Python script's",
+    rule: Rule::AtMost,
+    bar: 0.2,
+    aim: 0.1,
+    measure: Measure::Connect,
+    command: "bars --only connect",
 };
 const BASELINE: Bar = Bar {
     key: "baseline_frames_cpu_ratio",
