@@ -8,12 +8,13 @@ use meridian_env::{Instant, deadline};
 use meridian_types::{Failure, Kind};
 
 use crate::context::{Outage, PipelineContext};
+use crate::metrics::seconds;
 use crate::to::Change;
 
 /// Size in memory at which a batch ends.
 const BATCH_BYTES: usize = 2 << 20;
-/// Longest wait for the position that follows rows.
-const POSITION_WAIT: Duration = Duration::from_millis(50);
+/// Longest wait for the position that follows rows. A router sends at most ten a second.
+const POSITION_WAIT: Duration = Duration::from_millis(150);
 /// Longest wait for the position that follows a delete. The rows that survive it come first, and readers of a target
 /// with transactions should not miss them in between.
 const RESEND_WAIT: Duration = Duration::from_secs(5);
@@ -79,7 +80,7 @@ impl BatchReader {
         };
         metrics.received.inc_by(count as u64);
         if metrics.behind_since.get() == 0.0 {
-            metrics.behind_since.set(env.clock.wall().nanos() as f64 / 1e9);
+            metrics.behind_since.set(seconds(env.clock.wall()));
         }
         batch.changes.push(change);
         size_of::<Change>() + bytes
