@@ -127,7 +127,9 @@ class Rollups(RollupCase):
             ("max(*)", "other.autogen", "plant.year", "time(1d), * fill(none) tz('Europe/Berlin')"),
         ]
         for number, (columns, target, source, groups) in enumerate(levels):
-            self.create(f"q{number}", f"SELECT {columns} INTO {target}.:MEASUREMENT FROM {source}./^[ab]$/ GROUP BY {groups}")
+            self.create(
+                f"q{number}", f"SELECT {columns} INTO {target}.:MEASUREMENT FROM {source}./^[ab]$/ GROUP BY {groups}"
+            )
         self.create("q2", "SELECT count(max_sum_v) INTO other..weekly FROM other..a GROUP BY time(1w)")
         for late in ["", f"a,id=new v=1000 {PAST - 400 * DAY}"]:
             if late:
@@ -151,7 +153,9 @@ class Rollups(RollupCase):
         # The open window ends in half a year.
         open_window = f"time(52w, {(PAST - 26 * 7 * DAY) % (52 * 7 * DAY)}s)"
         self.create("closed", f"SELECT count(v) INTO year.closed FROM m GROUP BY {open_window}")
-        self.create("open", f"SELECT count(v) INTO year.open FROM m GROUP BY {open_window}", "RESAMPLE EVERY 1s FOR 99w")
+        self.create(
+            "open", f"SELECT count(v) INTO year.open FROM m GROUP BY {open_window}", "RESAMPLE EVERY 1s FOR 99w"
+        )
         self.settle()
         soon = int(time.time()) // 2 * 2 + 10
         for count in [1, 2]:
@@ -233,7 +237,9 @@ class Rollups(RollupCase):
         self.shows([[PAST, 1]])
         self.cluster.meridian("backup", "create", archive)
         self.cluster.meridian("backup", "restore", archive, "--db", "plant", "--as", "copy")
-        self.assertEqual([series["name"] for series in self.ask("SHOW CONTINUOUS QUERIES") if "values" in series], ["plant"])
+        self.assertEqual(
+            [series["name"] for series in self.ask("SHOW CONTINUOUS QUERIES") if "values" in series], ["plant"]
+        )
         for options in [["--db", "plant"], []]:
             self.start_cluster()
             self.cluster.meridian("backup", "restore", archive, *options)

@@ -109,7 +109,8 @@ class Into(unittest.TestCase):
             self.assertIn("in a read only context", result["messages"][0]["text"])
 
     def test_many_batches(self):
-        self.write("\n".join(f"big,id={number % 70} v={number},w={number}i {number}" for number in range(30_000)))
+        for first in range(0, 30_000, 3_000):
+            self.write("\n".join(f"big,id={at % 70} v={at},w={at}i {at}" for at in range(first, first + 3_000)))
         self.same("SELECT * INTO year.big FROM big GROUP BY *")
         self.same("SELECT count(v), sum(v), sum(w) FROM year.big GROUP BY id")
 

@@ -12,12 +12,15 @@ use super::ranges::RangeSet;
 
 /// Ranges that a backlog tells apart. Beyond them, the windows between neighbours are computed as well.
 const RANGES_MAX: usize = 4_096;
+/// With more ranges due than this, a piece also covers the gaps between them. A first run over sparse rows leaves one
+/// range for each row that it writes.
+const SINGLE_RANGES_MAX: usize = 16;
 const FIRST_PIECE_WINDOWS: i64 = 8;
 const PIECE_WINDOWS_MAX: i64 = 8_192;
 /// A piece that is faster is followed by a larger one.
-const FAST_PIECE: Duration = Duration::from_secs(1);
+const FAST_PIECE: Duration = Duration::from_secs(2);
 /// A piece that is slower is followed by a smaller one.
-const SLOW_PIECE: Duration = Duration::from_secs(4);
+const SLOW_PIECE: Duration = Duration::from_secs(6);
 /// Pauses after a failure, doubled from the first to the last.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_mins(1);
@@ -46,7 +49,9 @@ pub(super) struct Piece {
     pub(super) range: TimeRange,
     /// Limit on the windows that are computed.
     pub(super) windows: i64,
-    pub(super) is_retry: bool,
+    is_retry: bool,
+    /// True if a larger piece would have covered more ranges.
+    is_among_many: bool,
 }
 
 impl Backlog {
@@ -77,23 +82,29 @@ impl Backlog {
 
     /// Starts the next piece among the windows before `end`, if one is due. The newest come first, so that a first run
     /// over years delays neither fresh windows nor their late rows.
-    pub(super) fn start(&mut self, end: Timestamp, now: Instant) -> Option<Piece> {
+    pub(super) fn start(&mut self, end: Timestamp, window_nanos: i64, now: Instant) -> Option<Piece> {
         if self.running.is_some() || now < self.resume_at {
             return None;
         }
         let retry = self.failed.last_before(self.failed_at.min(end)).or_else(|| self.failed.last_before(end));
         let changed = self.changed.last_before(end);
         let retry = retry.filter(|_| now >= self.retry_at && (changed.is_none() || !self.has_retried));
-        let range = retry.or(changed)?;
+        let mut range = retry.or(changed)?;
+        let due = self.changed.starting_before(end);
+        let is_among_many = retry.is_none() && due.len() > SINGLE_RANGES_MAX;
+        let reach = range.end().saturating_add(-self.piece_windows.saturating_mul(window_nanos));
+        if let Some(first) = due.iter().find(|one| is_among_many && one.start() >= reach) {
+            range = TimeRange::new(first.start(), range.end()).unwrap_or(range);
+        }
         self.has_retried = retry.is_some();
         if retry.is_some() { &mut self.failed } else { &mut self.changed }.remove(range.start(), range.end());
-        self.running = Some(Piece { range, windows: self.piece_windows, is_retry: retry.is_some() });
+        self.running = Some(Piece { range, windows: self.piece_windows, is_retry: retry.is_some(), is_among_many });
         self.running
     }
 
     /// Ends the running piece, which has covered its range `from` a time on, or has failed there with a code.
     pub(super) fn finish(&mut self, from: Timestamp, failure: Option<Code>, took: Duration, now: Instant) {
-        let Some(Piece { range, is_retry, .. }) = self.running.take() else { return };
+        let Some(Piece { range, is_retry, is_among_many, .. }) = self.running.take() else { return };
         let rest = TimeRange::new(range.start(), from).ok();
         if is_retry { &mut self.failed } else { &mut self.changed }.add(rest);
         // Where only some rows were refused, the others are stored, and the next piece may well succeed.
@@ -101,7 +112,7 @@ impl Backlog {
         self.piece_windows = match self.piece_windows {
             windows if has_broken_off => windows / 8,
             windows if took > SLOW_PIECE => windows / 2,
-            windows if took < FAST_PIECE && rest.is_some() => windows * 4,
+            windows if took < FAST_PIECE && (rest.is_some() || is_among_many) => windows * 3,
             windows => windows,
         }
         .clamp(1, PIECE_WINDOWS_MAX);
@@ -162,7 +173,7 @@ mod tests {
     fn work(backlog: &mut Backlog, start: Instant, seconds: std::ops::Range<u64>, bad: &[i64]) -> Vec<TimeRange> {
         let mut tried = Vec::new();
         for now in seconds.map(|second| start + Duration::from_secs(second)) {
-            while let Some(piece) = backlog.start(at(1_000_000), now) {
+            while let Some(piece) = backlog.start(at(1_000_000), 1, now) {
                 let from = piece.range.end().saturating_add(-piece.windows).max(piece.range.start());
                 tried.push(TimeRange::new(from, piece.range.end()).unwrap());
                 let fails = bad.iter().any(|window| tried[tried.len() - 1].contains(at(*window)));
@@ -178,10 +189,20 @@ mod tests {
         let mut backlog = Backlog::new(start);
         backlog.add([range(0, 1_000_005)]);
         let tried = work(&mut backlog, start, 0..1, &[]);
-        assert_eq!(tried[..2], [range(999_992, 1_000_000), range(999_960, 999_992)]);
-        assert!(tried.len() < 130 && tried.iter().all(|one| one.end().nanos() - one.start().nanos() <= 8_192));
+        assert_eq!(tried[..2], [range(999_992, 1_000_000), range(999_968, 999_992)]);
+        assert!(tried.len() < 135 && tried.iter().all(|one| one.end().nanos() - one.start().nanos() <= 8_192));
         assert_eq!(backlog.left().ranges(), [range(1_000_000, 1_000_005)]);
         assert!(backlog.is_done_before(at(1_000_000)) && !backlog.is_done_before(at(1_000_001)));
+    }
+
+    #[test]
+    fn many_scattered_windows_share_pieces_and_a_few_do_not() {
+        let start = meridian_env::real::clock().now();
+        let mut backlog = Backlog::new(start);
+        backlog.add((0..3_000).map(|number| range(7 * number, 7 * number + 1)));
+        assert!(work(&mut backlog, start, 0..1, &[]).len() < 30 && backlog.left().ranges().is_empty());
+        backlog.add([range(1, 2), range(5, 6)]);
+        assert_eq!(work(&mut backlog, start, 1..2, &[]), [range(5, 6), range(1, 2)]);
     }
 
     #[test]
@@ -189,7 +210,7 @@ mod tests {
         let start = meridian_env::real::clock().now();
         let mut backlog = Backlog::new(start);
         backlog.add([range(3, 5)]);
-        backlog.start(at(9), start).unwrap();
+        backlog.start(at(9), 1, start).unwrap();
         assert_eq!(backlog.left().ranges(), [range(3, 5)], "saved progress has the running piece");
         backlog.add([range(4, 5)]);
         backlog.finish(at(3), None, Duration::ZERO, start);

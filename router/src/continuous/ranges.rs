@@ -26,9 +26,13 @@ impl RangeSet {
         }
     }
 
+    pub(super) fn starting_before(&self, end: Timestamp) -> &[TimeRange] {
+        &self.0[..self.0.partition_point(|range| range.start() < end)]
+    }
+
     /// Returns the last range that is left if all time from `end` on is cut off.
     pub(super) fn last_before(&self, end: Timestamp) -> Option<TimeRange> {
-        let last = self.0[..self.0.partition_point(|range| range.start() < end)].last()?;
+        let last = self.starting_before(end).last()?;
         TimeRange::new(last.start(), last.end().min(end)).ok()
     }
 

@@ -105,7 +105,8 @@ impl TrackedQuery {
         let query = self.query.as_ref().ok().filter(|_| self.databases.is_some())?;
         let (open_start, open_end) = query.window_around(time);
         let resample = query.resample_nanos().filter(|_| now >= self.next_resample);
-        let piece = self.backlog.start(if resample.is_some() { open_end } else { open_start }, now)?;
+        let end = if resample.is_some() { open_end } else { open_start };
+        let piece = self.backlog.start(end, query.window_nanos(), now)?;
         if let Some(nanos) = resample.filter(|_| piece.range.end() > open_start) {
             self.next_resample = now + Duration::from_nanos(nanos.unsigned_abs());
         }
