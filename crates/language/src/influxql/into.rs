@@ -1,5 +1,5 @@
-//! Turns the answer of `SELECT … INTO` into rows to write, a bounded batch at a time. The tags of `GROUP BY` stay tags,
-//! and the columns become fields.
+//! Turns the answer of `SELECT … INTO` into rows to write, a bounded batch at a time. The tags of `GROUP BY` stay
+//! tags, and the columns become fields.
 
 mod stored; // the rows that the target has already
 

@@ -41,8 +41,8 @@ fn a_statement_is_printed_in_one_form_which_reads_back() {
         assert_eq!(printed(&statement(written)), statement(expected));
         assert_eq!(printed(&statement(expected)), statement(expected));
     }
-    let resampled = "CREATE CONTINUOUS QUERY \"end\" ON \"d-1\" RESAMPLE EVERY 10s FOR 2h BEGIN SELECT max(v) INTO y FROM \
-                     m GROUP BY time(1h) END";
+    let resampled = "CREATE CONTINUOUS QUERY \"end\" ON \"d-1\" RESAMPLE EVERY 10s FOR 2h BEGIN \
+                     SELECT max(v) INTO y FROM m GROUP BY time(1h) END";
     assert_eq!(printed(resampled), resampled);
 }
 
