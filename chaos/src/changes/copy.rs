@@ -6,7 +6,7 @@ use meridian_client::{DeletedRows, WrittenRows};
 use meridian_env::Env;
 use meridian_proto::v1;
 use meridian_trial::call::query;
-use meridian_types::{Failure, Value};
+use meridian_types::{Failure, TimeRange, Value};
 use tonic::transport::Channel;
 
 use crate::pods::{DATABASE, MEASUREMENTS, Pod, PodRow};
@@ -31,7 +31,7 @@ impl DatabaseCopy {
             let select = v1::Select {
                 database: DATABASE.into(),
                 measurement: measurement.into(),
-                range: Some(meridian_types::TimeRange::ALL.into()),
+                range: Some(TimeRange::ALL.into()),
                 ..Default::default()
             };
             let (fields, rows) = query(env, router.clone(), select).await?;

@@ -51,8 +51,10 @@ impl<'a> FeedLoad<'a> {
         let Self { bed, clients, .. } = *self;
         match bed.rng.below(40) {
             0 => self.drop_measurement(router).await,
-            1..5 => clients.delete(router, self.draw_scope()).await,
-            5..8 => {
+            // One that names a measurement cannot be repeated after a drop.
+            1..4 => self.delete_once(router, self.draw_scope(Some(bed.pick(&MEASUREMENTS)))).await.map(drop),
+            4 | 5 => clients.delete(router, self.draw_scope(None)).await,
+            6..8 => {
                 let (request, _) = bed.pick(&clients.acknowledged.borrow());
                 clients.send_until_acknowledged(router, &request).await
             }
@@ -115,7 +117,7 @@ impl<'a> FeedLoad<'a> {
         let request = scope.delete_request(&Session::begin(&self.bed.env).request());
         let number = self.clients.model.borrow_mut().begin_delete(scope.clone());
         match self.clients.send(router, &RepeatableRequest::Delete { request, scope }).await {
-            Err(failure) if is_transient(&failure) => return Ok(false),
+            Err(failure) if is_transient(&failure) || failure.code == Code::NoMeasurement => return Ok(false),
             outcome => must_succeed("a delete", outcome)?,
         }
         self.clients.model.borrow_mut().acknowledge_delete(number);
@@ -133,9 +135,8 @@ impl<'a> FeedLoad<'a> {
         bed.pick(&[late, late, self.clients.now(), self.clients.border()]) - bed.pick(&[0, 0, 1])
     }
 
-    fn draw_scope(&self) -> RowScope {
+    fn draw_scope(&self, measurement: Option<&'static str>) -> RowScope {
         let rng = &self.bed.rng;
-        let measurement = rng.chance(0.7).then(|| self.bed.pick(&MEASUREMENTS));
         RowScope { measurement, app: rng.chance(0.6).then(|| rng.below(2)), times: self.draw_range() }
     }
 

@@ -5,7 +5,6 @@ use std::convert::Infallible;
 
 use meridian_client::{Change, ChangeReader, connect_any};
 use meridian_proto::v1;
-use meridian_trial::TrialError;
 
 use super::copy::DatabaseCopy;
 use super::load::FeedLoad;
@@ -121,13 +120,11 @@ impl<'a> FeedReader<'a> {
         ChangeReader::open(env, channel, request).with_patience(PATIENCE)
     }
 
-    /// Checks that the copy has all that was acknowledged before the moment `sent`. A row that is deleted later may
-    /// keep an old value until the next read, since a scan no longer finds the newer one.
+    /// Checks that the copy has all that was acknowledged before the moment `sent`.
     fn check_complete(&self, sent: u64) -> Checked {
         let model = self.load.clients.model.borrow();
         let copy = self.copy.borrow();
-        let rows = copy.pod_rows().filter(|row| !model.may_be_deleted_after(*row, sent));
-        let lines = rows.flat_map(|row| QueryKind::Rows.lines(row)).collect();
+        let lines = copy.pod_rows().flat_map(|row| QueryKind::Rows.lines(row)).collect();
         let scope = RowScope { measurement: self.measurement, ..RowScope::ALL };
         let checked = model.check(&AnsweredQuery { kind: QueryKind::Rows, scope, sent, cutoff: 0, lines });
         self.bed.count(COMPLETE_READ);
@@ -168,7 +165,7 @@ pub(super) async fn read_database(load: &FeedLoad<'_>) -> Checked<DatabaseCopy> 
 }
 
 /// Returns the position with which every stream begins.
-pub(super) async fn first_position(stream: &mut ChangeReader) -> Result<String, TrialError> {
+pub(super) async fn first_position(stream: &mut ChangeReader) -> Checked<String> {
     match must_succeed("the change feed", stream.next().await)? {
         Some(Change::Position(position)) => Ok(position),
         other => Err(violation(format!("a stream begins with {other:?}"))),

@@ -122,11 +122,6 @@ impl PodModel {
         unexplained.first().map_or(Ok(()), |line| Err(format!("no row that may exist explains {line}")))
     }
 
-    /// True if a delete may have removed this row after the moment `sent`.
-    pub(crate) fn may_be_deleted_after(&self, row: PodRow, sent: u64) -> bool {
-        self.deletes_of(row).any(|delete| delete.end > sent)
-    }
-
     /// True if the query must see this row, or one that has replaced it.
     fn is_certain(&self, write: &RowWrite, query: &AnsweredQuery) -> bool {
         write.span.end < query.sent
