@@ -24,7 +24,7 @@ use crate::pods::DATABASE;
 use crate::resize::{ResizeClients, ResizeOperator};
 use crate::testbed::{Checked, ClusterPlan, TestCluster, Testbed};
 
-/// Share of the seeds that have continuous queries. They take several times as long as the others.
+/// Share of the seeds that have continuous queries. They take longer than the others.
 const ROLLUP_SHARE: f64 = 0.4;
 
 pub(crate) async fn play(bed: &Testbed) -> Checked {

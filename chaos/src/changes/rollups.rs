@@ -46,9 +46,9 @@ impl<'a> Rollups<'a> {
         for (name, select) in [("fine", fine), ("coarse", coarse)] {
             rollups.ask(&format!("CREATE CONTINUOUS QUERY {name} ON {PLANT} BEGIN SELECT {select} END")).await?;
         }
-        // Within the minute by which a session may be ahead of a leader.
+        // Within the 30 s by which a request id may be ahead of a router.
         for router in clients.cluster.routers.clone().into_iter().filter(|_| bed.rng.chance(0.3)) {
-            let ahead_nanos = bed.pick(&[-40, -3, 3, 40]) * SECOND;
+            let ahead_nanos = bed.pick(&[-20, -3, 3, 20]) * SECOND;
             bed.act(move |machines| machines.set_clock(&router, ahead_nanos)).await;
             bed.count(WRONG_CLOCK);
         }
