@@ -118,7 +118,11 @@ impl FeedRun {
             }
             let has_read = self.send_backlogs().await?;
             if !self.follows && self.shards.values().all(ShardFeed::is_done) {
-                return self.send_position().await;
+                if self.shards.values().all(|shard| shard.is_closing) {
+                    return self.send_position().await;
+                }
+                self.shards.values_mut().for_each(ShardFeed::close);
+                continue;
             }
             let position_due = if self.output.has_news { self.position_due } else { self.output.silence_end() };
             if self.now() >= position_due {
@@ -276,7 +280,8 @@ impl FeedRun {
 
     /// Sends a page of each of the first shards that have a backlog. Returns false if none has one.
     async fn send_backlogs(&mut self) -> Result<bool, Failure> {
-        let behind = self.shards.values_mut().filter_map(|shard| Some((shard.position.backlog?, shard)));
+        let open = self.shards.values_mut().filter(|shard| !shard.is_closing);
+        let behind = open.filter_map(|shard| Some((shard.position.backlog?, shard)));
         let behind: Vec<_> = behind.take(PAGES_MAX).collect();
         if behind.is_empty() {
             return Ok(false);

@@ -17,6 +17,8 @@ pub(super) struct ShardFeed {
     pub(super) range: TimeRange,
     /// Entry at which a feed that does not follow ends.
     pub(super) end: Option<u64>,
+    /// True in the last pass of a feed that does not follow. That pass leaves a new backlog to the next feed.
+    pub(super) is_closing: bool,
     pub(super) is_polling: bool,
     /// True if the last reply had all changes that were ready.
     pub(super) is_current: bool,
@@ -26,7 +28,7 @@ pub(super) struct ShardFeed {
 
 impl ShardFeed {
     pub(super) fn new(position: ShardPosition, range: TimeRange) -> Self {
-        Self { position, range, end: None, is_polling: false, is_current: false, unsent: None }
+        Self { position, range, end: None, is_closing: false, is_polling: false, is_current: false, unsent: None }
     }
 
     pub(super) fn source(&self, database: DatabaseId) -> v1::ShardDatabase {
@@ -41,13 +43,22 @@ impl ShardFeed {
 
     /// True if the feed does not follow, and has sent all that it must.
     pub(super) fn is_done(&self) -> bool {
-        self.position.backlog.is_none() && self.end.is_some_and(|end| self.position.index >= end)
+        (self.is_closing || self.position.backlog.is_none()) && self.end.is_some_and(|end| self.position.index >= end)
+    }
+
+    /// Begins the last pass, which ends at the entry that the next poll finds applied. It is for the deletes since the
+    /// request: a scan finds no row that they have removed, so the reader would keep a value that was replaced before.
+    pub(super) fn close(&mut self) {
+        (self.is_closing, self.end) = (true, None);
     }
 
     /// Takes the reply to a poll after the present position.
     pub(super) fn receive(&mut self, reply: v1::PollChangesReply) {
         if reply.lacks_writes {
             tracing::debug!(shard = self.position.shard, after = self.position.index, "a feed is behind the buffer");
+        }
+        if self.is_closing {
+            self.end.get_or_insert(reply.applied);
         }
         let backlog = reply.lacks_writes.then_some(Backlog { changed_after: self.position.index, from: None });
         let after = ShardPosition { index: reply.index, backlog, ..self.position };
@@ -85,5 +96,35 @@ impl ShardFeed {
         let taken: Vec<T> = changes.iter().map_while(&mut part).collect();
         changes.drain(..taken.len());
         taken
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reply(index: u64, changes: Vec<v1::ShardChange>) -> v1::PollChangesReply {
+        v1::PollChangesReply { index, applied: index, changes, lacks_writes: true }
+    }
+
+    #[test]
+    fn the_last_pass_sends_the_deletes_that_a_scan_has_met_and_begins_no_other_scan() {
+        let mut shard = ShardFeed::new(ShardPosition { index: 3, ..Default::default() }, TimeRange::ALL);
+        shard.end = Some(5);
+        shard.receive(reply(5, Vec::new()));
+        shard.advance();
+        assert!(!shard.is_done());
+        shard.position.backlog = None;
+        assert!(shard.is_done());
+
+        shard.close();
+        assert!(shard.needs_poll());
+        shard.receive(reply(9, vec![v1::ShardChange { change: Some(Change::Delete(Bytes::new())) }]));
+        shard.advance();
+        assert!(!shard.is_done());
+        assert_eq!(shard.take_deletes().len(), 1);
+        shard.advance();
+        assert!(shard.is_done() && !shard.needs_poll());
+        assert_eq!(shard.position.backlog, Some(Backlog { changed_after: 5, from: None }));
     }
 }
