@@ -1,4 +1,4 @@
-//! Readers that build a copy from the feed. They pause, crash, and continue from the last position that they have saved.
+//! Readers that build a copy from the feed. They pause, crash, and continue from their last saved position.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
