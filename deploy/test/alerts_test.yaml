@@ -307,3 +307,48 @@ tests:
         eval_time: 4h30m
         exp_samples:
           - {labels: '{alertname="MeridianResizeUnfinished", severity="info"}', value: 1}
+
+  - name: pipelines stop, fail, lag, reject and lose messages, while one has only a short outage and a few rejections
+    interval: 1m
+    input_series:
+      - {series: 'up{job="connect", instance="a"}', values: '1x10 0x40'}
+      - {series: 'meridian_connect_running{job="connect", instance="a", pipeline="p"}', values: '1x10 stale'}
+      - {series: 'meridian_connect_running{pipeline="stopped"}', values: '1x10 0x40'}
+      - {series: 'meridian_connect_errors_total{pipeline="stopped"}', values: '0x10 1x40'}
+      - {series: 'meridian_connect_outages{pipeline="cut-off"}', values: '0x10 1x40'}
+      - {series: 'meridian_connect_errors_total{pipeline="flaky"}', values: '0x10 0+1x40'}
+      - {series: 'meridian_connect_lag_seconds{pipeline="slow"}', values: '0x10 0+60x40'}
+      - {series: 'meridian_connect_received_total{pipeline="strict"}', values: '0+1000x50'}
+      - {series: 'meridian_connect_rejected_total{pipeline="strict"}', values: '0x10 0+100x40'}
+      - {series: 'meridian_connect_gaps_total{pipeline="returned"}', values: '_x10 1x40'}
+      - {series: 'meridian_connect_outages{pipeline="well"}', values: '0x20 1x3 0x26'}
+      - {series: 'meridian_connect_received_total{pipeline="well"}', values: '0+1000x50'}
+      - {series: 'meridian_connect_rejected_total{pipeline="well"}', values: '0+5x50'}
+      - {series: 'meridian_connect_gaps_total{pipeline="well"}', values: '0x50'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m}
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="MeridianConnectDown", severity="warning", job="connect", instance="a"}', value: 1}
+          - {labels: '{alertname="MeridianPipelineStopped", severity="warning", pipeline="stopped"}', value: 1}
+          - {labels: '{alertname="MeridianPipelineFails", severity="warning", pipeline="cut-off"}', value: 1}
+          - {labels: '{alertname="MeridianPipelineFails", severity="warning", pipeline="flaky"}', value: 1}
+          - {labels: '{alertname="MeridianPipelineBehind", severity="warning", pipeline="slow"}', value: 1}
+          - {labels: '{alertname="MeridianPipelineRejects", severity="warning", pipeline="strict"}', value: 1}
+          - {labels: '{alertname="MeridianPipelineGap", severity="warning", pipeline="returned"}', value: 1}
+
+  - name: continuous queries fail in one cluster and lag in another, while a third has lost its lease once
+    interval: 1m
+    input_series:
+      - {series: 'meridian_router_continuous_failing{cluster="wrong", instance="a"}', values: '0x10 1x40'}
+      - {series: 'meridian_router_continuous_lag_seconds{cluster="slow", instance="b"}', values: '0x10 0+60x40'}
+      - {series: 'meridian_router_continuous_lag_seconds{cluster="slow", instance="c"}', values: '0x50'}
+      - {series: 'meridian_router_continuous_errors_total{cluster="well", instance="d"}', values: '0x20 3x29'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m}
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="MeridianContinuousQueryFails", severity="warning", cluster="wrong"}', value: 1}
+          - {labels: '{alertname="MeridianContinuousQueryBehind", severity="warning", cluster="slow"}', value: 1}

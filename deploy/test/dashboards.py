@@ -15,7 +15,7 @@ import urllib.error
 import urllib.parse
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -118,13 +118,18 @@ class Prometheus:
 
 @contextmanager
 def monitored_cluster() -> Iterator[Prometheus]:
-    """Starts a cluster, and a Prometheus that has seen it at work for some seconds."""
-    http, grpc, address = free_addresses(3)
+    """Starts a cluster with a pipeline, and a Prometheus that has seen them at work for some seconds."""
+    http, grpc, connect, address = free_addresses(4)
     cluster, prometheus = Cluster(http, grpc), Prometheus(address)
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as folder, ExitStack() as pipelines:
         dev = [MERIDIAN, "dev", "--data", f"{folder}/data", "--http", http, "--grpc", grpc]
         with running(dev, f"http://{http}/ready", Path(folder, "dev.log")):
-            jobs = {"nodes": cluster.nodes(), "routers": [http]}
+            cluster.use()
+            cluster.run("db", "create", "copy")
+            Path(folder, "copy.toml").write_text('from.changes.database = "demo"\nto.meridian.database = "copy"\n')
+            copy = [MERIDIAN, "connect", f"{folder}/copy.toml", "--state", folder, "--server", grpc, "--http", connect]
+            pipelines.enter_context(running(copy, f"http://{connect}/ready", Path(folder, "connect.log")))
+            jobs = {"nodes": cluster.nodes(), "routers": [http], "connect": [connect]}
             config = {
                 "global": {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"},
                 "rule_files": [str(FILES / "alerts.yaml")],
@@ -135,7 +140,7 @@ def monitored_cluster() -> Iterator[Prometheus]:
             command = ["prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/tsdb"]
             command.append(f"--web.listen-address={address}")
             with running(command, f"http://{address}/-/ready", Path(folder, "prometheus.log")):
-                seen = "count(count_over_time(meridian_build_info[1m]) >= 3) == 4"
+                seen = "count(sum_over_time(up[1m]) >= 3) == 5"
                 end = time.monotonic() + 20
                 while prometheus.fault(seen) and time.monotonic() < end:
                     cluster.use()
@@ -158,7 +163,7 @@ def expressions() -> list[tuple[str, str]]:
 
 
 def check_names(prometheus: Prometheus) -> list[str]:
-    """Returns the metrics that dashboards or alerts name, and that neither routers nor nodes serve."""
+    """Returns the metrics that dashboards or alerts name, and that no process serves."""
     text = "\n".join([(FILES / "alerts.yaml").read_text(), *(expression for _, expression in expressions())])
     named = set(re.findall(r"\b(?:meridian|process)_\w+", text))
     return sorted(named - OF_TLS - set(prometheus.get("label/__name__/values")))
@@ -193,7 +198,7 @@ def main() -> int:
         faults = [(name, prometheus.fault(expression)) for name, expression in asked]
         results = {
             f"{len(asked)} expressions of dashboards find data": [f"{name}: {why}" for name, why in faults if why],
-            "every metric in dashboards and alerts is served by a router or a node": check_names(prometheus),
+            "every metric in dashboards and alerts is served by a router, a node or a pipeline": check_names(prometheus),
             "a healthy cluster sets off no alert": check_alerts(prometheus),
             "every panel has a unit and the datasource that we provision, on a screen and a half": check_layout(),
         }

@@ -266,6 +266,96 @@ groups:
           description: A restore would lose all that was written since.
           runbook_url: docs/runbook.md#meridianbackupold
 
+      - alert: MeridianConnectDown
+        expr: |
+          up == 0
+          and on (cluster, job)
+          count by (cluster, job) (max_over_time(meridian_connect_running[1d:5m]))
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The pipelines of {{ $labels.instance }} do not run'
+          description: Their input waits, for as long as its broker keeps it.
+          runbook_url: docs/runbook.md#meridianconnectdown
+
+      - alert: MeridianPipelineStopped
+        expr: meridian_connect_running == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: An error has stopped the pipeline {{ $labels.pipeline }}
+          description: No retry can help. It stays down until its process is restarted.
+          runbook_url: docs/runbook.md#meridianpipelinestopped
+
+      - alert: MeridianPipelineFails
+        expr: |
+          max_over_time(meridian_connect_outages[5m]) > 0
+          or increase(meridian_connect_errors_total[5m]) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The pipeline {{ $labels.pipeline }} keeps failing
+          description: It cannot reach its source or its target, and tries again without limit.
+          runbook_url: docs/runbook.md#meridianpipelinefails
+
+      - alert: MeridianPipelineBehind
+        expr: meridian_connect_lag_seconds > 300
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The pipeline {{ $labels.pipeline }} is {{ $value | humanizeDuration }} behind
+          description: Its target lacks the newest rows.
+          runbook_url: docs/runbook.md#meridianpipelinebehind
+
+      - alert: MeridianPipelineRejects
+        expr: rate(meridian_connect_rejected_total[10m]) > 0.01 * rate(meridian_connect_received_total[10m])
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The pipeline {{ $labels.pipeline }} rejects more than 1% of its input
+          description: Rejected messages are not stored. The log has the reason for each.
+          runbook_url: docs/runbook.md#meridianpipelinerejects
+
+      # A gap is mostly found right after a start, so that the first sample of the counter has it already.
+      - alert: MeridianPipelineGap
+        expr: |
+          increase(meridian_connect_gaps_total[1h]) > 0
+          or (meridian_connect_gaps_total > 0 unless meridian_connect_gaps_total offset 1h)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The pipeline {{ $labels.pipeline }} has lost messages
+          description: Its broker dropped them before they were read.
+          runbook_url: docs/runbook.md#meridianpipelinegap
+
+      - alert: MeridianContinuousQueryFails
+        expr: |
+          max by (cluster) (meridian_router_continuous_failing) > 0
+          or sum by (cluster) (increase(meridian_router_continuous_errors_total[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A continuous query keeps failing
+          description: Its rollup lacks windows, or has old values in them.
+          runbook_url: docs/runbook.md#meridiancontinuousqueryfails
+
+      - alert: MeridianContinuousQueryBehind
+        expr: max by (cluster) (meridian_router_continuous_lag_seconds) > 600
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A continuous query is {{ $value | humanizeDuration }} behind
+          description: Its rollup lacks the newest windows and late rows.
+          runbook_url: docs/runbook.md#meridiancontinuousquerybehind
+
       - alert: MeridianResizeUnfinished
         expr: min by (cluster) (meridian_resizes_pending) > 0
         for: 4h
