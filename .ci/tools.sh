@@ -18,6 +18,16 @@ use_debian() {
     export PATH="$MERIDIAN_TEST_TOOLS/$1/usr/bin:$PATH"
 }
 
+# use_mosquitto: puts the broker on the PATH, with three libraries that a small system lacks.
+use_mosquitto() {
+    local package
+    for package in mosquitto libdlt2 libwrap0 libnsl2; do
+        use_debian "$package"
+        LD_LIBRARY_PATH=$MERIDIAN_TEST_TOOLS/$package/usr/lib/$(uname -m)-linux-gnu${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}
+    done
+    export LD_LIBRARY_PATH PATH="$MERIDIAN_TEST_TOOLS/mosquitto/usr/sbin:$PATH"
+}
+
 # use_conda NAME VERSION: puts the programs of a package of conda-forge on the PATH.
 use_conda() {
     install_once "$1" "$2" install_conda "$1=$2"
