@@ -46,8 +46,8 @@ pub(crate) fn run(args: &Args, global_arguments: impl Iterator<Item = String>) -
     let error = command.arg("--").args(&args.files).exec();
     CliError::Start(io::Error::other(match error.kind() {
         io::ErrorKind::NotFound => format!(
-            "{BINARY} is neither beside this program nor on the PATH: the image and the package have it, and `cargo \
-             build --release -p {BINARY} --features tls` builds it"
+            "{BINARY} is neither beside this program nor on the PATH: `cargo build --release -p {BINARY} \
+             --features tls` builds it"
         ),
         _ => format!("{}: {error}", command.get_program().display()),
     }))

@@ -6,8 +6,8 @@ use meridian_types::{Failure, limits, metrics};
 
 use super::position::gone;
 
-/// Returns selections that cover the same rows as `delete`, as far as they are of the feed's `measurement`. None of them
-/// includes a metric by its name. Without `has_metrics`, the reader has no rows of metrics.
+/// Returns selections that cover the same rows as `delete`, as far as they are of the feed's `measurement`. None of
+/// them includes a metric by its name. Without `has_metrics`, the reader has no rows of metrics.
 pub(super) fn as_stored(delete: &Selection, measurement: Option<&str>, has_metrics: bool) -> Vec<Selection> {
     let mut parts = vec![(delete.measurement.as_deref(), delete.matchers.clone())];
     if let Some(name) = delete.measurement.as_deref().filter(|name| *name != metrics::MEASUREMENT)

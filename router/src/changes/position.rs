@@ -132,7 +132,7 @@ mod tests {
     /// Readers store these texts.
     #[test]
     fn positions_are_written_as_they_were() {
-        let text = "GOLDEN";
+        let text = "QAoCYzEQBBoDY3B1IgYIARABGCgiGAgCEAMYhAciDwgHEgsIAxH7_________0SyznI";
         assert_eq!(example().to_text(), text);
         assert_eq!(FeedStart::parse(text), Ok(FeedStart::After(example())));
         (1..text.len()).for_each(|at| assert_eq!(FeedStart::parse(&text[..at]).unwrap_err().code, Code::BadRequest));
@@ -155,7 +155,7 @@ mod tests {
         #[test]
         fn any_message_is_a_position_or_refused(message in proptest::collection::vec(any::<u8>(), 0..40)) {
             match FeedStart::parse(&opaque::encode(FORMAT, &message)) {
-                Ok(FeedStart::After(position)) => prop_assert_eq!(FeedPosition::from_text(&position.to_text()), Some(position)),
+                Ok(FeedStart::After(read)) => prop_assert_eq!(FeedPosition::from_text(&read.to_text()), Some(read)),
                 other => prop_assert_eq!(other.unwrap_err().code, Code::BadRequest),
             }
         }

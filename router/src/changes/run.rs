@@ -1,7 +1,8 @@
 //! Puts the changes of all shards into one order, in which applying them yields a copy of the database.
 //!
-//! Invariants: each shard's changes keep their order. Between a delete event and the end of its resend there is no other
-//! change, and no new position. Polls are tasks of their own, so a stalled reader leaves no reply unread on a connection.
+//! Invariants: each shard's changes keep their order. Between a delete event and the end of its resend there is no
+//! other change, and no new position. Polls are tasks of their own, so a stalled reader leaves no reply unread on a
+//! connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
