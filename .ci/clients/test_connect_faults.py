@@ -142,7 +142,7 @@ class Faults(PipelineTest):
             numbers = kept(range(start, start + 400))
             self.kafka.send(self.topic, [json.dumps({"n": n, "device": n}) for n in numbers])
             sent |= numbers
-            connect.until(lambda: self.kafka.committed(self.group, self.topic) == len(sent))
+            connect.until(lambda sent=sent: self.kafka.committed(self.group, self.topic) == len(sent))
             # Nodes learn the number of series with a delay.
             time.sleep(3)
         refused = {json.loads(one["message"])["n"] for one in self.kafka.read(self.rejected)}
