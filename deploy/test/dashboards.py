@@ -198,7 +198,9 @@ def main() -> int:
         faults = [(name, prometheus.fault(expression)) for name, expression in asked]
         results = {
             f"{len(asked)} expressions of dashboards find data": [f"{name}: {why}" for name, why in faults if why],
-            "every metric in dashboards and alerts is served by a router, a node or a pipeline": check_names(prometheus),
+            "every metric in dashboards and alerts is served by a router, a node or a pipeline": check_names(
+                prometheus
+            ),
             "a healthy cluster sets off no alert": check_alerts(prometheus),
             "every panel has a unit and the datasource that we provision, on a screen and a half": check_layout(),
         }
