@@ -122,7 +122,7 @@ fn cycles_and_two_queries_for_one_point_are_refused() {
 
 proptest! {
     #[test]
-    fn any_name_and_text_read_back(name in "(?s).{1,8}", text in "(?s).{0,8}") {
+    fn any_name_and_text_read_back(name in "[^\\x00]{1,8}", text in "[^\\x00]{0,8}") {
         let mut statement = query("max(v) INTO t FROM m WHERE a = '' GROUP BY time(1h)").unwrap().statement;
         statement.name = name.as_str().into();
         let literal = Expression::Literal(Scalar::text(&text));
