@@ -120,7 +120,7 @@ class Cluster:
         return led.index(max(led))
 
 
-def free_port():
+def free_port() -> int:
     for _ in range(1_000):
         port = random.SystemRandom().choice(PORTS)
         if port in given_ports:

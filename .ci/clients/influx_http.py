@@ -50,4 +50,4 @@ def small_cluster(folder: str) -> Any:
 
 
 def unused_address() -> str:
-    return f"127.0.0.1:{free_port()}"  # type: ignore[no-untyped-call]
+    return f"127.0.0.1:{free_port()}"

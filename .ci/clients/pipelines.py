@@ -18,8 +18,10 @@ from typing import Any
 
 import confluent_kafka
 import confluent_kafka.admin
+import confluent_kafka.cimpl
 import paho.mqtt.client as paho
 from cluster import free_port
+from paho.mqtt.enums import CallbackAPIVersion
 
 WAIT_SECONDS = 120
 PARTITIONS = 4
@@ -52,7 +54,8 @@ def post(url: str, body: bytes) -> dict[str, Any] | None:
     """Returns the JSON answer, or None while a shard has no leader."""
     try:
         with urllib.request.urlopen(url, body, timeout=60) as answer:
-            return json.load(answer)
+            body_json: dict[str, Any] = json.load(answer)
+            return body_json
     except urllib.error.HTTPError as error:
         if error.code != 503:
             raise
@@ -157,7 +160,7 @@ class Kafka:
             self.mock.list_topics(name, timeout=30)
         else:
             admin = confluent_kafka.admin.AdminClient({"bootstrap.servers": self.address})
-            topic = confluent_kafka.admin.NewTopic(name, PARTITIONS, config={"max.message.bytes": "4000000"})
+            topic = confluent_kafka.cimpl.NewTopic(name, PARTITIONS, config={"max.message.bytes": "4000000"})
             admin.create_topics([topic])[name].result()
         return name
 
@@ -167,7 +170,7 @@ class Kafka:
         producer = confluent_kafka.Producer(settings)
         errors = []
         for number, payload in enumerate(payloads):
-            place = {"partition": number % PARTITIONS} | options
+            place: dict[str, Any] = {"partition": number % PARTITIONS} | options
             producer.produce(topic, payload, on_delivery=lambda error, _: errors.append(error), **place)
         if producer.flush(WAIT_SECONDS) or any(errors):
             raise AssertionError(f"not delivered: {[error for error in errors if error][:3]}")
@@ -183,10 +186,12 @@ class Kafka:
         consumer.assign([confluent_kafka.TopicPartition(topic, number, start) for number in range(PARTITIONS)])
         while ends < PARTITIONS:
             message = consumer.poll(WAIT_SECONDS)
+            if message is None:
+                raise AssertionError(f"the end of {topic} did not come within {WAIT_SECONDS} s")
             if message.error():
                 ends += 1
             else:
-                messages.append(json.loads(message.value()))
+                messages.append(json.loads(message.value() or b""))
         consumer.close()
         return messages
 
@@ -222,7 +227,7 @@ class Mosquitto:
         self.process.wait()
 
     def client(self) -> paho.Client:
-        client = paho.Client(paho.CallbackAPIVersion.VERSION2)
+        client = paho.Client(CallbackAPIVersion.VERSION2)
         client.connect("127.0.0.1", self.port)
         client.loop_start()
         return client

@@ -27,9 +27,9 @@ fn query(select: &str) -> ContinuousQuery {
 
 /// Returns the range between the starts of the windows around two seconds.
 fn windows(query: &ContinuousQuery, start: i64, end: i64) -> TimeRange {
-    let [start, end] =
-        [start, end].map(|second| query.window_around(Timestamp::new(second * 1_000_000_000).unwrap()).0);
-    TimeRange::new(start, end).unwrap()
+    let [start, end] = [start, end]
+        .map(|second| query.window_around(Timestamp::new(second * 1_000_000_000).expect("a range of valid times")).0);
+    TimeRange::new(start, end).expect("a range of valid times")
 }
 
 /// Returns the lines that are written, and the answer.
