@@ -69,8 +69,9 @@ class OpenApi(unittest.TestCase):
 
     def examples(self, operation, place):
         """Returns a value for each parameter of the path or the query."""
+        values = self.values | ({"after": "start"} if operation["path"] == "/api/changes" else {})
         return {
-            one["name"]: self.values.get(one["name"], one.get("example", one["schema"].get("default", 1)))
+            one["name"]: values.get(one["name"], one.get("example", one["schema"].get("default", 1)))
             for one in operation["parameters"]
             if one["in"] == place
         }
