@@ -49,9 +49,9 @@ pub struct MessageRow {
 /// A message, or an element of its array.
 #[derive(Clone, PartialEq, Debug)]
 pub struct DecodedElement {
-    /// Its bytes in the message.
+    /// Byte range of the element in the message.
     pub span: Range<usize>,
-    /// Its row, or the reason why it has none.
+    /// Row of the element, or the reason why it has none.
     pub row: Result<MessageRow, String>,
 }
 

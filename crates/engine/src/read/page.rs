@@ -37,9 +37,9 @@ const READS_MAX: usize = 2 * PAGE_SERIES_MAX;
 /// The place at which a page begins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RowCursor {
-    /// Series before this one are done.
+    /// First series of the page.
     pub series: SeriesNumber,
-    /// Its rows before this time are done, in nanoseconds.
+    /// First time that the page reads of that series, in nanoseconds.
     pub time: i64,
     /// Fields of the measurement, in the order of their names, that are done in the row of that time. A row that was
     /// merged from many writes may be too large for one page.

@@ -17,7 +17,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct MqttPublisher {
     options: MqttOptions,
     topic: String,
-    /// Nobody polls it between rejections, so the broker may have closed it.
+    /// Connection to the broker. It is not polled between rejections, so the broker may have closed it.
     connection: Option<(AsyncClient, EventLoop)>,
     outage: Outage,
     context: PipelineContext,
