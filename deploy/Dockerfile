@@ -1,4 +1,4 @@
-# The image holds the static binary, the public CAs and empty folders: docker build -f deploy/Dockerfile -t meridian .
+# The image holds the static binaries, the public CAs and empty folders: docker build -f deploy/Dockerfile -t meridian .
 # With `--build-context build=DIR`, a folder that `deploy/build DIR` has filled takes the place of the stage `build`.
 FROM docker.io/library/rust:1.95-bookworm AS compile
 COPY . /src
@@ -8,8 +8,10 @@ FROM scratch AS build
 COPY --from=compile /out /
 
 FROM scratch
-COPY --from=build /meridian /meridian
+COPY --from=build /meridian /meridian-connect /
 COPY --from=build /ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+# A link to these CAs, where Debian's OpenSSL looks for them.
+COPY --from=build /openssl /usr/lib/ssl
 # The scratch folder of `backup restore --db`.
 COPY --from=build --chown=65532:65532 /data /tmp
 # The second folder is where stacks for InfluxDB mount their volume.

@@ -12,11 +12,15 @@ import urllib.request
 
 from podman import IMAGE, Podman
 
-SIZE_MAX = 45_000_000
+SIZE_MAX = 55_000_000
 READY_MAX_S = 30
 NETWORK = "image"
 LINE = b"weather,city=oslo temperature=3.5 1700000000000000000"
 ROW = "2023-11-14T22:13:20Z,oslo,3.5"
+KAFKA_PIPELINE = """
+from.kafka = { brokers = ["broker:9093"], topics = ["rows"], group = "test", tls = true }
+to.meridian.database = "demo"
+"""
 
 
 def expect(true: bool, what: str, found: object = "") -> None:
@@ -47,6 +51,28 @@ def start(podman: Podman) -> str:
     took = time.monotonic() - began
     expect(ready == 200, f"with a read-only root it is ready after {took:.1f} s", podman.try_run("logs", "one").stderr)
     return url
+
+
+def check_kafka_tls(podman: Podman) -> None:
+    """Lets the static OpenSSL and librdkafka dial a TLS server by name. A router plays the broker, up to the handshake."""
+    folder = podman.scratch / "tls"
+    folder.mkdir()
+    run = ["run", "--user", "0", "--network", NETWORK, "--volume", f"{folder}:/work", "--workdir", "/work"]
+    podman.run(*run, "--rm", IMAGE, "cert", "create-ca", "--out", "ca")
+    podman.run(*run, "--rm", IMAGE, "cert", "create", "router", "broker", "--ca", "ca", "--out", "router")
+    router = ["router", "--nodes", "127.0.0.1:7172", "--certs", "router", "--http", "0.0.0.0:9093"]
+    podman.run(*run, "--detach", "--name", "broker", IMAGE, *router)
+    (folder / "kafka.toml").write_text(KAFKA_PIPELINE)
+    trust = ["--volume", f"{folder}/ca/ca.crt:/etc/ssl/certs/ca-certificates.crt"]
+    for name, options, words, what in [
+        ("stranger", [], "certificate verify failed", "Kafka's client resolves a name, and refuses an unknown CA"),
+        ("trusting", trust, "APIVERSION_QUERY", "it trusts the CAs of the image"),
+    ]:
+        podman.run(*run, *options, "--detach", "--name", name, IMAGE, "connect", "--dry-run", "1", "kafka.toml")
+        end = time.monotonic() + READY_MAX_S
+        while words not in (said := podman.try_run("logs", name).stderr) and time.monotonic() < end:
+            time.sleep(0.2)
+        expect(words in said, what, said)
 
 
 def main() -> None:
@@ -80,6 +106,8 @@ def main() -> None:
         # This server has no TLS, which a client only learns after it has loaded the CAs.
         said = podman.try_run(*client, "db", "list", "--tls", "--timeout=2s").stderr
         expect("127.0.0.1:7171" in said and "no CA certificates" not in said, "it has the public CAs", said)
+
+        check_kafka_tls(podman)
 
         size = f"the image has {image['Size'] / 1e6:.1f} MB"
         if (profile := os.environ.get("MERIDIAN_PROFILE", "release")) == "release":

@@ -97,11 +97,15 @@ class Podman:
         return done.stdout.strip()
 
     def build_image(self, tag: str = IMAGE) -> None:
-        """Builds the image from `deploy/Dockerfile`, with the binary that MERIDIAN_BIN names."""
+        """Builds the image from `deploy/Dockerfile`, with the binary that MERIDIAN_BIN names and its neighbour."""
         binary = Path(os.environ.get("MERIDIAN_BIN", ROOT / "target/release/meridian")).resolve()
         stage = self.scratch / "build"
         (stage / "data").mkdir(parents=True, exist_ok=True)
-        subprocess.run(["strip", "-o", str(stage / "meridian"), str(binary)], check=True)
+        for name, built in {"meridian": binary, "meridian-connect": binary.with_name("meridian-connect")}.items():
+            subprocess.run(["strip", "-o", str(stage / name), str(built)], check=True)
+        if not (stage / "openssl").exists():
+            (stage / "openssl").mkdir()
+            (stage / "openssl/cert.pem").symlink_to("/etc/ssl/certs/ca-certificates.crt")
         shutil.copy("/etc/ssl/certs/ca-certificates.crt", stage)
         file = str(ROOT / "deploy/Dockerfile")
         context = self.scratch / "context"

@@ -17,14 +17,16 @@ from podman import ROOT, Podman
 # systemd's own scale from 0 to 10, times 10.
 EXPOSURE_MAX = 20
 SYSTEMD = Path("/usr/lib/systemd")
-UNITS = ["meridian-node.service", "meridian-router.service", "meridian-backup.service"]
-SETTINGS = ["/etc/meridian/backup.env", "/etc/meridian/node.toml", "/etc/meridian/router.toml"]
+UNITS = ["meridian-node.service", "meridian-router.service", "meridian-backup.service", "meridian-connect.service"]
+SETTINGS = [f"/etc/meridian/{name}" for name in ["backup.env", "connect.env", "node.toml", "router.toml"]]
 CONTENT = {
     **{f"/usr/lib/systemd/system/{unit}": "-rw-r--r-- root/root" for unit in UNITS},
     **dict.fromkeys(SETTINGS, "-rw-r--r-- root/root"),
     "/etc/meridian/backup.env": "-rw------- root/root",
+    "/etc/meridian/connect.env": "-rw------- root/root",
     "/usr/lib/systemd/system/meridian-backup.timer": "-rw-r--r-- root/root",
     "/usr/bin/meridian": "-rwxr-xr-x root/root",
+    "/usr/bin/meridian-connect": "-rwxr-xr-x root/root",
     "/usr/share/bash-completion/completions/meridian": "-rw-r--r-- root/root",
     "/usr/share/doc/meridian/copyright": "-rw-r--r-- root/root",
     "/usr/share/doc/meridian/operating.md": "-rw-r--r-- root/root",
@@ -155,6 +157,7 @@ def check_services(machine: Machine) -> None:
 
     machine.wait("a row was written and read through them", is_there)
     check_backups(machine)
+    check_pipelines(machine, query)
 
     machine.run("systemctl stop meridian-node && chown -R 12345:12345 /var/lib/private/meridian")
     result = machine.run("systemctl show --property Result --value meridian-node")
@@ -184,6 +187,21 @@ def check_backups(machine: Machine) -> None:
     machine.run("systemctl enable --now /usr/lib/systemd/system/meridian-backup.timer")
     due = machine.run("systemctl show --property NextElapseUSecRealtime --value meridian-backup.timer")
     expect(re.search(r" (00|06|12|18):00:00 UTC", due) is not None, "its timer is due every six hours", due)
+
+
+def check_pipelines(machine: Machine, query: str) -> None:
+    """Copies the database by a pipeline, and then adds a file with a mistake."""
+    text = 'from.changes.database = "demo"\nto.meridian.database = "copy"'
+    machine.run(f"echo '{text}' > /etc/meridian/pipelines/copy.toml && meridian db create copy")
+    machine.run("systemctl start meridian-connect")
+    copied = f"{query.replace('demo', 'copy')} | grep 2023-11-14 && test -s /var/lib/meridian-connect/copy.position"
+    machine.wait("meridian-connect copies the row, and saves its position", lambda: machine.succeeds(copied))
+    machine.run("meridian smoke --quick 127.0.0.1:7175 && systemctl stop meridian-connect")
+    result = machine.run("systemctl show --property Result --value meridian-connect")
+    expect(result == "success", "it is ready, and SIGTERM ends it in order", result)
+    machine.run("echo '[form.kafka]' > /etc/meridian/pipelines/wrong.toml; systemctl start meridian-connect")
+    failed = "systemctl is-failed meridian-connect && journalctl --unit meridian-connect | grep 'wrong.toml, line 1'"
+    machine.wait("with a wrong file it stays down, and names the line", lambda: machine.succeeds(failed))
 
 
 def main() -> None:
