@@ -8,6 +8,7 @@ import shutil
 import sys
 import time
 import urllib.request
+from pathlib import Path
 from typing import Any
 
 from helm import Manifest, refused_changes, release
@@ -23,6 +24,7 @@ def main() -> None:
         kubelet = Kubelet(podman)
         manifests = install(kubelet)
         back_up(kubelet)
+        copy_by_pipeline(kubelet)
         for tag in ("test-2", "test-3"):
             podman.run("tag", IMAGE, f"localhost/meridian:{tag}")
             manifests = upgrade(kubelet, manifests, tag)
@@ -58,6 +60,30 @@ def back_up(kubelet: Kubelet) -> None:
         kubelet.stop(pod)
     check_points(kubelet, pods(manifests, "Deployment")[0], "restored")
     print("the CronJob backs up to a claim and prunes, and a job derived from it restores all points")
+
+
+def copy_by_pipeline(kubelet: Kubelet) -> None:
+    """Runs the pod of `connect` with a pipeline from the change feed, which needs its volume."""
+    text = '[from.changes]\ndatabase = "test"\n[to.meridian]\ndatabase = "copy"\n'
+    manifests = release(f"--set-json=connect.pipelines.copy={json.dumps(text)}")
+    own = [each for each in manifests if each["metadata"]["name"] == "meridian-connect"]
+    [pod], router = pods(own, "StatefulSet"), pods(manifests, "Deployment")[0]
+    kubelet.podman.run("exec", router.name, "/meridian", "db", "create", "copy")
+    kubelet.apply(own)
+    kubelet.expect_ready([pod], 30)
+    end = time.monotonic() + 30
+    while copied_rows(kubelet, pod) < POINTS:
+        check(time.monotonic() < end, f"the pipeline does not copy: {kubelet.log(pod)}")
+        time.sleep(0.2)
+    check_points(kubelet, router, "copy")
+    kubelet.stop(pod)
+    check(Path(kubelet.volume(pod, "state"), "copy.position").exists(), "the pipeline has saved no position")
+    print("a pipeline from the values copies all points, and keeps its position on its volume")
+
+
+def copied_rows(kubelet: Kubelet, pod: Pod) -> int:
+    with urllib.request.urlopen(f"http://{kubelet.address(pod)}:7175/metrics", timeout=15) as page:
+        return next(int(line.split()[1]) for line in page if line.startswith(b"meridian_connect_rows_total"))
 
 
 def upgrade(kubelet: Kubelet, old: list[Manifest], tag: str) -> list[Manifest]:

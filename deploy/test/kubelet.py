@@ -11,6 +11,7 @@ import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from helm import Manifest, pod_template
@@ -77,6 +78,10 @@ class Kubelet:
         command += [f"--cap-drop={capability}" for capability in rights.get("capabilities", {}).get("drop", [])]
         for mount in pod.container.get("volumeMounts", []):
             command += ["--volume", f"{self.volume(pod, mount['name'])}:{mount['mountPath']}"]
+        for volume in pod.spec.get("volumes", []):
+            if source := volume.get("configMap"):
+                for name, text in self.config_maps[source["name"]].items():
+                    Path(self.volume(pod, volume["name"]), name).write_text(text)
         arguments = [expand(argument, variables) for argument in pod.container.get("args", [])]
         self.podman.run(*command, pod.container["image"], *arguments)
         self.addresses[pod.name] = self.podman.address(pod.name, self.network)

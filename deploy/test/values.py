@@ -14,10 +14,11 @@ from helm import CHART, RELEASED, Manifest, helm, pod_template, refused_changes,
 from podman import ROOT
 
 # The section of values.yaml for the pods of each component.
-SECTIONS = {"node": "nodes", "router": "routers", "init": "jobs", "smoke": "jobs"}
+SECTIONS = {"node": "nodes", "router": "routers", "init": "jobs", "smoke": "jobs", "connect": "connect"}
 SCHEDULING = {"nodeSelector": {"a": "b"}, "tolerations": [{"key": "a"}], "priorityClassName": "high"}
 CLAIM = "--set=backup.claim=backups"
 BUCKET = "--set=backup.url=s3://backups/db,backup.secret=s3"
+PIPELINE = "--set=connect.pipelines.copy=text"
 
 
 def templates(*options: str) -> dict[str, Manifest]:
@@ -48,7 +49,7 @@ class Chart(unittest.TestCase):
         values = {**SCHEDULING, "podAnnotations": {"a": "b"}, "cpu": 3, "cpuLimit": 4, "memory": "5Gi"}
         resources = {"requests": {"cpu": 3, "memory": "5Gi"}, "limits": {"cpu": 4, "memory": "5Gi"}}
         for part, section in SECTIONS.items():
-            pod = templates(*set_values(section, values))[part]
+            pod = templates(PIPELINE, *set_values(section, values))[part]
             self.assertEqual({key: pod["spec"].get(key) for key in SCHEDULING}, SCHEDULING)
             self.assertEqual(pod["metadata"]["annotations"]["a"], "b")
             self.assertEqual(pod["spec"]["containers"][0]["resources"], resources)
@@ -67,6 +68,24 @@ class Chart(unittest.TestCase):
         for container in (create, prune):
             self.assertEqual(container["envFrom"], [{"secretRef": {"name": "s3"}}])
             self.assertEqual(container["resources"]["limits"], {"memory": "2Gi"})
+
+    def test_pipeline_files_stay_as_they_are_and_restart_only_their_pod(self) -> None:
+        text = '  [set]\nlevel = \'if r.city == "Tromsø" then "{{ a }}" else "\\\\"\' # <b>\n\n'
+        option = set_values("connect", {"pipelines": {"copy": text}})
+        files = [each["data"] for each in render(*option) if each["kind"] == "ConfigMap"]
+        self.assertIn({"copy.toml": text}, files)
+        before, after = templates(PIPELINE), templates(*option)
+        self.assertNotEqual(before.pop("connect"), after.pop("connect"))
+        self.assertEqual([before, after], [templates()] * 2)
+
+    def test_pipelines_get_their_own_secrets_and_no_key_of_the_admin(self) -> None:
+        tls = "--set=tls.secrets.node=node,tls.secrets.router=router,tls.secrets.admin=admin,auth.adminTokenSecret=root"
+        pod = templates(PIPELINE, tls, "--set=connect.secret=brokers,connect.tokenSecret=writer")["connect"]["spec"]
+        secrets = [volume["secret"] for volume in pod["volumes"] if "secret" in volume]
+        keys = {secret["secretName"]: [item["key"] for item in secret.get("items", [])] for secret in secrets}
+        self.assertEqual(keys, {"admin": ["ca.crt"], "writer": ["token"], "brokers": []})
+        flags = {"--ca-cert=/secrets/public-ca/ca.crt", "--token-file=/secrets/token/token"}
+        self.assertLessEqual(flags, set(pod["containers"][0]["args"]))
 
     def test_the_platform_can_assign_the_user(self) -> None:
         for pod in templates("--set=platformAssignsUser=true").values():
@@ -105,6 +124,7 @@ class Chart(unittest.TestCase):
             (chart / "values.yaml").write_bytes(defaults.read())
             self.assertEqual(render(chart=chart), render())
             self.assertEqual(render(CLAIM, chart=chart), render(CLAIM))
+            self.assertEqual(render(PIPELINE, chart=chart), render(PIPELINE))
         self.assertEqual(refused_changes(render(chart=RELEASED), render()), [])
 
 

@@ -27,7 +27,7 @@ nodes:
   zone: ""
   # Requested, but no limit: a node that has to wait for its next slice of time loses its shards to others.
   cpu: 2
-  # For a ResourceQuota on limits.cpu, here and in `routers`, `jobs` and `backup`. Empty: no limit.
+  # For a ResourceQuota on limits.cpu, here and in the other sections. Empty: no limit.
   cpuLimit: ""
   # Request and limit. Writes wait when a quarter of it is full of points that are in no file yet.
   memory: 4Gi
@@ -133,6 +133,25 @@ backup:
   cpu: 500m
   cpuLimit: ""
   memory: 1Gi
+
+# One pod that runs pipelines. It exists only if there is one.
+connect:
+  # Text of each pipeline file, by a name without .toml: --set-file connect.pipelines.sensors=sensors.toml
+  pipelines: {}
+  # Secret whose key `token` holds the token for this cluster.
+  tokenSecret: ""
+  # Secret whose keys become files in /secrets/connect, for password_file, token_file, ca_cert, cert and key.
+  secret: ""
+  cpu: 500m
+  cpuLimit: ""
+  memory: 1Gi
+  # Volume for the positions in the change feed. Neither value can change later.
+  disk: 1Gi
+  storageClass: ""
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  podAnnotations: {}
 
 # True: pods listen on IPv6 as well as IPv4. Needed where IPv6 is the only or the primary address family.
 ipv6: false

@@ -146,6 +146,13 @@ State of the release in Kubernetes, as JSON. It is empty where Helm renders with
 - backup.{{ $key }}, because neither backup.url nor backup.claim is set
 {{- end }}
 {{- end }}
+{{- $connect := include "meridian.section" (list $ "connect") | fromJson }}
+{{- $defaults = include "meridian.section" (list (dict "Values" dict) "connect") | fromJson }}
+{{- range $key, $value := $connect }}
+{{- if and (not $connect.pipelines) $value (ne (toString $value) (get $defaults $key)) }}
+- connect.{{ $key }}, because connect.pipelines is empty
+{{- end }}
+{{- end }}
 {{- if and (not .networkPolicy.enabled) .networkPolicy.peers }}
 - networkPolicy.peers, because networkPolicy.enabled is false
 {{- end }}

@@ -65,8 +65,8 @@ helm.sh/chart: {{ printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace 
 {{- end }}
 
 {{- /*
-Values of the section nodes, routers, jobs or backup, as JSON. Takes a list: root, section. The defaults of the last two
-are repeated here because `helm upgrade --reuse-values` from chart 0.2 does not read values.yaml.
+Values of the section nodes, routers, jobs, backup or connect, as JSON. Takes a list: root, section. The defaults of the
+last three are repeated here because `helm upgrade --reuse-values` from chart 0.2 does not read values.yaml.
 */}}
 {{- define "meridian.section" -}}
 {{- $values := (first .).Values }}
@@ -78,6 +78,8 @@ are repeated here because `helm upgrade --reuse-values` from chart 0.2 does not 
 {{- end }}
 {{- else if eq (last .) "backup" }}
 {{- $_ := merge $section (dict "schedule" "0 */6 * * *" "keep" "30d" "cpu" "500m" "memory" "1Gi") }}
+{{- else if eq (last .) "connect" }}
+{{- $_ := merge $section (dict "cpu" "500m" "memory" "1Gi" "disk" "1Gi") }}
 {{- end }}
 {{- toJson $section }}
 {{- end }}

@@ -19,7 +19,7 @@ spec:
       app.kubernetes.io/name: {{ .Chart.Name }}
       app.kubernetes.io/instance: {{ .Release.Name }}
   endpoints:
-    # Nodes and routers have a port of this name.
+    # Nodes, routers and pipelines have a port of this name.
     - port: http
       relabelings:
         - targetLabel: cluster

@@ -90,6 +90,9 @@ spec:
         - podSelector:
             matchLabels:
               app.kubernetes.io/name: {{ .Chart.Name }}
+            # Pipelines are clients, and go through a router.
+            matchExpressions:
+              - { key: app.kubernetes.io/component, operator: NotIn, values: [connect] }
         {{- range .Values.networkPolicy.peers }}
         - ipBlock:
             cidr: {{ . }}
