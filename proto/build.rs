@@ -18,8 +18,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     #[expect(clippy::disallowed_methods, reason = "a build script writes the descriptors for gRPC reflection")]
     std::fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;
     // `bytes` fields keep the buffer they arrived in: a frame is not copied from socket to log.
-    let builder = tonic_prost_build::configure().bytes(".");
-    builder.extern_path(".meridian.v1.Values", "crate::v1::Values").compile_fds(descriptors)?;
+    tonic_prost_build::configure()
+        .bytes(".")
+        .extern_path(".meridian.v1.Values", "crate::v1::Values")
+        .extern_path(".meridian.v1.ChangedRows", "crate::v1::ChangedRows")
+        .compile_fds(descriptors)?;
     for file in FILES {
         println!("cargo:rerun-if-changed={file}");
     }

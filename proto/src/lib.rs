@@ -3,12 +3,13 @@
 
 mod access;
 mod answer;
+mod changed_rows; // a message that leaves a part encoded
 mod continuous;
 mod convert;
 mod policies;
 mod reads;
 mod status;
-mod values; // the one message whose codec is not generated
+mod values; // a message with a codec of our own
 
 /// Generated from `meridian/v1/*.proto`, whose comments document them.
 #[allow(
@@ -22,6 +23,7 @@ mod values; // the one message whose codec is not generated
     reason = "generated code"
 )]
 pub mod v1 {
+    pub use crate::changed_rows::ChangedRows;
     pub use crate::values::Values;
 
     tonic::include_proto!("meridian.v1");

@@ -2,9 +2,10 @@
 //! state, so any router can continue a feed. Why it is right: docs/design/changes.md.
 
 mod deletes; // delete events, pure
+mod events; // write events, pure
 mod output; // events on their way to the reader
 mod position; // where a reader is, pure
-mod rows; // write events, pure
+mod rows; // the series of frames, pure
 mod run; // the order of events
 mod shard; // the state of one shard's part
 

@@ -124,8 +124,8 @@ impl FeedOutput {
                 decoder.learn(shard, asked, named)?;
             }
             (self.decoder, pending) = (Some(decoder), rest);
-            for rows in events {
-                router.metrics.feed_rows.inc_by(rows.rows.as_ref().map_or(0, |rows| rows.times.len() as u64));
+            for (rows, count) in events {
+                router.metrics.feed_rows.inc_by(count as u64);
                 self.has_news = true;
                 self.send(Event::Write(rows)).await?;
             }

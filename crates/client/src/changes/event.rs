@@ -38,7 +38,7 @@ impl TryFrom<v1::ChangedRows> for WrittenRows {
     type Error = ConvertError;
 
     fn try_from(changed: v1::ChangedRows) -> Result<Self, ConvertError> {
-        let rows = changed.rows.unwrap_or_default();
+        let rows = changed.decode_rows()?;
         let count = rows.times.len();
         if rows.tags.len() != count || rows.tags.iter().any(|set| *set as usize >= rows.tag_sets.len()) {
             return Err(ConvertError::Uneven("the tags of changed rows"));

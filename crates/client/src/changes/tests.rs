@@ -19,11 +19,10 @@ fn row(time: i64, tags: &[(&str, &str)], values: &[Option<Value>]) -> ResultRow 
 fn changed(fields: &[(&str, FieldType)], rows: impl IntoIterator<Item = ResultRow>) -> v1::ChangedRows {
     let columns =
         fields.iter().map(|&(name, of)| v1::Column { name: name.into(), r#type: v1::FieldType::from(of).into() });
-    v1::ChangedRows {
-        measurement: "sensors".into(),
-        columns: columns.collect(),
-        rows: Some(rows.into_iter().collect()),
-    }
+    let mut changed =
+        v1::ChangedRows { measurement: "sensors".into(), columns: columns.collect(), ..Default::default() };
+    changed.set_rows(&rows.into_iter().collect());
+    changed
 }
 
 fn lines(changed: v1::ChangedRows, style: JsonStyle) -> Vec<String> {
@@ -123,7 +122,9 @@ fn events_that_do_not_fit_together_are_refused() {
     ];
     for (at, spoil) in spoil.into_iter().enumerate() {
         let mut bad = oslo();
-        spoil(bad.rows.as_mut().expect("it has rows"));
+        let mut rows = bad.decode_rows().expect("it has rows");
+        spoil(&mut rows);
+        bad.set_rows(&rows);
         assert!(WrittenRows::try_from(bad).is_err(), "spoiled in way {at}");
     }
     let pattern = v1::Matcher { op: v1::MatchOp::Re.into(), ..Default::default() };
