@@ -32,7 +32,8 @@ def broker(*topics: str) -> None:
 
 def produce(address: str, topic: str, messages: str, rate: str) -> None:
     """The time of a message is the moment before the producer gets it."""
-    producer = Producer({"bootstrap.servers": address, "linger.ms": 1, "queue.buffering.max.messages": 0})
+    # The mock answers a fetch with one batch of each partition, so it cannot keep up with much smaller batches.
+    producer = Producer({"bootstrap.servers": address, "linger.ms": 5, "queue.buffering.max.messages": 0})
     producer.list_topics(topic, timeout=30)
     count, per_second, start = int(messages), int(rate), time.monotonic()
     for number in range(count):
