@@ -18,6 +18,12 @@ use_debian() {
     export PATH="$MERIDIAN_TEST_TOOLS/$1/usr/bin:$PATH"
 }
 
+# use_debian_unstable PACKAGE: the same for Debian's newest build, which must run with this system's libraries.
+use_debian_unstable() {
+    install_once "$1-unstable" any unpack_debian_unstable "$1"
+    export PATH="$MERIDIAN_TEST_TOOLS/$1-unstable/usr/bin:$PATH"
+}
+
 # use_mosquitto: puts the broker on the PATH, with three libraries that a small system lacks.
 use_mosquitto() {
     local package
@@ -102,6 +108,15 @@ unpack_debian() (
     mkdir -p "$lists/partial" && cd "$1" &&
         { "${apt[@]}" download "$2" 2>/dev/null || { "${apt[@]}" update && "${apt[@]}" download "$2"; }; } &&
         dpkg -x "$2"_*.deb .
+)
+
+unpack_debian_unstable() (
+    apt=(timeout 120 apt-get -qq -o "Dir::State::Lists=$1/lists" -o "Dir::Cache=$1/lists"
+        -o "Dir::Etc::SourceList=$1/sources.list" -o Dir::Etc::SourceParts=-)
+    # shellcheck disable=SC2016  # apt fills this in
+    mkdir -p "$1/lists/partial" && cd "$1" &&
+        apt-get indextargets --format 'deb $(REPO_URI) unstable main' 'Label: Debian' | sort -u >sources.list &&
+        "${apt[@]}" update && "${apt[@]}" download "$2" && dpkg -x "$2"_*.deb . && rm -rf lists
 )
 
 install_conda() {

@@ -11,9 +11,9 @@ use meridian_env::Env;
 
 use super::Effort;
 use super::cluster::{ClusterResult, CommandCost, ProcessCluster};
-use super::table::Figure;
+use super::report::BarReport;
+use super::table::{Figure, TurnLatency};
 use super::writes::SHAPE;
-use crate::compare::figures::median;
 use crate::feed::{Feed, Round};
 use crate::load::Mode;
 use crate::servers::DATABASE;
@@ -24,7 +24,13 @@ const GROWTH: u64 = 10;
 const INCREMENT_TRIES: usize = 4;
 
 /// Measures all bars of backups.
-pub(super) async fn backup(env: &Env, program: &Path, parent: &Path, effort: &Effort) -> ClusterResult<Vec<Figure>> {
+pub(super) async fn backup(
+    env: &Env,
+    program: &Path,
+    parent: &Path,
+    effort: &Effort,
+    report: &mut BarReport,
+) -> ClusterResult<()> {
     let mut source = SourceCluster::start(env, program, parent, effort).await?;
     source.fill(effort.frames_points).await?;
     let small = round_trip(&source, program, parent).await?;
@@ -33,13 +39,14 @@ pub(super) async fn backup(env: &Env, program: &Path, parent: &Path, effort: &Ef
     }
     let large = round_trip(&source, program, parent).await?;
     let half_load = (source.points as f64 / source.fill_seconds / 2.0) as u64;
-    Ok(vec![
+    report.add([
         time_ratio("restore_time_ratio", large.restore, &source),
         time_ratio("restore_database_time_ratio", large.restore_database, &source),
         memory_ratio(&large, &small),
-        increment_ratio(&mut source).await?,
-        latency_ratio(&mut source, half_load, effort).await?,
-    ])
+    ]);
+    report.add([increment_ratio(&mut source).await?]);
+    report.add([latency_ratio(&mut source, half_load, effort).await?]);
+    Ok(())
 }
 
 /// The cluster that is backed up, with the rows to write to it.
@@ -161,19 +168,18 @@ async fn latency_ratio(source: &mut SourceCluster, rate: u64, effort: &Effort) -
     for _ in 0..effort.runs {
         source.cluster.settle().await?;
         let round = source.round(points)?;
-        quiet.push(source.cluster.p99_ms(Mode::Frames, &round, rate).await?);
+        quiet.push(source.cluster.p99(Mode::Frames, &round, rate).await?);
         let round = source.round(points)?;
-        beside.push(p99_ms_during_backups(&source.cluster, &round, rate).await?);
+        beside.push(p99_during_backups(&source.cluster, &round, rate).await?);
     }
     source.check_rows().await?;
-    let detail = format!("write p99 in ms at {rate} points/s: {:.2} by {:.2}", median(&beside), median(&quiet));
-    Ok(Figure::of_turns("backup_p99_ratio", &beside, &quiet, &detail))
+    Ok(Figure::of_latencies("backup_p99_ratio", &beside, &quiet, &format!("{rate} points/s")))
 }
 
 /// Makes one full backup after the other for as long as the writes last, so that every write meets one.
-async fn p99_ms_during_backups(cluster: &ProcessCluster, round: &Round, rate: u64) -> ClusterResult<f64> {
+async fn p99_during_backups(cluster: &ProcessCluster, round: &Round, rate: u64) -> ClusterResult<TurnLatency> {
     let is_writing = Cell::new(true);
-    let writes = cluster.p99_ms(Mode::Frames, round, rate).inspect(|_| is_writing.set(false));
+    let writes = cluster.p99(Mode::Frames, round, rate).inspect(|_| is_writing.set(false));
     let backups = async {
         // They are deleted only after the writes, because that loads the disk too.
         let mut folders = Vec::new();

@@ -9,6 +9,7 @@ use meridian_env::Env;
 
 use super::Effort;
 use super::cluster::{ClusterResult, ProcessCluster};
+use super::report::BarReport;
 use super::table::Figure;
 use super::writes::SHAPE;
 use crate::feed::Feed;
@@ -25,9 +26,9 @@ pub(super) async fn baseline(
     earlier: Option<&Path>,
     parent: &Path,
     effort: &Effort,
-) -> ClusterResult<Vec<Figure>> {
+    report: &mut BarReport,
+) -> ClusterResult<()> {
     let earlier = earlier.ok_or("there is no binary to compare with: name one with --baseline")?;
-    let mut figures = Vec::new();
     for (key, mode, rows_per_batch, points) in [
         ("baseline_frames_cpu_ratio", Mode::Frames, SHAPE.rows_per_batch, effort.frames_points / 4),
         ("baseline_lines_cpu_ratio", Mode::Lines, 10_000, effort.lines_points / 4),
@@ -51,9 +52,9 @@ pub(super) async fn baseline(
         let new = new.finish().await?;
         let old = old.finish().await?;
         let detail = format!("CPU-seconds a million points: {new:.3} by {old:.3}; turns: {ratios:.2?}");
-        figures.push(Figure::new(key, new / old, detail));
+        report.add([Figure::new(key, new / old, detail)]);
     }
-    Ok(figures)
+    Ok(())
 }
 
 /// A cluster with its rows, and the CPU time that they have taken.

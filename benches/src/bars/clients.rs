@@ -4,8 +4,10 @@ use std::path::Path;
 
 use meridian_env::Env;
 
+use super::report::BarReport;
 use super::table::Figure;
-use super::{BarsError, Effort, lines};
+use super::{BarsError, Effort};
+use crate::compare::Found;
 use crate::cpu;
 use crate::drive::{Driven, Way, drive};
 use crate::feed::Feed;
@@ -23,12 +25,13 @@ const CLIENTS: [(u32, &str); 2] = [(2_000, "clients_2000_rate_ratio"), (10_000, 
 pub(crate) async fn clients(
     env: &Env,
     program: &Path,
+    found: &Found,
     parent: &Path,
     effort: &Effort,
-) -> Result<Vec<Figure>, BarsError> {
-    let found = lines::peer()?;
+    report: &mut BarReport,
+) -> Result<(), BarsError> {
     let (peer, peer_program) = &found.there[0];
-    let (mut figures, mut peak_bytes) = (Vec::new(), [0; 3]);
+    let mut peak_bytes = [0; 3];
     for (connections, key) in CLIENTS {
         let offer = async |server: &Server| write_each_second(env, server, connections, effort.client_seconds).await;
         // The connections cost memory in the router, so it runs in a process of its own.
@@ -41,13 +44,13 @@ pub(crate) async fn clients(
         let [ours, theirs] = both.each_ref().map(|run| run.tally.requests as f64 / run.seconds);
         let [our_p99, their_p99] = both.each_ref().map(|run| run.tally.latency.value_at_quantile(0.99) / 1_000);
         let detail = format!("requests a second: {ours:.0} by {theirs:.0}; p99 {our_p99} ms and {their_p99} ms");
-        figures.push(Figure::new(key, ours / theirs, detail));
+        report.add([Figure::new(key, ours / theirs, detail)]);
         peak_bytes = [both[0].peak_bytes, node_bytes, both[1].peak_bytes];
     }
     let [router, nodes, theirs] = peak_bytes.map(|bytes| bytes as f64 / f64::from(1 << 30));
     let detail = format!("of the router; its three nodes together {nodes:.2}, the peer {theirs:.2}");
-    figures.push(Figure::new("clients_memory_gib", router, detail));
-    Ok(figures)
+    report.add([Figure::new("clients_memory_gib", router, detail)]);
+    Ok(())
 }
 
 /// Makes all series known, and then sends as many requests a second as there are connections.

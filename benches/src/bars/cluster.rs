@@ -13,6 +13,7 @@ use meridian_env::{Class, Env, listen_anywhere};
 use tempfile::TempDir;
 
 use super::table::Figure;
+use super::table::TurnLatency;
 use super::writes::SHAPE;
 use crate::feed::{Feed, Round};
 use crate::frames::Stream;
@@ -234,8 +235,10 @@ impl ProcessCluster {
     }
 
     /// Writes a round at `rate` points a second, and returns the p99 of its latencies.
-    pub(super) async fn p99_ms(&self, mode: Mode, round: &Round, rate: u64) -> ClusterResult<f64> {
-        Ok(self.send(mode, round, Some(rate)).await?.latency.value_at_quantile(0.99) as f64 / 1e3)
+    pub(super) async fn p99(&self, mode: Mode, round: &Round, rate: u64) -> ClusterResult<TurnLatency> {
+        let before = cpu::MachineTime::now()?;
+        let p99_ms = self.send(mode, round, Some(rate)).await?.latency.value_at_quantile(0.99) as f64 / 1e3;
+        Ok(TurnLatency { p99_ms, stolen: cpu::MachineTime::now()?.since(before).stolen })
     }
 
     /// Writes a round, at the highest rate unless one is given.

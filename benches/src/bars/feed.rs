@@ -12,6 +12,7 @@ use meridian_types::{TimeRange, Timestamp, limits};
 use super::Effort;
 use super::cluster::{ClusterResult, ClusterSetup, ProcessCluster};
 use super::pods::PodRows;
+use super::report::BarReport;
 use super::table::Figure;
 use super::writes::SHAPE;
 use crate::compare::figures::median;
@@ -28,22 +29,27 @@ const READ_MAX: Duration = Duration::from_secs(300);
 const MIB: f64 = (1 << 20) as f64;
 
 /// Measures all bars of the feed.
-pub(super) async fn feed(env: &Env, program: &Path, parent: &Path, effort: &Effort) -> ClusterResult<Vec<Figure>> {
-    let mut figures = Vec::new();
+pub(super) async fn feed(
+    env: &Env,
+    program: &Path,
+    parent: &Path,
+    effort: &Effort,
+    report: &mut BarReport,
+) -> ClusterResult<()> {
     for (key, mode, shape, points) in [
         ("feed_lines_cpu_ratio", Mode::Lines, LINES, effort.lines_points),
         ("feed_frames_cpu_ratio", Mode::Frames, SHAPE, effort.frames_points),
     ] {
         let unread = ProcessCluster::start(env, program, parent, false).await?;
         let read = ProcessCluster::start(env, program, parent, false).await?;
-        figures.push(cpu_ratio(key, [unread, read], (mode, &shape), &vec![points; effort.runs as usize]).await?);
+        report.add([cpu_ratio(key, [unread, read], (mode, &shape), &vec![points; effort.runs as usize]).await?]);
     }
     let unread = ProcessCluster::start_with(env, program, parent, ClusterSetup::SINGLE).await?;
     let stalled = ProcessCluster::start_with(env, program, parent, ClusterSetup::SINGLE).await?;
-    figures.push(stalled_memory([unread, stalled], effort).await?);
+    report.add([stalled_memory([unread, stalled], effort).await?]);
     let setup = ClusterSetup { node_flags: "--flush-after 1s", ..ClusterSetup::SINGLE };
-    figures.push(missed_hour(ProcessCluster::start_with(env, program, parent, setup).await?, effort).await?);
-    Ok(figures)
+    report.add([missed_hour(ProcessCluster::start_with(env, program, parent, setup).await?, effort).await?]);
+    Ok(())
 }
 
 /// Sends the same rows to a cluster without a reader and to one with a reader, in turns.

@@ -36,10 +36,10 @@ pub(super) async fn isolation(env: &Env, program: &Path, parent: &Path, effort: 
     let mut beside = Vec::new();
     let mut query_seconds = Vec::new();
     for _ in 0..effort.runs {
-        alone.push(cluster.p99_ms(Mode::Lines, &feed.round(points)?, rate).await?);
+        alone.push(cluster.p99(Mode::Lines, &feed.round(points)?, rate).await?);
         let round = feed.round(points)?;
         let is_writing = Cell::new(true);
-        let writes = cluster.p99_ms(Mode::Lines, &round, rate).inspect(|_| is_writing.set(false));
+        let writes = cluster.p99(Mode::Lines, &round, rate).inspect(|_| is_writing.set(false));
         let queries = try_join_all((0..HEAVY_QUERIES).map(|_| repeat(&cluster, &query, &is_writing)));
         let (p99, times) = tokio::try_join!(writes, queries)?;
         beside.push(p99);
@@ -48,14 +48,12 @@ pub(super) async fn isolation(env: &Env, program: &Path, parent: &Path, effort: 
     }
     cluster.check_rows(rows).await?;
     let detail = format!(
-        "write p99 in ms at {rate} points/s: {:.1} by {:.1}; {} queries of {} points, median {:.2} s",
-        median(&beside),
-        median(&alone),
+        "{rate} points/s; {} queries of {} points, median {:.2} s",
         query_seconds.len(),
         history.count(),
         median(&query_seconds),
     );
-    Ok(vec![Figure::of_turns("heavy_queries_p99_ratio", &beside, &alone, &detail)])
+    Ok(vec![Figure::of_latencies("heavy_queries_p99_ratio", &beside, &alone, &detail)])
 }
 
 /// Repeats the query for as long as the writes last, and returns the seconds of each execution.

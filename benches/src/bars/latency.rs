@@ -12,7 +12,8 @@ use hdrhistogram::Histogram;
 use meridian_env::Env;
 
 use super::disk::fdatasync_micros;
-use super::table::Figure;
+use super::report::BarReport;
+use super::table::{Figure, stolen_mark};
 use super::writes::{SHAPE, WAY};
 use super::{BarsError, Effort};
 use crate::compare::figures::median;
@@ -30,11 +31,12 @@ pub(super) async fn idle_and_busy(
     program: &Path,
     parent: &Path,
     effort: &Effort,
-) -> Result<[Figure; 2], BarsError> {
-    let idle = turns(env, program, parent, effort).await?;
+    report: &mut BarReport,
+) -> Result<(), BarsError> {
+    report.add([figure("half_load_p99_ratio", &turns(env, program, parent, effort).await?)]);
     let _burner = Burner::start();
-    let busy = turns(env, program, parent, effort).await?;
-    Ok([figure("half_load_p99_ratio", &idle), figure("busy_p99_ratio", &busy)])
+    report.add([figure("busy_p99_ratio", &turns(env, program, parent, effort).await?)]);
+    Ok(())
 }
 
 /// Other work on the machine: a thread that uses one core until it is dropped.
@@ -96,12 +98,11 @@ async fn turn(env: &Env, server: &Server, effort: &Effort, feed: &mut Feed) -> R
     Ok(Turn { rate, p50: millis(&writes, 0.5), p99: millis(&writes, 0.99), disk_p99: millis(&disk, 0.99), machine })
 }
 
-/// Returns the median of the turns' ratios. Its detail lists them all, each with the CPU time that the hypervisor has
-/// taken from it.
+/// Returns the median of the turns' ratios. Its detail lists them all.
 fn figure(key: &'static str, turns: &[Turn]) -> Figure {
     let ratio = |turn: &Turn| turn.p99 / turn.disk_p99;
     let middle = |of: fn(&Turn) -> f64| median(&turns.iter().map(of).collect::<Vec<_>>());
-    let listed = |turn: &Turn| format!("{:.1} ({:.0} % stolen)", ratio(turn), 100.0 * turn.machine.stolen);
+    let listed = |turn: &Turn| format!("{:.1}{}", ratio(turn), stolen_mark(turn.machine.stolen));
     let ratios: Vec<_> = turns.iter().map(listed).collect();
     let detail = format!(
         "writes p50 {:.2} ms, p99 {:.2} ms at {:.1} M points/s, cores {:.0} % busy; fdatasync of 64 KiB p99 {:.2} \
@@ -134,7 +135,7 @@ mod tests {
         assert_eq!(
             figure.detail,
             "writes p50 1.50 ms, p99 6.00 ms at 15.0 M points/s, cores 70 % busy; fdatasync of 64 KiB p99 1.00 ms; \
-             turns: 8.0 (0 % stolen), 90.0 (25 % stolen), 3.0 (0 % stolen)"
+             turns: 8.0, 90.0 (25 % stolen), 3.0"
         );
     }
 }

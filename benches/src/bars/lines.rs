@@ -5,6 +5,7 @@ use std::path::Path;
 
 use meridian_env::Env;
 
+use super::report::BarReport;
 use super::table::Figure;
 use super::{BarsError, Effort};
 use crate::compare::figures::{Comparison, Metric};
@@ -13,13 +14,18 @@ use crate::servers::Product;
 use crate::source::Source;
 
 const CPU: &str = "cpu_seconds_per_million_points";
-/// Small requests: their rows, the key of their bar, and the part of the usual points that a run has.
-const SMALL: [(u32, &str, u64); 3] =
-    [(2_000, "lines_2000_cpu_ratio", 1), (100, "lines_100_cpu_ratio", 4), (10, "lines_10_cpu_ratio", 20)];
+const BYTES: &str = "bytes_per_point_and_copy";
+/// Small requests: the key of their bar, their rows and connections, and the part of the usual points that a run has.
+const SMALL: [(&str, u32, u32, u64); 4] = [
+    ("lines_2000_cpu_ratio", 2_000, 8, 1),
+    ("lines_100_cpu_ratio", 100, 8, 4),
+    ("lines_10_agents_cpu_ratio", 10, 256, 10),
+    ("lines_10_cpu_ratio", 10, 8, 20),
+];
 
-/// Finds VictoriaMetrics.
-pub(crate) fn peer() -> Result<Found, BarsError> {
-    let found = install::find(&[Product::VictoriaMetrics], false)?;
+/// Finds VictoriaMetrics, unless its program is given.
+pub(crate) fn peer(given: Option<&Path>) -> Result<Found, BarsError> {
+    let found = install::find(&[Product::VictoriaMetrics], false)?.with_victoria_metrics(given);
     match found.skipped.first() {
         Some(missing) => Err(BarsError::NoPeer(missing.note())),
         None => Ok(found),
@@ -40,26 +46,35 @@ fn rows(effort: &Effort) -> Rows {
 }
 
 /// Compares requests of 10,000 rows.
-pub(crate) async fn large(env: &Env, program: &Path, parent: &Path, effort: &Effort) -> Result<Vec<Figure>, BarsError> {
-    let found = peer()?;
-    let cpu = compare(env, program, parent, &rows(effort), &found).await?;
+pub(crate) async fn large(
+    env: &Env,
+    program: &Path,
+    peer: &Found,
+    parent: &Path,
+    effort: &Effort,
+    report: &mut BarReport,
+) -> Result<(), BarsError> {
+    let cpu = compare(env, program, parent, &rows(effort), peer).await?;
+    report.add([ratio(&cpu, "lines_cpu_ratio", CPU), ratio(&cpu, "bytes_ratio", BYTES)]);
     let rows = Rows { source: Source::Sensors, fields: 4, ..rows(effort) };
-    let sensors = compare(env, program, parent, &rows, &found).await?;
-    Ok(vec![
-        ratio(&cpu, "lines_cpu_ratio", CPU),
-        ratio(&cpu, "bytes_ratio", "bytes_per_point_and_copy"),
-        ratio(&sensors, "bytes_sensors_ratio", "bytes_per_point_and_copy"),
-    ])
+    report.add([ratio(&compare(env, program, parent, &rows, peer).await?, "bytes_sensors_ratio", BYTES)]);
+    Ok(())
 }
 
 /// Compares requests of 2,000, 100 and 10 rows.
-pub(crate) async fn small(env: &Env, program: &Path, parent: &Path, effort: &Effort) -> Result<Vec<Figure>, BarsError> {
-    let (found, mut figures) = (peer()?, Vec::new());
-    for (rows_per_batch, key, part) in SMALL {
-        let rows = Rows { rows_per_batch, points: effort.lines_points / part, ..rows(effort) };
-        figures.push(ratio(&compare(env, program, parent, &rows, &found).await?, key, CPU));
+pub(crate) async fn small(
+    env: &Env,
+    program: &Path,
+    peer: &Found,
+    parent: &Path,
+    effort: &Effort,
+    report: &mut BarReport,
+) -> Result<(), BarsError> {
+    for (key, rows_per_batch, concurrency, part) in SMALL {
+        let rows = Rows { rows_per_batch, concurrency, points: effort.lines_points / part, ..rows(effort) };
+        report.add([ratio(&compare(env, program, parent, &rows, peer).await?, key, CPU)]);
     }
-    Ok(figures)
+    Ok(())
 }
 
 /// Divides our figure by that of the only peer.
@@ -68,7 +83,8 @@ fn ratio(comparison: &Comparison, key: &'static str, metric: &str) -> Figure {
         return Figure::missing(key, "there is no such figure");
     };
     let [ours, theirs] = [&comparison.ours, peer].map(|product| metric.median(product));
-    let detail = format!("{}: {ours:.3} by {theirs:.3}, {} turns", metric.name, comparison.ours.runs.len());
+    let turns = comparison.ours.runs.len();
+    let detail = format!("{}: {ours:.3} by {theirs:.3}, {turns} turns; {} ({})", metric.name, peer.name, peer.version);
     Figure::new(key, metric.ratio(&comparison.ours, peer), detail)
 }
 
@@ -81,7 +97,8 @@ mod tests {
     fn a_ratio_names_what_it_is_made_of() {
         let figure = ratio(&comparison(), "bytes_ratio", "bytes_per_point");
         assert_eq!(figure.value, Ok(3.0));
-        assert_eq!(figure.detail, "bytes a point on disk, all copies: 1.500 by 0.500, 3 turns");
+        assert!(figure.detail.starts_with("bytes a point on disk, all copies: 1.500 by 0.500, 3 turns; "));
+        assert!(figure.detail.ends_with(" (1.0)"), "the version of the peer");
         assert!(ratio(&comparison(), "bytes_ratio", "no_such").value.is_err());
     }
 }

@@ -1,7 +1,9 @@
 //! The measurements that `--only` chooses from.
 
+use clap::ValueEnum;
+
 /// Measurements. Each yields the figures of all its bars.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
 pub(crate) enum Measure {
     /// Lines in large requests, against VictoriaMetrics.
     Compare,
@@ -57,9 +59,26 @@ pub(crate) enum Measure {
     ActiveSeries,
 }
 
+/// The measurements of a run without options: the headline figures, in about a quarter of an hour.
+const DEFAULT: [Measure; 7] = [
+    Measure::Compare,
+    Measure::Small,
+    Measure::Frames,
+    Measure::Million,
+    Measure::Engine,
+    Measure::Queries,
+    Measure::RemoteWrite,
+];
+
 impl Measure {
-    /// True if asking for this measurement also asks for the other.
-    pub(crate) fn includes(self, other: Self) -> bool {
+    /// Returns the measurements that `--only` or `--all` ask for, in the order in which they run.
+    pub(crate) fn chosen(only: &[Self], is_all: bool) -> Vec<Self> {
+        let asked = if only.is_empty() { &DEFAULT } else { only };
+        let all = Self::value_variants().iter().copied().filter(|measure| *measure != Self::Prometheus);
+        all.filter(|measure| is_all || asked.iter().any(|asked| asked.includes(*measure))).collect()
+    }
+
+    fn includes(self, other: Self) -> bool {
         self == other
             || self == Self::Prometheus && matches!(other, Self::RemoteWrite | Self::Promql | Self::ActiveSeries)
     }

@@ -7,8 +7,9 @@ use hyper::Method;
 use meridian_env::Env;
 use meridian_types::TimeRange;
 
+use super::BarsError;
 use super::table::Figure;
-use super::{BarsError, lines};
+use crate::compare::Found;
 use crate::drive::{DriveError, Way, drive};
 use crate::feed::Feed;
 use crate::generate::Shape;
@@ -27,8 +28,7 @@ struct Costs {
     newest_seconds: f64,
 }
 
-pub(crate) async fn million(env: &Env, program: &Path, parent: &Path) -> Result<Vec<Figure>, BarsError> {
-    let found = lines::peer()?;
+pub(crate) async fn million(env: &Env, program: &Path, found: &Found, parent: &Path) -> Result<Vec<Figure>, BarsError> {
     let (peer, peer_program) = &found.there[0];
     let (theirs, _) = measure(env, &Server::start(env, *peer, peer_program, parent).await?).await?;
     let mut server = Server::start(env, Product::Meridian, program, parent).await?;

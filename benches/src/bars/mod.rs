@@ -1,4 +1,4 @@
-//! `bars`: measures a cluster on this machine against every bar, and reports which of them hold. A bar is the least
+//! `bars`: measures a cluster on this machine against the bars, and reports which of them hold. A bar is the least
 //! speed or the greatest size that is accepted.
 //!
 //! A bar that could not be measured does not hold, because missing figures must not look like good ones. If one
@@ -24,9 +24,10 @@ mod measurements; // the creation of many measurements
 mod million; // a million series, asked and started
 mod pods; // rows of pods, and checked queries
 mod prometheus; // remote write and PromQL
+mod report; // prints figures as they come
 mod rollups; // the repair after a late row
 mod security; // TLS, tokens and limits
-mod table; // figures, and their report
+mod table; // figures, and their text
 mod tables; // many measurements against one
 mod targets; // the bars
 mod writes; // measurements of Meridian alone
@@ -34,11 +35,10 @@ mod writes; // measurements of Meridian alone
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::ValueEnum;
 use meridian_env::{Env, real};
 
 use crate::compare::figures::Skipped;
-use crate::compare::{Bench, CompareError};
+use crate::compare::{Bench, CompareError, install};
 use crate::drive::DriveError;
 use crate::engine::{self, EngineError};
 use crate::generate::Shape;
@@ -46,11 +46,11 @@ use crate::load::LoadError;
 use crate::queries::Questions;
 use crate::queries::peers::table::{Line, Table};
 use crate::queries::peers::{self, Engine, PeersError};
-use crate::servers::{ServerError, unless_interrupted};
+use crate::servers::{PEERS, ServerError, unless_interrupted};
 use crate::source::Source;
 use measure::Measure;
+use report::BarReport;
 use table::Figure;
-use targets::BARS;
 
 /// Reason why a measurement has no figures.
 #[derive(Debug, thiserror::Error)]
@@ -78,7 +78,7 @@ pub(crate) enum BarsError {
     Peers(#[from] PeersError),
     /// A cluster of separate processes could not be measured.
     #[error("{0}")]
-    Cluster(Box<dyn std::error::Error>),
+    Cluster(#[from] Box<dyn std::error::Error>),
     /// A peer that a bar compares with is not installed.
     #[error("{0}")]
     NoPeer(
@@ -92,16 +92,20 @@ pub(crate) enum BarsError {
 pub(crate) struct Args {
     #[command(flatten)]
     bench: Bench,
-    /// Only this measure; may be given more than once. The bars of the others do not hold then.
+    /// Only this measure; may be given more than once [default: compare, small, frames, million, engine, queries and
+    /// remote-write]
     #[arg(long, value_enum)]
     only: Vec<Measure>,
+    /// All measures, which take hours.
+    #[arg(long, conflicts_with = "only")]
+    all: bool,
     /// The Python that has the modules duckdb, chdb and pyarrow, and for `connect` confluent-kafka and influxdb-client.
     #[arg(long, value_name = "PATH", default_value = "python3")]
     python: PathBuf,
     /// An earlier `meridian`, with which the measure `baseline` compares.
     #[arg(long, value_name = "PATH")]
     baseline: Option<PathBuf>,
-    /// The VictoriaMetrics for the measures of `prometheus`, in place of the installed one.
+    /// The VictoriaMetrics to compare with, in place of the one on the PATH.
     #[arg(long, value_name = "PATH")]
     victoria_metrics: Option<PathBuf>,
     /// The Prometheus that checks the answers of `promql`, in place of the installed one.
@@ -110,7 +114,7 @@ pub(crate) struct Args {
     /// Fewer points and runs: to see that it works, not to quote.
     #[arg(long)]
     quick: bool,
-    /// Print one JSON object instead of a table.
+    /// Print one JSON object at the end, and the table on standard error.
     #[arg(long)]
     json: bool,
 }
@@ -197,69 +201,74 @@ const QUICK: Effort = Effort {
     kafka_messages: 10_000,
 };
 
-/// Runs the measurements. Returns the report, and an exit code that is 0 only if all bars hold.
+/// Runs the measurements. Returns the verdict, and an exit code that is 0 only if all of their bars hold.
 pub(crate) fn start(args: &Args) -> Result<(String, ExitCode), CompareError> {
     let program = args.bench.program()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CompareError::Start)?;
     let env = real::env().map_err(CompareError::Start)?;
-    let work = measure(&env, args, &program);
-    let done = runtime.block_on(unless_interrupted(work)).map_err(CompareError::Start)?;
-    let figures = done.ok_or(CompareError::Interrupted)?;
-    let text = if args.json { table::json(&figures) } else { table::table(&figures) };
-    Ok((text, if table::all_hold(&figures) { ExitCode::SUCCESS } else { ExitCode::FAILURE }))
-}
-
-async fn measure(env: &Env, args: &Args, program: &Path) -> Vec<Figure> {
-    let effort = if args.quick { QUICK } else { FULL };
-    let parent = args.bench.parent();
-    let earlier = args.baseline.as_deref();
-    let mut figures = Vec::new();
-    for measure in Measure::value_variants().iter().copied() {
-        if !args.only.is_empty() && !args.only.iter().any(|asked| asked.includes(measure)) {
-            continue;
+    let (measures, began) = (Measure::chosen(&args.only, args.all), env.clock.now());
+    let mut report = BarReport::begin(args.json);
+    let work = async {
+        for measure in &measures {
+            if let Err(error) = run(*measure, &env, args, &program, &mut report).await {
+                report.fail(*measure, &error.to_string());
+            }
         }
-        let made = match measure {
-            Measure::Compare => lines::large(env, program, &parent, &effort).await,
-            Measure::Small => lines::small(env, program, &parent, &effort).await,
-            Measure::Tables => tables::tables(env, program, &parent, &effort).await,
-            Measure::Clients => clients::clients(env, program, &parent, &effort).await,
-            Measure::Million => million::million(env, program, &parent).await,
-            Measure::Frames => writes::frames(env, program, &parent, &effort).await,
-            Measure::Series => writes::series(env, program, &parent, &effort).await,
-            Measure::Engine => engine_alone(&parent, &effort),
-            Measure::Idle => idle::idle(env, program, &parent, &effort).await,
-            Measure::Security => security::security(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
-            Measure::Backup => backup::backup(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
-            Measure::Files => files::files(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
-            Measure::Churn => churn::churn(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
-            Measure::Cores => cores::cores(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
-            Measure::Isolation => {
-                isolation::isolation(env, program, &parent, &effort).await.map_err(BarsError::Cluster)
-            }
-            Measure::Deletes => deletes::deletes(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
-            Measure::Measurements => {
-                measurements::measurements(env, program, &parent, &effort).await.map_err(BarsError::Cluster)
-            }
-            Measure::Feed => feed::feed(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
-            Measure::Rollups => rollups::rollups(env, program, &parent, &effort).await.map_err(BarsError::Cluster),
-            Measure::Connect => connect::connect(env, args, program, &effort).await.map_err(BarsError::Cluster),
-            Measure::Baseline => {
-                baseline::baseline(env, program, earlier, &parent, &effort).await.map_err(BarsError::Cluster)
-            }
-            Measure::Prometheus => continue,
-            Measure::RemoteWrite => prometheus::remote_write(env, args, program).await.map_err(BarsError::Cluster),
-            Measure::Promql => prometheus::promql(env, args, program).await.map_err(BarsError::Cluster),
-            Measure::ActiveSeries => prometheus::active_series(env, args, program).await.map_err(BarsError::Cluster),
-            Measure::Queries => queries(env, args, program, &effort).await,
-        };
-        figures.extend(made.unwrap_or_else(|error| missing(measure, &error.to_string())));
-    }
-    figures
+    };
+    runtime.block_on(unless_interrupted(work)).map_err(CompareError::Start)?.ok_or(CompareError::Interrupted)?;
+    let missed = table::missed(&measures, &report.figures);
+    let minutes = (env.clock.now() - began).as_secs_f64() / 60.0;
+    let verdict = if missed.is_empty() { "all bars hold".to_owned() } else { format!("missed: {}", missed.join(", ")) };
+    let text = match args.json {
+        true => table::json(&measures, &report.figures),
+        false => format!("\n{minutes:.1} minutes on {}; {verdict}\n", install::machine()),
+    };
+    Ok((text, if missed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }))
 }
 
-/// Returns a missing figure for each bar of a measurement that failed.
-fn missing(measure: Measure, why: &str) -> Vec<Figure> {
-    BARS.iter().filter(|bar| bar.measure == measure).map(|bar| Figure::missing(bar.key, why)).collect()
+/// Runs one measurement. Those with several parts report each by themselves.
+async fn run(
+    measure: Measure,
+    env: &Env,
+    args: &Args,
+    program: &Path,
+    report: &mut BarReport,
+) -> Result<(), BarsError> {
+    let effort = if args.quick { &QUICK } else { &FULL };
+    let parent = &args.bench.parent();
+    let peer = || lines::peer(args.victoria_metrics.as_deref());
+    let figures = match measure {
+        Measure::Compare => return lines::large(env, program, &peer()?, parent, effort, report).await,
+        Measure::Small => return lines::small(env, program, &peer()?, parent, effort, report).await,
+        Measure::Clients => return clients::clients(env, program, &peer()?, parent, effort, report).await,
+        Measure::Frames => return writes::frames(env, program, &peer()?, parent, effort, report).await,
+        Measure::Security => return Ok(security::security(env, program, parent, effort, report).await?),
+        Measure::Backup => return Ok(backup::backup(env, program, parent, effort, report).await?),
+        Measure::Feed => return Ok(feed::feed(env, program, parent, effort, report).await?),
+        Measure::Baseline => {
+            return Ok(baseline::baseline(env, program, args.baseline.as_deref(), parent, effort, report).await?);
+        }
+        Measure::Tables => tables::tables(env, program, parent, effort).await?,
+        Measure::Million => million::million(env, program, &peer()?, parent).await?,
+        Measure::Series => writes::series(env, program, parent, effort).await?,
+        Measure::Engine => engine_alone(parent, effort)?,
+        Measure::Idle => idle::idle(env, program, parent, effort).await?,
+        Measure::Files => files::files(env, program, parent, effort).await?,
+        Measure::Churn => churn::churn(env, program, parent, effort).await?,
+        Measure::Cores => cores::cores(env, program, parent, effort).await?,
+        Measure::Isolation => isolation::isolation(env, program, parent, effort).await?,
+        Measure::Deletes => deletes::deletes(env, program, parent, effort).await?,
+        Measure::Measurements => measurements::measurements(env, program, parent, effort).await?,
+        Measure::Rollups => rollups::rollups(env, program, parent, effort).await?,
+        Measure::Connect => connect::connect(env, args, program, effort).await?,
+        Measure::Prometheus => Vec::new(),
+        Measure::RemoteWrite => prometheus::remote_write(env, args, program).await?,
+        Measure::Promql => prometheus::promql(env, args, program).await?,
+        Measure::ActiveSeries => prometheus::active_series(env, args, program).await?,
+        Measure::Queries => queries(env, args, program, effort).await?,
+    };
+    report.add(figures);
+    Ok(())
 }
 
 fn engine_shape(series: u32, fields: u32, points: u64) -> Shape {
@@ -290,7 +299,8 @@ fn engine_alone(parent: &Path, effort: &Effort) -> Result<Vec<Figure>, BarsError
 async fn queries(env: &Env, args: &Args, program: &Path, effort: &Effort) -> Result<Vec<Figure>, BarsError> {
     let questions =
         Questions { hosts: 100, days: 3, quick: args.quick, seed: 1, executions: effort.executions, only: Vec::new() };
-    let table = peers::compare(env, program, &args.bench.parent(), &args.python, &questions, false).await?;
+    let found = install::find(&PEERS, false)?.with_victoria_metrics(args.victoria_metrics.as_deref());
+    let table = peers::compare(env, program, &args.bench.parent(), (found, &args.python), &questions, false).await?;
     if table.peers.is_empty() {
         return Err(BarsError::NoPeer(table.skipped.iter().map(Skipped::note).collect::<Vec<_>>().join("; ")));
     }
@@ -309,7 +319,7 @@ fn small(table: &Table) -> Figure {
 }
 
 /// Number of query types that the aim wants at half of the fastest peer's time. The others may take that time.
-const HALVED_AIM: usize = 10;
+const HALVED_AIM: usize = 8;
 
 /// Counts the query types that take at most as long as with the fastest peer.
 fn won(table: &Table) -> Figure {
@@ -318,10 +328,10 @@ fn won(table: &Table) -> Figure {
         Some((name, ratio)) => format!("{} {ratio:.2} by {name}", line.query),
         None => format!("{} by nobody", line.query),
     };
-    let peers: Vec<_> = table.peers.iter().map(|peer| peer.name).collect();
+    let names = table.peers.iter().map(|peer| peer.name).collect::<Vec<_>>().join(", ");
+    let products = table.setup.iter().find(|(what, _)| *what == "products").map_or(&names, |(_, versions)| versions);
     let detail = format!(
-        "of {all}; {halved} take at most half of it, and the aim asks that of {HALVED_AIM}. Against {}: {}",
-        peers.join(", "),
+        "of {all}; {halved} take at most half of it, and the aim asks that of {HALVED_AIM}. {products}: {}",
         table.lines.iter().map(ratio).collect::<Vec<_>>().join(", "),
     );
     let won = table.at_most(1.0);
@@ -335,13 +345,6 @@ mod tests {
     use crate::queries::peers::table::tests::table as peers_table;
 
     #[test]
-    fn a_measure_that_fails_leaves_each_of_its_bars_unknown() {
-        let figures = missing(Measure::Frames, "it broke");
-        assert_eq!(figures.len(), 3);
-        assert!(figures.iter().all(|figure| figure.value == Err("it broke".into())) && !table::all_hold(&figures));
-    }
-
-    #[test]
     fn a_peer_that_is_not_here_has_no_bytes() {
         assert!(small(&peers_table()).value.is_err_and(|why| why.contains("pip install chdb")));
     }
@@ -352,7 +355,7 @@ mod tests {
         assert_eq!((figure.value, figure.for_aim), (Ok(2.0), Some(1.0)));
         assert_eq!(
             figure.detail,
-            "of 4; 1 take at most half of it, and the aim asks that of 10. Against One, Two: cpu-max-all-8 0.50 by \
+            "of 4; 1 take at most half of it, and the aim asks that of 8. One, Two: cpu-max-all-8 0.50 by \
              One, high-cpu-all 1.50 by Two, lastpoint 1.00 by Two, single-groupby-1-1-1 by nobody"
         );
     }

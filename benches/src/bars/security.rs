@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::Effort;
 use super::cluster::{CONCURRENCY, ClusterResult, ProcessCluster};
+use super::report::BarReport;
 use super::table::Figure;
 use super::writes::SHAPE;
 use crate::compare::figures::median;
@@ -25,8 +26,13 @@ const RATE: u64 = 200_000;
 const SETTLE: Duration = Duration::from_secs(1);
 
 /// Measures all bars of security.
-pub(super) async fn security(env: &Env, program: &Path, parent: &Path, effort: &Effort) -> ClusterResult<Vec<Figure>> {
-    let mut figures = Vec::new();
+pub(super) async fn security(
+    env: &Env,
+    program: &Path,
+    parent: &Path,
+    effort: &Effort,
+    report: &mut BarReport,
+) -> ClusterResult<()> {
     for (key, mode, rows_per_batch, points) in [
         ("secured_frames_cpu_ratio", Mode::Frames, SHAPE.rows_per_batch, 2 * effort.frames_points),
         ("secured_10_cpu_ratio", Mode::Lines, 10, effort.lines_points / 10),
@@ -34,11 +40,11 @@ pub(super) async fn security(env: &Env, program: &Path, parent: &Path, effort: &
         let plain = ProcessCluster::start(env, program, parent, false).await?;
         let secured = ProcessCluster::start(env, program, parent, true).await?;
         let shape = Shape { rows_per_batch, ..SHAPE };
-        figures.push(cpu_ratio(key, [plain, secured], (mode, &shape), &vec![points; effort.runs as usize]).await?);
+        report.add([cpu_ratio(key, [plain, secured], (mode, &shape), &vec![points; effort.runs as usize]).await?]);
     }
-    figures.extend(handshakes(env, ProcessCluster::start(env, program, parent, true).await?, effort).await?);
-    figures.push(noisy_neighbour(ProcessCluster::start(env, program, parent, false).await?, effort).await?);
-    Ok(figures)
+    report.add(handshakes(env, ProcessCluster::start(env, program, parent, true).await?, effort).await?);
+    report.add([noisy_neighbour(ProcessCluster::start(env, program, parent, false).await?, effort).await?]);
+    Ok(())
 }
 
 /// Sends the same rows to a plain and to a secured cluster, in turns.
@@ -85,7 +91,7 @@ impl SteadyLoad {
         let turns = vec![points; 2 * effort.runs as usize + 1];
         let mut load =
             Self { feed: Feed::lines(&cluster.env, &Shape { rows_per_batch: 100, ..SHAPE }, &turns)?, points };
-        cluster.p99_ms(Mode::Lines, &load.round()?, RATE).await?;
+        cluster.p99(Mode::Lines, &load.round()?, RATE).await?;
         Ok(load)
     }
 
@@ -100,7 +106,7 @@ async fn handshakes(env: &Env, mut cluster: ProcessCluster, effort: &Effort) -> 
     let mut load = SteadyLoad::start(&cluster, effort).await?;
     let (mut quiet, mut beside, mut memory) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..effort.runs {
-        quiet.push(cluster.p99_ms(Mode::Lines, &load.round()?, RATE).await?);
+        quiet.push(cluster.p99(Mode::Lines, &load.round()?, RATE).await?);
         memory.push(cpu::resident_bytes_of(cluster.router_pid())? as f64 / f64::from(1 << 20));
         let round = load.round()?;
         let mut unfinished: Vec<Conn> = Vec::new();
@@ -110,15 +116,14 @@ async fn handshakes(env: &Env, mut cluster: ProcessCluster, effort: &Effort) -> 
             conn.read_u8().await?;
             unfinished.push(conn);
         }
-        beside.push(cluster.p99_ms(Mode::Lines, &round, RATE).await?);
+        beside.push(cluster.p99(Mode::Lines, &round, RATE).await?);
         memory.push(cpu::resident_bytes_of(cluster.router_pid())? as f64 / f64::from(1 << 20));
     }
     // The allocator keeps what handshakes have freed, so only the first reading is one without them.
     let most = memory.iter().copied().fold(0.0, f64::max);
-    let detail = format!("write p99 in ms: {:.2} by {:.2}", median(&beside), median(&quiet));
     Ok([
         Figure::new("handshakes_memory_ratio", most / memory[0], format!("MiB: {most:.1} by {:.1}", memory[0])),
-        Figure::of_turns("handshakes_p99_ratio", &beside, &quiet, &detail),
+        Figure::of_latencies("handshakes_p99_ratio", &beside, &quiet, &format!("{RATE} points/s")),
     ])
 }
 
@@ -141,16 +146,14 @@ async fn noisy_neighbour(cluster: ProcessCluster, effort: &Effort) -> ClusterRes
         Feed::lines(env, &Shape { rows_per_batch: 1_000, ..SHAPE }, &[10 * load.points])?.round(10 * load.points)?;
     let (mut quiet, mut beside, mut taken) = (Vec::new(), Vec::new(), 0);
     for _ in 0..effort.runs {
-        quiet.push(cluster.p99_ms(Mode::Lines, &load.round()?, RATE).await?);
+        quiet.push(cluster.p99(Mode::Lines, &load.round()?, RATE).await?);
         let round = load.round()?;
         let noisy = Connections::open(env, &cluster.http, "noisy", CONCURRENCY).await?.without_retries();
         let flooding = noisy.run(env, &flood.batches, Pace::new(env.clock.now(), None, Some(10 * RATE)));
-        let (p99, flooded) = tokio::join!(cluster.p99_ms(Mode::Lines, &round, RATE), flooding);
+        let (p99, flooded) = tokio::join!(cluster.p99(Mode::Lines, &round, RATE), flooding);
         beside.push(p99?);
         taken += flooded?.points;
     }
     let taken = 100 * taken / (flood.points * u64::from(effort.runs));
-    let detail =
-        format!("write p99 in ms: {:.2} by {:.2}; {taken} % of the flood is taken", median(&beside), median(&quiet));
-    Ok(Figure::of_turns("limit_p99_ratio", &beside, &quiet, &detail))
+    Ok(Figure::of_latencies("limit_p99_ratio", &beside, &quiet, &format!("{taken} % of the flood is taken")))
 }

@@ -1,13 +1,23 @@
-//! The figures that were measured, and the report of which bars hold.
+//! The figures that were measured, and the text that says which bars hold.
 //!
 //! Pure. A bar whose figure is missing never holds.
 
-use std::fmt::Write as _;
-
 use serde_json::{Value, json};
 
+use super::measure::Measure;
 use super::targets::{BARS, Bar, Rule};
 use crate::compare::figures::median;
+
+/// Share of the machine's CPU time from which the hypervisor's theft is marked.
+const STOLEN_MIN: f64 = 0.01;
+
+/// The p99 of one turn of writes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TurnLatency {
+    pub(crate) p99_ms: f64,
+    /// Share of the machine's CPU time that the hypervisor has taken meanwhile.
+    pub(crate) stolen: f64,
+}
 
 /// Result of the measurement for one bar.
 #[derive(Clone, PartialEq, Debug)]
@@ -31,6 +41,15 @@ impl Figure {
     pub(crate) fn of_turns(key: &'static str, with: &[f64], without: &[f64], detail: &str) -> Self {
         let ratios: Vec<f64> = with.iter().zip(without).map(|(with, without)| with / without).collect();
         Self::new(key, median(&ratios), format!("{detail}; turns: {ratios:.2?}"))
+    }
+
+    /// Like [`Self::of_turns`], and marks the turns that have lost time to the hypervisor.
+    pub(crate) fn of_latencies(key: &'static str, with: &[TurnLatency], without: &[TurnLatency], load: &str) -> Self {
+        let turns = || with.iter().zip(without).map(|(a, b)| (a.p99_ms / b.p99_ms, a.stolen.max(b.stolen)));
+        let listed: Vec<_> = turns().map(|(ratio, stolen)| format!("{ratio:.2}{}", stolen_mark(stolen))).collect();
+        let [with, without] = [with, without].map(|all| median(&Vec::from_iter(all.iter().map(|turn| turn.p99_ms))));
+        let detail = format!("write p99 in ms: {with:.2} by {without:.2}; {load}; turns: {}", listed.join(", "));
+        Self::new(key, median(&Vec::from_iter(turns().map(|turn| turn.0))), detail)
     }
 
     /// Makes a missing figure, with the reason.
@@ -59,36 +78,37 @@ impl Bar {
     }
 }
 
-/// True if every bar holds.
-pub(crate) fn all_hold(figures: &[Figure]) -> bool {
-    BARS.iter().all(|bar| bar.is_held(of(figures, bar)))
+/// Returns the mark of a measurement from which the hypervisor has taken this share of the CPU time, if that matters.
+pub(crate) fn stolen_mark(share: f64) -> String {
+    if share < STOLEN_MIN { String::new() } else { format!(" ({:.0} % stolen)", 100.0 * share) }
 }
 
-/// Renders the report for people.
-pub(crate) fn table(figures: &[Figure]) -> String {
-    const TAKES_ALL: &str = "a String takes everything";
-    let mut out = format!("{:<48}{:>9}{:>9}{:>10}  {:<10}{}\n", "bar", "bar", "aim", "figure", "holds?", "command");
-    let mut details = String::new();
-    for bar in &BARS {
-        let figure = of(figures, bar);
-        let sign = if bar.rule == Rule::AtLeast { ">=" } else { "<=" };
-        let (limit, aim) = (format!("{sign} {}", bar.bar), format!("{sign} {}", bar.aim));
-        let value = figure.and_then(|figure| figure.value.as_ref().ok());
-        let value = value.map_or_else(|| "-".to_owned(), |value| format!("{value:.3}"));
-        let holds = holds(bar, figure);
-        writeln!(out, "{:<48}{limit:>9}{aim:>9}{value:>10}  {holds:<10}{}", bar.name, bar.command).expect(TAKES_ALL);
-        let text = match figure {
-            None => "not asked for",
-            Some(Figure { value: Err(why), .. }) => why,
-            Some(Figure { detail, .. }) => detail,
-        };
-        writeln!(details, "{}: {text}", bar.key).expect(TAKES_ALL);
-    }
-    out + "\n" + &details
+/// Returns the bars of these measures that do not hold.
+pub(crate) fn missed(measures: &[Measure], figures: &[Figure]) -> Vec<&'static str> {
+    let asked = BARS.iter().filter(|bar| measures.contains(&bar.measure));
+    asked.filter(|bar| !bar.is_held(of(figures, bar))).map(|bar| bar.key).collect()
 }
 
-/// Renders one JSON object on one line.
-pub(crate) fn json(figures: &[Figure]) -> String {
+/// Renders the first line of the report for people.
+pub(crate) fn heading() -> String {
+    format!("{:<54}{:>9}{:>9}{:>10}  {:<10}{}\n", "bar", "bar", "aim", "figure", "holds?", "command")
+}
+
+/// Renders a figure beside its bar, and its details below.
+pub(crate) fn row(figure: &Figure) -> String {
+    let bar = BARS.iter().find(|bar| bar.key == figure.key).expect("each figure has a bar");
+    let sign = if bar.rule == Rule::AtLeast { ">=" } else { "<=" };
+    let (limit, aim) = (format!("{sign} {}", bar.bar), format!("{sign} {}", bar.aim));
+    let (value, detail) = match &figure.value {
+        Ok(value) => (format!("{value:.3}"), &figure.detail),
+        Err(why) => ("-".to_owned(), why),
+    };
+    let (Bar { key, name, command, .. }, holds) = (bar, holds(bar, figure));
+    format!("{name:<54}{limit:>9}{aim:>9}{value:>10}  {holds:<10}{command}\n    {key}: {detail}\n")
+}
+
+/// Renders one JSON object on one line. It lists all bars, and judges those of `measures`.
+pub(crate) fn json(measures: &[Measure], figures: &[Figure]) -> String {
     let row = |bar: &Bar| {
         let figure = of(figures, bar);
         json!({
@@ -101,16 +121,16 @@ pub(crate) fn json(figures: &[Figure]) -> String {
             "command": format!("meridian-benches {}", bar.command),
         })
     };
-    let object = json!({ "bars": BARS.iter().map(row).collect::<Vec<Value>>(), "all_hold": all_hold(figures) });
-    format!("{object}\n")
+    let all_hold = missed(measures, figures).is_empty();
+    format!("{}\n", json!({ "bars": BARS.iter().map(row).collect::<Vec<Value>>(), "all_hold": all_hold }))
 }
 
-fn holds(bar: &Bar, figure: Option<&Figure>) -> &'static str {
-    match figure {
-        Some(Figure { value: Ok(_), .. }) if bar.is_aim_reached(figure) => "yes, aim",
-        Some(Figure { value: Ok(_), .. }) if bar.is_held(figure) => "yes",
-        Some(Figure { value: Ok(_), .. }) => "NO",
-        Some(Figure { value: Err(_), .. }) | None => "UNKNOWN",
+fn holds(bar: &Bar, figure: &Figure) -> &'static str {
+    match figure.value {
+        Ok(_) if bar.is_aim_reached(Some(figure)) => "yes, aim",
+        Ok(_) if bar.is_held(Some(figure)) => "yes",
+        Ok(_) => "NO",
+        Err(_) => "UNKNOWN",
     }
 }
 
@@ -122,7 +142,13 @@ fn of<'a>(figures: &'a [Figure], bar: &Bar) -> Option<&'a Figure> {
 mod tests {
     use std::collections::BTreeSet;
 
+    use clap::ValueEnum;
+
     use super::*;
+
+    fn all_hold(figures: &[Figure]) -> bool {
+        missed(Measure::value_variants(), figures).is_empty()
+    }
 
     fn all_at(value: impl Fn(&Bar) -> f64) -> Vec<Figure> {
         BARS.iter().map(|bar| Figure::new(bar.key, value(bar), "so".into())).collect()
@@ -145,31 +171,48 @@ mod tests {
     }
 
     #[test]
-    fn the_table_says_what_holds() {
-        let mut figures =
-            vec![Figure::new(BARS[0].key, 0.2, "1 by 5".into()), Figure::new(BARS[1].key, 0.7, "a".into())];
-        figures.push(Figure::missing(BARS[2].key, "it broke"));
-        figures.push(Figure::new(BARS[3].key, 4.0, "b".into()));
-        let table = table(&figures);
-        let first = "line protocol: CPU by VictoriaMetrics'             <= 0.2   <= 0.1     0.200  yes       \
-                     compare --peer victoria-metrics";
-        assert_eq!(table.lines().nth(1), Some(first));
-        let words: Vec<_> = table.lines().skip(1).take(6).map(|line| line[78..88].trim()).collect();
-        assert_eq!(words, ["yes", "yes, aim", "UNKNOWN", "NO", "UNKNOWN", "UNKNOWN"]);
-        assert!(table.contains("\nbytes_sensors_ratio: it broke\n") && table.contains("idle_cores: not asked for\n"));
+    fn only_the_bars_that_were_asked_for_count() {
+        let figures = [Figure::new("idle_cores", 0.01, String::new())];
+        assert!(missed(&[Measure::Idle], &figures).is_empty());
+        assert_eq!(missed(&[Measure::Idle, Measure::Deletes], &figures), ["deletes_count_ratio"]);
+    }
+
+    #[test]
+    fn a_row_says_what_holds() {
+        let rows = [0.05, 0.01, 4.0].map(|value| row(&Figure::new("idle_cores", value, "so".into())));
+        let first = "cores that an idle cluster of three nodes uses          <= 0.05  <= 0.02     0.050  yes       \
+                     bars --only idle\n    idle_cores: so\n";
+        assert_eq!(rows[0], first);
+        assert!(rows[1].contains(" yes, aim ") && rows[2].contains(" NO "));
+        let unknown = row(&Figure::missing("idle_cores", "it broke"));
+        assert!(unknown.contains(" UNKNOWN ") && unknown.ends_with("idle_cores: it broke\n"));
+    }
+
+    #[test]
+    fn a_turn_is_marked_if_either_side_has_lost_time() {
+        let turns = |all: [(f64, f64); 3]| all.map(|(p99_ms, stolen)| TurnLatency { p99_ms, stolen });
+        let (with, without) =
+            (turns([(4.0, 0.0), (90.0, 0.25), (6.0, 0.0)]), turns([(2.0, 0.001), (2.0, 0.0), (2.0, 0.04)]));
+        let figure = Figure::of_latencies("limit_p99_ratio", &with, &without, "so");
+        assert_eq!(figure.value, Ok(3.0));
+        assert_eq!(
+            figure.detail,
+            "write p99 in ms: 6.00 by 2.00; so; turns: 2.00, 45.00 (25 % stolen), 3.00 (4 % stolen)"
+        );
     }
 
     #[test]
     fn an_aim_may_be_of_another_figure() {
         let bar = BARS.iter().find(|bar| bar.key == "query_types_won").expect("it is there");
         let all_won = Figure::new(bar.key, 15.0, String::new());
-        assert_eq!(holds(bar, Some(&all_won)), "yes, aim");
-        assert_eq!(holds(bar, Some(&Figure { for_aim: Some(9.0), ..all_won })), "yes");
+        assert_eq!(holds(bar, &all_won), "yes, aim");
+        assert_eq!(holds(bar, &Figure { for_aim: Some(9.0), ..all_won }), "yes");
     }
 
     #[test]
     fn json_says_the_same() {
-        let object: Value = serde_json::from_str(&json(&[Figure::new(BARS[0].key, 0.2, String::new())])).expect("JSON");
+        let text = json(&[Measure::Compare], &[Figure::new(BARS[0].key, BARS[0].bar, String::new())]);
+        let object: Value = serde_json::from_str(&text).expect("JSON");
         assert_eq!((&object["bars"][0]["holds"], &object["bars"][0]["reaches_aim"]), (&json!(true), &json!(false)));
         assert_eq!(object["bars"][1]["figure"], Value::Null);
         assert_eq!(object["all_hold"], false);

@@ -6,8 +6,10 @@ use std::path::Path;
 
 use meridian_env::Env;
 
+use super::report::BarReport;
 use super::table::Figure;
-use super::{BarsError, Effort, latency, lines};
+use super::{BarsError, Effort, latency};
+use crate::compare::Found;
 use crate::compare::figures::median;
 use crate::drive::{Way, drive, router};
 use crate::feed::Feed;
@@ -26,10 +28,11 @@ const SERIES: [u32; 2] = [10_000, 1_000_000];
 pub(crate) async fn frames(
     env: &Env,
     program: &Path,
+    found: &Found,
     parent: &Path,
     effort: &Effort,
-) -> Result<Vec<Figure>, BarsError> {
-    let found = lines::peer()?;
+    report: &mut BarReport,
+) -> Result<(), BarsError> {
     let (product, peer_program) = &found.there[0];
     let peer = Server::start(env, *product, peer_program, parent).await?;
     let mut server = Server::start(env, Product::Meridian, program, parent).await?;
@@ -57,9 +60,8 @@ pub(crate) async fn frames(
         effort.runs,
         median(&rates) / 1e6
     );
-    let mut figures = vec![Figure::new("frames_cpu_ratio", ours / theirs, detail)];
-    figures.extend(latency::idle_and_busy(env, program, parent, effort).await?);
-    Ok(figures)
+    report.add([Figure::new("frames_cpu_ratio", ours / theirs, detail)]);
+    latency::idle_and_busy(env, program, parent, effort, report).await
 }
 
 /// A cluster that holds a given number of series.

@@ -15,6 +15,17 @@ pub(crate) struct Found {
     pub(crate) skipped: Vec<Skipped>,
 }
 
+impl Found {
+    /// Takes this program as VictoriaMetrics, if one is given.
+    pub(crate) fn with_victoria_metrics(mut self, program: Option<&Path>) -> Self {
+        let (Some(program), product) = (program, Product::VictoriaMetrics) else { return self };
+        self.skipped.retain(|skipped| skipped.name != product.name());
+        self.there.retain(|(other, _)| *other != product);
+        self.there.insert(0, (product, program.to_owned()));
+        self
+    }
+}
+
 /// Looks for `peers`. Installs the missing ones first if `install` is true.
 pub(crate) fn find(peers: &[Product], install: bool) -> Result<Found, CompareError> {
     let mut found = Found { there: Vec::new(), skipped: Vec::new() };

@@ -28,7 +28,7 @@ use meridian_types::{TimeRange, Timestamp};
 
 use super::{QueriesError, Questions, execute};
 use crate::compare::figures::median;
-use crate::compare::{Bench, CompareError, install};
+use crate::compare::{Bench, CompareError, Found, install};
 use crate::drive::DriveError;
 use crate::generate::{INTERVAL_NANOS, Shape};
 use crate::load::LoadError;
@@ -127,7 +127,8 @@ pub(crate) fn start(args: &Args) -> Result<String, PeersError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(CompareError::Start)?;
     let env = real::env().map_err(CompareError::Start)?;
     let parent = args.bench.parent();
-    let work = compare(&env, &program, &parent, &args.python, &args.questions, args.influxql);
+    let peers = (install::find(&PEERS, false)?, args.python.as_path());
+    let work = compare(&env, &program, &parent, peers, &args.questions, args.influxql);
     let done = runtime.block_on(unless_interrupted(work)).map_err(CompareError::Start)?;
     let table = done.ok_or(CompareError::Interrupted)??;
     Ok(if args.json { table.json() } else { table.text() })
@@ -138,7 +139,7 @@ pub(crate) async fn compare(
     env: &Env,
     program: &Path,
     parent: &Path,
-    python: &Path,
+    (found, python): (Found, &Path),
     questions: &Questions,
     by_influxql: bool,
 ) -> Result<Table, PeersError> {
@@ -147,7 +148,7 @@ pub(crate) async fn compare(
     let dataset = Dataset::ensure(env, &asker(env, &cluster), &shape).await.map_err(QueriesError::from)?;
     cluster.close().await?;
     let bytes = cluster.stored()?.data;
-    let (range, found) = (dataset.range, install::find(&PEERS, false)?);
+    let range = dataset.range;
     let mut skipped = found.skipped;
     // Dropped after the engines, because it holds their files.
     let failed = |why| PeersError::Files { path: parent.to_owned(), why };
