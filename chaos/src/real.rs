@@ -26,6 +26,12 @@ pub(crate) struct Options {
     /// Kinds of faults: kill and pause; as root also partition, delay, powercut, enospc and fsync-error
     #[arg(long, value_name = "KIND,…", value_delimiter = ',', default_value = "kill,pause", value_parser = kind)]
     faults: Vec<Kind>,
+    /// Give all connections TLS, and turn authentication on
+    #[arg(long)]
+    tls: bool,
+    /// End with a backup, restore it into a new cluster, and demand the same of that
+    #[arg(long)]
+    restore: bool,
     /// Seed of the rows and the faults; a random one if none is given
     #[arg(long)]
     seed: Option<u64>,
@@ -78,7 +84,15 @@ pub(crate) fn run(options: Options) -> io::Result<u8> {
     let kinds = options.faults.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(",");
     trace::tell(&format!("{} minutes of {kinds}, seed {seed}", options.minutes));
     let length = Duration::from_secs(60 * options.minutes);
-    let trial = Trial { meridian, kinds: options.faults, length, rng: Rng::from_seed(seed), history: options.history };
+    let trial = Trial {
+        meridian,
+        kinds: options.faults,
+        length,
+        rng: Rng::from_seed(seed),
+        history: options.history,
+        has_tls: options.tls,
+        restores: options.restore,
+    };
     let held = hold(&trial)?;
     let said = match &held {
         Ok(held) => told(held),

@@ -70,7 +70,20 @@ fn killed_and_paused_nodes_lose_nothing() {
     let rng = rng("killed_and_paused_nodes_lose_nothing");
     alone(async |env| {
         let (kinds, length) = (vec![Kind::Kill, Kind::Pause], Duration::from_secs(seconds()));
-        trial::run(env, &Trial { meridian: meridian().to_owned(), kinds, length, rng, history: None }).await.map(drop)
+        trial::run(
+            env,
+            &Trial {
+                meridian: meridian().to_owned(),
+                kinds,
+                length,
+                rng,
+                history: None,
+                has_tls: false,
+                restores: false,
+            },
+        )
+        .await
+        .map(drop)
     });
 }
 

@@ -7,6 +7,7 @@
 //! `Env`, as any client does, and never look inside it. Only `real` starts processes and asks the machine for faults.
 //! No part of this crate is in the product.
 
+mod admin_net; // dials routers and nodes with TLS
 mod beat; // one row of each series, again and again
 pub mod call; // single calls to a router
 mod failover; // gaps in writes while nodes end and come back
@@ -29,6 +30,7 @@ mod rows; // generated rows and deletes
 mod verify; // final check of all data
 mod witness; // check of log positions
 
+pub use admin_net::with_certificate;
 pub use failover::{Gaps, kill_leaders, restart_in_turn, silence_leaders};
 pub use far::{idle_far_apart, lose_region};
 pub use faults::{Fault, Faults, Victim};

@@ -5,6 +5,7 @@
 //! The faults follow from a seed, but their exact timing depends on the machine. So a failure may need several runs to
 //! come again.
 
+mod certificates; // of a cluster with TLS
 mod cluster; // all processes of a cluster
 mod disk; // a file system for each node
 mod link; // a network link that can delay packets
@@ -60,6 +61,10 @@ pub struct Trial {
     pub rng: Rng,
     /// New file for the history of the trial.
     pub history: Option<PathBuf>,
+    /// True if all connections have TLS, and authentication is on.
+    pub has_tls: bool,
+    /// True if the trial ends with a backup, and with the same checks of a cluster that is restored from it.
+    pub restores: bool,
 }
 
 /// Numbers of a trial that has succeeded.
@@ -88,8 +93,17 @@ pub async fn run(env: &Env, trial: &Trial) -> Result<TrialSummary, TrialError> {
         file.map(BufWriter::new).map_err(|error| TrialError::Harness(format!("{}: {error}", path.display())))
     };
     let history = trial.history.as_ref().map(create).transpose()?;
-    on_a_cluster(env, &trial.meridian, &trial.kinds, async |cluster| run_trial(env, cluster, trial, history).await)
-        .await
+    let mut cluster = Cluster::prepare(env, &trial.meridian, &trial.kinds).await?;
+    let client_env = &if trial.has_tls { cluster.secure(env)? } else { env.clone() };
+    let load = Load::new(Generator::new(trial.rng.child("rows"), SERIES), ROWS_MAX, PAUSE_MS_MAX);
+    let act = async |cluster: &mut Cluster| {
+        let summary = run_trial(client_env, cluster, trial, &load, history).await?;
+        if trial.restores {
+            restore(env, cluster, trial, &load).await?;
+        }
+        Ok(summary)
+    };
+    start_and_run(env, cluster, act).await
 }
 
 /// Starts a cluster of the binary `meridian`, runs `act` on it, and stops it. After a failure, its files are kept. Call
@@ -100,7 +114,14 @@ pub async fn on_a_cluster<T>(
     kinds: &[Kind],
     act: impl AsyncFnOnce(&mut Cluster) -> Result<T, TrialError>,
 ) -> Result<T, TrialError> {
-    let mut cluster = Cluster::prepare(env, meridian, kinds).await?;
+    start_and_run(env, Cluster::prepare(env, meridian, kinds).await?, act).await
+}
+
+async fn start_and_run<T>(
+    env: &Env,
+    mut cluster: Cluster,
+    act: impl AsyncFnOnce(&mut Cluster) -> Result<T, TrialError>,
+) -> Result<T, TrialError> {
     let done = match cluster.start(env).await {
         Ok(()) => act(&mut cluster).await,
         Err(broken) => Err(broken),
@@ -115,11 +136,11 @@ async fn run_trial(
     env: &Env,
     cluster: &mut Cluster,
     trial: &Trial,
+    load: &Load,
     mut history: Option<BufWriter<File>>,
 ) -> Result<TrialSummary, TrialError> {
     form(env, cluster).await?;
-    let load = Load::new(Generator::new(trial.rng.child("rows"), SERIES), ROWS_MAX, PAUSE_MS_MAX);
-    let clients = start_clients(env, cluster, &load);
+    let clients = start_clients(env, cluster, load);
     let (end, mut faults) = (env.clock.now() + trial.length, BTreeMap::<String, u64>::new());
     for step in FaultPlan::new(trial.rng.child("faults"), NODES, &trial.kinds) {
         env.clock.sleep_until(end.min(env.clock.now() + step.wait)).await;
@@ -132,7 +153,7 @@ async fn run_trial(
         *faults.entry(done).or_default() += 1;
         cluster.check_alive()?;
     }
-    end_clients(env, &load, clients).await?;
+    end_clients(env, load, clients).await?;
     say(&format!("  {}", load.summary()));
     let count = |kind| faults.get(kind).copied().unwrap_or(0);
     if count(UNNOTICED) > count(FAILING_SYNC) {
@@ -140,16 +161,36 @@ async fn run_trial(
     }
     history.as_mut().map_or(Ok(()), |file| load.write(file))?;
     let mut keep = |read: &Read| history.as_mut().map_or(Ok(()), |file| file::write_read(file, read));
-    judge(env, cluster, &load, trial.length, &mut keep).await?;
+    judge(env, cluster, load, trial.length, &mut keep).await?;
     if load.acked() < ACKED_MIN {
         return Err(TrialError::Liveness(format!("fewer than {ACKED_MIN} rows were acknowledged")));
     }
     // All nodes restart at once, so that each has only its own disk and log, and no peer that remembers more.
     (0..NODES).for_each(|node| cluster.kill(node));
     (0..NODES).try_for_each(|node| cluster.start_node(node))?;
-    let values = judge(env, cluster, &load, trial.length, &mut keep).await?;
+    let values = judge(env, cluster, load, trial.length, &mut keep).await?;
     history.map_or(Ok(()), |mut file| file::end(&mut file))?;
     Ok(TrialSummary { acked_rows: load.acked(), acked_requests: load.acked_requests(), values, faults })
+}
+
+/// Backs the cluster up, and restores it into a new one. That must keep all promises to the clients of the first.
+async fn restore(env: &Env, source: &Cluster, trial: &Trial, load: &Load) -> Result<(), TrialError> {
+    let folder = tempfile::tempdir()?;
+    let backup = |cluster: &Cluster, verb: &str| {
+        let done = tool::run_command(cluster.command().args(["backup", verb]).arg(folder.path()));
+        done.map_err(|error| TrialError::Liveness(error.to_string()))
+    };
+    backup(source, "create")?;
+    let restoring = on_a_cluster(env, &trial.meridian, &[], async |target| {
+        wait_settled(env, &target.nodes(), NODES, env.clock.now() + SETTLE_MAX).await?;
+        backup(target, "restore")?;
+        let until = env.clock.now() + SETTLE_MAX + trial.length;
+        let values = verify(env, &target.fronts(), &load.judge()?, until, |_| Ok(())).await?.values;
+        let shards = checksums(env, (&target.nodes(), NODES), &BTreeMap::new(), until).await?;
+        say(&format!("  held after a restore: {values} values through each router; {shards} shards hashed"));
+        Ok(())
+    });
+    restoring.await
 }
 
 /// Waits until the cluster is formed, and creates the database.

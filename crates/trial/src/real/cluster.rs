@@ -1,6 +1,7 @@
 //! A cluster of real processes: three nodes and two routers of the built binary. Only this module knows their command
 //! lines.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use meridian_env::{Env, deadline};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use super::certificates::Certificates;
 use super::disk::Disk;
 use super::network::{self, Network};
 use super::plan::Kind;
@@ -68,6 +70,8 @@ pub struct Cluster {
     network: Option<Network>,
     /// File systems of the nodes, or none.
     disks: Vec<Disk>,
+    /// Present if the cluster has TLS and tokens.
+    certificates: Option<Certificates>,
     /// True if processes start with small limits and short timeouts.
     has_small_limits: bool,
     // Declared after the processes, so that it is dropped after them, and none of them loses its directory.
@@ -84,8 +88,16 @@ impl Cluster {
         let has_disks = kinds.iter().any(|kind| matches!(kind, Kind::PowerCut | Kind::FullDisk | Kind::FailingSync));
         let disks = (0..if has_disks { NODES } else { 0 }).map(disk).collect::<Result<_, _>>()?;
         let meridian = meridian.to_owned();
-        let mut cluster =
-            Self { meridian, nodes: Vec::new(), routers: Vec::new(), network, disks, has_small_limits: true, dir };
+        let mut cluster = Self {
+            meridian,
+            nodes: Vec::new(),
+            routers: Vec::new(),
+            network,
+            disks,
+            certificates: None,
+            has_small_limits: true,
+            dir,
+        };
         let mut ports = Ports { env: env.clone(), taken: Vec::new() };
         for node in 0..NODES {
             let host = cluster.network.as_ref().map(|_| network::address(node));
@@ -98,6 +110,15 @@ impl Cluster {
             cluster.routers.push(Router { http, grpc, process: None });
         }
         Ok(cluster)
+    }
+
+    /// Gives the cluster TLS and tokens, before its start. Returns the environment for its clients.
+    pub(super) fn secure(&mut self, env: &Env) -> Result<Env, TrialError> {
+        let addresses = [self.nodes(), self.fronts()].concat();
+        let hosts = BTreeSet::from_iter(addresses.iter().filter_map(|address| Some(address.rsplit_once(':')?.0)));
+        let certificates = Certificates::create(env, &self.meridian, self.dir.path(), &Vec::from_iter(hosts))?;
+        let nodes = self.nodes();
+        self.certificates.insert(certificates).admin_env(env, nodes)
     }
 
     /// Starts all processes. Returns once the cluster is formed.
@@ -125,7 +146,7 @@ impl Cluster {
     /// Returns the binary, set up as a client of all routers.
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.meridian);
-        clean(&mut command).env("MERIDIAN_SERVER", self.fronts().join(","));
+        clean(&mut command).env("MERIDIAN_SERVER", self.fronts().join(",")).args(self.certificate_flag("admin"));
         command
     }
 
@@ -200,7 +221,7 @@ impl Cluster {
         command.arg("node").arg("--data").arg(data);
         command.args(["--region", &format!("r{}", node + 1), "--join", &self.nodes().join(",")]);
         command.args(["--listen-data", &at.data, "--listen-raft", &at.raft, "--listen-http", &at.http]);
-        clean(&mut command).args(self.network.as_ref().map(|_| INSECURE));
+        clean(&mut command).args(self.listening_flag("node"));
         if self.has_small_limits {
             command.envs(SMALL_LIMITS);
         }
@@ -265,6 +286,9 @@ impl Cluster {
             let mut command = Command::new(&self.meridian);
             command.args(["cluster", "init", "--server", &self.nodes[0].at.data]);
             command.args(["--nodes", &NODES.to_string(), "--shards", &SHARDS.to_string()]);
+            if let Some(certificates) = &self.certificates {
+                command.arg(certificates.flag("admin")).arg("--admin-token-file").arg(certificates.token_file());
+            }
             let output = clean(&mut command).output()?;
             if output.status.success() {
                 return Ok(());
@@ -287,10 +311,19 @@ impl Cluster {
             // Many pauses are longer than this timeout, so that some outcomes are unknown.
             command.args(["--request-timeout", "1s"]);
         }
-        clean(&mut command).args(self.network.as_ref().map(|_| INSECURE));
+        clean(&mut command).args(self.listening_flag("router"));
         let name = format!("router{}", router + 1);
         self.routers[router].process = Some(Process::start(&name, command, &self.log(&name))?);
         Ok(())
+    }
+
+    fn certificate_flag(&self, role: &str) -> Option<String> {
+        self.certificates.as_ref().map(|certificates| certificates.flag(role))
+    }
+
+    /// Returns the flag with which a server of this role may listen at its addresses.
+    fn listening_flag(&self, role: &str) -> Option<String> {
+        self.certificate_flag(role).or_else(|| self.network.as_ref().map(|_| INSECURE.to_owned()))
     }
 
     fn log(&self, name: &str) -> PathBuf {

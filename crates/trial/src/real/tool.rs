@@ -3,15 +3,19 @@
 use std::io;
 use std::process::{Command, Stdio};
 
-/// Runs a command. An error contains the command's error output. `words` is split at spaces, so no argument may contain
-/// one.
+/// Runs a command. `words` is split at spaces, so no argument may contain one.
 pub(super) fn run(words: &str) -> io::Result<()> {
     let mut split = words.split(' ');
-    let program = split.next().unwrap_or_default();
-    let output = Command::new(program).args(split).stdin(Stdio::null()).output();
-    let output = output.map_err(|error| io::Error::new(error.kind(), format!("{program} does not start: {error}")))?;
+    run_command(Command::new(split.next().unwrap_or_default()).args(split))
+}
+
+/// Runs a command. An error contains the command's error output.
+pub(super) fn run_command(command: &mut Command) -> io::Result<()> {
+    let output = command.stdin(Stdio::null()).output();
+    let output =
+        output.map_err(|error| io::Error::new(error.kind(), format!("{command:?} does not start: {error}")))?;
     if output.status.success() {
         return Ok(());
     }
-    Err(io::Error::other(format!("`{words}`: {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim())))
+    Err(io::Error::other(format!("{command:?}: {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim())))
 }
