@@ -16,10 +16,10 @@ use meridian_node::StorageSettings;
 use meridian_proto::v1;
 use meridian_types::ClusterVersion;
 
-use self::load::FeedLoad;
-use self::readers::{FeedReader, ReaderKind};
-use self::rollups::Rollups;
-pub(crate) use self::situations::required;
+pub(crate) use self::load::FeedLoad;
+pub(crate) use self::readers::{FeedReader, ReaderKind, compare_copies};
+pub(crate) use self::rollups::Rollups;
+pub(crate) use self::situations::{count_logged, required};
 use crate::pods::DATABASE;
 use crate::resize::{ResizeClients, ResizeOperator};
 use crate::testbed::{Checked, ClusterPlan, TestCluster, Testbed};
@@ -53,12 +53,12 @@ pub(crate) async fn play(bed: &Testbed) -> Checked {
         Box::pin(rollups.finish()).await?;
     }
     cluster.compare_replicas().await?;
-    situations::count_logged(bed);
+    count_logged(bed);
     bed.events.check_no_shard_error()
 }
 
 /// Gives each node its own pace, so that a new leader has other rows in memory and in files than the last one.
-fn adjust_storage(bed: &Testbed, storage: &mut StorageSettings) {
+pub(crate) fn adjust_storage(bed: &Testbed, storage: &mut StorageSettings) {
     storage.flush_after = Duration::from_millis(bed.pick(&[300, 1_000, 5_000]));
     storage.memory_bytes = bed.pick(&[256 << 10, 64 << 20]);
     storage.log_keep_bytes = bed.pick(&[16, 8 << 10]);
@@ -71,7 +71,7 @@ async fn play_rounds(load: &FeedLoad<'_>, readers: &[FeedReader<'_>], rollups: O
     for _ in 0..bed.pick(&[2, 3, 3]) {
         let late_rows = async { if let Some(rollups) = rollups { rollups.write_for_a_while().await } else { Ok(()) } };
         tokio::try_join!(Box::pin(load.during(disturbance::strike(load, &operator))), Box::pin(late_rows))?;
-        readers::compare(load, readers).await?;
+        compare_copies(load, readers).await?;
     }
     Ok(())
 }

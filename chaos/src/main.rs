@@ -16,6 +16,7 @@ mod bars; // requirements on the judge itself
 mod changes; // the change feed and continuous queries
 mod churn; // series that come and go
 mod cities; // how far regions are apart
+mod combined; // all features at once
 mod drills; // single faults under which service must go on
 mod elastic; // bars of clusters that change
 mod health; // checks the status against the machines
@@ -179,6 +180,8 @@ enum Command {
     Regions(testbed::SeedOptions),
     /// Build copies from the change feed, and rollups by continuous queries, under faults
     Changes(testbed::SeedOptions),
+    /// Run tokens, backups, resizes, churn and the change feed at once, under orderly stops and overlapping faults
+    Combined(testbed::SeedOptions),
     /// Start a cluster of real processes, let the machine break it, and demand the same of it
     Real(real::Options),
     /// Judge once more what a run of real processes has written down
@@ -263,6 +266,7 @@ fn main() -> ExitCode {
         Command::Resize(options) => options.run("resize", resize::play, &resize::required()),
         Command::Regions(options) => options.run("regions", regions::play, regions::REQUIRED),
         Command::Changes(options) => options.run("changes", changes::play, &changes::required()),
+        Command::Combined(options) => options.with_tls().run("combined", combined::play, &combined::required()),
         Command::Real(options) => real::run(options),
         Command::Judge { history } => real::judge(&history),
         Command::Ledger { files, commit, book } => sum(&files, commit.as_deref(), book.as_deref()),

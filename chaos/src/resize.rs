@@ -17,7 +17,7 @@ use meridian_types::ClusterVersion;
 pub(crate) use self::clients::{RepeatableRequest, ResizeClients, WriteForm};
 use self::disturbance::ResizeDisturbance;
 pub(crate) use self::operator::ResizeOperator;
-use self::restore::ResizeBackup;
+pub(crate) use self::restore::ResizeBackup;
 use self::steps::ResizeStep;
 pub(crate) use self::steps::required;
 use crate::testbed::{Checked, ClusterPlan, TestCluster, Testbed};
@@ -84,7 +84,7 @@ async fn play_resize(operator: &ResizeOperator<'_>, takes_backup: bool) -> Check
     clients.delete_into_future().await?;
     let disturbance = ResizeDisturbance::prepare(operator).await?;
     clients.steps.restart();
-    let backup = async { if takes_backup { ResizeBackup::take(clients).await.map(Some) } else { Ok(None) } };
+    let backup = async { if takes_backup { ResizeBackup::take_at_a_step(clients).await.map(Some) } else { Ok(None) } };
     let (backup, ..) = tokio::try_join!(
         Box::pin(backup),
         Box::pin(disturbance.strike(step)),

@@ -10,12 +10,13 @@ mod machines; // the simulated hosts
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_env::sim::{SimHost, seed_ambient};
+use meridian_env::sim::{SimHost, SimTls, seed_ambient};
 use meridian_env::{Env, Rng};
-use meridian_trial::{TrialError, Violation};
-use meridian_types::{Failure, Kind};
+use meridian_trial::{TrialError, Violation, with_certificate};
+use meridian_types::{CertificateRole, Failure, Kind, Timestamp};
 
 pub(crate) use self::cluster::{ClusterPlan, TestCluster, hosts_by_id, leader_of, leading_host};
 pub(crate) use self::command::SeedOptions;
@@ -43,6 +44,7 @@ pub(crate) struct Testbed {
     /// Machine of the commands. Its disk has the archive.
     pub(crate) workstation: SimHost,
     pub(crate) events: ShardEvents,
+    has_tls: bool,
     machines: WorldActions<Machines>,
     counts: RefCell<Coverage>,
 }
@@ -50,27 +52,29 @@ pub(crate) struct Testbed {
 /// Plays a scenario to its end, and returns a summary.
 pub(crate) fn run(
     seed: u64,
+    has_tls: bool,
     events: ShardEvents,
     play: impl AsyncFnOnce(&Testbed) -> Checked + 'static,
 ) -> Checked<String> {
     time::set(Duration::ZERO);
     seed_ambient(seed);
     let rng = Rng::from_seed(seed);
-    let mut machines = Machines::new(&rng);
+    let mut machines = Machines::new(&rng, has_tls);
     let actions = WorldActions::default();
-    let operator = SimHost::new(OPERATOR, &rng);
-    let bed = Testbed {
-        env: operator.env(),
-        operator,
-        rng: rng.child("scenario"),
-        workstation: SimHost::new("workstation", &rng),
-        events,
-        machines: actions.clone(),
-        counts: RefCell::default(),
-    };
     let outcome = Rc::new(Cell::new(None));
-    let played = Rc::clone(&outcome);
+    let (played, machine_actions) = (Rc::clone(&outcome), actions.clone());
     machines.sim.client(OPERATOR, async move {
+        let operator = SimHost::new(OPERATOR, &rng);
+        let bed = Testbed {
+            env: admin_env(&operator, has_tls),
+            operator,
+            rng: rng.child("scenario"),
+            workstation: SimHost::new("workstation", &rng),
+            events,
+            has_tls,
+            machines: machine_actions,
+            counts: RefCell::default(),
+        };
         played.set(Some(Box::pin(play(&bed)).await.map(|()| bed.counts.take())));
         Ok(())
     });
@@ -84,7 +88,22 @@ pub(crate) fn run(
     }
 }
 
+/// Returns the environment of a new process on the operator's side.
+fn admin_env(host: &SimHost, has_tls: bool) -> Env {
+    let env = host.env();
+    if !has_tls {
+        return env;
+    }
+    let tls = SimTls::new(Arc::clone(&env.clock), Some(CertificateRole::Admin), Timestamp::END);
+    with_certificate(&env, Arc::new(tls), vec![":7172".into()])
+}
+
 impl Testbed {
+    /// Returns the environment of a new command on the workstation.
+    pub(crate) fn command_env(&self) -> Env {
+        admin_env(&self.workstation, self.has_tls)
+    }
+
     /// Acts on the machines between two steps.
     pub(crate) async fn act<T: 'static>(&self, action: impl FnOnce(&mut Machines) -> T + 'static) -> T {
         self.machines.act(action).await.expect("the machines outlive the scenario")

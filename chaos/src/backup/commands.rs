@@ -32,7 +32,7 @@ struct CommandProgress {
 
 impl<'a> CommandRun<'a> {
     pub(crate) fn new(cluster: &'a TestCluster<'a>) -> Self {
-        let env = cluster.bed.workstation.env();
+        let env = cluster.bed.command_env();
         let channel = connect(&env, &format!("{}:7171", cluster.routers[0]));
         let progress = watch::Sender::new(CommandProgress::default());
         let reports = progress.clone();

@@ -20,9 +20,9 @@ pub(super) const MINUTE: i64 = 60 * SECOND;
 /// Minutes before the start in which late rows are.
 const LATE_MINUTES: u64 = 8;
 
-pub(super) struct FeedLoad<'a> {
-    pub(super) bed: &'a Testbed,
-    pub(super) clients: &'a ResizeClients<'a>,
+pub(crate) struct FeedLoad<'a> {
+    pub(crate) bed: &'a Testbed,
+    pub(crate) clients: &'a ResizeClients<'a>,
     /// Values of rows that the cluster has refused.
     refused: RefCell<BTreeSet<i64>>,
     /// Values that some reader has got.
@@ -30,12 +30,12 @@ pub(super) struct FeedLoad<'a> {
 }
 
 impl<'a> FeedLoad<'a> {
-    pub(super) fn new(clients: &'a ResizeClients<'a>) -> Self {
+    pub(crate) fn new(clients: &'a ResizeClients<'a>) -> Self {
         Self { bed: clients.bed, clients, refused: RefCell::default(), delivered: RefCell::default() }
     }
 
     /// Sends random requests while `work` runs, and then waits for the last ones.
-    pub(super) async fn during(&self, work: impl Future<Output = Checked>) -> Checked {
+    pub(crate) async fn during(&self, work: impl Future<Output = Checked>) -> Checked {
         let is_done = Cell::new(false);
         let clients = [0, 1].map(async |router| {
             while !is_done.get() {

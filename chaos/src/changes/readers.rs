@@ -13,13 +13,13 @@ use crate::pods::{AnsweredQuery, DATABASE, MEASUREMENTS, QueryKind, RowScope};
 use crate::testbed::{Checked, PATIENCE, Testbed, must_succeed, violation};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum ReaderKind {
+pub(crate) enum ReaderKind {
     Following,
     /// Asks with `follow=false` again and again.
     Periodic,
 }
 
-pub(super) struct FeedReader<'a> {
+pub(crate) struct FeedReader<'a> {
     bed: &'a Testbed,
     load: &'a FeedLoad<'a>,
     kind: ReaderKind,
@@ -37,7 +37,7 @@ pub(super) struct FeedReader<'a> {
 
 impl<'a> FeedReader<'a> {
     /// Saves the first position. With `now`, the database must be empty.
-    pub(super) async fn open(load: &'a FeedLoad<'a>, kind: ReaderKind, after: &str) -> Checked<Self> {
+    pub(crate) async fn open(load: &'a FeedLoad<'a>, kind: ReaderKind, after: &str) -> Checked<Self> {
         let bed = load.bed;
         let measurement = bed.rng.chance(0.25).then(|| bed.pick(&MEASUREMENTS));
         measurement.into_iter().for_each(|_| bed.count(ONE_MEASUREMENT));
@@ -57,7 +57,7 @@ impl<'a> FeedReader<'a> {
     }
 
     /// Reads until a promise is broken.
-    pub(super) async fn run(&self) -> Checked<Infallible> {
+    pub(crate) async fn run(&self) -> Checked<Infallible> {
         loop {
             let sent = self.load.clients.model.borrow_mut().now();
             if Box::pin(self.read_stream()).await? {
@@ -140,7 +140,7 @@ impl<'a> FeedReader<'a> {
 
 /// Waits until each reader has a position at which its copy equals the database. Requests of unknown outcome may still
 /// take effect, so the database is read anew each time.
-pub(super) async fn compare(load: &FeedLoad<'_>, readers: &[FeedReader<'_>]) -> Checked {
+pub(crate) async fn compare_copies(load: &FeedLoad<'_>, readers: &[FeedReader<'_>]) -> Checked {
     let bed = load.bed;
     let end = bed.env.clock.now() + PATIENCE;
     readers.iter().for_each(|reader| reader.is_steady.set(true));

@@ -25,7 +25,7 @@ const ROWS_WRITTEN: &str = "a continuous query has written rows that differed";
 /// Longest wait for the next run, at which a pause is aimed.
 const RUN_WAIT: Duration = Duration::from_secs(7);
 
-pub(super) struct Rollups<'a> {
+pub(crate) struct Rollups<'a> {
     bed: &'a Testbed,
     clients: &'a ResizeClients<'a>,
     /// Policy of both rollups. It may be that of the rows.
@@ -34,7 +34,7 @@ pub(super) struct Rollups<'a> {
 
 impl<'a> Rollups<'a> {
     /// Writes some rows, and then creates the queries.
-    pub(super) async fn create(clients: &'a ResizeClients<'a>) -> Checked<Self> {
+    pub(crate) async fn create(clients: &'a ResizeClients<'a>) -> Checked<Self> {
         let bed = clients.bed;
         let rollups = Self { bed, clients, policy: bed.pick(&["autogen", "year"]) };
         let policy = rollups.policy;
@@ -56,7 +56,7 @@ impl<'a> Rollups<'a> {
     }
 
     /// Writes late and present rows, and some whose window has not begun.
-    pub(super) async fn write_for_a_while(&self) -> Checked {
+    pub(crate) async fn write_for_a_while(&self) -> Checked {
         let bed = self.bed;
         for _ in 0..4 {
             bed.sleep_ms(50..700).await;
@@ -68,7 +68,7 @@ impl<'a> Rollups<'a> {
     }
 
     /// Often pauses the holder of the lease. Then waits until the rollups equal their queries.
-    pub(super) async fn finish(&self) -> Checked {
+    pub(crate) async fn finish(&self) -> Checked {
         if self.bed.rng.chance(0.5) {
             self.pause_holder().await?;
         }

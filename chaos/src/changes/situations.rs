@@ -36,7 +36,7 @@ const LOGGED: [&str; 8] = [
     "the progress of the continuous queries is saved",
 ];
 
-pub(super) fn count_logged(bed: &Testbed) {
+pub(crate) fn count_logged(bed: &Testbed) {
     LOGGED.into_iter().for_each(|message| (0..bed.events.count(message)).for_each(|_| bed.count(message)));
 }
 

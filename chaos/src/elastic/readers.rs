@@ -81,7 +81,7 @@ fn client<'a>(deployment: &Deployment<'a>, router: usize, database: &'static str
 fn simulate(bar: &'static str, measure: impl AsyncFnOnce(&Deployment<'_>) -> Checked<(String, bool)> + 'static) -> Row {
     let figure = Rc::new(Cell::default());
     let measured = Rc::clone(&figure);
-    let ran = testbed::run(SEED, ShardEvents::default(), async move |bed| {
+    let ran = testbed::run(SEED, false, ShardEvents::default(), async move |bed| {
         measured.set(measure(&deploy(bed).await?).await?);
         Ok(())
     });

@@ -11,7 +11,7 @@ use crate::pods::{PodModel, RowScope};
 use crate::testbed::{Checked, ClusterPlan, Machines, TestCluster, must_succeed};
 
 /// The content that the one backup of a run may have.
-pub(super) struct ResizeBackup {
+pub(crate) struct ResizeBackup {
     /// The model's moment at which the backup began.
     began: u64,
     /// All requests until it ended.
@@ -21,9 +21,13 @@ pub(super) struct ResizeBackup {
 }
 
 impl ResizeBackup {
-    pub(super) async fn take(clients: &ResizeClients<'_>) -> Checked<Self> {
+    pub(super) async fn take_at_a_step(clients: &ResizeClients<'_>) -> Checked<Self> {
+        clients.steps.reaches(clients.bed.pick(&ResizeStep::OF_EVERY_RESIZE)).await;
+        Self::take(clients).await
+    }
+
+    pub(crate) async fn take(clients: &ResizeClients<'_>) -> Checked<Self> {
         let bed = clients.bed;
-        clients.steps.reaches(bed.pick(&ResizeStep::OF_EVERY_RESIZE)).await;
         let run = CommandRun::new(clients.cluster);
         let creating = bed.retry("backup create", async || {
             let began = clients.model.borrow_mut().now();
@@ -33,15 +37,17 @@ impl ResizeBackup {
         creating.await
     }
 
-    /// Checks the restored rows. No seal of the unfinished resize may refuse later ones, or stop another resize.
-    pub(super) async fn restore(self, source: &ResizeClients<'_>) -> Checked {
-        let bed = source.bed;
-        let target = TestCluster::start(bed, "target", ClusterPlan::draw(bed, 1, 1, ClusterVersion::NEWEST)).await?;
-        let run = CommandRun::new(&target);
+    /// Checks the restored rows, and writes further ones. Returns the clients of the target.
+    pub(crate) async fn restore_into<'a>(
+        self,
+        target: &'a TestCluster<'a>,
+        source: &ResizeClients<'_>,
+    ) -> Checked<ResizeClients<'a>> {
+        let run = CommandRun::new(target);
         let options = RestoreOptions { ignore_placement: true, ..Default::default() };
         must_succeed("backup restore", restore(&run.session, &run.archive, &options).await)?;
 
-        let clients = ResizeClients::new(&target);
+        let clients = ResizeClients::new(target);
         clients.model.replace(self.model);
         clients.last_value.set(source.last_value.get());
         let rows = clients.select_as_of(self.began, 0, RowScope::ALL).await?;
@@ -49,6 +55,14 @@ impl ResizeBackup {
         for time in [self.border - 1, self.border] {
             clients.write(WriteForm::Rows, 0, clients.row_of_every_pod(time)).await?;
         }
+        Ok(clients)
+    }
+
+    /// No seal of the unfinished resize may refuse later rows, or stop another resize.
+    pub(super) async fn restore(self, source: &ResizeClients<'_>) -> Checked {
+        let bed = source.bed;
+        let target = TestCluster::start(bed, "target", ClusterPlan::draw(bed, 1, 1, ClusterVersion::NEWEST)).await?;
+        let clients = self.restore_into(&target, source).await?;
         ResizeOperator::new(&clients).resize(false).await?;
         clients.write_across_border(0).await?;
         clients.check_every_epoch().await?;

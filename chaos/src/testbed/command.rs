@@ -35,9 +35,16 @@ pub(crate) struct SeedOptions {
     /// A fault to plant in the product
     #[arg(long, value_name = "NAME", value_parser = mutants::named)]
     mutant: Option<Mutant>,
+    #[arg(skip)]
+    has_tls: bool,
 }
 
 impl SeedOptions {
+    /// Gives all servers certificates, and the operator that of an admin.
+    pub(crate) fn with_tls(self) -> Self {
+        Self { has_tls: true, ..self }
+    }
+
     /// Runs the subcommand `name`, and returns the exit code. A sweep must count each of the `required` situations.
     pub(crate) fn run(
         self,
@@ -49,7 +56,7 @@ impl SeedOptions {
         self.mutant.into_iter().for_each(Mutant::plant);
         let events = ShardEvents::default();
         let mut trace = trace::start_beside(Some(events.layer()), self.trace.as_deref(), self.events.as_deref())?;
-        let outcome = super::run(seed, events, play);
+        let outcome = super::run(seed, self.has_tls, events, play);
         trace.flush()?;
         match &outcome {
             Ok(summary) => trace::tell(&format!("seed {seed} holds: {summary}")),

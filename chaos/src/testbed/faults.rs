@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use meridian_env::sim::SimDisk;
+
 use super::Testbed;
 use super::cluster::TestCluster;
 use super::machines::{LATENCY_MAX, Machines};
@@ -18,6 +20,18 @@ pub(crate) enum HostFault {
     /// Messages arrive when the fault ends.
     Pause(String, Vec<String>),
     SlowLinks(String, Vec<String>),
+    /// The messages of the host are lost, and those to it arrive.
+    Mute(String, Vec<String>),
+    LossyLinks(String, Vec<String>),
+    /// SIGTERM. The process starts again when both it and the fault have ended.
+    OrderlyStop(String),
+    FullDisk(String),
+    SlowDisk(String),
+    FailingSync(String),
+    /// Flips the bit of a block that the number chooses. It stays so until the replica is replaced.
+    BitRot(String, u64),
+    /// The wall clock is ahead by so many nanoseconds.
+    WrongClock(String, i64),
 }
 
 impl HostFault {
@@ -61,22 +75,56 @@ impl HostFault {
             Self::Partition(host, peers) => links(host, peers).for_each(|(a, b)| machines.sim.partition(a, b)),
             Self::Pause(host, peers) => links(host, peers).for_each(|(a, b)| machines.sim.hold(a, b)),
             Self::SlowLinks(host, peers) => set_latency(machines, host, peers, Duration::from_millis(300)),
+            Self::Mute(host, peers) => links(host, peers).for_each(|(a, b)| machines.sim.partition_oneway(a, b)),
+            Self::LossyLinks(host, peers) => set_loss(machines, host, peers, 0.02),
+            Self::OrderlyStop(host) => machines.stop(host),
+            Self::FullDisk(host) => {
+                let disk = machines.parts(host).disk();
+                let capacity_bytes = Some(disk.used_bytes());
+                disk.change_faults(|faults| faults.capacity_bytes = capacity_bytes);
+            }
+            Self::SlowDisk(host) => machines.parts(host).slow_disk(300),
+            Self::FailingSync(host) => machines.fail_next_sync(host, true),
+            Self::BitRot(host, choice) => rot(machines.parts(host).disk(), *choice),
+            Self::WrongClock(host, ahead_nanos) => machines.set_clock(host, *ahead_nanos),
         }
     }
 
     fn end(&self, machines: &mut Machines) {
         match self {
             Self::PowerLoss(hosts) | Self::TornSync(hosts, _) => hosts.iter().for_each(|host| machines.power_on(host)),
-            Self::Partition(host, peers) | Self::Pause(host, peers) => {
+            Self::Partition(host, peers) | Self::Pause(host, peers) | Self::Mute(host, peers) => {
                 links(host, peers).for_each(|(a, b)| machines.sim.release(a, b));
             }
             Self::SlowLinks(host, peers) => set_latency(machines, host, peers, LATENCY_MAX),
+            Self::LossyLinks(host, peers) => {
+                set_loss(machines, host, peers, 0.0);
+                links(host, peers).for_each(|(a, b)| machines.sim.release(a, b));
+            }
+            Self::OrderlyStop(host) => machines.power_on(host),
+            Self::FullDisk(host) => machines.parts(host).disk().change_faults(|faults| faults.capacity_bytes = None),
+            Self::SlowDisk(host) => machines.parts(host).slow_disk(0),
+            Self::FailingSync(host) => machines.fail_next_sync(host, false),
+            Self::BitRot(..) => {}
+            Self::WrongClock(host, _) => machines.set_clock(host, 0),
         }
     }
 }
 
 fn set_latency(machines: &Machines, host: &str, peers: &[String], latency_max: Duration) {
     links(host, peers).for_each(|(a, b)| machines.sim.set_link_max_message_latency(a, b, latency_max));
+}
+
+fn set_loss(machines: &mut Machines, host: &str, peers: &[String], share: f64) {
+    links(host, peers).for_each(|(a, b)| machines.sim.set_link_fail_rate(a, b, share));
+}
+
+fn rot(disk: &SimDisk, choice: u64) {
+    let mut blocks = disk.files();
+    blocks.retain(|(path, bytes)| path.extension().is_some_and(|ending| ending == "block") && *bytes > 0);
+    if let Some((path, bytes)) = blocks.get((choice >> 32) as usize % blocks.len().max(1)) {
+        disk.flip_bit(path, choice % (8 * bytes)).expect("the file has so many bits");
+    }
 }
 
 fn links<'a>(host: &'a str, peers: &'a [String]) -> impl Iterator<Item = (&'a str, &'a str)> {

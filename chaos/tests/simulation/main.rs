@@ -3,6 +3,7 @@
 mod backup;
 mod changes;
 mod churn;
+mod combined;
 mod regions;
 mod replay;
 mod resize;

@@ -1,0 +1,15 @@
+//! All features at once, under all faults.
+
+use crate::{fresh_seeds, jobs, must_hold, must_repeat};
+
+#[test]
+fn a_seed_holds() {
+    must_hold(&["combined", "--seed", "1"]);
+}
+
+#[test]
+#[ignore = "long: .ci/full seeds"]
+fn fresh_seeds_hold_and_repeat() {
+    (1..5).for_each(|seed| must_repeat("combined", seed));
+    must_hold(&["combined", "--seeds", &fresh_seeds(200), "--jobs", &jobs()]);
+}
