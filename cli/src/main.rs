@@ -114,7 +114,7 @@ enum Command {
     /// Load line protocol, CSV, JSON Lines or Parquet, or copy a running InfluxDB
     Import(Box<import::ImportArgs>),
     Export(export::Args),
-    /// Ask for raw points or aggregates of one measurement
+    /// Run a query, given by flags or in InfluxQL, Flux or PromQL
     Query(Box<query::Args>),
     Schema(schema::Args),
     Changes(changes::Args),

@@ -11,8 +11,8 @@ use crate::fault::{Fault, Result};
 use crate::pattern::Pattern;
 use crate::table::Name;
 
-const NO_USERS: &str = "users and grants are not supported: put a proxy with a login in front of the router";
-const NO_SUBSCRIPTIONS: &str = "subscriptions are not supported: let the writer send to both places";
+const NO_USERS: &str = "users and grants are not supported: create tokens with `meridian token create`";
+const NO_SUBSCRIPTIONS: &str = "subscriptions are not supported: read the change feed, as with `meridian changes`";
 const NO_SHARDS: &str = "shards are seen by `meridian cluster status`";
 
 impl Parser {
