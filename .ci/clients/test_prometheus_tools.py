@@ -100,7 +100,8 @@ class MonitoredCluster(PeerTest):
             for times in {"time": self.end}, {"start": self.end - 30, "end": self.end, "step": 1}:
                 with self.subTest(query=query, **times):
                     found = data_of(self.meridian.evaluate(query, **times))
-                    self.assertTrue(found["result"] or query in alerts)
+                    # No pipeline runs here. deploy/test/dashboards.py has one.
+                    self.assertTrue(found["result"] or query in alerts or "meridian_connect_" in query)
                     # These counters begin near zero, where Prometheus 2 extrapolates differently.
                     if is_prometheus_3() or not re.search(r"\b(rate|increase)\(", query):
                         self.assertIsNone(difference(found, data_of(self.prometheus.evaluate(query, **times))))
