@@ -1,5 +1,5 @@
-//! The network of a trial against a cluster with TLS. A client of the product dials either routers or nodes, and a trial
-//! dials both.
+//! The network of a trial against a cluster with TLS. A client of the product dials either routers or nodes, and a
+//! trial dials both.
 
 use std::io;
 use std::sync::Arc;
