@@ -59,7 +59,7 @@ pub(crate) enum Measure {
     ActiveSeries,
 }
 
-/// The measurements of a run without options: the headline figures, in about a quarter of an hour.
+/// The measurements of a run without options: the headline figures.
 const DEFAULT: [Measure; 7] = [
     Measure::Compare,
     Measure::Small,
