@@ -5,7 +5,7 @@
 //! behind the first newline, so that giving up costs no more than the line.
 
 use memchr::memchr3;
-use meridian_types::{FieldType, Timestamp, ValueRef, limits};
+use meridian_types::{Timestamp, ValueRef, limits};
 
 use super::full::duplicate;
 use super::{Precision, head, number, value};
@@ -14,13 +14,18 @@ use super::{Precision, head, number, value};
 #[derive(Debug)]
 pub(super) struct FastParser<'a> {
     precision: Precision,
-    /// Checked names, in the order of an earlier line. The next lines mostly have the same ones.
-    names: Vec<&'a str>,
-    /// Fields of the current line.
+    /// Fields of the current line, with checked names. The next lines mostly have the same names and types.
     fields: Vec<(&'a str, ValueRef<'a>)>,
-    /// Types of the fields, which together with the names make up the shape.
-    types: Vec<FieldType>,
+    /// The name of each field, as it is looked for in the next line.
+    patterns: Vec<NamePattern>,
     shape: u64,
+}
+
+/// The first 16 bytes of `name=`, which are compared at once.
+#[derive(Clone, Copy, Debug)]
+struct NamePattern {
+    bytes: u128,
+    mask: u128,
 }
 
 /// A line that is valid if its head is.
@@ -34,7 +39,7 @@ pub(super) struct FastLine<'a> {
 
 impl<'a> FastParser<'a> {
     pub(super) fn new(precision: Precision) -> Self {
-        Self { precision, names: Vec::new(), fields: Vec::new(), types: Vec::new(), shape: 0 }
+        Self { precision, fields: Vec::new(), patterns: Vec::new(), shape: 0 }
     }
 
     /// Returns the fields of the current line, and its shape.
@@ -49,7 +54,7 @@ impl<'a> FastParser<'a> {
             return None;
         }
         let head = head::end(bytes)?;
-        let mut at = self.read_fields(text, head + 1)?;
+        let mut at = self.read_known_fields(text, head + 1).or_else(|| self.read_new_fields(text, head + 1))?;
         let mut time = None;
         if bytes.get(at) == Some(&b' ') {
             let (found, length) = number::time(&bytes[at + 1..], self.precision)?;
@@ -69,25 +74,31 @@ impl<'a> FastParser<'a> {
         Some(FastLine { head: &text[..head], time, bytes: at + end })
     }
 
-    /// Parses the fields that begin at `at`, and returns their end.
-    fn read_fields(&mut self, text: &'a str, mut at: usize) -> Option<usize> {
+    /// Parses the fields that begin at `at` if they have the names and types of the line before. Returns their end.
+    #[inline]
+    fn read_known_fields(&mut self, text: &'a str, mut at: usize) -> Option<usize> {
+        let mut has_more = true;
+        for ((name, value), pattern) in self.fields.iter_mut().zip(&self.patterns) {
+            if !has_more || !pattern.is_at_start(name, &text.as_bytes()[at..]) {
+                return None;
+            }
+            at += name.len() + 1;
+            at += replace_value(value, text, at)?;
+            has_more = text.as_bytes().get(at) == Some(&b',');
+            at += 1;
+        }
+        (!has_more).then_some(at - 1)
+    }
+
+    /// Parses any fields that begin at `at`, which make a new shape. Returns their end.
+    fn read_new_fields(&mut self, text: &'a str, mut at: usize) -> Option<usize> {
         self.fields.clear();
-        // True while all names are those of the line before, which are all different and not too many.
-        let mut is_as_before = true;
-        let mut types_are_as_before = true;
+        self.patterns.clear();
+        self.shape += 1;
         loop {
-            let rest = &text.as_bytes()[at..];
-            let expected = self.names.get(self.fields.len()).filter(|_| is_as_before);
-            let name = match expected.filter(|name| begins_with_name(rest, name)) {
-                Some(name) => *name,
-                None => {
-                    is_as_before = false;
-                    plain_name(&text[at..])?
-                }
-            };
+            let name = plain_name(&text[at..])?;
             at += name.len() + 1;
             let (value, length) = plain_value(text, at)?;
-            types_are_as_before &= self.types.get(self.fields.len()) == Some(&value.field_type());
             self.fields.push((name, value));
             at += length;
             if text.as_bytes().get(at) != Some(&b',') {
@@ -95,30 +106,32 @@ impl<'a> FastParser<'a> {
             }
             at += 1;
         }
-        if !is_as_before {
-            let names = self.fields.iter().map(|(name, _)| *name);
-            if names.len() > limits::FIELDS_MAX || duplicate(names.clone()).is_some() {
-                return None;
-            }
-            self.names.clear();
-            self.names.extend(names);
+        let names = self.fields.iter().map(|(name, _)| *name);
+        if names.len() > limits::FIELDS_MAX || duplicate(names.clone()).is_some() {
+            return None;
         }
-        if !(is_as_before && types_are_as_before && self.fields.len() == self.types.len()) {
-            self.shape += 1;
-            self.types.clear();
-            self.types.extend(self.fields.iter().map(|(_, value)| value.field_type()));
-        }
+        self.patterns.extend(names.map(NamePattern::of));
         Some(at)
     }
 }
 
-/// True if `bytes` begin with `name=`. Names are short, so comparing eight bytes at a time is faster than a call.
-#[inline]
-fn begins_with_name(bytes: &[u8], name: &str) -> bool {
-    let Some((begin, [b'=', ..])) = bytes.split_at_checked(name.len()) else { return false };
-    let (found, found_end) = begin.as_chunks::<8>();
-    let (expected, expected_end) = name.as_bytes().as_chunks::<8>();
-    found.iter().zip(expected).all(|(a, b)| a == b) && found_end.iter().zip(expected_end).all(|(a, b)| a == b)
+impl NamePattern {
+    const BYTES: usize = size_of::<u128>();
+
+    fn of(name: &str) -> Self {
+        let mut bytes = [b'='; Self::BYTES];
+        bytes.iter_mut().zip(name.as_bytes()).for_each(|(to, byte)| *to = *byte);
+        Self { bytes: u128::from_le_bytes(bytes), mask: u128::MAX >> (8 * Self::BYTES.saturating_sub(name.len() + 1)) }
+    }
+
+    /// True if `bytes` begin with `name=`, of which this is the pattern.
+    #[inline]
+    fn is_at_start(&self, name: &str, bytes: &[u8]) -> bool {
+        match bytes.first_chunk().filter(|_| name.len() < Self::BYTES) {
+            Some(first) => (u128::from_le_bytes(*first) ^ self.bytes) & self.mask == 0,
+            None => matches!(bytes.strip_prefix(name.as_bytes()), Some([b'=', ..])),
+        }
+    }
 }
 
 /// Returns the name before the first `=` of `text`, if it has no special characters.
@@ -126,6 +139,24 @@ fn plain_name(text: &str) -> Option<&str> {
     let is_special = |b: &u8| matches!(b, b'=' | b',' | b' ' | b'\\' | b'\n' | 0);
     let end = text.bytes().position(|b| is_special(&b))?;
     (end > 0 && text.as_bytes()[end] == b'=').then(|| &text[..end])
+}
+
+/// Replaces a value by the one that begins at `at`, if that has the same type. Returns its length as written. Numbers
+/// are stored by themselves, because the processor stalls when it copies an enum that was just written in parts.
+#[inline(always)]
+fn replace_value<'a>(value: &mut ValueRef<'a>, text: &'a str, at: usize) -> Option<usize> {
+    let number = number::value(text, at).filter(|(_, end)| ends_value(&text.as_bytes()[at..], *end));
+    match (value, number) {
+        (ValueRef::F64(old), Some((ValueRef::F64(new), _))) => *old = new,
+        (ValueRef::I64(old), Some((ValueRef::I64(new), _))) => *old = new,
+        (ValueRef::U64(old), Some((ValueRef::U64(new), _))) => *old = new,
+        (old, _) => {
+            let (new, length) = other_value(&text[at..]).filter(|(new, _)| new.field_type() == old.field_type())?;
+            *old = new;
+            return Some(length);
+        }
+    }
+    number.map(|(_, length)| length)
 }
 
 /// Returns the value that begins at `at`, and its length as written.

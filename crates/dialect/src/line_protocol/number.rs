@@ -27,7 +27,7 @@ const EXACT_MAX: u64 = 1 << f64::MANTISSA_DIGITS;
 
 /// Reads `1`, `1.5`, `1i` or `1u` at `at`, and returns its length. The caller must check what follows: this is the
 /// whole number only before a comma, a blank or the end.
-#[inline]
+#[inline(always)]
 pub(super) fn value(text: &str, at: usize) -> Option<(ValueRef<'static>, usize)> {
     let bytes = &text.as_bytes()[at..];
     let is_negative = bytes.first() == Some(&b'-');
