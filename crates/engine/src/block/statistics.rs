@@ -57,6 +57,12 @@ impl Totals {
     }
 }
 
+/// Turns the bits of a float into an integer that has its order, and back.
+#[inline(always)]
+fn float_order(bits: i64) -> i64 {
+    bits ^ ((bits >> 63).cast_unsigned() >> 1).cast_signed()
+}
+
 fn has_sum(field_type: FieldType) -> bool {
     matches!(field_type, FieldType::I64 | FieldType::U64)
 }
@@ -68,28 +74,29 @@ impl Statistics {
             return None;
         }
         Some(match field_type {
-            FieldType::F64 => {
-                let numbers = cells.iter().copied().filter(|cell| !f64::from_bits(*cell).is_nan());
-                Self::of_cells(numbers, |cell| {
-                    let bits = cell.cast_signed();
-                    bits ^ ((bits >> 63).cast_unsigned() >> 1).cast_signed()
-                })
-            }
+            FieldType::F64 => Self::of_floats(cells),
             FieldType::I64 => Self::of_whole(cells, SIGN),
             FieldType::U64 => Self::of_whole(cells, 0),
-            FieldType::Bool | FieldType::Str => Self::of_cells(cells.iter().copied(), |cell| cell),
+            FieldType::Bool | FieldType::Str => Self { sum: None, ..Self::of_whole(cells, 0) },
         })
     }
 
-    fn of_cells<K: Ord>(cells: impl DoubleEndedIterator<Item = u64> + Clone, order: impl Fn(u64) -> K) -> Self {
-        Self {
-            numbers: cells.clone().count() as u16, // at most the rows of a chunk
-            min: cells.clone().min_by_key(|cell| order(*cell)).unwrap_or_default(),
-            max: cells.clone().max_by_key(|cell| order(*cell)).unwrap_or_default(),
-            first: cells.clone().next().unwrap_or_default(),
-            last: cells.clone().next_back().unwrap_or_default(),
-            sum: None,
-        }
+    fn of_floats(cells: &[u64]) -> Self {
+        let mut numbers = cells.iter().copied().filter(|cell| !f64::from_bits(*cell).is_nan());
+        let Some(first) = numbers.next() else { return Self::default() };
+        let (min, max, nans) = vectorized(
+            #[inline(always)]
+            || {
+                cells.iter().fold((i64::MAX, i64::MIN, 0), |(min, max, nans), cell| {
+                    let is_nan = f64::from_bits(*cell).is_nan();
+                    let key = float_order(if is_nan { first } else { *cell }.cast_signed());
+                    (min.min(key), max.max(key), nans + usize::from(is_nan))
+                })
+            },
+        );
+        let [min, max] = [min, max].map(|key| float_order(key).cast_unsigned());
+        let last = numbers.next_back().unwrap_or(first);
+        Self { numbers: (cells.len() - nans) as u16, min, max, first, last, sum: None } // at most the rows of a chunk
     }
 
     /// Computes the statistics of integers. Adding `bias`, wrapping, makes them unsigned.

@@ -11,6 +11,7 @@ use super::input::Input;
 use super::integers::{WordEncoder, decode_blocks, put_framed, take_framed};
 use super::pack::take_places;
 use super::{CodecError, Encoding, VALUES_MAX};
+use crate::cpu::vectorized;
 
 /// Powers of ten by which a column may be scaled. All are exact, so that a division rounds only once.
 const POWERS: [f64; 15] = [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14];
@@ -81,12 +82,16 @@ fn scale(values: &[f64], whole: &mut [u64]) -> Option<(usize, usize)> {
 fn scale_by(power: f64, few: usize, values: &[f64], whole: &mut [u64]) -> Result<usize, usize> {
     let (mut seen, mut unfit) = (0, 0);
     for (values, whole) in values.chunks(STRIDE).zip(whole.chunks_mut(STRIDE)) {
-        let mut misfit = 0;
-        for (value, whole) in values.iter().zip(whole) {
-            let (word, bits) = scaled(*value, power);
-            *whole = word;
-            misfit |= bits;
-        }
+        let misfit = vectorized(
+            #[inline(always)]
+            move || {
+                values.iter().zip(whole).fold(0, |misfit, (value, whole)| {
+                    let (word, bits) = scaled(*value, power);
+                    *whole = word;
+                    misfit | bits
+                })
+            },
+        );
         seen += values.len();
         if misfit != 0 {
             unfit += values.iter().filter(|value| scaled(**value, power).1 != 0).count();
@@ -164,10 +169,16 @@ fn decode_whole(mut input: Input<'_>, count: usize, out: &mut Vec<f64>) -> Resul
     let mut far = 0;
     decode_blocks(encoding, input.rest(), count, |block, count| {
         let mut values = [0.0; STRIDE];
-        for (word, value) in block[..count].iter().zip(&mut values) {
-            far |= too_large(*word);
-            *value = (f64::from_bits(ROUNDING.to_bits().wrapping_add(*word)) - ROUNDING) / power;
-        }
+        let pairs = block[..count].iter().zip(&mut values);
+        far |= vectorized(
+            #[inline(always)]
+            move || {
+                pairs.fold(0, |far, (word, value)| {
+                    *value = (f64::from_bits(ROUNDING.to_bits().wrapping_add(*word)) - ROUNDING) / power;
+                    far | too_large(*word)
+                })
+            },
+        );
         out.extend_from_slice(&values[..count]);
     })?;
     if far == 0 { Ok(()) } else { Err(CodecError::Malformed("a decimal of 2^51 or more")) }

@@ -11,7 +11,7 @@
 use super::bits::{self, BLOCK, Block, mask};
 use super::input::Input;
 use super::pack::{bit_length, put_bits, take_bits};
-use super::{CodecError, with_scratch};
+use super::{CodecError, VALUES_MAX, with_scratch};
 use crate::cpu::vectorized;
 
 /// Bits of the widest words that this codec is tried for. Each such word has a counter of its own.
@@ -20,27 +20,36 @@ pub(super) const WIDEST_MAX: u32 = 6;
 const WIDTH_MAX: u32 = WIDEST_MAX - 1;
 /// Bytes in front of the codes.
 const HEADER_BYTES: usize = 5;
+/// Words whose count fits a byte.
+const PART: usize = 128;
 
 /// Number of occurrences of each narrow word.
 pub(super) struct Counts([u16; 1 << WIDEST_MAX]);
 
 impl Counts {
-    /// Counts `words` minus `base`. None of these may have more than [`WIDEST_MAX`] bits.
-    pub(super) fn of(base: u64, words: &[u64]) -> Self {
-        // Four lists, because neighbours are often equal and would wait for the same counter.
-        let mut lists = [[0_u16; 1 << WIDEST_MAX]; 4];
-        let place = |word: &u64| (word.wrapping_sub(base) & mask(WIDEST_MAX)) as usize;
-        let (fours, rest) = words.as_chunks::<4>();
-        for four in fours {
-            lists.iter_mut().zip(four).for_each(|(list, word)| list[place(word)] += 1);
-        }
-        rest.iter().for_each(|word| lists[0][place(word)] += 1);
-        Self(std::array::from_fn(|word| lists.iter().map(|list| list[word]).sum()))
+    /// Counts `words` minus `base`, which have `widest` bits at most. As bytes, a whole vector of them is compared with
+    /// one word at a time, which is faster than a counter in memory for each.
+    pub(super) fn of(base: u64, widest: u32, words: &[u64]) -> Self {
+        let mut counts = [0; 1 << WIDEST_MAX];
+        let mut bytes = [u8::MAX; VALUES_MAX];
+        vectorized(
+            #[inline(always)]
+            || {
+                bytes.iter_mut().zip(words).for_each(|(byte, word)| *byte = word.wrapping_sub(base) as u8);
+                let parts = &bytes.as_chunks::<PART>().0[..words.len().div_ceil(PART)];
+                for (count, word) in counts[..1 << widest].iter_mut().zip(0..) {
+                    for part in parts {
+                        *count += u16::from(part.iter().fold(0, |count, byte| count + u8::from(*byte == word)));
+                    }
+                }
+            },
+        );
+        Self(counts)
     }
 
-    /// Returns the number of words that have `length` bits, which must not be 0.
-    pub(super) fn with_length(&self, length: u32) -> usize {
-        self.0[1 << (length - 1)..1 << length].iter().map(|count| usize::from(*count)).sum()
+    /// Returns the number of words that have more than `width` bits.
+    pub(super) fn wider_than(&self, width: u32) -> usize {
+        self.0[1 << width..].iter().map(|count| usize::from(*count)).sum()
     }
 }
 
@@ -97,27 +106,38 @@ impl Window {
         out.extend_from_slice(&[self.width as u8, self.high_width as u8, self.lo as u8]); // all below 64
         out.extend_from_slice(&(self.escapes as u16).to_le_bytes()); // at most VALUES_MAX
         let escape = mask(self.width);
-        let code = |word: u64| word.wrapping_sub(self.lo).min(escape);
-        // One place more than is kept, for the words behind the last escape.
-        with_scratch((self.escapes + 1).min(words.len()), |others| {
-            let mut found = 0;
+        with_scratch(self.escapes, |others| {
+            let mut others_left = others.iter_mut();
             for words in words.chunks(BLOCK) {
                 let mut codes = [0; BLOCK];
-                for (word, slot) in words.iter().zip(&mut codes) {
-                    let word = word.wrapping_sub(base);
-                    // Words below the window wrap to large numbers, and so become escapes too.
-                    *slot = code(word);
-                    // Written in any case, and kept only if it is an escape: there is no branch to mispredict.
-                    others[found] = word;
-                    found += usize::from(*slot == escape);
+                let mut escapes = self.code(base, words, &mut codes);
+                while escapes != 0 {
+                    let word = words[escapes.trailing_zeros() as usize].wrapping_sub(base);
+                    *others_left.next().expect("they were counted") = word - if word < self.lo { 0 } else { escape };
+                    escapes &= escapes - 1;
                 }
                 // A block takes whole bytes, so that the next one continues where it ends.
                 put_bits(0, self.width, &codes[..words.len()], out);
             }
-            let others = &mut others[..found];
-            others.iter_mut().for_each(|word| *word -= if *word < self.lo { 0 } else { escape });
             put_bits(0, self.high_width, others, out);
         });
+    }
+
+    /// Writes the codes of up to a block of `words` minus `base`. Returns a bit for each escape.
+    fn code(self, base: u64, words: &[u64], codes: &mut Block) -> u64 {
+        let (first, escape) = (base.wrapping_add(self.lo), mask(self.width));
+        vectorized(
+            #[inline(always)]
+            move || {
+                let mut escapes = 0;
+                for (at, (word, code)) in words.iter().zip(codes).enumerate() {
+                    // Words below the window wrap to large numbers, and so become escapes too.
+                    *code = word.wrapping_sub(first).min(escape);
+                    escapes |= u64::from(*code == escape) << at;
+                }
+                escapes
+            },
+        )
     }
 }
 
@@ -260,7 +280,7 @@ mod tests {
             let words: Vec<u64> = words.iter().map(|word| word >> shift).collect();
             let widest = words.iter().fold(0, |widest, word| widest.max(bit_length(*word)));
             prop_assume!(widest >= 2);
-            let found = Window::cheapest(&Counts::of(0, &words), words.len(), widest).expect("there are words");
+            let found = Window::cheapest(&Counts::of(0, widest, &words), words.len(), widest).expect("there are words");
             let windows = (1..widest).flat_map(|width| (0..64 - mask(width)).map(move |lo| (width, lo)));
             let least = windows.map(|(width, lo)| bytes_with(width, lo, &words)).min();
             prop_assert_eq!(Some(found.bytes), least);

@@ -184,10 +184,10 @@ pub(super) fn decode_blocks(
             let steps = count.checked_sub(1).ok_or(CodecError::Malformed("differences of no value"))?;
             // Asks for one step more than there are. The value to which it leads is never returned.
             Packed::take(&mut input, steps)?.blocks(count, |block, count| {
+                // In a loop of its own, this does not lengthen the chain of additions that wait for each other.
+                block.iter_mut().for_each(|word| *word = word.wrapping_add(base));
                 for word in block.iter_mut() {
-                    let step = word.wrapping_add(base);
-                    *word = value;
-                    value = value.wrapping_add(step);
+                    value = value.wrapping_add(std::mem::replace(word, value));
                 }
                 each(block, count);
             });

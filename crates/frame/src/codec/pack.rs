@@ -12,6 +12,7 @@ use super::bits::{self, BLOCK, Block, SLACK, bytes_of, mask};
 use super::escapes::{self, Counts, Escaped, Window};
 use super::input::Input;
 use super::{CodecError, VALUES_MAX};
+use crate::cpu::vectorized;
 
 /// Flag in the width byte: patches follow.
 const PATCHED: u8 = 128;
@@ -25,11 +26,8 @@ const ESCAPES_SAVE_ONE_IN: usize = 16;
 const PATCH_HEADER_BYTES: usize = 3;
 /// Bytes of a patch's position.
 const PLACE_BYTES: usize = 2;
-/// Words of a row. A block has as many rows as a row has words.
-const ROW: usize = 8;
 
 const _: () = assert!(VALUES_MAX <= u16::MAX as usize, "a place fits its two bytes");
-const _: () = assert!(ROW * ROW == BLOCK && VALUES_MAX.is_multiple_of(BLOCK), "rows fill blocks");
 
 /// The best way to pack words minus a base.
 #[derive(Clone, Copy, Debug)]
@@ -64,21 +62,16 @@ impl Plan {
         if (2..=escapes::WIDEST_MAX).contains(&widest) && words.len() >= BLOCK {
             return Self::of_narrow(base, widest, words);
         }
-        if widest == 0 {
-            return Self::cheapest(base, widest, words.len(), |_| 0);
-        }
-        // For most columns, the longest word of every eight already shows that patches cannot pay, at a fraction of the
-        // cost of looking at all words. At least as many words exceed a width as there are such longest ones above it.
-        let mut longest = [0; VALUES_MAX / ROW];
-        let longest = longest_of_rows(base, words, &mut longest);
-        let plan = Self::cheapest(base, widest, words.len(), lengths(0, longest));
-        if plan.width == widest { plan } else { Self::cheapest(base, widest, words.len(), lengths(base, words)) }
+        Self::cheapest(base, widest, words.len(), |width| WiderWords::count(base, width, words))
     }
 
     /// Same as [`Plan::within`], for words that are narrow enough to count each value.
     fn of_narrow(base: u64, widest: u32, words: &[u64]) -> Self {
-        let counts = Counts::of(base, words);
-        let plan = Self::cheapest(base, widest, words.len(), |length| counts.with_length(length));
+        let counts = Counts::of(base, widest, words);
+        let plan = Self::cheapest(base, widest, words.len(), |width| WiderWords {
+            count: counts.wider_than(width),
+            rest_width: width,
+        });
         match Window::cheapest(&counts, words.len(), widest) {
             Some(window) if window.bytes <= plan.bytes - plan.bytes.div_ceil(ESCAPES_SAVE_ONE_IN) => {
                 Self { window: Some(window), bytes: window.bytes, ..plan }
@@ -87,18 +80,19 @@ impl Plan {
         }
     }
 
-    /// Finds the width with which `count` words take the fewest bytes. `with_length` returns how many of them have so
-    /// many bits, or a lower bound of that.
-    fn cheapest(base: u64, widest: u32, count: usize, with_length: impl Fn(u32) -> usize) -> Self {
+    /// Finds the width with which `count` words take the fewest bytes. Asks `wider_than` only for widths that may win,
+    /// which are one or two in most columns: a narrower width never has fewer patches.
+    fn cheapest(base: u64, widest: u32, count: usize, wider_than: impl Fn(u32) -> WiderWords) -> Self {
         let bytes = 1 + bytes_of(count, widest);
         let mut best = Self { base, width: widest, widest, patches: 0, window: None, bytes };
-        let mut patches = 0;
+        let mut wider = WiderWords { count: 0, rest_width: widest };
         for width in (0..widest).rev() {
-            patches += with_length(width + 1);
-            let high = patches * PLACE_BYTES + bytes_of(patches, widest - width);
-            let bytes = 1 + bytes_of(count, width) + PATCH_HEADER_BYTES + high;
+            if wider.rest_width > width && patched_bytes(count, (width, widest), wider.count) < best.bytes {
+                wider = wider_than(width);
+            }
+            let bytes = patched_bytes(count, (width, widest), wider.count);
             if bytes < best.bytes {
-                best = Self { width, patches, bytes, ..best };
+                best = Self { width, patches: wider.count, bytes, ..best };
             }
         }
         best
@@ -141,30 +135,31 @@ impl Plan {
     }
 }
 
-/// Returns one word for every eight words minus `base`, as long as the longest of them. Words that do not fill a block
-/// are left out.
-fn longest_of_rows<'a>(base: u64, words: &[u64], longest: &'a mut [u64; VALUES_MAX / ROW]) -> &'a [u64] {
-    let blocks = words.as_chunks::<BLOCK>().0;
-    for (longest, block) in longest.as_chunks_mut::<ROW>().0.iter_mut().zip(blocks) {
-        for row in block.as_chunks::<ROW>().0 {
-            longest.iter_mut().zip(row).for_each(|(longest, word)| *longest |= word.wrapping_sub(base));
-        }
-    }
-    &longest[..blocks.len() * ROW]
+/// Returns the bytes of `count` words of `width` bits, of which `patches` have up to `widest`.
+fn patched_bytes(count: usize, (width, widest): (u32, u32), patches: usize) -> usize {
+    1 + bytes_of(count, width) + PATCH_HEADER_BYTES + patches * PLACE_BYTES + bytes_of(patches, widest - width)
 }
 
-/// Counts `words` minus `base` by their number of bits. The function returned looks up one of these counts.
-fn lengths(base: u64, words: &[u64]) -> impl Fn(u32) -> usize {
-    // Four lists, because neighbours often have the same length and would wait for the same counter.
-    let mut lists = [[0_u16; 65]; 4];
-    let (fours, rest) = words.as_chunks::<4>();
-    for four in fours {
-        for (list, word) in lists.iter_mut().zip(four) {
-            list[bit_length(word.wrapping_sub(base)) as usize] += 1;
-        }
+/// The words that need more than some number of bits.
+struct WiderWords {
+    count: usize,
+    /// Bits that are enough for all other words.
+    rest_width: u32,
+}
+
+impl WiderWords {
+    fn count(base: u64, width: u32, words: &[u64]) -> Self {
+        let (count, rest) = vectorized(
+            #[inline(always)]
+            || {
+                words.iter().map(|word| word.wrapping_sub(base)).fold((0, 0), |(count, rest), word| {
+                    let is_wider = word >> width != 0;
+                    (count + usize::from(is_wider), rest | if is_wider { 0 } else { word })
+                })
+            },
+        );
+        Self { count, rest_width: bit_length(rest) }
     }
-    rest.iter().for_each(|word| lists[0][bit_length(word.wrapping_sub(base)) as usize] += 1);
-    move |length| lists.iter().map(|list| usize::from(list[length as usize])).sum()
 }
 
 /// Returns the bytes that a factor takes in front of the words.
