@@ -11,7 +11,7 @@ use crate::Engine;
 use crate::block::{BlockScan, BlockWriter, Precision};
 use crate::error::StoreError;
 use crate::flush::blocks::write_series;
-use crate::index::series_list::SeriesPositions;
+use crate::index::series_list::{PositionCursor, SeriesPositions};
 use crate::manifest::{BlockRecord, Manifest, SeriesState};
 use crate::new_files::NewFiles;
 use crate::read::after_cutoff;
@@ -34,7 +34,7 @@ pub(super) struct CompactionJob {
 
 /// Finds the measurements of the series that exist as of the manifest.
 pub(super) struct MeasurementLookup<'j> {
-    hot: &'j SeriesPositions,
+    hot: PositionCursor<'j>,
     state: Option<&'j SeriesState>,
     files: KeyReader<'j>,
 }
@@ -125,7 +125,8 @@ impl CompactionJob {
         let mut scans = scans.collect::<Result<Vec<_>, _>>()?;
         let has_deletes = self.tombstones.iter().any(|one| self.inputs.iter().any(|input| one.concerns(&input.record)));
         let files = KeyReader::new(&self.store.series_files);
-        let mut measurements = MeasurementLookup { hot: &self.hot_series, state: manifest.series.as_ref(), files };
+        let mut measurements =
+            MeasurementLookup { hot: self.hot_series.cursor(), state: manifest.series.as_ref(), files };
         let mut has_rows = false;
         while let Some(number) = scans.iter().filter_map(BlockScan::series).min() {
             if let Some((measurement, types)) = measurements.of(number)?.and_then(|m| Some((m, self.types.get(&m)?))) {

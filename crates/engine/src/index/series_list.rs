@@ -16,7 +16,7 @@ use crate::memtable::MemtableRows;
 /// below it.
 const GONE: SeriesNumber = SeriesNumber(u32::MAX);
 /// Neighbouring numbers that share an entry of the map of positions. Frames mostly name series in order.
-const GROUP_SERIES: u32 = 16;
+const GROUP_SERIES: u32 = 32;
 
 /// Finds the position and the measurement of a series number.
 #[derive(Clone, Debug, Default)]
@@ -31,8 +31,7 @@ impl SeriesPositions {
     /// Returns the position of a series and the number of its measurement, unless it is cold or gone.
     #[inline]
     pub(crate) fn find(&self, number: SeriesNumber) -> Option<(usize, SeriesNumber)> {
-        let position = self.get(number)?;
-        Some((position, self.measurement(position)?))
+        self.cursor().find(number)
     }
 
     /// Returns the number of the measurement at a position, unless the series is gone.
@@ -41,21 +40,40 @@ impl SeriesPositions {
         Some(self.measurements[position]).filter(|measurement| *measurement != GONE)
     }
 
-    /// Returns the position of each series, also of one that is gone. Neighbours share one look-up.
+    /// Returns the position of each series, also of one that is gone.
     pub(crate) fn get_all(&self, numbers: impl Iterator<Item = SeriesNumber>) -> impl Iterator<Item = Option<usize>> {
-        let mut last = (u32::MAX, None);
-        numbers.map(move |SeriesNumber(number)| {
-            let group = number / GROUP_SERIES;
-            if last.0 != group {
-                last = (group, self.groups.get(&group));
-            }
-            (last.1?[(number % GROUP_SERIES) as usize] as usize).checked_sub(1)
-        })
+        let mut cursor = self.cursor();
+        numbers.map(move |number| cursor.get(number))
+    }
+
+    /// Returns a cursor for series that mostly come in order.
+    pub(crate) fn cursor(&self) -> PositionCursor<'_> {
+        PositionCursor { positions: self, group: u32::MAX, of_group: None }
+    }
+}
+
+/// Finds the positions of series. Neighbours share one look-up.
+pub(crate) struct PositionCursor<'p> {
+    positions: &'p SeriesPositions,
+    group: u32,
+    of_group: Option<&'p [u32; GROUP_SERIES as usize]>,
+}
+
+impl PositionCursor<'_> {
+    /// Like [`SeriesPositions::find`].
+    #[inline]
+    pub(crate) fn find(&mut self, number: SeriesNumber) -> Option<(usize, SeriesNumber)> {
+        let position = self.get(number)?;
+        Some((position, self.positions.measurement(position)?))
     }
 
     #[inline]
-    fn get(&self, number: SeriesNumber) -> Option<usize> {
-        (self.groups.get(&(number.0 / GROUP_SERIES))?[(number.0 % GROUP_SERIES) as usize] as usize).checked_sub(1)
+    fn get(&mut self, SeriesNumber(number): SeriesNumber) -> Option<usize> {
+        if self.group != number / GROUP_SERIES {
+            self.group = number / GROUP_SERIES;
+            self.of_group = self.positions.groups.get(&self.group);
+        }
+        (self.of_group?[(number % GROUP_SERIES) as usize] as usize).checked_sub(1)
     }
 }
 
@@ -99,7 +117,7 @@ impl SeriesList {
     /// Returns the position of a series, which must be in the list.
     #[inline]
     pub(crate) fn position(&self, number: SeriesNumber) -> usize {
-        self.positions.get(number).expect("the index has only series of the list")
+        self.positions.cursor().get(number).expect("the index has only series of the list")
     }
 
     /// Returns a function that gives the value of a tag of a series, which must be in the list.

@@ -77,8 +77,7 @@ impl Engine {
         for (id, db) in self.databases.iter_mut().filter(|(_, db)| !db.memtable_series.is_empty()) {
             let mut numbers = std::mem::take(&mut db.memtable_series);
             numbers.sort(); // stable, because series that were filled in order are sorted in no time
-            let mut series: Vec<FrozenSeries> =
-                numbers.into_iter().map(|number| take_rows(&mut self.series, number)).collect();
+            let mut series = take_rows(&mut self.series, &numbers);
             if Mutant::LoseFlushTail.is_planted() {
                 series.pop();
             }
@@ -125,9 +124,13 @@ impl Engine {
     }
 }
 
-fn take_rows(list: &mut SeriesList, number: SeriesNumber) -> FrozenSeries {
-    let (position, measurement) = list.positions.find(number).expect("a series with rows in the memtable is hot");
-    FrozenSeries { measurement, number, rows: list.rows[position].take() }
+fn take_rows(list: &mut SeriesList, numbers: &[SeriesNumber]) -> Vec<FrozenSeries> {
+    let mut positions = list.positions.cursor();
+    let series = numbers.iter().map(|number| {
+        let (position, measurement) = positions.find(*number).expect("a series with rows in the memtable is hot");
+        FrozenSeries { measurement, number: *number, rows: list.rows[position].take() }
+    });
+    series.collect()
 }
 
 impl FrozenMemtable {
