@@ -19,6 +19,7 @@ use meridian_types::{SeriesKey, SeriesNumber};
 use roaring::RoaringBitmap;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub(crate) use self::pages::PageAccess;
 use self::pages::{PageLocation, PagedFile, TableCursor, TablePage};
 use crate::block::hash_file;
 use crate::error::StoreError;
@@ -45,11 +46,12 @@ impl SeriesFile {
     /// Reads the footer and the roots. `path` is for errors.
     pub(crate) fn open(file: Arc<dyn File>, path: PathBuf, record: &SeriesTableRecord) -> Result<Self, StoreError> {
         let pages = PagedFile { file, path, number: record.file, bytes: record.bytes };
-        let footer = pages
-            .read(PageLocation { offset: record.bytes.saturating_sub(FOOTER_BYTES.into()), bytes: FOOTER_BYTES })?;
+        let footer = PageLocation { offset: record.bytes.saturating_sub(FOOTER_BYTES.into()), bytes: FOOTER_BYTES };
+        let footer = pages.read(footer, &mut PageAccess::Disk)?;
         let mut footer = &footer[..];
-        let [keys, hashes, postings] =
-            [(); 3].map(|()| pages.page(PageLocation::take(&mut footer).ok_or_else(|| pages.malformed())?));
+        let [keys, hashes, postings] = [(); 3].map(|()| {
+            pages.page(PageLocation::take(&mut footer).ok_or_else(|| pages.malformed())?, &mut PageAccess::Disk)
+        });
         let series = footer.get_u32_le();
         let last = SeriesNumber(footer.get_u32_le());
         if last < record.first {
@@ -114,7 +116,12 @@ pub(crate) struct KeyReader<'f> {
 
 impl<'f> KeyReader<'f> {
     pub(crate) fn new(files: &'f [Arc<SeriesFile>]) -> Self {
-        Self { files, cursors: files.iter().map(|file| TableCursor::new(&file.pages, &file.keys)).collect() }
+        Self::with_access(files, PageAccess::Disk)
+    }
+
+    pub(crate) fn with_access(files: &'f [Arc<SeriesFile>], access: PageAccess) -> Self {
+        let cursors = files.iter().map(|file| TableCursor::new(&file.pages, &file.keys).with_access(access));
+        Self { files, cursors: cursors.collect() }
     }
 
     /// Returns the number of the measurement of a series, and its key.

@@ -58,7 +58,9 @@ impl<'a> ShardReader<'a> {
     /// Returns the position in the log that the shard's result covers, and the parts of the result.
     pub(super) async fn rows(&self, group: Group<Shard>) -> Result<(ViewPosition, Vec<ShardScan>), Failure> {
         let _under_way = self.node.metrics.scans.begin(self.node.env.clock.now());
-        let Some((position, views)) = try_views(&group, self.database, self.plan).transpose()? else {
+        let opened = try_views(&group, self.database, self.plan).transpose()?;
+        let Some((position, views)) = opened.and_then(|(position, views)| Some((position, self.load_inline(views)?)))
+        else {
             return Box::pin(self.read_in_turns(group, None)).await;
         };
         // Most shards have none of the series that a short query asks for.
@@ -67,7 +69,7 @@ impl<'a> ShardReader<'a> {
         }
         check_time(self.node, self.deadline)?;
         let mut run = self.plan.run(views);
-        if !self.read_inline(&mut run) {
+        if self.inline(|values| run.read_inline(values)).is_none() {
             return Box::pin(self.read_in_turns(group, Some((position, run)))).await;
         }
         let mut memory = SliceMemory::new(&self.node.scan_memory, self.shards);
@@ -90,15 +92,24 @@ impl<'a> ShardReader<'a> {
         run(&*self.node.env.work, Class::Scan, move || list(&group.machine().read())).await
     }
 
-    /// Returns false if the read is too long, needs the disk, or fails. A read in turns then finds out which it is.
-    fn read_inline(&self, run: &mut ScanRun) -> bool {
+    /// Returns the views with their cold series, unless loading these takes a thread.
+    fn load_inline(&self, mut views: Vec<View>) -> Option<Vec<View>> {
+        for view in views.iter_mut().filter(|view| view.has_cold_series()) {
+            self.inline(|values| view.load_cold_inline(values))?;
+        }
+        Some(views)
+    }
+
+    /// Lets `read` spend values of the budget. Returns `None` if it is too long, needs the disk, or fails. A read in
+    /// turns then finds out which it is.
+    fn inline(&self, read: impl FnOnce(&mut u64) -> Option<()>) -> Option<()> {
         if !self.node.env.work.allows_inline() {
-            return false;
+            return None;
         }
         let mut values = self.inline_values.load(Ordering::Relaxed);
-        let read = run.read_inline(&mut values);
+        let outcome = read(&mut values);
         self.inline_values.store(values, Ordering::Relaxed);
-        read.is_some()
+        outcome
     }
 
     async fn read_in_turns(

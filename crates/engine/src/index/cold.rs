@@ -17,7 +17,7 @@ use crate::index::postings::listed_values;
 use crate::index::series_list::ViewedSeries;
 use crate::index::series_set::SeriesSet;
 use crate::memtable::MemtableRows;
-use crate::series_file::{KeyReader, SeriesFile};
+use crate::series_file::{KeyReader, PageAccess, SeriesFile};
 
 /// Series that one step of a listing, a count or a hash takes.
 pub(crate) const BATCH_SERIES: usize = if cfg!(test) { 2 } else { 1_024 };
@@ -77,11 +77,7 @@ impl ColdSeries {
         &self,
         narrow: impl FnOnce(RoaringBitmap) -> Result<RoaringBitmap, StoreError>,
     ) -> Result<RoaringBitmap, StoreError> {
-        let mut series = RoaringBitmap::new();
-        for file in self.files.iter().filter(|file| file.has_any(&self.cold)) {
-            series |= self.look_up(file)?;
-        }
-        let mut series = narrow(series & &*self.cold)?;
+        let mut series = narrow(self.listed(PageAccess::Disk)?)?;
         for matcher in self.matchers.iter().filter(|matcher| listed_values(matcher).is_none()) {
             let mut sought = RoaringBitmap::new();
             for file in self.files.iter().filter(|file| file.has_any(&series)) {
@@ -94,7 +90,22 @@ impl ColdSeries {
 
     /// Reads the keys of series.
     pub(crate) fn read(&self, numbers: impl Iterator<Item = u32>) -> Result<Vec<ViewedSeries>, StoreError> {
-        let mut reader = KeyReader::new(&self.files);
+        self.read_by(PageAccess::Disk, numbers)
+    }
+
+    /// Finds and reads the series without waiting for the disk, and subtracts each value, file and series from a budget
+    /// of `lookups`. Returns `None` if that is too small, a matcher has a pattern, or the page cache lacks good bytes.
+    pub(crate) fn read_inline(&self, lookups: &mut u64) -> Option<Vec<ViewedSeries>> {
+        let values: usize = self.matchers.iter().map(|one| listed_values(one).map(<[_]>::len)).sum::<Option<_>>()?;
+        *lookups = lookups.checked_sub((values.max(1) * self.files.len()) as u64)?;
+        // A short list may reach into a second page.
+        let numbers = self.listed(PageAccess::Cache(2 * values.max(1))).ok()?;
+        *lookups = lookups.checked_sub(numbers.len())?;
+        self.read_by(PageAccess::Cache(2 * numbers.len() as usize), numbers.into_iter()).ok()
+    }
+
+    fn read_by(&self, access: PageAccess, numbers: impl Iterator<Item = u32>) -> Result<Vec<ViewedSeries>, StoreError> {
+        let mut reader = KeyReader::with_access(&self.files, access);
         let mut keys = KeyPages::default();
         let mut packed = Vec::new();
         for number in numbers.map(SeriesNumber) {
@@ -128,19 +139,29 @@ impl ColdSeries {
         self.files.iter().all(|file| used.iter().any(|used| Arc::ptr_eq(used, file)))
     }
 
-    /// Returns the series of a file that fulfil those matchers whose values can be looked up.
-    fn look_up(&self, file: &SeriesFile) -> Result<RoaringBitmap, StoreError> {
+    /// Returns the series that fulfil those matchers whose values can be looked up.
+    fn listed(&self, access: PageAccess) -> Result<RoaringBitmap, StoreError> {
+        let mut series = RoaringBitmap::new();
+        for file in self.files.iter().filter(|file| file.has_any(&self.cold)) {
+            series |= self.look_up(file, access)?;
+        }
+        Ok(series & &*self.cold)
+    }
+
+    /// Does the same for all series of one file.
+    fn look_up(&self, file: &SeriesFile, access: PageAccess) -> Result<RoaringBitmap, StoreError> {
         let mut included: Option<RoaringBitmap> = None;
         let mut excluded = RoaringBitmap::new();
         for (matcher, values) in self.matchers.iter().filter_map(|matcher| Some((matcher, listed_values(matcher)?))) {
-            let series = file.with_values(self.measurement.number, matcher.tag(), values)?;
+            let series = file.with_values(self.measurement.number, matcher.tag(), values, access)?;
             match &mut included {
                 _ if matcher.matches_value("") => excluded |= series,
                 Some(included) => *included &= series,
                 None => included = Some(series),
             }
         }
-        Ok(included.map_or_else(|| file.with_values(self.measurement.number, "", &[String::new()]), Ok)? - excluded)
+        let all = || file.with_values(self.measurement.number, "", &[String::new()], access);
+        Ok(included.map_or_else(all, Ok)? - excluded)
     }
 
     /// Returns series of a file that a pattern answers otherwise than one without the tag: at least all such

@@ -53,13 +53,12 @@ pub struct View {
 }
 
 impl Engine {
-    /// True if [`Engine::view`] looks at no more than this many series and tag values, and has no cold ones to load.
-    /// Finds out without looking at them.
+    /// True if [`Engine::view`] looks at no more than this many series and tag values. Finds out without looking at
+    /// them.
     pub fn is_view_at_most(&self, looks: usize, database: DatabaseId, plan: &Plan) -> bool {
         self.plan_scopes(database, plan).all(|scope| {
             let mut hot = scope.measurement.hot.iter();
-            !self.has_cold_rows(scope.measurement, plan.range)
-                && hot.all(|hot| hot.postings.takes_at_most(looks, &scope.matchers, &self.series.tag_values()))
+            hot.all(|hot| hot.postings.takes_at_most(looks, &scope.matchers, &self.series.tag_values()))
         })
     }
 
@@ -117,19 +116,40 @@ impl View {
         self.series.is_empty() && self.cold.is_none()
     }
 
+    /// True if series are yet to be loaded from files.
+    pub fn has_cold_series(&self) -> bool {
+        self.cold.is_some()
+    }
+
     /// Reads the keys of the series that are not in memory. This waits for the disk, and needs no engine.
     pub fn load_cold(&mut self) -> Result<(), StoreError> {
-        let Some(((cold, plan), range)) = self.cold.as_deref().zip(self.range) else { return Ok(()) };
+        let Some(((cold, _), range)) = self.cold.as_deref().zip(self.range) else { return Ok(()) };
         let mut loaded = Vec::new();
         for cold in cold {
             let numbers = cold.numbers(|all| self.sources.with_rows_in_blocks(all, range, Precision::Superset))?;
             loaded.append(&mut cold.read(numbers.into_iter())?);
         }
-        loaded.retain(|one| plan.as_ref().is_none_or(|plan| plan.may_hold(&one.identity().key_for(plan))));
-        self.series.append(&mut loaded);
-        self.series.sort_by_key(|series| series.number);
-        self.cold = None;
+        self.add_loaded(loaded);
         Ok(())
+    }
+
+    /// Like [`View::load_cold`], without waiting for the disk. Subtracts the cost from a budget of `values`, as
+    /// [`View::read_inline`] does. After `None`, the view is unchanged.
+    pub fn load_cold_inline(&mut self, values: &mut u64) -> Option<()> {
+        let Some((cold, _)) = self.cold.as_deref() else { return Some(()) };
+        let mut lookups = *values / LOOKUP_ROWS;
+        let loaded: Option<Vec<_>> = cold.iter().map(|cold| cold.read_inline(&mut lookups)).collect();
+        *values = lookups * LOOKUP_ROWS;
+        self.add_loaded(loaded?.into_iter().flatten());
+        Some(())
+    }
+
+    fn add_loaded(&mut self, loaded: impl IntoIterator<Item = ViewedSeries>) {
+        let cold = self.cold.take();
+        let plan = cold.as_ref().and_then(|cold| cold.1.as_ref());
+        let may_hold = |one: &ViewedSeries| plan.is_none_or(|plan| plan.may_hold(&one.identity().key_for(plan)));
+        self.series.extend(loaded.into_iter().filter(may_hold));
+        self.series.sort_by_key(|series| series.number);
     }
 
     /// True if the engine still uses all files of the view.

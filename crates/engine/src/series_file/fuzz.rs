@@ -22,7 +22,7 @@ pub fn read_any(pages: &[u8]) -> usize {
     let Ok(file) = SeriesFile::open(Arc::new(MemoryFile(bytes.into())), "memory".into(), &record) else { return 0 };
     let outcomes = [
         file.with_hash(0).is_ok(),
-        file.with_values(record.first, "", &[String::new()]).is_ok(),
+        file.with_values(record.first, "", &[String::new()], super::PageAccess::Disk).is_ok(),
         file.scan_values((record.first, ""), u64::MAX, |_| true, |_| {}).is_ok(),
         KeyReader::new(&[Arc::new(file)]).read(record.first).is_ok(),
     ];

@@ -33,6 +33,22 @@ impl PageLocation {
     }
 }
 
+/// The place from which a reader may take pages that are not in memory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PageAccess {
+    Disk,
+    /// Only the page cache, and only so many more. Other reads fail with `WouldBlock`.
+    Cache(usize),
+}
+
+impl PageAccess {
+    fn read(&mut self, file: &dyn File, page: &mut [u8], offset: u64) -> io::Result<()> {
+        let Self::Cache(left) = self else { return file.read_exact_at(page, offset) };
+        *left = left.checked_sub(1).filter(|_| file.read_cached(page, offset)).ok_or(io::ErrorKind::WouldBlock)?;
+        Ok(())
+    }
+}
+
 /// An open file of pages.
 #[derive(Debug)]
 pub(super) struct PagedFile {
@@ -46,28 +62,34 @@ pub(super) struct PagedFile {
 
 impl PagedFile {
     /// Reads a part, and returns it without its checksum.
-    pub(super) fn read(&self, PageLocation { offset, bytes }: PageLocation) -> Result<Vec<u8>, StoreError> {
+    pub(super) fn read(&self, location: PageLocation, access: &mut PageAccess) -> Result<Vec<u8>, StoreError> {
+        let PageLocation { offset, bytes } = location;
         if offset.checked_add(bytes.into()).is_none_or(|end| end > self.bytes) {
             return Err(self.damaged("a page reaches beyond its end"));
         }
         let mut part = vec![0; bytes as usize];
-        self.file.read_exact_at(&mut part, offset).map_err(|error| self.failed(&error))?;
+        access.read(&*self.file, &mut part, offset).map_err(|error| self.failed(&error))?;
         let content = verify_part(self.number, offset, &part).map(<[u8]>::len);
         part.truncate(content.ok_or_else(|| self.damaged(&format!("the page at byte {offset} has another checksum")))?);
         Ok(part)
     }
 
-    pub(super) fn page(&self, location: PageLocation) -> Result<Arc<TablePage>, StoreError> {
-        TablePage::decode(self.read(location)?).map(Arc::new).ok_or_else(|| self.malformed())
+    pub(super) fn page(&self, location: PageLocation, access: &mut PageAccess) -> Result<Arc<TablePage>, StoreError> {
+        TablePage::decode(self.read(location, access)?).map(Arc::new).ok_or_else(|| self.malformed())
     }
 
-    fn child(&self, parent: &TablePage, position: usize) -> Result<Arc<TablePage>, StoreError> {
+    fn child(
+        &self,
+        parent: &TablePage,
+        position: usize,
+        access: &mut PageAccess,
+    ) -> Result<Arc<TablePage>, StoreError> {
         let cached = parent.children.get(position);
         if let Some(child) = cached.and_then(OnceLock::get) {
             return Ok(Arc::clone(child));
         }
         let (last_key, mut location) = parent.entry(position).ok_or_else(|| self.malformed())?;
-        let child = self.page(PageLocation::take(&mut location).ok_or_else(|| self.malformed())?)?;
+        let child = self.page(PageLocation::take(&mut location).ok_or_else(|| self.malformed())?, access)?;
         if child.level != parent.level - 1 || child.last_key() != Some(last_key) {
             return Err(self.malformed());
         }
@@ -142,11 +164,16 @@ pub(super) struct TableCursor<'f> {
     root: &'f Arc<TablePage>,
     /// `None` before the first seek, and at the end.
     leaf: Option<(Arc<TablePage>, usize)>,
+    access: PageAccess,
 }
 
 impl<'f> TableCursor<'f> {
     pub(super) fn new(file: &'f PagedFile, root: &'f Arc<TablePage>) -> Self {
-        Self { file, root, leaf: None }
+        Self { file, root, leaf: None, access: PageAccess::Disk }
+    }
+
+    pub(super) fn with_access(self, access: PageAccess) -> Self {
+        Self { access, ..self }
     }
 
     /// Goes to the first entry from `key` on.
@@ -158,7 +185,7 @@ impl<'f> TableCursor<'f> {
                 self.leaf = Some((page, position));
                 break;
             }
-            page = self.file.child(&page, position)?;
+            page = self.file.child(&page, position, &mut self.access)?;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use meridian_types::SeriesNumber;
 use roaring::RoaringBitmap;
 
-use super::pages::{PageLocation, TableBuilder, TableCursor, put_varint, put_with_length};
+use super::pages::{PageAccess, PageLocation, TableBuilder, TableCursor, put_varint, put_with_length};
 use super::{SeriesFile, split_number};
 use crate::error::StoreError;
 
@@ -20,8 +20,9 @@ impl SeriesFile {
         measurement: SeriesNumber,
         tag: &str,
         values: &[String],
+        access: PageAccess,
     ) -> Result<RoaringBitmap, StoreError> {
-        let mut cursor = TableCursor::new(&self.pages, &self.postings);
+        let mut cursor = TableCursor::new(&self.pages, &self.postings).with_access(access);
         let mut series = RoaringBitmap::new();
         let mut term = Vec::new();
         for value in values {

@@ -61,7 +61,7 @@ proptest! {
                 let hash = key_hash(SEED, CPU, key(number).as_bytes());
                 prop_assert_eq!(file.with_hash(hash).unwrap(), [SeriesNumber(number)]);
             }
-            let in_rack = file.with_values(CPU, "rack", &["r".into(), "r1".into()]).unwrap();
+            let in_rack = file.with_values(CPU, "rack", &["r".into(), "r1".into()], PageAccess::Disk).unwrap();
             prop_assert!(in_rack.iter().eq(file.numbers().filter(|number| number / 2 % 3 == 1)));
         }
     }

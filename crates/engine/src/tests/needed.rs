@@ -42,7 +42,9 @@ pub(super) fn check(engine: &Engine, database: DatabaseId) {
         let of_needed = execute(plan, rows, &needed).expect("small");
         assert_eq!(of_all, of_needed.collect::<Vec<_>>(), "{plan:?}");
 
-        let (view, needed, mut budget) = (engine.view(database, plan), NeededRange::of(plan), u64::MAX);
+        let (mut view, needed, mut budget) = (engine.view(database, plan), NeededRange::of(plan), u64::MAX);
+        assert_eq!(view.load_cold_inline(&mut 0).is_none(), view.has_cold_series(), "each lookup has a cost");
+        assert_eq!(view.load_cold_inline(&mut budget).is_none(), view.has_cold_series());
         assert_eq!(view.read_inline(&needed, &mut 0).is_some(), view.is_empty(), "each series has a cost");
         let Some(rows) = view.read_inline(&needed, &mut budget) else {
             // The simulated disk keeps few files open, and an inline read opens none.
