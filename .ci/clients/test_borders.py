@@ -47,6 +47,8 @@ class FlushingCluster(Cluster):
 
 
 class Borders(unittest.TestCase):
+    DATABASE_FLAGS = ()
+
     @classmethod
     def setUpClass(cls):
         cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
@@ -78,7 +80,7 @@ class Borders(unittest.TestCase):
     @classmethod
     def create(cls, db, lines=""):
         for cluster in cls.clusters:
-            cluster.meridian("db", "create", db, "--future", "6000w")
+            cluster.meridian("db", "create", db, "--future", "6000w", *cls.DATABASE_FLAGS)
             if lines:
                 write(f"http://{cluster.http}", db, lines)
 
@@ -193,6 +195,27 @@ class Borders(unittest.TestCase):
             ]
             for text in explanations:
                 self.assertEqual(set(re.findall(r"(\d+) shards", text)), {str(shards)}, text)
+
+
+class ShardedByHost(Borders):
+    """The same, while queries that name their hosts ask only the shards of these."""
+
+    DATABASE_FLAGS = ("--shard-by", "host")
+
+    def test_a_query_of_one_host_asks_the_shards_of_its_measurement_and_its_metric(self):
+        start, end = BORDERS[0] + 10, BORDERS[0] + 50
+        rows = f'from(bucket: "random") |> range(start: {start}, stop: {end})'
+        times = f"time >= {start}s AND time < {end}s"
+        for operator, expected in ("=", {"1", "2"}), ("!=", {"5"}):
+            condition = f'r._measurement == "cpu" and r.host {operator.ljust(2, "=")} "a"'
+            explanations = [
+                influxql(self.resized, f"SELECT busy FROM cpu WHERE host {operator} 'a' AND {times}", explain="1"),
+                flux(self.resized, f"{rows} |> filter(fn: (r) => {condition})", explain="1"),
+                promql(self.resized, f'max_over_time(level{{host{operator}"h1"}}[30s])', time=end, explain="1"),
+            ]
+            for text in explanations:
+                asked = set(re.findall(r"(\d+) shard", text))
+                self.assertTrue(asked and asked <= expected, text)
 
 
 def write(server, db, lines, precision="s"):

@@ -47,7 +47,11 @@ pub(crate) async fn play(bed: &Testbed) -> Checked {
     let (nodes, shards) = (bed.pick(&[3, 4]), bed.pick(&[1, 2, 2, 3]));
     let plan = ClusterPlan { nodes, replication: 3, shards, version: ClusterVersion::NEWEST, adjust_storage };
     let cluster = TestCluster::start(bed, "combined", plan).await?;
-    cluster.create_database(v1::CreateDatabaseRequest { name: DATABASE.into(), ..Default::default() }).await?;
+    // Queries of one app then ask only its shards.
+    let shard_by = Vec::from_iter(bed.rng.chance(0.3).then(|| "app".into()));
+    cluster
+        .create_database(v1::CreateDatabaseRequest { name: DATABASE.into(), shard_by, ..Default::default() })
+        .await?;
     let clients = ResizeClients::new(&cluster);
     let load = FeedLoad::new(&clients);
     let run = CombinedRun {

@@ -12,8 +12,10 @@ mod distinct_names; // counts of names in bounded memory
 mod listing; // lists of tags, values and series
 mod merged; // merge of the batches of all nodes
 mod select; // queries as messages
+mod shard_pruning; // the shards that a query asks
 mod text; // queries as text, in a language
 
+use std::borrow::Borrow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +26,7 @@ use futures::{FutureExt, StreamExt};
 use meridian_client::{Database, Map, Scan};
 use meridian_env::{Class, Env, deadline, run};
 use meridian_language::QueryHandle;
+use meridian_query::Plan;
 use meridian_types::{Access, Code, Failure, Kind, TimeRange};
 use tracing::{Instrument, Span};
 
@@ -34,6 +37,7 @@ use crate::state::{RouterState, database_in};
 use admission::QueryTicket;
 use answer_channel::{AnswerSender, answer_channel};
 use checked_map::CheckedMap;
+use shard_pruning::shards_to_ask;
 
 pub(crate) use admission::{QueryAdmission, QuerySummary};
 pub(crate) use answer_channel::AnswerStream;
@@ -232,9 +236,15 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         Ok(database)
     }
 
-    /// Starts the scans of an encoded plan of either kind, on all shards that its range touches.
-    async fn scan(&mut self, database: &Database, range: TimeRange, plan: Vec<u8>) -> Result<Vec<Scan>, Failure> {
-        let shards = database.shards_in(range);
+    /// Starts the scans of an encoded plan of either kind, on the shards that may have rows of its sources.
+    async fn scan(
+        &mut self,
+        database: &Database,
+        sources: &[impl Borrow<Plan>],
+        range: TimeRange,
+        plan: Vec<u8>,
+    ) -> Result<Vec<Scan>, Failure> {
+        let shards = shards_to_ask(database, sources, range);
         if shards.is_empty() {
             return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
         }

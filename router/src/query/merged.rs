@@ -97,7 +97,7 @@ impl MergedSteps {
         let version = driver.map.map().cluster_version();
         let is_quick = query.sources.len() <= INLINE_SOURCES_MAX;
         let (plan, bytes) = compute(&driver.router.env, is_quick, move || encoded_plan(query, version)).await?;
-        let scans = driver.scan(database, plan.grid.range(), bytes).await?;
+        let scans = driver.scan(database, &plan.sources, plan.grid.range(), bytes).await?;
         let merge = Arc::new(Mutex::new(StepMerge::new(Arc::clone(&plan), scans.len())));
         Ok(Self { plan, scans, merge, bytes_received: 0, handle: driver.handle.clone() })
     }

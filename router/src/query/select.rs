@@ -58,7 +58,7 @@ impl Query for v1::Select {
             QueriedRows::Steps(Box::new(StepRows::new(merged, self)))
         } else {
             let empty = self.with_empty.then(|| EmptyWindows::new(&plan)).transpose()?;
-            let scans = driver.scan(&database, plan.range, plan.encode()).await?;
+            let scans = driver.scan(&database, &[&*plan], plan.range, plan.encode()).await?;
             QueriedRows::Windows(Box::new(MergedRows::new(Arc::clone(&plan), scans)), empty)
         };
         driver.check_map().await?;

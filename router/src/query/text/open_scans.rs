@@ -138,7 +138,7 @@ impl OpenScan {
         if map.cluster_version() < ClusterVersion::V0_3 {
             plan.downgrade();
         }
-        let scans = driver.scan(&database, plan.range, plan.encode()).await?;
+        let scans = driver.scan(&database, &[&plan], plan.range, plan.encode()).await?;
         let shards = scans.iter().map(|scan| scan.witnesses.len()).sum();
         Ok(Self { leaf, merged: MergedRows::new(Arc::new(plan), scans), shards, rows: 0, took: Duration::ZERO })
     }
