@@ -18,8 +18,8 @@ use crate::shard::Shard;
 const POLL_EVERY: Duration = Duration::from_secs(2);
 /// Longest wait for one answer.
 const STEP_MAX: Duration = Duration::from_secs(5);
-/// Longest wait for all hashes. A replica reads all of its rows for one.
-const HASH_MAX: Duration = Duration::from_secs(3_600);
+/// Longest wait for a replica that has not reached the entry.
+const CATCH_UP_MAX: Duration = Duration::from_secs(3_600);
 
 /// Compares each shard once in `every`, one after the other, for as long as it is polled.
 pub(crate) async fn run(node: Node, every: Duration) {
@@ -33,7 +33,7 @@ pub(crate) async fn run(node: Node, every: Duration) {
             // The time is random, so that shards which got their leaders together are not all hashed together.
             let next = || node.env.clock.now() + every.mul_f64(node.env.rng.u64() as f64 / u64::MAX as f64 / 2.0 + 0.5);
             if *due.entry(shard).or_insert_with(next) <= node.env.clock.now() {
-                compare(&node, shard, &group).await;
+                compare(&node, shard, &group, every).await;
                 due.insert(shard, next());
             }
         }
@@ -44,13 +44,26 @@ pub(crate) async fn run(node: Node, every: Duration) {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum ReplicaHash {
     Known(u64),
+    /// The replica has not reached the entry.
+    Behind,
     /// The replica is still computing it.
-    Awaited,
+    Computing,
     /// There will be none: the node is away, or the replica does not hash at this entry.
     Unknown,
 }
 
-async fn compare(node: &Node, shard: ShardId, group: &Group<Shard>) {
+impl ReplicaHash {
+    /// True if it is worth a further wait. A replica reads all of its rows for it, which takes hours in a large shard.
+    fn is_awaited(self, waited: Duration, every: Duration) -> bool {
+        match self {
+            Self::Behind => waited <= CATCH_UP_MAX,
+            Self::Computing => waited <= every.max(CATCH_UP_MAX),
+            Self::Known(_) | Self::Unknown => false,
+        }
+    }
+}
+
+async fn compare(node: &Node, shard: ShardId, group: &Group<Shard>, every: Duration) {
     let mut replicas = group.members().voters;
     replicas.extend(
         node.catalogue().readers(shard).iter().filter(|reader| reader.is_ready).map(|reader| (reader.id, reader.node)),
@@ -62,18 +75,23 @@ async fn compare(node: &Node, shard: ShardId, group: &Group<Shard>) {
         Ok(index) => index,
         Err((failure, _)) => return tracing::debug!(%shard, %failure, "the replicas are compared later"),
     };
-    let end = node.env.clock.now() + HASH_MAX;
+    let began = node.env.clock.now();
     let hashes = loop {
         let asked = replicas
             .iter()
             .map(|(replica, on)| async { (*replica, fetch_hash(node, shard, index, (*replica, *on)).await) });
         let hashes: BTreeMap<ReplicaId, ReplicaHash> = join_all(asked).await.into_iter().collect();
-        if hashes.values().all(|hash| *hash != ReplicaHash::Awaited) || node.env.clock.now() > end {
+        let waited = node.env.clock.now().saturating_duration_since(began);
+        if !hashes.values().any(|hash| hash.is_awaited(waited, every)) {
             break hashes;
         }
         node.env.clock.sleep(POLL_EVERY).await;
     };
+    if hashes.values().any(|hash| *hash == ReplicaHash::Computing) {
+        tracing::warn!(%shard, ?hashes, ?every, "replicas take too long to be compared: raise compare_every");
+    }
     match verdict(&hashes) {
+        Verdict::TooFewHashes => {}
         Verdict::Equal => node.metrics.compared(0),
         Verdict::Different(odd) => {
             node.metrics.compared(odd.len() as u64);
@@ -117,9 +135,8 @@ fn hash_of(state: &v1::GroupState, index: LogIndex) -> ReplicaHash {
     match state {
         _ if state.checksum_index == index.0 => ReplicaHash::Known(state.checksum),
         _ if state.role == "damaged" => ReplicaHash::Unknown,
-        _ if state.checksum_due == index.0 || state.applied_index.is_none_or(|applied| applied < index.0) => {
-            ReplicaHash::Awaited
-        }
+        _ if state.checksum_due == index.0 => ReplicaHash::Computing,
+        _ if state.applied_index.is_none_or(|applied| applied < index.0) => ReplicaHash::Behind,
         // The replica has hashed a later entry since, or was opened with files that already contain this entry.
         _ => ReplicaHash::Unknown,
     }
@@ -127,6 +144,7 @@ fn hash_of(state: &v1::GroupState, index: LogIndex) -> ReplicaHash {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum Verdict {
+    TooFewHashes,
     Equal,
     /// These replicas differ from a majority of all replicas.
     Different(Vec<ReplicaId>),
@@ -143,6 +161,7 @@ fn verdict(hashes: &BTreeMap<ReplicaId, ReplicaHash>) -> Verdict {
     let right = known().map(|(_, hash)| hash).find(|hash| 2 * votes(*hash) > hashes.len());
     let first = known().next();
     match right {
+        _ if known().count() < 2 => Verdict::TooFewHashes,
         _ if known().all(|(_, hash)| Some(hash) == first.map(|(_, hash)| hash)) => Verdict::Equal,
         Some(right) => Verdict::Different(known().filter(|(_, hash)| *hash != right).map(|(id, _)| id).collect()),
         None => Verdict::Undecided,
@@ -163,8 +182,8 @@ mod tests {
             ..v1::GroupState::default()
         };
         let ask = |state: v1::GroupState| hash_of(&state, LogIndex(40));
-        assert_eq!(ask(state(39, 0, 0)), ReplicaHash::Awaited, "it is behind");
-        assert_eq!(ask(state(45, 40, 12)), ReplicaHash::Awaited, "it hashes");
+        assert_eq!(ask(state(39, 0, 0)), ReplicaHash::Behind);
+        assert_eq!(ask(state(45, 40, 12)), ReplicaHash::Computing);
         assert_eq!(ask(state(45, 40, 40)), ReplicaHash::Known(7));
         assert_eq!(ask(state(45, 0, 0)), ReplicaHash::Unknown, "it was opened");
         assert_eq!(ask(state(60, 50, 40)), ReplicaHash::Known(7), "it hashes as of a later one");
@@ -180,8 +199,18 @@ mod tests {
         assert_eq!(of(&[a, b, a]), Verdict::Different(vec![ReplicaId(2)]));
         assert_eq!(of(&[b, a, a]), Verdict::Different(vec![ReplicaId(1)]), "the leader is no better than others");
         assert_eq!(of(&[a, b, ReplicaHash::Unknown]), Verdict::Undecided, "one of three is away");
-        assert_eq!(of(&[a, ReplicaHash::Unknown, ReplicaHash::Awaited]), Verdict::Equal, "nothing contradicts");
+        assert_eq!(of(&[a, a, ReplicaHash::Unknown]), Verdict::Equal, "nothing contradicts");
+        assert_eq!(of(&[a, ReplicaHash::Unknown, ReplicaHash::Computing]), Verdict::TooFewHashes);
         assert_eq!(of(&[a, b]), Verdict::Undecided);
-        assert_eq!(of(&[]), Verdict::Equal);
+        assert_eq!(of(&[ReplicaHash::Computing; 3]), Verdict::TooFewHashes);
+    }
+
+    #[test]
+    fn a_large_shard_has_the_whole_interval_for_its_hashes() {
+        let day = Duration::from_hours(24);
+        assert!(ReplicaHash::Computing.is_awaited(day / 2, day));
+        assert!(!ReplicaHash::Computing.is_awaited(day * 2, day));
+        assert!(!ReplicaHash::Behind.is_awaited(day / 2, day), "it would hold up the other shards");
+        assert!(ReplicaHash::Computing.is_awaited(Duration::from_secs(60), Duration::from_secs(5)));
     }
 }
