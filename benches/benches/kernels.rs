@@ -31,6 +31,8 @@ const SERIES: u32 = 100;
 const HOSTS: usize = 100_000;
 const STEP_NANOS: i64 = 10_000_000_000;
 const DAY_NANOS: i64 = 86_400_000_000_000;
+/// Values above this one are high.
+const HIGH: i64 = 90;
 const DATABASE: DatabaseId = DatabaseId(1);
 
 criterion_group!(kernels, codecs, frames, tables, lines, tags, queries, blocks);
@@ -262,7 +264,7 @@ fn queries(criterion: &mut Criterion) {
     let raw = Plan::builder("cpu", TimeRange::ALL).fields(fields()).build().expect("a plan");
     let series = series(ROWS);
     let points = (series.len() * ROWS * FIELDS.len()) as u64;
-    for (name, plan) in [("windows of six rows", &windows), ("raw rows", &raw)] {
+    for (name, plan, rows) in [("windows of six rows", &windows, ROWS.div_ceil(6)), ("raw rows", &raw, ROWS)] {
         let run = || execute(plan, black_box(&series).iter().cloned(), &NeededRange::of(plan)).expect("it is small");
         let run = || run().by_columns(true);
         let sent: Vec<Batch> = run().collect();
@@ -272,7 +274,7 @@ fn queries(criterion: &mut Criterion) {
             merge.finish_input(0);
             merge.take().expect("nothing overflows").len()
         };
-        assert!(merged(&sent) > 0);
+        assert_eq!(merged(&sent), series.len() * rows, "{name}");
         let mut group = criterion.benchmark_group(format!("query/{name}"));
         group.throughput(Throughput::Elements(points));
         group.bench_function("run and encode", |bencher| {
@@ -283,14 +285,16 @@ fn queries(criterion: &mut Criterion) {
     }
 }
 
-/// Makes a shard that has three days of some series in blocks.
-fn stored(dir: &std::path::Path, hosts: usize) -> Engine {
+/// Makes a shard that has three days of some series in blocks. Also returns the rows whose first field is high.
+fn stored(dir: &std::path::Path, hosts: usize) -> (Engine, usize) {
+    let mut high_rows = 0;
     let env = real::env().expect("a machine");
     let mut engine = Engine::open(env.disk, dir, "bench", 1).expect("an empty directory");
     let (rng, rows) = (Rng::from_seed(5), (3 * DAY_NANOS / STEP_NANOS) as usize);
     for host in 0..hosts {
         let key = SeriesKey::from_tags(&mut [("host", &*format!("host_{host}"))]).expect("good tags");
         let walks = FIELDS.map(|_| walk(&rng, rows));
+        high_rows += walks[0].iter().filter(|value| **value > HIGH).count();
         for some in (0..rows).collect::<Vec<_>>().chunks(ROWS) {
             let mut builder = FrameBuilder::new();
             for row in some {
@@ -306,32 +310,33 @@ fn stored(dir: &std::path::Path, hosts: usize) -> Engine {
     let flush = engine.freeze(point, |_| DAY_NANOS).expect("there are rows");
     let outcome = flush.run().expect("the disk is fine");
     engine.install(outcome);
-    engine
+    (engine, high_rows)
 }
 
 /// Measures queries from files to batches. They differ in the columns and chunks that they can leave undecoded.
 fn blocks(criterion: &mut Criterion) {
     let (dir, hosts) = (tempfile::tempdir().expect("a directory"), 10);
-    let engine = stored(dir.path(), hosts);
+    let (engine, high_rows) = stored(dir.path(), hosts);
+    let all_rows = hosts * (3 * DAY_NANOS / STEP_NANOS) as usize;
     let all = || FIELDS.iter().map(|name| ((*name).to_owned(), FieldType::I64));
     let plan = |fields| Plan::builder("cpu", TimeRange::ALL).fields(all().take(fields)).group_by(["host".to_owned()]);
     let high = || {
-        let condition = Condition { field: FIELDS[0].to_owned(), op: CompareOp::Gt, value: Value::I64(90) };
+        let condition = Condition { field: FIELDS[0].to_owned(), op: CompareOp::Gt, value: Value::I64(HIGH) };
         [(condition, FieldType::I64)]
     };
     let every =
         |nanos| Some(Window { every: Duration::from_nanos(nanos).expect("positive"), offset: Duration::default() });
     let days = |fields| plan(fields).aggregates([Aggregate::Count, Aggregate::Max]).window(every(DAY_NANOS));
     let mut group = criterion.benchmark_group("blocks");
-    group.throughput(Throughput::Elements((hosts as i64 * 3 * DAY_NANOS / STEP_NANOS) as u64));
-    for (name, plan) in [
-        ("ten columns where one is high", plan(10).conditions(high())),
-        ("the column that is high", plan(1).conditions(high())),
-        ("count and max of ten columns a day", days(10)),
-        ("count and max of a column a day", days(1)),
-        ("max of a column an hour", plan(1).aggregates([Aggregate::Max]).window(every(DAY_NANOS / 24))),
-        ("ten columns raw", plan(10).group_limit(Some(20_000))),
-        ("a column raw", plan(1)),
+    group.throughput(Throughput::Elements(all_rows as u64));
+    for (name, plan, rows) in [
+        ("ten columns where one is high", plan(10).conditions(high()), high_rows),
+        ("the column that is high", plan(1).conditions(high()), high_rows),
+        ("count and max of ten columns a day", days(10), 3 * hosts),
+        ("count and max of a column a day", days(1), 3 * hosts),
+        ("max of a column an hour", plan(1).aggregates([Aggregate::Max]).window(every(DAY_NANOS / 24)), 72 * hosts),
+        ("ten columns raw", plan(10).group_limit(Some(20_000)), 20_000 * hosts),
+        ("a column raw", plan(1), all_rows),
     ] {
         let plan = plan.build().expect("a plan");
         let run = || {
@@ -339,7 +344,7 @@ fn blocks(criterion: &mut Criterion) {
             let rows = engine.view(DATABASE, &plan).series(&needed).map(|rows| rows.expect("whole files"));
             execute(&plan, rows, &needed).expect("it is small").map(|batch| batch.rows).sum::<usize>()
         };
-        assert!(run() > 0);
+        assert_eq!(run(), rows, "{name}");
         group.bench_function(name, |bencher| bencher.iter(run));
     }
     group.finish();

@@ -2,6 +2,7 @@
 
 mod cases; // the queries, and the rows that each must return
 mod table; // the report
+mod totals; // rows and sums of answers
 
 use std::error::Error;
 use std::fmt::Write as _;
