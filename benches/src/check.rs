@@ -61,10 +61,25 @@ impl Router {
 
     /// Creates the database unless it exists. A retention of zero means for ever.
     pub(crate) async fn create_database(&self, name: &str, retention: Duration) -> Result<(), CheckError> {
+        self.create_sharded_database(name, retention, Vec::new()).await
+    }
+
+    /// Like [`Router::create_database`], with the tags that decide the shard of a series.
+    pub(crate) async fn create_sharded_database(
+        &self,
+        name: &str,
+        retention: Duration,
+        shard_by: Vec<String>,
+    ) -> Result<(), CheckError> {
         let mut client = AdminClient::new(self.channel.clone());
         let retention = i64::try_from(retention.as_nanos()).unwrap_or(i64::MAX);
-        let request =
-            v1::CreateDatabaseRequest { name: name.to_owned(), if_absent: true, retention, ..Default::default() };
+        let request = v1::CreateDatabaseRequest {
+            name: name.to_owned(),
+            if_absent: true,
+            retention,
+            shard_by,
+            ..Default::default()
+        };
         self.call("CreateDatabase", client.create_database(request)).await.map(drop)
     }
 

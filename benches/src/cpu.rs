@@ -1,4 +1,4 @@
-//! CPU time and memory of processes and of the machine, from Linux's `/proc`.
+//! CPU time, memory and traffic of processes and of the machine, from Linux's `/proc`.
 
 use std::io;
 
@@ -115,6 +115,19 @@ pub(crate) fn peak_bytes_of(pid: u32) -> Result<u64, CpuError> {
     let malformed = || io::Error::new(io::ErrorKind::InvalidData, "no VmHWM in it");
     let kibibytes = text.and_then(|text| peak_kibibytes(&text).ok_or_else(malformed));
     kibibytes.map(|some| some * 1_024).map_err(|why| CpuError { process: pid.to_string(), path, why })
+}
+
+/// Returns the bytes that all processes have sent over loopback, with the headers of TCP and IP.
+pub(crate) fn loopback_bytes() -> Result<u64, CpuError> {
+    const PATH: &str = "/proc/net/dev";
+    #[expect(clippy::disallowed_methods, reason = "files of /proc have no size, so Env's disk cannot read them")]
+    let text = std::fs::read_to_string(PATH);
+    let bytes = text.and_then(|text| {
+        let counters = text.lines().find_map(|line| line.trim_start().strip_prefix("lo:"));
+        let bytes = counters.and_then(|counters| counters.split_ascii_whitespace().next()?.parse().ok());
+        bytes.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "no bytes of loopback in it"))
+    });
+    bytes.map_err(|why| CpuError { process: "any".into(), path: PATH.into(), why })
 }
 
 /// Resets the peak to the memory that the process holds now.

@@ -92,6 +92,8 @@ enum What {
     Failover(failover::Args),
     /// Start a cluster, write to it, and report where the CPU time of a point goes: by threads, and by stage alone.
     Profile(profile::Args),
+    /// Start nodes and a router, write and query at a rate, and report the CPU time, memory and traffic of that.
+    Costs(bars::costs::CostsArgs),
     /// Measure each bar that was set, and say which hold. Exit code 0 only if all do.
     Bars(bars::Args),
 }
@@ -108,6 +110,7 @@ fn main() -> ExitCode {
         What::Growth(args) => growth::start(&args).map(done).map_err(|error| error.to_string()),
         What::Failover(args) => failover::start(&args).map(done).map_err(|error| error.to_string()),
         What::Profile(args) => profile::start(&args).map_err(|error| error.to_string()),
+        What::Costs(args) => bars::costs::start(&args).map(done).map_err(|error| error.to_string()),
         What::Bars(args) => bars::start(&args).map_err(|error| error.to_string()),
     };
     let (text, code) = match report {

@@ -38,11 +38,13 @@ pub(super) struct ClusterSetup {
     pub(super) shards: u32,
     pub(super) node_flags: &'static str,
     pub(super) router_flags: &'static str,
+    pub(super) database_flags: &'static str,
     pub(super) has_tls: bool,
 }
 
 impl ClusterSetup {
-    pub(super) const REPLICATED: Self = Self { nodes: 3, shards: 8, node_flags: "", router_flags: "", has_tls: false };
+    pub(super) const REPLICATED: Self =
+        Self { nodes: 3, shards: 8, node_flags: "", router_flags: "", database_flags: "", has_tls: false };
     pub(super) const SINGLE: Self = Self { nodes: 1, ..Self::REPLICATED };
 }
 
@@ -97,7 +99,7 @@ impl ProcessCluster {
         setup: ClusterSetup,
     ) -> ClusterResult<Self> {
         let cluster = Self::form(env, program, parent, setup).await?;
-        cluster.ask(&format!("db create {DATABASE}")).await?;
+        cluster.ask(&format!("db create {DATABASE} {}", setup.database_flags)).await?;
         Ok(cluster)
     }
 
@@ -107,7 +109,7 @@ impl ProcessCluster {
     }
 
     async fn form(env: &Env, program: &Path, parent: &Path, setup: ClusterSetup) -> ClusterResult<Self> {
-        let ClusterSetup { nodes, shards, node_flags, router_flags, has_tls } = setup;
+        let ClusterSetup { nodes, shards, node_flags, router_flags, has_tls, .. } = setup;
         let mut held = Vec::new();
         for _ in 0..3 * nodes + 2 {
             held.push(listen_anywhere(&*env.net, &env.rng).await?);

@@ -16,12 +16,8 @@ use crate::source::Source;
 const CPU: &str = "cpu_seconds_per_million_points";
 const BYTES: &str = "bytes_per_point_and_copy";
 /// Small requests: the key of their bar, their rows and connections, and the part of the usual points that a run has.
-const SMALL: [(&str, u32, u32, u64); 4] = [
-    ("lines_2000_cpu_ratio", 2_000, 8, 1),
-    ("lines_100_cpu_ratio", 100, 8, 4),
-    ("lines_10_agents_cpu_ratio", 10, 256, 10),
-    ("lines_10_cpu_ratio", 10, 8, 20),
-];
+const AGENTS: [(&str, u32, u32, u64); 3] =
+    [("lines_100_cpu_ratio", 100, 8, 4), ("lines_10_agents_cpu_ratio", 10, 256, 10), ("lines_10_cpu_ratio", 10, 8, 20)];
 
 /// Finds VictoriaMetrics, unless its program is given.
 pub(crate) fn peer(given: Option<&Path>) -> Result<Found, BarsError> {
@@ -52,17 +48,37 @@ pub(crate) async fn large(
     peer: &Found,
     parent: &Path,
     effort: &Effort,
-    report: &mut BarReport,
-) -> Result<(), BarsError> {
-    let cpu = compare(env, program, parent, &rows(effort), peer).await?;
-    report.add([ratio(&cpu, "lines_cpu_ratio", CPU), ratio(&cpu, "bytes_ratio", BYTES)]);
-    let rows = Rows { source: Source::Sensors, fields: 4, ..rows(effort) };
-    report.add([ratio(&compare(env, program, parent, &rows, peer).await?, "bytes_sensors_ratio", BYTES)]);
-    Ok(())
+) -> Result<Vec<Figure>, BarsError> {
+    let compared = compare(env, program, parent, &rows(effort), peer).await?;
+    Ok(vec![ratio(&compared, "lines_cpu_ratio", CPU), ratio(&compared, "bytes_ratio", BYTES)])
 }
 
-/// Compares requests of 2,000, 100 and 10 rows.
-pub(crate) async fn small(
+/// Compares the disk space of floats with two decimals.
+pub(crate) async fn sensors(
+    env: &Env,
+    program: &Path,
+    peer: &Found,
+    parent: &Path,
+    effort: &Effort,
+) -> Result<Vec<Figure>, BarsError> {
+    let rows = Rows { source: Source::Sensors, fields: 4, ..rows(effort) };
+    Ok(vec![ratio(&compare(env, program, parent, &rows, peer).await?, "bytes_sensors_ratio", BYTES)])
+}
+
+/// Compares requests of 2,000 rows.
+pub(crate) async fn batches(
+    env: &Env,
+    program: &Path,
+    peer: &Found,
+    parent: &Path,
+    effort: &Effort,
+) -> Result<Vec<Figure>, BarsError> {
+    let rows = Rows { rows_per_batch: 2_000, ..rows(effort) };
+    Ok(vec![ratio(&compare(env, program, parent, &rows, peer).await?, "lines_2000_cpu_ratio", CPU)])
+}
+
+/// Compares requests of 100 and of 10 rows.
+pub(crate) async fn agents(
     env: &Env,
     program: &Path,
     peer: &Found,
@@ -70,7 +86,7 @@ pub(crate) async fn small(
     effort: &Effort,
     report: &mut BarReport,
 ) -> Result<(), BarsError> {
-    for (key, rows_per_batch, concurrency, part) in SMALL {
+    for (key, rows_per_batch, concurrency, part) in AGENTS {
         let rows = Rows { rows_per_batch, concurrency, points: effort.lines_points / part, ..rows(effort) };
         report.add([ratio(&compare(env, program, parent, &rows, peer).await?, key, CPU)]);
     }

@@ -5,12 +5,24 @@ use clap::ValueEnum;
 /// Measurements. Each yields the figures of all its bars.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, ValueEnum)]
 pub(crate) enum Measure {
-    /// Lines in large requests, against VictoriaMetrics.
+    /// Both lines and sensors.
     Compare,
-    /// Lines in small requests, against VictoriaMetrics.
+    /// Lines in large requests, against VictoriaMetrics.
+    Lines,
+    /// The disk space of floats, against VictoriaMetrics.
+    Sensors,
+    /// Both batches and agents.
     Small,
-    /// Frames as fast as they are taken, against lines in VictoriaMetrics, then at half of that rate.
+    /// Lines in requests of 2,000 rows, against VictoriaMetrics.
+    Batches,
+    /// Lines in requests of 100 and of 10 rows, against VictoriaMetrics.
+    Agents,
+    /// Both frames-cpu and latency.
     Frames,
+    /// Frames as fast as they are taken, against lines in VictoriaMetrics.
+    FramesCpu,
+    /// Frames at half of the highest rate, against the disk.
+    Latency,
     /// Frames of a million series and of ten thousand.
     Series,
     /// Lines of thousands of measurements, against lines of one.
@@ -60,26 +72,39 @@ pub(crate) enum Measure {
 }
 
 /// The measurements of a run without options: the headline figures.
-const DEFAULT: [Measure; 7] = [
-    Measure::Compare,
-    Measure::Small,
-    Measure::Frames,
-    Measure::Million,
-    Measure::Engine,
-    Measure::Queries,
-    Measure::RemoteWrite,
-];
+const DEFAULT: [Measure; 6] =
+    [Measure::Lines, Measure::Agents, Measure::FramesCpu, Measure::Million, Measure::Engine, Measure::Queries];
 
 impl Measure {
     /// Returns the measurements that `--only` or `--all` ask for, in the order in which they run.
     pub(crate) fn chosen(only: &[Self], is_all: bool) -> Vec<Self> {
         let asked = if only.is_empty() { &DEFAULT } else { only };
-        let all = Self::value_variants().iter().copied().filter(|measure| *measure != Self::Prometheus);
-        all.filter(|measure| is_all || asked.iter().any(|asked| asked.includes(*measure))).collect()
+        let is_asked = |measure: &Self| asked.iter().any(|asked| asked == measure || asked.parts().contains(measure));
+        let all = Self::value_variants().iter().copied().filter(|measure| measure.parts().is_empty());
+        all.filter(|measure| is_all || is_asked(measure)).collect()
     }
 
-    fn includes(self, other: Self) -> bool {
-        self == other
-            || self == Self::Prometheus && matches!(other, Self::RemoteWrite | Self::Promql | Self::ActiveSeries)
+    /// Returns the measurements for which this one stands, if it is a group.
+    fn parts(self) -> &'static [Self] {
+        match self {
+            Self::Compare => &[Self::Lines, Self::Sensors],
+            Self::Small => &[Self::Batches, Self::Agents],
+            Self::Frames => &[Self::FramesCpu, Self::Latency],
+            Self::Prometheus => &[Self::RemoteWrite, Self::Promql, Self::ActiveSeries],
+            _ => &[],
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bars::targets::BARS;
+
+    #[test]
+    fn groups_run_their_parts_once_and_all_measures_every_bar() {
+        let chosen = Measure::chosen(&[Measure::Latency, Measure::Frames], false);
+        assert_eq!(chosen, [Measure::FramesCpu, Measure::Latency]);
+        assert!(BARS.iter().all(|bar| Measure::chosen(&[], true).contains(&bar.measure)));
     }
 }

@@ -11,6 +11,7 @@ mod clients; // thousands of connections
 mod cluster; // clusters of real processes
 mod connect; // a pipeline from Kafka
 mod cores; // serial shares of the CPU time
+pub(crate) mod costs; // CPU, memory and traffic of one load
 mod deletes; // a count after many deletes
 mod disk; // the disk alone
 mod feed; // readers of the change feed
@@ -46,7 +47,7 @@ use crate::load::LoadError;
 use crate::queries::Questions;
 use crate::queries::peers::table::{Line, Table};
 use crate::queries::peers::{self, Engine, PeersError};
-use crate::servers::{PEERS, ServerError, unless_interrupted};
+use crate::servers::{PEERS, Product, ServerError, unless_interrupted};
 use crate::source::Source;
 use measure::Measure;
 use report::BarReport;
@@ -92,8 +93,8 @@ pub(crate) enum BarsError {
 pub(crate) struct Args {
     #[command(flatten)]
     bench: Bench,
-    /// Only this measure; may be given more than once [default: compare, small, frames, million, engine, queries and
-    /// remote-write]
+    /// Only this measure; may be given more than once [default: lines, agents, frames-cpu, million, engine and
+    /// queries]
     #[arg(long, value_enum)]
     only: Vec<Measure>,
     /// All measures, which take hours.
@@ -238,16 +239,19 @@ async fn run(
     let parent = &args.bench.parent();
     let peer = || lines::peer(args.victoria_metrics.as_deref());
     let figures = match measure {
-        Measure::Compare => return lines::large(env, program, &peer()?, parent, effort, report).await,
-        Measure::Small => return lines::small(env, program, &peer()?, parent, effort, report).await,
+        Measure::Agents => return lines::agents(env, program, &peer()?, parent, effort, report).await,
         Measure::Clients => return clients::clients(env, program, &peer()?, parent, effort, report).await,
-        Measure::Frames => return writes::frames(env, program, &peer()?, parent, effort, report).await,
+        Measure::Latency => return latency::idle_and_busy(env, program, parent, effort, report).await,
         Measure::Security => return Ok(security::security(env, program, parent, effort, report).await?),
         Measure::Backup => return Ok(backup::backup(env, program, parent, effort, report).await?),
         Measure::Feed => return Ok(feed::feed(env, program, parent, effort, report).await?),
         Measure::Baseline => {
             return Ok(baseline::baseline(env, program, args.baseline.as_deref(), parent, effort, report).await?);
         }
+        Measure::Lines => lines::large(env, program, &peer()?, parent, effort).await?,
+        Measure::Sensors => lines::sensors(env, program, &peer()?, parent, effort).await?,
+        Measure::Batches => lines::batches(env, program, &peer()?, parent, effort).await?,
+        Measure::FramesCpu => writes::frames(env, program, &peer()?, parent, effort).await?,
         Measure::Tables => tables::tables(env, program, parent, effort).await?,
         Measure::Million => million::million(env, program, &peer()?, parent).await?,
         Measure::Series => writes::series(env, program, parent, effort).await?,
@@ -261,7 +265,7 @@ async fn run(
         Measure::Measurements => measurements::measurements(env, program, parent, effort).await?,
         Measure::Rollups => rollups::rollups(env, program, parent, effort).await?,
         Measure::Connect => connect::connect(env, args, program, effort).await?,
-        Measure::Prometheus => Vec::new(),
+        Measure::Compare | Measure::Small | Measure::Frames | Measure::Prometheus => Vec::new(),
         Measure::RemoteWrite => prometheus::remote_write(env, args, program).await?,
         Measure::Promql => prometheus::promql(env, args, program).await?,
         Measure::ActiveSeries => prometheus::active_series(env, args, program).await?,
@@ -295,16 +299,19 @@ fn engine_alone(parent: &Path, effort: &Effort) -> Result<Vec<Figure>, BarsError
     Ok(vec![Figure::new("engine_series_ratio", few / many, detail)])
 }
 
-/// Compares the query types of TSBS with all peers that are installed.
+/// Compares the query types of TSBS with the peers that are installed.
 async fn queries(env: &Env, args: &Args, program: &Path, effort: &Effort) -> Result<Vec<Figure>, BarsError> {
     let questions =
         Questions { hosts: 100, days: 3, quick: args.quick, seed: 1, executions: effort.executions, only: Vec::new() };
-    let found = install::find(&PEERS, false)?.with_victoria_metrics(args.victoria_metrics.as_deref());
+    // InfluxDB takes minutes to load and to answer, and is the fastest at no type.
+    let servers: &[_] = if args.all || !args.only.is_empty() { &PEERS } else { &[Product::VictoriaMetrics] };
+    let found = install::find(servers, false)?.with_victoria_metrics(args.victoria_metrics.as_deref());
     let table = peers::compare(env, program, &args.bench.parent(), (found, &args.python), &questions, false).await?;
     if table.peers.is_empty() {
         return Err(BarsError::NoPeer(table.skipped.iter().map(Skipped::note).collect::<Vec<_>>().join("; ")));
     }
-    Ok(vec![small(&table), won(&table)])
+    let halved = Figure::new("query_types_halved", table.at_most(0.5) as f64, format!("of {}", table.lines.len()));
+    Ok(vec![small(&table), won(&table), halved])
 }
 
 /// Divides the size of one copy on disk by that of ClickHouse.
@@ -318,25 +325,16 @@ fn small(table: &Table) -> Figure {
     Figure::new(key, ours / theirs, detail)
 }
 
-/// Number of query types that the aim wants at half of the fastest peer's time. The others may take that time.
-const HALVED_AIM: usize = 8;
-
 /// Counts the query types that take at most as long as with the fastest peer.
 fn won(table: &Table) -> Figure {
-    let (all, halved) = (table.lines.len(), table.at_most(0.5));
     let ratio = |line: &Line| match table.best(line) {
         Some((name, ratio)) => format!("{} {ratio:.2} by {name}", line.query),
         None => format!("{} by nobody", line.query),
     };
     let names = table.peers.iter().map(|peer| peer.name).collect::<Vec<_>>().join(", ");
     let products = table.setup.iter().find(|(what, _)| *what == "products").map_or(&names, |(_, versions)| versions);
-    let detail = format!(
-        "of {all}; {halved} take at most half of it, and the aim asks that of {HALVED_AIM}. {products}: {}",
-        table.lines.iter().map(ratio).collect::<Vec<_>>().join(", "),
-    );
-    let won = table.at_most(1.0);
-    let for_aim = Some(won.min(halved + all.saturating_sub(HALVED_AIM)) as f64);
-    Figure { for_aim, ..Figure::new("query_types_won", won as f64, detail) }
+    let ratios = table.lines.iter().map(ratio).collect::<Vec<_>>().join(", ");
+    Figure::new("query_types_won", table.at_most(1.0) as f64, format!("of {}. {products}: {ratios}", table.lines.len()))
 }
 
 #[cfg(test)]
@@ -352,11 +350,11 @@ mod tests {
     #[test]
     fn a_query_type_is_won_against_the_fastest_of_those_who_answered() {
         let figure = won(&peers_table());
-        assert_eq!((figure.value, figure.for_aim), (Ok(2.0), Some(1.0)));
+        assert_eq!(figure.value, Ok(2.0));
         assert_eq!(
             figure.detail,
-            "of 4; 1 take at most half of it, and the aim asks that of 8. One, Two: cpu-max-all-8 0.50 by \
-             One, high-cpu-all 1.50 by Two, lastpoint 1.00 by Two, single-groupby-1-1-1 by nobody"
+            "of 4. One, Two: cpu-max-all-8 0.50 by One, high-cpu-all 1.50 by Two, lastpoint 1.00 by Two, \
+             single-groupby-1-1-1 by nobody"
         );
     }
 }

@@ -4,6 +4,8 @@ use std::fmt::Write as _;
 use std::ops::Range;
 use std::time::Duration;
 
+use meridian_env::Env;
+
 use super::cluster::{CONCURRENCY, ClusterResult, ProcessCluster};
 use crate::lines::Connections;
 use crate::pace::{Batch, Pace};
@@ -100,8 +102,21 @@ impl CheckedQuery {
 
     /// Runs the query on a new connection, and returns the seconds from the request to the last byte.
     pub(super) async fn run(&self, cluster: &ProcessCluster) -> ClusterResult<f64> {
-        let env = &cluster.env;
-        let mut talk = Talk::open(env, &cluster.http).await?;
+        self.run_on(&cluster.env, &mut Talk::open(&cluster.env, &cluster.http).await?).await
+    }
+
+    /// Repeats the query on one connection for at least this long, and returns how often it has run.
+    pub(super) async fn repeat(&self, cluster: &ProcessCluster, span: Duration) -> ClusterResult<u64> {
+        let mut talk = Talk::open(&cluster.env, &cluster.http).await?;
+        let (mut count, mut seconds) = (0, 0.0);
+        while seconds < span.as_secs_f64() {
+            seconds += self.run_on(&cluster.env, &mut talk).await?;
+            count += 1;
+        }
+        Ok(count)
+    }
+
+    async fn run_on(&self, env: &Env, talk: &mut Talk) -> ClusterResult<f64> {
         let mut answer = Vec::new();
         let start = env.clock.now();
         talk.post(env, &self.path, self.body.clone(), |part| answer.extend_from_slice(&part)).await?;

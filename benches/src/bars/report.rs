@@ -28,8 +28,10 @@ impl BarReport {
     pub(super) fn add(&mut self, figures: impl IntoIterator<Item = Figure>) {
         let before = std::mem::replace(&mut self.machine, MachineTime::now().ok());
         let stolen = self.machine.zip(before).map_or(0.0, |(now, before)| now.since(before).stolen);
+        // In front, because details may end with the mark of their last turn.
+        let mark = format!("{} ", stolen_mark(stolen)).trim_start().to_owned();
         for mut figure in figures {
-            figure.detail += &stolen_mark(stolen);
+            figure.detail.insert_str(0, &mark);
             self.print(&table::row(&figure));
             self.figures.push(figure);
         }
@@ -56,8 +58,8 @@ mod tests {
     #[test]
     fn a_measurement_that_fails_keeps_its_figures_and_leaves_its_other_bars_unknown() {
         let mut report = BarReport::begin(true);
-        report.add([Figure::new("frames_cpu_ratio", 0.05, String::new())]);
-        report.fail(Measure::Frames, "it broke");
+        report.add([Figure::new("lines_100_cpu_ratio", 0.05, String::new())]);
+        report.fail(Measure::Agents, "it broke");
         let values: Vec<_> = report.figures.iter().map(|figure| figure.value.clone()).collect();
         assert_eq!(values, [Ok(0.05), Err("it broke".into()), Err("it broke".into())]);
     }

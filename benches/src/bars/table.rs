@@ -5,11 +5,32 @@
 use serde_json::{Value, json};
 
 use super::measure::Measure;
-use super::targets::{BARS, Bar, Rule};
+use super::targets::BARS;
 use crate::compare::figures::median;
 
 /// Share of the machine's CPU time from which the hypervisor's theft is marked.
 const STOLEN_MIN: f64 = 0.01;
+
+/// Side of the limit on which a figure must lie.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Rule {
+    AtLeast,
+    AtMost,
+}
+
+/// A limit that a figure must reach, and a better one that is aimed at.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Bar {
+    /// Name in JSON, and in the code of the measurements.
+    pub(crate) key: &'static str,
+    pub(crate) name: &'static str,
+    pub(crate) rule: Rule,
+    pub(crate) bar: f64,
+    pub(crate) aim: f64,
+    pub(crate) measure: Measure,
+    /// Command that measures this figure with more details.
+    pub(crate) command: &'static str,
+}
 
 /// The p99 of one turn of writes.
 #[derive(Clone, Copy, Debug)]
@@ -27,14 +48,12 @@ pub(crate) struct Figure {
     pub(crate) value: Result<f64, String>,
     /// Description of the measurements behind the figure.
     pub(crate) detail: String,
-    /// Figure that counts for the aim, if that is another one.
-    pub(crate) for_aim: Option<f64>,
 }
 
 impl Figure {
     /// Makes a figure. `detail` describes the measurements behind it.
     pub(crate) fn new(key: &'static str, value: f64, detail: String) -> Self {
-        Self { key, value: Ok(value), detail, for_aim: None }
+        Self { key, value: Ok(value), detail }
     }
 
     /// Makes the median of the turns' ratios, and lists them all.
@@ -54,7 +73,7 @@ impl Figure {
 
     /// Makes a missing figure, with the reason.
     pub(crate) fn missing(key: &'static str, why: impl Into<String>) -> Self {
-        Self { key, value: Err(why.into()), detail: String::new(), for_aim: None }
+        Self { key, value: Err(why.into()), detail: String::new() }
     }
 }
 
@@ -66,8 +85,7 @@ impl Bar {
 
     /// True if there is a figure and it reaches the aim.
     fn is_aim_reached(&self, figure: Option<&Figure>) -> bool {
-        let of = |figure: &Figure| figure.value.as_ref().ok().map(|value| figure.for_aim.unwrap_or(*value));
-        figure.and_then(of).is_some_and(|value| self.reaches(value, self.aim))
+        figure.and_then(|figure| figure.value.as_ref().ok()).is_some_and(|value| self.reaches(*value, self.aim))
     }
 
     fn reaches(&self, value: f64, limit: f64) -> bool {
@@ -202,16 +220,8 @@ mod tests {
     }
 
     #[test]
-    fn an_aim_may_be_of_another_figure() {
-        let bar = BARS.iter().find(|bar| bar.key == "query_types_won").expect("it is there");
-        let all_won = Figure::new(bar.key, 15.0, String::new());
-        assert_eq!(holds(bar, &all_won), "yes, aim");
-        assert_eq!(holds(bar, &Figure { for_aim: Some(9.0), ..all_won }), "yes");
-    }
-
-    #[test]
     fn json_says_the_same() {
-        let text = json(&[Measure::Compare], &[Figure::new(BARS[0].key, BARS[0].bar, String::new())]);
+        let text = json(&[Measure::Lines], &[Figure::new(BARS[0].key, BARS[0].bar, String::new())]);
         let object: Value = serde_json::from_str(&text).expect("JSON");
         assert_eq!((&object["bars"][0]["holds"], &object["bars"][0]["reaches_aim"]), (&json!(true), &json!(false)));
         assert_eq!(object["bars"][1]["figure"], Value::Null);
@@ -219,8 +229,8 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_distinct_and_aims_lie_beyond_bars() {
+    fn keys_are_distinct_and_aims_reach_their_bars() {
         assert_eq!(BARS.iter().map(|bar| bar.key).collect::<BTreeSet<_>>().len(), BARS.len());
-        assert!(BARS.iter().all(|bar| (bar.aim > bar.bar) == (bar.rule == Rule::AtLeast)));
+        assert!(BARS.iter().all(|bar| bar.reaches(bar.aim, bar.bar)));
     }
 }

@@ -1,37 +1,17 @@
 //! The bars. To add one, add it to [`BARS`].
 
 use super::measure::Measure;
-
-/// Side of the limit on which a figure must lie.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Rule {
-    AtLeast,
-    AtMost,
-}
-
-/// A limit that a figure must reach, and a better one that is aimed at.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Bar {
-    /// Name in JSON, and in the code of the measurements.
-    pub(crate) key: &'static str,
-    pub(crate) name: &'static str,
-    pub(crate) rule: Rule,
-    pub(crate) bar: f64,
-    pub(crate) aim: f64,
-    pub(crate) measure: Measure,
-    /// Command that measures this figure with more details.
-    pub(crate) command: &'static str,
-}
+use super::table::{Bar, Rule};
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 69] = [
+pub(crate) const BARS: [Bar; 70] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
         rule: Rule::AtMost,
         bar: 0.12,
         aim: 0.1,
-        measure: Measure::Compare,
+        measure: Measure::Lines,
         command: "compare --peer victoria-metrics",
     },
     Bar {
@@ -40,16 +20,16 @@ pub(crate) const BARS: [Bar; 69] = [
         rule: Rule::AtMost,
         bar: 1.0,
         aim: 0.8,
-        measure: Measure::Compare,
+        measure: Measure::Lines,
         command: "compare --peer victoria-metrics",
     },
     Bar {
         key: "bytes_sensors_ratio",
-        name: "the same of sensors, two decimals",
+        name: "sensors, two decimals: bytes by VictoriaMetrics'",
         rule: Rule::AtMost,
         bar: 1.0,
         aim: 0.8,
-        measure: Measure::Compare,
+        measure: Measure::Sensors,
         command: "compare --peer victoria-metrics --source sensors --fields 4",
     },
     Bar {
@@ -58,16 +38,16 @@ pub(crate) const BARS: [Bar; 69] = [
         rule: Rule::AtMost,
         bar: 0.5,
         aim: 0.25,
-        measure: Measure::Small,
+        measure: Measure::Batches,
         command: "compare --peer victoria-metrics --rows-per-batch 2000",
     },
     Bar {
         key: "lines_100_cpu_ratio",
-        name: "the same, 100 rows a request",
+        name: "lines, 100 a request: CPU by VictoriaMetrics'",
         rule: Rule::AtMost,
         bar: 0.4,
         aim: 0.25,
-        measure: Measure::Small,
+        measure: Measure::Agents,
         command: "compare --peer victoria-metrics --rows-per-batch 100",
     },
     Bar {
@@ -76,7 +56,7 @@ pub(crate) const BARS: [Bar; 69] = [
         rule: Rule::AtMost,
         bar: 0.7,
         aim: 0.5,
-        measure: Measure::Small,
+        measure: Measure::Agents,
         command: "compare --peer victoria-metrics --rows-per-batch 10 --concurrency 256",
     },
     Bar {
@@ -85,7 +65,7 @@ pub(crate) const BARS: [Bar; 69] = [
         rule: Rule::AtMost,
         bar: 1.0,
         aim: 0.5,
-        measure: Measure::Small,
+        measure: Measure::Agents,
         command: "compare --peer victoria-metrics --rows-per-batch 10",
     },
     Bar {
@@ -94,8 +74,8 @@ pub(crate) const BARS: [Bar; 69] = [
         rule: Rule::AtMost,
         bar: 0.06,
         aim: 0.05,
-        measure: Measure::Frames,
-        command: "bars --only frames",
+        measure: Measure::FramesCpu,
+        command: "bars --only frames-cpu",
     },
     Bar {
         key: "half_load_p99_ratio",
@@ -103,8 +83,8 @@ pub(crate) const BARS: [Bar; 69] = [
         rule: Rule::AtMost,
         bar: 8.0,
         aim: 5.0,
-        measure: Measure::Frames,
-        command: "bars --only frames",
+        measure: Measure::Latency,
+        command: "bars --only latency",
     },
     Bar {
         key: "busy_p99_ratio",
@@ -112,8 +92,8 @@ pub(crate) const BARS: [Bar; 69] = [
         rule: Rule::AtMost,
         bar: 20.0,
         aim: 10.0,
-        measure: Measure::Frames,
-        command: "bars --only frames",
+        measure: Measure::Latency,
+        command: "bars --only latency",
     },
     Bar {
         key: "series_rate_ratio",
@@ -218,8 +198,17 @@ pub(crate) const BARS: [Bar; 69] = [
         key: "query_types_won",
         name: "TSBS query types at most the best peer's median",
         rule: Rule::AtLeast,
-        bar: 14.0,
+        bar: 15.0,
         aim: 15.0,
+        measure: Measure::Queries,
+        command: "compare-queries",
+    },
+    Bar {
+        key: "query_types_halved",
+        name: "those at most half of it",
+        rule: Rule::AtLeast,
+        bar: 8.0,
+        aim: 12.0,
         measure: Measure::Queries,
         command: "compare-queries",
     },

@@ -6,9 +6,8 @@ use std::path::Path;
 
 use meridian_env::Env;
 
-use super::report::BarReport;
 use super::table::Figure;
-use super::{BarsError, Effort, latency};
+use super::{BarsError, Effort};
 use crate::compare::Found;
 use crate::compare::figures::median;
 use crate::drive::{Way, drive, router};
@@ -23,16 +22,14 @@ pub(super) const SHAPE: Shape =
 pub(super) const WAY: Way = Way { mode: Mode::Frames, concurrency: 8, rate: None };
 const SERIES: [u32; 2] = [10_000, 1_000_000];
 
-/// Writes frames as fast as the cluster takes them, in turns with lines to VictoriaMetrics. Then measures the latency
-/// at half load.
+/// Writes frames as fast as the cluster takes them, in turns with lines to VictoriaMetrics.
 pub(crate) async fn frames(
     env: &Env,
     program: &Path,
     found: &Found,
     parent: &Path,
     effort: &Effort,
-    report: &mut BarReport,
-) -> Result<(), BarsError> {
+) -> Result<Vec<Figure>, BarsError> {
     let (product, peer_program) = &found.there[0];
     let peer = Server::start(env, *product, peer_program, parent).await?;
     let mut server = Server::start(env, Product::Meridian, program, parent).await?;
@@ -60,8 +57,7 @@ pub(crate) async fn frames(
         effort.runs,
         median(&rates) / 1e6
     );
-    report.add([Figure::new("frames_cpu_ratio", ours / theirs, detail)]);
-    latency::idle_and_busy(env, program, parent, effort, report).await
+    Ok(vec![Figure::new("frames_cpu_ratio", ours / theirs, detail)])
 }
 
 /// A cluster that holds a given number of series.

@@ -68,7 +68,7 @@ impl Dataset {
     /// them.
     pub(crate) async fn ensure(env: &Env, asker: &Asker, shape: &Shape) -> Result<Self, DatasetError> {
         let router = Router::new(env, asker.channel.clone());
-        router.create_database(&asker.database, Duration::ZERO).await?;
+        router.create_sharded_database(&asker.database, Duration::ZERO, vec!["hostname".into()]).await?;
         let (end, loading) = match newest(asker).await? {
             Some(newest) => (newest.saturating_add(INTERVAL_NANOS), None),
             None => {

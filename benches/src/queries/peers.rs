@@ -37,12 +37,15 @@ use crate::queries::dataset::Dataset;
 use crate::queries::draw::{Drawn, Extent};
 use crate::queries::kinds::field_name;
 use crate::queries::reference::Reference;
-use crate::servers::{DATABASE, PEERS, Product, Server, ServerError, Talk, unless_interrupted};
+use crate::servers::{PEERS, Product, Server, ServerError, Talk, unless_interrupted};
 use digest::Digest;
 use peer::{Peer, PeerError};
 use python::PythonError;
 pub(crate) use sql::Engine;
 use table::{Asked, LeftOut, Line, Table};
+
+/// Meridian's database. The one that each server begins with is not sharded by host.
+const DATABASE: &str = "tsbs";
 
 const OURS: Asked =
     Asked { name: "Meridian", terms: "three copies, linearizable by read index; until the last row is decoded" };
@@ -204,7 +207,7 @@ async fn turns(
         };
         let expected = Digest::of(&truth.reference.answer(drawn));
         let took = match &mut talk {
-            Some(talk) => peer::influxql(&asker.env, talk, drawn, expected).await?,
+            Some(talk) => peer::influxql(&asker.env, talk, &asker.database, drawn, expected).await?,
             None => execute(asker, &truth.reference, drawn, execution).await?.took,
         };
         counted(&mut ours, took);

@@ -68,11 +68,11 @@ impl Reference {
     }
 
     fn windows(&self, drawn: &Drawn, aggregate: v1::Aggregate, every: i64, by_host: bool) -> Answer {
-        let mut windows: BTreeMap<(&str, i64), [Tally; FIELDS as usize]> = BTreeMap::new();
+        let mut groups: BTreeMap<&str, BTreeMap<i64, [Tally; FIELDS as usize]>> = BTreeMap::new();
         for host in self.hosts_of(drawn) {
-            let group = if by_host { self.hosts[host].tag(HOST_TAG) } else { "" };
+            let windows = groups.entry(if by_host { self.hosts[host].tag(HOST_TAG) } else { "" }).or_default();
             for (time, values) in self.rows_of(host, drawn.range) {
-                let tallies = windows.entry((group, time - time.rem_euclid(every))).or_default();
+                let tallies = windows.entry(time - time.rem_euclid(every)).or_default();
                 tallies.iter_mut().zip(values).for_each(|(tally, value)| tally.add((*value).into()));
             }
         }
@@ -82,11 +82,14 @@ impl Reference {
             other => unreachable!("no type asks for {other:?}"),
         };
         let field_type = if aggregate == v1::Aggregate::Mean { v1::FieldType::Float } else { v1::FieldType::Integer };
-        let row = |((group, time), tallies): (&(&str, i64), &[Tally; FIELDS as usize])| {
-            let tags = if by_host { vec![(HOST_TAG, *group)] } else { Vec::new() };
-            row(*time, tags, tallies[..drawn.kind.fields as usize].iter().map(cell))
-        };
-        Answer { columns: columns(drawn, field_type, Some(aggregate)), rows: windows.iter().map(row).collect() }
+        let mut rows = Vec::new();
+        for (group, windows) in groups {
+            for (time, tallies) in windows {
+                let cells = tallies[..drawn.kind.fields as usize].iter().map(cell);
+                rows.push(row(time, by_host.then_some((HOST_TAG, group)), cells));
+            }
+        }
+        Answer { columns: columns(drawn, field_type, Some(aggregate)), rows }
     }
 
     /// Returns the rows above the threshold, ordered by time, then by series.

@@ -120,7 +120,7 @@ impl Peer {
                 let (took, found) = get(env, talk, &path("/api/v1/query_range", &parameters), promql::digest).await?;
                 (took, found, expected)
             }
-            Side::Http { talk, .. } => return influxql(env, talk, drawn, expected).await,
+            Side::Http { talk, .. } => return influxql(env, talk, DATABASE, drawn, expected).await,
         };
         if found.is_of(expected) { Ok(took) } else { Err(PeerError::Wrong { expected, found }) }
     }
@@ -130,10 +130,11 @@ impl Peer {
 pub(super) async fn influxql(
     env: &Env,
     talk: &mut Talk,
+    database: &str,
     drawn: &Drawn,
     expected: Digest,
 ) -> Result<Duration, PeerError> {
-    let query = path("/query", &[("db", DATABASE), ("q", &influxql::query(drawn))]);
+    let query = path("/query", &[("db", database), ("q", &influxql::query(drawn))]);
     let (took, found) = get(env, talk, &query, influxql::digest).await?;
     if found.is_of(expected) { Ok(took) } else { Err(PeerError::Wrong { expected, found }) }
 }
