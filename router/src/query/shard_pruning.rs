@@ -139,7 +139,8 @@ mod tests {
                 let pairs = (0..3).map(|tag| (TAGS[tag], VALUES[choice >> (2 * tag) & 3]));
                 let key = SeriesKey::from_tags(&mut Vec::from_iter(pairs.filter(|pair| !pair.1.is_empty()))).unwrap();
                 let own = plans.iter().any(|plan| plan.matchers.iter().all(|matcher| matcher.matches(&key)));
-                let sees = |one: &Matcher| one.matches_value(if one.tag() == TAGS[2] { "" } else { key.tag(one.tag()) });
+                let sees =
+                    |one: &Matcher| one.matches_value(if one.tag() == TAGS[2] { "" } else { key.tag(one.tag()) });
                 let metric = key.tag(TAGS[2]) == "cpu"
                     && plans.iter().any(|plan| plan.includes_metric && plan.matchers.iter().all(sees));
                 for (measurement, is_read) in [("cpu", own), (metrics::MEASUREMENT, metric)] {
