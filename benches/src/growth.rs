@@ -87,7 +87,7 @@ async fn run(args: &GrowthArgs) -> GrowthResult<Vec<CaseCosts>> {
         let mut peer = Server::start(env, Product::InfluxDb, influxd, &args.dir).await?;
         load(env, &mut peer, 0..args.rows).await?;
         for costs in all.iter_mut().filter(|costs| costs.case.is_influxql()) {
-            costs.influxdb = Some(measure(env, &mut peer, costs.case, args.rows).await?);
+            costs.influxdb = Some(measure(env, &mut peer, &costs.case.for_influxdb(), args.rows).await?);
         }
     }
     if !args.quick {

@@ -85,6 +85,11 @@ impl GrowthCase {
         self.text.starts_with("SELECT")
     }
 
+    /// Returns the case as InfluxDB must answer it, which takes any of the rows that share the last time.
+    pub(super) fn for_influxdb(&self) -> Self {
+        Self { tolerance: if self.name == "last" { 1.0 } else { self.tolerance }, ..*self }
+    }
+
     /// Runs the query over so many rows of each host. Fails unless the answer has the right totals.
     pub(super) async fn check(&self, env: &Env, talk: &mut Talk, rows: u64) -> GrowthResult<()> {
         let (path, body) = self.request(START_SECONDS + 10 * rows);
