@@ -73,6 +73,9 @@ SERVICES = {"Shards": {"r1"}, "Backups": {"r1"}, "Backups/StepRecovery": set(), 
 SERVICES |= {"Shards/Seal": set(), "ContinuousQueries": {"r1"}}
 # An empty message would turn authentication off.
 ENABLED = b"\x08\x01"
+# Messages that name n1, directly or in a pin. A router would retry an empty one until the timeout.
+FOR_N1 = dict.fromkeys(["KeepPins", "BeginCut", "ConfirmCut", "UploadFile", "SeedShard"], b"\x08\x01")
+FOR_N1 |= dict.fromkeys(["PinReplica", "ReadLog", "ReadFile"], b"\x0a\x02\x08\x01")
 
 
 class Roles(unittest.TestCase):
@@ -168,7 +171,7 @@ class Roles(unittest.TestCase):
             with self.subTest(method):
                 service, name = method.split("/")
                 least = DATA[name] if service == "Data" else "root"
-                message = self.data_request(name) if service == "Data" else b""
+                message = self.data_request(name) if service == "Data" else FOR_N1.get(name, b"")
                 message = ENABLED if name == "SetAuthentication" else message
                 weak = {"read", "write", "delete", "other"} - {least} - ({"delete"} if name == "Count" else set())
                 if method == "Admin/ListDatabases":
