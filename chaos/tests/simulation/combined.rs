@@ -7,6 +7,12 @@ fn a_seed_holds() {
     must_hold(&["combined", "--seed", "1"]);
 }
 
+/// A poll waits at a leader that hands over to a node with a slow disk, and so applies the next write first.
+#[test]
+fn a_feed_does_not_overtake_a_new_leader() {
+    must_hold(&["combined", "--seed", "580954547210"]);
+}
+
 #[test]
 #[ignore = "long: .ci/full seeds"]
 fn fresh_seeds_hold_and_repeat() {
