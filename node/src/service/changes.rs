@@ -7,11 +7,11 @@ use meridian_engine::RowCursor;
 use meridian_env::{Class, Instant, deadline, run};
 use meridian_proto::{status_of, v1};
 use meridian_query::Selection;
-use meridian_raft::{Group, ReadError};
+use meridian_raft::Group;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, LogIndex, SeriesNumber, ShardId, TimeRange, limits};
 use tonic::Status;
 
-use super::read_rules::{ReadRules, groups_of, refused};
+use super::read_rules::{ReadRules, check_still_leader, groups_of};
 use super::{RequiredVersion, deadline_in, status};
 use crate::node::Node;
 use crate::shard::Shard;
@@ -55,7 +55,7 @@ pub(super) async fn poll(node: &Node, request: v1::PollChangesRequest) -> Result
         // The confirmation needs time, too.
         let end = now + wait.min(source.until.saturating_duration_since(now) / 2);
         if let Ok(Some(reply)) = deadline(&*node.env.clock, end, source.wait(node, after, bytes_max)).await {
-            source.check_still_leader()?;
+            check_still_leader(&source.group).map_err(status)?;
             return Ok(reply);
         }
     }
@@ -132,17 +132,8 @@ impl ChangeSource {
             look(&machine, database)
         });
         let looked = looked.await;
-        self.check_still_leader()?;
+        check_still_leader(&self.group).map_err(status)?;
         looked.map_err(|failure| status_of(&failure))
-    }
-
-    /// Must follow each read. A former leader may apply entries before the new one does, and the caller's next call
-    /// would then miss what this one has seen.
-    fn check_still_leader(&self) -> Result<(), Status> {
-        match self.group.leading_position() {
-            Some(_) => Ok(()),
-            None => Err(status(refused((self.group.spec(), ReadError::Moved(self.group.leader()))))),
-        }
     }
 
     /// Waits until the buffer has changes after an entry. Returns `None` if it cannot have them, or if the node stops.

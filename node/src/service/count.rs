@@ -37,7 +37,7 @@ pub(super) async fn serve(node: &Node, request: v1::ShardCount) -> Result<Respon
     let begun = run(&*node.env.work, Class::Scan, move || {
         let query = CountQuery::check(request)?;
         let machine = groups[0].machine().read();
-        Ok((ViewPosition::of(&machine, rules.knows_seals)?, query.begin(&machine)?))
+        Ok((ViewPosition::of(&groups[0], &machine, rules.for_views())?, query.begin(&machine)?))
     });
     let (position, (unfulfilled, uncounted)) = begun.await.map_err(|failure: Failure| status_of(&failure))?;
     let counted = match uncounted {

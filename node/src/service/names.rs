@@ -160,11 +160,12 @@ impl Listing {
         let open = self.open.as_mut().filter(|open| open.shards < groups.len() || !open.pending.is_done());
         let Some(open) = open else { return self.open_next() };
         if open.pending.is_done() {
-            let machine = groups[open.shards].machine().read();
+            let group = &groups[open.shards];
+            let machine = group.machine().read();
             if machine.engine().is_dropped(self.database) {
                 return Err(Failure::new(Code::NoDatabase, "the database was dropped"));
             }
-            let position = ViewPosition::of(&machine, self.rules.knows_seals)?;
+            let position = ViewPosition::of(group, &machine, self.rules.for_views())?;
             self.replicas.positions.insert(position.witness.shard, position);
             open.pending = machine.engine().names(self.database, &open.plan, &open.of);
             open.shards += 1;

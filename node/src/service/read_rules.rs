@@ -22,8 +22,15 @@ const STALE_REPLICAS_MAX: usize = 64;
 pub(super) struct ReadRules {
     pub(super) max_staleness: Option<Duration>,
     min_indexes: BTreeMap<GroupId, LogIndex>,
+    knows_seals: bool,
+}
+
+/// The conditions of a read that are checked whenever it opens a view.
+#[derive(Clone, Copy)]
+pub(super) struct ViewRules {
     /// False for routers before 0.3.
-    pub(super) knows_seals: bool,
+    knows_seals: bool,
+    needs_leader: bool,
 }
 
 /// Replicas that may be read.
@@ -90,15 +97,23 @@ impl ReadRules {
         Ok(PreparedRead { groups, staleness: Duration::ZERO, unconfirmed: Some(unconfirmed) })
     }
 
+    pub(super) fn for_views(&self) -> ViewRules {
+        ViewRules { knows_seals: self.knows_seals, needs_leader: self.max_staleness.is_none() }
+    }
+
     fn min_index(&self, group: &Group<Shard>) -> Option<LogIndex> {
         self.min_indexes.get(&group.spec().group).copied()
     }
 }
 
 impl ViewPosition {
-    /// Fails if the shard is sealed and the router would ignore that.
-    pub(super) fn of(machine: &Shard, knows_seals: bool) -> Result<Self, Failure> {
-        machine.check_router(knows_seals)?;
+    /// Takes a replica and its locked machine. Fails if the replica has lost a leadership that the read needs, or if
+    /// the shard is sealed and the router would ignore that.
+    pub(super) fn of(group: &Group<Shard>, machine: &Shard, rules: ViewRules) -> Result<Self, Failure> {
+        if rules.needs_leader {
+            check_still_leader(group).map_err(|(failure, _)| failure)?;
+        }
+        machine.check_router(rules.knows_seals)?;
         Ok(Self { witness: machine.witness(), border: machine.border() })
     }
 }
@@ -121,6 +136,15 @@ pub(super) async fn confirm_leaders(unconfirmed: Option<UnconfirmedReads>) -> Re
     match unconfirmed {
         Some(unconfirmed) => unconfirmed.confirm().await.map_err(refused).map_err(status),
         None => Ok(()),
+    }
+}
+
+/// Must be called during or after each linearizable read of a machine. A former leader may apply entries before the new
+/// one does, and the next read would then miss what this one has seen.
+pub(super) fn check_still_leader(group: &Group<Shard>) -> Result<(), FailureWithLeader> {
+    match group.leading_position() {
+        Some(_) => Ok(()),
+        None => Err(refused((group.spec(), ReadError::Moved(group.leader())))),
     }
 }
 

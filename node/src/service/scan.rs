@@ -89,7 +89,7 @@ async fn answer(node: Node, request: v1::ScanRequest, is_reading: Arc<AtomicBool
     let database = ScannedDatabase {
         id: DatabaseId(request.database),
         map_version: request.map_version,
-        knows_seals: rules.knows_seals,
+        rules: rules.for_views(),
     };
     let until = node.env.clock.now() + Duration::from_millis(request.deadline_ms.into());
     let PreparedRead { groups, staleness, unconfirmed } = rules.prepare(&node, &request.shards, until).await?;

@@ -11,7 +11,7 @@ use meridian_query::Plan;
 use meridian_raft::Group;
 use meridian_types::{Code, DatabaseId, Failure, ShardId};
 
-use super::read_rules::ViewPosition;
+use super::read_rules::{ViewPosition, ViewRules};
 use super::scan_plan::{ScanPlan, ScanRun};
 use super::scan_split::{parts_max, split};
 use super::scan_turns::{ScanTurn, ShardScan, check_time};
@@ -29,8 +29,7 @@ const INLINE_VALUES_MAX: u64 = 1 << 15;
 pub(super) struct ScannedDatabase {
     pub(super) id: DatabaseId,
     pub(super) map_version: u64,
-    /// False for routers before 0.3.
-    pub(super) knows_seals: bool,
+    pub(super) rules: ViewRules,
 }
 
 /// Reads the shards of one scan.
@@ -80,16 +79,16 @@ impl<'a> ShardReader<'a> {
     /// Returns the position in the log, and the tags of the plan's measurement at that position unless they are many.
     pub(super) async fn tags(&self, group: Group<Shard>) -> Result<(ViewPosition, Option<Vec<String>>), Failure> {
         let (database, source) = (self.database, self.plan.sources().first().map(Arc::clone));
-        let list = move |machine: &Shard| {
-            let position = checked_position(machine, database)?;
+        let list = move |group: &Group<Shard>, machine: &Shard| {
+            let position = checked_position(group, machine, database)?;
             let tags = machine.engine().tags(database.id, source.as_ref().map(|plan| &*plan.measurement));
             let tags: Vec<_> = tags.names().take(INLINE_LOOKUPS_MAX).map(str::to_owned).collect();
             Ok((position, (tags.len() < INLINE_LOOKUPS_MAX).then_some(tags)))
         };
         if let Some(machine) = group.machine().try_read() {
-            return list(&machine);
+            return list(&group, &machine);
         }
-        run(&*self.node.env.work, Class::Scan, move || list(&group.machine().read())).await
+        run(&*self.node.env.work, Class::Scan, move || list(&group, &group.machine().read())).await
     }
 
     /// Returns the views with their cold series, unless loading these takes a thread.
@@ -145,7 +144,7 @@ fn open_runs(
     plan: &ScanPlan,
     parts_max: usize,
 ) -> Result<(ViewPosition, Vec<ScanRun>), Failure> {
-    let (position, mut views) = open_views(&group.machine().read(), database, plan)?;
+    let (position, mut views) = open_views(group, &group.machine().read(), database, plan)?;
     for view in &mut views {
         view.load_cold().map_err(|error| {
             node.files_failed(position.witness.shard, error, |engine| view.has_only_files_of(engine))
@@ -181,16 +180,18 @@ fn try_views(
     let sources = plan.sources();
     let is_quick =
         |source: &Arc<Plan>| machine.engine().is_view_at_most(INLINE_LOOKUPS_MAX / sources.len(), database.id, source);
-    (sources.len() <= INLINE_LOOKUPS_MAX && sources.iter().all(is_quick)).then(|| open_views(&machine, database, plan))
+    (sources.len() <= INLINE_LOOKUPS_MAX && sources.iter().all(is_quick))
+        .then(|| open_views(group, &machine, database, plan))
 }
 
 /// Opens a view for each source of the plan, all of one moment.
 fn open_views(
+    group: &Group<Shard>,
     machine: &Shard,
     database: ScannedDatabase,
     plan: &ScanPlan,
 ) -> Result<(ViewPosition, Vec<View>), Failure> {
-    let position = checked_position(machine, database)?;
+    let position = checked_position(group, machine, database)?;
     let view = |source: &Arc<Plan>| match machine.engine().outdated(database.id, source) {
         Some(field) => Err(Failure::new(Code::TypeConflict, format!("field {field:?} has become one of floats"))),
         None => Ok(machine.engine().view(database.id, source)),
@@ -199,10 +200,10 @@ fn open_views(
 }
 
 /// Returns the position of a shard, unless the caller has planned its scan by an outdated catalogue.
-fn checked_position(machine: &Shard, database: ScannedDatabase) -> Result<ViewPosition, Failure> {
+fn checked_position(group: &Group<Shard>, machine: &Shard, database: ScannedDatabase) -> Result<ViewPosition, Failure> {
     if machine.engine().is_dropped(database.id) {
         return Err(Failure::new(Code::NoDatabase, "the database was dropped"));
     }
     machine.check_fence(database.id, database.map_version)?;
-    ViewPosition::of(machine, database.knows_seals)
+    ViewPosition::of(group, machine, database.rules)
 }

@@ -22,7 +22,7 @@ pub(super) async fn serve(node: &Node, request: v1::TagsRequest) -> Result<v1::T
     let (groups, staleness) = rules.confirm(node, &[shard], deadline_in(&node.env, request.deadline_ms)).await?;
     let found = run(&*node.env.work, Class::Scan, move || {
         let machine = groups[0].machine().read();
-        let position = ViewPosition::of(&machine, rules.knows_seals)?;
+        let position = ViewPosition::of(&groups[0], &machine, rules.for_views())?;
         Ok(v1::TagsReply { report: Some(report(staleness, [position])), ..look_up(&machine, request)? })
     });
     found.await.map_err(|failure: Failure| status_of(&failure))

@@ -2,6 +2,8 @@
 //! back only under their own identity.
 
 mod damage;
+mod deposed;
+mod held_work;
 mod joining;
 mod memory;
 mod nodes;

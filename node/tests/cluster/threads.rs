@@ -3,46 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use meridian_env::{Class, Env, Work, deadline, real};
+use meridian_env::{Class, Env, deadline, real};
 use meridian_query::{Aggregate, Plan};
 use meridian_types::{FieldType, TimeRange};
-use tokio::sync::watch;
 
+use crate::held_work::HeldWork;
 use crate::nodes::{PATIENCE, Running, anywhere, config, init, start, until, until_metric};
 use crate::table::TestTable;
-
-/// Real pools, before which the jobs of some classes can be held back.
-#[derive(Debug)]
-struct HeldWork {
-    pools: Arc<dyn Work>,
-    classes: watch::Sender<&'static [Class]>,
-    /// Number of jobs that were held back.
-    held: watch::Sender<usize>,
-}
-
-impl Work for HeldWork {
-    fn run(&self, class: Class, job: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
-        let mut classes = self.classes.subscribe();
-        if !classes.borrow().contains(&class) {
-            return self.pools.run(class, job);
-        }
-        self.held.send_modify(|held| *held += 1);
-        let pools = Arc::clone(&self.pools);
-        Box::pin(async move {
-            drop(classes.wait_for(|classes| !classes.contains(&class)).await);
-            pools.run(class, job).await;
-        })
-    }
-
-    fn threads(&self) -> usize {
-        self.pools.threads()
-    }
-
-    fn idle(&self, class: Class) -> usize {
-        self.pools.idle(class)
-    }
-}
 
 /// One node with three shards, which flushes at once.
 struct SingleNode {
@@ -55,10 +22,7 @@ struct SingleNode {
 
 impl SingleNode {
     async fn start(threads: usize, held: &'static [Class]) -> Self {
-        let env = real::env_with_threads(threads).expect("the real world");
-        let work =
-            Arc::new(HeldWork { pools: env.work, classes: watch::Sender::new(held), held: watch::Sender::new(0) });
-        let env = Env { work: Arc::<HeldWork>::clone(&work), ..env };
+        let (env, work) = HeldWork::wrap(real::env_with_threads(threads).expect("the real world"), held);
         let dir = tempfile::tempdir().expect("a directory");
         let mut config = config(dir.path(), anywhere(), "r1", &[]);
         config.storage.flush_after = Duration::ZERO;
