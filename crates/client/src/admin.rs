@@ -11,6 +11,7 @@ use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, FieldType, Group
 use tonic::{Response, Status};
 
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+use crate::map::Map;
 
 impl Cluster {
     pub(crate) async fn meta<T: Send + 'static>(
@@ -321,7 +322,7 @@ impl Cluster {
             let mut client = self.inner.channels.admin(&address);
             async move {
                 let reply = client.transfer_leader(request).await;
-                reply.map(Response::into_inner).map_err(|status| FailedAttempt::status(&status, true))
+                reply.map(Response::into_inner).map_err(|status| failed_transfer(&self.map(), shard, to, &status))
             }
             .boxed()
         };
@@ -356,4 +357,37 @@ impl Cluster {
 /// say "certainly not applied".
 pub(crate) fn done_but_not_seen(late: Failure) -> Failure {
     Failure::new(Code::Unknown, format!("it was done, but {}", late.message))
+}
+
+/// A node whose catalogue lags may not know the shard or its replica yet. That is worth a retry if `map` has both.
+fn failed_transfer(map: &Map, shard: ShardId, to: NodeId, status: &Status) -> FailedAttempt {
+    let mut attempt = FailedAttempt::status(status, true);
+    let is_voter = map.shards.get(&shard).is_some_and(|known| known.replicas.values().any(|node| *node == to));
+    if is_voter && attempt.failure.code == Code::NoGroup {
+        attempt.failure = Failure::new(Code::NotReady, format!("not all nodes know yet that {to} has {shard}"));
+    }
+    attempt
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_proto::status_of;
+
+    use super::*;
+
+    #[test]
+    fn a_transfer_is_retried_if_only_the_node_does_not_know_the_replica() {
+        let shard = v1::Shard { id: 1, replicas: vec![v1::Replica { id: 1, node: 2 }], ..Default::default() };
+        let update = v1::CatalogueUpdate { shards: Some(v1::ShardList { shards: vec![shard] }), ..Default::default() };
+        let map = Map::default().updated(update).unwrap();
+        for (shard, to, told, expected) in [
+            (1, 2, Code::NoGroup, Code::NotReady),
+            (1, 9, Code::NoGroup, Code::NoGroup),
+            (9, 2, Code::NoGroup, Code::NoGroup),
+            (1, 2, Code::Overloaded, Code::Overloaded),
+        ] {
+            let status = status_of(&Failure::new(told, "as told"));
+            assert_eq!(failed_transfer(&map, ShardId(shard), NodeId(to), &status).failure.code, expected);
+        }
+    }
 }
