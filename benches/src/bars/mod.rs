@@ -282,7 +282,7 @@ fn engine_shape(series: u32, fields: u32, points: u64) -> Shape {
 /// Measures the storage engine of one shard, on this thread.
 fn engine_alone(parent: &Path, effort: &Effort) -> Result<Vec<Figure>, BarsError> {
     const ENGINE_SERIES: [u32; 2] = [10_000, 10_000_000];
-    // One run each: ten million series take minutes, and the noise of the machine is small beside this ratio.
+    // One run each, because ten million series take minutes.
     let nanos = |series| {
         let figures = engine::alone(parent, &engine_shape(series, 1, effort.engine_points));
         figures.map(|figures| figures.storage_nanos())
