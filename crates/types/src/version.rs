@@ -18,10 +18,12 @@ impl ClusterVersion {
     /// limits of databases; restores, and recovery from a lost majority; readers and resizing; the change index, and
     /// continuous queries.
     pub const V0_3: Self = Self(3);
+    /// Adds: the cutoff of a shard can be taken back; the catalogue counts the starts of each node.
+    pub const V0_4: Self = Self(4);
     /// The newest version that this program can read.
-    pub const NEWEST: Self = Self::V0_3;
+    pub const NEWEST: Self = Self::V0_4;
     /// The version before, which the previous release wrote.
-    pub const PREVIOUS: Self = Self::V0_2;
+    pub const PREVIOUS: Self = Self::V0_3;
 
     /// Reads the number from a message or a file. Programs of the first version leave it out, which reads as 0.
     pub fn from_number(number: u32) -> Self {
