@@ -23,7 +23,9 @@ def host(node):
     return f"127.0.12.{node}"
 
 
-class Operating(unittest.TestCase):
+class OperatorCase(unittest.TestCase):
+    """Starts processes and types commands. Has no tests of its own."""
+
     def setUp(self):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.processes = {}
@@ -36,9 +38,10 @@ class Operating(unittest.TestCase):
     def address(self, node):
         return f"{host(node)}:{self.grpc}"
 
-    def start(self, name, line):
+    def start(self, name, line, variables=None):
         with (self.folder / f"{name}.log").open("ab") as log:
-            self.processes[name] = subprocess.Popen([BINARY, *shlex.split(line)], stderr=log, env=ENVIRONMENT)
+            environment = ENVIRONMENT | (variables or {})
+            self.processes[name] = subprocess.Popen([BINARY, *shlex.split(line)], stderr=log, env=environment)
 
     def node_line(self, node):
         listen = f"--listen-raft {host(node)}:{self.raft} --listen-http {host(node)}:{self.http}"
@@ -105,6 +108,8 @@ class Operating(unittest.TestCase):
         file.write_text(f'name = "{name}"\n{rules}\n')
         return f"placement apply {file}"
 
+
+class Operating(OperatorCase):
     def test_one_node_grows_to_three_and_shrinks(self):
         self.form([""])
         self.expect("cluster status --without node=n1", "n1 has the only replica of 2 shards", code=6)

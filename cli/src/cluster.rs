@@ -1,6 +1,7 @@
 //! `meridian cluster`: begins a cluster, shows its state, drains and removes nodes, shows where copies go, and lets it
 //! write the formats of a new release.
 
+mod clocks;
 mod drain;
 mod init;
 mod moves;
@@ -42,6 +43,7 @@ enum Command {
     Init(init::InitArgs),
     Status(StatusArgs),
     Nodes(nodes::NodesArgs),
+    Clocks(clocks::ClocksArgs),
     Drain(drain::DrainArgs),
     Undrain(drain::UndrainArgs),
     Remove(remove::RemoveArgs),
@@ -69,8 +71,8 @@ answered a leader. A line on stderr says what is wrong and what helps. Groups wi
 come first: they are not written and not read until enough of their nodes run, and the exit code
 is 6. A node that does not answer is shown as unreachable, and that alone is no error.
 
-`healthy` means that every node answers and has disk space, every group has a leader that a majority
-hears, and every placement is met.
+`healthy` means that every node answers and has disk space, the clocks agree, every group has a
+leader that a majority hears, and every placement is met.
 
 With --without it says instead what would go on if these nodes were gone, and how long a write would
 wait for a majority. The exit code is 6 if something would stop.
@@ -98,6 +100,7 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
         Command::Init(args) => return init::run(args, server).await,
         Command::Upgrade(args) => return upgrade::run(args, server).await,
         Command::Nodes(args) => return nodes::run(args, server).await,
+        Command::Clocks(args) => return clocks::run(args, server).await,
         Command::Drain(args) => return drain::drain(args, server).await,
         Command::Undrain(args) => return drain::undrain(args, server).await,
         Command::Remove(args) => return remove::remove(args, server).await,

@@ -122,6 +122,33 @@ tests:
         exp_samples:
           - {labels: '{alertname="MeridianClocksApart", severity="critical", instance="r2"}', value: 1}
 
+  - name: one node is a year behind, a router 40 days ahead, and another node half a second
+    interval: 1m
+    input_series:
+      - {series: 'meridian_node_clock_offset_seconds{instance="a"}', values: '-31536000x60'}
+      - {series: 'meridian_node_clock_offset_seconds{instance="b"}', values: '0.5x60'}
+      - {series: 'meridian_router_clock_offset_seconds{instance="r1"}', values: '3456000x60'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="MeridianClockWrong", severity="warning", instance="a"}', value: 1}
+          - {labels: '{alertname="MeridianClockWrong", severity="warning", instance="r1"}', value: 1}
+
+  - name: the time of one cluster has jumped, another was down for ten minutes, and a third has a wrong cutoff
+    interval: 1m
+    input_series:
+      - {series: 'meridian_node_clock_jump_seconds{cluster="x", instance="a"}', values: '31536000x60'}
+      - {series: 'meridian_node_clock_jump_seconds{cluster="y", instance="a"}', values: '600x60'}
+      - {series: 'meridian_node_future_cutoffs{cluster="y", instance="a"}', values: '0x60'}
+      - {series: 'meridian_node_future_cutoffs{cluster="z", instance="a"}', values: '2x60'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="MeridianCutoffInFuture", severity="critical", cluster="z"}', value: 1}
+          - {labels: '{alertname="MeridianTimeJumped", severity="critical", cluster="x"}', value: 1}
+
   - name: one disk has 4 GB left of 20, another 10 GB of 100
     interval: 1m
     input_series:

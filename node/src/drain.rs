@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use meridian_env::{Env, Halt, deadline};
+use meridian_env::{Halt, deadline};
 use meridian_meta::Catalogue;
 use meridian_raft::{Group, Groups, Machine, Successor};
 use meridian_types::NodeId;
@@ -78,11 +78,11 @@ async fn hand_over(node: &Node) {
     let end = clock.now() + HAND_OVER_MAX;
     while clock.now() < end {
         let catalogue = node.catalogue();
-        let meta = offer_leadership(&node.env, &catalogue, &node.meta).await;
+        let meta = offer_leadership(node, &catalogue, &node.meta).await;
         let shards: Vec<_> = node.shards.read().values().filter(|shard| shard.is_leader()).cloned().collect();
         let mut offered = Vec::new();
         for shard in shards {
-            if offer_leadership(&node.env, &catalogue, &shard).await {
+            if offer_leadership(node, &catalogue, &shard).await {
                 offered.push(shard);
             }
         }
@@ -102,12 +102,12 @@ async fn hand_over(node: &Node) {
 
 /// Asks another voter to take over the group, if possible one that may lead. Returns true if this node leads the
 /// group and a successor was asked.
-async fn offer_leadership<M: Machine>(env: &Env, catalogue: &Catalogue, group: &Group<M>) -> bool {
+async fn offer_leadership<M: Machine>(node: &Node, catalogue: &Catalogue, group: &Group<M>) -> bool {
     if !group.is_leader() {
         return false;
     }
-    let successors = group.successors();
-    let may_lead = |other: &&Successor| catalogue.may_lead(other.node, env.clock.wall());
+    let (env, successors) = (&node.env, group.successors());
+    let may_lead = |other: &&Successor| catalogue.may_lead(other.node, node.clock.now());
     let Some(successor) = successors.iter().find(may_lead).or(successors.first()) else { return false };
     let asked = group.transfer_leader(successor.replica);
     let asked = deadline(&*env.clock, env.clock.now() + HAND_OVER_EVERY, asked).await;

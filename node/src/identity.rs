@@ -102,6 +102,13 @@ struct NodeRecord {
     http: String,
 }
 
+#[derive(Serialize, Deserialize)]
+struct Note<T> {
+    version: u32,
+    #[serde(flatten)]
+    content: T,
+}
+
 /// Numbers of 64 bits as text, because TOML's integers are signed.
 mod hex {
     use serde::de::Error;
@@ -306,6 +313,20 @@ pub(crate) async fn note_removal(env: &Env, dir: &Path, why: &str) {
         // The other nodes will tell it again.
         tracing::warn!(%error, "that this node was removed is not noted");
     }
+}
+
+/// Reads a file without which the node can run. Returns `None` if it is missing or damaged.
+pub(crate) async fn read_note<T: DeserializeOwned + Send + 'static>(env: &Env, path: PathBuf) -> Option<T> {
+    let job_env = env.clone();
+    let found = meridian_env::run(&*env.work, Class::Serial, move || read::<Note<T>>(&job_env, &path)).await;
+    Some(found.inspect_err(|error| tracing::warn!(%error, "the node starts without this file")).ok()??.content)
+}
+
+/// Writes a file for [`read_note`]. Returns true if it is on disk.
+pub(crate) async fn write_note<T: Serialize + Send + 'static>(env: &Env, path: PathBuf, content: T) -> bool {
+    let (job_env, note) = (env.clone(), Note { version: VERSION, content });
+    let written = meridian_env::run(&*env.work, Class::Serial, move || write(&job_env, &path, &note)).await;
+    written.inspect_err(|error| tracing::warn!(%error, "the file is written later")).is_ok()
 }
 
 fn node_from_record(node: NodeRecord) -> v1::Node {

@@ -5,13 +5,16 @@
 
 mod backup; // this node's part in backups, restores and recoveries
 mod change_buffers; // applied writes, for the change feed
+mod clock; // the time of the cluster, which no single clock decides
 mod compare; // compares the replicas of a shard
 mod config;
 mod control; // control loops for replicas, voters and leaders
+mod cutoffs; // finds and repairs cutoffs in the future
 mod damage; // record of damaged replicas
 mod disk; // free space and the reserve
 mod drain; // orderly shutdown
 mod forgetting; // series without rows
+mod generation; // notices an older copy of the directory
 mod http;
 mod identity; // data directory and the node's identity in it
 mod inspect; // report on the directory of a stopped node

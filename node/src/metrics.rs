@@ -3,6 +3,7 @@
 use meridian_metrics::{Page, ProcessFigures};
 use meridian_types::Kind;
 use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 use crate::shard::Reply;
@@ -24,6 +25,7 @@ pub(crate) struct Metrics {
     overloaded: Counter,
     deletes: Counter,
     cutoffs: Counter,
+    future_cutoffs: Gauge,
     compared: Counter,
     differing: Counter,
     pub(crate) scans: ScanMetrics,
@@ -44,6 +46,8 @@ impl Metrics {
         registry.register("meridian_node_deletes", "Deletes applied for a router", metrics.deletes.clone());
         let help = "Cutoffs of retention that this node proposed as leader and saw applied";
         registry.register("meridian_node_cutoffs", help, metrics.cutoffs.clone());
+        let help = "Cutoffs that a wrong clock has left in the future, in the groups that this node leads";
+        registry.register("meridian_node_future_cutoffs", help, metrics.future_cutoffs.clone());
         let help = "Comparisons of the replicas of a shard that this node led to their end";
         registry.register("meridian_node_shards_compared", help, metrics.compared.clone());
         let help = "Replicas whose content differed from the others'";
@@ -67,6 +71,10 @@ impl Metrics {
             Reply::Batch(replies) => replies.iter().for_each(|reply| self.applied(reply)),
             Reply::Dropped | Reply::Marked { .. } | Reply::Refused(_) => {}
         }
+    }
+
+    pub(crate) fn set_future_cutoffs(&self, count: usize) {
+        self.future_cutoffs.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     /// Counts a comparison of replicas, and those that differed.

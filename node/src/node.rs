@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 
 use meridian_client::Cluster;
 use meridian_engine::{Engine, StoreError};
@@ -21,6 +20,7 @@ use tokio::sync::watch::{Receiver, Sender};
 use crate::StorageSettings;
 use crate::backup::BackupState;
 use crate::change_buffers::ChangeBuffers;
+use crate::clock::{ClusterClock, StoredTime};
 use crate::control::reports::{Silence, UsageReports};
 use crate::damage::Damage;
 use crate::disk::DiskStatus;
@@ -69,8 +69,8 @@ pub(crate) struct NodeParts {
     pub(crate) damages: Arc<Mutex<BTreeMap<ShardId, Damage>>>,
     /// Data directory, with the files of the replicas.
     pub(crate) dir: Arc<Path>,
-    /// Highest stamp that any shard of this node has applied, in nanoseconds.
-    pub(crate) stamps: Arc<AtomicI64>,
+    /// Time of the cluster. Use it instead of the wall clock.
+    pub(crate) clock: Arc<ClusterClock>,
     /// Version by whose rules each shard here applies entries.
     pub(crate) shard_versions: ShardVersions,
     /// Nodes that do not answer this one.
@@ -97,6 +97,7 @@ pub(crate) struct Storage<'a> {
     /// Raft groups and their log.
     pub(crate) groups: &'a Groups,
     pub(crate) disk: Arc<DiskStatus>,
+    pub(crate) time: StoredTime,
 }
 
 impl Node {
@@ -113,6 +114,7 @@ impl Node {
         let budget = Arc::new(Semaphore::new(limits::NODE_PROPOSAL_BYTES_MAX));
         let scan_memory = Arc::new(ScanMemory::new(storage.settings.scan_memory_bytes));
         let change_buffers = ChangeBuffers::default();
+        let clock = Arc::new(ClusterClock::new(&env, storage.groups.clone(), storage.time));
         let collector = NodeCollector {
             groups: storage.groups.clone(),
             meta: meta.clone(),
@@ -124,6 +126,7 @@ impl Node {
             scan_memory: Arc::clone(&scan_memory),
             change_buffers: change_buffers.clone(),
             clock: Arc::clone(&env.clock),
+            cluster_clock: Arc::clone(&clock),
         };
         Self(Arc::new(NodeParts {
             started: env.clock.wall(),
@@ -143,7 +146,7 @@ impl Node {
             disk: storage.disk,
             damages,
             dir: storage.dir.into(),
-            stamps: Arc::default(),
+            clock,
             shard_versions: ShardVersions::default(),
             usage: Arc::default(),
             silence: Arc::default(),
@@ -241,14 +244,6 @@ impl Node {
         Ok(group)
     }
 
-    /// Returns this node's time, or the highest applied stamp if the node's clock is behind that. This works like a
-    /// hybrid logical clock. Otherwise the shards of a node with a slow clock would refuse every request with the right
-    /// time.
-    pub(crate) fn hybrid_time(&self) -> Timestamp {
-        let stamped = Timestamp::new(self.stamps.load(Ordering::Relaxed)).unwrap_or_default();
-        self.env.clock.wall().max(stamped)
-    }
-
     /// Proposes an entry of this node's own, which has no further effect if it is applied twice.
     pub(crate) async fn propose_own(
         &self,
@@ -257,7 +252,7 @@ impl Node {
         database: DatabaseId,
         at: Instant,
     ) -> Result<Reply, ProposeError> {
-        let now = self.env.clock.wall();
+        let now = self.clock.steady();
         let (header, payload) = command.encode(Header {
             kind: 0,
             map_version: self.catalogue().version(),

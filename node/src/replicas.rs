@@ -196,7 +196,6 @@ async fn start(node: &Node, groups: &Groups, shard: &meridian_meta::Shard, repli
     let _files = node.backups.stopped_files.lock().await;
     let files = ShardFiles {
         catalogue: node.watch_catalogue(),
-        stamps: std::sync::Arc::clone(&node.stamps),
         versions: node.shard_versions.clone(),
         buffers: node.change_buffers.clone(),
         newest: node.newest,

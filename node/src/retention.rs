@@ -1,6 +1,6 @@
 //! Applies retention: for each database with a limited retention, the leader of a shard proposes a cutoff, before which
 //! points are too old. Removes no points itself: every replica applies the cutoff at the same entry, whatever its own
-//! clock says. Each cutoff is above the last one that this node has proposed for the shard.
+//! clock says. Shards ignore a cutoff below their own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration as Wait;
@@ -17,10 +17,11 @@ const PASS_EVERY: Wait = Wait::from_secs(1);
 /// Longest time for one cutoff.
 const STEP_MAX: Wait = Wait::from_secs(5);
 /// A cutoff moves on by this fraction of the retention, within the limits below. Shorter steps remove points sooner,
-/// but add more entries to the log.
-const STEPS: i64 = 64;
+/// but add more entries to the log. It also stays one step behind, so that a shard does not refuse a write whose
+/// oldest point expires on the way from the router.
+const STEPS: i64 = 128;
 const STEP_NANOS_MIN: i64 = 1_000_000_000;
-const STEP_NANOS_MAX: i64 = 60 * 1_000_000_000;
+const STEP_NANOS_MAX: i64 = 30 * 1_000_000_000;
 
 /// Proposes cutoffs for as long as it is polled.
 pub(crate) async fn run(node: Node) {
@@ -32,6 +33,7 @@ pub(crate) async fn run(node: Node) {
 }
 
 async fn pass(node: &Node, cutoffs: &mut CutoffSchedule) {
+    let Some(now) = node.clock.earliest() else { return };
     let kept = |database: &meridian_meta::Database| (database.id, database.retention);
     let catalogue = node.catalogue();
     let databases = catalogue.databases().values().map(kept).filter(|(_, r)| r.nanos() > 0).collect();
@@ -43,7 +45,7 @@ async fn pass(node: &Node, cutoffs: &mut CutoffSchedule) {
     };
     let groups = node.shards.read().clone();
     let shards = groups.iter().map(|(id, group)| (*id, group.is_leader())).collect();
-    let due = cutoffs.due(node.env.clock.wall(), &shards, &databases, is_home);
+    let due = cutoffs.due(now, &shards, &databases, is_home);
     // All shards at the same time, so that one without a majority does not delay the others.
     let proposing = due.into_iter().filter_map(|(shard, list)| Some(propose(node, groups.get(&shard)?, shard, list)));
     for (shard, applied) in join_all(proposing).await {
@@ -78,17 +80,10 @@ struct Cutoff {
     time: Timestamp,
 }
 
-/// Cutoffs that this node has proposed. Pure: callers pass the time in.
+/// Last applied cutoffs of the shards that this node has led ever since. Pure: callers pass the time in.
 #[derive(Debug, Default)]
 struct CutoffSchedule {
-    last: BTreeMap<(ShardId, DatabaseId), LastCutoff>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct LastCutoff {
-    time: Timestamp,
-    /// True if the cutoff was applied and this node has led the shard ever since.
-    is_applied: bool,
+    last: BTreeMap<(ShardId, DatabaseId), Timestamp>,
 }
 
 impl CutoffSchedule {
@@ -101,26 +96,17 @@ impl CutoffSchedule {
         databases: &BTreeMap<DatabaseId, Duration>,
         is_home: impl Fn(ShardId, DatabaseId) -> bool,
     ) -> BTreeMap<ShardId, Vec<Cutoff>> {
-        self.last.retain(|(shard, database), _| shards.contains_key(shard) && databases.contains_key(database));
+        // Another leader may propose earlier or later cutoffs. So when this node leads again, its first does not wait.
+        self.last.retain(|(shard, database), _| shards.get(shard) == Some(&true) && databases.contains_key(database));
         let mut due: BTreeMap<ShardId, Vec<Cutoff>> = BTreeMap::new();
-        let pairs = shards.iter().flat_map(|shard| databases.iter().map(move |database| (shard, database)));
-        for ((shard, is_led), (database, retention)) in pairs.filter(|((shard, _), (id, _))| is_home(**shard, **id)) {
-            let last = self.last.get_mut(&(*shard, *database));
-            if !is_led {
-                // The other leader may have proposed earlier or later cutoffs. So when this node leads again, its first
-                // cutoff does not wait.
-                last.into_iter().for_each(|last| last.is_applied = false);
-                continue;
-            }
-            let time = now.saturating_add(-retention.nanos());
-            let floor = match last {
-                None => Timestamp::MIN.saturating_add(1),
-                Some(LastCutoff { time, is_applied: true }) => time.saturating_add(step(*retention)),
-                Some(LastCutoff { time, is_applied: false }) => time.saturating_add(1),
-            };
-            if time >= floor {
-                self.last.insert((*shard, *database), LastCutoff { time, is_applied: false });
-                due.entry(*shard).or_default().push(Cutoff { database: *database, time });
+        let led = shards.iter().filter(|(_, is_led)| **is_led).map(|(shard, _)| *shard);
+        let pairs = led.flat_map(|shard| databases.iter().map(move |(database, kept)| (shard, *database, *kept)));
+        for (shard, database, retention) in pairs.filter(|(shard, database, _)| is_home(*shard, *database)) {
+            let time = now.saturating_add(-retention.nanos()).saturating_add(-step(retention));
+            // A time that has gone back counts too, because the last cutoff may have been taken back.
+            let has_moved = |last: &Timestamp| time.nanos().abs_diff(last.nanos()) >= step(retention).unsigned_abs();
+            if time > Timestamp::MIN && self.last.get(&(shard, database)).is_none_or(has_moved) {
+                due.entry(shard).or_default().push(Cutoff { database, time });
             }
         }
         due
@@ -128,10 +114,7 @@ impl CutoffSchedule {
 
     /// Records cutoffs as applied.
     fn applied(&mut self, shard: ShardId, list: Vec<Cutoff>) {
-        for Cutoff { database, time } in list {
-            let last = self.last.get_mut(&(shard, database)).filter(|last| last.time == time);
-            last.into_iter().for_each(|last| last.is_applied = true);
-        }
+        self.last.extend(list.into_iter().map(|Cutoff { database, time }| ((shard, database), time)));
     }
 }
 
@@ -181,20 +164,20 @@ mod tests {
     fn cutoffs_move_on_in_steps_where_this_node_leads() {
         let mut cutoffs = CutoffSchedule::default();
         let mut due = |seconds, led, through| due(&mut cutoffs, seconds, led, 640 * SECOND, through);
-        assert_eq!(due(1_000, [true, false], true), [(1, 360)], "the first does not wait");
-        assert_eq!(due(1_009, [true, false], true), []);
-        assert_eq!(due(1_010, [true, false], false), [(1, 370)], "a 64th of 640 s");
-        assert_eq!(due(1_011, [true, false], true), [(1, 371)], "the last did not get through");
-        assert_eq!(due(1_005, [true, false], true), [], "a clock that goes back takes nothing back");
-        assert_eq!(due(1_012, [false, true], true), [(2, 372)], "another shard is led now");
-        assert_eq!(due(1_013, [true, true], true), [(1, 373)], "led again: does not wait");
+        assert_eq!(due(1_000, [true, false], true), [(1, 355)], "the first does not wait");
+        assert_eq!(due(1_004, [true, false], true), []);
+        assert_eq!(due(1_005, [true, false], false), [(1, 360)], "a 128th of 640 s");
+        assert_eq!(due(1_006, [true, false], true), [(1, 361)], "the last did not get through");
+        assert_eq!(due(1_007, [false, true], true), [(2, 362)], "another shard is led now");
+        assert_eq!(due(1_008, [true, true], true), [(1, 363)], "led again: does not wait");
+        assert_eq!(due(700, [true, false], true), [(1, 55)], "the time was corrected, and the cutoff repaired");
     }
 
     #[test]
     fn steps_are_bounded() {
         assert_eq!(step(span(1)), SECOND);
-        assert_eq!(step(span(640 * SECOND)), 10 * SECOND);
-        assert_eq!(step(span(30 * DAY)), 60 * SECOND);
+        assert_eq!(step(span(640 * SECOND)), 5 * SECOND);
+        assert_eq!(step(span(30 * DAY)), 30 * SECOND);
     }
 
     #[test]
@@ -207,21 +190,18 @@ mod tests {
     }
 
     proptest! {
-        /// For any clocks, elections and network: no cutoff for a shard that another node leads, and the cutoffs of a
-        /// shard only rise.
+        /// For any clocks, elections and network: no cutoff for a shard that another node leads, and none that expires
+        /// a point within the retention.
         #[test]
-        fn only_leaders_propose_and_cutoffs_only_rise(
+        fn only_leaders_propose_and_no_cutoff_is_early(
             passes in proptest::collection::vec((0_i64..10_000, any::<[bool; 2]>(), any::<bool>()), 0..60),
         ) {
             let mut cutoffs = CutoffSchedule::default();
-            let mut highest = [i64::MIN; 2];
             for (seconds, led, through) in passes {
                 for (shard, cutoff) in due(&mut cutoffs, seconds, led, 640 * SECOND, through) {
                     let index = shard as usize - 1;
                     prop_assert!(led[index], "s{shard} is led elsewhere");
-                    prop_assert!(cutoff > highest[index], "s{shard}: {cutoff} after {}", highest[index]);
-                    prop_assert_eq!(cutoff, seconds - 640);
-                    highest[index] = cutoff;
+                    prop_assert_eq!(cutoff, seconds - 645);
                 }
             }
         }

@@ -14,16 +14,17 @@ use meridian_types::{ClusterVersion, Code, Failure, GroupId, Incarnation, NodeId
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use crate::clock::StoredTime;
 use crate::config::{Addresses, Config};
 use crate::control::{fences, leaders, reclaim, reconcile, resize, series, steer};
 use crate::disk::{DiskMonitor, fit_to_volume};
 use crate::identity::{DataDir, Identity, LOG, REGISTRY};
 use crate::join::bootstrap::{FIRST_NODE, obtain_identity};
-use crate::join::{address, formation, rediscovery, register};
+use crate::join::{address, duplicate, formation, rediscovery, register};
 use crate::meta::Meta;
 use crate::node::{Node, Storage};
 use crate::service::{InitRequest, NodeService, Phase};
-use crate::{backup, compare, drain, forgetting, http, retention, serve, storage};
+use crate::{backup, compare, cutoffs, drain, forgetting, generation, http, retention, serve, storage};
 
 /// Longest time for telling peers that the node is gone.
 const STOP_SERVICES_MAX: Duration = Duration::from_millis(300);
@@ -158,6 +159,8 @@ fn spawn_background_tasks(
     services.spawn(series::run(node.clone()));
     services.spawn(resize::run(node.clone()));
     services.spawn(retention::run(node.clone()));
+    services.spawn(cutoffs::run(node.clone()));
+    services.spawn(Arc::clone(&node.clock).run(node.env.clone(), node.dir.to_path_buf()));
     services.spawn(forgetting::run(node.clone(), config.storage.flush_after));
     services.spawn(reclaim::run(node.clone(), service.clone(), node.env.clock.now()));
     services.spawn(compare::run(node.clone(), config.storage.compare_every));
@@ -188,15 +191,23 @@ async fn enter_cluster(
     closing: watch::Receiver<bool>,
     services: &mut JoinSet<()>,
 ) -> Result<(Groups, Node), RunError> {
-    let identity = match data_dir.identity() {
-        Some(identity) => identity,
-        None => obtain_identity(data_dir, service, &config.join, init_requests).await?,
+    let (identity, has_run) = match data_dir.identity() {
+        Some(identity) => (identity, true),
+        None => (obtain_identity(data_dir, service, &config.join, init_requests).await?, false),
     };
     service.affiliation.set(&identity.cluster);
+    if has_run {
+        let known = data_dir.nodes.iter().map(|node| &node.data_address).chain(&config.join).cloned().collect();
+        duplicate::check_start(service, (&identity.cluster, identity.node()), known).boxed().await?;
+    }
+    let time = StoredTime::read(env, data_dir.path()).await;
+    let generations = generation::read(env, data_dir.path()).await;
     let groups = open_log(env, config, data_dir, &identity).await?;
+    groups.generations().restore(generations.clone());
     // On a full disk, all that follows needs the space of the reserve.
     services.spawn(DiskMonitor::start(env, config, &groups, &service.disk).await.run());
-    let node = open_node(service, config, data_dir, &identity, &groups, listening, closing).await?;
+    let node = open_node(service, config, data_dir, &identity, (&groups, time), listening, closing).await?;
+    services.spawn(generation::run(node.clone(), generations));
     Ok((groups, node))
 }
 
@@ -218,7 +229,7 @@ async fn open_node(
     config: &Config,
     data_dir: &DataDir,
     identity: &Identity,
-    groups: &Groups,
+    (groups, time): (&Groups, StoredTime),
     listening: &str,
     closing: watch::Receiver<bool>,
 ) -> Result<Node, Halt> {
@@ -234,7 +245,8 @@ async fn open_node(
     let seeds = std::iter::once(own.to_owned()).chain(others.map(|node| node.data_address.clone())).collect();
     let whose = (identity.cluster.as_str().into(), id, config.newest);
     let client = Cluster::connect_to(env, &identity.cluster, seeds);
-    let storage = Storage { dir: data_dir.path(), settings: &config.storage, groups, disk: Arc::clone(&service.disk) };
+    let storage =
+        Storage { dir: data_dir.path(), settings: &config.storage, groups, disk: Arc::clone(&service.disk), time };
     let node = Node::new(env.clone(), whose, storage, meta, client, closing);
     for other in &data_dir.nodes {
         groups.set_address(NodeId(other.id), &other.raft_address);

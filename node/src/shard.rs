@@ -10,6 +10,7 @@ pub(crate) mod command; // entries as values
 mod feed; // changes for readers
 mod fences; // refuses routers whose catalogue is too old
 mod files; // directory of the shard, and its time partitions
+mod forgotten; // births of the sessions that the request table has evicted
 pub(crate) mod offline; // a shard outside of its group, for restores and recoveries
 mod quick; // entries that are not worth a thread
 mod reply; // the outcome of an entry
@@ -22,7 +23,6 @@ mod write_rate; // points in a second
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use meridian_engine::{
@@ -33,8 +33,8 @@ use meridian_raft::{
     Answer, AppliedMark, Entry, Garbage, Header, Job, JobError, Machine, MachineFile, MachineSnapshot, ReceivedSnapshot,
 };
 use meridian_types::{
-    ClusterVersion, Code, DatabaseId, Failure, Incarnation, LogIndex, Mutant, ReplicaId, ShardId, Stamp, Witness,
-    limits,
+    ClusterVersion, Code, DatabaseId, Failure, Incarnation, LogIndex, Mutant, ReplicaId, ShardId, Stamp, Timestamp,
+    Witness, limits,
 };
 
 use self::change_index::ChangeIndex;
@@ -172,19 +172,11 @@ impl Shard {
         (self.stamp, self.requests) = (stamp, requests);
         self.fences = fences;
         self.sealing = sealing;
-        self.publish_stamp();
         self.set_version(version);
         if let Some(change_index) = change_index {
             self.change_index = change_index;
         }
         Ok(())
-    }
-
-    /// Tells the node the highest stamp of this shard.
-    fn publish_stamp(&self) {
-        if let Some(files) = &self.files {
-            files.stamps.fetch_max(self.stamp.0, Ordering::Relaxed);
-        }
     }
 
     pub(crate) fn engine(&self) -> &Engine {
@@ -199,6 +191,11 @@ impl Shard {
     /// Returns the position in the log that a read sees now.
     pub(crate) fn witness(&self) -> Witness {
         Witness { shard: self.id, incarnation: self.incarnation, index: self.index, stamp: self.stamp }
+    }
+
+    /// Returns the time up to which unknown sessions are refused, whenever they were born.
+    pub(crate) fn request_floor(&self) -> Option<Timestamp> {
+        self.requests.forgotten().floor
     }
 
     /// Returns the first entry that is not applied.
@@ -222,7 +219,6 @@ impl Shard {
     ) -> Result<(), Halt> {
         self.index = entry.index;
         self.stamp = self.stamp.next(entry.header.stamp);
-        self.publish_stamp();
         let header = &entry.header;
         tracing::debug!(index = %entry.index, request = %header.request, kind = header.kind, "applies");
         if !matches!(header.kind, KIND_WRITE | KIND_BATCH) {
@@ -253,7 +249,6 @@ impl Shard {
                     replies.push(self.write(header, frame, unstored)?);
                     self.store_if_many(unstored);
                 }
-                self.publish_stamp();
                 Reply::Batch(replies)
             }
             ShardCommand::Delete { selection, newest_border } => self.delete(header, &selection, newest_border)?,
@@ -275,6 +270,14 @@ impl Shard {
             ShardCommand::Forget { mark, series } => self.forget_series(mark, &series),
             ShardCommand::Seal { seal, stored } => self.apply_seal(seal, &stored),
             ShardCommand::ReserveTime(time) => self.reserve_time(header.database, time),
+            ShardCommand::TakeBackCutoff(time) => {
+                self.engine.take_back_cutoff(self.index.0, header.database, time);
+                Reply::Marked { index: self.index }
+            }
+            ShardCommand::TakeBackRequestFloor(time) => {
+                self.requests.take_back_floor(time);
+                Reply::Marked { index: self.index }
+            }
         })
     }
 
@@ -424,7 +427,7 @@ impl Machine for Shard {
 #[cfg(test)]
 mod tests {
     use meridian_frame::FrameBuilder;
-    use meridian_types::{RequestId, SeriesKey, SessionId, Timestamp, ValueRef};
+    use meridian_types::{RequestId, SeriesKey, SessionId, ValueRef};
 
     use super::*;
 
@@ -555,6 +558,28 @@ mod tests {
         let mut early = entry(1, 7, 1, frame(1));
         early.header.request.session.birth = Timestamp::new(limits::SESSION_AHEAD_NANOS_MAX + 100).expect("in range");
         assert_eq!(code(&apply(&mut shard, early)), Some(Code::TimeOutOfRange));
+    }
+
+    fn command(shard: &mut Shard, index: u64, command: ShardCommand) -> Reply {
+        let plain = entry(index, 0, 1, Bytes::new());
+        let (header, payload) = command.encode(plain.header);
+        apply(shard, Entry { header, payload, ..plain })
+    }
+
+    #[test]
+    fn a_row_before_the_cutoff_is_never_acknowledged_until_that_is_taken_back() {
+        let (mut shard, future) = (shard(), Timestamp::new(1_000).expect("in range"));
+        command(&mut shard, 1, ShardCommand::Cutoff(future));
+        assert_eq!(code(&apply(&mut shard, entry(2, 1, 1, frame(1)))), Some(Code::PartlyRefused), "by the old rules");
+        command(&mut shard, 3, ShardCommand::Version(ClusterVersion::V0_4));
+        assert_eq!(code(&apply(&mut shard, entry(4, 2, 1, frame(2)))), Some(Code::BeforeCutoff));
+        assert_eq!(code(&apply(&mut shard, entry(5, 3, 2, frame(3)))), None, "another database");
+
+        command(&mut shard, 6, ShardCommand::TakeBackCutoff(Timestamp::MIN));
+        let points = shard.engine().stats().points;
+        assert_eq!(points, 1, "the expired row stays gone");
+        assert_eq!(code(&apply(&mut shard, entry(7, 4, 1, frame(4)))), None);
+        assert_eq!(shard.engine().stats().points, points + 1);
     }
 
     /// An answered write counts as applied, so it is stored, whatever comes after it.

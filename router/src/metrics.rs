@@ -31,6 +31,7 @@ pub(crate) struct Metrics {
     pub(crate) feeds: Gauge,
     pub(crate) node_status_calls: Counter,
     pub(crate) queries_queued: Gauge,
+    pub(crate) clock_offset: Gauge,
     pub(crate) continuous: ContinuousMetrics,
     write_seconds: Histogram,
     query_seconds: Histogram,
@@ -66,6 +67,7 @@ impl Default for Metrics {
             feeds: Gauge::default(),
             node_status_calls: Counter::default(),
             queries_queued: Gauge::default(),
+            clock_offset: Gauge::default(),
             continuous: ContinuousMetrics::default(),
             write_seconds: seconds(),
             query_seconds: seconds(),
@@ -112,6 +114,8 @@ impl Metrics {
         registry.register("in_flight", "Requests under way", self.in_flight.clone());
         registry.register("queries_queued", "Places taken in the queue of queries", self.queries_queued.clone());
         registry.register("map_version", "Version of the catalogue that this router knows", self.map_version.clone());
+        let offset = "How far this machine's clock is ahead of the cluster's time";
+        registry.register_with_unit("clock_offset", offset, Unit::Seconds, self.clock_offset.clone());
         let reserved = "Memory that queries in Flux, InfluxQL and PromQL have reserved";
         registry.register_with_unit("query_memory", reserved, Unit::Bytes, self.query_memory.clone());
     }

@@ -67,6 +67,8 @@ impl RouterState {
         if let Some(region) = &config.region {
             cluster.set_region(region);
         }
+        // Lines without a time, `now()` and the expiry of tokens must not go by a clock that is known to be wrong.
+        let env = Env { clock: cluster.clock(), ..env };
         Self {
             cluster,
             sessions: Sessions::new(&env),

@@ -92,6 +92,8 @@ async fn node_state(
             cluster_version,
             disk,
             requires_tls,
+            clock,
+            rolled_back,
             ..
         }) => {
             let v1::Node { zone, provider, .. } = at.unwrap_or_default();
@@ -105,6 +107,8 @@ async fn node_state(
                 newest,
                 disk,
                 requires_tls,
+                clock,
+                rolled_back,
                 ..<_>::default()
             };
             (state, cluster_version)

@@ -34,7 +34,7 @@ pub(super) async fn play(operator: &ResizeOperator<'_>) -> Checked {
         return Ok(());
     }
     // Rows and a border from here on are kept.
-    advance_clocks(cluster, RETENTION_NANOS / 2).await;
+    advance_clocks(cluster, RETENTION_NANOS / 2).await?;
     if bed.rng.chance(0.3) {
         play_resize(operator, false).await?;
     }
@@ -42,7 +42,7 @@ pub(super) async fn play(operator: &ResizeOperator<'_>) -> Checked {
     clients.write_every_pod().await?;
     let kept = clients.borders.borrow().len() + 1 - expiring;
 
-    advance_clocks(cluster, RETENTION_NANOS * 5 / 4).await;
+    advance_clocks(cluster, RETENTION_NANOS * 5 / 4).await?;
     if bed.rng.chance(0.4) {
         check_archive_is_kept(cluster).await?;
     }
@@ -66,10 +66,17 @@ pub(super) async fn play(operator: &ResizeOperator<'_>) -> Checked {
     clients.check_every_epoch().await
 }
 
-async fn advance_clocks(cluster: &TestCluster<'_>, ahead_nanos: i64) {
+async fn advance_clocks(cluster: &TestCluster<'_>, ahead_nanos: i64) -> Checked {
     let bed = cluster.bed;
     bed.act_on(&cluster.servers(), move |machines, host| machines.set_clock(host, ahead_nanos)).await;
     bed.operator.clock().set_offset_nanos(ahead_nanos);
+    // Nodes compare their clocks once a second, and routers learn the result within another.
+    bed.sleep_ms(3_000..3_500).await;
+    let confirm = async || {
+        let request = v1::ConfirmTimeRequest { time: bed.env.clock.wall().nanos(), repair_cutoffs: false };
+        call(&bed.env, cluster.admin().confirm_time(request)).await
+    };
+    bed.retry("cluster clocks confirm", confirm).await.map(drop)
 }
 
 async fn check_archive_is_kept(cluster: &TestCluster<'_>) -> Checked {

@@ -223,6 +223,7 @@ impl Status {
         );
         summary += &self.versions();
         summary += &self.distances();
+        summary += &super::clocks::describe_jump(self.reply.nodes.iter().filter_map(|node| node.clock.as_ref()));
         for node in self.record.nodes.iter().filter(|node| !node.reachable) {
             let why = node.error.as_deref().unwrap_or("no reason is known");
             summary += &format!("{} at {} is unreachable: {why}\n", node.id, node.address);

@@ -11,6 +11,7 @@ use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, FieldType, Group
 use tonic::{Response, Status};
 
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+use crate::distance::ProbeResult;
 use crate::map::Map;
 
 impl Cluster {
@@ -328,6 +329,36 @@ impl Cluster {
         };
         // The request names the leader that is wanted, so it is safe to repeat: the new leader answers a repetition.
         self.on_leader(context, shard.into(), AttemptLimit::Repeatable, call).await
+    }
+
+    /// Returns a clock that goes by the time of the cluster while that of this machine is wrong.
+    #[doc(hidden)]
+    pub fn clock(&self) -> Arc<crate::CorrectedClock> {
+        Arc::clone(&self.inner.clock)
+    }
+
+    /// Confirms the time at every node that answers. The others take it over from these.
+    #[doc(hidden)]
+    pub async fn confirm_time(&self, context: &Context, request: v1::ConfirmTimeRequest) -> Result<(), Failure> {
+        let (map, probes) = (self.map_at(context, 1).await?, self.inner.probes.lock().clone());
+        let up = map.nodes.iter().filter(|(id, _)| probes.get(id) != Some(&ProbeResult::Down));
+        let calls = up.map(|(id, node)| async move {
+            let mut client = self.inner.channels.admin(&node.data_address);
+            let failure = match deadline(&*self.inner.env.clock, context.deadline, client.confirm_time(request)).await {
+                Ok(Ok(_)) => return Ok(()),
+                Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
+                    Failure::new(Code::WrongVersion, "it runs a release before 0.4: upgrade it")
+                }
+                Ok(Err(status)) => FailedAttempt::status(&status, true).failure,
+                Err(_) => Failure::new(Code::Unknown, "it did not answer in time"),
+            };
+            Err(Failure { message: format!("{id}: {failure}"), ..failure })
+        });
+        let outcomes = futures::future::join_all(calls).await;
+        if outcomes.is_empty() {
+            return Err(Failure::new(Code::Unreachable, "no node answers"));
+        }
+        outcomes.into_iter().collect()
     }
 
     /// Returns the state of one node and of its groups.

@@ -22,6 +22,7 @@ use tokio::sync::{Notify, watch};
 use tonic::Status;
 
 use self::coverage::Coverage;
+use crate::cluster_time::CorrectedClock;
 use crate::distance::{self, ProbeResult};
 use crate::follow::follow;
 use crate::map::Map;
@@ -77,6 +78,7 @@ pub(crate) struct Inner {
     pub(crate) env: Env,
     pub(crate) channels: Channels,
     pub(crate) pipes: Pipes,
+    pub(crate) clock: Arc<CorrectedClock>,
     pub(crate) map: watch::Sender<Arc<Map>>,
     /// Notified when a caller waits for a version that the watched node has not reported.
     pub(crate) behind: Notify,
@@ -110,6 +112,7 @@ impl Inner {
             env: env.clone(),
             channels: Channels::new(env.clone()),
             pipes: Pipes::default(),
+            clock: Arc::new(CorrectedClock::new(Arc::clone(&env.clock))),
             map: watch::Sender::new(Arc::default()),
             behind: Notify::new(),
             leaders: Mutex::default(),

@@ -76,6 +76,7 @@ async fn watch_one(
     // A node that is behind may know fewer fields. Its first update therefore begins a new map, which replaces the
     // current one only if it is newer.
     let mut base: Option<Arc<Map>> = None;
+    let mut heard_at = clock.since_boot();
     loop {
         let behind = async {
             match inner.upgrade() {
@@ -89,6 +90,11 @@ async fn watch_one(
             () = behind => return Err("the node is behind".into()),
         };
         let update = next.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?.ok_or("the node ended it")?;
+        // Updates that have waited while this process was paused have an old time.
+        if clock.since_boot() > std::mem::replace(&mut heard_at, clock.since_boot()) + 2 * WATCH_SILENCE_MAX {
+            return Err("this process was paused".into());
+        }
+        let time = update.time;
         let map = base.as_deref().cloned().unwrap_or_default().updated(update).map_err(|e| e.to_string())?;
         let map = Arc::new(map);
         base = Some(Arc::clone(&map));
@@ -97,6 +103,7 @@ async fn watch_one(
         if !known.is_empty() && known != map.cluster {
             return Err(format!("{address} belongs to cluster {}, not to {known}", map.cluster));
         }
+        held.clock.learn(time);
         held.map.send_if_modified(|known| {
             let newer = map.version > known.version;
             if newer {

@@ -1,6 +1,8 @@
-//! Judges the status of a cluster. Pure. A cluster is healthy if every node answers and has disk space, every group has
-//! a leader that a quorum hears, and the replicas of every group meet its placement. What is unknown is not healthy.
+//! Judges the status of a cluster. Pure. A cluster is healthy if every node answers and has disk space, the clocks
+//! agree, every group has a leader that a quorum hears, and the replicas of every group meet its placement. What is
+//! unknown is not healthy.
 
+mod clocks; // wrong clocks, and cutoffs in the future
 mod group; // voters, leader and quorum of one group
 mod nodes; // faults of nodes, and which nodes to start
 mod placement; // voters and readers compared with the rules
@@ -12,6 +14,8 @@ use std::fmt::Display;
 use meridian_proto::v1;
 use meridian_types::{GroupId, NodeId, ShardId};
 
+#[doc(hidden)]
+pub use self::clocks::describe_offset;
 pub use self::group::GroupHealth;
 use self::nodes::Nodes;
 
@@ -43,9 +47,12 @@ impl ClusterHealth {
         }
         problems.extend(resize::stalled(&status.placements, &groups));
         problems.extend(nodes.faults(&published));
+        problems.extend(clocks::faults(&nodes));
         if is_writable {
             problems.extend(placement::unmet(&status.placements, &published, &nodes));
-            if let Some(first) = problems.first_mut() {
+            let mut clocks = status.nodes.iter().filter_map(|state| state.clock.as_ref());
+            let refuses_writes = clocks.any(|clock| !clock.future_cutoffs.is_empty());
+            if let Some(first) = problems.first_mut().filter(|_| !refuses_writes) {
                 first.insert_str(0, "writes and reads work, but ");
             }
         }

@@ -9,6 +9,7 @@ mod admin;
 mod backups;
 mod changes;
 mod cluster;
+mod cluster_time;
 mod conflicts;
 mod continuous;
 mod count;
@@ -36,6 +37,8 @@ mod writer;
 
 pub use changes::{Change, ChangeReader, DeletedRows, JsonStyle, RowJsonWriter, TagCondition, WrittenRow, WrittenRows};
 pub use cluster::{Cluster, ReadScope, SessionFloor};
+#[doc(hidden)]
+pub use cluster_time::CorrectedClock;
 pub use conflicts::{Conflicts, Extent, Fields, Times, hash_series, row_points};
 pub use credentials::{BearerToken, TlsSettings, with_tls};
 pub use delete::Deletion;

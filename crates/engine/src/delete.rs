@@ -58,7 +58,7 @@ impl Engine {
         }
     }
 
-    /// Expires all rows before `cutoff`, now and from now on. A cutoff never goes back.
+    /// Expires all rows before `cutoff`, now and from now on. Only [`Engine::take_back_cutoff`] lowers it.
     pub fn cut_off(&mut self, database: DatabaseId, cutoff: Timestamp) {
         if self.dropped.contains(&database) {
             return;
@@ -68,6 +68,20 @@ impl Engine {
         let mut blocks = self.store.iter().flat_map(|store| &store.manifest.blocks);
         self.lost_rows.has_expired |=
             blocks.any(|block| block.meta.database == database && block.meta.time_min < cutoff.nanos());
+    }
+
+    /// Returns the time before which the rows of a database are expired.
+    pub fn cutoff(&self, database: DatabaseId) -> Option<Timestamp> {
+        self.databases.get(&database)?.cutoff
+    }
+
+    /// Lowers the cutoff of a database to `cutoff`, for the rows of log entries after `index`. Expired rows stay gone.
+    pub fn take_back_cutoff(&mut self, index: u64, database: DatabaseId, cutoff: Timestamp) {
+        let Some(expired) = self.cutoff(database).and_then(|old| TimeRange::new(cutoff, old).ok()) else { return };
+        // Each replica has removed other expired rows from its files so far, so none of them may come back.
+        let selection = Selection::builder(expired).build().expect("it has no names that could be too long");
+        self.delete(index, database, selection);
+        self.databases.entry(database).or_default().cutoff = Some(cutoff);
     }
 
     /// True if the manifest may still have series that are dropped.

@@ -22,6 +22,11 @@ pub trait Clock: Send + Sync + Debug + 'static {
     /// suspended. Use it for an age that must never be too low.
     fn since_boot(&self) -> std::time::Duration;
 
+    /// Returns [`Clock::since_boot`] in nanoseconds. A time minus this stays the same until its clock is set.
+    fn since_boot_nanos(&self) -> i64 {
+        i64::try_from(self.since_boot().as_nanos()).unwrap_or(i64::MAX)
+    }
+
     /// Waits until `at`.
     fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()>;
 

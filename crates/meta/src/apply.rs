@@ -104,6 +104,7 @@ impl Catalogue {
             Command::MoveReader { shard, from, to } => self.move_reader(*shard, *from, *to),
             Command::ConfirmReader(shard, replica) => Ok(self.confirm_reader(*shard, *replica)),
             Command::Continuous(change) => self.change_continuous(change),
+            Command::RepairCutoffs { now } => Ok(self.repair_cutoffs(*now)),
         }
     }
 

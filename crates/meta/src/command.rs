@@ -357,6 +357,11 @@ pub enum Command {
     ConfirmReader(ShardId, ReplicaId),
     /// Creates or drops a continuous query, or saves the progress of all.
     Continuous(ContinuousChange),
+    /// Takes back the cutoffs that a wrong clock has left in the future. Idempotent.
+    RepairCutoffs {
+        /// The present time.
+        now: Timestamp,
+    },
 }
 
 impl Command {
@@ -404,6 +409,7 @@ impl Command {
             | Self::MoveReader { .. }
             | Self::ConfirmReader(..)
             | Self::Continuous(_) => ClusterVersion::V0_3,
+            Self::RepairCutoffs { .. } => ClusterVersion::V0_4,
         }
     }
 

@@ -9,6 +9,7 @@ mod catalogue; // the state, and how it is read
 mod codec; // version byte and postcard
 mod command; // commands in the log
 mod continuous; // continuous queries, and their progress
+mod cutoffs; // cutoffs that a wrong clock has left in the future
 mod database_limits; // limits of databases
 mod departures; // nodes that leave the cluster
 mod drains; // nodes that should lead nothing
@@ -34,6 +35,7 @@ pub use catalogue::{Catalogue, Database, Dropped, Formation, Placement, Replica,
 pub use codec::DecodeError;
 pub use command::{ClusterId, Command, Location, NodeSpec};
 pub use continuous::{ContinuousChange, ContinuousRefusal};
+pub use cutoffs::CUTOFF_TOLERANCE_NANOS;
 pub use database_limits::{LimitRecord, LimitsChange};
 pub use departures::Departure;
 pub use drains::Drain;

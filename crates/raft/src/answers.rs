@@ -25,7 +25,7 @@ use crate::machine::Machine;
 use crate::pace::Beat;
 use crate::service::{Replica, fatal, malformed, refuse};
 use crate::timing::Timing;
-use crate::types::{TypeConfig, Vote};
+use crate::types::{LogId, TypeConfig, Vote};
 use crate::wire;
 
 impl<M: Machine> Group<M> {
@@ -67,6 +67,7 @@ impl<M: Machine> Replica for Group<M> {
             .filter(move |_| std::future::ready(!all_fit.load(Ordering::Relaxed)));
         let group = self.clone();
         let requests = self.clone().pace_catch_up(requests.boxed()).inspect(move |request| {
+            group.note_leader_commit(request);
             let last = request.entries.last().map(RaftEntry::log_id).or(request.prev_log_id);
             last.into_iter().for_each(|last| group.staging().note_append(request.vote, last.index));
         });
@@ -81,6 +82,7 @@ impl<M: Machine> Replica for Group<M> {
         async move {
             let previous = request.previous;
             let mut request = wire::append_in(request).map_err(|e| malformed(&e))?;
+            self.note_leader_commit(&request);
             self.check_heartbeat(&mut request).await?;
             let response = self.raft().append_entries(request).await.map_err(fatal)?;
             if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
@@ -91,10 +93,18 @@ impl<M: Machine> Replica for Group<M> {
         .boxed()
     }
 
-    fn vote(&self, request: v1::VoteRequest, pre: bool) -> BoxFuture<'_, Result<v1::VoteReply, Status>> {
+    fn vote(
+        &self,
+        request: v1::VoteRequest,
+        pre: bool,
+        is_marked: bool,
+    ) -> BoxFuture<'_, Result<v1::VoteReply, Status>> {
         async move {
             let request = wire::vote_request_in(request).map_err(|e| malformed(&e))?;
-            if pre && !request.leadership_transfer && self.is_content() {
+            let candidate = ReplicaId(request.vote.leader_id.node_id);
+            if pre && !request.leadership_transfer && self.is_content()
+                || !self.may_support(candidate, request.last_log_id, is_marked).await
+            {
                 let vote = self.raft().metrics().borrow_watched().vote;
                 return Ok(wire::vote_reply_out(&VoteResponse::new(vote, None, false)));
             }
@@ -102,6 +112,10 @@ impl<M: Machine> Replica for Group<M> {
             Ok(wire::vote_reply_out(&reply.map_err(fatal)?))
         }
         .boxed()
+    }
+
+    fn last_entry(&self) -> BoxFuture<'_, Option<LogId>> {
+        Group::last_entry(self).boxed()
     }
 
     fn holds(&self, vote: &Vote) -> bool {

@@ -9,8 +9,10 @@ use meridian_types::{GroupId, Incarnation, NodeId, ReplicaId};
 use tokio::sync::{mpsc, watch};
 
 use crate::background::Jobs;
+use crate::clocks::PeerClock;
 use crate::disks::{DiskLevel, DiskRoom};
 use crate::failover;
+use crate::generations::Generations;
 use crate::group::{Group, Parts};
 use crate::log::{Log, LogFigures, LogSettings};
 use crate::machine::{Machine, MachineFile};
@@ -140,6 +142,7 @@ impl Groups {
         let network = Network {
             backlog: <_>::default(),
             readers: <_>::default(),
+            progress: <_>::default(),
             spare: SpareSlot::default(),
             peers: Arc::clone(&self.peers),
             transfers: Arc::clone(&self.transfers),
@@ -212,6 +215,26 @@ impl Groups {
     /// Returns the other nodes whose addresses are known. The flag is true if the node has answered recently.
     pub fn reachable(&self) -> Vec<(NodeId, bool)> {
         self.peers.reachable()
+    }
+
+    /// Returns what is known of the clock of each other node.
+    pub fn clocks(&self) -> Vec<PeerClock> {
+        self.reachable().into_iter().map(|(node, _)| self.peers.clocks.of(&*self.env.clock, node)).collect()
+    }
+
+    /// Sets the steady time that this node reports to the others, as in [`crate::ClockReading`].
+    pub fn set_steady_time(&self, boot_nanos: i64) {
+        self.peers.clocks.set_steady(boot_nanos);
+    }
+
+    /// Returns the generations of this node's directory and of the others'.
+    pub fn generations(&self) -> &Generations {
+        &self.peers.generations
+    }
+
+    /// Probes all other nodes now instead of within the next second, so that they learn this node's generation.
+    pub async fn probe(&self) {
+        self.peers.measure().await;
     }
 
     /// Returns write statistics of the log since this node started.

@@ -109,7 +109,7 @@ impl<M: Machine> Group<M> {
     }
 
     /// True if this replica knows of no later leader than the one of this vote.
-    fn is_led_by(&self, vote: &Vote) -> bool {
+    pub(crate) fn is_led_by(&self, vote: &Vote) -> bool {
         let own = self.log().vote().and_then(|own| entry::decode_vote(&own).ok());
         own.is_none_or(|own| own.leader_id <= vote.leader_id)
     }
@@ -159,7 +159,7 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    async fn id_at(&self, index: u64) -> Option<LogId> {
+    pub(crate) async fn id_at(&self, index: u64) -> Option<LogId> {
         let own = entry_at(self.log(), index).await?;
         entry::decode(&own.head, own.payload).ok().map(|own| own.log_id())
     }

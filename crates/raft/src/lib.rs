@@ -49,12 +49,14 @@ mod background;
 mod backlog; // rate limit for the log that a new learner has missed
 mod bounded_read; // reads from any replica, within a staleness bound
 mod catch_up;
+mod clocks; // readings of the other nodes' clocks
 mod commits;
 mod confirm;
 mod disks; // disk space of this node and of its peers
 mod entry;
 mod failover;
 mod freshness; // staleness of one replica
+mod generations; // finds out that a directory was rolled back
 mod group;
 mod groups;
 mod heartbeats;
@@ -76,6 +78,7 @@ mod read;
 mod read_indexes; // keeps the staleness known
 mod readers; // learners that stay for good
 mod restart;
+mod rolled_back; // elections with replicas that may have lost entries
 mod run;
 mod service;
 mod snapshot;
@@ -88,8 +91,10 @@ mod timing;
 mod types;
 mod wire;
 
+pub use clocks::{ClockReading, PeerClock};
 pub use disks::{DiskLevel, DiskRoom};
 pub use entry::{EntryError, Header, KIND_MACHINE_MIN};
+pub use generations::{Generation, GenerationRecord, Generations};
 pub use group::{Group, GroupStatus, ProposeError};
 pub use groups::{GroupSpec, Groups, GroupsConfig, SNAPSHOT_BYTES_PER_SECOND};
 pub use log::{Damage, EntrySpan, LogFigures, LogSettings, SegmentSummary, fuzz_segment, inspect_log};

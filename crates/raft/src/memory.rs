@@ -9,6 +9,7 @@ use tonic::metadata::MetadataMap;
 
 use crate::group::Group;
 use crate::machine::Machine;
+use crate::peers::number_in;
 
 /// Metadata keys for the shortage of the node that answers.
 const USED_KEY: &str = "meridian-memory-used";
@@ -38,7 +39,7 @@ impl MemoryShortages {
 
     /// Reads the shortage of a node from its answer.
     pub(crate) fn learn(&self, of: NodeId, answer: &MetadataMap) {
-        let told = number(answer, USED_KEY).zip(number(answer, LIMIT_KEY));
+        let told = number_in(answer, USED_KEY).zip(number_in(answer, LIMIT_KEY));
         self.set(of, told.map(|(used_bytes, limit_bytes)| MemoryShortage { used_bytes, limit_bytes }));
     }
 
@@ -48,10 +49,6 @@ impl MemoryShortages {
             None => self.0.write().remove(&node),
         };
     }
-}
-
-fn number(answer: &MetadataMap, key: &str) -> Option<u64> {
-    answer.get(key)?.to_str().ok()?.parse().ok()
 }
 
 impl<M: Machine> Group<M> {

@@ -33,6 +33,7 @@ use crate::history;
 use crate::log::GroupLog;
 use crate::peers::{Peers, Purpose};
 use crate::readers::ReaderSet;
+use crate::rolled_back::{self, CatchUpProgress};
 use crate::snapshot::{self, Snapshot, SnapshotData, Transfers};
 use crate::spare::{self, Acknowledged, SpareSlot};
 use crate::types::{Member, TypeConfig, Vote};
@@ -64,6 +65,7 @@ pub(crate) struct Network {
     pub(crate) spare: SpareSlot,
     pub(crate) backlog: Backlog,
     pub(crate) readers: ReaderSet,
+    pub(crate) progress: Arc<CatchUpProgress>,
 }
 
 impl Network {
@@ -83,6 +85,7 @@ impl Network {
             spare: self.spare.clone(),
             backlog,
             readers: self.readers.clone(),
+            progress: Arc::clone(&self.progress),
         }
     }
 }
@@ -116,6 +119,7 @@ pub(crate) struct Link {
     spare: SpareSlot,
     backlog: Backlog,
     readers: ReaderSet,
+    progress: Arc<CatchUpProgress>,
 }
 
 impl Link {
@@ -147,10 +151,10 @@ impl Link {
         action: RPCTypes,
         timeout: Duration,
         call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
-    ) -> Result<T, RpcError> {
+    ) -> Result<tonic::Response<T>, RpcError> {
         let clock = &*self.peers.env.clock;
         match deadline(clock, clock.now() + timeout, call).await {
-            Ok(Ok(response)) => Ok(response.into_inner()),
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(status)) => Err(unreachable(&format!("{}: {status}", self.node))),
             Err(_) => Err(self.timeout(action, timeout)),
         }
@@ -196,6 +200,28 @@ impl Link {
         }
     }
 
+    async fn ask_for_vote(
+        &self,
+        request: &VoteRequest<TypeConfig>,
+        pre: bool,
+        timeout: Duration,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let mut client = self.client(Purpose::Control)?;
+        let mut message = self.request(wire::vote_request_out(self.group, request));
+        self.peers.generations.tell(self.node, message.metadata_mut());
+        let is_marked = self.progress.may_lack_entries(&self.peers);
+        if is_marked {
+            rolled_back::mark_candidate(message.metadata_mut());
+        }
+        let call = async { if pre { client.pre_vote(message).await } else { client.vote(message).await } };
+        let reply = self.bounded(RPCTypes::Vote, timeout, call).await?;
+        self.peers.generations.learn(self.node, reply.metadata());
+        if !is_marked && self.progress.may_lack_entries(&self.peers) {
+            return Err(unreachable("the vote was asked for before this directory was known to be rolled back"));
+        }
+        wire::vote_reply_in(reply.into_inner()).map_err(|e| unreachable(&e.to_string()))
+    }
+
     async fn open_stream(
         &self,
         outbound: impl Stream<Item = v1::AppendRequest> + Send + 'static,
@@ -203,7 +229,7 @@ impl Link {
     ) -> Result<tonic::Streaming<v1::AppendReply>, RpcError> {
         let mut client = self.client(self.purpose)?;
         let call = client.append(self.request(outbound));
-        self.bounded(RPCTypes::AppendEntries, timeout, call).await
+        self.bounded(RPCTypes::AppendEntries, timeout, call).await.map(tonic::Response::into_inner)
     }
 }
 
@@ -278,10 +304,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let mut client = self.client(Purpose::Control)?;
-        let message = self.request(wire::vote_request_out(self.group, &request));
-        let reply = self.bounded(RPCTypes::Vote, option.soft_ttl(), client.vote(message)).await?;
-        wire::vote_reply_in(reply).map_err(|e| unreachable(&e.to_string()))
+        self.ask_for_vote(&request, false, option.soft_ttl()).await
     }
 
     async fn pre_vote(
@@ -289,10 +312,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let mut client = self.client(Purpose::Control)?;
-        let message = self.request(wire::vote_request_out(self.group, &request));
-        let reply = self.bounded(RPCTypes::Vote, option.soft_ttl(), client.pre_vote(message)).await?;
-        wire::vote_reply_in(reply).map_err(|e| unreachable(&e.to_string()))
+        self.ask_for_vote(&request, true, option.soft_ttl()).await
     }
 
     async fn full_snapshot(
@@ -329,6 +349,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             last: request.last_log_id().map(wire::id_out),
         });
         let reply = self.bounded(RPCTypes::TransferLeader, option.soft_ttl(), client.transfer_leader(message)).await?;
+        let reply = reply.into_inner();
         if reply.accepted { Ok(Ok(())) } else { Err(unreachable(&reply.reason)) }
     }
 

@@ -203,7 +203,7 @@ impl<M: Machine> Group<M> {
     }
 
     /// True if this follower hears its leader, or the leader's node.
-    pub(crate) fn hears_leader(&self, now: Instant) -> bool {
+    pub fn hears_leader(&self, now: Instant) -> bool {
         self.pace().is_led(now, self.run().timing, |node| self.peers().pulses().heard(node))
     }
 

@@ -14,8 +14,10 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tonic::metadata::MetadataMap;
 
+use crate::clocks::Clocks;
 use crate::confirm::ConfirmTimes;
 use crate::disks::Disks;
+use crate::generations::Generations;
 use crate::heartbeats::HeartbeatBatcher;
 use crate::memory::MemoryShortages;
 use crate::network::{RpcError, unreachable};
@@ -56,6 +58,8 @@ pub(crate) struct Peers {
     pulses: Pulses,
     disks: Disks,
     pub(crate) memory: MemoryShortages,
+    pub(crate) clocks: Clocks,
+    pub(crate) generations: Generations,
     /// Wakes `read_indexes` when a replica needs one before the next round.
     pub(crate) urgent_read_indexes: watch::Sender<()>,
     /// Address of each node, and the time at which it became known.
@@ -89,6 +93,8 @@ impl Peers {
             pulses: Pulses::default(),
             disks: Disks::new(),
             memory: MemoryShortages::default(),
+            clocks: Clocks::default(),
+            generations: Generations::default(),
             urgent_read_indexes: watch::Sender::new(()),
             addresses: Mutex::default(),
             channels: Mutex::default(),
@@ -245,8 +251,17 @@ impl Peers {
         let mut request = tonic::Request::new(v1::ConfirmRequest { leaderships });
         self.identify(to, request.metadata_mut());
         let clock = &*self.env.clock;
+        // Only probes compare clocks and generations, so that reads do not pay for it.
+        let probed_at = (count == 0).then(|| clock.since_boot());
+        if probed_at.is_some() {
+            self.generations.tell(to, request.metadata_mut());
+        }
         match deadline(clock, clock.now() + timeout, client.confirm(request)).await {
             Ok(Ok(reply)) if reply.get_ref().held.len() == count => {
+                if let Some(probed_at) = probed_at {
+                    self.clocks.learn(clock, to, probed_at, reply.metadata());
+                    self.generations.learn(to, reply.metadata());
+                }
                 self.disks.learn(to, reply.metadata());
                 self.memory.learn(to, reply.metadata());
                 Ok(reply.into_inner().held)
@@ -286,4 +301,9 @@ impl Peers {
         metadata.insert("meridian-to", to.0.into());
         metadata.insert("meridian-protocol", PROTOCOL_VERSION.into());
     }
+}
+
+/// Returns the number under a key of a call's or an answer's metadata.
+pub(crate) fn number_in<T: std::str::FromStr>(metadata: &MetadataMap, key: &str) -> Option<T> {
+    metadata.get(key)?.to_str().ok()?.parse().ok()
 }

@@ -24,8 +24,9 @@ use crate::pace::Beat;
 use crate::peers::Peers;
 use crate::pulses::Pulses;
 use crate::read_indexes;
+use crate::rolled_back;
 use crate::timing::Timing;
-use crate::types::{TypeConfig, Vote};
+use crate::types::{LogId, TypeConfig, Vote};
 use crate::wire;
 
 /// Operations that peers can request from a replica, whatever its machine.
@@ -45,11 +46,14 @@ pub(crate) trait Replica: Send + Sync {
         from: NodeId,
         request: v1::AppendRequest,
     ) -> futures::future::BoxFuture<'_, Result<v1::AppendReply, Status>>;
+    /// Answers a candidate. `is_marked` is true if it says that it may have lost entries.
     fn vote(
         &self,
         request: v1::VoteRequest,
         pre: bool,
+        is_marked: bool,
     ) -> futures::future::BoxFuture<'_, Result<v1::VoteReply, Status>>;
+    fn last_entry(&self) -> futures::future::BoxFuture<'_, Option<LogId>>;
     /// True if the last vote in the replica's log is for the leader of `vote`.
     fn holds(&self, vote: &Vote) -> bool;
     fn transfer(
@@ -158,6 +162,21 @@ impl Service {
         }
         Ok(replica)
     }
+
+    /// Answers a request for a vote. Both nodes compare generations in it, so no vote counts before they have.
+    async fn answer_candidate(
+        &self,
+        request: Request<v1::VoteRequest>,
+        pre: bool,
+    ) -> Result<Response<v1::VoteReply>, Status> {
+        let from = self.check(&request)?;
+        let (metadata, _, request) = request.into_parts();
+        self.peers.generations.learn(from, &metadata);
+        let replica = self.replica(request.group, request.vote)?;
+        let mut response = Response::new(replica.vote(request, pre, rolled_back::is_marked(&metadata)).await?);
+        self.peers.generations.tell(from, response.metadata_mut());
+        Ok(response)
+    }
 }
 
 pub(crate) fn refuse(code: Code, message: impl Into<String>) -> Status {
@@ -256,27 +275,35 @@ impl Peer for Service {
     }
 
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteReply>, Status> {
-        self.check(&request)?;
-        let request = request.into_inner();
-        let replica = self.replica(request.group, request.vote)?;
-        Ok(Response::new(replica.vote(request, false).await?))
+        self.answer_candidate(request, false).await
     }
 
     async fn pre_vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteReply>, Status> {
+        self.answer_candidate(request, true).await
+    }
+
+    async fn last_entry(&self, request: Request<v1::GroupRef>) -> Result<Response<v1::LastEntryReply>, Status> {
         self.check(&request)?;
-        let request = request.into_inner();
-        let replica = self.replica(request.group, request.vote)?;
-        Ok(Response::new(replica.vote(request, true).await?))
+        let last = self.replica(Some(request.into_inner()), None)?.last_entry().await;
+        Ok(Response::new(v1::LastEntryReply { last: last.as_ref().map(wire::id_out) }))
     }
 
     async fn confirm(&self, request: Request<v1::ConfirmRequest>) -> Result<Response<v1::ConfirmReply>, Status> {
-        self.check(&request)?;
+        let from = self.check(&request)?;
+        let is_probe = request.get_ref().leaderships.is_empty();
+        if is_probe {
+            self.peers.generations.learn(from, request.metadata());
+        }
         let held = |asked: v1::Leadership| {
             let replica = self.replica(asked.group, asked.vote).ok()?;
             Some(replica.holds(&wire::vote_in(asked.vote).ok()?))
         };
         let held = request.into_inner().leaderships.into_iter().map(|asked| held(asked).unwrap_or(false));
         let mut response = Response::new(v1::ConfirmReply { held: held.collect() });
+        if is_probe {
+            self.peers.clocks.tell(&**self.peers.clock(), response.metadata_mut());
+            self.peers.generations.tell(from, response.metadata_mut());
+        }
         self.peers.disks().tell(self.peers.node(), response.metadata_mut());
         self.peers.memory.tell(self.peers.node(), response.metadata_mut());
         Ok(response)

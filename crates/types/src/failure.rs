@@ -162,6 +162,9 @@ codes! {
     BadSessionToken = 46, Fix, "Send the token of the last answer unchanged, or start again with the token `new`.";
     /// The change feed cannot continue after this position.
     PositionGone = 47, Fix, "Empty the copy, and read again from `start`. To accept a gap, read from `now`.";
+    /// The shard has expired the time of a point. Routers report this as E0005.
+    BeforeCutoff = 48, Fix, "Leave out the points before the time that the message names. If that time is wrong, run \
+        `meridian cluster clocks repair`.";
 }
 
 impl Code {

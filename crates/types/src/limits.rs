@@ -105,6 +105,8 @@ pub const OUTCOME_BYTES_MAX: usize = 1 << 10;
 pub const SHARD_OUTCOMES_BYTES_MAX: usize = 64 << 20;
 /// Limit on how far a session's birth may be ahead of the leader's stamp.
 pub const SESSION_AHEAD_NANOS_MAX: i64 = 60 * 1_000_000_000;
+/// Largest difference at which two clocks agree, and largest step of the time that takes effect at once.
+pub const CLOCK_OFFSET_NANOS_MAX: i64 = 60 * 1_000_000_000;
 /// One frame as a client sends it.
 pub const FRAME_BYTES_MAX: usize = 4 << 20;
 /// One frame as a router proposes it: larger ones are cut by rows. Bounds the size of a log entry.

@@ -18,7 +18,8 @@ impl ClusterVersion {
     /// limits of databases; restores, and recovery from a lost majority; readers and resizing; the change index, and
     /// continuous queries.
     pub const V0_3: Self = Self(3);
-    /// Adds: the cutoff of a shard can be taken back; the catalogue counts the starts of each node.
+    /// Adds: shards refuse points before their cutoff; cutoffs can be repaired; a session from the future expires no
+    /// other one.
     pub const V0_4: Self = Self(4);
     /// The newest version that this program can read.
     pub const NEWEST: Self = Self::V0_4;

@@ -131,7 +131,7 @@ impl LeaderKeeper {
         }
         self.last_node = catalogue.nodes().keys().copied().next_back().filter(|_| catalogue.is_formed());
         let reason = match () {
-            () if !catalogue.may_lead(self.node.id, self.node.env.clock.wall()) => Some(Reason::Drained),
+            () if !catalogue.may_lead(self.node.id, self.node.clock.now()) => Some(Reason::Drained),
             () if self.node.meta.log_stalled() >= DISK_HANGS => Some(Reason::DiskHangs),
             () if self.node.disk.level() > DiskLevel::Enough => Some(Reason::DiskSpace),
             () => None,
@@ -178,7 +178,7 @@ impl LeaderKeeper {
         if led.term != status.term {
             *led = led.again(status.term, now);
         }
-        let (before, wall) = (std::mem::replace(&mut led.last, status.last), clock.wall());
+        let (before, wall) = (std::mem::replace(&mut led.last, status.last), self.node.clock.now());
         let is_ready = |other: &Successor| before.is_some() && other.last >= before;
         let may_lead = |other: &&Successor| catalogue.may_lead(other.node, wall);
         let mut others = group.successors();
@@ -225,7 +225,7 @@ impl LeaderKeeper {
         if !self.node.meta.is_leader() {
             return;
         }
-        let wall = clock.wall();
+        let wall = self.node.clock.now();
         for (node, drain) in catalogue.drains().iter().filter(|(_, drain)| drain.until <= wall) {
             let over = Command::Undrain { node: *node, begun: Some(drain.begun) };
             drop(self.node.command(&over, clock.now() + STEP_MAX).await);

@@ -23,7 +23,7 @@ const RECLAIM_MAX: Duration = Duration::from_secs(60);
 /// lead.
 fn preferred_shards(node: &Node) -> Vec<(ShardId, NodeId)> {
     let (catalogue, groups) = (node.catalogue(), node.shards.read());
-    if !catalogue.may_lead(node.id, node.env.clock.wall()) || node.disk.level() > DiskLevel::Enough {
+    if !catalogue.may_lead(node.id, node.clock.now()) || node.disk.level() > DiskLevel::Enough {
         return Vec::new();
     }
     // A copy that has moved here since the start has nothing to take back.

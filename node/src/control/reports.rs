@@ -74,7 +74,7 @@ impl Node {
     pub(crate) fn reports(&self) -> Reports {
         let now = self.env.clock.now();
         Reports {
-            now: self.env.clock.wall(),
+            now: self.clock.now(),
             absent: self.silence.longer_than(Duration::ZERO, now),
             silent: self.silence.longer_than(SILENT_MAX, now),
             usage: self.usage.by_shard(),

@@ -52,14 +52,15 @@ async fn advance(node: &Node, placement: &str) {
             None => {}
         }
         let held = send_seal(node, catalogue.newest_shards(placement), resize).await;
-        let Some(mut step) = next_step(&catalogue, placement, &held, node.env.clock.wall()) else {
+        // A border cannot be moved back, so a resize waits while the time is in doubt.
+        let Some(mut step) = node.clock.credible().and_then(|now| next_step(&catalogue, placement, &held, now)) else {
             // Each round adds an entry to the logs of the shards that do answer.
             return node.env.clock.sleep(WAITING_EVERY).await;
         };
         match &mut step {
             ResizeStep::Publish { now, .. } => {
                 // The ids of requests are compared with this time, so it must not be behind like a slow clock.
-                *now = node.hybrid_time();
+                *now = node.clock.latest();
                 tracing::info!(placement, attempt, "publishing");
             }
             ResizeStep::Seal(border, Some(point)) => {
@@ -111,7 +112,7 @@ fn next_step(
 }
 
 async fn remove_expired(node: &Node, catalogue: &Catalogue) {
-    let now = node.env.clock.wall();
+    let Some(now) = node.clock.earliest() else { return };
     for epoch in catalogue.expired_epochs(now) {
         let placement = catalogue.placement_of_epoch(epoch);
         tracing::info!(placement, %epoch, "removing an expired epoch");

@@ -54,14 +54,16 @@ pub(crate) async fn obtain_identity(
 
 /// Returns the status of the nodes at `addresses`, in the same order; `None` for a node that does not answer.
 pub(crate) async fn node_statuses(env: &Env, addresses: &[String]) -> Vec<Option<v1::NodeStatusReply>> {
-    let ask = async |address: &String| {
-        let mut client = AdminClient::new(connect(env, address));
-        let call = client.node_status(v1::NodeStatusRequest {});
-        let until = env.clock.now() + ChannelSettings::default().connect_max(&*env.net) + STATUS_MAX;
-        let reply = deadline(&*env.clock, until, call).await;
-        reply.ok()?.ok().map(tonic::Response::into_inner)
-    };
-    join_all(addresses.iter().map(ask)).await
+    join_all(addresses.iter().map(|address| node_status(env, address))).await
+}
+
+/// Returns the status of the node at `address`; `None` if it does not answer.
+pub(crate) async fn node_status(env: &Env, address: &str) -> Option<v1::NodeStatusReply> {
+    let mut client = AdminClient::new(connect(env, address));
+    let call = client.node_status(v1::NodeStatusRequest {});
+    let until = env.clock.now() + ChannelSettings::default().connect_max(&*env.net) + STATUS_MAX;
+    let reply = deadline(&*env.clock, until, call).await;
+    reply.ok()?.ok().map(tonic::Response::into_inner)
 }
 
 /// Asks the nodes in `join`, one after the other, to admit this node.

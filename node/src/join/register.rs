@@ -13,11 +13,14 @@ use meridian_types::{ClusterVersion, Code, Failure, Kind};
 use crate::identity::note_removal;
 use crate::join::address::check_resolves;
 use crate::join::bootstrap::send_join;
+use crate::join::duplicate::is_displaced;
 use crate::node::Node;
 use crate::service::NodeService;
 
 const POLL_EVERY: Duration = Duration::from_millis(500);
 const LEADER_POLL_EVERY: Duration = Duration::from_millis(50);
+/// Time without a leader of the catalogue after which another node is asked what it knows of this one.
+const ASK_OTHERS_AFTER: Duration = Duration::from_secs(2);
 
 /// Registers this node whenever its record in the catalogue is out of date. Returns only an error that must end the
 /// node: its registration was refused, or it was removed from the cluster.
@@ -34,23 +37,48 @@ pub(crate) async fn run(node: &Node, groups: &Groups, service: &NodeService, joi
 }
 
 async fn keep_registered(node: &Node, service: &NodeService, join: &[String]) -> Failure {
-    let mut catalogues = node.watch_catalogue();
+    let (mut catalogues, clock) = (node.watch_catalogue(), &*node.env.clock);
+    let (mut ask_at, mut turn) = (clock.now() + ASK_OTHERS_AFTER, 0);
     loop {
         catalogues.mark_unchanged();
         if node.catalogue().is_forgotten(node.id) {
             return Failure::new(Code::Removed, Refused::Removed(node.id).to_string());
         }
-        if let Some(at) = outdated_registration(node, service)
+        let mut outdated = outdated_registration(node, service);
+        if node.meta.is_leader() || node.meta.hears_leader(clock.now()) {
+            ask_at = clock.now() + ASK_OTHERS_AFTER;
+        } else if outdated.is_none() && clock.now() >= ask_at {
+            // A copy of this directory may have registered elsewhere. This node's catalogue would never hear of that.
+            let others = other_addresses(node, service, join);
+            if let Some(address) = others.get(turn % others.len().max(1))
+                && is_displaced(node, &service.advertised, address).await
+            {
+                outdated = Some(v1::Node { id: node.id.0, ..(*service.advertised).clone() });
+            }
+            (ask_at, turn) = (clock.now() + ASK_OTHERS_AFTER, turn + 1);
+        }
+        if let Some(at) = outdated
             && let Err(failure) = register(node, service, join, at).await
         {
-            if matches!(failure.kind(), Kind::NotAllowed | Kind::Fix) {
+            if is_final(&failure) {
                 return failure;
             }
             tracing::warn!(node = %node.id, %failure, "the addresses of this node are not known to all yet");
         }
-        let clock = &*node.env.clock;
         drop(deadline(clock, clock.now() + POLL_EVERY, catalogues.changed()).await);
     }
+}
+
+/// True if asking again would be refused in the same way.
+fn is_final(failure: &Failure) -> bool {
+    matches!(failure.kind(), Kind::NotAllowed | Kind::Fix) || failure.code == Code::InUse
+}
+
+/// Returns the addresses of `--join`, and then those of the other nodes in the catalogue.
+fn other_addresses(node: &Node, service: &NodeService, join: &[String]) -> Vec<String> {
+    let catalogue = node.catalogue();
+    let known = catalogue.nodes().values().filter(|other| other.id != node.id).map(|other| &other.addr_data);
+    join.iter().chain(known).filter(|address| **address != service.advertised.data_address).cloned().collect()
 }
 
 /// Returns this node's record if the catalogue has another one or none. The first node has its id before the catalogue
@@ -87,10 +115,8 @@ async fn register(node: &Node, service: &NodeService, join: &[String], at: v1::N
         forwarded: false,
         newest: node.newest.number(),
     };
-    let catalogue = node.catalogue();
-    let known = catalogue.nodes().values().filter(|other| other.id != node.id).map(|other| &other.addr_data);
     let mut last = Failure::new(Code::Unreachable, "no other node is known");
-    for address in join.iter().chain(known).filter(|address| **address != service.advertised.data_address) {
+    for address in &other_addresses(node, service, join) {
         let asked = tokio::select! {
             biased;
             asked = send_join(&service.env, address, request.clone()) => asked,
@@ -99,11 +125,7 @@ async fn register(node: &Node, service: &NodeService, join: &[String], at: v1::N
         match asked {
             Ok(_) => return Ok(()),
             // Another cluster may have an address of `join`. That is no reason to leave this one.
-            Err(failure)
-                if failure.code != Code::WrongCluster && matches!(failure.kind(), Kind::NotAllowed | Kind::Fix) =>
-            {
-                return Err(failure);
-            }
+            Err(failure) if failure.code != Code::WrongCluster && is_final(&failure) => return Err(failure),
             Err(failure) => last = Failure { message: format!("{address}: {failure}"), ..failure },
         }
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use meridian_env::Clock;
 use meridian_meta::Catalogue;
+use meridian_proto::v1;
 use meridian_raft::{Group, GroupStatus, Groups, LogFigures, Machine};
 use meridian_types::{LogIndex, NodeId, ReplicaId, ShardId, Timestamp, limits};
 use parking_lot::{Mutex, RwLock};
@@ -18,6 +19,7 @@ use tokio::sync::{Semaphore, watch};
 
 use super::ScanMetrics;
 use crate::change_buffers::ChangeBuffers;
+use crate::clock::ClusterClock;
 use crate::damage::Damage;
 use crate::meta::Meta;
 use crate::scan_memory::ScanMemory;
@@ -37,6 +39,7 @@ pub(crate) struct NodeCollector {
     pub(crate) scan_memory: Arc<ScanMemory>,
     pub(crate) change_buffers: ChangeBuffers,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) cluster_clock: Arc<ClusterClock>,
 }
 
 /// Figures of one group, from this node's replica.
@@ -94,7 +97,10 @@ impl Collector for NodeCollector {
         let seconds = self.catalogue.borrow().last_backup().map_or(0, |time| time.nanos() / 1_000_000_000);
         gauge(&mut encoder, "meridian_last_backup_timestamp_seconds", help, u64::try_from(seconds).unwrap_or(0))?;
         let catalogue = Arc::clone(&self.catalogue.borrow());
-        resizes(&mut encoder, &catalogue, self.clock.wall())?;
+        resizes(&mut encoder, &catalogue, self.cluster_clock.now())?;
+        clock(&mut encoder, &self.cluster_clock.report())?;
+        let help = "1 while this node has started from an older copy of its directory, and has not caught up";
+        gauge(&mut encoder, "meridian_node_rolled_back", help, self.groups.generations().is_rolled_back().into())?;
         log(&mut encoder, &self.groups.log_figures())?;
         let help = "1 for each other node that answers this one";
         let mut reachable = encoder.encode_descriptor("meridian_node_reachable", help, None, MetricType::Gauge)?;
@@ -117,6 +123,16 @@ fn resizes(encoder: &mut DescriptorEncoder<'_>, catalogue: &Catalogue, now: Time
     let nanos = u64::try_from(now.nanos().saturating_sub(border.nanos())).unwrap_or(0);
     let help = "Time since the border of a resize that is sealed and not published; 0 if none has passed";
     gauge(encoder, "meridian_resize_overdue_seconds", help, nanos.div_ceil(1_000_000_000))
+}
+
+fn clock(encoder: &mut DescriptorEncoder<'_>, report: &v1::NodeClock) -> fmt::Result {
+    let mut seconds = |name: &str, help: &str, nanos: i64| {
+        encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&(nanos as f64 / 1e9))
+    };
+    let help = "How far this node's clock is ahead of the time on which most nodes agree";
+    seconds("meridian_node_clock_offset_seconds", help, report.offset)?;
+    let help = "Jump of the cluster's time that retention has not followed yet";
+    seconds("meridian_node_clock_jump_seconds", help, report.time.saturating_sub(report.steady))
 }
 
 fn log(encoder: &mut DescriptorEncoder<'_>, figures: &LogFigures) -> fmt::Result {

@@ -16,7 +16,7 @@ pub(super) async fn create_token(
     if request.lifetime < 0 {
         return Err(malformed(ConvertError::Unknown("lifetime", request.lifetime)));
     }
-    let created = node.env.clock.wall();
+    let created = node.clock.now();
     let expires = (request.lifetime > 0).then(|| created.saturating_add(request.lifetime));
     let token = Token { name: request.name, roles: request.roles.unwrap_or_default().into(), created, expires };
     let command = Command::CreateToken { hash: token_hash(&request.hash).map_err(malformed)?, token };
@@ -24,7 +24,7 @@ pub(super) async fn create_token(
 }
 
 pub(super) async fn revoke_token(node: &Node, name: String) -> Result<v1::RevokeTokenReply, FailureWithLeader> {
-    Ok(v1::RevokeTokenReply { version: apply(node, &Command::RevokeToken { name, now: node.env.clock.wall() }).await? })
+    Ok(v1::RevokeTokenReply { version: apply(node, &Command::RevokeToken { name, now: node.clock.latest() }).await? })
 }
 
 pub(super) async fn set_authentication(
@@ -33,7 +33,7 @@ pub(super) async fn set_authentication(
 ) -> Result<v1::SetAuthenticationReply, FailureWithLeader> {
     let hash = &request.admin_token_hash;
     let admin = (!hash.is_empty()).then(|| token_hash(hash)).transpose().map_err(malformed)?;
-    let command = Command::SetAuthentication { is_enabled: request.enabled, admin, now: node.env.clock.wall() };
+    let command = Command::SetAuthentication { is_enabled: request.enabled, admin, now: node.clock.latest() };
     Ok(v1::SetAuthenticationReply { version: apply(node, &command).await? })
 }
 

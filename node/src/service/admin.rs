@@ -13,9 +13,11 @@ use tonic::{Request, Response, Status};
 
 use super::commands::{alter, create, drain, fields};
 use super::proposal::{FailureWithLeader, check_log_space, check_log_writes, check_not_stalled};
+use super::seal::checked_time;
 use super::{
     NodeService, access, convert, deadline_in, departures, internal, moves, not_leader, placements, policies, status,
 };
+use crate::cutoffs;
 use crate::meta::KIND_COMMAND;
 use crate::node::Node;
 use crate::shard::{self, ShardCommand};
@@ -35,7 +37,7 @@ impl Node {
             checked.and_then(|()| check_not_stalled(&self.meta)).map_err(|failure| (failure, None))?;
         }
         self.can_follow(command, at).await?;
-        let now = self.env.clock.wall();
+        let now = self.clock.steady();
         // A command is safe to repeat by its own content. Its request id only names it in traces.
         let session = SessionId { birth: now, nonce: self.env.rng.u64() };
         let header = Header {
@@ -161,7 +163,7 @@ impl Admin for NodeService {
         request: Request<v1::AlterDatabaseRequest>,
     ) -> Result<Response<v1::AlterDatabaseReply>, Status> {
         let node = self.node()?;
-        let command = alter(request.into_inner(), node.hybrid_time()).map_err(|failure| status((failure, None)))?;
+        let command = alter(request.into_inner(), node.clock.steady()).map_err(|failure| status((failure, None)))?;
         match node.command(&command, deadline_in(&node.env, 0)).await.map_err(status)? {
             Reply::Database(database) => {
                 let database = Some(convert::database(&database));
@@ -197,6 +199,20 @@ impl Admin for NodeService {
             Command::DropMeasurement { databases: databases.into_iter().map(DatabaseId).collect(), measurement };
         let version = policies::complete(&self.node()?, &command).await.map_err(status)?;
         Ok(Response::new(v1::DropMeasurementReply { version }))
+    }
+
+    async fn confirm_time(
+        &self,
+        request: Request<v1::ConfirmTimeRequest>,
+    ) -> Result<Response<v1::ConfirmTimeReply>, Status> {
+        let (node, v1::ConfirmTimeRequest { time, repair_cutoffs }) = (self.node()?, request.into_inner());
+        node.clock.confirm(checked_time(time).map_err(status)?).map_err(|failure| status((failure, None)))?;
+        if repair_cutoffs {
+            Box::pin(cutoffs::repair(&node, deadline_in(&node.env, 0)))
+                .await
+                .map_err(|failure| status((failure, None)))?;
+        }
+        Ok(Response::new(v1::ConfirmTimeReply {}))
     }
 
     async fn confirm_fence(
@@ -271,7 +287,7 @@ impl Admin for NodeService {
 
     async fn drain_node(&self, request: Request<v1::DrainNodeRequest>) -> Result<Response<v1::DrainNodeReply>, Status> {
         let node = self.node()?;
-        let command = drain(request.into_inner(), node.env.clock.wall()).map_err(|failure| status((failure, None)))?;
+        let command = drain(request.into_inner(), node.clock.now()).map_err(|failure| status((failure, None)))?;
         node.command(&command, deadline_in(&node.env, 0)).await.map_err(status)?;
         Ok(Response::new(v1::DrainNodeReply { version: node.version() }))
     }
@@ -291,14 +307,14 @@ impl Admin for NodeService {
 
     async fn move_replica(&self, request: Request<v1::MoveReplicaRequest>) -> Result<Response<v1::MoveReply>, Status> {
         let node = self.node()?;
-        let command = moves::begin(&request.into_inner(), node.env.clock.wall());
+        let command = moves::begin(&request.into_inner(), node.clock.now());
         let reply = node.command(&command, deadline_in(&node.env, 0)).await.map_err(status)?;
         moves::reply(reply, node.version()).map(Response::new).map_err(|failure| status((failure, None)))
     }
 
     async fn step_move(&self, request: Request<v1::StepMoveRequest>) -> Result<Response<v1::MoveReply>, Status> {
         let node = self.node()?;
-        let command = moves::step(&request.into_inner(), node.env.clock.wall());
+        let command = moves::step(&request.into_inner(), node.clock.now());
         let command = command.map_err(|failure| status((failure, None)))?;
         let reply = node.command(&command, deadline_in(&node.env, 0)).await.map_err(status)?;
         moves::reply(reply, node.version()).map(Response::new).map_err(|failure| status((failure, None)))

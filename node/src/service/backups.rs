@@ -56,7 +56,7 @@ impl Backups for NodeService {
 
     async fn record_backup(&self, request: Request<v1::RecordBackupRequest>) -> Served<v1::BackupStepDone> {
         let age = i64::try_from(request.get_ref().age).unwrap_or(i64::MAX);
-        self.change(Command::RecordBackup(self.env.clock.wall().saturating_add(-age))).await
+        self.change(Command::RecordBackup(self.node()?.clock.now().saturating_add(-age))).await
     }
 
     async fn step_restore(&self, request: Request<v1::StepRestoreRequest>) -> Served<v1::BackupStepDone> {
@@ -92,7 +92,7 @@ impl Backups for NodeService {
             return served(Err(Failure::new(Code::NotReady, format!("{id} is not lost: it answers {}", node.id))));
         }
         let stalled = request.get_ref().shards.iter().copied().map(ShardId).collect();
-        self.change(Command::Recover { lost, stalled, now: self.env.clock.wall() }).await
+        self.change(Command::Recover { lost, stalled, now: self.node()?.clock.now() }).await
     }
 
     async fn step_recovery(&self, request: Request<v1::StepRecoveryRequest>) -> Served<v1::BackupStepDone> {

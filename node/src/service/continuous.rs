@@ -66,8 +66,9 @@ impl ContinuousQueries for NodeService {
     async fn lease(&self, request: Request<v1::ContinuousLeaseRequest>) -> Served<v1::ContinuousLeaseReply> {
         let node = self.node()?;
         node.read_meta(deadline_in(&node.env, 0)).await.map_err(status)?;
-        let time = node.hybrid_time().nanos();
-        let has_wrong_clock = request.get_ref().time.abs_diff(time) > SESSION_AHEAD_NANOS_MAX.unsigned_abs() / 2;
+        // Windows are given up by this time, so it must not jump.
+        let (time, now) = (node.clock.steady().nanos(), node.clock.now().nanos());
+        let has_wrong_clock = request.get_ref().time.abs_diff(now) > SESSION_AHEAD_NANOS_MAX.unsigned_abs() / 2;
         let is_granted = node.continuous_lease.grant(request.get_ref().router, has_wrong_clock, node.env.clock.now());
         Ok(Response::new(v1::ContinuousLeaseReply { lease_ms: if is_granted { LEASE_MS } else { 0 }, time }))
     }

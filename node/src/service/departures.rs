@@ -16,7 +16,7 @@ pub(super) async fn remove(
     node: &Node,
     request: &v1::RemoveNodesRequest,
 ) -> Result<v1::RemoveNodesReply, FailureWithLeader> {
-    let command = command(&request.nodes, request.how, node.env.clock.wall()).map_err(|failure| (failure, None))?;
+    let command = command(&request.nodes, request.how, node.clock.now()).map_err(|failure| (failure, None))?;
     // Other nodes only name the leader, because they may be the ones that are cut off.
     if node.meta.is_leader() {
         check_quorums(&node.catalogue(), node.reports(), &command).map_err(|failure| (failure, None))?;

@@ -13,11 +13,12 @@ use tonic::{Request, Response, Status};
 use super::NodeService;
 
 /// Methods of `Admin` that routers call for their clients.
-const OF_ROUTERS: [&str; 24] = [
+const OF_ROUTERS: [&str; 25] = [
     "AlterDatabase",
     "ApplyPlacement",
     "CatalogueVersion",
     "ChangePolicy",
+    "ConfirmTime",
     "CreateDatabase",
     "CreateToken",
     "DrainNode",

@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use super::node_service::{InitRequest, NodeService, Phase};
 use super::{FailureWithLeader, convert, not_leader};
 use crate::identity::FoundingSpec;
-use crate::join::address;
+use crate::join::{address, duplicate};
 use crate::node::Node;
 
 /// Longest wait for a joining node to answer at its advertised address.
@@ -124,7 +124,8 @@ impl NodeService {
             return Err(plain(Failure::new(Code::WrongVersion, message)));
         }
         let at = check_node(request.node.clone()).map_err(plain)?;
-        check_reachable(&self.env, node.id, &at, request.nonce).await.map_err(plain)?;
+        let reachable = check_reachable(&self.env, node.id, &at, request.nonce);
+        tokio::try_join!(biased; reachable, duplicate::check_registration(&node, &at, request.nonce)).map_err(plain)?;
         let id = node.register(at, request.nonce, newest).await?;
         Ok(v1::JoinReply { cluster: node.cluster.to_string(), node: id.0, nodes: convert::nodes(&node.catalogue()) })
     }

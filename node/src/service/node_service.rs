@@ -21,6 +21,7 @@ use tonic::Status;
 use super::affiliation::Affiliation;
 use super::convert;
 use crate::control::reclaim;
+use crate::cutoffs;
 use crate::disk::DiskStatus;
 use crate::identity::FoundingSpec;
 use crate::node::Node;
@@ -61,6 +62,8 @@ pub(crate) struct NodeService {
     /// Record that the node advertises: its region and addresses, without an id.
     pub(crate) advertised: Arc<v1::Node>,
     pub(crate) nonce: u64,
+    /// Random number that tells this process from any other with the same nonce.
+    pub(crate) process: u64,
     /// Newest version of formats and rules that this node can follow.
     pub(crate) newest: ClusterVersion,
     /// Time after a start during which a replica may name a leader that it only remembers.
@@ -85,8 +88,11 @@ impl NodeService {
         let phase = watch::Sender::new(Phase::Waiting("it has just started".into()));
         let (advertised, asking) = (Arc::new(at), Arc::default());
         let affiliation = Affiliation::new(&env.clock);
-        let disk = Arc::default();
-        (Self { env, advertised, nonce, newest, settle_time, phase, asking, begin, affiliation, disk }, init_requests)
+        let (disk, process) = (Arc::default(), env.rng.u64());
+        (
+            Self { env, advertised, nonce, process, newest, settle_time, phase, asking, begin, affiliation, disk },
+            init_requests,
+        )
     }
 
     /// Remembers the address of a node that looks for a cluster.
@@ -224,6 +230,11 @@ impl NodeService {
             cluster: node.as_ref().map_or_else(String::new, |node| node.cluster.to_string()),
             at: Some((*self.advertised).clone()),
             nonce: self.nonce,
+            process: self.process,
+            clock: node
+                .as_ref()
+                .map(|node| v1::NodeClock { future_cutoffs: cutoffs::report(node), ..node.clock.report() }),
+            rolled_back: node.as_ref().is_some_and(|node| node.raft.generations().is_rolled_back()),
             version: env!("CARGO_PKG_VERSION").into(),
             newest: self.newest.number(),
             waits_for,
@@ -254,6 +265,13 @@ fn caught_up(node: &Node, is_certain: bool) -> Result<(), String> {
     let catalogue = node.catalogue();
     if let Some(begun) = catalogue.formation().filter(|_| !catalogue.is_formed()) {
         return Err(format!("{} of {} nodes have joined", catalogue.nodes().len(), begun.nodes));
+    }
+    // Such a node may be unknown to the others at its address, although they answer it.
+    if !node.meta.has_had_leader() {
+        return Err("no leader has reached this node since its start".into());
+    }
+    if node.raft.generations().is_rolled_back() {
+        return Err("it has started from an older copy of its directory, and has not caught up yet".into());
     }
     let running = node.shards.read();
     // The node is ready without readers, and without replicas that are still copying or own no points yet. Otherwise

@@ -20,7 +20,7 @@ pub(super) async fn change(node: &Node, request: v1::ChangePolicyRequest) -> Res
         let message = format!("the cluster has {known} databases and retention policies, the limit: drop one");
         return Err((Failure::new(Code::OverLimit, message), None));
     }
-    complete(node, &Command::ChangePolicy { change, now: node.hybrid_time() }).await
+    complete(node, &Command::ChangePolicy { change, now: node.clock.steady() }).await
 }
 
 /// Proposes a command, and waits until every shard has followed. Returns the version of the catalogue then.

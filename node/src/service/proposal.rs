@@ -9,7 +9,7 @@ use meridian_client::health::list;
 use meridian_env::{Class, Context, deadline, run};
 use meridian_proto::{request_id, v1};
 use meridian_raft::{DiskLevel, Group, Header, Machine};
-use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, Mutant, NodeId, ShardId, Stamp, limits};
+use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, Mutant, NodeId, RequestId, ShardId, Stamp, limits};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tracing::Span;
 
@@ -134,8 +134,7 @@ pub(super) async fn prepare_proposal(
     }
     check_log_space(node).and_then(|()| check_not_stalled(&group)).map_err(plain)?;
     let request = request_id(entry.request).map_err(|e| plain(e.into()))?;
-    let now = node.hybrid_time();
-    if request.session.birth > now.saturating_add(limits::SESSION_AHEAD_NANOS_MAX) {
+    if request.session.birth > node.clock.latest().saturating_add(limits::SESSION_AHEAD_NANOS_MAX) {
         let message =
             format!("the session was born at {}, ahead of this node's clock: set the clocks", request.session.birth);
         return Err(plain(Failure::new(Code::TimeOutOfRange, message)));
@@ -151,7 +150,7 @@ pub(super) async fn prepare_proposal(
     let header = Header {
         kind,
         map_version: entry.map_version,
-        stamp: Stamp(now.nanos()),
+        stamp: stamp(node, ShardId(entry.shard), request),
         request,
         pending_from: entry.pending_from,
         database: DatabaseId(entry.database),
@@ -168,6 +167,16 @@ pub(super) async fn prepare_proposal(
         trace = context.trace.as_ref().map(tracing::field::display),
     );
     Ok(PreparedProposal { node: node.clone(), group, header, rules, context, span, budget })
+}
+
+/// Returns the stamp of a request. Stamps never go back, so they do not follow a jump that may be corrected.
+fn stamp(node: &Node, shard: ShardId, request: RequestId) -> Stamp {
+    let steady = node.clock.steady();
+    if node.shard_versions.of(shard) >= ClusterVersion::V0_4 {
+        return Stamp(steady.nanos());
+    }
+    // Earlier rules refuse a session that is far ahead of the stamp, as it is for an hour after a long downtime.
+    Stamp(steady.max(request.session.birth.saturating_add(-limits::SESSION_AHEAD_NANOS_MAX)).nanos())
 }
 
 impl PreparedProposal {

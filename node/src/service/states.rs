@@ -19,7 +19,7 @@ impl Node {
         };
         let running = shards.iter().filter(|(shard, _)| damaged.iter().all(|state| state.group != shard.0));
         let meta = group_state(&self.meta.status(), &self.meta.members());
-        let now = Stamp(self.hybrid_time().nanos());
+        let now = Stamp(self.clock.steady().nanos());
         std::iter::once(meta).chain(running.map(|(_, group)| shard_state(group, now))).chain(damaged.clone()).collect()
     }
 

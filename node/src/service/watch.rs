@@ -88,6 +88,7 @@ impl Updates {
             cluster_version: catalogue.cluster_version().number(),
             authentication,
             continuous_queries: None,
+            time: None,
         }
     }
 
@@ -129,7 +130,8 @@ pub(super) fn serve(node: Node, knows_placements: bool) -> BoxStream<'static, Re
             wait(&node, &mut catalogues).await;
         }
         let catalogue = Arc::clone(&catalogues.borrow_and_update());
-        let update = updates.next(&catalogue);
+        let time = node.clock.for_routers().map(|time| time.nanos());
+        let update = v1::CatalogueUpdate { time, ..updates.next(&catalogue) };
         Some((Ok(update), (node, catalogues, updates)))
     })
     .take_until(closed)

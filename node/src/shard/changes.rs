@@ -1,5 +1,5 @@
 //! Applies the writes and deletes of clients, each request once. A write is checked in this order: its request id, the
-//! fence of its database, the seal, and its series and fields.
+//! fence of its database, the seal, the cutoff, and its series and fields.
 
 use bytes::Bytes;
 use meridian_engine::{Accepted, Written};
@@ -7,7 +7,7 @@ use meridian_env::Halt;
 use meridian_frame::Frame;
 use meridian_query::Selection;
 use meridian_raft::Header;
-use meridian_types::{Code, DatabaseId, Mutant, RequestId, Timestamp, limits};
+use meridian_types::{ClusterVersion, Code, DatabaseId, Mutant, RequestId, Timestamp, limits};
 
 use super::requests::{Outcome, RequestState};
 use super::{KIND_WRITE, Reply, Shard, refused};
@@ -20,11 +20,19 @@ impl Shard {
         frame: &Bytes,
         unstored: &mut Vec<Accepted>,
     ) -> Result<Reply, Halt> {
+        let mut dropped = None;
         let reply = self.apply_once(header, frame, |shard| {
             let (reply, accepted) = shard.accept(header.database, frame)?;
+            if shard.version < ClusterVersion::V0_4 {
+                dropped = accepted.as_ref().and_then(|one| shard.describe_expired(header.database, one.frame()));
+            }
             unstored.extend(accepted);
             Ok(reply)
         })?;
+        // Replicas of earlier releases store the other rows, so this one must too. Only its answer may differ.
+        if let Some(text) = dropped {
+            return Ok(refused(Code::PartlyRefused, format!("{text}; only its later rows are stored")));
+        }
         // A router with a newer map may have used this id for only the rows before the border.
         if reply.refusal_code() == Some(Code::RequestIdReused)
             && let Ok(frame) = Frame::check_shared(frame.clone())
@@ -67,8 +75,9 @@ impl Shard {
         // Equal ids with different bytes or databases are different requests. The second must not get the outcome of
         // the first.
         let check = crc32c::crc32c_append(crc32c::crc32c(&header.database.0.to_le_bytes()), payload);
-        if header.request.session.birth.nanos() > self.stamp.0.saturating_add(limits::SESSION_AHEAD_NANOS_MAX) {
-            // Evicting this session would raise the floor into the future, and refuse every other session until then.
+        let latest_birth = self.stamp.0.saturating_add(limits::SESSION_AHEAD_NANOS_MAX);
+        if self.version < ClusterVersion::V0_4 && header.request.session.birth.nanos() > latest_birth {
+            // By these rules, evicting this session would raise the floor into the future.
             return Ok(refused(Code::TimeOutOfRange, id_text(header.request, "has a session from the future")));
         }
         match self.requests.find(header.request, check) {
@@ -113,6 +122,11 @@ impl Shard {
             tracing::debug!(shard = %self.id, %newest, "a sealed shard refuses a frame");
             return Ok((Reply::Refused(sealed), None));
         }
+        if self.version >= ClusterVersion::V0_4
+            && let Some(text) = self.describe_expired(database, &frame)
+        {
+            return Ok((refused(Code::BeforeCutoff, format!("{text}; nothing of it is stored")), None));
+        }
         Ok(match self.engine.accept(database, frame) {
             Ok(accepted) => {
                 self.raise_mark(database, newest);
@@ -125,6 +139,17 @@ impl Shard {
                 (Reply::Written { witness: self.witness(), points: *points, series }, Some(accepted))
             }
             Err(error) => (refused(error.code(), error.to_string()), None),
+        })
+    }
+
+    /// Returns the reason for a refusal if the frame has a row that the shard would not keep.
+    fn describe_expired(&self, database: DatabaseId, frame: &Frame) -> Option<String> {
+        let (cutoff, oldest) = (self.engine.cutoff(database)?, frame.oldest_time());
+        (oldest < cutoff).then(|| {
+            format!(
+                "the shard has expired all points before {cutoff} (if that is wrong, see `meridian cluster clocks`), \
+                 and its part of the write has one at {oldest}"
+            )
         })
     }
 }

@@ -24,6 +24,8 @@ const KIND_FORGET: u8 = KIND_MACHINE_MIN + 9;
 const KIND_SEAL: u8 = KIND_MACHINE_MIN + 10;
 const KIND_RESERVE_TIME: u8 = KIND_MACHINE_MIN + 11;
 const KIND_DELETE_WITH_BORDER: u8 = KIND_MACHINE_MIN + 12;
+const KIND_TAKE_BACK_CUTOFF: u8 = KIND_MACHINE_MIN + 13;
+const KIND_TAKE_BACK_REQUEST_FLOOR: u8 = KIND_MACHINE_MIN + 14;
 
 /// A replicated change of a shard. The entry's header names the database and the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,6 +54,10 @@ pub(crate) enum ShardCommand {
     Seal { seal: Seal, stored: HighWaterMarks },
     /// Raises the high-water mark of the database, unless the seal refuses this time.
     ReserveTime(Timestamp),
+    /// Lowers the cutoff of the database to a time. Expired rows stay gone.
+    TakeBackCutoff(Timestamp),
+    /// Lowers the floor of the request table to a time.
+    TakeBackRequestFloor(Timestamp),
 }
 
 /// Reason why an entry is no command.
@@ -74,7 +80,7 @@ impl ShardCommand {
             Self::Batch(writes) => (KIND_BATCH, batch::encode(writes.iter().map(|(header, frame)| (header, frame)))),
             Self::Drop => (KIND_DROP, Bytes::new()),
             Self::Delete { selection, newest_border } => encode_delete(selection, newest_border),
-            Self::Cutoff(time) => (KIND_CUTOFF, time.nanos().to_le_bytes().to_vec().into()),
+            Self::Cutoff(time) => (KIND_CUTOFF, encode_time(time)),
             Self::Checksum => (KIND_CHECKSUM, Bytes::new()),
             Self::Version(version) => (KIND_VERSION, version.number().to_le_bytes().to_vec().into()),
             Self::Fence { version, measurement } => {
@@ -86,13 +92,16 @@ impl ShardCommand {
                 (KIND_FORGET, mark.0.to_le_bytes().into_iter().chain(encode_series(series)).collect())
             }
             Self::Seal { seal, stored } => (KIND_SEAL, encode_seal(seal, &stored)),
-            Self::ReserveTime(time) => (KIND_RESERVE_TIME, time.nanos().to_le_bytes().to_vec().into()),
+            Self::ReserveTime(time) => (KIND_RESERVE_TIME, encode_time(time)),
+            Self::TakeBackCutoff(time) => (KIND_TAKE_BACK_CUTOFF, encode_time(time)),
+            Self::TakeBackRequestFloor(time) => (KIND_TAKE_BACK_REQUEST_FLOOR, encode_time(time)),
         };
         (Header { kind, ..header }, payload)
     }
 
     /// Decodes an entry. Frames and selections stay encoded, since their bytes identify a repeated request.
     pub(crate) fn decode(Entry { index, header, payload }: &Entry) -> Result<Self, CommandError> {
+        let time = || decode_time(payload).ok_or(CommandError::Refused("the time is not in range"));
         Ok(match header.kind {
             KIND_WRITE => Self::Write(payload.clone()),
             KIND_BATCH => Self::Batch(batch::decode(header, payload.clone()).ok_or(CommandError::Batch(*index))?),
@@ -116,9 +125,9 @@ impl ShardCommand {
                 Self::Forget { mark: LogIndex(u64::from_le_bytes(*mark)), series: decode_series(series)? }
             }
             KIND_SEAL => decode_seal(payload).ok_or(CommandError::Refused("the seal is malformed"))?,
-            KIND_RESERVE_TIME => {
-                Self::ReserveTime(decode_time(payload).ok_or(CommandError::Refused("the time is not in range"))?)
-            }
+            KIND_RESERVE_TIME => Self::ReserveTime(time()?),
+            KIND_TAKE_BACK_CUTOFF => Self::TakeBackCutoff(time()?),
+            KIND_TAKE_BACK_REQUEST_FLOOR => Self::TakeBackRequestFloor(time()?),
             KIND_DELETE_WITH_BORDER => {
                 let mut selection = payload.clone();
                 let border =
@@ -161,6 +170,10 @@ fn decode_seal(mut payload: &[u8]) -> Option<ShardCommand> {
     let stored =
         payload.chunks(4 + 8).map(|mut mark| Some((DatabaseId(mark.try_get_u32_le().ok()?), decode_time(mark)?)));
     Some(ShardCommand::Seal { seal: Seal { attempt, border }, stored: stored.collect::<Option<_>>()? })
+}
+
+fn encode_time(time: Timestamp) -> Bytes {
+    time.nanos().to_le_bytes().to_vec().into()
 }
 
 fn decode_time(mut bytes: &[u8]) -> Option<Timestamp> {
@@ -214,6 +227,8 @@ mod tests {
             ShardCommand::Seal { seal: Seal { attempt: 4, border: None }, stored: HighWaterMarks::default() },
             ShardCommand::ReserveTime(Timestamp::MIN),
             ShardCommand::Delete { selection: "selection".into(), newest_border: Some(Timestamp::default()) },
+            ShardCommand::TakeBackCutoff(Timestamp::MIN),
+            ShardCommand::TakeBackRequestFloor(Timestamp::default()),
         ];
         for (kind, command) in (16..).zip(commands) {
             let (header, payload) = command.clone().encode(plain.header);

@@ -1,7 +1,6 @@
 //! Directory of a shard's files, and the time partitions into which its rows are divided.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use meridian_env::Disk;
@@ -24,8 +23,6 @@ pub(crate) struct ShardFiles {
     pub(crate) partition_max: i64,
     /// Catalogue, for the retention of databases.
     pub(crate) catalogue: watch::Receiver<Arc<Catalogue>>,
-    /// Highest stamp that any shard of this node has applied.
-    pub(crate) stamps: Arc<AtomicI64>,
     /// Cluster versions of this node's shards.
     pub(crate) versions: ShardVersions,
     /// Changes that this node keeps for readers.
@@ -35,7 +32,7 @@ pub(crate) struct ShardFiles {
 }
 
 impl ShardFiles {
-    /// Describes the files of a shard that does not run, and so tells no node of its stamps and its version.
+    /// Describes the files of a shard that does not run, and so tells no node of its version.
     pub(crate) fn offline(
         disk: Arc<dyn Disk>,
         dir: std::path::PathBuf,
@@ -47,7 +44,6 @@ impl ShardFiles {
             dir,
             partition_max: i64::try_from(partition_max.as_nanos()).unwrap_or(i64::MAX),
             catalogue: watch::channel(catalogue).1,
-            stamps: Arc::default(),
             versions: ShardVersions::default(),
             buffers: ChangeBuffers::default(),
             newest: ClusterVersion::NEWEST,

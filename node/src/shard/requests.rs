@@ -2,9 +2,9 @@
 //! only in `apply`. Pure.
 //!
 //! Each session states its lowest pending sequence number (seq); outcomes below it are dropped. When the table exceeds
-//! its limits, the least recently used sessions are evicted, and each raises the floor to its time of birth. An unknown
-//! session that was born at or below the floor may have been here before, so it is refused. One that was born above the
-//! floor is new. Source: Ongaro's dissertation, 6.3, with times of birth in place of clocks.
+//! its limits, the least recently used sessions are evicted, and their times of birth are remembered. An unknown
+//! session with such a birth may have been here before, so it is refused. Any other one is new.
+//! Source: Ongaro's dissertation, 6.3, with times of birth in place of clocks.
 //!
 //! The whole table is written into every manifest. Its size is bounded in bytes, so that no client can make it too
 //! large to flush.
@@ -12,6 +12,8 @@
 use std::collections::BTreeMap;
 
 use meridian_types::{RequestId, SessionId, Stamp, Timestamp, limits};
+
+use super::forgotten::ForgottenBirths;
 
 /// Outcome of a request, with a checksum by which a repetition is recognised as the same request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,7 +70,9 @@ pub(crate) struct SessionParts<R> {
 pub(crate) struct RequestTable<R> {
     sessions: BTreeMap<SessionId, Session<R>>,
     by_use: BTreeMap<(Stamp, SessionId), ()>,
-    floor: Option<Timestamp>,
+    forgotten: ForgottenBirths,
+    /// True from the rules of 0.4 on, by which an eviction does not raise the floor at once.
+    keeps_ranges: bool,
     /// Total weight of all outcomes.
     bytes: usize,
     bounds: TableLimits,
@@ -76,23 +80,42 @@ pub(crate) struct RequestTable<R> {
 
 impl<R: Clone + Weight> RequestTable<R> {
     pub(crate) fn new(bounds: TableLimits) -> Self {
-        Self { sessions: BTreeMap::new(), by_use: BTreeMap::new(), floor: None, bytes: 0, bounds }
+        Self {
+            sessions: BTreeMap::new(),
+            by_use: BTreeMap::new(),
+            forgotten: ForgottenBirths::default(),
+            keeps_ranges: false,
+            bytes: 0,
+            bounds,
+        }
     }
 
-    /// Returns the table as parts for [`RequestTable::restore`]: the floor, and the sessions in order of their ids.
-    pub(crate) fn parts(&self) -> (Option<Timestamp>, impl Iterator<Item = SessionParts<R>>) {
-        let parts = self.sessions.iter().map(|(id, session)| SessionParts {
+    pub(crate) fn keep_ranges(&mut self, keeps_ranges: bool) {
+        self.keeps_ranges = keeps_ranges;
+    }
+
+    pub(crate) fn forgotten(&self) -> &ForgottenBirths {
+        &self.forgotten
+    }
+
+    /// Lowers a floor that a wrong clock has raised.
+    pub(crate) fn take_back_floor(&mut self, time: Timestamp) {
+        self.forgotten.floor = self.forgotten.floor.min(Some(time));
+    }
+
+    /// Returns the sessions for [`RequestTable::restore`], in order of their ids.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = SessionParts<R>> {
+        self.sessions.iter().map(|(id, session)| SessionParts {
             id: *id,
             pending_from: session.pending_from,
             used: session.used,
             outcomes: session.outcomes.iter().map(|(seq, outcome)| (*seq, outcome.clone())).collect(),
-        });
-        (self.floor, parts)
+        })
     }
 
-    /// Rebuilds a table from the parts that [`RequestTable::parts`] returned.
-    pub(crate) fn restore(bounds: TableLimits, floor: Option<Timestamp>, all: Vec<SessionParts<R>>) -> Self {
-        let mut table = Self { floor, ..Self::new(bounds) };
+    /// Rebuilds a table from what [`RequestTable::forgotten`] and [`RequestTable::parts`] returned.
+    pub(crate) fn restore(bounds: TableLimits, forgotten: ForgottenBirths, all: Vec<SessionParts<R>>) -> Self {
+        let mut table = Self { forgotten, ..Self::new(bounds) };
         for SessionParts { id, pending_from, used, outcomes } in all {
             table.bytes += outcomes.iter().map(|(_, outcome)| outcome.reply.weight()).sum::<usize>();
             table.by_use.insert((used, id), ());
@@ -104,7 +127,7 @@ impl<R: Clone + Weight> RequestTable<R> {
     /// Looks a request up. `check` tells requests apart that carry the same id.
     pub(crate) fn find(&self, request: RequestId, check: u32) -> RequestState<R> {
         let Some(session) = self.sessions.get(&request.session) else {
-            let evicted = self.floor.is_some_and(|floor| request.session.birth <= floor);
+            let evicted = self.forgotten.contains(request.session.birth);
             return if evicted { RequestState::Expired } else { RequestState::New };
         };
         match session.outcomes.get(&request.seq) {
@@ -147,7 +170,7 @@ impl<R: Clone + Weight> RequestTable<R> {
         if let Some(evicted) = self.sessions.remove(&id) {
             self.bytes -= evicted.outcomes.values().map(|outcome| outcome.reply.weight()).sum::<usize>();
         }
-        self.floor = self.floor.max(Some(id.birth));
+        if self.keeps_ranges { self.forgotten.insert(id.birth) } else { self.forgotten.raise_floor(id.birth) }
     }
 }
 
@@ -233,15 +256,18 @@ mod tests {
         assert_eq!((table.bytes, table.sessions.len()), (1_000, 1));
         assert_eq!(table.find(request(9, 99), 0), RequestState::Expired, "then the oldest outcomes of the only one");
         assert_eq!(table.find(request(9, 100), 0), RequestState::Done(0));
-        let (floor, parts) = table.parts();
-        assert_eq!(RequestTable::restore(table.bounds, floor, parts.collect()).bytes, table.bytes);
+        let restored = RequestTable::restore(table.bounds, table.forgotten.clone(), table.parts().collect());
+        assert_eq!(restored.bytes, table.bytes);
     }
 
     proptest::proptest! {
         /// For any requests in any order, none is applied twice, and the table's weight is the sum of its outcomes.
         #[test]
-        fn nothing_is_applied_twice(asked in proptest::collection::vec((1_i64..6, 0_u64..8, 0_u64..8), 0..200)) {
+        fn nothing_is_applied_twice(
+            asked in proptest::collection::vec((1_i64..6, 0_u64..8, 0_u64..8), 0..200), keeps_ranges: bool,
+        ) {
             let mut table = RequestTable::new(TableLimits { sessions: 3, bytes: 90 });
+            table.keep_ranges(keeps_ranges);
             let mut applied = std::collections::BTreeSet::new();
             for (at, (birth, seq, pending_from)) in asked.into_iter().enumerate() {
                 let id = request(birth, seq);

@@ -8,6 +8,7 @@ use meridian_types::{
 use serde::{Deserialize, Serialize};
 
 use crate::shard::fences::ShardFences;
+use crate::shard::forgotten::ForgottenBirths;
 use crate::shard::requests::{Outcome, RequestTable, SessionParts};
 use crate::shard::seal::SealState;
 use crate::shard::{ChangeIndex, REQUEST_TABLE_LIMITS, Reply, Shard};
@@ -20,8 +21,10 @@ const VERSION: u8 = 2;
 const FENCED: u8 = 3;
 /// Fourth layout: the seal and the high-water marks follow the fences.
 const MARKED: u8 = 4;
-/// Fifth layout: the change index follows. Written from the rules of 0.3 on.
+/// Fifth layout: the change index follows. Written by the rules of 0.3.
 const INDEXED: u8 = 5;
+/// Sixth layout: the ranges of forgotten births follow. Written from the rules of 0.4 on.
+const RANGED: u8 = 6;
 
 /// The decoded state.
 #[derive(Debug)]
@@ -72,7 +75,7 @@ struct StoredWitness {
 /// Error for bytes that are no state of a version known here.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum StateError {
-    #[error("the shard's state has format version {0}, this binary reads versions {PLAIN} to {INDEXED}")]
+    #[error("the shard's state has format version {0}, this binary reads versions {PLAIN} to {RANGED}")]
     Version(u8),
     #[error("the shard's state cannot be read")]
     Malformed,
@@ -81,7 +84,7 @@ pub(crate) enum StateError {
 /// Encodes the state of a shard for [`decode`].
 pub(super) fn encode(shard: &Shard) -> Vec<u8> {
     let Shard { version, stamp, requests, fences, sealing, change_index, .. } = shard;
-    let (floor, sessions) = requests.parts();
+    let (ForgottenBirths { floor, ranges }, sessions) = (requests.forgotten(), requests.parts());
     let session = |parts: SessionParts<Reply>| Session {
         id: parts.id,
         pending_from: parts.pending_from,
@@ -89,12 +92,13 @@ pub(super) fn encode(shard: &Shard) -> Vec<u8> {
         outcomes: parts.outcomes.into_iter().map(|(seq, o)| (seq, o.check, stored(o.reply))).collect(),
     };
     let sessions = sessions.filter(|_| !Mutant::DropRequests.is_planted()).map(session).collect();
-    let state = State { stamp: *stamp, floor, sessions };
+    let state = State { stamp: *stamp, floor: *floor, sessions };
     let encoded = match *version {
         ClusterVersion::V0_1 => postcard::to_extend(&state, vec![PLAIN]),
         ClusterVersion::V0_2 if fences.is_empty() => postcard::to_extend(&(version, state), vec![VERSION]),
         ClusterVersion::V0_2 => postcard::to_extend(&(version, state, fences), vec![FENCED]),
-        _ => postcard::to_extend(&(version, state, fences, sealing, change_index), vec![INDEXED]),
+        ClusterVersion::V0_3 => postcard::to_extend(&(version, state, fences, sealing, change_index), vec![INDEXED]),
+        _ => postcard::to_extend(&(version, state, fences, sealing, change_index, ranges), vec![RANGED]),
     };
     encoded.expect("numbers and texts are encoded into memory")
 }
@@ -102,7 +106,7 @@ pub(super) fn encode(shard: &Shard) -> Vec<u8> {
 /// Decodes any of the layouts.
 pub(crate) fn decode(bytes: &[u8]) -> Result<ShardState, StateError> {
     let (&layout, mut body) = bytes.split_first().ok_or(StateError::Malformed)?;
-    if !(PLAIN..=INDEXED).contains(&layout) {
+    if !(PLAIN..=RANGED).contains(&layout) {
         return Err(StateError::Version(layout));
     }
     let version = if layout >= VERSION { take(&mut body)? } else { ClusterVersion::V0_1 };
@@ -110,7 +114,9 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<ShardState, StateError> {
     let fences = if layout >= FENCED { take(&mut body)? } else { ShardFences::new() };
     let sealing = if layout >= MARKED { take(&mut body)? } else { SealState::default() };
     let change_index: Option<ChangeIndex> = if layout >= INDEXED { Some(take(&mut body)?) } else { None };
-    if change_index.as_ref().is_some_and(|index| !index.is_sound()) {
+    let ranges = if layout >= RANGED { take(&mut body)? } else { Vec::new() };
+    let forgotten = ForgottenBirths { floor: state.floor, ranges };
+    if change_index.as_ref().is_some_and(|index| !index.is_sound()) || !forgotten.is_sound() {
         return Err(StateError::Malformed);
     }
     // The request table relies on this: ids and sequence numbers rise, and no session was used after the last entry.
@@ -120,7 +126,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<ShardState, StateError> {
     }
     let sessions: Option<Vec<_>> = state.sessions.into_iter().map(session).collect();
     let sessions = sessions.ok_or(StateError::Malformed)?;
-    let requests = RequestTable::restore(REQUEST_TABLE_LIMITS, state.floor, sessions);
+    let requests = RequestTable::restore(REQUEST_TABLE_LIMITS, forgotten, sessions);
     Ok(ShardState { version, stamp: state.stamp, requests, fences, sealing, change_index })
 }
 
@@ -208,7 +214,9 @@ mod tests {
     #[test]
     fn what_is_stored_comes_back_and_answers_alike() {
         let before = example();
-        for (written, first) in [(ClusterVersion::V0_1, 1), (ClusterVersion::V0_2, 2), (ClusterVersion::V0_3, 5)] {
+        for (written, first) in
+            [(ClusterVersion::V0_1, 1), (ClusterVersion::V0_2, 2), (ClusterVersion::V0_3, 5), (ClusterVersion::V0_4, 6)]
+        {
             let bytes = encode(&shard_at(written, 102, example()));
             assert_eq!(bytes[0], first, "older releases read their own layouts alone");
             let ShardState { version, stamp, requests: after, .. } = decode(&bytes).expect("it was just encoded");
@@ -245,12 +253,19 @@ mod tests {
         assert_eq!(indexed, [5, 3, 6, 0, 0, 1, 4, 9, 7, 1, 20, 1, 4, 16, 1, 4, 1, 0, 2, 5, 1, 4, 6, 1, 8, 0]);
         shard.change_index = decode(&indexed).expect("it was just encoded").change_index.expect("the fifth layout");
         assert_eq!(encode(&shard), indexed);
+
+        let ranges = vec![(Timestamp::new(2).expect("in range"), Timestamp::new(3).expect("in range"))];
+        let forgotten = ForgottenBirths { floor: Timestamp::new(1).ok(), ranges };
+        let requests = RequestTable::restore(REQUEST_TABLE_LIMITS, forgotten.clone(), Vec::new());
+        let ranged = encode(&shard_at(ClusterVersion::V0_4, 3, requests));
+        assert_eq!(ranged, [6, 4, 6, 1, 2, 0, 0, 0, 0, 0, 0, 0, 0, 1, 4, 6]);
+        assert_eq!(decode(&ranged).expect("the sixth layout").requests.forgotten(), &forgotten);
     }
 
     #[test]
     fn other_bytes_are_refused() {
         let bytes = encode(&shard_at(ClusterVersion::V0_3, 102, example()));
-        assert!(matches!(decode(&[6]), Err(StateError::Version(6))));
+        assert!(matches!(decode(&[7]), Err(StateError::Version(7))));
         let ahead = encode(&shard_at(ClusterVersion::V0_1, 101, example()));
         assert!(matches!(decode(&ahead), Err(StateError::Malformed)), "a session was used after the last entry");
         (0..bytes.len()).for_each(|at| assert!(decode(&bytes[..at]).is_err(), "cut at {at}"));

@@ -101,7 +101,7 @@ pub(crate) fn of_method(path: &str) -> Option<Requirement> {
         ("/meridian.v1.Admin", method) => match method {
             "CreateDatabase" | "AlterDatabase" | "DropDatabase" | "ChangePolicy" | "SetLimits" => Admin,
             "CreateToken" | "RevokeToken" | "ListTokens" | "SetAuthentication" | "AuthenticationStatus" => Admin,
-            "ClusterStatus" | "RaiseVersion" | "TransferLeader" | "DrainNode" | "RemoveNodes" => Admin,
+            "ClusterStatus" | "RaiseVersion" | "TransferLeader" | "DrainNode" | "RemoveNodes" | "ConfirmTime" => Admin,
             "MoveReplica" | "StepMove" | "PlanMoves" | "ListMoves" | "ExplainShard" => Admin,
             "ApplyPlacement" | "DropPlacement" | "ListPlacements" => Admin,
             // Only nodes serve these.

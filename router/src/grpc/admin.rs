@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_proto::{status_of, v1};
-use meridian_types::{ClusterVersion, Code, Failure, MoveId, NodeId, ShardId};
+use meridian_types::{ClusterVersion, Code, Failure, MoveId, NodeId, ShardId, Timestamp};
 use tonic::{Request, Response, Status};
 
 use super::{context, context_until, tokens, transfer};
@@ -172,6 +172,17 @@ impl v1::admin_server::Admin for Admin {
         let draining = self.0.cluster.drain_node(&context, request.into_inner());
         let drained = self.0.audited(&context.caller, action, &object, draining).await;
         respond(drained.map(|()| v1::DrainNodeReply { version: self.0.cluster.map().version }))
+    }
+
+    async fn confirm_time(
+        &self,
+        request: Request<v1::ConfirmTimeRequest>,
+    ) -> Result<Response<v1::ConfirmTimeReply>, Status> {
+        let (context, request) = (self.context(&request), request.into_inner());
+        let action = if request.repair_cutoffs { "repair cutoffs" } else { "confirm time" };
+        let object = Timestamp::default().saturating_add(request.time).to_string();
+        let confirming = self.0.cluster.confirm_time(&context, request);
+        respond(self.0.audited(&context.caller, action, &object, confirming).await.map(|()| v1::ConfirmTimeReply {}))
     }
 
     async fn confirm_formed(

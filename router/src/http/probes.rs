@@ -126,6 +126,7 @@ pub(super) async fn metrics(State(router): State<Arc<RouterState>>, headers: Hea
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let (map_version, query_memory) = (router.cluster.map().version, router.query_memory.reserved());
     router.metrics.queries_queued.set(i64::try_from(router.queries.queued()).unwrap_or(i64::MAX));
+    router.metrics.clock_offset.set(router.cluster.clock().offset_nanos() / 1_000_000_000);
     let page = router.metrics.page(map_version, query_memory, ProcessFigures::of(&router.env), accept);
     ([(header::CONTENT_TYPE, page.content_type)], page.text).into_response()
 }

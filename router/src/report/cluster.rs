@@ -30,7 +30,7 @@ pub struct ClusterRecord {
     pub resizes: Vec<ResizeRecord>,
 }
 
-/// A storage node.
+/// A storage node. Wide because it is one row of a table.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct NodeRecord {
     /// Id, such as `n3`.
@@ -57,6 +57,8 @@ pub struct NodeRecord {
     pub version: Option<String>,
     /// Round trip to each other node, in milliseconds.
     pub round_trips: BTreeMap<String, f64>,
+    /// Seconds by which its clock is ahead of the cluster's time; negative if it is behind.
+    pub clock_offset_seconds: Option<f64>,
 }
 
 impl NodeRecord {
@@ -174,6 +176,7 @@ impl ClusterRecord {
                 reachable: state.reachable,
                 error: (!state.error.is_empty()).then_some(state.error),
                 version: (!state.version.is_empty()).then_some(state.version),
+                clock_offset_seconds: state.clock.map(|clock| (clock.offset / 1_000_000) as f64 / 1e3),
                 round_trips: state
                     .round_trips
                     .iter()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use meridian_client::{Proposal, Written};
 use meridian_env::Context;
-use meridian_types::{Code, RequestId, ShardId};
+use meridian_types::{Code, Failure, RequestId, ShardId};
 
 use super::RequestIds;
 use super::prepare::Frames;
@@ -77,6 +77,11 @@ impl RouterState {
                         Box::pin(self.refused_series(context, (shard, database), frames.into(), &failure)).await;
                     outcome.failure = Some(refused.as_ref().err().cloned().unwrap_or(failure));
                     outcome.refused_series = refused.ok().map(Arc::new);
+                    break;
+                }
+                // Clients know this as E0005. Between router and node, that code means a session from the future.
+                Err(failure) if failure.code == Code::BeforeCutoff => {
+                    outcome.failure = Some(Failure { code: Code::TimeOutOfRange, ..failure });
                     break;
                 }
                 Err(failure) => match (failure.code == Code::SendKeys).then(|| frame.by_keys(shard)).flatten() {

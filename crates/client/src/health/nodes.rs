@@ -72,7 +72,10 @@ impl<'a> Nodes<'a> {
     /// Describes what is wrong with each node, apart from being down.
     pub(super) fn faults(&self, groups: &[GroupHealth]) -> Vec<String> {
         let faults = self.0.iter().flat_map(|(id, (node, state))| {
-            [disk_fault(*id, state), membership_fault(node, state, groups), replica_fault(*id, state, groups)]
+            let rollback = state.rolled_back.then(|| {
+                format!("{id} has started from an older copy of its directory: it needs all other nodes to catch up")
+            });
+            [disk_fault(*id, state), membership_fault(node, state, groups), replica_fault(*id, state, groups), rollback]
         });
         faults.flatten().collect()
     }

@@ -22,6 +22,7 @@ enum Entry {
     Write(DatabaseId, Vec<Row>),
     Delete(DatabaseId, Option<u8>, Option<u8>, i64, i64),
     Cutoff(DatabaseId, i64),
+    TakeBackCutoff(DatabaseId, i64),
     Drop(DatabaseId),
     DropMeasurement(DatabaseId, u8),
     Mark(Vec<SeriesNumber>),
@@ -58,6 +59,7 @@ fn entry() -> impl Strategy<Value = Entry> {
         12 => write,
         4 => delete,
         1 => (database(), -9_i64..12).prop_map(|(database, at)| Entry::Cutoff(database, at)),
+        1 => (database(), -12_i64..6).prop_map(|(database, at)| Entry::TakeBackCutoff(database, at)),
         1 => Just(Entry::Drop(D2)),
         2 => (database(), 0..2_u8).prop_map(|(database, m)| Entry::DropMeasurement(database, m)),
     ]
@@ -89,6 +91,7 @@ fn apply(engine: &mut Engine, index: u64, entry: &Entry) {
             engine.delete(index, *database, selection(*m, *host, *start, *end));
         }
         Entry::Cutoff(database, cutoff) => engine.cut_off(*database, at(*cutoff)),
+        Entry::TakeBackCutoff(database, cutoff) => engine.take_back_cutoff(index, *database, at(*cutoff)),
         Entry::Drop(database) => engine.drop_database(*database),
         Entry::DropMeasurement(database, m) => engine.drop_measurement(index, *database, &format!("m{m}")),
         Entry::Mark(series) => engine.mark_series(index, series),

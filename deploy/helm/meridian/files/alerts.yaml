@@ -53,8 +53,39 @@ groups:
           description: Clients see 429, 500, 503 or 504, and must keep their points until writes succeed again.
           runbook_url: docs/runbook.md#meridianwritesrefused
 
-      # Nodes refuse frames from a router whose clock is more than a minute ahead of theirs. No metric shows the clocks
-      # themselves, so this looks for a router that has every write refused.
+      - alert: MeridianClockWrong
+        expr: abs(meridian_node_clock_offset_seconds) > 60 or abs(meridian_router_clock_offset_seconds) > 60
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}
+          description: The cluster ignores it. If most clocks go wrong, it cannot.
+          runbook_url: docs/runbook.md#meridianclockwrong
+
+      # A restart of all machines looks like a jump by their downtime, so short jumps call nobody.
+      - alert: MeridianTimeJumped
+        expr: max by (cluster) (abs(meridian_node_clock_jump_seconds)) > 3600
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: The time of the cluster has jumped by {{ $value | humanizeDuration }}
+          description: Retention follows it after an hour. If the clocks are wrong, it then removes points for good.
+          runbook_url: docs/runbook.md#meridiantimejumped
+
+      - alert: MeridianCutoffInFuture
+        expr: sum by (cluster) (meridian_node_future_cutoffs) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: A wrong clock has expired times that should be kept
+          description: Writes for these times are refused until `meridian cluster clocks repair` is run.
+          runbook_url: docs/runbook.md#meridiancutoffinfuture
+
+      # Nodes refuse frames from a router whose clock is more than a minute ahead of theirs. A router of 0.3, or of a
+      # single node, has no offset to show, so this looks for a router that has every write refused.
       - alert: MeridianClocksApart
         expr: |
           sum by (cluster, instance) (rate(meridian_router_requests_total{endpoint=~"write.*", outcome="fix"}[5m])) > 0

@@ -1,0 +1,92 @@
+//! Finds the time on which most clocks of a cluster agree. Pure. Each clock is given as the time that it gives to this
+//! machine's boot, in nanoseconds.
+
+use meridian_raft::PeerClock;
+use meridian_types::limits::CLOCK_OFFSET_NANOS_MAX;
+
+/// This node's own clock is used if it is this close to the median, because readings of the others are less exact.
+const OWN_CLOCK_WITHIN_NANOS: u64 = 1_000_000_000;
+
+/// Result of comparing the clocks of a cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct ClockComparison {
+    /// The median of the clocks, if a majority of all nodes is close to it.
+    pub(super) agreed: Option<i64>,
+    /// Number of clocks that were read, including this node's.
+    pub(super) clocks: usize,
+    /// True if some clock is far from this node's.
+    pub(super) has_dissent: bool,
+    /// True if the steady time of most other nodes that answer is the agreed time.
+    pub(super) is_steady_elsewhere: bool,
+}
+
+pub(super) fn is_close(one: i64, other: i64) -> bool {
+    one.abs_diff(other) <= CLOCK_OFFSET_NANOS_MAX.unsigned_abs()
+}
+
+pub(super) fn compare(own: i64, peers: &[PeerClock]) -> ClockComparison {
+    let readings = peers.iter().filter_map(|peer| match peer {
+        PeerClock::Read(reading) => Some(reading),
+        PeerClock::Unknown | PeerClock::NotReported => None,
+    });
+    let mut clocks: Vec<i64> = readings.clone().map(|reading| reading.wall).chain([own]).collect();
+    clocks.sort_unstable();
+    // Of two in the middle, the earlier one expires less.
+    let median = clocks[(clocks.len() - 1) / 2];
+    // Silent nodes count, or a node that is cut off would be a majority. Nodes of 0.3 do not, or retention would stop
+    // during an upgrade.
+    let nodes = 1 + peers.iter().filter(|peer| **peer != PeerClock::NotReported).count();
+    let has_majority = 2 * clocks.iter().filter(|clock| is_close(**clock, median)).count() > nodes;
+    let steady = readings.filter(|reading| reading.steady.is_some_and(|steady| is_close(steady, median))).count();
+    ClockComparison {
+        agreed: has_majority.then_some(if own.abs_diff(median) <= OWN_CLOCK_WITHIN_NANOS { own } else { median }),
+        clocks: clocks.len(),
+        has_dissent: clocks.iter().any(|clock| !is_close(*clock, own)),
+        is_steady_elsewhere: 2 * steady > clocks.len() - 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_raft::ClockReading;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const SECOND: i64 = 1_000_000_000;
+    const YEAR: i64 = 365 * 86_400 * SECOND;
+
+    fn read(wall: i64) -> PeerClock {
+        PeerClock::Read(ClockReading { wall, steady: Some(0) })
+    }
+
+    #[test]
+    fn a_majority_of_all_nodes_decides() {
+        let agreed = |own, peers: &[PeerClock]| compare(own, peers).agreed;
+        assert_eq!(agreed(YEAR, &[]), Some(YEAR));
+        assert_eq!(agreed(5, &[read(0), read(-YEAR)]), Some(5));
+        assert_eq!(agreed(YEAR, &[read(0), read(9)]), Some(9));
+        assert_eq!(agreed(YEAR, &[read(0), PeerClock::Unknown]), None);
+        assert_eq!(agreed(YEAR, &[PeerClock::Unknown; 2]), None);
+        assert_eq!(agreed(0, &[read(YEAR), read(-YEAR)]), None);
+        assert_eq!(agreed(7, &[PeerClock::NotReported; 2]), Some(7));
+    }
+
+    #[test]
+    fn clocks_that_jump_together_are_steady_nowhere() {
+        assert!(compare(YEAR, &[read(0), read(0)]).is_steady_elsewhere);
+        assert!(!compare(YEAR, &[read(YEAR), read(YEAR)]).is_steady_elsewhere);
+        assert!(!compare(0, &[]).is_steady_elsewhere);
+    }
+
+    proptest! {
+        #[test]
+        fn one_wrong_clock_never_moves_the_time(
+            mut clocks in proptest::collection::vec(-SECOND..SECOND, 2..7), wrong: i64, place: proptest::sample::Index,
+        ) {
+            clocks.insert(place.index(clocks.len() + 1), wrong);
+            let agreed = compare(clocks[0], &Vec::from_iter(clocks[1..].iter().copied().map(read))).agreed;
+            prop_assert!(agreed.is_some_and(|time| time.abs() <= 2 * SECOND), "{agreed:?}");
+        }
+    }
+}
