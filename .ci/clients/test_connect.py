@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import signal
 import time
 import unittest
 
@@ -106,6 +107,8 @@ class MainPath(PipelineTest):
         rest = 'tags = { site = "a" }\n[rejected]\ntopic = "rejected"'
         connect = Connect(self, self.pipeline("sensors", source + SENSORS + self.target + rest))
         connect.logs("subscribed")
+        connect.process.send_signal(signal.SIGHUP)
+        connect.logs("SIGHUP: ")
         broker.send("plant/oslo/1", [*BAD, *GOOD])
         connect.until(lambda: connect.metric("rows_total", "sensors") == len(STORED) and len(rejections) >= len(BAD))
         self.assertEqual(self.rows("sensors"), [row | {"city": "oslo", "site": "a"} for row in STORED])

@@ -79,6 +79,20 @@ FOR_N1 = dict.fromkeys(["KeepPins", "BeginCut", "ConfirmCut", "UploadFile", "See
 FOR_N1 |= dict.fromkeys(["PinReplica", "ReadLog", "ReadFile"], b"\x0a\x02\x08\x01")
 
 
+def data_request(messages, name):
+    row = messages.Row(measurement="m", time=1, fields=[messages.Field(name="v", f64=1)])
+    return {
+        "Ask": messages.AskRequest(database="a", language="LANGUAGE_INFLUXQL", text="SELECT * FROM m"),
+        "Query": messages.Select(database="a", measurement="m", fields=["v"], range={"start": 0, "end": 9}),
+        "Schema": messages.SchemaRequest(database="a"),
+        "Count": messages.CountRequest(database="a", measurement="m", range={"start": 0, "end": 9}),
+        "Changes": messages.ChangesRequest(database="a", follow=False),
+        "Write": messages.WriteRequest(database="a", rows=[row]),
+        "WriteFrames": messages.FrameRequest(database="a", request={"session": {"birth": 1}, "seq": 1}),
+        "Delete": messages.DeleteRequest(database="a", measurement="gone", range={"start": 0, "end": 9}),
+    }[name].SerializeToString()
+
+
 class Roles(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
@@ -142,20 +156,6 @@ class Roles(unittest.TestCase):
             self.assertEqual(send(self.cluster.routers["r1"][0], None, ("GET", target, ""), {}).status, 403, target)
         self.assertEqual(self.cluster.request("", "GET", "/ui/../api/status").status, 404)
 
-    def data_request(self, name):
-        messages = self.messages
-        row = messages.Row(measurement="m", time=1, fields=[messages.Field(name="v", f64=1)])
-        return {
-            "Ask": messages.AskRequest(database="a", language="LANGUAGE_INFLUXQL", text="SELECT * FROM m"),
-            "Query": messages.Select(database="a", measurement="m", fields=["v"], range={"start": 0, "end": 9}),
-            "Schema": messages.SchemaRequest(database="a"),
-            "Count": messages.CountRequest(database="a", measurement="m", range={"start": 0, "end": 9}),
-            "Changes": messages.ChangesRequest(database="a", follow=False),
-            "Write": messages.WriteRequest(database="a", rows=[row]),
-            "WriteFrames": messages.FrameRequest(database="a", request={"session": {"birth": 1}, "seq": 1}),
-            "Delete": messages.DeleteRequest(database="a", measurement="gone", range={"start": 0, "end": 9}),
-        }[name].SerializeToString()
-
     def refusal(self, channel, method, message, token):
         """Returns the status by which a credential is refused, or nothing. Some methods refuse in their reply."""
         path, metadata = f"/meridian.v1.{method}", self.bearer(token)
@@ -172,7 +172,7 @@ class Roles(unittest.TestCase):
             with self.subTest(method):
                 service, name = method.split("/")
                 least = DATA[name] if service == "Data" else "root"
-                message = self.data_request(name) if service == "Data" else FOR_N1.get(name, b"")
+                message = data_request(self.messages, name) if service == "Data" else FOR_N1.get(name, b"")
                 message = ENABLED if name == "SetAuthentication" else message
                 weak = {"read", "write", "delete", "other"} - {least} - ({"delete"} if name == "Count" else set())
                 if method == "Admin/ListDatabases":

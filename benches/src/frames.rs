@@ -298,7 +298,7 @@ mod tests {
             let router = meridian_client::connect(&env, &listener.local_addr());
             let service = v1::data_server::DataServer::new(Pairs { ends_after });
             let server = tonic::transport::Server::builder().add_service(service);
-            tokio::spawn(server.serve_with_incoming(meridian_env::incoming(listener)));
+            env.spawn(server.serve_with_incoming(meridian_env::incoming(listener)));
             let body = Bytes::from_static(b"a frame");
             let batches: Vec<_> = (0..batches as u64)
                 .map(|i| Batch { body: body.clone(), rows: 1, points: 10, points_before: 10 * i, shard: None })

@@ -88,7 +88,7 @@ impl Connections {
             let conn = env.net.connect(address).await?;
             let (sender, driver) = handshake(TokioIo::new(conn)).await?;
             // An error of the connection reaches the request that waits for an answer on it.
-            tokio::spawn(async move { drop(driver.await) });
+            env.spawn(async move { drop(driver.await) });
             open.push(sender);
         }
         let path = format!("/api/v2/write?bucket={database}&precision=ns");
@@ -237,7 +237,7 @@ mod tests {
         runtime.block_on(async {
             let listener = env.net.listen("127.0.0.1:0").await.expect("a free port");
             let address = listener.local_addr();
-            tokio::spawn(serve(listener, answers));
+            env.spawn(serve(listener, answers));
             let body = Bytes::from_static(b"cpu,hostname=host_0 usage_user=1i 1\n");
             let batch = Batch { body, rows: 1, points: 1, points_before: 0, shard: None };
             let connections = Connections::open(&env, &address, "bench", 2).await?;

@@ -162,7 +162,7 @@ async fn live(
     mut record: Record,
     mut parts: impl Parts,
 ) -> Result<(), CliError> {
-    let signals = Signals::new();
+    let signals = Signals::new(env);
     let end = tokio::select! {
         biased;
         () = signals.first() => Ok(()),

@@ -182,6 +182,7 @@ impl Command {
 }
 
 fn main() -> ExitCode {
+    meridian_env::abort_on_panic();
     real::use_small_pages();
     let matches = Cli::command().get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -215,6 +216,9 @@ fn check_client_flags(matches: &ArgMatches) -> Result<(), CliError> {
 }
 
 fn start(cli: Cli) -> Result<(), CliError> {
+    if matches!(cli.command, Command::Node(_) | Command::Router(_) | Command::Dev(_) | Command::Connect(_)) {
+        real::ignore_hangup();
+    }
     if let Command::Connect(args) = &cli.command {
         let server = cli.server.iter().map(|server| format!("--server={server}"));
         return Err(connect::run(args, server.chain(cli.credentials.arguments()).chain(cli.log.arguments())));
@@ -229,8 +233,9 @@ fn start(cli: Cli) -> Result<(), CliError> {
         _ => real::available_cores(),
     };
     let runtime = sizing::runtime(threads).map_err(CliError::Start)?;
-    let env = real::env_with_threads(threads).map_err(CliError::Start)?;
-    runtime.spawn(allocator::trim(env.clone()));
+    // Made within the runtime, so that the tasks of worker threads go there too.
+    let env = runtime.block_on(async { real::env_with_threads(threads) }).map_err(CliError::Start)?;
+    env.spawn(allocator::trim(env.clone()));
     let outcome = runtime.block_on(run(cli, env, values));
     // A thread may still wait for stdin; the end of the process ends it.
     runtime.shutdown_background();

@@ -144,7 +144,7 @@ pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
     let told = |at: Addresses| {
         output::say(&format!("node listens: grpc {}, raft {}, http {}", at.data, at.raft, at.http));
     };
-    let signals = Signals::new();
+    let signals = Signals::new(&env);
     let ended = tokio::select! {
         biased;
         ended = meridian_node::run(env.clone(), config, told, signals.first()) => ended,

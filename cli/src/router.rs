@@ -122,7 +122,7 @@ pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
             Err(failure) => failure,
         }
     };
-    let signals = Signals::new();
+    let signals = Signals::new(&env);
     let ended = tokio::select! {
         biased;
         ended = meridian_router::run(env.clone(), config, told, signals.first()) => ended,

@@ -127,10 +127,11 @@ pub(crate) fn router_ended(ended: Result<Result<(), meridian_router::RunError>, 
 pub(crate) struct Signals(watch::Receiver<u32>);
 
 impl Signals {
-    /// Starts to count signals.
-    pub(crate) fn new() -> Self {
+    /// Starts to count signals, and to reload at SIGHUP.
+    pub(crate) fn new(env: &Env) -> Self {
+        real::reload_on_hangup(env);
         let (count, counted) = watch::channel(0);
-        tokio::spawn(async move {
+        env.spawn(async move {
             let streams = signal(SignalKind::interrupt()).and_then(|one| Ok((one, signal(SignalKind::terminate())?)));
             let (mut interrupt, mut terminate) = match streams {
                 Ok(streams) => streams,

@@ -142,12 +142,24 @@ def check_examples(machine: Machine) -> None:
         expect(f"{process} listens: " in said, f"{process}.toml: all examples are valid", said)
 
 
+def check_reload(machine: Machine, unit: str) -> None:
+    """Reloads a service, whose process must go on."""
+    journal, process = f"journalctl --no-pager --unit {unit}", f"systemctl show --property MainPID {unit}"
+    machine.wait(f"{unit} listens", lambda: "listens: " in machine.run(journal))
+    before = machine.run(process)
+    machine.run(f"systemctl reload {unit}")
+    machine.wait(f"{unit} gets SIGHUP at a reload", lambda: "SIGHUP: " in machine.run(journal))
+    expect(machine.run(process) == before, f"{unit} keeps its process")
+
+
 def check_services(machine: Machine) -> None:
     """Starts the services with the settings as they ship, and has them fail and go on."""
     machine.run("systemctl link /usr/lib/systemd/system/meridian-*.service")
     machine.run("systemctl start meridian-node meridian-router")
     machine.wait("both services run", lambda: machine.succeeds("systemctl is-active meridian-node meridian-router"))
     machine.run("meridian cluster init --server 127.0.0.1:7172 --nodes 1 --shards 2 --replication 1")
+    for unit in ["meridian-node", "meridian-router"]:
+        check_reload(machine, unit)
     machine.wait("`meridian smoke` finds nothing wrong", lambda: machine.succeeds("meridian smoke"))
     machine.run("meridian db create demo && echo 'm v=1i 1700000000000000000' | meridian write --db demo")
     query = "meridian query m --db demo --start 2023-01-01T00:00:00Z --format csv"

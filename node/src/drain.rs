@@ -3,12 +3,11 @@
 
 use std::time::Duration;
 
-use meridian_env::{Halt, deadline};
+use meridian_env::{Halt, TaskSet, deadline};
 use meridian_meta::Catalogue;
 use meridian_raft::{Group, Groups, Machine, Successor};
 use meridian_types::NodeId;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use crate::node::Node;
 use crate::service::{NodeService, Phase};
@@ -30,7 +29,7 @@ pub(crate) async fn drain(
     node: &Node,
     groups: Groups,
     closing: &watch::Sender<bool>,
-    calls: &mut JoinSet<()>,
+    calls: &mut TaskSet<()>,
 ) -> Result<(), Halt> {
     service.set(Phase::Stopping(node.clone()));
     let orderly = async {

@@ -8,11 +8,10 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use meridian_client::Cluster;
-use meridian_env::{Class, Env, Halt, Listener, Port, deadline, listen};
+use meridian_env::{Class, Env, Halt, Listener, Port, TaskSet, deadline, listen};
 use meridian_raft::{Group, GroupSpec, Groups, GroupsConfig};
 use meridian_types::{ClusterVersion, Code, Failure, GroupId, Incarnation, NodeId};
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 
 use crate::clock::StoredTime;
 use crate::config::{Addresses, Config};
@@ -82,7 +81,7 @@ async fn run_node(env: Env, mut config: Config, started: Started<'_>, stop: BoxF
     let (service, init_requests) =
         NodeService::new(env.clone(), at, (data_dir.nonce, config.newest), settle_time(&config));
     let closing = watch::Sender::new(false);
-    let (mut calls, mut services) = (JoinSet::new(), JoinSet::new());
+    let (mut calls, mut services) = (TaskSet::new(&env), TaskSet::new(&env));
     calls.spawn(serve::data(data, service.clone(), closing.subscribe()));
     services.spawn(http::serve(web, service.clone()));
     started(listening.clone());
@@ -108,7 +107,7 @@ async fn run_node(env: Env, mut config: Config, started: Started<'_>, stop: BoxF
     };
     service.set(Phase::Member(node.clone(), env.clock.now()));
     let gone = watch::Sender::new(false);
-    let mut peers = JoinSet::new();
+    let mut peers = TaskSet::new(&env);
     peers.spawn(serve::peers(env.clone(), raft, groups.clone(), gone.subscribe()));
     spawn_background_tasks(&mut services, &node, (&groups, &service), &config);
     let storing = storage::run(node.clone(), config.storage.clone(), config.log.segment_bytes).boxed();
@@ -147,7 +146,7 @@ fn settle_time(config: &Config) -> Duration {
 
 /// Spawns the background tasks that a node runs for its shards.
 fn spawn_background_tasks(
-    services: &mut JoinSet<()>,
+    services: &mut TaskSet<()>,
     node: &Node,
     (groups, service): (&Groups, &NodeService),
     config: &Config,
@@ -167,7 +166,7 @@ fn spawn_background_tasks(
 }
 
 /// Tells peers that the node is gone, then stops all services, which frees their addresses.
-async fn stop_services(env: &Env, mut peers: JoinSet<()>, others: [JoinSet<()>; 2]) {
+async fn stop_services(env: &Env, mut peers: TaskSet<()>, others: [TaskSet<()>; 2]) {
     // The wait has a limit, because idle streams do not end by themselves.
     drop(deadline(&*env.clock, env.clock.now() + STOP_SERVICES_MAX, peers.join_next()).await);
     for mut tasks in others.into_iter().chain([peers]) {
@@ -189,7 +188,7 @@ async fn enter_cluster(
     (service, init_requests): (&NodeService, mpsc::Receiver<InitRequest>),
     listening: &str,
     closing: watch::Receiver<bool>,
-    services: &mut JoinSet<()>,
+    services: &mut TaskSet<()>,
 ) -> Result<(Groups, Node), RunError> {
     let (identity, has_run) = match data_dir.identity() {
         Some(identity) => (identity, true),

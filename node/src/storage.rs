@@ -12,10 +12,9 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use meridian_engine::Stats;
-use meridian_env::{Class, Halt};
+use meridian_env::{Class, Halt, TaskSet};
 use meridian_raft::Group;
 use meridian_types::ShardId;
-use tokio::task::JoinSet;
 
 use self::compaction::RunningCompactions;
 use crate::config::StorageSettings;
@@ -70,7 +69,7 @@ pub(crate) async fn stats(node: &Node, group: &Group<Shard>) -> Stats {
 }
 
 /// Returns the result of the next task that ends. Without a task, waits for ever.
-async fn next_ended<T: 'static>(tasks: &mut JoinSet<T>) -> T {
+async fn next_ended<T: Send + 'static>(tasks: &mut TaskSet<T>) -> T {
     match tasks.join_next().await {
         Some(Ok(result)) => result,
         Some(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),

@@ -97,13 +97,14 @@ impl RouterState {
         let (events, received) = mpsc::channel(1);
         let feed = Box::pin(FeedRun::open(self, context, request, (&map, &database), start, events.clone())).await?;
         let (stopped, open) = (self.stopped(), self.metrics.feeds.clone());
-        let ended = tokio::spawn(async move {
+        let running = self.panics.clone().catch_owned(feed.run());
+        let ended = self.env.spawn(async move {
             open.inc();
             let outcome = tokio::select! {
                 biased;
                 () = events.closed() => Ok(()),
                 () = stopped => Err(stopping()),
-                outcome = feed.run() => outcome,
+                outcome = running => outcome.flatten(),
             };
             open.dec();
             drop(slots);

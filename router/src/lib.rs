@@ -19,6 +19,7 @@ mod grpc; // gRPC services
 mod http; // HTTP paths for clients and operators
 mod metrics; // counters and histograms
 mod opaque; // text of tokens and positions
+mod panics; // panics of requests
 mod policies; // changes of retention policies
 mod query; // queries
 mod ready; // readiness check

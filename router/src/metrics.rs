@@ -32,6 +32,7 @@ pub(crate) struct Metrics {
     pub(crate) node_status_calls: Counter,
     pub(crate) queries_queued: Gauge,
     pub(crate) clock_offset: Gauge,
+    pub(crate) panics: Counter,
     pub(crate) continuous: ContinuousMetrics,
     write_seconds: Histogram,
     query_seconds: Histogram,
@@ -68,6 +69,7 @@ impl Default for Metrics {
             node_status_calls: Counter::default(),
             queries_queued: Gauge::default(),
             clock_offset: Gauge::default(),
+            panics: Counter::default(),
             continuous: ContinuousMetrics::default(),
             write_seconds: seconds(),
             query_seconds: seconds(),
@@ -111,6 +113,7 @@ impl Metrics {
         registry.register_with_unit("staleness", staleness, Unit::Seconds, self.staleness_seconds.clone());
         let too_stale = "Queries that failed because no replica was fresh enough";
         registry.register("reads_too_stale", too_stale, self.reads_too_stale.clone());
+        registry.register("panics", "Bugs that failed a request, each with an ERROR in the log", self.panics.clone());
         registry.register("in_flight", "Requests under way", self.in_flight.clone());
         registry.register("queries_queued", "Places taken in the queue of queries", self.queries_queued.clone());
         registry.register("map_version", "Version of the catalogue that this router knows", self.map_version.clone());
@@ -170,7 +173,8 @@ impl InFlight<'_> {
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
         self.metrics.in_flight.dec();
-        self.metrics.requests.get_or_create(&[("endpoint", self.endpoint), ("outcome", self.outcome)]).inc();
+        let outcome = if std::thread::panicking() { "broken" } else { self.outcome };
+        self.metrics.requests.get_or_create(&[("endpoint", self.endpoint), ("outcome", outcome)]).inc();
     }
 }
 

@@ -88,7 +88,7 @@ impl RouterState {
             first.push(part);
         }
         if !running.is_terminated() {
-            tokio::spawn(running);
+            self.panics.spawn(running);
         }
         Ok((first, Some(parts)))
     }
@@ -107,7 +107,11 @@ impl RouterState {
             consistency.set_reading(true);
         }
         let outcome = match self.queries.admit(summary.by(&context.caller), context.deadline).await {
-            Ok(ticket) => QueryDriver::new(&self, context, &ticket, &sender).supervise(&query).await,
+            Ok(ticket) => {
+                // Caught here, a panic ends the answer as any other failure does, in the format of its language.
+                let supervised = QueryDriver::new(&self, context, &ticket, &sender).supervise(&query);
+                self.panics.catch(supervised).await.flatten()
+            }
             Err(failure) => Err(failure),
         };
         if let Some(consistency) = &consistency {
@@ -133,7 +137,7 @@ struct QueryDriver<'a, T> {
     context: RequestContext,
     ticket: &'a QueryTicket<'a>,
     parts: &'a AnswerSender<T>,
-    map: CheckedMap,
+    map: CheckedMap<'a>,
     /// Slots of the databases that have a limit on queries.
     slots: Vec<QuerySlot>,
     /// The memory of the current attempt.
@@ -155,7 +159,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         parts: &'a AnswerSender<T>,
     ) -> Self {
         Self {
-            map: CheckedMap::at_hand(&context),
+            map: CheckedMap::at_hand(&router.panics, &context),
             slots: Vec::new(),
             handle: QueryHandle::new(Arc::clone(&router.query_memory)),
             needs_newest_map: true,
@@ -206,7 +210,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
                 outcome if self.has_sent || self.may_have_changed => return outcome,
                 Err(failure) if may_refresh && may_be_outdated(&failure) || self.was_overtaken(&failure) => {
                     may_refresh = false;
-                    self.map = CheckedMap::at_hand(&self.context);
+                    self.map = CheckedMap::at_hand(&self.router.panics, &self.context);
                     self.map.is_newest().await?;
                 }
                 Err(failure) if lacked_memory => {

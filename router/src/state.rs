@@ -21,6 +21,7 @@ use crate::buffers::BufferPool;
 use crate::changes::FeedSlots;
 use crate::database_limits::DatabaseUsage;
 use crate::metrics::Metrics;
+use crate::panics::PanicCatcher;
 use crate::query::QueryAdmission;
 use crate::ready::ReadyCache;
 use crate::status::SharedPoll;
@@ -48,6 +49,7 @@ pub(crate) struct RouterState {
     pub(crate) query_memory: Arc<MemoryPool>,
     pub(crate) feeds: FeedSlots,
     pub(crate) metrics: Metrics,
+    pub(crate) panics: PanicCatcher,
     pub(crate) ready: ReadyCache,
     pub(crate) status_poll: SharedPoll,
     /// Tags that are known to exist, so that no shard is asked about them.
@@ -69,6 +71,7 @@ impl RouterState {
         }
         // Lines without a time, `now()` and the expiry of tokens must not go by a clock that is known to be wrong.
         let env = Env { clock: cluster.clock(), ..env };
+        let metrics = Metrics::default();
         Self {
             cluster,
             sessions: Sessions::new(&env),
@@ -80,7 +83,8 @@ impl RouterState {
             queries: QueryAdmission::new(&env),
             query_memory: Arc::new(MemoryPool::new(usize::try_from(config.query_memory_bytes).unwrap_or(usize::MAX))),
             feeds: FeedSlots::default(),
-            metrics: Metrics::default(),
+            panics: PanicCatcher::new(&env, metrics.panics.clone()),
+            metrics,
             ready: ReadyCache::default(),
             status_poll: SharedPoll::default(),
             tags: KnownTags::default(),

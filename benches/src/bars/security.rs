@@ -130,7 +130,7 @@ async fn handshakes(env: &Env, mut cluster: ProcessCluster, effort: &Effort) -> 
 /// Returns the first message of a real handshake, for which a server must do all of its own part.
 async fn client_hello(plain: &Env, secured: &Env) -> ClusterResult<Vec<u8>> {
     let mut listener = listen_anywhere(&*plain.net, &plain.rng).await?;
-    let dialling = tokio::spawn(secured.net.connect(&listener.local_addr()));
+    let dialling = secured.spawn(secured.net.connect(&listener.local_addr()));
     let mut hello = Vec::with_capacity(16 << 10);
     listener.accept().await?.read_buf(&mut hello).await?;
     dialling.abort();

@@ -39,7 +39,7 @@ impl Talk {
         let failed = |why: String| AskError { what: format!("http://{address}"), why };
         let conn = env.net.connect(address).await.map_err(|error| failed(error.to_string()))?;
         let (sender, driver) = handshake(TokioIo::new(conn)).await.map_err(|error| failed(error.to_string()))?;
-        tokio::spawn(async move { drop(driver.await) });
+        env.spawn(async move { drop(driver.await) });
         Ok(Self { address: address.to_owned(), sender })
     }
 

@@ -1,5 +1,6 @@
 //! The clients of a story. Each request has an id of its own. Its outcome is compared with the expected one at once,
 //! and a read of everything compares all outcomes with the stored rows.
+#![expect(clippy::disallowed_methods, reason = "the clients share state that is not Send, on the simulation's thread")]
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;

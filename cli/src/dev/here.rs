@@ -1,9 +1,9 @@
 //! Runs all parts of a cluster as tasks of this process.
 
-use meridian_env::Env;
+use meridian_env::{Env, TaskSet};
 use meridian_types::{Code, Failure};
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinHandle;
 
 use super::Parts;
 use crate::{output, serve};
@@ -14,14 +14,14 @@ type TaskResult<E> = Result<(), E>;
 #[derive(Debug)]
 pub(super) struct LocalCluster {
     env: Env,
-    nodes: JoinSet<TaskResult<meridian_node::RunError>>,
+    nodes: TaskSet<TaskResult<meridian_node::RunError>>,
     stops: Vec<watch::Sender<bool>>,
     router: Option<(JoinHandle<TaskResult<meridian_router::RunError>>, watch::Sender<bool>)>,
 }
 
 impl LocalCluster {
     pub(super) fn new(env: &Env) -> Self {
-        Self { env: env.clone(), nodes: JoinSet::new(), stops: Vec::new(), router: None }
+        Self { env: env.clone(), nodes: TaskSet::new(env), stops: Vec::new(), router: None }
     }
 }
 
@@ -41,7 +41,7 @@ impl Parts for LocalCluster {
 
     fn start_router(&mut self, config: meridian_router::Config) -> Result<(), Failure> {
         let (stop, stopped) = stopping();
-        let task = tokio::spawn(meridian_router::run(self.env.clone(), config, |_| {}, stopped));
+        let task = self.env.spawn(meridian_router::run(self.env.clone(), config, |_| {}, stopped));
         self.router = Some((task, stop));
         Ok(())
     }

@@ -6,11 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use meridian_archive::ExportStore;
-use meridian_env::{Env, deadline};
+use meridian_env::{Env, TaskSet, deadline};
 use meridian_tabular::{INCOMPLETE_FILE, SUCCESS_FILE};
 use meridian_types::{Code, Failure};
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
 use crate::backup::aws_variables;
 use crate::failure::CliError;
@@ -28,7 +27,7 @@ pub(super) struct Destination {
     url: String,
     /// `None` for stdout.
     store: Option<ExportStore>,
-    uploads: JoinSet<Result<(), Failure>>,
+    uploads: TaskSet<Result<(), Failure>>,
 }
 
 /// An open file. One that is dropped without [`Destination::close`] never gets its name.
@@ -44,7 +43,7 @@ impl Destination {
             STDOUT => None,
             _ => Some(claim(env, url).await.map_err(about_folder)?),
         };
-        Ok(Self { url: url.to_owned(), store, uploads: JoinSet::new() })
+        Ok(Self { url: url.to_owned(), store, uploads: TaskSet::new(env) })
     }
 
     pub(super) fn is_stdout(&self) -> bool {

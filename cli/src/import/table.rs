@@ -121,15 +121,16 @@ fn refusal(name: &str, message: &str, remedy: &str) -> CliError {
     CliError::with_help(Failure::new(Code::BadRequest, format!("{name}: {message}")), remedy)
 }
 
-/// Runs a call of the `parquet` crate, whose decoders panic on some damaged pages. A release build cannot unwind, so a
-/// panic hook reports the file as bad input and ends the process.
+/// Runs a call of the `parquet` crate, whose decoders panic on some damaged pages. A panic is no bug of ours here,
+/// so a hook reports the file as bad input and ends the process.
 fn exit_on_panic<T>(name: &str, decode: impl FnOnce() -> T) -> T {
     let name = name.to_owned();
     let decoder = thread::current().id();
     let previous = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         if thread::current().id() != decoder {
-            return output::say(&panic.to_string());
+            output::say(&panic.to_string());
+            meridian_env::real::abort();
         }
         let message = format!("the file is damaged: {}", panic.payload_as_str().unwrap_or("a page cannot be decoded"));
         let error = refusal(&name, &message, "write or copy it again; rows before the damage may be stored");

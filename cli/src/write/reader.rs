@@ -37,7 +37,7 @@ pub(crate) fn read_ahead(
 ) -> mpsc::Receiver<Result<Batch, CliError>> {
     let (sender, receiver) = mpsc::channel(BATCHES_WAITING);
     let work = Arc::clone(&env.work);
-    tokio::spawn(async move {
+    env.spawn(async move {
         let mut batcher = Batcher::new(rows_max);
         let error = loop {
             let read;

@@ -27,7 +27,8 @@ impl<'a> Uploader<'a> {
     /// Connects to the router. From here on, ctrl-C stops the current or the next run instead of the process.
     pub(crate) async fn connect(server: &'a Server, parallel: usize) -> Result<Self, CliError> {
         let (sender, interrupts) = mpsc::channel(2);
-        tokio::spawn(async move { while tokio::signal::ctrl_c().await.is_ok() && sender.send(()).await.is_ok() {} });
+        let forward = async move { while tokio::signal::ctrl_c().await.is_ok() && sender.send(()).await.is_ok() {} };
+        server.env.spawn(forward);
         Ok(Self { server, data: server.data().await?, session: Session::begin(&server.env), parallel, interrupts })
     }
 

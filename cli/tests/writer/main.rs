@@ -1,8 +1,10 @@
 //! Tests the Rust client's writer with a real router and real nodes, in one process. Rows that it reports as stored
 //! must be there. This must hold even after the series numbers that it has learnt become invalid, and after its router
-//! is replaced.
+//! is replaced. The module `panics` tests the router of the same cluster.
 //!
 //! `MERIDIAN_TEST_SECONDS` (15 if it is not set) bounds each wait.
+
+mod panics;
 
 use std::path::Path;
 use std::time::Duration;
@@ -42,6 +44,8 @@ struct Part {
     stop: watch::Sender<bool>,
     /// Address where it listens for gRPC.
     at: String,
+    /// Address where it listens for HTTP.
+    http: String,
 }
 
 impl Part {
@@ -74,12 +78,13 @@ async fn node(env: &Env, dir: &Path, join: Option<&str>) -> Part {
         newest: meridian_types::ClusterVersion::NEWEST,
     };
     let ((stop, stopped), (started, listening)) = (stopping(), oneshot::channel());
-    let env = env.clone();
-    let task = tokio::spawn(async move {
-        let told = |at: meridian_node::Addresses| started.send(at.data).expect("the test waits for it");
+    let (tasks, env) = (&env.tasks, env.clone());
+    let task = tasks.spawn(async move {
+        let told = |at: meridian_node::Addresses| started.send((at.data, at.http)).expect("the test waits for it");
         meridian_node::run(env, config, told, stopped).await.expect("a clean end");
     });
-    Part { task, stop, at: listening.await.expect("it listens") }
+    let (at, http) = listening.await.expect("it listens");
+    Part { task, stop, at, http }
 }
 
 /// Starts a router that listens at `grpc`.
@@ -91,12 +96,14 @@ async fn router(env: &Env, nodes: &[Part], grpc: &str) -> Part {
         ..meridian_router::Config::default()
     };
     let ((stop, stopped), (started, listening)) = (stopping(), oneshot::channel());
-    let env = env.clone();
-    let task = tokio::spawn(async move {
-        let told = |at: meridian_router::RouterAddresses| started.send(at.grpc).expect("the test waits for it");
+    let (tasks, env) = (&env.tasks, env.clone());
+    let task = tasks.spawn(async move {
+        let told =
+            |at: meridian_router::RouterAddresses| started.send((at.grpc, at.http)).expect("the test waits for it");
         meridian_router::run(env, config, told, stopped).await.expect("a clean end");
     });
-    Part { task, stop, at: listening.await.expect("it listens") }
+    let (at, http) = listening.await.expect("it listens");
+    Part { task, stop, at, http }
 }
 
 /// Starts a cluster of three nodes with four shards.

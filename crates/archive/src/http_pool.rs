@@ -85,7 +85,7 @@ impl<B: Body<Data = Bytes, Error: Error + Send + Sync> + Send + 'static> HttpPoo
         }
         match http1::handshake(TokioIo::new(io)).await {
             Ok((sender, connection)) => {
-                tokio::spawn(connection);
+                self.env.spawn(connection);
                 Ok(sender)
             }
             Err(error) => Err(TransportError::network(address, &error)),

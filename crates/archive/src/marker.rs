@@ -66,7 +66,7 @@ impl LockMarker {
             let failure = match MarkerLease::begin(archive, kind, &name, began).await {
                 Ok(lease) => {
                     let lease = Arc::new(Mutex::new(lease));
-                    let renewer = tokio::spawn(keep_renewing(archive.clone(), Arc::clone(&lease))).abort_handle();
+                    let renewer = env.spawn(keep_renewing(archive.clone(), Arc::clone(&lease))).abort_handle();
                     return Ok(Self { lease, renewer });
                 }
                 Err(failure) => failure,

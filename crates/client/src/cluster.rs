@@ -220,8 +220,8 @@ impl Cluster {
 
     fn start(inner: Inner, seeds: Vec<String>) -> Self {
         let cluster = Self::new(inner);
-        tokio::spawn(follow(Arc::downgrade(&cluster.inner), seeds.into_iter().map(Arc::from).collect()));
-        tokio::spawn(distance::follow(Arc::downgrade(&cluster.inner)));
+        cluster.inner.env.spawn(follow(Arc::downgrade(&cluster.inner), seeds.into_iter().map(Arc::from).collect()));
+        cluster.inner.env.spawn(distance::follow(Arc::downgrade(&cluster.inner)));
         cluster
     }
 

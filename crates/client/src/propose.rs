@@ -213,7 +213,7 @@ impl Pipes {
         let pipe = Pipe { frames, state: Arc::clone(&state) };
         pipes.insert((node, connection), pipe.clone());
         let mut client = cluster.inner.channels.proposals(address, connection);
-        tokio::spawn(async move {
+        cluster.inner.env.spawn(async move {
             // tonic sends frames along with the call's headers. So even if the call fails, a frame that was taken from
             // the channel may have arrived.
             let sent = Arc::new(AtomicBool::new(false));

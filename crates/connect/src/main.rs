@@ -34,6 +34,8 @@ const USAGE: u8 = 2;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    meridian_env::abort_on_panic();
+    meridian_env::real::ignore_hangup();
     meridian_env::real::use_small_pages();
     let arguments = Arguments::parse();
     let cluster = arguments.start_log().and_then(|()| arguments.cluster()).map_err(|mistake| vec![mistake]);

@@ -29,8 +29,7 @@ const STACK_BYTES: usize = 8 << 20;
 
 /// Runs until all pipelines have ended. Returns the exit code: that of the first one that has failed, or 0.
 pub(crate) fn run(pipelines: Vec<Pipeline>, arguments: &Arguments) -> io::Result<u8> {
-    let env = real::env_with_threads(WORK_THREADS)?;
-    runtime()?.block_on(supervise(pipelines, arguments, env))
+    runtime()?.block_on(async { supervise(pipelines, arguments, real::env_with_threads(WORK_THREADS)?).await })
 }
 
 fn runtime() -> io::Result<Runtime> {
@@ -39,6 +38,7 @@ fn runtime() -> io::Result<Runtime> {
 
 async fn supervise(pipelines: Vec<Pipeline>, arguments: &Arguments, env: Env) -> io::Result<u8> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    real::reload_on_hangup(&env);
     let stop = watch::Sender::new(false);
     let contexts = pipelines.iter().map(|pipeline| PipelineContext {
         name: pipeline.name.clone(),

@@ -10,7 +10,7 @@ use meridian_types::{Code, Failure, Kind};
 use parking_lot::Mutex;
 use serde_json::json;
 
-use crate::{Clock, Identity};
+use crate::{Clock, Identity, Tasks};
 
 /// Time after which the repetitions of a refusal are written, as one line.
 const SUMMARY_AFTER: Duration = Duration::from_mins(1);
@@ -23,6 +23,9 @@ const TEXT_BYTES_MAX: usize = 2 << 10;
 pub trait AuditSink: Send + Sync + Debug + 'static {
     /// Writes a line, which has no line end yet.
     fn write(&self, line: &str);
+
+    /// Opens the destination again, as after its rotation. Logs a failure.
+    fn reopen(&self) {}
 }
 
 /// Something that a caller has asked for.
@@ -52,6 +55,7 @@ fn clipped(text: &str) -> String {
 #[derive(Clone, Debug)]
 pub struct AuditLog {
     clock: Arc<dyn Clock>,
+    tasks: Tasks,
     sink: Arc<dyn AuditSink>,
     /// Refusals of this minute, each with its repetitions that are not written yet.
     refusals: Arc<Mutex<BTreeMap<(AuditEvent, Code), u64>>>,
@@ -59,8 +63,8 @@ pub struct AuditLog {
 
 impl AuditLog {
     /// Makes a log that writes to `sink`.
-    pub fn new(clock: Arc<dyn Clock>, sink: Arc<dyn AuditSink>) -> Self {
-        Self { clock, sink, refusals: Arc::default() }
+    pub fn new(clock: Arc<dyn Clock>, tasks: Tasks, sink: Arc<dyn AuditSink>) -> Self {
+        Self { clock, tasks, sink, refusals: Arc::default() }
     }
 
     /// Awaits a change, and writes its outcome. That is unknown if the caller goes away before.
@@ -92,7 +96,7 @@ impl AuditLog {
         let mut refusals = self.refusals.lock();
         if refusals.is_empty() {
             let log = self.clone();
-            tokio::spawn(async move {
+            self.tasks.spawn(async move {
                 log.clock.sleep(SUMMARY_AFTER).await;
                 log.flush();
             });
@@ -115,6 +119,11 @@ impl AuditLog {
         for ((event, code), count) in refusals.into_iter().filter(|(_, count)| *count > 0) {
             self.write(&event, "refused", Some(&Failure::new(code, "further refusals of the last minute")), count);
         }
+    }
+
+    /// Opens the destination again. Waits for the disk.
+    pub fn reopen(&self) {
+        self.sink.reopen();
     }
 
     fn write(&self, event: &AuditEvent, outcome: &str, failure: Option<&Failure>, count: u64) {
@@ -169,7 +178,7 @@ mod tests {
 
     fn log() -> (AuditLog, Arc<Lines>) {
         let lines = Arc::<Lines>::default();
-        (AuditLog::new(crate::real::clock(), Arc::clone(&lines) as _), lines)
+        (AuditLog::new(crate::real::clock(), Tasks::real(), Arc::clone(&lines) as _), lines)
     }
 
     #[tokio::test(start_paused = true)]
@@ -185,6 +194,13 @@ mod tests {
         let lines = lines.0.lock();
         assert_eq!(lines.len(), 2 * REFUSALS_MAX + 1);
         assert_eq!(lines.iter().filter_map(|line| line["count"].as_u64()).sum::<u64>(), 10_000);
+    }
+
+    #[test]
+    fn the_first_refusal_may_come_from_a_thread_without_a_runtime() {
+        let (log, lines) = log();
+        log.refusal(AuditEvent::new(&Identity::plain("a:1"), "query", "d"), &Failure::new(Code::Forbidden, "no"));
+        assert_eq!(lines.0.lock()[0]["outcome"], "refused");
     }
 
     #[test]

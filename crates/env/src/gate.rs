@@ -9,10 +9,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use meridian_types::{Code, Failure};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::task::JoinSet;
 
 use crate::read_filter::{ReadAhead, ReadFilter};
-use crate::{AuditEvent, Conn, Env, Listener, TlsError, deadline};
+use crate::{AuditEvent, Conn, Env, Listener, TaskSet, TlsError, deadline};
 
 /// Longest time for a handshake and the preface of HTTP/2, and for the headers of an HTTP request.
 pub(crate) const OPENING_MAX: Duration = Duration::from_secs(10);
@@ -59,7 +58,7 @@ pub fn listen(env: &Env, at: &str, port: Port) -> BoxFuture<'static, io::Result<
     Box::pin(async move {
         let mut listener = listening.await?;
         listener.leave_reserves(port.reserves_left());
-        Ok(Box::new(Gate { listener, env, port, opening: JoinSet::new() }) as Box<dyn Listener>)
+        Ok(Box::new(Gate { opening: TaskSet::new(&env), listener, env, port }) as Box<dyn Listener>)
     })
 }
 
@@ -68,7 +67,7 @@ struct Gate {
     listener: Box<dyn Listener>,
     env: Env,
     port: Port,
-    opening: JoinSet<Option<Conn>>,
+    opening: TaskSet<Option<Conn>>,
 }
 
 impl Listener for Gate {
@@ -81,7 +80,7 @@ impl Listener for Gate {
                         return Ok(conn);
                     },
                     accepted = self.listener.accept() => match accepted {
-                        Ok(conn) => drop(self.opening.spawn(open_in_time(self.env.clone(), conn, self.port))),
+                        Ok(conn) => self.opening.spawn(open_in_time(self.env.clone(), conn, self.port)),
                         Err(error) => tracing::warn!(%error, "a connection could not be accepted"),
                     },
                 }

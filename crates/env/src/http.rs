@@ -239,7 +239,8 @@ mod tests {
         let slow = Arc::clone(&clock);
         let routes = Router::new().route("/", get(async move || slow.sleep(Duration::from_secs(30)).await));
         let listener = Box::new(OneConnection(Some(server)));
-        tokio::spawn(serve_http(Arc::clone(&clock), listener, routes, Duration::ZERO, std::future::pending().boxed()));
+        let serving = serve_http(Arc::clone(&clock), listener, routes, Duration::ZERO, std::future::pending().boxed());
+        crate::Tasks::real().spawn(serving);
         let began = clock.now();
         for (pause, part) in parts {
             clock.sleep(Duration::from_secs(*pause)).await;

@@ -1,5 +1,5 @@
-//! The only crate that touches the outside world: clock, disk, network, TLS, randomness, threads, key-value stores and
-//! the audit log. `main` creates an [`Env`] and hands it in.
+//! The only crate that touches the outside world: clock, disk, network, TLS, randomness, tasks, threads, key-value
+//! stores and the audit log. `main` creates an [`Env`] and hands it in.
 //!
 //! Production and simulation call the same `node::run(env, config)`, with parts from [`real`] or from `sim`. So the
 //! simulation tests the code that ships. Other crates must not use the corresponding functions of the standard library
@@ -19,12 +19,14 @@ mod kv_store;
 mod memory;
 mod net;
 mod node_channel;
+mod panics;
 mod read_filter;
 pub mod real;
 mod rng;
 mod secret;
 #[cfg(feature = "sim")]
 pub mod sim;
+mod tasks;
 mod tls;
 mod usage;
 mod work;
@@ -45,8 +47,10 @@ pub use kv_store::{Change, KvStore, KvStores};
 pub use memory::MemoryFile;
 pub use net::{ChannelSettings, Conn, Identity, Io, Listener, Net, channel, incoming, listen_anywhere};
 pub use node_channel::{ConnectionCount, NodeChannel, ServerCheck};
+pub use panics::{Panicked, abort_on_panic, is_panic_caught};
 pub use rng::{AmbientRng, Rng, ambient_rng};
 pub use secret::{Secret, SecretError, hash_secret};
+pub use tasks::{TaskSet, Tasks};
 pub use tls::{Handshake, PeerCertificate, Plaintext, Tls, TlsEndpoint, TlsError, TlsPurpose};
 pub use usage::Usage;
 pub use work::{Class, Work, run};
@@ -62,6 +66,8 @@ pub struct Env {
     pub net: Arc<dyn Net>,
     /// Randomness.
     pub rng: Rng,
+    /// Async tasks.
+    pub tasks: Tasks,
     /// Threads for jobs that compute or wait for a disk.
     pub work: Arc<dyn Work>,
     /// Small durable key-value stores.
@@ -72,4 +78,6 @@ pub struct Env {
     pub resident_bytes: fn() -> Option<u64>,
     /// Record of deletes, administrative changes and refused credentials.
     pub audit: AuditLog,
+    /// Changes when the process is asked to read its certificates again at once.
+    pub reload_requests: tokio::sync::watch::Sender<()>,
 }

@@ -28,7 +28,7 @@ use tonic::{ConnectError, Status};
 
 pub use self::connections::ConnectionCount;
 use self::cork::Corked;
-use crate::{ChannelSettings, Clock, Env, Instant, Net, deadline};
+use crate::{ChannelSettings, Clock, Env, Instant, Net, Tasks, deadline};
 
 /// A gRPC channel to one server. It connects at its first use and reconnects after a failure. Clones share the
 /// connection, which ends with the last of them.
@@ -50,6 +50,7 @@ pub trait ServerCheck: Send + Sync + std::fmt::Debug {
 struct Inner {
     net: Arc<dyn Net>,
     clock: Arc<dyn Clock>,
+    tasks: Tasks,
     /// Address of the server, as `host:port`.
     to: Arc<str>,
     settings: ChannelSettings,
@@ -75,8 +76,8 @@ type Opening = Shared<BoxFuture<'static, Result<Connection, Arc<io::Error>>>>;
 impl NodeChannel {
     /// Makes a channel to the server at `to` (`host:port`).
     pub fn new(env: &Env, to: &str, settings: ChannelSettings) -> Self {
-        let (net, clock) = (Arc::clone(&env.net), Arc::clone(&env.clock));
-        Self(Arc::new(Inner { net, clock, to: to.into(), settings, link: Mutex::new(Link::Closed) }), None)
+        let (net, clock, tasks) = (Arc::clone(&env.net), Arc::clone(&env.clock), env.tasks.clone());
+        Self(Arc::new(Inner { net, clock, tasks, to: to.into(), settings, link: Mutex::new(Link::Closed) }), None)
     }
 
     /// Makes the channel send calls only to a server that passes the check.
@@ -111,16 +112,16 @@ impl NodeChannel {
     fn open(&self) -> Opening {
         let (net, clock, to, settings) =
             (Arc::clone(&self.0.net), Arc::clone(&self.0.clock), Arc::clone(&self.0.to), self.0.settings);
-        let inner = Arc::downgrade(&self.0);
+        let (inner, tasks) = (Arc::downgrade(&self.0), self.0.tasks.clone());
         let opening = async move {
-            let connecting = connect(&*net, &clock, &to, settings);
+            let connecting = connect(&*net, &clock, &tasks, &to, settings);
             let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("connect to {to}: no answer in time"));
             let connected = deadline(&*clock, clock.now() + settings.connect_max(&*net), connecting).await;
             let connected = connected.map_err(late).flatten().map_err(Arc::new);
             note(&inner, connected.as_ref().ok().cloned());
             connected
         };
-        let opening = tokio::spawn(opening);
+        let opening = self.0.tasks.spawn(opening);
         let stopped = |_| Err(Arc::new(io::Error::other("this process is about to stop")));
         opening.map(move |opened| opened.unwrap_or_else(stopped)).boxed().shared()
     }
@@ -149,7 +150,7 @@ impl NodeChannel {
             Poll::Pending => {
                 let (alive, unread) = oneshot::channel();
                 sending.unread = Some(unread);
-                tokio::spawn(sending);
+                self.0.tasks.spawn(sending);
                 Some(alive)
             }
         };
@@ -200,7 +201,13 @@ impl tower::Service<Request<tonic::body::Body>> for NodeChannel {
 }
 
 /// Connects, and starts the task of the connection.
-async fn connect(net: &dyn Net, clock: &Arc<dyn Clock>, to: &str, settings: ChannelSettings) -> io::Result<Connection> {
+async fn connect(
+    net: &dyn Net,
+    clock: &Arc<dyn Clock>,
+    tasks: &Tasks,
+    to: &str,
+    settings: ChannelSettings,
+) -> io::Result<Connection> {
     let conn = net.connect(to).await?;
     let last_read = Arc::new(Mutex::new(clock.now()));
     let (heard, now) = (Arc::clone(&last_read), Arc::clone(clock));
@@ -214,7 +221,7 @@ async fn connect(net: &dyn Net, clock: &Arc<dyn Clock>, to: &str, settings: Chan
     let (sender, mut connection) = builder.handshake(io.clone()).await.map_err(io::Error::other)?;
     let pings = connection.ping_pong().expect("nobody has taken them");
     let (clock, to) = (Arc::clone(clock), to.to_owned());
-    tokio::spawn(async move {
+    tasks.spawn(async move {
         let connection = poll_fn(|cx| match (connection.poll_unpin(cx), io.poll_uncork(cx)) {
             (Poll::Pending, Poll::Ready(Err(error))) => Poll::Ready(Err(error)),
             (polled, _) => polled.map_err(io::Error::other),

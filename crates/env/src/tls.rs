@@ -14,6 +14,7 @@ use futures::task::AtomicWaker;
 use meridian_types::{CertificateRole, Timestamp};
 use parking_lot::Mutex;
 use tokio::io::ReadBuf;
+use tokio::sync::watch;
 
 use crate::read_filter::ReadFilter;
 use crate::{Class, Clock, Conn, Env, Identity, Instant, Io, Listener, Net, Port, Work};
@@ -117,7 +118,7 @@ pub enum TlsPurpose {
 }
 
 impl Env {
-    /// Returns the same environment with TLS on all connections. Reloads in a task of the current runtime.
+    /// Returns the same environment with TLS on all connections. Reloads in a task, also on request.
     #[must_use]
     pub fn with_tls(&self, tls: Arc<dyn Tls>, purpose: TlsPurpose) -> Self {
         let endpoint = Arc::new(EndpointState {
@@ -128,7 +129,8 @@ impl Env {
             open: Mutex::default(),
             warned: Mutex::default(),
         });
-        tokio::spawn(maintain(Arc::downgrade(&endpoint), Arc::clone(&self.clock), Arc::clone(&self.work)));
+        let (clock, work) = (Arc::clone(&self.clock), Arc::clone(&self.work));
+        self.spawn(maintain(Arc::downgrade(&endpoint), clock, work, self.reload_requests.subscribe()));
         Self { net: Arc::new(TlsEndpoint(endpoint)), ..self.clone() }
     }
 }
@@ -239,9 +241,18 @@ impl TlsEndpoint {
 }
 
 /// Reloads the files and checks the open connections, until the endpoint is dropped.
-async fn maintain(endpoint: Weak<EndpointState>, clock: Arc<dyn Clock>, work: Arc<dyn Work>) {
+async fn maintain(
+    endpoint: Weak<EndpointState>,
+    clock: Arc<dyn Clock>,
+    work: Arc<dyn Work>,
+    mut requests: watch::Receiver<()>,
+) {
     loop {
-        clock.sleep(RELOAD_EVERY).await;
+        tokio::select! {
+            biased;
+            () = clock.sleep(RELOAD_EVERY) => {}
+            Ok(()) = requests.changed() => {}
+        }
         let Some(endpoint) = endpoint.upgrade() else { return };
         crate::run(&*work, Class::Control, move || {
             endpoint.tls.reload();
@@ -291,5 +302,51 @@ impl ReadFilter for WhileTrusted {
             TlsError::of(&error).inspect(|why| self.endpoint.warn(&self.peer.address, why));
             error
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+    use crate::Rng;
+    use crate::sim::SimHost;
+
+    /// Counts reloads, and has no certificates.
+    #[derive(Debug, Default)]
+    struct ReloadCounter(AtomicUsize);
+
+    impl Tls for ReloadCounter {
+        fn dial(&self, _: Box<dyn Io>, _: &str) -> BoxFuture<'static, io::Result<Handshake>> {
+            Box::pin(async { Err(TlsError::NotSpoken.into()) })
+        }
+
+        fn accept(&self, io: Box<dyn Io>, _: Port) -> BoxFuture<'static, io::Result<Handshake>> {
+            self.dial(io, "")
+        }
+
+        fn verify(&self, _: &PeerCertificate) -> Result<(), TlsError> {
+            Err(TlsError::NotSpoken)
+        }
+
+        fn reload(&self) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+
+        fn expiry(&self) -> Option<Timestamp> {
+            None
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_reloads_without_waiting_for_the_timer() {
+        let (env, tls) = (SimHost::new("n1", &Rng::from_seed(1)).env_inline(), Arc::<ReloadCounter>::default());
+        let _secured = env.with_tls(Arc::clone(&tls) as _, TlsPurpose::Server(Plaintext::default()));
+        env.reload_requests.send_replace(());
+        env.clock.sleep(RELOAD_EVERY / 2).await;
+        assert_eq!(tls.0.load(Ordering::Relaxed), 1);
+        env.clock.sleep(RELOAD_EVERY).await;
+        assert_eq!(tls.0.load(Ordering::Relaxed), 2);
     }
 }

@@ -5,6 +5,8 @@ use std::fmt::Debug;
 
 use futures::future::BoxFuture;
 
+use crate::panics;
+
 /// Purpose of a job. Each class has its own threads, so that a scan never delays the log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Class {
@@ -138,10 +140,12 @@ pub trait Work: Send + Sync + Debug + 'static {
     }
 }
 
-/// Runs `job` and returns its result.
+/// Runs `job` and returns its result. If the caller's panics are caught, a panic of the job becomes one of the caller.
 pub async fn run<T: Send + 'static>(work: &dyn Work, class: Class, job: impl FnOnce() -> T + Send + 'static) -> T {
     let (sender, receiver) = tokio::sync::oneshot::channel();
-    let done = work.run(class, Box::new(move || drop(sender.send(job()))));
-    done.await;
-    receiver.await.expect("the job has run and sent its result: a panic in it aborts the process")
+    let is_caught = panics::is_panic_caught();
+    let job = move || drop(sender.send(if is_caught { panics::catch(job) } else { Ok(job()) }));
+    work.run(class, Box::new(job)).await;
+    let outcome = receiver.await.expect("the job has run and sent its result: an uncaught panic aborts the process");
+    outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -123,7 +123,7 @@ impl<M: Machine> Jobs<M> {
         T: Send + 'static,
         F: Future<Output = Result<T, JobError>> + Send + 'static,
     {
-        match tokio::spawn(work(Arc::clone(self))).await {
+        match self.env.spawn(work(Arc::clone(self))).await {
             Ok(result) => result,
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
             Err(_) => Err(Halt::new("the runtime goes down").into()),

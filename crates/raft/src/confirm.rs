@@ -143,7 +143,7 @@ pub(crate) async fn confirm(peers: &Arc<Peers>, claims: &mut [Claim]) -> Result<
     if !replies.is_empty() {
         // Dropping a call resets its stream, and HTTP/2 takes many resets for an attack. So the remaining calls run to
         // their end.
-        tokio::spawn(async move { while replies.next().await.is_some() {} });
+        peers.env.spawn(async move { while replies.next().await.is_some() {} });
     }
     Ok(())
 }

@@ -64,7 +64,7 @@ async fn check(node: NodeId, peers: &Peers, replicas: &RwLock<ReplicaMap>) {
     }
     tracing::info!(%node, "the process of a node has ended: the groups that it led elect another leader");
     for replica in replicas.read().values().map(Arc::clone) {
-        tokio::spawn(async move { replica.replace_leader(node).await });
+        peers.env.spawn(async move { replica.replace_leader(node).await });
     }
 }
 

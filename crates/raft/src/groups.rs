@@ -97,13 +97,13 @@ impl Groups {
             replicas: Replicas::default(),
             halted: watch::Sender::new(None),
         };
-        let (log, halted) = (groups.log.clone(), groups.halted.clone());
-        tokio::spawn(async move { halt(&halted, log.failed().await) });
-        tokio::spawn(timeouts::adjust(Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas), groups.timing));
+        let (env, log, halted) = (&groups.env, groups.log.clone(), groups.halted.clone());
+        env.spawn(async move { halt(&halted, log.failed().await) });
+        env.spawn(timeouts::adjust(Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas), groups.timing));
         let replicas = Arc::downgrade(&groups.replicas);
-        tokio::spawn(pace::keep(Arc::downgrade(&groups.peers), replicas, groups.timing));
-        tokio::spawn(failover::watch(ended, Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas)));
-        tokio::spawn(read_indexes::refresh(Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas)));
+        env.spawn(pace::keep(Arc::downgrade(&groups.peers), replicas, groups.timing));
+        env.spawn(failover::watch(ended, Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas)));
+        env.spawn(read_indexes::refresh(Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas)));
         Ok(groups)
     }
 

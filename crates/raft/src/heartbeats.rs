@@ -77,8 +77,8 @@ pub(crate) async fn send(
 ) -> Result<v1::AppendReply, RpcError> {
     let (answer, answered) = oneshot::channel();
     if peers.batcher().push(to, Heartbeat { request, answer }) {
-        let peers = Arc::clone(peers);
-        tokio::spawn(async move {
+        let (env, peers) = (&peers.env, Arc::clone(peers));
+        env.spawn(async move {
             peers.clock().sleep(peers.batcher().delay(peers.clock().now())).await;
             // Heartbeats whose callers have stopped waiting are not sent.
             let waiting = peers.batcher().take(to).into_iter();

@@ -130,7 +130,7 @@ impl<M: Machine> Group<M> {
         for leader_entry in known {
             if self.contradicts(&leader_entry).await {
                 let group = self.clone();
-                tokio::spawn(async move { group.roll_back(leader_entry).await });
+                self.env().spawn(async move { group.roll_back(leader_entry).await });
                 let why = "this replica takes back what it has applied: its group has agreed on something else";
                 return Err(Status::unavailable(why));
             }

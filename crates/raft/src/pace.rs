@@ -180,8 +180,8 @@ pub(crate) async fn keep(peers: Weak<Peers>, replicas: Weak<RwLock<ReplicaMap>>,
         for node in pulses {
             // Heartbeats of other groups are signs of life, too.
             if peers.pulses().is_due(node, interval(near), clock.now()) {
-                let peers = Arc::clone(&peers);
-                tokio::spawn(async move { pulse(&peers, node).await });
+                let (env, peers) = (&peers.env, Arc::clone(&peers));
+                env.spawn(async move { pulse(&peers, node).await });
             }
         }
     }

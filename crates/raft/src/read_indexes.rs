@@ -56,7 +56,7 @@ fn ask_leaders(peers: &Arc<Peers>, due: Vec<Arc<dyn Replica>>) {
         }
     }
     for (node, (replicas, groups)) in by_leader {
-        tokio::spawn(ask_node(Arc::clone(peers), node, replicas, groups));
+        peers.env.spawn(ask_node(Arc::clone(peers), node, replicas, groups));
     }
 }
 

@@ -115,7 +115,7 @@ impl<M: Machine> Group<M> {
     pub(crate) fn watch(&self) {
         let (group, run) = (self.clone(), self.run());
         let (mut metrics, mut roles, mut applies) = (run.raft.metrics(), run.raft.server_metrics(), run.applies);
-        tokio::spawn(async move {
+        self.env().spawn(async move {
             // The run has not ended before `applies` is closed. The other metrics change with every heartbeat.
             loop {
                 tokio::select! {

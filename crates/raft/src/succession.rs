@@ -30,7 +30,7 @@ impl<M: Machine> Group<M> {
             return Err(TransferError::NoVoter(to));
         }
         self.note_hand_over();
-        tokio::spawn(self.clone().watch_successor(to));
+        self.env().spawn(self.clone().watch_successor(to));
         self.raft().trigger().transfer_leader(to.0).await.map_err(|error| TransferError::Stopped(error.to_string()))
     }
 

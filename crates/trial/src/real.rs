@@ -20,9 +20,8 @@ use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use meridian_env::{Env, Rng};
+use meridian_env::{Env, Rng, TaskSet};
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
 pub use self::cluster::{Cluster, NODES, http_get};
 pub use self::plan::Kind;
@@ -202,8 +201,8 @@ pub async fn form(env: &Env, cluster: &Cluster) -> Result<(), TrialError> {
 }
 
 /// Starts clients of every kind at every router.
-pub fn start_clients(env: &Env, cluster: &Cluster, load: &Load) -> JoinSet<()> {
-    let mut clients = JoinSet::new();
+pub fn start_clients(env: &Env, cluster: &Cluster, load: &Load) -> TaskSet<()> {
+    let mut clients = TaskSet::new(env);
     for (grpc, http) in cluster.fronts().into_iter().zip(cluster.fronts_http()) {
         for _ in 0..2 {
             clients.spawn(load.clone().write_rows(env.clone(), grpc.clone()));
@@ -216,7 +215,7 @@ pub fn start_clients(env: &Env, cluster: &Cluster, load: &Load) -> JoinSet<()> {
 }
 
 /// Stops all clients. Each finishes the request that it has under way.
-pub async fn end_clients(env: &Env, load: &Load, mut clients: JoinSet<()>) -> Result<(), TrialError> {
+pub async fn end_clients(env: &Env, load: &Load, mut clients: TaskSet<()>) -> Result<(), TrialError> {
     load.stop();
     let ending = async {
         let mut whole = true;

@@ -125,7 +125,7 @@ pub(crate) async fn seed(node: &Node, request: v1::SeedShardRequest) -> Result<v
                 catalogue,
             };
             *phase = UploadPhase::Seeding;
-            tokio::spawn(run_job(node.clone(), job));
+            node.env.spawn(run_job(node.clone(), job));
         }
     }
     Ok(v1::SeedShardReply::default())

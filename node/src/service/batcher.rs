@@ -49,13 +49,13 @@ impl Node {
         let shard = ShardId(group.spec().group.0);
         let is_small = entry.header.kind == KIND_WRITE && entry.payload.len() <= SMALL_BYTES_MAX;
         if !is_small || self.shard_versions.of(shard) < ClusterVersion::V0_2 {
-            tokio::spawn(propose(self.clone(), group.clone(), vec![entry]));
+            self.env.spawn(propose(self.clone(), group.clone(), vec![entry]));
             return;
         }
         let mut lists = self.batcher.0.lock();
         if lists.is_none() {
             // By the time this task begins, all writes that have arrived together are in the lists.
-            tokio::spawn(propose_in_turn(self.clone()));
+            self.env.spawn(propose_in_turn(self.clone()));
         }
         let lists = lists.get_or_insert_default();
         let (_, list) = lists
@@ -63,7 +63,7 @@ impl Node {
             .or_insert_with(|| (group.clone(), Vec::new()));
         list.push(entry);
         if list.iter().map(|entry| entry.payload.len()).sum::<usize>() >= BATCH_BYTES_MAX {
-            tokio::spawn(propose(self.clone(), group.clone(), std::mem::take(list)));
+            self.env.spawn(propose(self.clone(), group.clone(), std::mem::take(list)));
         }
     }
 }
@@ -84,7 +84,7 @@ async fn propose_in_turn(node: Node) {
             }
         };
         let waiting = waiting.into_values().filter(|(_, entries)| !entries.is_empty());
-        let proposals = waiting.map(|(group, entries)| tokio::spawn(propose(node.clone(), group, entries)));
+        let proposals = waiting.map(|(group, entries)| node.env.spawn(propose(node.clone(), group, entries)));
         // Proposals that take longer go on.
         let _ = deadline(&*clock, clock.now() + WAIT_MAX, join_all(proposals)).await;
     }

@@ -37,7 +37,8 @@ pub(super) fn stream(node: Node, start: v1::ScanStart, answer: ScanAnswer) -> Re
         let Some(answer) = left else { return first.left_stream() };
         // Nobody polls a stream whose reader stalls, so only a task of its own can free its memory then.
         let (sender, mut receiver) = mpsc::channel(1);
-        tokio::spawn(async move {
+        let tasks = node.env.tasks.clone();
+        tasks.spawn(async move {
             tokio::select! {
                 biased;
                 () = sender.closed() => {}

@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use meridian_env::{Class, Halt, Instant, deadline};
+use meridian_env::{Class, Halt, Instant, TaskSet, deadline};
 use meridian_raft::{Group, JobError};
 use meridian_types::ShardId;
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
 
 use super::{FULL_WAIT, UPKEEP_EVERY, next_ended, shards, stats};
 use crate::looks::Looks;
@@ -44,7 +43,7 @@ impl RunningCompactions {
 struct Compactor<'a> {
     node: &'a Node,
     running: &'a RunningCompactions,
-    tasks: JoinSet<(ShardId, Result<bool, JobError>)>,
+    tasks: TaskSet<(ShardId, Result<bool, JobError>)>,
     looks: Looks,
     /// True if a merge has ended in this pass, after which there may be more to do.
     has_worked: bool,
@@ -52,7 +51,8 @@ struct Compactor<'a> {
 
 pub(super) async fn run(node: &Node, running: &RunningCompactions) -> Result<Infallible, Halt> {
     let clock = &*node.env.clock;
-    let mut compactor = Compactor { node, running, tasks: JoinSet::new(), looks: Looks::default(), has_worked: false };
+    let tasks = TaskSet::new(&node.env);
+    let mut compactor = Compactor { node, running, tasks, looks: Looks::default(), has_worked: false };
     loop {
         compactor.has_worked = compactor.looks.is_due(&node.meta, clock.now()) && compact_catalogue(node).await?;
         for (shard, group) in shards(node) {

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use meridian_env::{Class, Halt, Instant, deadline};
+use meridian_env::{Class, Halt, Instant, TaskSet, deadline};
 use meridian_raft::{DiskLevel, Group, JobError};
 use meridian_types::ShardId;
-use tokio::task::JoinSet;
 
 use super::compaction::RunningCompactions;
 use super::flush_choice::{FlushLimits, FlushState, ShardLoad, choose};
@@ -30,7 +29,7 @@ struct Flusher<'a> {
     node: &'a Node,
     settings: &'a StorageSettings,
     compactions: &'a RunningCompactions,
-    tasks: JoinSet<(ShardId, Result<(), JobError>)>,
+    tasks: TaskSet<(ShardId, Result<(), JobError>)>,
     /// Time at which the task of each shard began.
     running: BTreeMap<ShardId, Instant>,
     /// Time at which each shard was first seen with rows that are in no file.
@@ -54,7 +53,7 @@ pub(super) async fn run(
         node,
         settings,
         compactions,
-        tasks: JoinSet::new(),
+        tasks: TaskSet::new(&node.env),
         running: BTreeMap::new(),
         since: BTreeMap::new(),
         postponed: BTreeMap::new(),

@@ -52,8 +52,8 @@ pub(crate) fn config(dir: &Path, listen: Addresses, region: &str, join: &[&str])
 pub(crate) async fn start(env: &Env, config: Config) -> Running {
     let (started, listening) = oneshot::channel();
     let (stop, mut stopped) = watch::channel(false);
-    let env = env.clone();
-    let task = tokio::spawn(async move {
+    let (tasks, env) = (&env.tasks, env.clone());
+    let task = tasks.spawn(async move {
         let stop = async move { drop(stopped.wait_for(|stop| *stop).await) };
         meridian_node::run(env, config, |at| started.send(at).expect("the test waits for it"), stop).await
     });

@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use meridian_client::{Database, Map};
-use meridian_env::{Instant, deadline};
+use meridian_env::{Instant, TaskSet, deadline};
 use meridian_proto::v1;
 use meridian_query::Selection;
 use meridian_types::{Code, DatabaseId, Failure, Mutant, ShardId, TimeRange, metrics};
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
 use super::deletes;
 use super::output::FeedOutput;
@@ -47,7 +46,7 @@ pub(super) struct FeedRun {
     follows: bool,
     cluster: String,
     shards: BTreeMap<ShardId, ShardFeed>,
-    polls: JoinSet<(ShardId, Result<v1::PollChangesReply, Failure>)>,
+    polls: TaskSet<(ShardId, Result<v1::PollChangesReply, Failure>)>,
     /// Version of the map that `shards` agree with.
     map_version: u64,
     /// End of the wait for further deletes, while a shard has one next.
@@ -76,7 +75,7 @@ impl FeedRun {
             follows: request.follow.unwrap_or(true),
             cluster: map.cluster.clone(),
             shards: BTreeMap::new(),
-            polls: JoinSet::new(),
+            polls: TaskSet::new(&router.env),
             map_version: 0,
             deletes_due: None,
             position_due: router.env.clock.now(),
@@ -166,7 +165,8 @@ impl FeedRun {
             let pause = if self.follows && shard.is_current { POLL_PAUSE } else { Duration::ZERO };
             let wait = if self.follows { POLL_WAIT } else { Duration::ZERO };
             let poll = self.poll(shard, Some(shard.position.index), pause, wait);
-            self.polls.spawn(async move { (id, poll.await) });
+            let poll = self.output.router.panics.clone().catch_owned(poll);
+            self.polls.spawn(async move { (id, poll.await.flatten()) });
             self.shards.entry(id).and_modify(|shard| shard.is_polling = true);
         }
     }

@@ -64,7 +64,15 @@ impl v1::data_server::Data for Data {
         let replies = frames.map(move |frame| {
             let router = Arc::clone(&router);
             let context = first.until(router.env.clock.now() + timeout);
-            async move { Ok(write_frame(&router, context, frame?).await) }
+            async move {
+                let frame = frame?;
+                let request = frame.request;
+                // The other frames of the stream go on after a panic.
+                let written = router.panics.catch(write_frame(&router, context, frame)).await;
+                let failed =
+                    |failure: Failure| v1::FrameReply { request, error: Some(failure.into()), ..Default::default() };
+                Ok(written.unwrap_or_else(failed))
+            }
         });
         Ok(Response::new(Box::pin(replies.buffer_unordered(FRAMES_MAX))))
     }

@@ -9,6 +9,7 @@ mod data; // writes, deletes and queries
 mod guard; // admission of calls
 mod health; // health checks
 mod otlp; // metrics of OpenTelemetry
+mod panics; // panics of handlers and streams
 mod tokens; // tokens and their switch
 mod transfer; // transfer of leadership
 
@@ -24,6 +25,7 @@ use meridian_types::limits;
 use tonic::Request;
 use tonic::transport::Server;
 use tonic_health::pb::health_server::HealthServer;
+use tower::layer::layer_fn;
 
 use crate::RunError;
 use crate::auth::{Caller, RequestContext};
@@ -58,7 +60,7 @@ pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>)
         .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
     let backups = BackupsServer::new(backups::BackupsService(Arc::clone(&router)))
         .max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
-    let stopped = router.stopped();
+    let (stopped, catcher) = (router.stopped(), router.panics.clone());
     Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
@@ -67,6 +69,7 @@ pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>)
         .max_concurrent_streams(STREAMS_MAX)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        .layer(layer_fn(move |services| panics::CaughtService(catcher.clone(), services)))
         .layer(GuardLayer(guard::RouterGuard(Arc::clone(&router))))
         .add_service(HealthServer::new(health::HealthService(Arc::clone(&router))))
         .add_service(v1.expect("the descriptors were generated with this program"))

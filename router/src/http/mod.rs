@@ -16,6 +16,7 @@ mod influxql; // /query
 mod key; // Idempotency-Key
 mod openapi; // GET /api/openapi.json
 mod otlp; // POST /v1/metrics
+mod panics; // panics of handlers and bodies
 mod parameters; // names of parameters and JSON keys
 mod probes; // /ping, /health, /ready and /metrics
 mod prometheus; // Prometheus' API for queries
@@ -127,7 +128,8 @@ fn prometheus_routes() -> OpenApiRouter<Arc<RouterState>> {
 
 /// Does all that each request needs in one layer, because every layer is cloned and boxed for each of them.
 async fn around_handler(State(router): State<Arc<RouterState>>, request: Request, next: Next) -> Response {
-    unread_body::drain(&*router.env.clock, request, |request| guard::guard(&router, request, next)).await
+    let guarded = |request| guard::guard(&router, request, next);
+    unread_body::drain(&*router.env.clock, request, |request| panics::catch(&router.panics, request, guarded)).await
 }
 
 /// Adds the headers that InfluxDB 1 puts into every response. Some of its clients fail without them.

@@ -8,6 +8,7 @@ use axum::extract::State;
 use axum::http::{Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::join;
 use meridian_client::health::ClusterHealth;
 use meridian_env::{Class, Context};
@@ -49,7 +50,8 @@ struct StatusResponse {
 pub(super) async fn status(State(router): State<Arc<RouterState>>, uri: Uri) -> Response {
     let polled = async {
         Parameters::of_uri(&uri, &[])?;
-        router.status_poll.join_or_start(&*router.env.clock, poll(Arc::clone(&router))).await
+        let polling = router.panics.clone().catch_owned(poll(Arc::clone(&router)));
+        router.status_poll.join_or_start(&router.env, polling.map(Result::flatten)).await
     };
     let headers = [(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")];
     match polled.await {

@@ -10,10 +10,12 @@ use meridian_types::{Code, Failure};
 use tokio::task::JoinHandle;
 
 use crate::auth::RequestContext;
+use crate::panics::PanicCatcher;
 
 /// A map that may still turn out to be old.
 #[derive(Debug)]
-pub(super) struct CheckedMap {
+pub(super) struct CheckedMap<'a> {
+    panics: &'a PanicCatcher,
     context: RequestContext,
     map: Arc<Map>,
     newest: Newest,
@@ -23,16 +25,16 @@ pub(super) struct CheckedMap {
 #[derive(Debug)]
 enum Newest {
     Unknown,
-    Asked(JoinHandle<Result<Arc<Map>, Failure>>),
+    Asked(JoinHandle<Result<Result<Arc<Map>, Failure>, Failure>>),
     Version(u64),
     /// The map is the newest.
     Taken,
 }
 
-impl CheckedMap {
+impl<'a> CheckedMap<'a> {
     /// Takes the map at hand.
-    pub(super) fn at_hand(context: &RequestContext) -> Self {
-        Self { map: context.cluster.map(), context: context.clone(), newest: Newest::Unknown }
+    pub(super) fn at_hand(panics: &'a PanicCatcher, context: &RequestContext) -> Self {
+        Self { panics, map: context.cluster.map(), context: context.clone(), newest: Newest::Unknown }
     }
 
     /// Returns the map that is the newest as far as is known.
@@ -59,7 +61,7 @@ impl CheckedMap {
     pub(super) fn ask(&mut self) {
         if self.is_unchecked() {
             let context = self.context.clone();
-            self.newest = Newest::Asked(tokio::spawn(async move { context.cluster.refresh(&context).await }));
+            self.newest = Newest::Asked(self.panics.spawn(async move { context.cluster.refresh(&context).await }));
         }
     }
 
@@ -69,7 +71,7 @@ impl CheckedMap {
         let newest = match &mut self.newest {
             Newest::Asked(asked) => {
                 let stopped = |_| Failure::new(Code::Unreachable, "this router is about to stop: ask another");
-                asked.await.map_err(stopped).flatten()
+                asked.await.map_err(stopped).flatten().flatten()
             }
             Newest::Version(version) if *version > self.map.version => {
                 self.context.cluster.map_at(&self.context, *version).await
@@ -84,7 +86,7 @@ impl CheckedMap {
     }
 }
 
-impl Drop for CheckedMap {
+impl Drop for CheckedMap<'_> {
     fn drop(&mut self) {
         if let Newest::Asked(asked) = &self.newest {
             asked.abort();

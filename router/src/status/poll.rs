@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use meridian_env::{Clock, Instant};
+use meridian_env::{Env, Instant};
 use meridian_types::{Code, Failure};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -26,26 +26,26 @@ impl SharedPoll {
     /// Returns the result of a poll that is running or recent, or else that of `poll`, and the time since its start.
     pub(crate) async fn join_or_start(
         &self,
-        clock: &dyn Clock,
+        env: &Env,
         poll: impl Future<Output = Result<Bytes, Failure>> + Send + 'static,
     ) -> Result<(Bytes, Duration), Failure> {
         let StartedPoll { start, mut result } = {
-            let now = clock.now();
+            let now = env.clock.now();
             let mut latest = self.0.lock();
             latest.take_if(|latest| latest.has_ended() && now >= latest.start + REUSE_TIME);
-            latest.get_or_insert_with(|| StartedPoll::spawn(now, poll)).clone()
+            latest.get_or_insert_with(|| StartedPoll::spawn(env, now, poll)).clone()
         };
         let result = result.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
         let bytes = result.ok_or_else(|| Failure::new(Code::NotReady, "the poll of the nodes was cut off"))??;
-        Ok((bytes, clock.now() - start))
+        Ok((bytes, env.clock.now() - start))
     }
 }
 
 impl StartedPoll {
     /// Runs a poll as a task of its own, so that it outlives a viewer that disconnects.
-    fn spawn(start: Instant, poll: impl Future<Output = Result<Bytes, Failure>> + Send + 'static) -> Self {
+    fn spawn(env: &Env, start: Instant, poll: impl Future<Output = Result<Bytes, Failure>> + Send + 'static) -> Self {
         let (sender, result) = watch::channel(None);
-        tokio::spawn(async move { sender.send_replace(Some(poll.await)) });
+        env.spawn(async move { sender.send_replace(Some(poll.await)) });
         Self { start, result }
     }
 
@@ -60,8 +60,8 @@ mod tests {
 
     use futures::FutureExt;
     use futures::future::join_all;
+    use meridian_env::Rng;
     use meridian_env::sim::SimHost;
-    use meridian_env::{Env, Rng};
 
     use super::*;
 
@@ -76,7 +76,7 @@ mod tests {
             clock.sleep(Duration::from_secs(seconds)).await;
             Ok(vec![viewer].into())
         };
-        let (bytes, age) = shared.join_or_start(&*env.clock, poll).await.unwrap();
+        let (bytes, age) = shared.join_or_start(env, poll).await.unwrap();
         (bytes[0], age.as_secs())
     }
 

@@ -129,7 +129,7 @@ impl RouterState {
             if matches!(request.1, Source::Samples(_)) { &self.combiners.samples } else { &self.combiners.lines };
         let mut waiting = combiner.waiting.lock();
         if waiting.is_none() {
-            tokio::spawn(Arc::clone(self).send_in_turn(Arc::clone(combiner)));
+            self.env.spawn(Arc::clone(self).send_in_turn(Arc::clone(combiner)));
         }
         let batch = waiting.get_or_insert_default().entry(request.0.route()).or_default();
         batch.context.get_or_insert_with(|| context.clone());
@@ -137,7 +137,7 @@ impl RouterState {
         batch.requests.push(request);
         batch.replies.push(reply);
         if batch.bytes >= BATCH_BYTES_MAX {
-            tokio::spawn(Arc::clone(self).send(std::mem::take(batch), None));
+            self.panics.spawn(Arc::clone(self).send(std::mem::take(batch), None));
         }
         combiner.arrived.notify_one();
         combined
@@ -151,7 +151,7 @@ impl RouterState {
             let Some(batches) = combiner.take() else { return };
             let (sent, (under_way, mut ended)) = (writes(&batches), mpsc::channel(1));
             for batch in batches.into_values() {
-                tokio::spawn(Arc::clone(&self).send(batch, Some(under_way.clone())));
+                self.panics.spawn(Arc::clone(&self).send(batch, Some(under_way.clone())));
             }
             drop(under_way);
             // Proposals that take longer go on.
@@ -177,7 +177,8 @@ impl RouterState {
         company.lock().record(have_come);
     }
 
-    /// Encodes a batch, and hands each of its writes the proposals of its shards.
+    /// Encodes a batch, and hands each of its writes the proposals of its shards. If encoding panics, nothing is
+    /// proposed yet: each write then goes alone, and only the one that causes the panic fails.
     async fn send(self: Arc<Self>, batch: WriteBatch, under_way: Option<UnderWay>) {
         let WriteBatch { requests, replies, context: Some(context), bytes } = batch else { return };
         let route = Route { is_shared: true, ..requests[0].0.route() };
@@ -186,7 +187,12 @@ impl RouterState {
         let proposal = |(shard, frames)| {
             let (router, context, under_way) = (Arc::clone(&self), context.clone(), under_way.clone());
             let proposing = async move {
-                let outcome = router.propose_shard(&context, route, shard, frames, RequestIds::Router).await;
+                // A panic must not unwind into the one write that happens to poll. The frames may be on their way, so
+                // no write is repeated: a late copy could overwrite newer values.
+                let outcome =
+                    router.panics.catch(router.propose_shard(&context, route, shard, frames, RequestIds::Router)).await;
+                let outcome = outcome
+                    .unwrap_or_else(|failure| ShardOutcome { failure: Some(failure), ..ShardOutcome::new(shard) });
                 drop(under_way);
                 ShardOutcome { series: Vec::new(), ..outcome }
             };

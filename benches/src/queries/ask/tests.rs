@@ -74,7 +74,7 @@ fn ask(
         let channel = meridian_client::connect(&env, &listener.local_addr());
         let service = v1::data_server::DataServer::new(Played(Arc::new(script)));
         let server = tonic::transport::Server::builder().add_service(service);
-        tokio::spawn(server.serve_with_incoming(meridian_env::incoming(listener)));
+        env.spawn(server.serve_with_incoming(meridian_env::incoming(listener)));
         Asker { env, channel, database: "d".into(), counts_bytes: true }.ask(&drawn).await
     })
 }

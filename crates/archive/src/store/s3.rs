@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use meridian_env::{Env, FileStatus};
+use meridian_env::{Env, FileStatus, Tasks};
 use meridian_types::{Code, Failure, Timestamp};
 use object_store::aws::AmazonS3;
 use object_store::path::Path;
@@ -32,6 +32,7 @@ pub(crate) struct S3Store {
     client: AmazonS3,
     bucket: String,
     prefix: Path,
+    tasks: Tasks,
 }
 
 #[async_trait]
@@ -78,7 +79,7 @@ impl ArchiveStore for S3Store {
             let payload = PutPayload::from_iter(parts.try_collect::<Vec<_>>().await?);
             return self.client.put(&path, payload).await.map(drop).map_err(self.failed("write", key));
         }
-        let mut guard = AbortOnDrop(None);
+        let mut guard = AbortOnDrop(None, self.tasks.clone());
         let upload = guard.0.insert(self.client.put_multipart(&path).await.map_err(self.failed("write", key))?);
         let uploaded = self.upload(key, &mut **upload, parts.boxed()).await;
         if uploaded.is_err() {
@@ -112,7 +113,12 @@ impl S3Store {
     pub(crate) async fn open(env: &Env, location: &str, variables: &BTreeMap<String, String>) -> Result<Self, Failure> {
         let bucket = settings::bucket(location)?;
         let prefix = settings::prefix(&location[bucket.len()..])?;
-        Ok(Self { client: settings::client(env, bucket, variables).await?, bucket: bucket.into(), prefix })
+        Ok(Self {
+            client: settings::client(env, bucket, variables).await?,
+            bucket: bucket.into(),
+            prefix,
+            tasks: env.tasks.clone(),
+        })
     }
 
     async fn upload(&self, key: &str, to: &mut dyn MultipartUpload, mut parts: PartStream<'_>) -> Result<(), Failure> {
@@ -173,14 +179,12 @@ impl ObjectReader {
 }
 
 /// Aborts a cancelled upload, whose parts S3 would keep.
-struct AbortOnDrop(Option<Box<dyn MultipartUpload>>);
+struct AbortOnDrop(Option<Box<dyn MultipartUpload>>, Tasks);
 
 impl Drop for AbortOnDrop {
     fn drop(&mut self) {
-        if let Some(mut upload) = self.0.take()
-            && let Ok(runtime) = tokio::runtime::Handle::try_current()
-        {
-            runtime.spawn(async move { upload.abort().await });
+        if let Some(mut upload) = self.0.take() {
+            self.1.spawn(async move { upload.abort().await });
         }
     }
 }

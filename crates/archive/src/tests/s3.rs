@@ -22,7 +22,7 @@ async fn scripted(answers: Vec<String>) -> ScriptedStore {
     let env = meridian_env::real::env().unwrap();
     let mut listener = env.net.listen("127.0.0.1:0").await.unwrap();
     let archive = Archive::open(&env, "s3://bucket/prefix/", &variables(&listener.local_addr())).await.unwrap();
-    let requests = tokio::spawn(async move {
+    let requests = env.spawn(async move {
         let mut requests = Vec::new();
         for answer in answers {
             let mut conn = listener.accept().await.unwrap();

@@ -21,7 +21,7 @@ impl FakeRouter {
         let (health, service) = health_reporter();
         health.set_service_status(DATA, status).await;
         health.set_service_status(&address, Serving).await;
-        tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming(listener)));
+        env.spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming(listener)));
         Self { address, health }
     }
 

@@ -108,7 +108,7 @@ impl Writer {
         let driver = Driver::new(env, (router, token), database, &settings, receiver, Arc::clone(&report));
         let retried = driver.retried.subscribe();
         let evicting = evict_idle_forever(Arc::clone(&known), Arc::clone(&env.clock));
-        tokio::spawn(async move {
+        env.spawn(async move {
             tokio::select! {
                 biased;
                 never = evicting => match never {},

@@ -71,6 +71,7 @@ impl v1::data_server::Data for Script {
     ) -> Result<Response<Self::WriteFramesStream>, Status> {
         let (answer, replies) = futures::channel::mpsc::unbounded();
         let (arrivals, mut frames) = (self.0.clone(), request.into_inner());
+        #[expect(clippy::disallowed_methods, reason = "a server calls it, within its runtime")]
         tokio::spawn(async move {
             while let Some(Ok(request)) = frames.next().await {
                 drop(arrivals.send(Arrived { request, answer: answer.clone() }));
@@ -157,7 +158,7 @@ fn on_a_router(settings: WriterSettings, test: impl AsyncFnOnce(&mut Writer, &mu
         let (sender, arrivals) = mpsc::unbounded_channel();
         let service = v1::data_server::DataServer::new(Script(sender));
         let server = tonic::transport::Server::builder().add_service(service);
-        tokio::spawn(server.serve_with_incoming(meridian_env::incoming(listener)));
+        env.spawn(server.serve_with_incoming(meridian_env::incoming(listener)));
         let mut writer = Writer::open(&env, channel, "db", settings);
         test(&mut writer, &mut Router { env, arrivals }).await;
     });

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use meridian_env::{Instant, deadline};
+use meridian_env::{Instant, TaskSet, deadline};
 use meridian_types::{Code, Failure, Timestamp};
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
@@ -20,7 +20,6 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::BorrowedMessage;
 use rdkafka::{Message as _, Offset, TopicPartitionList};
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
 
 use self::events::ConsumerEvents;
 pub(crate) use self::publisher::KafkaPublisher;
@@ -79,7 +78,7 @@ impl KafkaSourceSettings {
 
 pub(crate) struct KafkaSource {
     /// Holds the task that measures the lag.
-    tasks: JoinSet<()>,
+    tasks: TaskSet<()>,
     consumer: Arc<GroupConsumer>,
     /// Signalled when the consumer's queue is no longer empty.
     has_events: Arc<Notify>,
@@ -140,7 +139,7 @@ impl KafkaSource {
         let signal = Arc::clone(&has_events);
         consumer.set_nonempty_callback(move || signal.notify_one());
         Ok(Self {
-            tasks: JoinSet::new(),
+            tasks: TaskSet::new(&context.env),
             consumer: Arc::new(consumer),
             has_events,
             topics: settings.topics.iter().map(|topic| topic.as_str().into()).collect(),

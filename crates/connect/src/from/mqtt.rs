@@ -112,7 +112,7 @@ impl MqttSource {
 
     fn start(subscriber: Subscriber, context: &PipelineContext) -> Self {
         let ((sender, arrivals), (stay, leave)) = (mpsc::unbounded_channel(), oneshot::channel());
-        let task = tokio::spawn(subscriber.run(sender, leave));
+        let task = context.env.spawn(subscriber.run(sender, leave));
         Self { arrivals, receipts: Vec::new(), stay, task, context: context.clone() }
     }
 }

@@ -69,7 +69,7 @@ impl Net for TestNet {
             let (near, far) = tokio::io::duplex(PIPE_BYTES);
             match &mut *state.silent.lock() {
                 Some(silent) => silent.push(far),
-                None => drop(tokio::spawn(serve(far, Arc::clone(&state)))),
+                None => drop(crate::Tasks::real().spawn(serve(far, Arc::clone(&state)))),
             }
             let peer = Identity::plain("server:1");
             Ok(Conn { io: Box::new(Counted(near, state)), peer, permit: None })
@@ -87,7 +87,7 @@ async fn serve(io: DuplexStream, state: Arc<State>) {
     while let Some(Ok((request, mut respond))) = connection.accept().await {
         assert_eq!(request.uri(), "http://server:1/echo");
         let state = Arc::clone(&state);
-        tokio::spawn(async move {
+        crate::Tasks::real().spawn(async move {
             let (mut body, reply) = (request.into_body(), Response::new(()));
             let mut reply = respond.send_response(reply, false).expect("the stream is open");
             while let Some(part) = body.data().await {

@@ -11,7 +11,7 @@ use crate::{AuditLog, AuditSink, Env};
 /// Returns an audit log that is appended to a file. Fails if that cannot be opened now.
 pub fn audit_file(env: &Env, path: &Path) -> io::Result<AuditLog> {
     open(path)?;
-    Ok(AuditLog::new(Arc::clone(&env.clock), Arc::new(AuditFile(path.to_owned()))))
+    Ok(AuditLog::new(Arc::clone(&env.clock), env.tasks.clone(), Arc::new(AuditFile(path.to_owned()))))
 }
 
 fn open(path: &Path) -> io::Result<File> {
@@ -38,6 +38,12 @@ impl AuditSink for AuditFile {
         if let Err(error) = open(&self.0).and_then(|mut file| file.write_all(format!("{line}\n").as_bytes())) {
             tracing::error!(file = %self.0.display(), %error, "the audit log cannot be written: it goes to stderr");
             Stderr.write(line);
+        }
+    }
+
+    fn reopen(&self) {
+        if let Err(error) = open(&self.0) {
+            tracing::error!(file = %self.0.display(), %error, "the audit log cannot be opened: it goes to stderr");
         }
     }
 }

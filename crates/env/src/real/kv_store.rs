@@ -3,15 +3,14 @@
 //! - Its `flush` does not make a commit durable. On Linux it calls `sync_file_range`, which syncs neither the length of
 //!   the file nor the disk's cache, and it never syncs the files of large values. So each commit here syncs all files
 //!   itself.
-//! - Its recovery may panic on damaged files, which ends the process in a release build. So a marker file exists during
-//!   each open. The next open finds it and reports damage.
+//! - Its recovery may panic on damaged files. On one of sled's own threads, that ends the process. So a marker file
+//!   exists during each open. The next open finds it and reports damage.
 #![expect(clippy::disallowed_methods, reason = "the place that the bans name")]
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +51,7 @@ impl KvStores for SledStores {
             io::ErrorKind::AlreadyExists => damage_error(dir, "its last open did not end"),
             _ => with_path("create", &marker)(error),
         })?;
-        let db = catch_unwind(AssertUnwindSafe(|| open(dir)));
+        let db = crate::panics::catch(|| open(dir));
         fs::remove_file(&marker).map_err(with_path("remove", &marker))?;
         let db = db.map_err(|_| damage_error(dir, "sled's recovery panicked"))??;
         let log = fs::File::open(dir.join(LOG)).map_err(with_path("open", dir))?;

@@ -7,6 +7,7 @@ mod audit;
 mod capacity;
 mod clock;
 mod disk;
+mod hangup;
 mod kv_store;
 mod limits;
 mod memory;
@@ -24,10 +25,11 @@ use std::sync::Arc;
 
 use rand::TryRng;
 
-use crate::{AuditLog, BoundedDisk, Clock, Disk, Env, KvStores, Rng, Secret};
+use crate::{AuditLog, BoundedDisk, Clock, Disk, Env, KvStores, Rng, Secret, Tasks};
 
 pub use audit::audit_file;
 pub use capacity::{available_cores, available_memory_bytes};
+pub use hangup::{ignore_hangup, reload_on_hangup};
 pub use limits::{abort, make_files_private, open_files_limit};
 pub use memory::use_small_pages;
 pub use process::Process;
@@ -57,11 +59,13 @@ pub fn env_with_threads(threads: usize) -> io::Result<Env> {
         disk: Arc::new(BoundedDisk::new(disk(), read_files)),
         net: Arc::new(net::TcpNet::new(connections)),
         rng: Rng::from_system(),
+        tasks: Tasks::real(),
         work: Arc::new(work::ThreadPools::start(threads.max(1))?),
         kv_stores: catalogues(),
         usage: usage::usage,
         resident_bytes: usage::resident_bytes,
-        audit: AuditLog::new(clock(), Arc::new(audit::Stderr)),
+        audit: AuditLog::new(clock(), Tasks::real(), Arc::new(audit::Stderr)),
+        reload_requests: tokio::sync::watch::Sender::default(),
     })
 }
 

@@ -31,7 +31,7 @@ pub use tls::SimTls;
 pub use work::InlineWork;
 use work::{Delays, SimWork};
 
-use crate::{AmbientRng, AuditLog, AuditSink, BoundedDisk, Env, Rng, Work};
+use crate::{AmbientRng, AuditLog, AuditSink, BoundedDisk, Env, Rng, Tasks, Work};
 
 /// Limit on files open for reading. So low that files are closed and reopened all the time.
 const READ_FILES_MAX: usize = 3;
@@ -109,12 +109,14 @@ impl SimHost {
             clock: Arc::new(self.clock.clone()),
             disk: Arc::new(BoundedDisk::new(self.disk.mount(), READ_FILES_MAX)),
             net: Arc::new(self.net.clone()),
+            tasks: Tasks::simulated(),
             work: work(&rng),
             rng: rng.child("env"),
             kv_stores: self.kv_stores.mount(),
             usage: || None,
             resident_bytes: || None,
-            audit: AuditLog::new(Arc::new(self.clock.clone()), Arc::new(TraceSink)),
+            audit: AuditLog::new(Arc::new(self.clock.clone()), Tasks::simulated(), Arc::new(TraceSink)),
+            reload_requests: tokio::sync::watch::Sender::default(),
         }
     }
 

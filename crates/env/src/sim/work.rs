@@ -1,6 +1,6 @@
 //! Runs jobs in virtual time. Jobs run on the simulation's one thread, between two random waits, and no more at a time
 //! than on real threads. A panic in a job ends the host's runtime, as it would abort a real process.
-#![expect(clippy::disallowed_methods, reason = "the waits are drawn and virtual")]
+#![expect(clippy::disallowed_methods, reason = "the waits are drawn and virtual, and all runs in one runtime")]
 
 use std::collections::VecDeque;
 use std::ops::Range;

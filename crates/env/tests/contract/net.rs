@@ -31,10 +31,10 @@ async fn answer(net: &dyn Net, at: &str, bound: impl FnOnce(String)) -> std::io:
 fn real() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
-        let Env { net, .. } = crate::real().env;
+        let Env { net, tasks, .. } = crate::real().env;
         let (sender, bound) = tokio::sync::oneshot::channel();
         let server = std::sync::Arc::clone(&net);
-        tokio::spawn(async move { answer(&*server, "127.0.0.1:0", |at| sender.send(at).expect("awaited")).await });
+        tasks.spawn(async move { answer(&*server, "127.0.0.1:0", |at| sender.send(at).expect("awaited")).await });
         let address = bound.await.expect("bound");
         let conn = net.connect(&address).await.expect("connected");
         assert_eq!(*conn.peer.address, *address);

@@ -28,7 +28,7 @@ pub(super) struct Cleaner {
 impl Cleaner {
     /// Makes a cleaner for the directory in which `preallocator` prepares segments.
     pub(super) fn new(preallocator: &Preallocator) -> Self {
-        let Preallocator { disk, work, clock, dir, bytes: segment_bytes, shared } = preallocator.clone();
+        let Preallocator { disk, work, clock, dir, bytes: segment_bytes, shared, .. } = preallocator.clone();
         Self { disk, work, clock, dir, segment_bytes, shared }
     }
 

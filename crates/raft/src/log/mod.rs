@@ -113,13 +113,14 @@ impl Log {
             disk: Arc::clone(&env.disk),
             work: Arc::clone(&env.work),
             clock: Arc::clone(&env.clock),
+            tasks: env.tasks.clone(),
             dir: dir.to_owned(),
             bytes: segment_bytes,
             shared: Arc::clone(&shared),
         };
         let cleaner = Cleaner::new(&preallocator);
         let writer = Writer::new(preallocator, settings.batch_bytes_max, metadata);
-        shared.set_tasks(vec![tokio::spawn(writer.run(recovered.resume)), tokio::spawn(cleaner.run())]);
+        shared.set_tasks(vec![env.spawn(writer.run(recovered.resume)), env.spawn(cleaner.run())]);
         Ok(Self { shared })
     }
 

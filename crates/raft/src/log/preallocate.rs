@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_env::{Class, Clock, Disk, File, Halt, Work, is_full, run};
+use meridian_env::{Class, Clock, Disk, File, Halt, Tasks, Work, is_full, run};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -77,6 +77,7 @@ pub(super) struct Preallocator {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) work: Arc<dyn Work>,
     pub(super) clock: Arc<dyn Clock>,
+    pub(super) tasks: Tasks,
     pub(super) dir: PathBuf,
     /// Size of a segment in bytes.
     pub(super) bytes: u64,
@@ -117,7 +118,7 @@ impl Preallocator {
     pub(super) fn start(&self, number: u64, spare: Option<Arc<dyn File>>) -> PendingSegment {
         let (wanted, asked) = watch::channel(0);
         let (shared, make) = (Arc::clone(&self.shared), self.clone().make(number, spare, asked));
-        let task = tokio::spawn(async move {
+        let task = self.tasks.spawn(async move {
             let made = make.await;
             // The writer asks for the result only when its segment is full, and a failed sync must end the log at once.
             if let Err(StopReason::Failed(halt)) = &made {

@@ -38,7 +38,7 @@ impl<M: Machine> Group<M> {
     ) -> BoxStream<'static, Result<v1::SnapshotReply, Status>> {
         let (replies, answers) = mpsc::channel(REPLIES_MAX);
         let group = self.clone();
-        tokio::spawn(async move {
+        self.env().spawn(async move {
             let result = group.install_reporting_busy(offer, parts, &replies).await;
             // A full disk refuses every offer, and the node has reported it already.
             if let Err(status) = &result

@@ -78,7 +78,7 @@ impl Node {
         let groups = Groups::open(env.clone(), &dir.join("log"), config).await?;
         addresses.iter().for_each(|(node, address)| groups.set_address(*node, address));
         let server = Server::builder().add_routes(groups.service()).serve_with_incoming(incoming(listener));
-        let server = tokio::spawn(async move { server.await.expect("the listener goes on") });
+        let server = env.spawn(async move { server.await.expect("the listener goes on") });
         let mut replicas = BTreeMap::new();
         for group in GROUPS {
             let machine = match group {
@@ -114,7 +114,7 @@ impl Node {
     pub(crate) fn maintain(&self, on: &Arc<AtomicBool>) {
         for group in self.replicas.values() {
             let (group, on, clock) = (group.clone(), Arc::clone(on), Arc::clone(&self.env.clock));
-            tokio::spawn(async move {
+            self.env.spawn(async move {
                 loop {
                     clock.sleep(MAINTAIN_EVERY).await;
                     if !on.load(Ordering::Relaxed) {
@@ -156,7 +156,7 @@ impl Node {
     pub(crate) fn load(&self, ledger: &Arc<Ledger>, on: &Arc<AtomicBool>) {
         for group in GROUPS {
             for writer in 0..WRITERS {
-                tokio::spawn(self.clone().write(group, writer, Arc::clone(ledger), Arc::clone(on)));
+                self.env.spawn(self.clone().write(group, writer, Arc::clone(ledger), Arc::clone(on)));
             }
         }
     }

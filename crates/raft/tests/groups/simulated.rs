@@ -80,7 +80,7 @@ impl World<'_> {
                     let (node, server) = Node::start(id, env.clone(), Path::new("/data"), listener, &addresses).await?;
                     node.load(&ledger, &is_loaded);
                     node.maintain(&is_maintained);
-                    tokio::spawn(replace(env, node.clone(), Arc::clone(&running), replacement));
+                    env.spawn(replace(env.clone(), node.clone(), Arc::clone(&running), replacement));
                     running.lock().insert(id, node.clone());
                     tokio::select! {
                         halt = node.groups.halted() => Err(halt.into()),

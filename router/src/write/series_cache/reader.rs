@@ -137,7 +137,8 @@ impl<'a> HeadCache for CacheReader<'a> {
 
 impl Drop for CacheReader<'_> {
     fn drop(&mut self) {
-        if let Some(packer) = self.packer.take() {
+        // A panic may have left the packer in the middle of a change.
+        if let Some(packer) = self.packer.take().filter(|_| !std::thread::panicking()) {
             self.cache.packers.lock().push(packer);
         }
     }

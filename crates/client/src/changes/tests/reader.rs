@@ -96,7 +96,7 @@ async fn start(follow: bool, streams: &[&[StreamStep]]) -> (ChangeReader, Arc<Sc
     let router = Arc::new(ScriptedRouter { streams, asked: Mutex::default() });
     let service = v1::data_server::DataServer::from_arc(Arc::clone(&router));
     let server = tonic::transport::Server::builder().add_service(service);
-    tokio::spawn(server.serve_with_incoming(meridian_env::incoming(listener)));
+    env.spawn(server.serve_with_incoming(meridian_env::incoming(listener)));
     let request = v1::ChangesRequest { after: "now".into(), follow: Some(follow), ..Default::default() };
     (ChangeReader::open(&env, channel, request), router)
 }

@@ -65,7 +65,7 @@ impl PostgresTargetSettings {
         let connected = deadline(&*env.clock, env.clock.now() + wait, self.config.connect(tls)).await;
         let silent = |_| PostgresError::Outage(format!("PostgreSQL did not answer within {wait:?}"));
         let (client, connection) = connected.map_err(silent)??;
-        tokio::spawn(connection);
+        env.spawn(connection);
         Ok(client)
     }
 }

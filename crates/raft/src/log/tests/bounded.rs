@@ -30,6 +30,7 @@ fn capacity(host: &SimHost, bytes: Option<u64>) {
 }
 
 /// Queues entries immediately. The task ends after their sync.
+#[expect(clippy::disallowed_methods, reason = "only tests call it, within their runtime")]
 fn queue(group: &GroupLog, entries: Vec<LogEntry>) -> tokio::task::JoinHandle<Result<(), Halt>> {
     let (sender, receiver) = oneshot::channel();
     group.append(entries, Box::new(move |result| drop(sender.send(result))));
@@ -369,7 +370,7 @@ async fn a_new_log_begins_once_there_is_space() {
     let log = open(&env).await;
     let begun = {
         let log = log.clone();
-        tokio::spawn(async move { log.begun().await })
+        env.spawn(async move { log.begun().await })
     };
     rest(&env).await;
     assert!(!begun.is_finished() && files(&host).is_empty(), "{:?}", files(&host));

@@ -38,6 +38,7 @@ impl Life {
     }
 
     /// Records the acknowledgement of a queued call.
+    #[expect(clippy::disallowed_methods, reason = "only tests call it, within their runtime")]
     fn watch(&self, call: impl Future<Output = Result<(), Halt>> + Send + 'static) {
         let (number, acked) = (self.history.len() - 1, Arc::clone(&self.acked));
         drop(tokio::spawn(async move {
