@@ -1,6 +1,6 @@
-"""A router and a Writer of the previous release, which know neither tokens nor that shards forget series.
+"""Routers and Writers of earlier releases. Those of 0.2 know neither tokens nor that shards forget series.
 
-Needs MERIDIAN_OLD_BIN and MERIDIAN_BIN.
+Needs MERIDIAN_BIN, the previous release in MERIDIAN_OLD_BIN, and 0.2 in MERIDIAN_0_2_BIN.
 """
 
 import os
@@ -16,20 +16,22 @@ QUERY = ("GET", "/query?db=a&q=SELECT+*+FROM+cpu", "")
 DELETE = ("POST", "/api/v2/delete?bucket=a", '{"start": "1970-01-01T00:00:00Z", "stop": "1971-01-01T00:00:00Z"}')
 
 
-def downgrade(cluster, router):
+def downgrade(cluster, router, binary):
     cluster.end(router)
-    new, cluster.binary = cluster.binary, os.environ["MERIDIAN_OLD_BIN"]
+    new, cluster.binary = cluster.binary, binary
     http, grpc = cluster.routers[router]
     cluster.start(router, "router", "--nodes", cluster.nodes["n1"][0], "--http", http, "--grpc", grpc)
     cluster.binary = new
     cluster.wait_for(router)
 
 
-class OldRouter(PodCase):
+class OldRelease:
+    """Tests for each release. `binary` is the path of its binary."""
+
     def test_its_stale_series_numbers_lose_and_misplace_nothing(self):
         cluster = self.pod_cluster(nodes=3)
         cluster.expect("db create plant")
-        downgrade(cluster, "r1")
+        downgrade(cluster, "r1", self.binary)
         kept = []
         for generation in range(4):
             at = NOW + generation
@@ -56,7 +58,7 @@ class OldRouter(PodCase):
     def test_the_stale_numbers_of_its_writer_lose_and_misplace_nothing(self):
         cluster = self.pod_cluster(nodes=3)
         cluster.expect("db create plant")
-        command = [os.environ["MERIDIAN_OLD_BIN"] + "-pipe", cluster.routers["r1"][1], "plant"]
+        command = [self.binary + "-pipe", cluster.routers["r1"][1], "plant"]
         writer = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.addCleanup(writer.communicate, timeout=60)
         kept = []
@@ -75,20 +77,43 @@ class OldRouter(PodCase):
             cluster.execute("DELETE FROM pod WHERE app = 'job'")
             cluster.wait_for_series(3 * len({pod for pod, _, _ in kept}))
             if generation == 1:
-                downgrade(cluster, "r1")
+                downgrade(cluster, "r1", self.binary)
 
-    def test_it_serves_nothing_once_authentication_is_on(self):
+    def enable_authentication(self):
+        """Returns a cluster whose router `r2` is an old one, and has served everybody until now."""
         cluster = SecuredCluster(self.folder, routers=2, secure=False)
         self.addCleanup(cluster.stop)
         cluster.launch()
         cluster.cli("db", "create", "a")
-        downgrade(cluster, "r2")
+        downgrade(cluster, "r2", self.binary)
         for request in [WRITE, QUERY, DELETE]:
             self.assertIn(cluster.request("", *request, "r2").status, (200, 204))
 
         cluster.create_token("root", "--admin")
         self.assertIn("accepts plaintext", cluster.attempt_as("root", "auth", "enable").stderr)
-        wait_until(lambda: cluster.request("", *WRITE, "r2").status != 204, "the old router is refused", 10)
+        wait_until(lambda: cluster.request("", *WRITE, "r2").status != 204, "the old router refuses", 10)
+        return cluster
+
+
+class PreviousRelease(OldRelease, PodCase):
+    @property
+    def binary(self):
+        return os.environ["MERIDIAN_OLD_BIN"]
+
+    def test_it_checks_tokens_once_authentication_is_on(self):
+        cluster = self.enable_authentication()
+        for request in [WRITE, QUERY, DELETE]:
+            self.assertEqual(cluster.request("", *request, "r2").status, 401)
+            self.assertIn(cluster.request("root", *request, "r2").status, (200, 204))
+
+
+class Release02(OldRelease, PodCase):
+    @property
+    def binary(self):
+        return os.environ["MERIDIAN_0_2_BIN"]
+
+    def test_it_serves_nothing_once_authentication_is_on(self):
+        cluster = self.enable_authentication()
         for request in [WRITE, QUERY, DELETE]:
             self.assertIn("nodes serve only routers of 0.3", cluster.request("", *request, "r2").text)
         self.assertEqual(cluster.request("root", *WRITE).status, 204)

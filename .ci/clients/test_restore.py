@@ -1,7 +1,9 @@
 """What a restore takes from the backup, what the target keeps, and what is refused."""
 
+import os
 import shutil
 import signal
+import subprocess
 import time
 import unittest
 
@@ -166,10 +168,11 @@ class Restore(BackupCase):
             with self.subTest(packed.parent.name):
                 old = self.dev(packed)
                 old.expect(f"backup create {self.store}")
-                old.expect(f"backup restore {self.store} --db plant --as copy", "E0022", code=5)
+                if packed.parent.name in ("1916a2f", "1f31cf4"):  # restores need cluster version 0.3
+                    old.expect(f"backup restore {self.store} --db plant --as copy", "E0022", code=5)
                 old.stop()
                 new = self.dev()
-                new.expect(f"backup restore {self.store}")
+                new.expect(f"backup restore {self.store} --with-tokens")
                 self.assert_released_answers(new, packed.parent)
                 new.expect("db drop plant --yes")
                 new.expect(f"backup restore {self.store} --db plant")
@@ -177,9 +180,10 @@ class Restore(BackupCase):
                 new.stop()
 
     def assert_released_answers(self, cluster, folder):
-        questions = (folder / "questions.txt").read_text().splitlines()
-        answers = "\n".join(cluster.expect(f"query --format csv {question}") for question in questions)
-        self.assertEqual(answers.split(), (folder / "want.csv").read_text().split())
+        http, grpc = cluster.routers["r1"]
+        variables = {"PATH": os.environ["PATH"], "BIN": cluster.binary, "SERVER": grpc, "HTTP": http}
+        asked = subprocess.run(["bash", folder / "ask.sh"], env=variables, capture_output=True, text=True, check=True)
+        self.assertEqual(asked.stdout, (folder / "want.csv").read_text(), asked.stderr)
 
 
 if __name__ == "__main__":

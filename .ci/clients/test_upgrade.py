@@ -1,9 +1,9 @@
 """Every node of a cluster under load is exchanged for the new release, back, and for the new one again; then the cluster is upgraded.
 
 No write may fail after its repetitions, none may take a second, and all must be there. Needs MERIDIAN_OLD_BIN and MERIDIAN_BIN, binaries of
-two releases that follow each other; the standard library is enough:
+two releases that follow each other, and that of 0.2 in MERIDIAN_0_2_BIN:
 
-    MERIDIAN_OLD_BIN=... MERIDIAN_BIN=... python3 .ci/clients/test_upgrade.py -v
+    MERIDIAN_0_2_BIN=... MERIDIAN_OLD_BIN=... MERIDIAN_BIN=... python3 .ci/clients/test_upgrade.py -v
 """
 
 import http.client
@@ -18,6 +18,7 @@ import urllib.request
 
 from cluster import Cluster, free_port
 from influx_http import add_router, post
+from secured import wait_until
 
 BUCKET = "upgrade"
 WRITERS, LINES = 4, 2_000
@@ -42,6 +43,10 @@ class Writer(threading.Thread):
         while not self.ended.is_set():
             self.send(self.body(len(self.took)))
             time.sleep(max(0, begin + self.every * len(self.took) - time.monotonic()))
+
+    def send_batches(self, count):
+        for batch in range(count):
+            self.send(self.body(batch))
 
     def body(self, batch):
         first = BASE + batch * LINES // 20
@@ -68,11 +73,13 @@ class Writer(threading.Thread):
         raise AssertionError("a write was not acknowledged in 30 s")
 
 
-class Upgrade(unittest.TestCase):
+class UpgradeCase(unittest.TestCase):
+    """Begins a cluster with the binary that the variable `OLD` names."""
+
     def setUp(self):
         folder = tempfile.TemporaryDirectory()
         self.addCleanup(folder.cleanup)
-        self.old, self.new = os.environ["MERIDIAN_OLD_BIN"], os.environ["MERIDIAN_BIN"]
+        self.old, self.new = os.environ[self.OLD], os.environ["MERIDIAN_BIN"]
         os.environ["MERIDIAN_BIN"] = self.old
         self.addCleanup(os.environ.update, MERIDIAN_BIN=self.new)
         self.cluster = Cluster(folder.name)
@@ -126,12 +133,51 @@ class Upgrade(unittest.TestCase):
         connection.request("POST", f"/prometheus/{BUCKET}/api/v1/write", EMPTY_SNAPPY_BLOCK)
         return connection.getresponse().status
 
-    def test_a_new_router_counts_the_series_of_old_nodes(self):
+    def cluster_version(self):
+        return json.loads(self.cluster.meridian("cluster", "status", "--json"))["writes"]
+
+    def start_router(self):
+        self.cluster.start("router", "router", "--nodes", self.cluster.addresses(), "--http", self.cluster.http, "--grpc", self.cluster.grpc)
+        self.cluster.wait_ready()
+
+    def check_that_a_new_router_counts_series(self):
         self.cluster.binary = self.new
         router = add_router(self.cluster, "--auto-create-databases")
         self.assertEqual(post(f"{router}/write", 'm,t=a text="x"\nm,t=b on=true', db=BUCKET), (204, ""))
         report = json.loads(post(f"{router}/api/cardinality", "", "GET", db=BUCKET)[1])
         self.assertEqual((report["series"], report["tags"]), (2, [{"measurement": "m", "name": "t", "values": 2}]))
+
+
+class FormatsOf02(UpgradeCase):
+    """A cluster may write the formats of 0.2 under any later release, since only an operator raises its version."""
+
+    OLD = "MERIDIAN_0_2_BIN"
+
+    def test_a_new_router_counts_the_series_of_old_nodes(self):
+        self.check_that_a_new_router_counts_series()
+
+    def test_answers_stay_and_metrics_wait_for_the_upgrade(self):
+        Writer(0, self.routers, 0).send_batches(6)
+        answers = self.functions_of_series()
+        self.assertTrue(all(len(answer.splitlines()) > 3 for answer in answers), answers)
+        # Only neighbouring releases run side by side.
+        for name in list(self.cluster.processes):
+            self.cluster.end(name, in_order=True)
+        self.cluster.binary = self.new
+        for node in range(3):
+            self.cluster.start_node(node)
+        self.start_router()
+        self.assertEqual((self.functions_of_series(), self.remote_write_status()), (answers, 503))
+        self.cluster.meridian("cluster", "upgrade", "--yes")
+        wait_until(lambda: self.remote_write_status() == 204, "the router takes metrics")
+        self.assertEqual(self.functions_of_series(), answers)
+
+
+class Upgrade(UpgradeCase):
+    OLD = "MERIDIAN_OLD_BIN"
+
+    def test_a_new_router_counts_the_series_of_old_nodes(self):
+        self.check_that_a_new_router_counts_series()
 
     def test_nobody_notices_an_upgrade(self):
         peak = self.write(0)
@@ -150,10 +196,11 @@ class Upgrade(unittest.TestCase):
         time.sleep(2)
         self.routers.append(second)
         self.cluster.end("router", in_order=True)
-        self.cluster.start("router", "router", "--nodes", self.cluster.addresses(), "--http", self.cluster.http, "--grpc", self.cluster.grpc)
-        self.cluster.wait_ready()
-        self.assertEqual((self.functions_of_series(), self.remote_write_status()), (answers, 503))
+        self.start_router()
+        self.assertEqual((self.functions_of_series(), self.remote_write_status()), (answers, 204))
+        before = self.cluster_version()
         self.cluster.meridian("cluster", "upgrade", "--yes")
+        self.assertEqual((before, self.cluster_version()), ("0.3", "0.4"))
         self.cluster.meridian("db", "alter", BUCKET, "--retention", "3650d")
         time.sleep(2)
         took = self.end(writers)

@@ -34,12 +34,16 @@ impl Running {
 }
 
 impl Releases {
-    /// The older release is the previous one for even seeds, and the first one for odd seeds. A cluster may write the
-    /// first formats under any release, since only an operator raises its version.
+    /// The older release is 0.1 for odd seeds, 0.2 for multiples of 4, and else the previous one. A cluster may write
+    /// the first formats under any release, since only an operator raises its version.
     pub(crate) fn new(seed: u64, shape: &Shape, rng: &Rng) -> Self {
         let mut running = Running {
             rng: rng.child("releases"),
-            older: if seed.is_multiple_of(2) { ClusterVersion::PREVIOUS } else { ClusterVersion::V0_1 },
+            older: match seed % 4 {
+                0 => ClusterVersion::V0_2,
+                2 => ClusterVersion::PREVIOUS,
+                _ => ClusterVersion::V0_1,
+            },
             is_drawn: shape.mixed == Some(Mixed::Drawn),
             nodes: BTreeMap::new(),
             renewed: BTreeSet::new(),

@@ -53,10 +53,13 @@ fn long_stories_hold() {
     play(LONG);
 }
 
-/// With their own seed, which is odd, these stories begin with the first release.
+/// With their own seed, which is odd, these stories begin with the first release. Seed 2 gives the previous one, and
+/// seed 4 gives 0.2.
 #[test]
-fn upgrades_from_the_previous_release_hold() {
-    play(&["--seed", "2", "chaos/scripts/upgrade.txt", "chaos/scripts/old-release-after-the-upgrade.txt"]);
+fn upgrades_from_later_releases_hold() {
+    for seed in ["2", "4"] {
+        play(&["--seed", seed, "chaos/scripts/upgrade.txt", "chaos/scripts/old-release-after-the-upgrade.txt"]);
+    }
 }
 
 fn play(arguments: &[&str]) {

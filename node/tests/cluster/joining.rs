@@ -222,7 +222,8 @@ async fn a_directory_joins_once_and_strangers_are_refused() {
     let says = format!("speaks protocol version 7, this one {PROTOCOL_VERSION}: run the same version");
     refused(old, Code::WrongVersion, &says).await;
     let previous = v1::JoinRequest { newest: 0, ..good.clone() };
-    refused(previous, Code::WrongVersion, "runs 0.1, which cannot read the formats of 0.3").await;
+    let says = format!("runs 0.1, which cannot read the formats of {}", ClusterVersion::NEWEST);
+    refused(previous, Code::WrongVersion, &says).await;
     let foreign = v1::JoinRequest { cluster: "5f".repeat(16), ..good.clone() };
     refused(foreign, Code::WrongCluster, "belongs to cluster 5f5f").await;
     refused(join_request(&second.at, nonce ^ 1), Code::BadRequest, "n1 finds another node").await;
