@@ -32,7 +32,7 @@ impl SharedPoll {
         let StartedPoll { start, mut result } = {
             let now = env.clock.now();
             let mut latest = self.0.lock();
-            latest.take_if(|latest| latest.has_ended() && now >= latest.start + REUSE_TIME);
+            latest.take_if(|latest| latest.is_broken() || latest.has_ended() && now >= latest.start + REUSE_TIME);
             latest.get_or_insert_with(|| StartedPoll::spawn(env, now, poll)).clone()
         };
         let result = result.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
@@ -47,6 +47,11 @@ impl StartedPoll {
         let (sender, result) = watch::channel(None);
         env.spawn(async move { sender.send_replace(Some(poll.await)) });
         Self { start, result }
+    }
+
+    /// True after a panic, which must not fail the viewers that come later.
+    fn is_broken(&self) -> bool {
+        matches!(&*self.result.borrow(), Some(Err(failure)) if failure.code == Code::Internal)
     }
 
     fn has_ended(&self) -> bool {

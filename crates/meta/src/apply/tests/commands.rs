@@ -78,7 +78,8 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
         2 => (name(), prop::option::of(0_i64..9), 0_i64..99)
             .prop_map(|(name, retention, now)| alter(&name, retention, None, now)),
         3 => (0_u32..6, 0_u32..4).prop_map(|(database, shard)| confirm(database, shard)),
-        1 => (0_u32..5, 1..=ClusterVersion::NEWEST.number()).prop_map(|(id, newest)| runs(id, ClusterVersion::from_number(newest))),
+        1 => (0_u32..5, 1..=ClusterVersion::NEWEST.number())
+            .prop_map(|(id, newest)| runs(id, ClusterVersion::from_number(newest))),
         1 => (1..=ClusterVersion::NEWEST.number())
             .prop_map(|to| Command::RaiseVersion { to: ClusterVersion::from_number(to), nodes: vec![] }),
         1 => (0_u32..5, 0_i64..3).prop_map(|(id, until)| Command::Drain { node: NodeId(id), until: at(until) }),
