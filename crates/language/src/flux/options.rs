@@ -12,11 +12,16 @@ const DEPTH_MAX: usize = 32;
 
 /// Returns the options of `extern` as statements.
 pub(crate) fn of_extern(json: &Json) -> Result<Vec<Statement>> {
-    if json.is_null() {
-        return Ok(Vec::new());
+    match &json["body"] {
+        Json::Array(body) => body.iter().map(option).collect(),
+        // Clients leave out a list that is empty.
+        Json::Null
+            if json.is_null() || json["type"] == "File" || json.as_object().is_some_and(|file| file.is_empty()) =>
+        {
+            Ok(Vec::new())
+        }
+        _ => Err(malformed("it has no list \"body\"")),
     }
-    let body = json.get("body").and_then(Json::as_array).ok_or_else(|| malformed("it has no list \"body\""))?;
-    body.iter().map(option).collect()
 }
 
 /// Returns `params` as a record of that name.
@@ -39,7 +44,15 @@ fn expression(form: Form) -> Expression {
 }
 
 fn option(statement: &Json) -> Result<Statement> {
-    let assignment = statement.get("assignment").ok_or_else(|| malformed("it has a statement that is no option"))?;
+    let assignment = match statement.get("assignment") {
+        Some(assignment) => assignment,
+        None if statement["type"] == "VariableAssignment" => statement,
+        None => return Err(malformed("it has a statement that is neither an option nor an assignment")),
+    };
+    if let Some(member) = assignment.get("member") {
+        let (package, name) = (text(&member["object"], "name")?, text(&member["property"], "name")?);
+        return Err(malformed(&format!("the option {package}.{name} is not supported")));
+    }
     let name = text(&assignment["id"], "name")?;
     let value = assignment.get("init").ok_or_else(|| malformed("an option has no value"))?;
     Ok(Statement::Assign { name: name.into(), value: node(value, 0)?, is_option: matches!(name, "now" | "location") })

@@ -44,12 +44,19 @@ pub(crate) fn tokens(text: &str, parameters: &BTreeMap<String, Json>) -> Result<
             Some(rest) => {
                 let name = word(rest);
                 lexer.at += 1 + name.len();
-                let value = parameters.get(name).and_then(parameter);
+                let given = parameters.get(name);
+                let value = given.and_then(parameter);
                 // Each use of a parameter is a copy of it.
                 if let Some(Token::Text(text) | Token::Quoted(text) | Token::Pattern(text)) = &value {
                     budget.hold(text.len()).map_err(|fault| fault.or_at(at))?;
                 }
-                value.ok_or_else(|| Fault::new(format!("missing parameter: {name}")))
+                value.ok_or_else(|| match given {
+                    None => Fault::new(format!("missing parameter: {name}")),
+                    Some(_) => Fault::new(format!(
+                        "unable to bind parameter {name}: use a string, a number, a boolean, or an object with one \
+                         type and its value, such as {{\"duration\": \"1h\"}}"
+                    )),
+                })
             }
             None if is_pattern => lexer.pattern(),
             None => lexer.token(),
@@ -87,14 +94,18 @@ fn parameter(value: &Json) -> Option<Token> {
             Some(value) => Token::Int(value),
             None => Token::Float(number.as_f64()?),
         },
-        Json::Object(fields) => {
+        Json::Object(fields) if fields.len() == 1 => {
             let (kind, value) = fields.iter().next()?;
-            let text = value.as_str()?;
-            match kind.as_str() {
-                "regex" => Token::Pattern(text.to_owned()),
-                "identifier" => Token::Quoted(text.to_owned()),
-                "string" => Token::Text(text.to_owned()),
-                "duration" => Token::Span(Span::parse(text).filter(|(_, read)| *read == text.len())?.0),
+            match (kind.as_str(), value) {
+                ("regex", Json::String(text)) => Token::Pattern(text.clone()),
+                ("identifier" | "ident", Json::String(text)) => Token::Quoted(text.clone()),
+                ("string", Json::String(_)) | ("boolean", Json::Bool(_)) => parameter(value)?,
+                ("integer" | "int", _) => Token::Int(value.as_i64()?),
+                ("number" | "float", _) => Token::Float(value.as_f64()?),
+                ("duration", Json::String(text)) => {
+                    Token::Span(Span::parse(text).filter(|(_, read)| *read == text.len())?.0)
+                }
+                ("duration", _) => Token::Span(Span::nanos(value.as_i64().filter(|nanos| *nanos >= 0)?)),
                 _ => return None,
             }
         }
