@@ -1,4 +1,4 @@
-"""Deletes, retention policies and the parameters of requests: input takes effect or is refused, and no row is lost."""
+"""Deletes and retention policies: input takes effect or is refused, and no row is lost."""
 
 import json
 import os
@@ -176,28 +176,6 @@ class Changes(DatabaseCase):
         self.write("m v=77 100")
         body = {"query": 'from(bucket: "t") |> range(start: -1m)', "now": "1970-01-01T00:02:01Z"}
         self.assertIn(",77,", post(f"{self.url}/api/v2/query", json.dumps(body))[1])
-
-    def test_unknown_parameters_and_keys_are_refused_by_name(self):
-        flux = {"query": "buckets()"}
-        rule = {"everySeconds": 3_600}
-        for path, body, parameters, name in [
-            ("/write", "m v=1 1", {"db": "t", "precison": "s"}, "precison"),
-            ("/write", "m v=1 1", {"db": "t", "bucket": "u"}, "bucket and db"),
-            ("/api/v2/write", "m v=1 1", {"bucket": "t/autogen", "rp": "y"}, "rp and"),
-            ("/api/v2/delete", ALWAYS, {"bucket": "t", "rp": "y"}, "rp"),
-            ("/query", "q=SHOW+DATABASES", {"async": "true"}, "async"),
-            ("/api/v2/query", flux | {"param": {}}, {}, "param"),
-            ("/api/v2/query", flux | {"params": [1]}, {}, "params"),
-            ("/api/v2/query", flux | {"now": "today"}, {}, "now"),
-            ("/api/v2/query", flux | {"dialect": {"delimiter": "||"}}, {}, "delimiter"),
-            ("/api/v2/query", flux | {"dialect": {"annotations": ["groups"]}}, {}, "groups"),
-            ("/api/v2/buckets", {"name": "u", "retention_rules": [rule]}, {}, "retention_rules"),
-            ("/api/v2/buckets", {"name": "u", "retentionRules": [rule, rule]}, {}, "one rule"),
-            ("/api/v2/buckets", {"name": "u", "schemaType": "explicit"}, {}, "schemaType"),
-        ]:
-            status, text = post(self.url + path, body if isinstance(body, str) else json.dumps(body), **parameters)
-            self.assertEqual((status, name in text), (400, True), text)
-        self.write("m v=1 1", org="o", u="user", p="secret", consistency="all")
 
     def test_commands_say_what_they_discard(self):
         self.add_policy("y")

@@ -105,6 +105,14 @@ class Python(unittest.TestCase):
         self.assertEqual([next(one.get_points()) for one in two],
                          [{"time": "2026-01-01T00:02:00Z", "max": 2}, {"name": "weather"}])
 
+    def test_gzip(self):
+        """It declares gzip on every request, also on those without a body."""
+        with InfluxDBClient(HOST, int(PORT), database="python", gzip=True) as client:
+            self.assertTrue(client.write_points([f"packed v=1i {BASE}"], time_precision="s", protocol="line"))
+            for method in ("GET", "POST"):
+                answer = client.query("SELECT v FROM packed", method=method)
+                self.assertEqual([row["v"] for row in answer.get_points()], [1])
+
     def test_chunks(self):
         chunks = list(self.client.query("SELECT n FROM weather GROUP BY city", chunked=True, chunk_size=2, epoch="s"))
         self.assertEqual([[row["n"] for row in chunk.get_points()] for chunk in chunks], [[0, 1], [2], [0, 1], [2]])

@@ -30,8 +30,6 @@ JSON_BODIES = {
     "post_bucket": {"name": "made", "retentionRules": RULES},
     "patch_bucket": {"retentionRules": RULES},
 }
-# Parameters that some paths accept without effect, and that the document leaves out there.
-INERT = {"nocache", "step", "timeout", "precision", "time_precision", "node_id"}
 
 
 class OpenApi(unittest.TestCase):
@@ -161,10 +159,16 @@ class OpenApi(unittest.TestCase):
                     self.succeed(name, headers={"accept": media_type})
 
     def test_each_documented_parameter_is_accepted(self):
+        before = self.ignored_requests()
+        self.assertTrue(before)
         for name, operation in self.operations.items():
             for parameter, value in self.examples(operation, "query").items():
                 with self.subTest(name, parameter=parameter):
                     self.succeed(name, query={parameter: value})
+            self.assertEqual(self.ignored_requests(), before, f"{name} ignores a documented parameter")
+
+    def ignored_requests(self):
+        return re.findall(r"^meridian_router_ignored_input_total.*", self.succeed("get_metrics").text, re.MULTILINE)
 
     def test_bounds_and_sessions_are_answered_where_they_are_documented(self):
         reports = {"Meridian-Staleness", "Meridian-Session"}
@@ -176,15 +180,15 @@ class OpenApi(unittest.TestCase):
                 documented = reports & set(operation["responses"][str(response.status_code)].get("headers", []))
                 self.assertEqual({header for header in reports if header in response.headers}, documented)
 
-    def test_each_accepted_parameter_is_documented(self):
+    def test_each_parameter_that_a_refusal_suggests_is_documented(self):
         compared = set()
         for name, operation in self.operations.items():
             with self.subTest(name):
                 response = self.call(name, query={"misspelt": 1})
                 if not response.ok and (known := re.search(r"or use one of ([\w\[\], ]+)", response.text)):
-                    self.assertLessEqual(set(known[1].split(", ")) - INERT, set(self.examples(operation, "query")))
+                    self.assertLessEqual(set(known[1].split(", ")), set(self.examples(operation, "query")))
                     compared.add(name)
-        self.assertLessEqual({"get_influxql", "get_promql", "get_cardinality", "post_write_v2"}, compared)
+        self.assertEqual({"get_changes", "get_cardinality", "post_delete"}, compared)
 
     def test_each_operation_needs_its_documented_role(self):
         for name, operation in self.operations.items():
@@ -202,14 +206,16 @@ class OpenApi(unittest.TestCase):
         for name, operation in self.operations.items():
             for media_type in bodies(operation):
                 with self.subTest(name, media_type=media_type):
-                    self.assertEqual(self.call(name, body="{=1", media_type=media_type).status_code, 400)
+                    # Any text is a form, so only its values can be malformed.
+                    body = "q=(&query=(&limit=(" if media_type == FORM else "{=1"
+                    self.assertEqual(self.call(name, body=body, media_type=media_type).status_code, 400)
 
     def test_other_statuses(self):
         etag = self.succeed("get_console").headers["etag"]
         for status, name, request in [
             (304, "get_console", {"headers": {"if-none-match": etag}}),
             (400, "get_buckets", {"query": {"limit": "many"}}),
-            (400, "get_organisations", {"query": {"org": ["a", "b"]}}),
+            (400, "get_organisations", {"query": {"offset": "some"}}),
             (400, "get_ping", {"query": {"verbose": [0, 1]}}),
             (400, "get_influxql", {"query": {"q": "SELEKT"}, "headers": {"accept": "application/x-msgpack"}}),
             (404, "get_cardinality", {"query": {"db": "absent"}}),
@@ -239,6 +245,7 @@ class OpenApi(unittest.TestCase):
             ("error", "get_influxql", {"db": "absent"}),
             ("messages", "get_influxql", {"q": "CREATE DATABASE demo"}),
             ("value", "get_promql", {"time": EXAMPLE_TIME}),
+            ("timings", "get_promql", {"stats": "all"}),
             ("scalar", "get_promql", {"query": "1"}),
             ("string", "get_promql", {"query": '"text"'}),
             ("values", "get_promql_range", {}),

@@ -27,6 +27,7 @@ ROUTES = {
     ("GET", "/api/v2/orgs"): ("other", "", ""),
     ("GET", "/api/v2/buckets"): ("other", "", ""),
     ("GET", "/api/v2/buckets/{id}"): ("read", "", ""),
+    ("GET", "/api/v2/buckets/{id}/labels"): ("read", "", ""),
     ("POST", "/api/v2/buckets"): ("root", "", '{"name": "made"}'),
     ("PATCH", "/api/v2/buckets/{id}"): ("root", "", '{"retentionRules": []}'),
     ("DELETE", "/api/v2/buckets/{id}"): ("root", "", ""),
@@ -140,7 +141,7 @@ class Roles(unittest.TestCase):
                 weak = {"read", "write", "delete", "other"} - {least}
                 if least == "other":
                     weak = set()
-                elif (method, path) == ("GET", "/api/v2/buckets/{id}"):
+                elif method == "GET" and path.startswith("/api/v2/buckets/{id}"):
                     weak = {"other"}
                 for token, status in [("", 401), ("wrong", 401), *((token, 403) for token in weak)]:
                     answer = self.cluster.request(token, method, target, body, content_type=content_type)

@@ -17,6 +17,7 @@ mod databases; // lists and changes of databases
 mod delete; // deletes, in all shards
 mod grpc; // gRPC services
 mod http; // HTTP paths for clients and operators
+mod ignored_input; // input that InfluxDB or Prometheus would ignore
 mod metrics; // counters and histograms
 mod opaque; // text of tokens and positions
 mod panics; // panics of requests

@@ -12,6 +12,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use crate::consistency::RequestConsistency;
 use crate::continuous::ContinuousMetrics;
+use crate::ignored_input::IGNORING_ENDPOINTS;
 
 type Labels = [(&'static str, &'static str); 2];
 
@@ -25,6 +26,7 @@ pub(crate) struct Metrics {
     pub(crate) lines_refused: Counter,
     pub(crate) samples_refused: Counter,
     pub(crate) exemplars_dropped: Counter,
+    pub(crate) ignored_input: Family<[(&'static str, &'static str); 1], Counter>,
     pub(crate) body_bytes: Counter,
     pub(crate) rows_read: Counter,
     pub(crate) feed_rows: Counter,
@@ -62,6 +64,7 @@ impl Default for Metrics {
             lines_refused: Counter::default(),
             samples_refused: Counter::default(),
             exemplars_dropped: Counter::default(),
+            ignored_input: Family::default(),
             body_bytes: Counter::default(),
             rows_read: Counter::default(),
             feed_rows: Counter::default(),
@@ -96,6 +99,12 @@ impl Metrics {
         let refused = "Samples of remote write and data points of OTLP refused for good";
         registry.register("samples_refused", refused, self.samples_refused.clone());
         registry.register("exemplars_dropped", "Exemplars dropped", self.exemplars_dropped.clone());
+        let ignored = "Requests with a parameter, key or header that was ignored";
+        registry.register("ignored_input", ignored, self.ignored_input.clone());
+        // A counter that appeared with the value 1 would show no increase.
+        for endpoint in IGNORING_ENDPOINTS {
+            self.ignored_input.get_or_create(&[("endpoint", endpoint)]).inc_by(0);
+        }
         registry.register(
             "body_bytes",
             "Bytes of bodies and messages of writes, as they arrived",

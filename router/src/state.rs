@@ -20,6 +20,7 @@ use crate::auth::{Caller, RequestContext, TokenConfirmation, UnsecuredClients};
 use crate::buffers::BufferPool;
 use crate::changes::FeedSlots;
 use crate::database_limits::DatabaseUsage;
+use crate::ignored_input::IgnoredInputLog;
 use crate::metrics::Metrics;
 use crate::panics::PanicCatcher;
 use crate::query::QueryAdmission;
@@ -57,6 +58,7 @@ pub(crate) struct RouterState {
     pub(crate) confirmation: TokenConfirmation,
     pub(crate) unsecured: UnsecuredClients,
     pub(crate) usage: DatabaseUsage,
+    pub(crate) ignored_input: IgnoredInputLog,
     /// Random numbers for the ids of traces.
     traces: Rng,
     stopping: watch::Receiver<bool>,
@@ -91,6 +93,7 @@ impl RouterState {
             confirmation: TokenConfirmation::default(),
             unsecured: UnsecuredClients::default(),
             usage: DatabaseUsage::default(),
+            ignored_input: IgnoredInputLog::default(),
             traces: env.rng.child("traces"),
             env,
             config,

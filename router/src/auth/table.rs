@@ -68,8 +68,13 @@ pub(crate) fn of_route(method: &Method, path: &str) -> Option<Requirement> {
             _ => None,
         };
     }
-    let is_bucket = path.strip_prefix("/api/v2/buckets/").is_some_and(|id| !id.is_empty() && !id.contains('/'));
-    Some(match (method.as_str(), if is_bucket { "/api/v2/buckets/{id}" } else { path }) {
+    let route =
+        match path.strip_prefix("/api/v2/buckets/").map(|rest| rest.split_at(rest.find('/').unwrap_or(rest.len()))) {
+            Some((id, "")) if !id.is_empty() => "/api/v2/buckets/{id}",
+            Some((id, "/labels")) if !id.is_empty() => "/api/v2/buckets/{id}/labels",
+            _ => path,
+        };
+    Some(match (method.as_str(), route) {
         ("GET" | "HEAD", "/health" | "/ready" | "/ping" | "/metrics") => Nothing,
         ("GET" | "HEAD", "/" | "/ui" | "/api/openapi.json") => Public,
         ("GET" | "HEAD", _) if path.starts_with("/ui/") => Public,
@@ -78,6 +83,7 @@ pub(crate) fn of_route(method: &Method, path: &str) -> Option<Requirement> {
         ("GET" | "HEAD", "/api/cardinality" | "/api/changes") => Role(Access::Read),
         ("GET" | "HEAD" | "POST", "/query") => AnyRole,
         ("GET" | "HEAD", "/api/v2/orgs" | "/api/v2/buckets" | "/api/v2/buckets/{id}") => AnyRole,
+        ("GET" | "HEAD", "/api/v2/buckets/{id}/labels") => AnyRole,
         ("POST", "/write" | "/api/v2/write") => Role(Access::Write),
         ("POST", "/api/v2/query") => Role(Access::Read),
         ("POST", "/api/v2/delete") => Role(Access::Delete),

@@ -15,6 +15,7 @@ use meridian_env::{Class, Context, deadline, run};
 use meridian_types::{Code, Failure, limits};
 
 use crate::buffers::BufferPool;
+use crate::ignored_input::IgnoredInput;
 use crate::state::{RouterState, clip};
 use crate::write::Reservation;
 
@@ -28,6 +29,8 @@ const STEP_BYTES: usize = 64 << 10;
 const RATIO_FROM_BYTES: usize = 64 << 10;
 /// Limit on the gzip members of one body. Each needs a new decoder, however small it is.
 const MEMBERS_MAX: usize = 8_192;
+/// Parts of the names of compressions. A body in one of them cannot be read as it is.
+const COMPRESSIONS: [&str; 8] = ["br", "compress", "deflate", "lz4", "snappy", "xz", "zip", "zstd"];
 
 /// Compression of a body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -111,16 +114,26 @@ pub(super) fn content_type(headers: &HeaderMap) -> String {
 }
 
 /// Reads and decompresses a whole body. Also returns its part of the byte budget.
+///
+/// A `Content-Encoding` that names no compression, such as `utf-8`, is added to `ignored`.
 pub(super) async fn read(
     router: &RouterState,
     context: &Context,
     headers: &HeaderMap,
     body: Body,
+    ignored: &mut IgnoredInput,
 ) -> Result<(Bytes, Reservation), BodyError> {
-    let encoding = encoding(headers)?;
+    let encoding = match encoding(headers) {
+        Err(BodyError::Encoding(name)) if !COMPRESSIONS.iter().any(|compression| name.contains(compression)) => {
+            ignored.add(format_args!("Content-Encoding {name:?}"));
+            Encoding::Identity
+        }
+        declared => declared?,
+    };
     let (bytes, mut held) = receive(router, context, headers, body).await?;
-    // People send compressed files without the header. No line of line protocol begins like gzip.
-    let is_gzip = encoding == Encoding::Gzip || bytes.starts_with(&GZIP_MAGIC);
+    // Python's `influxdb` declares gzip also where it sends no body. People send compressed files without the header,
+    // and no line of line protocol begins like gzip.
+    let is_gzip = encoding == Encoding::Gzip && !bytes.is_empty() || bytes.starts_with(&GZIP_MAGIC);
     if !is_gzip && !is_utf16(&bytes) {
         return Ok((bytes, held));
     }

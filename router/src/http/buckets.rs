@@ -2,24 +2,25 @@
 //! There is one organisation, which has any name that a client gives it.
 
 mod answers; // the JSON of responses
+mod requests; // the JSON of requests
 
 use std::sync::Arc;
 
-use axum::extract::rejection::{BytesRejection, QueryRejection};
-use axum::extract::{Extension, Path, Query, State};
+use axum::extract::rejection::BytesRejection;
+use axum::extract::{Extension, Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, body::Bytes};
 use meridian_client::{Database, Map};
 use meridian_proto::v1;
 use meridian_types::{Access, Code, Duration, Failure, PolicyAction, PolicyChange, split_policy};
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
+use utoipa::IntoParams;
 
-use self::answers::{BucketAnswer, BucketLinks, BucketPage, OrganisationList};
+use self::answers::{BucketAnswer, BucketLabels, BucketLinks, BucketPage, OrganisationList};
+use self::requests::Bucket;
 use super::answer::{BodyV2, failure_response};
 use super::openapi::ErrorsV2;
-use super::parameters::{OtherKeys, Parameters, check_keys};
+use super::parameters::{KnownParameters, Parameters};
 use super::write::bad_request;
 use crate::auth::{Caller, RequestContext};
 use crate::state::{RouterState, clip, database_in};
@@ -27,10 +28,20 @@ use crate::state::{RouterState, clip, database_in};
 /// Buckets in one answer, if the client names no other number.
 const LIMIT_DEFAULT: usize = 20;
 const SECOND_NANOS: i64 = 1_000_000_000;
-/// Keys of a bucket that are not kept. Clients send back what they have read, with their own defaults.
-const INERT_KEYS: [&str; 9] = ["id", "orgID", "type", "description", "rp", "createdAt", "updatedAt", "labels", "links"];
+/// InfluxDB reads `sortBy`, but does not sort buckets by it.
+const LIST_PARAMETERS: KnownParameters<'_> = KnownParameters {
+    used: &["name", "id", "limit", "offset", "after", "descending", "org", "orgID"],
+    inert: &["sortBy"],
+    refused: &[],
+};
+/// The one organisation belongs to every user, and fits on any page.
+const ORGANISATION_PARAMETERS: KnownParameters<'_> = KnownParameters {
+    used: &["org", "offset"],
+    inert: &["userID", "limit", "after", "descending", "sortBy"],
+    refused: &[],
+};
 
-#[derive(Debug, Deserialize, IntoParams)]
+#[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct BucketFilter {
     /// Lists only the bucket of this name.
@@ -43,49 +54,38 @@ pub(super) struct BucketFilter {
     limit: Option<usize>,
     /// Buckets to skip.
     offset: Option<usize>,
-    /// Lists only buckets with a greater id.
+    /// Lists only the buckets that follow this id.
     after: Option<String>,
+    /// Lists the greatest id first.
+    descending: Option<bool>,
     /// With any organisation, an unknown `name` is an error.
     org: Option<String>,
     /// The same as `org`.
-    #[serde(rename = "orgID")]
+    #[param(rename = "orgID")]
     org_id: Option<String>,
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(super) struct Organisation {
-    /// The name to answer with.
-    org: Option<String>,
-}
+impl BucketFilter {
+    fn read(parameters: &Parameters<'_>) -> Result<Self, Failure> {
+        let text = |name| parameters.given(name).map(str::to_owned);
+        Ok(Self {
+            name: text("name"),
+            id: text("id"),
+            limit: parameters.count("limit")?,
+            offset: parameters.count("offset")?,
+            after: text("after"),
+            descending: Some(parameters.switch("descending")?),
+            org: text("org"),
+            org_id: text("orgID"),
+        })
+    }
 
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(as = BucketRequest)]
-#[serde(rename_all = "camelCase")]
-struct Bucket {
-    /// `database` or `database/policy`. Required to create a bucket.
-    name: Option<String>,
-    /// At most one rule.
-    retention_rules: Option<Vec<Rule>>,
-    /// Only `implicit` is served.
-    schema_type: Option<String>,
-    #[serde(flatten)]
-    #[schema(value_type = BTreeMap<String, Value>)]
-    others: OtherKeys,
-}
-
-#[derive(Debug, Deserialize, Serialize, ToSchema)]
-#[schema(as = RetentionRule)]
-#[serde(rename_all = "camelCase")]
-struct Rule {
-    /// The retention; 0 is for ever.
-    every_seconds: i64,
-    /// Only `expire` is served.
-    #[serde(rename = "type")]
-    kind: Option<String>,
-    #[serde(flatten)]
-    #[schema(value_type = BTreeMap<String, Value>)]
-    others: OtherKeys,
+    /// Returns the URL of the page that begins at `offset`, in the same order and behind the same id.
+    fn link(&self, limit: usize, offset: usize) -> String {
+        let descending = self.descending.filter(|is_descending| *is_descending);
+        let pairs = (("limit", limit), ("offset", offset), ("after", &self.after), ("descending", descending));
+        format!("/api/v2/buckets?{}", serde_urlencoded::to_string(pairs).expect("these are names with plain values"))
+    }
 }
 
 type Router = State<Arc<RouterState>>;
@@ -106,13 +106,19 @@ fn respond(result: Result<Response, Failure>) -> Response {
 
 /// Lists organisations: the one that the client names.
 #[utoipa::path(
-    get, path = "/api/v2/orgs", operation_id = "organisations", tag = "Databases", params(Organisation),
+    get, path = "/api/v2/orgs", operation_id = "organisations", tag = "Databases",
+    params(
+        ("org" = Option<String>, Query, description = "The name to answer with."),
+        ("offset" = Option<usize>, Query, description = "Organisations to skip."),
+    ),
     responses((status = 200, description = "One organisation.", body = OrganisationList), ErrorsV2),
 )]
-pub(super) async fn organisations(asked: Result<Query<Organisation>, QueryRejection>) -> Response {
-    respond(asked.map_err(|error| bad_request(error.body_text())).map(|Query(asked)| {
-        let name = asked.org.filter(|name| !name.is_empty()).unwrap_or_else(|| "meridian".into());
-        Json(OrganisationList::new(name)).into_response()
+pub(super) async fn organisations(State(router): Router, Extension(caller): Peer, uri: Uri) -> Response {
+    respond(Parameters::ignoring_unknown(&uri, ORGANISATION_PARAMETERS).and_then(|parameters| {
+        let is_first_page = parameters.count("offset")?.unwrap_or(0) == 0;
+        router.note_ignored("buckets", &caller, &parameters.ignored);
+        let name = parameters.given("org").unwrap_or("meridian");
+        Ok(Json(OrganisationList::new(is_first_page.then_some(name))).into_response())
     }))
 }
 
@@ -121,15 +127,11 @@ pub(super) async fn organisations(asked: Result<Query<Organisation>, QueryReject
     get, path = "/api/v2/buckets", operation_id = "buckets", tag = "Databases", params(BucketFilter),
     responses((status = 200, description = "A page of buckets, sorted by id.", body = BucketPage), ErrorsV2),
 )]
-pub(super) async fn list(
-    State(router): Router,
-    Extension(caller): Peer,
-    asked: Result<Query<BucketFilter>, QueryRejection>,
-    uri: Uri,
-) -> Response {
+pub(super) async fn list(State(router): Router, Extension(caller): Peer, uri: Uri) -> Response {
     let listed = async {
-        let Query(asked) = asked.map_err(|error| bad_request(error.body_text()))?;
-        Parameters::of_uri(&uri, &["name", "id", "limit", "offset", "after"])?;
+        let parameters = Parameters::ignoring_unknown(&uri, LIST_PARAMETERS)?;
+        let asked = BucketFilter::read(&parameters)?;
+        router.note_ignored("buckets", &caller, &parameters.ignored);
         let context = context(&router, caller);
         let map = context.cluster.refresh(&context).await?;
         router.authenticate(&context.caller, "list buckets")?;
@@ -141,54 +143,45 @@ pub(super) async fn list(
         if let Some(name) = asked.name.as_ref().filter(|name| is_lookup && map.policies().find(name).is_err()) {
             return Err(Failure::new(Code::NoDatabase, format!("bucket {:?} not found", clip(name, 100))));
         }
+        let is_descending = asked.descending == Some(true);
         let is_asked = |database: &&Arc<Database>| {
             let number = id(database.id.0.into());
             asked.name.as_ref().is_none_or(|name| map.policies().find(name) == Ok(&database.name))
                 && asked.id.as_ref().is_none_or(|id| *id == number)
-                && asked.after.as_ref().is_none_or(|after| number > *after)
+                && asked
+                    .after
+                    .as_ref()
+                    .is_none_or(|after| if is_descending { number < *after } else { number > *after })
                 && router.lists(&context.caller, &map, &database.name)
         };
         let mut databases: Vec<_> = map.databases.values().filter(is_asked).collect();
         databases.sort_by_key(|database| database.id);
+        if is_descending {
+            databases.reverse();
+        }
         let (offset, limit) = (asked.offset.unwrap_or(0), asked.limit.unwrap_or(LIMIT_DEFAULT));
         let page = databases.iter().skip(offset).take(limit);
         let buckets: Vec<_> =
             page.map(|database| BucketAnswer::new(database, asked.name.as_ref().unwrap_or(&database.name))).collect();
         let has_more = databases.len() > offset.saturating_add(limit);
-        let next = has_more.then(|| format!("/api/v2/buckets?limit={limit}&offset={}", offset + limit));
+        let next = has_more.then(|| asked.link(limit, offset + limit));
         Ok(Json(BucketPage { links: BucketLinks { own: "/api/v2/buckets".into(), next }, buckets }).into_response())
     };
     respond(listed.await)
 }
 
-fn parse(body: ReceivedBody) -> Result<Bucket, Failure> {
+/// Reads a request that creates or changes a bucket.
+fn parse(router: &RouterState, caller: &Caller, uri: &Uri, body: ReceivedBody) -> Result<Bucket, Failure> {
+    let mut ignored = Parameters::ignoring_unknown(uri, KnownParameters::only(&[]))?.ignored;
     let body = body.map_err(|error| match error.status() {
         StatusCode::PAYLOAD_TOO_LARGE => {
             Failure::new(Code::OverLimit, "the body is over the limit of 2 MiB: send only name and retentionRules")
         }
         _ => bad_request(error.body_text()),
     })?;
-    let bucket: Bucket =
-        serde_json::from_slice(&body).map_err(|error| bad_request(format!("the body is no bucket: {error}")))?;
-    check_keys(&bucket.others, &["name", "retentionRules"], &INERT_KEYS)?;
-    match bucket.schema_type.as_deref() {
-        None | Some("" | "implicit") => Ok(bucket),
-        Some(_) => Err(bad_request("schemaType must be \"implicit\": a field has the type of its first value".into())),
-    }
-}
-
-/// Returns the retention of the rules in nanoseconds, if there is a rule; 0 is for ever.
-fn retention(bucket: &Bucket) -> Result<Option<i64>, Failure> {
-    let rule = match bucket.retention_rules.as_deref().unwrap_or_default() {
-        [] => return Ok(None),
-        [rule] if matches!(rule.kind.as_deref(), None | Some("" | "expire")) => rule,
-        _ => return Err(bad_request("retentionRules takes one rule, of the type \"expire\"".into())),
-    };
-    check_keys(&rule.others, &["type", "everySeconds"], &["shardGroupDurationSeconds"])?;
-    match rule.every_seconds {
-        ..0 => Err(bad_request("everySeconds must not be negative".into())),
-        seconds => Ok(Some(seconds.saturating_mul(SECOND_NANOS))),
-    }
+    let bucket = Bucket::read(&body, &mut ignored)?;
+    router.note_ignored("buckets", caller, &ignored);
+    Ok(bucket)
 }
 
 fn converted(database: v1::Database) -> Result<Database, Failure> {
@@ -206,9 +199,8 @@ fn converted(database: v1::Database) -> Result<Database, Failure> {
 )]
 pub(super) async fn create(State(router): Router, Extension(caller): Peer, uri: Uri, body: ReceivedBody) -> Response {
     let created = async {
-        Parameters::of_uri(&uri, &[])?;
-        let bucket = parse(body)?;
-        let retention = retention(&bucket)?.unwrap_or(0);
+        let bucket = parse(&router, &caller, &uri, body)?;
+        let retention = bucket.retention()?.unwrap_or(0);
         let name = bucket.name.ok_or_else(|| bad_request("the bucket has no name".into()))?;
         let context = context(&router, caller);
         let database = if split_policy(&name).1.is_empty() {
@@ -306,6 +298,17 @@ pub(super) async fn show(State(router): Router, Extension(caller): Peer, Path(wa
     respond(found.map(|database| Json(BucketAnswer::new(&database, &database.name)).into_response()))
 }
 
+/// Lists the labels of a bucket. It has none, but clients ask for them when they clone it.
+#[utoipa::path(
+    get, path = "/api/v2/buckets/{id}/labels", operation_id = "bucket_labels", tag = "Databases",
+    params(("id" = String, Path, description = "The id of the bucket.")),
+    responses((status = 200, description = "No labels.", body = BucketLabels), ErrorsV2),
+)]
+pub(super) async fn labels(State(router): Router, Extension(caller): Peer, Path(wanted): Path<String>) -> Response {
+    let found = find(&router, &context(&router, caller), &wanted).await;
+    respond(found.map(|_| Json(BucketLabels::default()).into_response()))
+}
+
 /// Drops a bucket. Other policies of its database are other buckets, and stay.
 #[utoipa::path(
     delete, path = "/api/v2/buckets/{id}", operation_id = "bucket", tag = "Databases",
@@ -349,14 +352,14 @@ pub(super) async fn change(
 ) -> Response {
     let context = context(&router, caller);
     let changed = async {
-        Parameters::of_uri(&uri, &[])?;
-        let (bucket, database) = (parse(body)?, find(&router, &context, &wanted).await?);
+        let bucket = parse(&router, &context.caller, &uri, body)?;
+        let database = find(&router, &context, &wanted).await?;
         if bucket.name.as_ref().is_some_and(|name| router.cluster.map().policies().find(name) != Ok(&database.name)) {
             return Err(bad_request("a bucket keeps its name: create another one".into()));
         }
         let request = v1::AlterDatabaseRequest {
             name: database.name.clone(),
-            retention: retention(&bucket)?,
+            retention: bucket.retention()?,
             ..Default::default()
         };
         let database = converted(router.alter_database(&context, request).await?)?;

@@ -16,10 +16,11 @@ use super::answer;
 use super::buckets;
 use super::openapi::ErrorsV2;
 use super::openapi::headers::{GzipHeader, IdempotencyHeader, TraceHeader};
-use super::parameters::Parameters;
+use super::parameters::{JsonKeys, Parameters};
 use super::write::ids;
 use super::{body, write};
 use crate::auth::{Caller, RequestContext};
+use crate::ignored_input::IgnoredInput;
 use crate::state::{RouterState, clip};
 
 /// Limit on the JSON of one delete. It is many times the largest selection, because escapes may take several bytes
@@ -59,7 +60,8 @@ impl Params {
 }
 
 /// JSON body of the request.
-#[derive(Default, Debug, Deserialize, ToSchema)]
+// The OpenAPI document learns only from serde's attribute that other keys are refused.
+#[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct DeleteBody {
     /// The first time to delete.
@@ -72,6 +74,14 @@ struct DeleteBody {
     predicate: Option<String>,
 }
 
+impl DeleteBody {
+    fn read(mut keys: JsonKeys<'_>) -> Result<Self, Failure> {
+        let body = Self { start: keys.take("start")?, stop: keys.take("stop")?, predicate: keys.take("predicate")? };
+        keys.refuse_rest(&["start", "stop", "predicate"])?;
+        Ok(body)
+    }
+}
+
 /// Reason why a body is no valid delete.
 #[derive(Debug, thiserror::Error)]
 enum DeleteBodyError {
@@ -79,6 +89,8 @@ enum DeleteBodyError {
     TooLarge(usize),
     #[error("the body is no JSON like {{\"start\": TIME, \"stop\": TIME, \"predicate\": TEXT}}: {0}")]
     NotJson(#[from] serde_json::Error),
+    #[error("{0}")]
+    Key(Failure),
     #[error("{0:?} is missing: give \"start\" and \"stop\" in RFC 3339, such as 2026-01-31T12:00:00Z")]
     NoTime(&'static str),
     #[error("{what:?} is {text:?}: give it in RFC 3339, such as 2026-01-31T12:00:00Z")]
@@ -135,7 +147,9 @@ async fn delete(
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
     let context = router.context(caller, router.config.request_timeout, traceparent);
     let database = params.database(router, &context).await?;
-    let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
+    let mut unknown = IgnoredInput::default();
+    let (body, _held) = body::read(router, &context, &parts.headers, body, &mut unknown).await?;
+    unknown.refuse(&[])?;
     let selection = selection(&body)?;
     match router.delete("delete_v2", &context, &database, selection, ids).await {
         // InfluxDB also reports success if there is nothing to delete.
@@ -149,7 +163,7 @@ fn selection(body: &[u8]) -> Result<Selection, DeleteBodyError> {
     if body.len() > BODY_BYTES_MAX {
         return Err(DeleteBodyError::TooLarge(body.len()));
     }
-    let body: DeleteBody = serde_json::from_slice(body)?;
+    let body = DeleteBody::read(serde_json::from_slice(body)?).map_err(DeleteBodyError::Key)?;
     let start = time("start", body.start)?;
     // In InfluxDB, the range includes its end. A client that gives the same time twice means the points of that
     // instant.

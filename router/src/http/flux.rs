@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use meridian_language::{Dialect, FluxQuery};
 use meridian_types::{Code, Failure, Timestamp, parse_time};
-use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value as Json;
 use utoipa::ToSchema;
 
@@ -18,42 +18,43 @@ use super::answer::failure_response;
 use super::body;
 use super::openapi::ErrorsV2;
 use super::openapi::headers::{GzipHeader, TraceHeader};
-use super::parameters::{OtherKeys, Parameters, check_keys};
+use super::parameters::{JsonKeys, KnownParameters, Parameters};
 use super::write::bad_request;
 use crate::auth::Caller;
+use crate::ignored_input::IgnoredInput;
 use crate::query::{TextQuery, TextReply};
 use crate::state::{RouterState, clip};
 
+/// Any node gives the same rows.
+const PARAMETERS: KnownParameters<'_> = KnownParameters { used: &["explain"], inert: &["node_id"], refused: &[] };
+/// Keys of a request that cannot change its rows. The first two are other forms of the program, over which `query` has
+/// precedence. The others are wishes for an answer without rows.
+const INERT_KEYS: [&str; 4] = ["ast", "spec", "PreferNoContent", "PreferNoContentWithError"];
+
 /// The body of a request in JSON.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, ToSchema)]
 #[schema(as = FluxRequest)]
 struct QueryBody {
     /// The program.
     #[schema(value_type = String, example = "from(bucket: \"demo\") |> range(start: -1m)")]
     query: Option<String>,
     /// Only `flux` is served.
-    #[serde(rename = "type")]
+    #[schema(rename = "type")]
     language: Option<String>,
     dialect: Option<AskedDialect>,
     /// Options as a syntax tree, as InfluxDB's clients send them.
-    #[schema(value_type = Option<Object>)]
-    #[serde(default, rename = "extern")]
+    #[schema(value_type = Option<Object>, rename = "extern")]
     options: Json,
     /// Values that the program finds as `params`.
     #[schema(value_type = Option<Object>)]
-    #[serde(default)]
     params: Json,
     /// The time of `now()` and of relative ranges.
     #[schema(format = DateTime)]
     now: Option<String>,
-    #[serde(flatten)]
-    #[schema(value_type = BTreeMap<String, Value>)]
-    others: OtherKeys,
 }
 
-#[derive(Default, Debug, Deserialize, ToSchema)]
-#[schema(as = CsvDialect)]
-#[serde(rename_all = "camelCase")]
+#[derive(Default, Debug, ToSchema)]
+#[schema(as = CsvDialect, rename_all = "camelCase")]
 struct AskedDialect {
     /// False leaves out the names of columns.
     header: Option<bool>,
@@ -61,21 +62,57 @@ struct AskedDialect {
     delimiter: Option<String>,
     /// Any of `datatype`, `group` and `default`.
     annotations: Option<Vec<String>>,
-    comment_prefix: Option<String>,
+    /// `RFC3339` or `RFC3339Nano`. Times have all their digits in both.
     date_time_format: Option<String>,
-    #[serde(flatten)]
-    #[schema(value_type = BTreeMap<String, Value>)]
-    others: OtherKeys,
+}
+
+impl QueryBody {
+    fn read(mut keys: JsonKeys<'_>, ignored: &mut IgnoredInput) -> Result<Self, Failure> {
+        let body = Self {
+            query: keys.take("query")?,
+            language: keys.take("type")?,
+            dialect: keys.take("dialect")?.map(|keys| AskedDialect::read(keys, ignored)).transpose()?,
+            options: keys.take("extern")?.unwrap_or_default(),
+            params: keys.take("params")?.unwrap_or_default(),
+            now: keys.take("now")?,
+        };
+        if body.query.as_deref().is_none_or(str::is_empty) {
+            for name in ["ast", "spec"] {
+                if keys.take::<IgnoredAny>(name)?.is_some() {
+                    return Err(bad_request(format!("key {name:?} is not supported: send the program as \"query\"")));
+                }
+            }
+        }
+        keys.ignore_rest(&INERT_KEYS, ignored);
+        Ok(body)
+    }
+}
+
+impl AskedDialect {
+    fn read(mut keys: JsonKeys<'_>, ignored: &mut IgnoredInput) -> Result<Self, Failure> {
+        let dialect = Self {
+            header: keys.take("header")?,
+            delimiter: keys.take("delimiter")?,
+            annotations: keys.take("annotations")?,
+            date_time_format: keys.take("dateTimeFormat")?,
+        };
+        // InfluxDB uses neither. Its clients send the characters that every answer has, which is not worth a log line.
+        for (name, usual) in [("commentPrefix", "#"), ("quoteChar", "\"")] {
+            if keys.take::<Json>(name)?.is_some_and(|value| value != usual && value != "") {
+                ignored.add(format_args!("key {name:?}"));
+            }
+        }
+        keys.ignore_rest(&[], ignored);
+        Ok(dialect)
+    }
 }
 
 impl TryFrom<AskedDialect> for Dialect {
     type Error = Failure;
 
     fn try_from(asked: AskedDialect) -> Result<Self, Failure> {
-        check_keys(&asked.others, &["header", "delimiter", "annotations"], &[])?;
         let annotations = asked.annotations.unwrap_or_default();
         check_choices("annotations", &annotations, &["datatype", "group", "default"])?;
-        check_choices("commentPrefix", asked.comment_prefix.as_slice(), &["#"])?;
         check_choices("dateTimeFormat", asked.date_time_format.as_slice(), &["RFC3339", "RFC3339Nano"])?;
         let delimiter = asked.delimiter.filter(|text| !text.is_empty()).map_or(Some(','), |text| text.parse().ok());
         match delimiter.filter(|delimiter| !matches!(delimiter, '"' | '\r' | '\n')) {
@@ -134,9 +171,11 @@ async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request
     let (parts, body) = request.into_parts();
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
     let context = router.context(caller, router.config.query_timeout, traceparent);
-    let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
-    let (query, now) = parse(&parts.headers, &body)?;
-    let explains = Parameters::of_uri(&parts.uri, &["explain"])?.switch("explain")?;
+    let mut parameters = Parameters::ignoring_unknown(&parts.uri, PARAMETERS)?;
+    let (body, _held) = body::read(router, &context, &parts.headers, body, &mut parameters.ignored).await?;
+    let (query, now) = parse(&parts.headers, &body, &mut parameters.ignored)?;
+    let explains = parameters.switch("explain")?;
+    router.note_ignored("flux", &context.caller, &parameters.ignored);
     let dialect = query.dialect.clone();
     let body = body_of(router.query_text(context, TextQuery::flux(query, now, explains)).await?, dialect);
     let content_type = if explains { "text/plain; charset=utf-8" } else { "text/csv; charset=utf-8" };
@@ -144,20 +183,24 @@ async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request
 }
 
 /// Reads the query of a body, which is JSON or the program itself, and the time that it gives for `now()`.
-fn parse(headers: &HeaderMap, body: &Bytes) -> Result<(FluxQuery, Option<Timestamp>), Failure> {
+fn parse(
+    headers: &HeaderMap,
+    body: &Bytes,
+    ignored: &mut IgnoredInput,
+) -> Result<(FluxQuery, Option<Timestamp>), Failure> {
     let text = std::str::from_utf8(body).map_err(|error| bad_request(format!("the query is not UTF-8: {error}")))?;
     let text = text.trim_start_matches('\u{feff}');
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     if kind.starts_with("application/vnd.flux") || !text.trim_start().starts_with('{') {
         return Ok((FluxQuery { text: text.to_owned(), ..FluxQuery::default() }, None));
     }
-    let asked: QueryBody = serde_json::from_str(text)
+    let keys = serde_json::from_str(text)
         .map_err(|error| bad_request(format!("the body is no query: {error}; send {{\"query\": \"from(…)\"}}")))?;
+    let asked = QueryBody::read(keys, ignored)?;
     if asked.language.as_deref().is_some_and(|language| !matches!(language, "" | "flux")) {
         return Err(bad_request("only \"type\": \"flux\" is served here: send InfluxQL to /query".into()));
     }
     let query = asked.query.ok_or_else(|| bad_request("the body has no \"query\"".into()))?;
-    check_keys(&asked.others, &["query", "type", "dialect", "extern", "params", "now"], &[])?;
     let dialect = asked.dialect.unwrap_or_default().try_into()?;
     let now = parse_now(&asked.now.unwrap_or_default())?;
     Ok((FluxQuery { text: query, options: asked.options, params: asked.params, dialect, is_plain: false }, now))
@@ -196,7 +239,7 @@ mod tests {
             headers
         };
         let text = |kind: &str, body: &str| {
-            let parsed = parse(&headers(kind), &body.to_owned().into());
+            let parsed = parse(&headers(kind), &body.to_owned().into(), &mut IgnoredInput::default());
             parsed.map(|(query, _)| (query.text, query.dialect.annotations.len())).map_err(|failure| failure.message)
         };
         let flux = "from(bucket: \"b\")";

@@ -1,7 +1,7 @@
 //! `GET` and `POST /query`: InfluxQL, answered as JSON, CSV or MessagePack. Parameters come in the URL, in a form, or
 //! in both. A browser changes nothing by `GET`, because any link or image could make it send one.
 
-mod multipart; // forms with files
+pub(super) mod multipart; // forms with files
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,31 +19,34 @@ use super::body;
 use super::openapi::InfluxqlErrors;
 use super::openapi::headers::TraceHeader;
 use super::openapi::influxql::{InfluxqlAnswer, InfluxqlParameters};
-use super::parameters::Parameters;
+use super::parameters::{KnownParameters, Parameters, form_pairs};
 use super::write::bad_request;
 use crate::auth::Caller;
 use crate::query::{TextQuery, TextReply};
-use crate::state::RouterState;
+use crate::state::{RouterState, clip};
 
 const JSON: &str = "application/json";
 pub(super) const MESSAGE_PACK: &str = "application/x-msgpack";
 
-/// The last three mean nothing for a query, in InfluxDB too. Some clients send them with every request.
-const PARAMETERS: [&str; 13] = [
-    "q",
-    "db",
-    "rp",
-    "epoch",
-    "params",
-    "chunked",
-    "chunk_size",
-    "pretty",
-    "explain",
-    "read_only",
-    "precision",
-    "time_precision",
-    "node_id",
-];
+const PARAMETERS: KnownParameters<'_> = KnownParameters {
+    used: &[
+        "q",
+        "db",
+        "rp",
+        "epoch",
+        "time_format",
+        "params",
+        "chunked",
+        "chunk_size",
+        "pretty",
+        "async",
+        "explain",
+        "read_only",
+    ],
+    // Some clients send these with every request. They mean nothing for a query, in InfluxDB too.
+    inert: &["precision", "time_precision", "node_id"],
+    refused: &[],
+};
 
 /// Runs statements in InfluxQL.
 ///
@@ -96,20 +99,24 @@ async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request
     let (parts, body) = request.into_parts();
     let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
     let context = router.context(caller, router.config.query_timeout, traceparent);
-    let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
-    let parameters = Parameters::of_uri(&parts.uri, &PARAMETERS)?;
+    let mut parameters = Parameters::ignoring_unknown(&parts.uri, PARAMETERS)?;
+    let (body, _held) = body::read(router, &context, &parts.headers, body, &mut parameters.ignored).await?;
     // A proxy may add this to the URL, so the form cannot take it back.
     let is_read_only = parameters.switch("read_only")?;
-    let parameters = match multipart::boundary(header_text(&parts.headers, header::CONTENT_TYPE)) {
-        Some(boundary) => parameters.with_pairs(multipart::fields(&body, boundary)?, &PARAMETERS)?,
-        None => parameters.with_form(&body, &PARAMETERS)?,
+    let form = match multipart::boundary(header_text(&parts.headers, header::CONTENT_TYPE)) {
+        Some(boundary) => multipart::fields(&body, boundary)?,
+        None => form_pairs(&body)?,
     };
-    let mut query = parse(&parameters, &parts.headers, &parts.method)?;
+    let mut parameters = parameters.with_pairs(form, PARAMETERS)?;
+    let mut query = parse(&mut parameters, &parts.headers, &parts.method)?;
     query.may_change &= !is_read_only;
     let format = query.format;
     let explains = parameters.switch("explain")?;
     let is_pretty = parameters.switch("pretty")? && !explains && matches!(format, Format::Json | Format::Chunks(_));
+    let caller = Arc::clone(&context.caller);
     let reply = router.query_text(context, TextQuery::influxql(query, explains)).await?;
+    // Only now is it known that no delete has refused this input.
+    router.note_ignored("influxql", &caller, &parameters.ignored);
     let format = format.of_answer(reply.start());
     let kind = match format {
         _ if explains => "text/plain; charset=utf-8",
@@ -120,30 +127,20 @@ async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request
     Ok(([(header::CONTENT_TYPE, kind)], body_of(reply, format, is_pretty)).into_response())
 }
 
-fn parse(parameters: &Parameters<'_>, headers: &HeaderMap, method: &Method) -> Result<InfluxqlQuery, Failure> {
-    let given = |name: &str| parameters.text(name).to_owned();
-    let text = Some(given("q")).filter(|text| !text.is_empty());
-    let text = text.ok_or_else(|| bad_request("missing required parameter \"q\"".into()))?;
-    let epoch = match &*given("epoch") {
-        "" => None,
-        "ns" | "n" => Some(1),
-        "u" | "us" | "µ" => Some(1_000),
-        "ms" => Some(1_000_000),
-        "s" => Some(1_000_000_000),
-        "m" => Some(60 * 1_000_000_000),
-        "h" => Some(3_600 * 1_000_000_000),
-        other => return Err(bad_request(format!("epoch {other:?} is not known: use one of ns u ms s m h"))),
-    };
-    let values = match &*given("params") {
-        "" => BTreeMap::new(),
-        text => {
-            serde_json::from_str(text).map_err(|error| bad_request(format!("params are no JSON object: {error}")))?
-        }
-    };
-    let chunk_size = match parameters.text("chunk_size") {
-        "" => 0,
-        text => text.parse().map_err(|_| bad_request("chunk_size is no number of rows, such as 10000".into()))?,
-    };
+fn parse(parameters: &mut Parameters<'_>, headers: &HeaderMap, method: &Method) -> Result<InfluxqlQuery, Failure> {
+    let text = parameters.given("q").ok_or_else(|| bad_request("missing required parameter \"q\"".into()))?.to_owned();
+    if parameters.switch("async")? {
+        return Err(bad_request("async=true is not supported: leave it out, and wait for the answer".into()));
+    }
+    // The client for Go sends null if a query has no values.
+    let values: Option<BTreeMap<_, _>> = serde_json::from_str(parameters.given("params").unwrap_or("null"))
+        .map_err(|error| bad_request(format!("params are no JSON object: {error}")))?;
+    // Like InfluxDB, take the default in place of a size that is no number of rows.
+    let chunk_size = parameters.count("chunk_size").ok().map(Option::unwrap_or_default);
+    let chunk_size = chunk_size.unwrap_or_else(|| {
+        parameters.ignored.add(format_args!("an invalid value of parameter \"chunk_size\""));
+        0
+    });
     let format = match (accepted_format(headers), parameters.switch("chunked")?) {
         (Format::MessagePack, true) if !is_python_client(headers) => Format::MessagePackChunks(chunk_size),
         (Format::MessagePack | Format::Json, true) => Format::Chunks(chunk_size),
@@ -152,16 +149,41 @@ fn parse(parameters: &Parameters<'_>, headers: &HeaderMap, method: &Method) -> R
     let is_deliberate = method == Method::POST || method == Method::GET && !is_browser(headers);
     Ok(InfluxqlQuery {
         text,
-        database: given("db"),
-        policy: given("rp"),
-        parameters: values,
-        epoch,
+        database: parameters.text("db").to_owned(),
+        policy: parameters.text("rp").to_owned(),
+        parameters: values.unwrap_or_default(),
+        epoch: epoch(parameters, format)?,
         format,
         reads_json: format == Format::MessagePack && is_python_client(headers),
         may_change: !parameters.switch("read_only")? && is_deliberate,
         warns_of_changes: method != Method::POST,
+        ignored_input: parameters.ignored.first().map(str::to_owned),
         ..Default::default()
     })
+}
+
+/// Returns the nanoseconds of the unit of times, or `None` for RFC 3339.
+fn epoch(parameters: &Parameters<'_>, format: Format) -> Result<Option<i64>, Failure> {
+    match parameters.text("time_format") {
+        "" | "epoch" => {}
+        "rfc3339" if matches!(format, Format::Json | Format::Chunks(_)) => return Ok(None),
+        other => {
+            let text = format!("time_format is {:?}: use epoch, or rfc3339 for answers in JSON", clip(other, 32));
+            return Err(bad_request(text));
+        }
+    }
+    Ok(Some(match parameters.text("epoch") {
+        "" => return Ok(None),
+        "ns" | "n" => 1,
+        "u" | "us" | "µ" => 1_000,
+        "ms" => 1_000_000,
+        "s" => 1_000_000_000,
+        "m" => 60 * 1_000_000_000,
+        "h" => 3_600 * 1_000_000_000,
+        other => {
+            return Err(bad_request(format!("epoch {:?} is not known: use one of ns u ms s m h", clip(other, 32))));
+        }
+    }))
 }
 
 fn header_text(headers: &HeaderMap, name: HeaderName) -> &str {
@@ -262,26 +284,23 @@ fn indented(json: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::parameters::assert_documented;
 
     #[test]
     fn parameters_come_from_both_places() {
         let parsed = |text: &str| {
-            parse(&Parameters::default().with_form(text.as_bytes(), &PARAMETERS)?, &HeaderMap::new(), &Method::GET)
+            let mut parameters = Parameters::default().with_pairs(form_pairs(text.as_bytes())?, PARAMETERS)?;
+            parse(&mut parameters, &HeaderMap::new(), &Method::GET)
         };
         let query =
             parsed("q=SHOW+DATABASES&db=d&epoch=ms&chunked=true&chunk_size=5&params=%7B%22a%22%3A1%7D").expect("valid");
         assert_eq!((&*query.text, &*query.database, query.epoch), ("SHOW DATABASES", "d", Some(1_000_000)));
         assert_eq!((query.format, query.parameters.len()), (Format::Chunks(5), 1));
-        for bad in [
-            "",
-            "q=",
-            "q=x&epoch=w",
-            "q=x&params=5",
-            "q=x&q=y",
-            "q=x&epoc=s",
-            "q=x&chunked=maybe",
-            "q=x&chunk_size=many",
-        ] {
+        for odd in ["q=x&q=y", "q=x&epoc=s", "q=x&chunk_size=many"] {
+            assert!(parsed(odd).is_ok_and(|query| query.text == "x" && query.ignored_input.is_some()), "{odd}");
+        }
+        assert_documented("get", "/query", PARAMETERS.used);
+        for bad in ["", "q=", "q=x&epoch=w", "q=x&params=5", "q=x&chunked=maybe", "q=x&read_only=0&read_only=1"] {
             assert!(parsed(bad).is_err(), "{bad}");
         }
     }

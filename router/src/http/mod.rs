@@ -88,6 +88,7 @@ fn routes() -> OpenApiRouter<Arc<RouterState>> {
         .routes(routes!(buckets::organisations))
         .routes(routes!(buckets::list, buckets::create))
         .routes(routes!(buckets::show, buckets::change, buckets::remove))
+        .routes(routes!(buckets::labels))
         .merge(prometheus.clone())
         .nest(DATABASE_PREFIX, prometheus)
         .routes(alias(routes!(remote_write::write), "/api/v1/prom/write", "influxdb_remote_write", &database))

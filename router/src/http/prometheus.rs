@@ -26,7 +26,7 @@ use super::openapi::PrometheusErrors;
 use super::openapi::headers::TraceHeader;
 use super::openapi::prometheus::{
     ActiveAlerts, EmptyList, EvaluationOptions, EvaluationSteps, EvaluationTime, Expression, LabelList, LabelSets,
-    MetadataFilter, MetricMetadata, PrometheusAnswer, PromqlValue, QueryTimeout, ResultLimit, RuleGroups, SampleRange,
+    MetadataFilter, MetricMetadata, PrometheusAnswer, PromqlData, QueryTimeout, ResultLimit, RuleGroups, SampleRange,
     SeriesFilter, SeriesSelectors,
 };
 use super::write::bad_request;
@@ -59,13 +59,13 @@ struct BuildInfo {
     params(Expression, EvaluationTime, EvaluationOptions, ResultLimit, QueryTimeout, TraceHeader),
     responses(
         (status = 200, description = "The value, or text with `explain`.",
-            content((PrometheusAnswer<PromqlValue> = "application/json"), (String = "text/plain"))),
+            content((PrometheusAnswer<PromqlData> = "application/json"), (String = "text/plain"))),
         PrometheusErrors,
     ),
 )]
 pub(super) async fn query(request: ApiRequest) -> ApiResponse {
     // vmalert adds `step`, which means nothing here, as in Prometheus.
-    let form = request.form(&["query", "time", "limit", "lookback_delta", "explain", "step"])?;
+    let form = request.form(&["query", "time", "limit", "lookback_delta", "explain", "stats", "step"])?;
     request.evaluate(&form, PromqlTimes::Instant(form.time("time")?)).await
 }
 
@@ -75,12 +75,12 @@ pub(super) async fn query(request: ApiRequest) -> ApiResponse {
     params(Expression, EvaluationSteps, EvaluationOptions, ResultLimit, QueryTimeout, TraceHeader),
     responses(
         (status = 200, description = "A matrix, or text with `explain`.",
-            content((PrometheusAnswer<PromqlValue> = "application/json"), (String = "text/plain"))),
+            content((PrometheusAnswer<PromqlData> = "application/json"), (String = "text/plain"))),
         PrometheusErrors,
     ),
 )]
 pub(super) async fn query_range(request: ApiRequest) -> ApiResponse {
-    let form = request.form(&["query", "start", "end", "step", "limit", "lookback_delta", "explain"])?;
+    let form = request.form(&["query", "start", "end", "step", "limit", "lookback_delta", "explain", "stats"])?;
     request.evaluate(&form, form.steps()?).await
 }
 

@@ -3,28 +3,30 @@
 
 use std::sync::Arc;
 
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Extension, Query, Request, State};
-use axum::http::HeaderMap;
+use axum::extract::{Extension, Request, State};
+use axum::http::{HeaderMap, Uri};
 use axum::response::Response;
 use meridian_dialect::encoding;
 use meridian_dialect::line_protocol::Precision;
 use meridian_types::{Access, Code, Failure, split_policy};
-use serde::Deserialize;
 use utoipa::{IntoParams, IntoResponses};
 
 use super::answer::{self, Dialect};
 use super::openapi::headers::{GzipHeader, IdempotencyHeader, TraceHeader};
 use super::openapi::{ErrorsV1, ErrorsV2};
-use super::parameters::Parameters;
+use super::parameters::{KnownParameters, Parameters};
 use super::{body, key};
 use crate::auth::Caller;
+use crate::ignored_input::IgnoredInput;
 use crate::state::{RouterState, clip};
 use crate::write::{FailedWrite, RequestIds, Source, WriteSummary, counted};
 
+const PARAMETERS: KnownParameters<'_> = KnownParameters::only(&["bucket", "db", "rp", "precision"]);
+
 /// Parameters of the query string of both paths.
-#[derive(Default, Debug, Deserialize, IntoParams)]
+#[derive(IntoParams)]
 #[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "this type only describes")]
 pub(super) struct Params {
     /// The database, by name or id. Either this or `db` is required.
     #[param(example = "demo")]
@@ -40,29 +42,19 @@ pub(super) struct Params {
     precision: Option<String>,
 }
 
-impl Params {
-    /// Returns the name of the database, as `database/policy` if a policy is named. Empty if there is none.
-    fn name(&self) -> Result<String, Failure> {
-        let [bucket, db, policy] = [&self.bucket, &self.db, &self.rp].map(|text| text.as_deref().unwrap_or_default());
-        let database = if bucket.is_empty() { db } else { bucket };
-        if !db.is_empty() && db != database {
-            return Err(bad_request("bucket and db name different databases: give one".into()));
-        }
-        match split_policy(database) {
-            ("", _) => Ok(String::new()),
-            (database, "") if !policy.is_empty() => Ok(format!("{database}/{policy}")),
-            (_, named) if policy.is_empty() || policy == named => Ok(database.to_owned()),
-            _ => Err(bad_request("rp and the database name different retention policies: give one".into())),
-        }
-    }
+/// The meaning of the query string.
+#[derive(Debug)]
+struct WriteTarget {
+    /// `database/policy` if a policy is named.
+    database: String,
+    precision: Precision,
+    ignored: IgnoredInput,
 }
 
 /// Every line is on the disks of a majority, and visible to the next query.
 #[derive(IntoResponses)]
 #[response(status = 204, headers(("Meridian-Replaced" = u64, description = "Values that later lines have replaced.")))]
 struct LinesStored;
-
-type ParsedParams = Result<Query<Params>, QueryRejection>;
 
 /// Writes line protocol, as InfluxDB 2 does.
 #[utoipa::path(
@@ -74,10 +66,9 @@ type ParsedParams = Result<Query<Params>, QueryRejection>;
 pub(super) async fn v2(
     State(router): State<Arc<RouterState>>,
     Extension(caller): Extension<Arc<Caller>>,
-    params: ParsedParams,
     request: Request,
 ) -> Response {
-    handle(Dialect::V2, router, caller, params, request).await
+    handle(Dialect::V2, router, caller, request).await
 }
 
 /// Writes line protocol, as InfluxDB 1 does.
@@ -90,40 +81,36 @@ pub(super) async fn v2(
 pub(super) async fn v1(
     State(router): State<Arc<RouterState>>,
     Extension(caller): Extension<Arc<Caller>>,
-    params: ParsedParams,
     request: Request,
 ) -> Response {
-    handle(Dialect::V1, router, caller, params, request).await
+    handle(Dialect::V1, router, caller, request).await
 }
 
-async fn handle(
-    dialect: Dialect,
-    router: Arc<RouterState>,
-    caller: Arc<Caller>,
-    params: ParsedParams,
-    request: Request,
-) -> Response {
-    let endpoint = match dialect {
-        Dialect::V1 => "write_v1",
-        Dialect::V2 => "write_v2",
-    };
+async fn handle(dialect: Dialect, router: Arc<RouterState>, caller: Arc<Caller>, request: Request) -> Response {
+    let endpoint = endpoint_of(dialect);
     let (database, trace) = (tracing::field::Empty, tracing::field::Empty);
     let span = tracing::info_span!("write", endpoint, peer = %caller.peer.address, database, trace);
-    let named = params.as_ref().ok().and_then(|params| params.name().ok()).unwrap_or_default();
-    let result = counted(&router, endpoint, span, write(dialect, &router, caller, params, request)).await;
+    let target = target(dialect, request.uri());
+    let named = target.as_ref().map(|target| target.database.clone()).unwrap_or_default();
+    let result = counted(&router, endpoint, span, write(dialect, &router, caller, target, request)).await;
     answer::write_response(dialect, &named, &result)
+}
+
+fn endpoint_of(dialect: Dialect) -> &'static str {
+    match dialect {
+        Dialect::V1 => "write_v1",
+        Dialect::V2 => "write_v2",
+    }
 }
 
 async fn write(
     dialect: Dialect,
     router: &Arc<RouterState>,
     caller: Arc<Caller>,
-    params: ParsedParams,
+    target: Result<WriteTarget, Failure>,
     request: Request,
 ) -> Result<WriteSummary, FailedWrite> {
-    let Query(params) = params.map_err(|error| bad_request(error.body_text()))?;
-    Parameters::of_uri(request.uri(), &["bucket", "db", "rp", "precision"])?;
-    let (database, precision) = target(dialect, &params)?;
+    let WriteTarget { database, precision, mut ignored } = target?;
     let (parts, body) = request.into_parts();
     let ids = ids(&parts.headers)?;
     let traceparent = traceparent(&parts.headers);
@@ -133,7 +120,9 @@ async fn write(
     tracing::Span::current().record("database", &database);
     router.admit_write(&context, &database).await?;
     // The bytes are held in the budget until the result is known, because the frames made from the body live as long.
-    let (body, _held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
+    let (body, _held) =
+        body::read(router, &context, &parts.headers, body, &mut ignored).await.map_err(Failure::from)?;
+    router.note_ignored(endpoint_of(dialect), &context.caller, &ignored);
     let (sent, source) = (body.clone(), Source::Lines { body, precision });
     // A frame has one request id, and belongs to one trace.
     let mut written = match (ids, traceparent) {
@@ -150,23 +139,42 @@ async fn write(
 }
 
 /// Returns the database and the unit of time that a request names.
-fn target(dialect: Dialect, params: &Params) -> Result<(String, Precision), Failure> {
-    let (what, units) = match dialect {
-        Dialect::V1 => ("db", "n u ms s m h"),
-        Dialect::V2 => ("bucket", "ns us ms s"),
+fn target(dialect: Dialect, uri: &Uri) -> Result<WriteTarget, Failure> {
+    let mut parameters = Parameters::ignoring_unknown(uri, PARAMETERS)?;
+    let mut ignored = std::mem::take(&mut parameters.ignored);
+    let database = database_name(dialect, &parameters, &mut ignored)?;
+    let (precision, units) = match (dialect, parameters.text("precision")) {
+        (_, "") => (Some(Precision::Nanos), ""),
+        (Dialect::V1, text) => (Precision::from_v1(text), "n u ms s m h"),
+        (Dialect::V2, text) => (Precision::from_v2(text), "ns us ms s"),
     };
-    let known = |text: &str| match dialect {
-        Dialect::V1 => Precision::from_v1(text),
-        Dialect::V2 => Precision::from_v2(text),
+    let precision = precision.ok_or_else(|| {
+        bad_request(format!("precision {:?} is not known: use one of {units}", clip(parameters.text("precision"), 32)))
+    })?;
+    Ok(WriteTarget { database, precision, ignored })
+}
+
+/// Each path also takes the parameters of the other. If they contradict its own, they are ignored, as in InfluxDB.
+fn database_name(dialect: Dialect, parameters: &Parameters<'_>, ignored: &mut IgnoredInput) -> Result<String, Failure> {
+    let (own, other) = match dialect {
+        Dialect::V1 => ("db", "bucket"),
+        Dialect::V2 => ("bucket", "db"),
     };
-    let database = Some(params.name()?).filter(|name| !name.is_empty());
-    let database = database.ok_or_else(|| bad_request(format!("the query names no database: add {what}=NAME")))?;
-    let precision = match params.precision.as_deref() {
-        None | Some("") => Precision::Nanos,
-        Some(text) => known(text)
-            .ok_or_else(|| bad_request(format!("precision {:?} is not known: use one of {units}", clip(text, 32))))?,
-    };
-    Ok((database, precision))
+    let database = parameters.given(own).or_else(|| parameters.given(other)).unwrap_or_default();
+    if parameters.given(other).is_some_and(|named| named != database) {
+        ignored.add(format_args!("parameter {other:?}"));
+    }
+    let policy = parameters.text("rp");
+    match split_policy(database) {
+        ("", _) => Err(bad_request(format!("the query names no database: add {own}=NAME"))),
+        (database, "") if !policy.is_empty() => Ok(format!("{database}/{policy}")),
+        (_, named) if policy.is_empty() || policy == named => Ok(database.to_owned()),
+        _ if dialect == Dialect::V2 => {
+            ignored.add(format_args!("parameter \"rp\""));
+            Ok(database.to_owned())
+        }
+        _ => Err(bad_request("rp and the database name different retention policies: give one".into())),
+    }
 }
 
 /// Returns the request ids that the headers ask for.
@@ -190,22 +198,22 @@ pub(super) fn bad_request(text: String) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::parameters::assert_documented;
 
-    fn params(bucket: &str, db: &str, precision: &str) -> Params {
-        let some = |text: &str| Some(text.to_owned());
-        Params { bucket: some(bucket), db: some(db), precision: some(precision), rp: None }
+    fn read(dialect: Dialect, query: &str) -> Result<(String, Precision), String> {
+        let uri = format!("/?{query}").parse().expect("a URL");
+        target(dialect, &uri).map(|target| (target.database, target.precision)).map_err(|failure| failure.message)
     }
 
     #[test]
     fn each_dialect_names_database_and_precision_its_own_way() {
-        let v1 = |precision| target(Dialect::V1, &params("", "d", precision)).map_err(|f| f.message);
-        let v2 = |precision| target(Dialect::V2, &params("b", "", precision)).map_err(|f| f.message);
-        assert_eq!(v1(""), Ok(("d".into(), Precision::Nanos)));
-        assert_eq!(v2("ms"), Ok(("b".into(), Precision::Millis)));
-        assert_eq!(v1("m"), Ok(("d".into(), Precision::Minutes)));
-        assert_eq!(v2("m"), Err("precision \"m\" is not known: use one of ns us ms s".into()));
-        let none = target(Dialect::V2, &Params::default()).map_err(|f| f.message);
-        assert_eq!(none, Err("the query names no database: add bucket=NAME".into()));
+        assert_eq!(read(Dialect::V1, "bucket=b&db=d&precision="), Ok(("d".into(), Precision::Nanos)));
+        assert_eq!(read(Dialect::V2, "bucket=b&db=d&precision=ms"), Ok(("b".into(), Precision::Millis)));
+        assert_eq!(read(Dialect::V1, "bucket=b&rp=r&precision=m"), Ok(("b/r".into(), Precision::Minutes)));
+        let unknown = "precision \"m\" is not known: use one of ns us ms s";
+        assert_eq!(read(Dialect::V2, "bucket=b&precision=m"), Err(unknown.into()));
+        assert_eq!(read(Dialect::V2, ""), Err("the query names no database: add bucket=NAME".into()));
+        assert_documented("post", "/write", PARAMETERS.used);
     }
 
     #[test]

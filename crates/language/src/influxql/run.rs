@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use jiff::tz::TimeZone;
 use meridian_query::RowBatch;
-use meridian_types::{Code, Duration, Failure, Kind, TimeRange, Timestamp, split_policy};
+use meridian_types::{Code, Duration, Failure, Kind, PolicyAction, TimeRange, Timestamp, split_policy};
 use serde_json::Value as Json;
 
 use super::continuous::ContinuousQuery;
@@ -57,6 +57,9 @@ pub struct InfluxqlQuery {
     pub may_change: bool,
     /// True if the answer to a change warns that it should have come by `POST`.
     pub warns_of_changes: bool,
+    /// Input of the request that has no effect, such as `parameter "pr"`. It may be a misspelt restriction, so no
+    /// statement runs if one of them deletes or drops.
+    pub ignored_input: Option<String>,
     /// True if a failed statement fails the whole query, instead of having an error in the answer.
     pub is_strict: bool,
     /// True if shards only return rows, and everything is computed here. The answer is the same.
@@ -155,6 +158,12 @@ impl InfluxqlRun {
         handle: QueryHandle,
     ) -> Result<Self, Failure> {
         let statements = parse(&query.text, &query.parameters).map_err(|fault| fault.in_text(&query.text))?;
+        if let Some(input) = &query.ignored_input
+            && statements.iter().any(|(_, statement)| is_removal(statement))
+        {
+            let text = format!("{input} is not supported in a request that deletes or drops: leave it out");
+            return Err(Failure::new(Code::BadRequest, text));
+        }
         Ok(Self::with_statements(query, statements, catalogue, now, handle))
     }
 
@@ -374,6 +383,17 @@ impl InfluxqlRun {
 
 fn is_change(statement: &Statement) -> bool {
     !matches!(statement, Statement::Select(_) | Statement::LastTime(_) | Statement::Show(_) | Statement::Refused(_))
+}
+
+fn is_removal(statement: &Statement) -> bool {
+    match statement {
+        Statement::Delete { .. }
+        | Statement::DropMeasurement(_)
+        | Statement::DropDatabase(_)
+        | Statement::DropContinuous { .. } => true,
+        Statement::Policy(change) => change.action == PolicyAction::Drop,
+        _ => false,
+    }
 }
 
 fn check_retention(retention: Duration) -> Result<()> {

@@ -5,7 +5,8 @@ use meridian_types::Timestamp;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{OtherKeys, Rule, SECOND_NANOS, id};
+use super::requests::Rule;
+use super::{SECOND_NANOS, id};
 
 /// Id of the organisation.
 const ORGANISATION: u64 = 1;
@@ -35,7 +36,7 @@ impl BucketAnswer {
     /// A bucket has several names, such as `plant` and `plant/autogen`. Clients expect the one that they have used.
     pub(super) fn new(database: &Database, name: &str) -> Self {
         let every_seconds = database.retention.nanos() / SECOND_NANOS;
-        let rule = Rule { every_seconds, kind: Some("expire".into()), others: OtherKeys::new() };
+        let rule = Rule { every_seconds: Some(every_seconds), kind: Some("expire".into()) };
         let bucket_id = id(database.id.0.into());
         Self {
             links: BucketLinks { own: format!("/api/v2/buckets/{bucket_id}"), next: None },
@@ -66,14 +67,23 @@ pub(super) struct BucketLinks {
     pub(super) next: Option<String>,
 }
 
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub(super) struct BucketLabels {
+    /// Always empty.
+    labels: Vec<String>,
+}
+
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct OrganisationList {
     orgs: Vec<OrganisationAnswer>,
 }
 
 impl OrganisationList {
-    pub(super) fn new(name: String) -> Self {
-        Self { orgs: vec![OrganisationAnswer { id: id(ORGANISATION), name, status: "active" }] }
+    /// Lists the organisation under this name. Without one, the list is empty.
+    pub(super) fn new(name: Option<&str>) -> Self {
+        let organisation =
+            name.map(|name| OrganisationAnswer { id: id(ORGANISATION), name: name.into(), status: "active" });
+        Self { orgs: organisation.into_iter().collect() }
     }
 }
 

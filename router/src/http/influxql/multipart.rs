@@ -1,28 +1,25 @@
 //! Reads a `multipart/form-data` body of texts, as `curl -F q=@file` sends it. Pure.
 
-use std::borrow::Cow;
-
 use meridian_types::Failure;
 
+use crate::http::parameters::FormPairs;
 use crate::http::write::bad_request;
 
-type FormField<'a> = (Cow<'a, str>, Cow<'a, str>);
-
 /// Returns the boundary if a content type is that of such a form.
-pub(super) fn boundary(content_type: &str) -> Option<&str> {
+pub(in crate::http) fn boundary(content_type: &str) -> Option<&str> {
     let is_form = content_type.split(';').next()?.trim().eq_ignore_ascii_case("multipart/form-data");
     is_form.then(|| attribute(content_type, "boundary").unwrap_or_default())
 }
 
 /// Returns names and values. A form that is cut off is refused: half a `DELETE` may delete more than the whole.
-pub(super) fn fields<'a>(body: &'a [u8], boundary: &str) -> Result<Vec<FormField<'a>>, Failure> {
+pub(in crate::http) fn fields<'a>(body: &'a [u8], boundary: &str) -> Result<FormPairs<'a>, Failure> {
     let text = str::from_utf8(body).map_err(|error| bad_request(format!("the form is no UTF-8 text: {error}")))?;
     split(text, boundary).ok_or_else(|| {
         bad_request("the multipart form is malformed: it needs a name for each part, and its closing boundary".into())
     })
 }
 
-fn split<'a>(text: &'a str, boundary: &str) -> Option<Vec<FormField<'a>>> {
+fn split<'a>(text: &'a str, boundary: &str) -> Option<FormPairs<'a>> {
     let delimiter = format!("\r\n--{boundary}");
     let mut rest = text.strip_prefix(&delimiter[2..]).or_else(|| Some(text.split_once(&delimiter)?.1))?;
     let mut fields = Vec::new();

@@ -22,6 +22,9 @@ pub(in crate::http) struct InfluxqlParameters {
     /// Gives times as numbers of `ns`, `u`, `ms`, `s`, `m` or `h`, in place of RFC 3339.
     #[param(example = "ms")]
     epoch: Option<String>,
+    /// With `rfc3339`, `epoch` has no effect on JSON.
+    #[param(default = "epoch")]
+    time_format: Option<String>,
     /// Values of names such as `$city`, as a JSON object.
     #[param(example = "{\"city\": \"oslo\"}")]
     params: Option<String>,
@@ -32,6 +35,9 @@ pub(in crate::http) struct InfluxqlParameters {
     chunk_size: Option<usize>,
     /// Indents JSON of up to 1 MiB.
     pretty: Option<bool>,
+    /// Only false is served.
+    #[param(rename = "async", default = false)]
+    is_async: Option<bool>,
     /// Answers with the plan as plain text, in place of the rows.
     explain: Option<bool>,
     /// Refuses statements that change something.

@@ -65,6 +65,9 @@ pub(in crate::http) struct EvaluationOptions {
     lookback_delta: Option<String>,
     /// Answers with plain text that says what ran where.
     explain: Option<bool>,
+    /// Any value adds `stats` to the answer.
+    #[param(example = "all")]
+    stats: Option<String>,
 }
 
 #[derive(IntoParams)]
@@ -131,6 +134,28 @@ pub(in crate::http) struct PrometheusAnswer<T> {
     warnings: Vec<String>,
     #[schema(required = false)]
     infos: Vec<String>,
+}
+
+/// The answer to a query.
+#[derive(Serialize, ToSchema)]
+pub(in crate::http) struct PromqlData {
+    #[serde(flatten)]
+    value: PromqlValue,
+    #[schema(required = false)]
+    stats: PromqlStatistics,
+}
+
+#[derive(Serialize, ToSchema)]
+struct PromqlStatistics {
+    timings: PromqlTimings,
+}
+
+/// Both are the seconds until the value was computed, including the wait in the router's queue.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "camelCase")]
+struct PromqlTimings {
+    eval_total_time: f64,
+    exec_total_time: f64,
 }
 
 /// The value of an expression.

@@ -7,15 +7,17 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use meridian_types::Failure;
 
+use super::form::REFUSED;
+use crate::auth::Caller;
 use crate::http::guard;
-use crate::http::parameters::Parameters;
+use crate::http::parameters::{KnownParameters, Parameters};
 use crate::http::write::bad_request;
 use crate::state::RouterState;
 
 /// Start of the paths at which InfluxDB 1 serves remote write and read.
 const INFLUXDB_PREFIX: &str = "/api/v1/prom/";
 
-/// The database of a request whose body is a message. Extracting it refuses all parameters that do not name it.
+/// The database of a request whose body is a message. Extracting it also checks the other parameters.
 #[derive(Debug)]
 pub(in crate::http) struct MetricsDatabase(pub(in crate::http) String);
 
@@ -28,11 +30,14 @@ impl FromRequestParts<Arc<RouterState>> for MetricsDatabase {
 }
 
 async fn database_of_url(router: &RouterState, parts: &mut Parts) -> Result<String, Failure> {
-    if !parts.uri.path().starts_with(INFLUXDB_PREFIX) {
-        Parameters::of_uri(&parts.uri, &[])?;
+    let is_influxdb = parts.uri.path().starts_with(INFLUXDB_PREFIX);
+    let used: &[&str] = if is_influxdb { &["db", "rp"] } else { &[] };
+    let parameters = Parameters::ignoring_unknown(&parts.uri, KnownParameters { used, inert: &[], refused: &REFUSED })?;
+    let caller: &Arc<Caller> = parts.extensions.get().expect("the guard adds it to each request");
+    router.note_ignored("prometheus_api", caller, &parameters.ignored);
+    if !is_influxdb {
         return database_of_path(router, parts).await;
     }
-    let parameters = Parameters::of_uri(&parts.uri, &["db", "rp"])?;
     match (parameters.text("db"), parameters.text("rp")) {
         ("", _) => Err(bad_request("parameter \"db\" is missing: add ?db=NAME to the URL".into())),
         (database, "") => Ok(database.to_owned()),

@@ -1,5 +1,7 @@
 //! Responses of Prometheus' API: the types of its errors with their statuses, and streamed bodies. Pure.
 
+use std::time::Duration;
+
 use axum::Json;
 use axum::body::Body;
 use axum::http::StatusCode;
@@ -11,6 +13,9 @@ use utoipa::ToSchema;
 
 use crate::http::answer::add_retry_after;
 use crate::query::TextReply;
+
+/// Start of the answer to a query, up to the first key of its `data`.
+const DATA_START: &[u8] = br#"{"status":"success","data":{"#;
 
 /// A failed request.
 #[derive(Debug)]
@@ -41,6 +46,23 @@ pub(super) enum QueryStage {
 /// Returns the response to a request of which nothing was run.
 pub(in crate::http) fn refusal(failure: Failure) -> Response {
     ApiError::from(failure).into_response()
+}
+
+/// Adds `data.stats` to the answer of a query. Only the router knows the time that it took, and the value is complete
+/// before the first byte is written. Counts of samples are left out, since shards aggregate theirs without counting.
+pub(super) fn with_statistics(reply: TextReply, took: Duration) -> TextReply {
+    // A plan is plain text.
+    let Some(rest) = reply.start().strip_prefix(DATA_START) else { return reply };
+    let seconds = took.as_secs_f64();
+    let statistics = format!(r#""stats":{{"timings":{{"evalTotalTime":{seconds},"execTotalTime":{seconds}}}}},"#);
+    let start = [DATA_START, statistics.as_bytes(), rest].concat();
+    match reply {
+        TextReply::Whole(_) => TextReply::Whole(start),
+        TextReply::Parts(mut first, others) => {
+            first[0] = start.into();
+            TextReply::Parts(first, others)
+        }
+    }
 }
 
 /// Sends an answer. If it breaks off, the connection is cut, which no client takes for an end.

@@ -5,14 +5,26 @@ use std::ops::RangeInclusive;
 use meridian_language::{PromqlTimes, parse_promql_duration};
 use meridian_types::{Failure, Timestamp, parse_time};
 
-use crate::http::parameters::{Parameters, form_pairs};
+use crate::http::parameters::{FormPairs, KnownParameters, Parameters, form_pairs};
 use crate::http::write::bad_request;
+use crate::ignored_input::IgnoredInput;
 use crate::state::clip;
 
 /// The one parameter that may be repeated.
 pub(super) const SELECTORS: &str = "match[]";
-/// Parameters of all paths. vmalert sends `nocache`, and no answer comes from a cache.
-const GENERAL: [&str; 2] = ["timeout", "nocache"];
+/// Parameters of vmalert and Thanos that cannot change an answer: none comes from a cache, from replicas with labels of
+/// their own, from a part of the shards or from downsampled data, and there is one engine, which adds no analysis.
+const INERT: [&str; 6] = ["nocache", "dedup", "partial_response", "max_source_resolution", "engine", "analyze"];
+/// Parameters by which Thanos and VictoriaMetrics add labels, or select or merge series. Prometheus would ignore them,
+/// but whoever sends them relies on them, often to keep tenants apart.
+pub(super) const REFUSED: [(&str, &str); 6] = [
+    ("extra_label", "put the label into the selectors, or into the series that are written"),
+    ("extra_filters", "put the filter into the selectors"),
+    ("extra_filters[]", "put the filter into the selectors"),
+    ("storeMatch[]", "put the filter into the selectors"),
+    ("replicaLabels[]", "merge the replicas in the query, such as by max without (replica)"),
+    ("shard_info", "turn vertical sharding off in the query frontend"),
+];
 
 /// The parameters of a query string and a body.
 #[derive(Debug, Default)]
@@ -22,15 +34,21 @@ pub(super) struct ApiForm<'a> {
 }
 
 impl<'a> ApiForm<'a> {
-    /// Reads the parameters of a path that takes those `known`. The body has precedence, and selectors add up.
-    pub(super) fn new(query: &'a str, body: &'a [u8], known: &[&str]) -> Result<Self, Failure> {
-        let known = [known, &GENERAL].concat();
+    /// Reads the parameters of a path that takes those `used`. The body has precedence, and selectors add up.
+    pub(super) fn new(
+        query: &'a str,
+        body: FormPairs<'a>,
+        used: &[&str],
+        ignored: IgnoredInput,
+    ) -> Result<Self, Failure> {
+        let used = [used, &["timeout"]].concat();
+        let known = KnownParameters { used: &used, inert: &INERT, refused: &REFUSED };
         let mut form = Self::default();
-        for encoded in [query.as_bytes(), body] {
-            let mut pairs = form_pairs(encoded)?;
-            let selectors = pairs.extract_if(.., |(name, _)| name == SELECTORS && known.contains(&SELECTORS));
+        form.parameters.ignored = ignored;
+        for mut pairs in [form_pairs(query.as_bytes())?, body] {
+            let selectors = pairs.extract_if(.., |(name, _)| name == SELECTORS && used.contains(&SELECTORS));
             form.selectors.extend(selectors.map(|(_, text)| text.into_owned()));
-            form.parameters = form.parameters.with_pairs(pairs, &known)?;
+            form.parameters = form.parameters.with_pairs(pairs, known)?;
         }
         Ok(form)
     }
@@ -82,7 +100,7 @@ impl<'a> ApiForm<'a> {
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {
-        Some(self.parameters.text(name)).filter(|text| !text.is_empty())
+        self.parameters.given(name)
     }
 
     fn parsed<T>(&self, name: &str, expected: &str, parse: fn(&str) -> Option<T>) -> Result<Option<T>, Failure> {
@@ -96,7 +114,7 @@ impl<'a> ApiForm<'a> {
 }
 
 fn missing(name: &str) -> Failure {
-    bad_request(format!("invalid parameter {name:?}: it is missing"))
+    bad_request(format!("invalid parameter {name:?}: it is missing; send it in the URL or in a form"))
 }
 
 fn seconds(text: &str) -> Option<i64> {
@@ -133,7 +151,7 @@ mod tests {
     use super::*;
 
     fn form(query: &str) -> Result<ApiForm<'_>, Failure> {
-        ApiForm::new(query, b"", &["start", "end", "step"])
+        ApiForm::new(query, Vec::new(), &["start", "end", "step"], IgnoredInput::default())
     }
 
     #[test]
@@ -161,7 +179,7 @@ mod tests {
             ("start=3&end=2&step=1", "end"),
             ("start=1&end=2&step=0", "step"),
             ("start=1&end=2&step=1m&extra_label=a", "extra_label"),
-            ("start=1&end=2&step=1m&match[]=a", SELECTORS),
+            ("start=1&end=2&step=1m&storeMatch[]=a", "storeMatch[]"),
         ] {
             let failure = form(query).and_then(|form| form.steps()).expect_err(query);
             assert!(failure.message.contains(&format!("parameter {name:?}")), "{failure}");
@@ -170,8 +188,8 @@ mod tests {
 
     #[test]
     fn selectors_add_up_and_the_body_has_precedence() {
-        let form =
-            ApiForm::new("match[]=a&limit=1", b"match%5B%5D=b&match[]=c&limit=0", &[SELECTORS, "limit"]).unwrap();
+        let body = form_pairs(b"match%5B%5D=b&match[]=c&limit=0").unwrap();
+        let form = ApiForm::new("match[]=a&limit=1", body, &[SELECTORS, "limit"], IgnoredInput::default()).unwrap();
         assert_eq!((form.selectors.concat(), form.limit()), ("abc".to_owned(), Ok(None)));
     }
 

@@ -16,11 +16,13 @@ use serde_json::json;
 
 use super::ApiResponse;
 use super::database::{database_of_path, path_segment};
-use super::envelope::{ApiError, QueryStage, reply_body};
+use super::envelope::{ApiError, QueryStage, reply_body, with_statistics};
 use super::form::ApiForm;
 use crate::auth::{Caller, RequestContext};
 use crate::http::body;
-use crate::http::write::bad_request;
+use crate::http::influxql::multipart;
+use crate::http::parameters::{FormPairs, form_pairs};
+use crate::ignored_input::IgnoredInput;
 use crate::query::{TextQuery, TextReply};
 use crate::state::RouterState;
 use crate::write::Reservation;
@@ -39,7 +41,10 @@ pub(in crate::http) struct ApiRequest {
     router: Arc<RouterState>,
     context: RequestContext,
     uri: Uri,
+    content_type: String,
     body: Bytes,
+    /// Headers that are ignored.
+    ignored: IgnoredInput,
     _held: Reservation,
 }
 
@@ -51,16 +56,26 @@ impl FromRequest<Arc<RouterState>> for ApiRequest {
         let context = context_of(router, &parts);
         let database = database_of_path(router, &mut parts).await?;
         let label = path_segment(&mut parts, "label").await?.unwrap_or_default();
-        let (body, held) = body::read(router, &context, &parts.headers, body).await.map_err(Failure::from)?;
-        check_form(&parts, &body)?;
-        Ok(Self { label, database, router: Arc::clone(router), context, uri: parts.uri, body, _held: held })
+        let mut ignored = IgnoredInput::default();
+        let read = body::read(router, &context, &parts.headers, body, &mut ignored).await;
+        let (body, held) = read.map_err(Failure::from)?;
+        check_size(&body)?;
+        // The boundary of a multipart form keeps its case.
+        let content_type = parts.headers.get(header::CONTENT_TYPE).map_or(FORM.as_bytes(), |value| value.as_bytes());
+        let content_type = String::from_utf8_lossy(content_type).into_owned();
+        let router = Arc::clone(router);
+        Ok(Self { label, database, router, context, uri: parts.uri, content_type, body, ignored, _held: held })
     }
 }
 
 impl ApiRequest {
-    /// Returns the parameters of a path that takes those `known`.
-    pub(super) fn form(&self, known: &[&str]) -> Result<ApiForm<'_>, Failure> {
-        ApiForm::new(self.uri.query().unwrap_or_default(), &self.body, known)
+    /// Returns the parameters of a path that takes those `used`, and reports the ones that it ignores.
+    pub(super) fn form(&self, used: &[&str]) -> Result<ApiForm<'_>, Failure> {
+        let mut ignored = self.ignored.clone();
+        let body = self.body_pairs(&mut ignored)?;
+        let form = ApiForm::new(self.uri.query().unwrap_or_default(), body, used, ignored)?;
+        self.router.note_ignored("prometheus_api", &self.context.caller, &form.parameters.ignored);
+        Ok(form)
     }
 
     /// Answers the PromQL of a form.
@@ -76,17 +91,21 @@ impl ApiRequest {
             ..PromqlQuery::default()
         };
         let content_type = if explains { "text/plain; charset=utf-8" } else { JSON };
-        let answer = self.answer(form, TextQuery::promql(query.clone(), explains), content_type).await;
+        let began = self.router.env.clock.now();
+        let answer = self.run(form, TextQuery::promql(query.clone(), explains)).await;
+        let took = self.router.env.clock.now() - began;
         // Bad syntax has a status of its own. Only a query that has failed is parsed twice for that.
         if answer.as_ref().is_err_and(|error| matches!(error.failure.code, Code::BadQuery | Code::OverLimit)) {
             self.parse(move || query.check_syntax()).await?;
         }
-        answer
+        let reply = if form.text("stats").is_some() { with_statistics(answer?, took) } else { answer? };
+        Ok(([(header::CONTENT_TYPE, content_type)], reply_body(reply)).into_response())
     }
 
     /// Answers with a list, or with metadata.
     pub(super) async fn look_up(&self, form: &ApiForm<'_>, lookup: PrometheusLookup) -> ApiResponse {
-        self.answer(form, lookup_query(&self.router, self.database.clone(), lookup), JSON).await
+        let reply = self.run(form, lookup_query(&self.router, self.database.clone(), lookup)).await?;
+        Ok(([(header::CONTENT_TYPE, JSON)], reply_body(reply)).into_response())
     }
 
     /// Answers with something that does not depend on stored data.
@@ -100,14 +119,25 @@ impl ApiRequest {
         run(&*self.router.env.work, Class::LongScan, parser).await
     }
 
-    async fn answer(&self, form: &ApiForm<'_>, query: TextQuery, content_type: &'static str) -> ApiResponse {
+    fn body_pairs(&self, ignored: &mut IgnoredInput) -> Result<FormPairs<'_>, Failure> {
+        // An empty body may have any type: vmalert calls it JSON.
+        if self.body.is_empty() || self.content_type.to_ascii_lowercase().starts_with(FORM) {
+            return form_pairs(&self.body);
+        }
+        if let Some(boundary) = multipart::boundary(&self.content_type) {
+            return multipart::fields(&self.body, boundary);
+        }
+        ignored.add(format_args!("a body that is no form"));
+        Ok(Vec::new())
+    }
+
+    async fn run(&self, form: &ApiForm<'_>, query: TextQuery) -> Result<TextReply, ApiError> {
         let timeout = form.duration("timeout")?.map_or(Duration::MAX, |ms| Duration::from_millis(ms.unsigned_abs()));
         let deadline = self.router.env.clock.now() + timeout.min(self.router.config.query_timeout);
         let context = self.context.until(deadline);
         // Grafana's health check reads nothing, and must still fail with the token of another database.
         self.router.map_with(&context, &self.database, &[Access::Read]).await?;
-        let reply = run_query(&self.router, context, query).await?;
-        Ok(([(header::CONTENT_TYPE, content_type)], reply_body(reply)).into_response())
+        run_query(&self.router, context, query).await
     }
 }
 
@@ -135,12 +165,7 @@ pub(super) async fn run_query(
     })
 }
 
-/// An empty body may have any type: vmalert calls it JSON.
-fn check_form(parts: &Parts, body: &[u8]) -> Result<(), Failure> {
-    let content_type = parts.headers.get(header::CONTENT_TYPE).map(|value| value.as_bytes().to_ascii_lowercase());
-    if !body.is_empty() && content_type.is_some_and(|name| !name.starts_with(FORM.as_bytes())) {
-        return Err(bad_request(format!("the body is no form: send it with Content-Type {FORM}")));
-    }
+fn check_size(body: &[u8]) -> Result<(), Failure> {
     if body.len() > FORM_BYTES_MAX {
         let text = format!("the form has {} bytes, and the limit is {FORM_BYTES_MAX}: shorten it", body.len());
         return Err(Failure::new(Code::OverLimit, text));
