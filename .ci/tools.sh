@@ -40,10 +40,10 @@ use_conda() {
     export PATH="$MERIDIAN_TEST_TOOLS/$1/env/bin:$PATH"
 }
 
-# use_npm PACKAGE@VERSION: lets Node.js find this package.
+# use_npm NAME PACKAGE@VERSION...: lets Node.js find these packages, which share a folder of that name.
 use_npm() {
-    install_once npm "$1" install_npm "$1"
-    export NODE_PATH="$MERIDIAN_TEST_TOOLS/npm/node_modules"
+    install_once "$1" "${*:2}" install_npm "${@:2}"
+    export NODE_PATH="$MERIDIAN_TEST_TOOLS/$1/node_modules"
 }
 
 # use_package_json: puts the tools of package.json on the PATH. ES modules find packages only through `node_modules`.
