@@ -5,6 +5,7 @@ use meridian_node::StorageSettings;
 use meridian_types::limits::THREADS_MAX;
 use tokio::runtime::{Builder, Runtime};
 
+use crate::output;
 use crate::settings::{self, Setting, Shape};
 
 /// Value of a setting that follows the machine.
@@ -32,7 +33,15 @@ pub(crate) fn threads(text: &str) -> Result<usize, String> {
 
 /// Parses the setting `memory_limit_bytes`.
 pub(crate) fn memory_limit(text: &str) -> Result<u64, String> {
-    bytes_or(text, real::available_memory_bytes().unwrap_or(ASSUMED_MEMORY_BYTES))
+    let available = real::available_memory_bytes();
+    if text == AUTO && available.is_none() {
+        // `meridian dev` parses its flags before it has a log.
+        output::say(&format!(
+            "warning: the system does not report its memory, so {} GiB are assumed: set memory_limit_bytes",
+            ASSUMED_MEMORY_BYTES >> 30
+        ));
+    }
+    bytes_or(text, available.unwrap_or(ASSUMED_MEMORY_BYTES))
 }
 
 /// Parses a size, or the word for the `automatic` one.

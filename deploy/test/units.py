@@ -168,6 +168,7 @@ def check_services(machine: Machine) -> None:
         return "2023-11-14T22:13:20" in machine.try_run(query).stdout
 
     machine.wait("a row was written and read through them", is_there)
+    check_what_hardening_hides(machine)
     check_backups(machine)
     check_pipelines(machine, query)
 
@@ -185,6 +186,45 @@ def check_services(machine: Machine) -> None:
     machine.wait("a node with a wrong setting stays down", lambda: machine.succeeds(failed))
     machine.run("dpkg --install --force-depends /package/meridian.deb && grep regoin /etc/meridian/node.toml")
     print("ok: the package installs over itself and keeps an edited file")
+
+
+def check_what_hardening_hides(machine: Machine) -> None:
+    """Compares what the services find of their machine with what it has."""
+    get = "exec 3<>/dev/tcp/127.0.0.1/7174 && printf 'GET /metrics HTTP/1.0\\r\\n\\r\\n' >&3 && cat <&3"
+
+    def metrics() -> dict[str, str]:
+        page = machine.try_run(f'bash -c "{get}"').stdout
+        return dict(re.findall(r"^(\w+) (\S+)$", page, re.MULTILINE))
+
+    def has_limit(size: int) -> bool:
+        return metrics().get("meridian_node_memory_limit_bytes") == str(size)
+
+    def restart_node(setting: str) -> None:
+        folder = "/etc/systemd/system/meridian-node.service.d"
+        machine.run(f"mkdir -p {folder} && printf '[Service]\\n{setting}\\n' > {folder}/test.conf")
+        machine.run("systemctl daemon-reload && systemctl restart meridian-node")
+
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    machine.wait("the node has found the memory of the machine", lambda: has_limit(memory))
+    expect(int(metrics()["process_resident_memory_bytes"]) > 0, "it knows how much of it is in use")
+    for unit in ["meridian-node", "meridian-router"]:
+        check_priorities(machine, unit)
+    warning = "journalctl --unit meridian-node --unit meridian-router | grep 'does not report its memory'"
+    expect(not machine.succeeds(warning), "neither the node nor the router has to assume its memory")
+    restart_node("SystemCallFilter=~sysinfo")
+    machine.wait("a node that cannot find its memory says so", lambda: has_limit(4 << 30) and machine.succeeds(warning))
+    # With cgroup v1, systemd cannot apply MemoryMax= inside of a container.
+    machine.podman.run("update", "--memory", "2g", "machine")
+    restart_node("")
+    machine.wait("the node has found the lower limit of a cgroup", lambda: has_limit(2 << 30))
+    machine.wait("the cluster is ready again", lambda: machine.succeeds("meridian smoke"))
+
+
+def check_priorities(machine: Machine, unit: str) -> None:
+    """The 19th field of `stat` is the niceness."""
+    threads = f"/proc/$(systemctl show --property MainPID --value {unit})/task/*/stat"
+    has_yielded = f"cut -d ' ' -f 19 {threads} | grep -x 10"
+    machine.wait(f"{unit}: threads for long queries have a lower priority", lambda: machine.succeeds(has_yielded))
 
 
 def check_backups(machine: Machine) -> None:
@@ -208,6 +248,7 @@ def check_pipelines(machine: Machine, query: str) -> None:
     machine.run("systemctl start meridian-connect")
     copied = f"{query.replace('demo', 'copy')} | grep 2023-11-14 && test -s /var/lib/meridian-connect/copy.position"
     machine.wait("meridian-connect copies the row, and saves its position", lambda: machine.succeeds(copied))
+    check_priorities(machine, "meridian-connect")
     machine.run("meridian smoke --quick 127.0.0.1:7175 && systemctl stop meridian-connect")
     result = machine.run("systemctl show --property Result --value meridian-connect")
     expect(result == "success", "it is ready, and SIGTERM ends it in order", result)

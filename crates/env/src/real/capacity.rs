@@ -6,7 +6,11 @@ use std::path::Path;
 
 use meridian_types::limits;
 
+use super::limits::machine_memory_bytes;
 use super::usage::size_in;
+
+/// cgroup v1 shows "no limit" as a number near 2^63.
+const UNLIMITED_BYTES: u64 = 1 << 62;
 
 /// Returns the number of cores, within the CPU affinity and the CPU quota of this process.
 pub fn available_cores() -> usize {
@@ -15,11 +19,13 @@ pub fn available_cores() -> usize {
 
 /// Returns the machine's memory or the limit of a cgroup, whichever is less. `None` if the kernel reports neither.
 pub fn available_memory_bytes() -> Option<u64> {
-    memory_bytes(|path| std::fs::read_to_string(path).ok())
+    memory_bytes(machine_memory_bytes(), |path| std::fs::read_to_string(path).ok())
 }
 
-fn memory_bytes(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    let mut sizes = Vec::from_iter(read("/proc/meminfo".as_ref()).and_then(|text| size_in(&text, "MemTotal:")));
+fn memory_bytes(machine_bytes: Option<u64>, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let mut sizes = Vec::from_iter(machine_bytes);
+    // systemd's `ProcSubset=pid` hides this file. In a container of LXC, it alone has the container's limit.
+    sizes.extend(read("/proc/meminfo".as_ref()).and_then(|text| size_in(&text, "MemTotal:")));
     for line in read("/proc/self/cgroup".as_ref()).unwrap_or_default().lines() {
         let Some((controllers, cgroup)) = line.split_once(":/") else { continue };
         let (mount, files) = match controllers {
@@ -32,7 +38,7 @@ fn memory_bytes(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
             sizes.extend(files.iter().filter_map(|file| read(&dir.join(file))?.trim().parse::<u64>().ok()));
         }
     }
-    sizes.into_iter().min()
+    sizes.into_iter().min().filter(|&bytes| bytes < UNLIMITED_BYTES)
 }
 
 #[cfg(test)]
@@ -50,13 +56,24 @@ mod tests {
             ("5:cpu:/\n4:memory:/docker/1f\n0::/", "memory/memory.limit_in_bytes", "400\n", 400),
             ("4:memory:/a", "memory/a/memory.limit_in_bytes", "9223372036854771712\n", 8_192),
         ] {
-            let found = memory_bytes(|path| match path.to_str()? {
-                "/proc/meminfo" => Some("MemTotal:       8 kB\nMemFree:       1 kB\n".into()),
+            let without_meminfo = |path: &Path| match path.to_str()? {
                 "/proc/self/cgroup" => Some(cgroups.into()),
                 path => (path.strip_prefix("/sys/fs/cgroup/")? == file).then(|| limit.into()),
-            });
-            assert_eq!(found, Some(expected), "{cgroups} with {file}");
+            };
+            let with_meminfo = |path: &Path| match path.to_str()? {
+                "/proc/meminfo" => Some("MemTotal:       8 kB\nMemFree:       1 kB\n".into()),
+                _ => without_meminfo(path),
+            };
+            assert_eq!(memory_bytes(Some(8_192), without_meminfo), Some(expected), "{cgroups} with {file}");
+            assert_eq!(memory_bytes(Some(1 << 30), with_meminfo), Some(expected), "{cgroups} with {file}");
+            assert_eq!(memory_bytes(None, without_meminfo), Some(expected).filter(|&bytes| bytes < 8_192));
         }
-        assert_eq!(memory_bytes(|_| None), None);
+        assert_eq!(memory_bytes(None, |_| None), None);
+    }
+
+    #[test]
+    fn the_kernel_reports_the_memory_without_proc() {
+        let bytes = memory_bytes(machine_memory_bytes(), |_| None).expect("Linux tells");
+        assert!((64 << 20..1 << 50).contains(&bytes), "{bytes}");
     }
 }

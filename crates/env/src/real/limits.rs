@@ -1,4 +1,4 @@
-//! Limits that the kernel sets for this process: open files, disk space, and the core file.
+//! Limits that the kernel sets for this process: open files, memory, disk space, and the core file.
 #![expect(unsafe_code, reason = "to read and to change the limits are C functions")]
 
 use std::ffi::CString;
@@ -37,6 +37,16 @@ pub(super) fn raise_open_files() -> io::Result<u64> {
     }
     tracing::info!(from = limit.rlim_cur, to = limit.rlim_max, "raised the limit on open files");
     Ok(limit.rlim_max)
+}
+
+/// Returns the memory of the machine. Needs no file of `/proc`.
+pub(super) fn machine_memory_bytes() -> Option<u64> {
+    // SAFETY: zeros are a valid value of this type, and the call writes one value of the type.
+    let (done, found) = unsafe {
+        let mut found: libc::sysinfo = std::mem::zeroed();
+        (libc::sysinfo(&raw mut found), found)
+    };
+    (done == 0).then(|| found.totalram.saturating_mul(found.mem_unit.into()))
 }
 
 /// Returns the space of the file system of `path`.
