@@ -69,6 +69,16 @@ class Chart(unittest.TestCase):
             self.assertEqual(container["envFrom"], [{"secretRef": {"name": "s3"}}])
             self.assertEqual(container["resources"]["limits"], {"memory": "2Gi"})
 
+    def test_a_service_account_stands_in_for_the_keys_of_backups_alone(self) -> None:
+        pods = templates("--set=backup.url=s3://backups/db,backup.serviceAccount=backups")
+        pod = pods.pop("backup")["spec"]
+        self.assertEqual([pod["serviceAccountName"], pod["automountServiceAccountToken"]], ["backups", False])
+        for container in pod["initContainers"] + pod["containers"]:
+            self.assertIn({"name": "AWS_EC2_METADATA_DISABLED", "value": "false"}, container["env"])
+            self.assertNotIn("envFrom", container)
+        self.assertEqual(pods, templates())
+        self.assertNotIn("AWS_EC2_METADATA_DISABLED", json.dumps(templates(BUCKET)))
+
     def test_pipeline_files_stay_as_they_are_and_restart_only_their_pod(self) -> None:
         text = '  [set]\nlevel = \'if r.city == "Tromsø" then "{{ a }}" else "\\\\"\' # <b>\n\n'
         option = set_values("connect", {"pipelines": {"copy": text}})
@@ -106,6 +116,7 @@ class Chart(unittest.TestCase):
             "backup.url=s3://backups,backup.secret=s3,backup.claim=backups",
             "backup.secret=s3,backup.claim=backups",
             "backup.caSecret=ca",
+            "backup.serviceAccount=backups,backup.claim=backups",
             "cluster.peers={db.example.org:7172,db.example.org:7172}",
             "cluster.peers={meridian-node-0.meridian-nodes:7172}",
         ):

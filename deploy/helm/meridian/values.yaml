@@ -122,6 +122,8 @@ backup:
   url: ""
   # With `url`: Secret whose keys become variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
   secret: ""
+  # With `url`: ServiceAccount whose role may use the bucket (IRSA, EKS Pod Identity). It can replace `secret`.
+  serviceAccount: ""
   # With `url`: Secret whose ca.crt has signed the store's certificate. Empty: the public CAs.
   caSecret: ""
   # Name of an existing PersistentVolumeClaim.

@@ -28,6 +28,10 @@ spec:
           {{- end }}
         spec:
           {{- include "meridian.pod" (list . "jobs") | nindent 10 }}
+          {{- with $backup.serviceAccount }}
+          # The cloud adds a token of its own to the pod. That for the API of Kubernetes stays out.
+          serviceAccountName: {{ quote . }}
+          {{- end }}
           restartPolicy: Never
           # The image has no shell. An init container gives the order, and nothing is pruned after a failure.
           initContainers:
@@ -70,6 +74,11 @@ env:
     value: /secrets/{{ $path }}
   {{- end }}
   {{- end }}
+  {{- if $backup.serviceAccount }}
+  # EKS Pod Identity hands out its keys by a service on the host.
+  - name: AWS_EC2_METADATA_DISABLED
+    value: "false"
+  {{- end }}
 {{- with $backup.secret }}
 envFrom:
   - secretRef:
@@ -90,10 +99,12 @@ volumeMounts:
 {{- if and .url .claim }}
   {{- fail "backup.url and backup.claim are two places for the same backups: set only one" }}
 {{- end }}
-{{- if and .url (not .secret) }}
-  {{- fail "backup.url needs backup.secret, a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY" }}
+{{- if and .url (not .secret) (not .serviceAccount) }}
+  {{- fail (cat
+    "backup.url needs backup.secret, a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,"
+    "or backup.serviceAccount, a ServiceAccount with a role") }}
 {{- end }}
-{{- range $key := list "secret" "caSecret" }}
+{{- range $key := list "secret" "serviceAccount" "caSecret" }}
   {{- if and (get $ $key) (not $.url) }}
     {{- fail (printf "backup.%s needs backup.url" $key) }}
   {{- end }}
