@@ -3,12 +3,14 @@
 import shutil
 import socket
 import ssl
+import subprocess
 import tempfile
 import time
 import unittest
 from pathlib import Path
 
 from influx_http import unused_address
+from intermediaries import openssl_certificate, tls_relay
 from secured import SecuredCluster, is_ready, send, wait_until
 
 
@@ -114,6 +116,57 @@ class Certificates(unittest.TestCase):
         self.assertIn("meridian_certificate_expiry_timestamp_seconds", metrics.text)
         with self.assertRaises(ssl.SSLCertVerificationError):
             send(http, cluster.ca_cert, ("GET", "/ping", ""), {})
+
+    def test_a_self_signed_certificate_is_trusted_for_its_own_names(self):
+        names = ["-addext", "subjectAltName=IP:127.0.0.1", "-days", "7"]
+        certs = openssl_certificate(self.folder / "self-signed", "localhost", *names)
+        _, http, grpc = self.start_router("--certs", str(self.folder / "r1"), "--public-certs", str(certs))
+        wait_until(lambda: is_ready(http), "the router is ready")
+        listing = ["db", "list", "--token-file", "root.token", "--ca-cert"]
+        done = self.cluster.attempt(*listing, "self-signed/tls.crt", "--server", grpc)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        by_name = grpc.replace("127.0.0.1", "localhost")
+        self.assert_refused("not valid for the host localhost", *listing, "self-signed/tls.crt", "--server", by_name)
+        openssl_certificate(self.folder / "lookalike", "localhost", *names)
+        self.assert_refused("CA:TRUE", *listing, "lookalike/tls.crt", "--server", grpc)
+        metrics = send(http, None, ("GET", "/metrics", ""), {}).text
+        self.assertIn(f"\nmeridian_certificate_lifetime_seconds {7 * 86400}\n", metrics)
+
+    def test_certificates_of_foreign_servers_work_or_name_their_fault(self):
+        """The router stands in for InfluxDB. Who passes the handshake is told that a credential is missing."""
+        _, http, _ = self.start_router("--certs", str(self.folder / "r1"), "--plaintext", "clients")
+        wait_until(lambda: is_ready(http), "the router is ready")
+        self.cluster.cli("cert", "create", "router", "localhost", "--ca", "ca", "--out", "old", "--expires", "1s")
+        time.sleep(2)
+        leaf, host = ["-addext", "basicConstraints=CA:FALSE"], ["-addext", "subjectAltName=DNS:localhost"]
+        p256, p521 = (openssl_certificate(self.folder / curve, "CA", curve=curve) for curve in ("P-256", "P-521"))
+
+        def make(folder, *options, name="localhost", ca=None, curve="P-256"):
+            signer = ["-CA", ca / "tls.crt", "-CAkey", ca / "tls.key", *leaf] if ca else []
+            certs = openssl_certificate(self.folder / folder, name, *signer, *options, curve=curve)
+            return certs, (ca or certs) / "tls.crt"
+
+        passed = "demands valid credentials"
+        for (certs, trusted), cause in [
+            (make("common-name"), passed),
+            (make("signed", *host, ca=p256), passed),
+            (make("other-name", name="other"), "not valid for the host localhost"),
+            (make("signed-common-name", ca=p256), "as a subjectAltName"),
+            (make("for-clients", "-addext", "extendedKeyUsage=clientAuth"), "lacks the key usage serverAuth"),
+            ((self.folder / "old", self.folder / "old/tls.crt"), "the certificate expired at"),
+            (make("by-p521", *host, ca=p521), "unsupported kind of signature"),
+            (make("by-sha512", *host, "-sha512", ca=p256), "unsupported kind of signature"),
+            (make("own-p521", curve="P-521"), "ECDSA P-256 or P-384"),
+        ]:
+            with self.subTest(certs.name), tls_relay(http, certs) as port:
+                source = ["--from-influxdb", f"https://localhost:{port}", "--influxdb-ca-cert", str(trusted)]
+                self.assertIn(cause, self.cluster.attempt_as("root", "import", "--db", "a", *source).stderr)
+
+    def test_a_client_may_ask_for_http_1_0(self):
+        url = f"https://{self.cluster.routers['r1'][0]}/ping"
+        command = ["curl", "-fsS", "--http1.0", "--noproxy", "*", "--max-time", "30", "--cacert", self.cluster.ca_cert]
+        done = subprocess.run([*command, url], capture_output=True, text=True, check=False)
+        self.assertEqual(done.returncode, 0, done.stderr)
 
     def test_a_public_router_serves_no_anonymous_clients_while_authentication_is_off(self):
         cluster = self.cluster

@@ -282,6 +282,30 @@ tests:
           - {labels: '{alertname="MeridianCertificateExpiresSoon", severity="warning", instance="c"}', value: 1}
           - {labels: '{alertname="MeridianCertificateLastDay", severity="critical", instance="c"}', value: 1}
 
+  - name: certificates for a week, a day and a year, of which some are overdue
+    interval: 1m
+    input_series:
+      - {series: 'meridian_certificate_lifetime_seconds{instance="week"}', values: '604800x30'}
+      - {series: 'meridian_certificate_expiry_timestamp_seconds{instance="week"}', values: '201600x30'}
+      - {series: 'meridian_certificate_lifetime_seconds{instance="week, overdue"}', values: '604800x30'}
+      - {series: 'meridian_certificate_expiry_timestamp_seconds{instance="week, overdue"}', values: '129600x30'}
+      - {series: 'meridian_certificate_lifetime_seconds{instance="day"}', values: '86400x30'}
+      - {series: 'meridian_certificate_expiry_timestamp_seconds{instance="day"}', values: '28800x30'}
+      - {series: 'meridian_certificate_lifetime_seconds{instance="day, overdue"}', values: '86400x30'}
+      - {series: 'meridian_certificate_expiry_timestamp_seconds{instance="day, overdue"}', values: '7200x30'}
+      - {series: 'meridian_certificate_lifetime_seconds{instance="year"}', values: '31536000x30'}
+      - {series: 'meridian_certificate_expiry_timestamp_seconds{instance="year"}', values: '1296000x30'}
+      - {series: 'meridian_certificate_lifetime_seconds{instance="year, overdue"}', values: '31536000x30'}
+      - {series: 'meridian_certificate_expiry_timestamp_seconds{instance="year, overdue"}', values: '1123200x30'}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="MeridianCertificateExpiresSoon", severity="warning", instance="week, overdue"}', value: 1}
+          - {labels: '{alertname="MeridianCertificateExpiresSoon", severity="warning", instance="day, overdue"}', value: 1}
+          - {labels: '{alertname="MeridianCertificateExpiresSoon", severity="warning", instance="year, overdue"}', value: 1}
+          - {labels: '{alertname="MeridianCertificateLastDay", severity="critical", instance="day, overdue"}', value: 1}
+
   - name: backups have stopped in one cluster, go on in another with a node that lags, and a third never made any
     interval: 5m
     input_series:

@@ -31,7 +31,7 @@ ROWS_MAX = 36
 # Alerts that the machine of the test may set off: its disk is nearly full, or slow.
 OF_THE_MACHINE = {"MeridianDiskFullSoon", "MeridianDiskNearlyFull", "MeridianWritesSlow"}
 # Metrics that have samples only with TLS, which the cluster of this test lacks.
-OF_TLS = {"meridian_certificate_expiry_timestamp_seconds"}
+OF_TLS = {"meridian_certificate_expiry_timestamp_seconds", "meridian_certificate_lifetime_seconds"}
 
 
 @contextmanager

@@ -40,6 +40,11 @@ pub trait Tls: Send + Sync + Debug + 'static {
 
     /// Returns the time at which the first of the process's own certificates expires, or its CA.
     fn expiry(&self) -> Option<Timestamp>;
+
+    /// Returns the time for which the certificate of [`Self::expiry`] was issued, if that is known.
+    fn lifetime(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// Result of a handshake.
@@ -177,6 +182,11 @@ impl TlsEndpoint {
     /// As [`Tls::expiry`].
     pub fn expiry(&self) -> Option<Timestamp> {
         self.0.tls.expiry()
+    }
+
+    /// As [`Tls::lifetime`].
+    pub fn lifetime(&self) -> Option<Duration> {
+        self.0.tls.lifetime()
     }
 
     pub(crate) async fn accept(&self, conn: Conn, port: Port) -> io::Result<Conn> {

@@ -104,6 +104,8 @@ took_seconds_bucket{le=\"+Inf\"} 0
 meridian_build_info{version=\"VERSION\"} 1
 # HELP meridian_certificate_expiry_timestamp_seconds First expiry of this process's certificates and their CA
 # TYPE meridian_certificate_expiry_timestamp_seconds gauge
+# HELP meridian_certificate_lifetime_seconds Time for which the certificate that expires first was issued
+# TYPE meridian_certificate_lifetime_seconds gauge
 ";
         let expected = expected.replace("VERSION", env!("CARGO_PKG_VERSION"));
         assert_eq!(page.text, expected);
@@ -125,8 +127,9 @@ meridian_build_info{version=\"VERSION\"} 1
     fn a_process_tells_what_it_takes() {
         let cpu = std::time::Duration::from_millis(1_500);
         let usage = Usage { cpu, resident_bytes: 3 << 20, open_files: 17, open_files_max: 1_024 };
-        let text =
-            super::page(None, ProcessFigures { usage: Some(usage), certificate_expiry_seconds: Some(7) }, None).text;
+        let (certificate_expiry_seconds, certificate_lifetime_seconds) = (Some(7), Some(5));
+        let figures = ProcessFigures { usage: Some(usage), certificate_expiry_seconds, certificate_lifetime_seconds };
+        let text = super::page(None, figures, None).text;
         for line in [
             "# TYPE process_cpu_seconds_total counter",
             "process_cpu_seconds_total 1.5",
@@ -134,6 +137,7 @@ meridian_build_info{version=\"VERSION\"} 1
             "process_open_fds 17",
             "process_max_fds 1024",
             "meridian_certificate_expiry_timestamp_seconds 7",
+            "meridian_certificate_lifetime_seconds 5",
         ] {
             assert!(text.lines().any(|l| l == line), "{line} in\n{text}");
         }

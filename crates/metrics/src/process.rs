@@ -15,13 +15,20 @@ pub struct ProcessFigures {
     pub usage: Option<Usage>,
     /// Seconds since 1970; `None` without TLS.
     pub certificate_expiry_seconds: Option<i64>,
+    /// Time for which the certificate with that expiry was issued.
+    pub certificate_lifetime_seconds: Option<u64>,
 }
 
 impl ProcessFigures {
     /// Reads the figures of this process.
     pub fn of(env: &Env) -> Self {
         let expiry = env.net.tls().and_then(TlsEndpoint::expiry);
-        Self { usage: (env.usage)(), certificate_expiry_seconds: expiry.map(|at| at.nanos() / 1_000_000_000) }
+        let lifetime = env.net.tls().and_then(TlsEndpoint::lifetime);
+        Self {
+            usage: (env.usage)(),
+            certificate_expiry_seconds: expiry.map(|at| at.nanos() / 1_000_000_000),
+            certificate_lifetime_seconds: lifetime.map(|span| span.as_secs()),
+        }
     }
 }
 
@@ -35,6 +42,10 @@ impl Collector for ProcessFigures {
         let help = "First expiry of this process's certificates and their CA";
         let mut expiry = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         self.certificate_expiry_seconds.map_or(Ok(()), |seconds| expiry.encode_gauge(&seconds))?;
+        let name = "meridian_certificate_lifetime_seconds";
+        let help = "Time for which the certificate that expires first was issued";
+        let mut lifetime = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        self.certificate_lifetime_seconds.map_or(Ok(()), |seconds| lifetime.encode_gauge(&seconds))?;
         let Some(usage) = self.usage else { return Ok(()) };
         let help = "Processor time that this process has taken";
         encoder

@@ -4,12 +4,14 @@ mod errors; // causes in the words of operators
 mod folder; // reads and checks a folder of certificates
 mod https; // dials servers outside the cluster
 mod issue; // makes CAs and certificates
+mod trust; // verifies the certificates of servers
 
 use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use meridian_types::{CertificateRole, Timestamp};
@@ -19,17 +21,22 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
-use rustls::{CipherSuite, ClientConfig, RootCertStore, ServerConfig};
+use rustls::{CipherSuite, ClientConfig, ServerConfig};
 use tokio::io::ReadBuf;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use self::errors::{explain, explain_io};
-use self::folder::{CertificateFolder, FolderUse};
+use self::folder::{CertificateFolder, FolderUse, Validity};
+use self::trust::ServerTrust;
 use crate::read_filter::{ReadAhead, ReadFilter};
 use crate::{Handshake, Io, PeerCertificate, Port, Tls, TlsError};
 
 pub use self::https::HttpsDialer;
 pub use self::issue::{CertificateAuthority, KeyedCertificate, certificate_host};
+
+/// Protocols that a port offers in the handshake, which fails for a client that asks only for others.
+const GRPC_PROTOCOLS: &[&str] = &["h2"];
+const HTTP_PROTOCOLS: &[&str] = &["http/1.1", "http/1.0"];
 
 /// Files from which a process takes its certificates and CAs.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -55,7 +62,8 @@ pub fn tls(files: TlsFiles) -> Result<Arc<dyn Tls>, TlsError> {
     let own = files.certs.map(|dir| CertificateFolder::open(dir, cluster_use, &provider)).transpose()?;
     let public =
         files.public_certs.map(|dir| CertificateFolder::open(dir, FolderUse::Public, &provider)).transpose()?;
-    let folders = Folders { own, public, other_cas: folder::server_cas(files.ca_cert.as_deref(), files.system_cas)? };
+    let other_cas = ServerTrust::read(files.ca_cert.as_deref(), files.system_cas, &provider)?;
+    let folders = Folders { own, public, other_cas };
     let configs = Mutex::new(Arc::new(folders.configs(&provider)?));
     Ok(Arc::new(RustlsFiles { provider, folders: Mutex::new(folders), configs }))
 }
@@ -79,17 +87,18 @@ struct RustlsFiles {
 struct Folders {
     own: Option<CertificateFolder>,
     public: Option<CertificateFolder>,
-    other_cas: RootCertStore,
+    other_cas: ServerTrust,
 }
 
 /// All that follows from one state of the files.
 #[derive(Debug)]
 struct RustlsConfigs {
     client: Arc<ClientConfig>,
-    server_cas: RootCertStore,
+    servers: Arc<ServerTrust>,
     /// `None` for a process without a certificate.
     server: Option<ServerConfigs>,
-    expiry: Option<Timestamp>,
+    /// That of the certificate which expires first.
+    validity: Option<Validity>,
 }
 
 #[derive(Debug)]
@@ -102,10 +111,14 @@ struct ServerConfigs {
 
 impl Folders {
     fn configs(&self, provider: &Arc<CryptoProvider>) -> Result<RustlsConfigs, TlsError> {
-        let mut server_cas = self.other_cas.clone();
-        server_cas.extend(self.own.iter().flat_map(|own| own.content.cas.roots.clone()));
+        let mut servers = self.other_cas.clone();
+        if let Some(own) = &self.own {
+            servers.add(&own.content.ca_certificates);
+        }
+        let servers = Arc::new(servers);
         let client = ClientConfig::builder_with_provider(Arc::clone(provider)).with_safe_default_protocol_versions();
-        let client = client.map_err(|error| explain(&error))?.with_root_certificates(server_cas.clone());
+        let client = client.map_err(|error| explain(&error))?.dangerous();
+        let client = client.with_custom_certificate_verifier(Arc::<ServerTrust>::clone(&servers));
         let mut client = match &self.own {
             Some(own) => {
                 client.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.content.key))))
@@ -116,9 +129,9 @@ impl Folders {
         client.resumption = rustls::client::Resumption::disabled();
         Ok(RustlsConfigs {
             client: Arc::new(client),
-            server_cas,
+            servers,
             server: self.own.as_ref().map(|own| self.server_configs(own, provider)).transpose()?,
-            expiry: self.own.iter().chain(&self.public).map(|folder| folder.content.expiry).min(),
+            validity: self.own.iter().chain(&self.public).map(|folder| folder.content.validity).min(),
         })
     }
 
@@ -130,10 +143,10 @@ impl Folders {
         let callers = folder::caller_verifier(&own.content.cas, provider)?;
         let public = self.public.as_ref().unwrap_or(own);
         Ok(ServerConfigs {
-            node: server_config(own, Arc::clone(&callers), "h2", provider)?,
-            router_grpc: server_config(public, Arc::clone(&callers), "h2", provider)?,
+            node: server_config(own, Arc::clone(&callers), GRPC_PROTOCOLS, provider)?,
+            router_grpc: server_config(public, Arc::clone(&callers), GRPC_PROTOCOLS, provider)?,
             // A browser would ask its user for a certificate.
-            router_http: server_config(public, WebPkiClientVerifier::no_client_auth(), "http/1.1", provider)?,
+            router_http: server_config(public, WebPkiClientVerifier::no_client_auth(), HTTP_PROTOCOLS, provider)?,
             callers,
         })
     }
@@ -142,13 +155,13 @@ impl Folders {
 fn server_config(
     shown: &CertificateFolder,
     callers: Arc<dyn ClientCertVerifier>,
-    protocol: &str,
+    protocols: &[&str],
     provider: &Arc<CryptoProvider>,
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let builder = ServerConfig::builder_with_provider(Arc::clone(provider)).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| explain(&error))?.with_client_cert_verifier(callers);
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&shown.content.key))));
-    config.alpn_protocols = vec![protocol.into()];
+    config.alpn_protocols = protocols.iter().map(|&protocol| protocol.into()).collect();
     // A resumed session would skip the check of certificates.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -192,7 +205,7 @@ impl Tls for RustlsFiles {
         let chain: Vec<CertificateDer<'_>> = certificate.chain.iter().map(|der| der.as_slice().into()).collect();
         let verified = match configs.server.as_ref().filter(|_| !certificate.is_server) {
             Some(server) => folder::verify_caller(&chain, &*server.callers),
-            None => folder::verify_server(&chain, &configs.server_cas, &self.provider),
+            None => configs.servers.verify_chain(&chain),
         };
         verified.map_err(|error| explain(&error))
     }
@@ -210,7 +223,11 @@ impl Tls for RustlsFiles {
     }
 
     fn expiry(&self) -> Option<Timestamp> {
-        self.configs().expiry
+        self.configs().validity.map(|validity| validity.expiry)
+    }
+
+    fn lifetime(&self) -> Option<Duration> {
+        self.configs().validity.map(|validity| validity.lifetime)
     }
 }
 

@@ -136,7 +136,10 @@ groups:
           runbook_url: docs/runbook.md#meridianmemoryshort
 
       - alert: MeridianCertificateLastDay
-        expr: meridian_certificate_expiry_timestamp_seconds - time() < 86400
+        expr: |
+          meridian_certificate_expiry_timestamp_seconds - time() < 86400
+          unless
+          meridian_certificate_expiry_timestamp_seconds - time() > meridian_certificate_lifetime_seconds / 8
         for: 5m
         labels:
           severity: critical
@@ -145,9 +148,13 @@ groups:
           description: Once it has expired, new connections to and from the process fail.
           runbook_url: docs/runbook.md#meridiancertificatelastday
 
-      # cert-manager renews 30 days before the end by default. Lower the number if certificates are renewed later.
+      # By default, cert-manager renews when a third of the lifetime is left. Lower the numbers if certificates are
+      # renewed later. With `unless`, the days alone count for a process of 0.3, which reports no lifetime.
       - alert: MeridianCertificateExpiresSoon
-        expr: meridian_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: |
+          meridian_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+          unless
+          meridian_certificate_expiry_timestamp_seconds - time() > meridian_certificate_lifetime_seconds / 4
         for: 15m
         labels:
           severity: warning

@@ -9,6 +9,8 @@ use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 use crate::TlsError;
 
 const RENEW: &str = "renew it by `meridian cert create`";
+/// Keys that ring can use.
+pub(super) const KEY_KINDS: &str = "ECDSA P-256 or P-384, Ed25519, or RSA of 2,048 bits or more";
 
 /// Replaces an error of rustls by its cause. Errors of the network stay as they are.
 pub(super) fn explain_io(error: io::Error) -> io::Error {
@@ -16,6 +18,26 @@ pub(super) fn explain_io(error: io::Error) -> io::Error {
         Some(inner) => explain(inner).into(),
         None => error,
     }
+}
+
+/// As [`explain_io`], for a server outside the cluster. Leaves out the remedies that name our commands and files.
+pub(super) fn explain_foreign(error: io::Error) -> io::Error {
+    let Some(inner) = error.get_ref().and_then(|inner| inner.downcast_ref()) else { return error };
+    let cause = match inner {
+        Error::InvalidMessage(InvalidMessage::InvalidContentType) => "it does not speak TLS".into(),
+        Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) => {
+            format!("the certificate expired at {}", time(*not_after))
+        }
+        Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+            "the certificate is not signed by a trusted CA".into()
+        }
+        Error::InvalidCertificate(
+            CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
+        ) => "the certificate lacks the key usage serverAuth".into(),
+        Error::AlertReceived(AlertDescription::CertificateRequired) => "the server demands a client certificate".into(),
+        other => return explain(other).into(),
+    };
+    TlsError::Refused(cause).into()
 }
 
 pub(super) fn explain(error: &Error) -> TlsError {
@@ -31,6 +53,10 @@ pub(super) fn explain(error: &Error) -> TlsError {
         Error::AlertReceived(AlertDescription::BadCertificate | AlertDescription::CertificateUnknown) => {
             "the other side refuses our certificate: check its host names and its CA".into()
         }
+        Error::AlertReceived(AlertDescription::HandshakeFailure) => format!(
+            "the other side ends the handshake: it needs TLS 1.2 or 1.3, and a key that is {KEY_KINDS}; or it demands \
+             a client certificate"
+        ),
         other => other.to_string(),
     })
 }
@@ -44,6 +70,9 @@ fn of_certificate(error: &CertificateError) -> String {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "is not signed by a trusted CA: add its CA to ca.crt, or name it by --ca-cert".into()
         }
+        CertificateError::NotValidForNameContext { expected, presented } if presented.is_empty() => {
+            format!("is not valid for the host {}: create it with that host as a subjectAltName", expected.to_str())
+        }
         CertificateError::NotValidForNameContext { expected, presented } => {
             // webpki prints each name inside of its kind, as in `DnsName("db-1")`.
             let names = presented.iter().map(|name| name.split(['(', ')']).nth(1).unwrap_or(name).trim_matches('"'));
@@ -55,7 +84,23 @@ fn of_certificate(error: &CertificateError) -> String {
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "lacks a key usage: nodes and routers need serverAuth and clientAuth, and admins clientAuth".into()
         }
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => format!(
+            "has an unsupported kind of signature: its CA needs a key that is {KEY_KINDS}, and must sign with SHA-256 \
+             or SHA-384"
+        ),
         CertificateError::BadEncoding => "is damaged".into(),
+        CertificateError::Other(other) => match other.0.downcast_ref() {
+            Some(webpki::Error::CaUsedAsEndEntity) => {
+                "is that of a CA (CA:TRUE), and is not trusted as a server's: name this very certificate as the \
+                 client's CA, or use one that a trusted CA has signed"
+                    .into()
+            }
+            Some(webpki::Error::UnsupportedCertVersion) => {
+                "is of X.509 version 1, which names no hosts: create it with a subjectAltName".into()
+            }
+            _ => format!("is not valid: {other}"),
+        },
         other => format!("is not valid: {other}"),
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_types::{CertificateRole, Timestamp};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
@@ -16,7 +16,8 @@ use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, RootCertStore};
 use x509_parser::certificate::X509Certificate;
 
-use super::errors::{explain, from_seconds};
+use super::errors::{KEY_KINDS, explain, from_seconds};
+use super::trust::ServerTrust;
 use crate::TlsError;
 use crate::real::read_text;
 
@@ -47,8 +48,24 @@ pub(super) struct CertificateFolder {
 pub(super) struct FolderContent {
     pub(super) key: Arc<CertifiedKey>,
     pub(super) cas: RootCertStore,
-    /// First expiry in the chain of the certificate, up to its CA.
+    pub(super) ca_certificates: Vec<CertificateDer<'static>>,
+    /// That of the certificate which expires first in the chain, up to its CA.
+    pub(super) validity: Validity,
+}
+
+/// The dates of a certificate. Ordered by expiry.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
+pub(super) struct Validity {
     pub(super) expiry: Timestamp,
+    pub(super) lifetime: Duration,
+}
+
+impl Validity {
+    fn of(certificate: &X509Certificate<'_>) -> Self {
+        let [start, end] =
+            [certificate.validity().not_before, certificate.validity().not_after].map(|at| at.timestamp());
+        Self { expiry: from_seconds(end), lifetime: Duration::from_secs(end.abs_diff(start)) }
+    }
 }
 
 impl CertificateFolder {
@@ -69,8 +86,8 @@ impl CertificateFolder {
             }
         };
         let old = std::mem::replace(&mut self.content, content);
-        let FolderContent { key, cas, expiry } = &self.content;
-        let has_changed = old.key.cert != key.cert || old.cas.roots != cas.roots || old.expiry != *expiry;
+        let FolderContent { key, cas, ca_certificates, validity: Validity { expiry, .. } } = &self.content;
+        let has_changed = old.key.cert != key.cert || old.ca_certificates != *ca_certificates;
         if self.error.take().is_some() || has_changed {
             tracing::info!(dir = %self.dir.display(), cas = cas.len(), %expiry, "the certificates are reloaded");
         }
@@ -87,17 +104,19 @@ fn read(dir: &Path, purpose: &FolderUse, provider: &Arc<CryptoProvider>) -> Resu
     };
     let cas = root_store(&dir.join(CA), &ca_certificates)?;
     let checked = match purpose {
-        FolderUse::Cluster { role, addresses } => check_member(&chain, &cas, (*role, addresses), provider),
-        FolderUse::Public => check_time(&chain[0]),
+        FolderUse::Cluster { role, addresses } => {
+            check_member(&chain, (&cas, &ca_certificates), (*role, addresses), provider)
+        }
+        FolderUse::Public => check_dates(&chain[0], UnixTime::now()).map_err(|error| explain(&error)),
     };
     checked.map_err(|why| in_file(&certificate_path, why))?;
-    let expiry = chain_expiry(&chain, &ca_certificates);
-    Ok(FolderContent { key: Arc::new(read_key(&dir.join(KEY), chain, provider)?), cas, expiry })
+    let validity = chain_validity(&chain, &ca_certificates);
+    Ok(FolderContent { key: Arc::new(read_key(&dir.join(KEY), chain, provider)?), cas, ca_certificates, validity })
 }
 
 fn check_member(
     chain: &[CertificateDer<'_>],
-    cas: &RootCertStore,
+    (cas, ca_certificates): (&RootCertStore, &[CertificateDer<'static>]),
     (role, addresses): (Option<CertificateRole>, &[String]),
     provider: &Arc<CryptoProvider>,
 ) -> Result<(), TlsError> {
@@ -112,7 +131,9 @@ fn check_member(
     }
     verify_caller(chain, &*caller_verifier(cas, provider)?).map_err(|error| explain(&error))?;
     if role.is_some() {
-        verify_server(chain, cas, provider).map_err(|error| explain(&error))?;
+        let mut servers = ServerTrust::empty(provider);
+        servers.add(ca_certificates);
+        servers.verify_chain(chain).map_err(|error| explain(&error))?;
     }
     let parsed = ParsedCertificate::try_from(&chain[0]).map_err(|error| explain(&error))?;
     for address in addresses {
@@ -121,9 +142,8 @@ fn check_member(
     Ok(())
 }
 
-fn check_time(der: &CertificateDer<'_>) -> Result<(), TlsError> {
-    let time = UnixTime::now();
-    let parsed = parse(der).ok_or_else(|| explain(&CertificateError::BadEncoding.into()))?;
+pub(super) fn check_dates(der: &[u8], time: UnixTime) -> Result<(), rustls::Error> {
+    let parsed = parse(der).ok_or(CertificateError::BadEncoding)?;
     let [not_before, not_after] = [parsed.validity().not_before, parsed.validity().not_after]
         .map(|at| UnixTime::since_unix_epoch(Duration::from_secs(at.timestamp().max(0).unsigned_abs())));
     let error = match time {
@@ -131,7 +151,7 @@ fn check_time(der: &CertificateDer<'_>) -> Result<(), TlsError> {
         _ if time > not_after => CertificateError::ExpiredContext { time, not_after },
         _ => return Ok(()),
     };
-    Err(explain(&error.into()))
+    Err(error.into())
 }
 
 /// Returns the check of callers' certificates. A caller may show none.
@@ -151,43 +171,19 @@ pub(super) fn verify_caller(
     callers.verify_client_cert(certificate, intermediates, UnixTime::now()).map(drop)
 }
 
-/// Verifies the certificate of a server, apart from its names.
-pub(super) fn verify_server(
-    chain: &[CertificateDer<'_>],
-    cas: &RootCertStore,
-    provider: &CryptoProvider,
-) -> Result<(), rustls::Error> {
-    let (certificate, intermediates) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
-    let algorithms = provider.signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&certificate.try_into()?, cas, intermediates, UnixTime::now(), algorithms)
-}
-
-/// Returns the CAs of a file, and those of the operating system.
-pub(super) fn server_cas(file: Option<&Path>, system_cas: bool) -> Result<RootCertStore, TlsError> {
-    let mut cas = match file {
-        Some(path) => root_store(path, &read_certificates(path)?)?,
-        None => RootCertStore::empty(),
-    };
-    if system_cas && cas.add_parsable_certificates(rustls_native_certs::load_native_certs().certs).0 == 0 {
-        let text = "this system has no CA certificates: install the package ca-certificates, or use --ca-cert FILE";
-        return Err(TlsError::Refused(text.into()));
-    }
-    Ok(cas)
-}
-
-fn root_store(path: &Path, certificates: &[CertificateDer<'_>]) -> Result<RootCertStore, TlsError> {
+pub(super) fn root_store(path: &Path, certificates: &[CertificateDer<'_>]) -> Result<RootCertStore, TlsError> {
     let mut cas = RootCertStore::empty();
     certificates.iter().try_for_each(|der| cas.add(der.clone())).map_err(|error| in_file(path, explain(&error)))?;
     Ok(cas)
 }
 
-fn chain_expiry(chain: &[CertificateDer<'_>], cas: &[CertificateDer<'_>]) -> Timestamp {
+fn chain_validity(chain: &[CertificateDer<'_>], cas: &[CertificateDer<'_>]) -> Validity {
     let chain: Vec<_> = chain.iter().filter_map(|der| parse(der)).collect();
     let issuers = cas.iter().filter_map(|der| parse(der));
     let issuers = issuers.filter(|ca| chain.last().is_some_and(|last| last.issuer().as_raw() == ca.subject().as_raw()));
     // A CA may be there twice, because it was renewed.
-    let ca = issuers.map(|ca| ca.validity().not_after.timestamp()).max();
-    from_seconds(chain.iter().map(|one| one.validity().not_after.timestamp()).chain(ca).min().unwrap_or_default())
+    let ca = issuers.map(|ca| Validity::of(&ca)).max();
+    chain.iter().map(Validity::of).chain(ca).min().unwrap_or_default()
 }
 
 /// Returns the common name of a certificate, and its serial number in hexadecimal digits.
@@ -220,7 +216,7 @@ fn read_key(
         rustls::Error::InconsistentKeys(_) => {
             in_file(path, format!("the key does not match the certificate in {CERTIFICATE}: copy both files together"))
         }
-        _ => in_file(path, "the key is damaged, or of another kind than ECDSA P-256 or P-384, Ed25519 or RSA"),
+        _ => in_file(path, format!("the key is damaged, or of another kind than {KEY_KINDS}")),
     })
 }
 

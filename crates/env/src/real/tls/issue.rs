@@ -8,7 +8,7 @@ use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use rustls::pki_types::{PrivateKeyDer, ServerName};
 
-use super::errors::from_seconds;
+use super::errors::{KEY_KINDS, from_seconds};
 use super::folder::{in_file, parse, read_certificates, read_pem};
 use crate::TlsError;
 
@@ -54,7 +54,11 @@ impl CertificateAuthority {
         let certificates = read_certificates(certificate_path)?;
         let key: PrivateKeyDer<'static> = read_pem(key_path, "private key without a passphrase")?.swap_remove(0);
         let key = KeyPair::try_from(&key).map_err(|_| {
-            in_file(key_path, "the key is damaged, or not in PKCS #8: convert it by `openssl pkcs8 -topk8 -nocrypt`")
+            let convert = "convert it by `openssl pkcs8 -topk8 -nocrypt`";
+            in_file(
+                key_path,
+                format!("the key is damaged, of another kind than {KEY_KINDS}, or not in PKCS #8: {convert}"),
+            )
         })?;
         let mut all = certificates.iter().filter_map(|der| Some((der, parse(der)?)));
         let own = all.find(|(_, ca)| ca.is_ca() && *ca.public_key().subject_public_key.data == *key.public_key_raw());
