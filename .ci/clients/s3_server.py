@@ -16,7 +16,7 @@ PARTS = ("master", "volume", "filer", "s3")
 
 
 @contextmanager
-def s3_server(folder: Path) -> Iterator[dict[str, str]]:
+def s3_server(folder: Path, *options: str) -> Iterator[dict[str, str]]:
     """Runs the server in a new folder, and returns the variables by which commands reach it."""
     folder.mkdir()
     identities = [
@@ -28,7 +28,7 @@ def s3_server(folder: Path) -> Iterator[dict[str, str]]:
     ports = {flag: unused_address().partition(":")[2] for flag in flags}
     command = ["weed", "server", "-s3", "-ip=127.0.0.1", "-master.telemetry=false", "-dir=.", "-s3.config=s3.json"]
     command += ["-s3.port.iceberg=0", "-volume.max=100", "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]
-    command += [f"-{flag}={port}" for flag, port in ports.items()]
+    command += [f"-{flag}={port}" for flag, port in ports.items()] + list(options)
     endpoint = f"http://127.0.0.1:{ports['s3.port']}"
     with (folder / "log").open("w") as log, subprocess.Popen(command, cwd=folder, stdout=log, stderr=log) as server:
         try:

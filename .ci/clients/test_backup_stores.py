@@ -3,6 +3,8 @@
 Mounts a small file system, so it runs in a mount namespace of its own.
 """
 
+import base64
+import hashlib
 import os
 import random
 import re
@@ -17,6 +19,8 @@ from contextlib import contextmanager
 
 import xxhash
 from backups import BackupCase, kill_delays
+from intermediaries import BEHIND_PROXY, PROXY_PASSWORD, forward_proxy, openssl_certificate, tls_relay
+from s3_front import s3_error, s3_front
 from s3_server import s3_request, s3_server
 from secured import send, wait_until
 
@@ -270,6 +274,130 @@ class Stores(BackupCase):
         source.expect(f"backup restore {BUCKET} --db noise --as copy")
         question = "SELECT count(v), last(v) FROM m"
         self.assertEqual(source.execute(question, "copy"), source.execute(question, "noise"))
+
+
+class OtherS3Stores(BackupCase):
+    """SeaweedFS behind proxies and TLS, and with the rules and faults of other stores."""
+
+    def setUp(self):
+        super().setUp()
+        self.source = self.cluster()
+        self.source.variables = self.enterContext(s3_server(self.folder / "s3", f"-s3.domainName={BEHIND_PROXY}"))
+        self.endpoint = self.source.variables["AWS_ENDPOINT_URL"]
+        self.address = self.endpoint.removeprefix("http://")
+        self.requests = []
+
+    def put_before_the_store(self, respond):
+        def record_and_respond(request):
+            self.requests.append(request)
+            return respond(request)
+
+        self.source.variables["AWS_ENDPOINT_URL"] = self.enterContext(s3_front(self.endpoint, record_and_respond))
+
+    def assert_backs_up(self, **variables):
+        """Makes a backup with these variables, and reads it without them."""
+        backup = self.source.expect(f"backup create {BUCKET}", **variables)
+        self.source.expect(f"backup verify {BUCKET} --id {backup}", AWS_ENDPOINT_URL=self.endpoint)
+
+    def test_object_lock_demands_a_checksum_of_each_upload(self):
+        def respond(request):
+            digest = base64.b64encode(hashlib.sha256(request.body).digest()).decode()
+            is_refused = request.method == "PUT" and request.headers.get("x-amz-checksum-sha256") != digest
+            return s3_error(400, "InvalidRequest") if is_refused else request.forward()
+
+        self.put_before_the_store(respond)
+        write_noise(self.source, 12)
+        self.assert_backs_up()
+        self.assertTrue(any("partNumber=" in request.target for request in self.requests))
+        self.source.expect(
+            f"backup create {BUCKET}", "InvalidRequest", code=1, AWS_REQUEST_CHECKSUM_CALCULATION="when_required"
+        )
+
+    def test_a_store_that_refuses_checksums_gets_none(self):
+        def has_checksum(request):
+            return any(name.startswith("x-amz-checksum-") for name in request.headers)
+
+        self.put_before_the_store(lambda one: s3_error(400, "InvalidArgument") if has_checksum(one) else one.forward())
+        write_noise(self.source, 12)
+        self.assert_backs_up()
+        self.assertEqual(sum(map(has_checksum, self.requests)), 1)
+
+    def test_the_answer_that_completes_an_upload_is_lost(self):
+        completed = set()
+
+        def respond(request):
+            if request.method != "POST" or "uploadId=" not in request.target:
+                return request.forward()
+            if request.target in completed:
+                return s3_error(404, "NoSuchUpload")
+            completed.add(request.target)
+            request.forward()
+            return None
+
+        self.put_before_the_store(respond)
+        write_noise(self.source, 12)
+        self.assert_backs_up()
+        self.assertTrue(completed)
+
+    def test_a_store_without_conditional_writes_is_named_before_any_upload(self):
+        self.put_before_the_store(
+            lambda one: s3_error(501, "NotImplemented") if "if-none-match" in one.headers else one.forward()
+        )
+        self.source.expect(f"backup create {BUCKET}", "conditional writes (If-None-Match)", code=1)
+        self.assertEqual([one.target for one in self.requests if "/files/" in one.target], [])
+        self.source.expect(f"backup prune {BUCKET} --keep-last 1")
+
+    def test_a_file_in_glacier_is_no_matter_of_credentials(self):
+        self.assert_backs_up()
+        self.put_before_the_store(
+            lambda one: s3_error(403, "InvalidObjectState") if "/files/" in one.target else one.forward()
+        )
+        self.source.expect(f"backup verify {BUCKET}", "E0039", "Glacier", code=1)
+
+    def test_a_bucket_in_the_host_name(self):
+        port = self.address.partition(":")[2]
+        proxy = self.enterContext(forward_proxy(self.folder / "proxy"))
+        style = {"AWS_VIRTUAL_HOSTED_STYLE_REQUEST": "true", "http_proxy": proxy.url}
+        for host in (BEHIND_PROXY, f"backups.{BEHIND_PROXY}", "127.0.0.1"):
+            self.assert_backs_up(AWS_ENDPOINT_URL=f"http://{host}:{port}", **style)
+
+    def test_proxies_and_a_self_signed_certificate(self):
+        source, proxy = self.source, self.enterContext(forward_proxy(self.folder / "proxy"))
+        certs = openssl_certificate(self.folder / "store", "store", "-addext", f"subjectAltName=DNS:{BEHIND_PROXY}")
+        plain = {"AWS_ENDPOINT_URL": self.endpoint.replace("127.0.0.1", BEHIND_PROXY)}
+        secure = {
+            "AWS_ENDPOINT_URL": f"https://{BEHIND_PROXY}:{self.enterContext(tls_relay(self.address, certs))}",
+            "AWS_CA_BUNDLE": str(certs / "tls.crt"),
+        }
+        write_noise(source, 12)
+        self.assert_backs_up(HTTPS_PROXY=proxy.url, HTTP_PROXY="unused:1:1", **secure)
+        self.assert_backs_up(all_proxy=proxy.url, **plain)
+        for store in (plain, secure):
+            source.expect(f"backup verify {BUCKET}", ALL_PROXY=proxy.url, **store)
+            source.expect(f"backup list {BUCKET}", "407", "ALL_PROXY", code=3, ALL_PROXY=proxy.address, **store)
+        wrong = source.run_for(60, f"backup list {BUCKET}", https_proxy=proxy.url.replace("meridian", "x"), **secure)
+        self.assertIn("valid user and password", wrong.stderr)
+        self.assertNotIn(PROXY_PASSWORD, wrong.stderr)
+
+        own = openssl_certificate(self.folder / "own", "localhost")
+        url = f"https://meridian:{PROXY_PASSWORD}@localhost:{self.enterContext(tls_relay(proxy.address, own))}"
+        listing, secure = f"backup list {BUCKET}", secure | {"HTTPS_PROXY": url}
+        source.expect(listing, "the proxy's CA", code=3, SSL_CERT_FILE=secure["AWS_CA_BUNDLE"], **secure)
+        source.expect(listing, SSL_CERT_FILE=str(own / "tls.crt"), **secure)
+
+    def test_a_store_is_overloaded_for_75_seconds(self):
+        began = []
+
+        def respond(request):
+            if "/files/" in request.target and not began:
+                began.append(time.monotonic())
+            return s3_error(503, "SlowDown") if began and time.monotonic() < began[0] + 75 else request.forward()
+
+        self.put_before_the_store(respond)
+        write_noise(self.source, 12)
+        done = self.source.run_for(300, f"backup create {BUCKET}")
+        self.assertEqual(done.returncode, 0, done)
+        self.source.expect(f"backup verify {BUCKET}")
 
 
 if __name__ == "__main__":

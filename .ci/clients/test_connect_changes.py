@@ -17,6 +17,7 @@ from unittest import mock
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from feed_copies import NEW_YEAR, Database, RandomChanges, copy_of, nanoseconds
 from influx_http import small_cluster, unused_address
+from intermediaries import BEHIND_PROXY, forward_proxy
 from pipelines import PARTITIONS, Connect, Kafka, PipelineTest
 from postgres_server import PASSWORD, PostgresServer
 
@@ -160,6 +161,15 @@ class HttpTarget(ChangesTest):
             self.assertEqual([request.path, *sent], ["/in?site=a", value, "a", "application/x-ndjson"])
         row = {"event": "write", "measurement": "sensors", "city": "oslo", "value": 25, "time": "2026-01-01T00:00:00Z"}
         self.assertEqual(endpoint.events, [row] * 3)
+
+    def test_a_proxy_is_used_and_its_refusal_stops_the_pipeline(self):
+        endpoint, proxy = Endpoint(self), self.enterContext(forward_proxy(self.folder / "proxy"))
+        self.db.write("m v=1 1")
+        file = self.file(endpoint.target.replace("127.0.0.1", BEHIND_PROXY))
+        with mock.patch.dict(os.environ, http_proxy=proxy.address, no_proxy="other.test"):
+            self.assert_stops(self.start(file), 3, "407")
+        with mock.patch.dict(os.environ, http_proxy=proxy.url, no_proxy="other.test"):
+            self.assert_becomes_equal(self.start(file), endpoint.copy, self.db.rows())
 
     def test_only_a_row_that_is_too_large_is_left_out(self):
         endpoint = Endpoint(self)

@@ -13,6 +13,7 @@ from pathlib import Path
 from influx_http import post, small_cluster
 from influx_proxy import ProxyAnswer, ProxyRequest, influx_proxy
 from influx_server import influx_server
+from intermediaries import BEHIND_PROXY, forward_proxy, openssl_certificate
 
 SECOND = 10**9
 HOUR = 3_600 * SECOND
@@ -280,6 +281,17 @@ class OneDatabase(MigrationTest):
         self.copy(url, "--db", "tls", code=5)
         self.copy(f"{url}/", "--db", "tls", "--influxdb-ca-cert", "ca/ca.crt")
         self.assert_equal_answers("tls")
+
+    def test_a_self_signed_certificate_behind_a_forward_proxy(self):
+        self.create("far", readings(1))
+        certs = openssl_certificate(self.home / "certs", BEHIND_PROXY)
+        url = self.proxy(ProxyRequest.forward, certs).replace("127.0.0.1", BEHIND_PROXY)
+        proxy = self.enterContext(forward_proxy(self.home / "proxy"))
+        flags = ["--db", "far", "--influxdb-ca-cert", certs / "tls.crt"]
+        self.copy(url, *flags, code=3, HTTPS_PROXY=proxy.address)
+        self.assertIn("407", self.stderr)
+        self.copy(url, *flags, HTTPS_PROXY=proxy.url)
+        self.assert_equal_answers("far")
 
     def test_a_mock_of_influxdb_2(self):
         self.create("two", readings(1))

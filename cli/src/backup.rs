@@ -56,11 +56,11 @@ impl ArchiveUrl {
     }
 }
 
-/// Returns the environment variables that configure S3.
+/// Returns the environment variables that configure S3, and the way to it.
 pub(crate) fn aws_variables() -> BTreeMap<String, String> {
     let variables = std::env::vars_os()
         .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()));
-    variables.filter(|(name, _)| name.starts_with("AWS_")).collect()
+    variables.filter(|(name, _)| name.starts_with("AWS_") || meridian_archive::ProxySettings::reads(name)).collect()
 }
 
 /// Back up a running cluster, and print the id of the backup

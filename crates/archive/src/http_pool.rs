@@ -1,5 +1,8 @@
 //! An HTTP/1.1 client for servers outside the cluster, on the connections of [`Env`]. Bounds every wait. Repeats no
-//! request, follows no redirect, and uses no proxy.
+//! request, and follows no redirect.
+
+mod proxies; // chooses the proxy for a URL
+mod tunnel; // connects to a proxy, and through it
 
 use std::error::Error;
 use std::io::ErrorKind;
@@ -9,14 +12,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST};
 use http::uri::Scheme;
-use http::{HeaderValue, Method, Request, Response, Uri};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use meridian_env::real::HttpsDialer;
-use meridian_env::{Clock, Env, Instant, deadline};
+use meridian_env::{Clock, Env, Instant, Io, deadline};
 use parking_lot::Mutex;
+
+use self::proxies::Proxy;
+pub use self::proxies::ProxySettings;
 
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// Slowest upload that is waited for.
@@ -29,6 +35,7 @@ const IDLE_MAX: Duration = Duration::from_secs(15);
 pub struct HttpPool<B> {
     env: Env,
     https: Option<HttpsDialer>,
+    proxies: ProxySettings,
     silence_max: Duration,
     /// Includes those whose last answer is still being read.
     connections: Mutex<Vec<PooledConnection<B>>>,
@@ -44,23 +51,29 @@ struct PooledConnection<B> {
 impl<B: Body<Data = Bytes, Error: Error + Send + Sync> + Send + 'static> HttpPool<B> {
     /// `https` may be `None` if no URL needs TLS. `silence_max` is the longest wait for an answer, and for each further
     /// piece of it.
-    pub fn new(env: Env, https: Option<HttpsDialer>, silence_max: Duration) -> Self {
-        Self { env, https, silence_max, connections: Mutex::default() }
+    pub fn new(env: Env, https: Option<HttpsDialer>, proxies: ProxySettings, silence_max: Duration) -> Self {
+        Self { env, https, proxies, silence_max, connections: Mutex::default() }
     }
 
     /// Sends a request with an absolute URL and a body of known size. Returns the answer, whatever its status.
     pub async fn send(&self, request: Request<B>) -> Result<Response<HttpBody>, TransportError> {
         let Self { env: Env { clock, .. }, silence_max, .. } = self;
         let is_https = request.uri().scheme() == Some(&Scheme::HTTPS);
-        let port = request.uri().port_u16().unwrap_or(if is_https { 443 } else { 80 });
-        let address = format!("{}:{port}", request.uri().host().unwrap_or_default());
+        let address = address_of(request.uri());
+        let proxy = self.proxies.for_url(request.uri())?;
         let mut sender = match self.take_idle(&address) {
             Some(sender) => sender,
-            None => within(&**clock, CONNECT_MAX, &address, self.dial(&address, is_https)).await??,
+            None => within(&**clock, CONNECT_MAX, &address, self.dial(&address, is_https, proxy.as_ref())).await??,
         };
         let upload = Duration::from_secs(request.body().size_hint().lower() / UPLOAD_BYTES_PER_SECOND_MIN);
-        let answer = within(&**clock, *silence_max + upload, &address, sender.send_request(for_http1(request))).await?;
+        // Without TLS there is no tunnel. The proxy reads each request, and passes it on.
+        let forwarder = proxy.filter(|_| !is_https);
+        let request = for_http1(request, forwarder.as_ref());
+        let answer = within(&**clock, *silence_max + upload, &address, sender.send_request(request)).await?;
         let answer = answer.map_err(|error| TransportError::network(&address, &error))?;
+        if let Some(proxy) = forwarder.filter(|_| answer.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED) {
+            return Err(proxy.refusal(answer.status(), &address));
+        }
         self.connections.lock().push(PooledConnection { address: address.clone(), sender, used: clock.now() });
         Ok(answer.map(|body| HttpBody { body, clock: Arc::clone(clock), address, silence_max: *silence_max }))
     }
@@ -73,15 +86,23 @@ impl<B: Body<Data = Bytes, Error: Error + Send + Sync> + Send + 'static> HttpPoo
         Some(connections.remove(at).sender)
     }
 
-    async fn dial(&self, address: &str, is_https: bool) -> Result<SendRequest<B>, TransportError> {
-        let connected = self.env.net.connect_plain(address).await;
-        let mut io = connected.map_err(|error| TransportError::network(address, &error))?.io;
+    async fn dial(
+        &self,
+        address: &str,
+        is_https: bool,
+        proxy: Option<&Proxy>,
+    ) -> Result<SendRequest<B>, TransportError> {
+        let mut io = match proxy {
+            Some(proxy) if is_https => proxy.tunnel(proxy.connect(&self.env).await?, address).await?,
+            Some(proxy) => proxy.connect(&self.env).await?,
+            None => {
+                let connected = self.env.net.connect_plain(address).await;
+                connected.map_err(|error| TransportError::network(address, &error))?.io
+            }
+        };
         if is_https {
             let https = self.https.as_ref().ok_or_else(|| TransportError::tls(address, "no CA is loaded"))?;
-            io = https.dial(io, address).await.map_err(|error| match error.kind() {
-                ErrorKind::InvalidData => TransportError::tls(address, error),
-                _ => TransportError::network(address, &error),
-            })?;
+            io = start_tls(https, io, address, address).await?;
         }
         match http1::handshake(TokioIo::new(io)).await {
             Ok((sender, connection)) => {
@@ -131,6 +152,9 @@ pub enum TransportError {
     /// The server does not speak TLS, or its certificate is refused.
     #[error("{0}")]
     Tls(String),
+    /// The variable of a proxy is invalid, or the proxy refuses the request. The text has the remedy.
+    #[error("{0}")]
+    Proxy(String),
 }
 
 impl TransportError {
@@ -156,10 +180,36 @@ pub(crate) fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item
     std::iter::successors(Some(error), |&error| error.source())
 }
 
-/// Moves the host from the URI into a header, and states the length also of an empty upload, as S3 demands.
-fn for_http1<B: Body>(mut request: Request<B>) -> Request<B> {
-    let uri = std::mem::take(request.uri_mut());
-    *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default();
+/// Returns the `host:port` of an absolute URL.
+fn address_of(url: &Uri) -> String {
+    format!("{}:{}", url.host().unwrap_or_default(), port_of(url))
+}
+
+fn port_of(url: &Uri) -> u16 {
+    url.port_u16().unwrap_or(if url.scheme() == Some(&Scheme::HTTPS) { 443 } else { 80 })
+}
+
+/// Does the handshake with the server at `address`, which errors call `name`.
+async fn start_tls(
+    https: &HttpsDialer,
+    io: Box<dyn Io>,
+    address: &str,
+    name: &str,
+) -> Result<Box<dyn Io>, TransportError> {
+    https.dial(io, address).await.map_err(|error| match error.kind() {
+        ErrorKind::InvalidData => TransportError::tls(name, error),
+        _ => TransportError::network(name, &error),
+    })
+}
+
+/// Moves the host from the URI into a header, and states the length also of an empty upload, as S3 demands. A proxy
+/// that reads the request needs the whole URI.
+fn for_http1<B: Body>(mut request: Request<B>, forwarder: Option<&Proxy>) -> Request<B> {
+    let uri = request.uri().clone();
+    match forwarder {
+        Some(proxy) => proxy.authorize(&mut request),
+        None => *request.uri_mut() = uri.path_and_query().cloned().map(Uri::from).unwrap_or_default(),
+    }
     if let Some(host) = uri.authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok()) {
         request.headers_mut().entry(HOST).or_insert(host);
     }

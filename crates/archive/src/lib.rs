@@ -20,7 +20,7 @@ mod writer; // adds one backup
 
 pub use archive::{Archive, BackupList, BackupSummary};
 pub use export::ExportStore;
-pub use http_pool::{HttpBody, HttpPool, TransportError, is_base_url};
+pub use http_pool::{HttpBody, HttpPool, ProxySettings, TransportError, is_base_url};
 pub use id::BackupId;
 pub use index::{BackupContent, BackupIndex, SavedFile, SavedShard, fuzz_index};
 pub use prune::{KeepRule, PruneReport};

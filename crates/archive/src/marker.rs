@@ -96,6 +96,11 @@ impl LockMarker {
         Ok(())
     }
 
+    /// Returns the key of the marker's file.
+    pub(crate) async fn key(&self) -> String {
+        key(&self.lease.lock().await.name)
+    }
+
     /// Deletes the marker. If that fails, it expires.
     pub(crate) async fn release(self) {
         // A renewal that is under way would bring the marker back.

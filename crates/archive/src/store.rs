@@ -41,6 +41,11 @@ pub(crate) trait ArchiveStore: Send + Sync + Debug {
     /// Creates a file. Returns false if the key is taken.
     async fn put_new(&self, key: &str, content: Bytes) -> Result<bool, Failure>;
 
+    /// Fails if the store does not support [`Self::put_new`]. May try it on an empty file that exists.
+    async fn check_put_new(&self, _taken_key: &str) -> Result<(), Failure> {
+        Ok(())
+    }
+
     /// Creates an empty file, or updates the time of one whose content does not matter.
     async fn touch(&self, key: &str) -> Result<(), Failure>;
 

@@ -83,6 +83,8 @@ impl BackupWriter {
     }
 
     async fn prepare(&mut self) -> Result<(), Failure> {
+        // Otherwise only the index would find this out, after all files are uploaded.
+        self.archive.store.check_put_new(&self.marker.key().await).await?;
         self.archive.store.create_dir(keys::BACKUPS).await?;
         self.archive.store.create_dir(&keys::files_of(&self.cluster)).await?;
         self.found = self.archive.file_sizes(&self.cluster).await?;

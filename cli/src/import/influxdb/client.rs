@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Request, Response};
-use meridian_archive::{HttpBody, HttpPool, is_base_url};
+use meridian_archive::{HttpBody, HttpPool, ProxySettings, is_base_url};
 use meridian_env::real::HttpsDialer;
 use meridian_env::{Class, Env};
 use serde::Deserialize;
@@ -53,7 +53,8 @@ impl<'a> InfluxClient<'a> {
             ));
         }
         let env = &server.env;
-        let pool = HttpPool::new(env.clone(), https(env, url, args.influxdb_ca_cert.clone()).await?, SILENCE_MAX);
+        let https = https(env, url, args.influxdb_ca_cert.clone()).await?;
+        let pool = HttpPool::new(env.clone(), https, ProxySettings::of_process(), SILENCE_MAX);
         let authorization = credentials::authorization(env, args.influxdb_credentials.as_deref()).await?;
         let client = Self { server, pool, authorization, url, has_buckets: false };
         let pong = meridian_env::deadline(&*env.clock, server.deadline(), client.send("/ping", None))

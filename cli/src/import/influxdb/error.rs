@@ -26,6 +26,8 @@ pub(super) enum SourceError {
     Forbidden,
     #[error("{0}")]
     Tls(String),
+    #[error("{0}")]
+    Proxy(String),
     #[error("the server does not answer as InfluxDB does: {0}")]
     Malformed(String),
 }
@@ -45,6 +47,7 @@ impl From<TransportError> for SourceError {
         match error {
             TransportError::Network(text) => Self::Unavailable(text),
             TransportError::Tls(text) => Self::Tls(text),
+            TransportError::Proxy(text) => Self::Proxy(text),
         }
     }
 }
@@ -62,6 +65,7 @@ impl From<SourceError> for CliError {
             ),
             SourceError::Forbidden => (Code::Forbidden, "use a user or a token of InfluxDB that may read it"),
             SourceError::Tls(_) => (Code::Tls, "check the URL, or name InfluxDB's CA by --influxdb-ca-cert FILE"),
+            SourceError::Proxy(_) => (Code::BadRequest, "NO_PROXY lists the hosts that are reached without a proxy"),
             SourceError::Malformed(_) => {
                 (Code::BadRequest, "check the scheme, port and path of the URL: /ping and /query are added to it")
             }

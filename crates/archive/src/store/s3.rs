@@ -1,5 +1,6 @@
 //! A store in an S3 bucket, by `object_store`. Holds one part of each upload in memory.
 
+mod checksums; // uploads with checksums, where the store takes them
 mod connector; // HTTP on the connections of `Env`
 mod errors; // causes in the words of operators
 mod settings; // the URL and the variables
@@ -14,10 +15,10 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use meridian_env::{Env, FileStatus, Tasks};
 use meridian_types::{Code, Failure, Timestamp};
-use object_store::aws::AmazonS3;
 use object_store::path::Path;
 use object_store::{GetOptions, GetRange, MultipartUpload, ObjectStore, ObjectStoreExt, PutMode, PutPayload};
 
+use self::checksums::S3Clients;
 use self::errors::S3Error;
 use super::{ArchiveStore, Download, NameFilter};
 use crate::parts::{self, PartStream};
@@ -29,7 +30,7 @@ const UPLOAD_PARTS_MAX: u64 = 10_000;
 
 #[derive(Clone)]
 pub(crate) struct S3Store {
-    client: AmazonS3,
+    clients: S3Clients,
     bucket: String,
     prefix: Path,
     tasks: Tasks,
@@ -43,7 +44,7 @@ impl ArchiveStore for S3Store {
 
     async fn list(&self, dir: &str, filter: NameFilter) -> Result<BTreeMap<String, FileStatus>, Failure> {
         let path = self.path(dir);
-        let listing = self.client.list_with_delimiter(Some(&path)).await.map_err(self.failed("list", dir))?;
+        let listing = self.client().list_with_delimiter(Some(&path)).await.map_err(self.failed("list", dir))?;
         let files = listing.objects.iter().filter_map(|object| {
             let nanos = object.last_modified.timestamp_millis().saturating_mul(1_000_000);
             let status = FileStatus { bytes: object.size, modified: Timestamp::default().saturating_add(nanos) };
@@ -54,12 +55,12 @@ impl ArchiveStore for S3Store {
 
     async fn list_dirs(&self, dir: &str, filter: NameFilter) -> Result<Vec<String>, Failure> {
         let path = self.path(dir);
-        let listing = self.client.list_with_delimiter(Some(&path)).await.map_err(self.failed("list", dir))?;
+        let listing = self.client().list_with_delimiter(Some(&path)).await.map_err(self.failed("list", dir))?;
         Ok(listing.common_prefixes.iter().filter_map(|inner| name_in(&path, inner, filter)).collect())
     }
 
     async fn get(&self, key: &str) -> Result<Option<Download>, Failure> {
-        let answer = match self.client.get(&self.path(key)).await {
+        let answer = match self.client().get(&self.path(key)).await {
             Err(error) if S3Error::of(&error).is_some_and(S3Error::is_missing_key) => return Ok(None),
             answer => answer.map_err(self.failed("read", key))?,
         };
@@ -77,10 +78,12 @@ impl ArchiveStore for S3Store {
         let first = Pin::new(&mut parts).peek().await;
         if !matches!(first, Some(Ok(part)) if part.len() == part_bytes) {
             let payload = PutPayload::from_iter(parts.try_collect::<Vec<_>>().await?);
-            return self.client.put(&path, payload).await.map(drop).map_err(self.failed("write", key));
+            let answer = self.clients.begin_upload(|client| client.put(&path, payload.clone())).await;
+            return answer.map(drop).map_err(self.failed("write", key));
         }
         let mut guard = AbortOnDrop(None, self.tasks.clone());
-        let upload = guard.0.insert(self.client.put_multipart(&path).await.map_err(self.failed("write", key))?);
+        let begun = self.clients.begin_upload(|client| client.put_multipart(&path)).await;
+        let upload = guard.0.insert(begun.map_err(self.failed("write", key))?);
         let uploaded = self.upload(key, &mut **upload, parts.boxed()).await;
         if uploaded.is_err() {
             drop(upload.abort().await);
@@ -90,10 +93,20 @@ impl ArchiveStore for S3Store {
     }
 
     async fn put_new(&self, key: &str, content: Bytes) -> Result<bool, Failure> {
-        match self.client.put_opts(&self.path(key), content.into(), PutMode::Create.into()).await {
+        let (path, payload) = (self.path(key), PutPayload::from(content));
+        match self.clients.begin_upload(|client| client.put_opts(&path, payload.clone(), PutMode::Create.into())).await
+        {
             Err(error) if S3Error::of(&error).is_some_and(S3Error::is_taken_key) => Ok(false),
+            Err(error) if S3Error::of(&error).is_some_and(S3Error::is_not_implemented) => {
+                let cause = "the store does not support conditional writes (If-None-Match): upgrade it, or use another";
+                Err(Failure::new(Code::ArchiveFailed, format!("cannot write {}: {cause}", self.locate(key))))
+            }
             answer => answer.map(|_| true).map_err(self.failed("write", key)),
         }
+    }
+
+    async fn check_put_new(&self, taken_key: &str) -> Result<(), Failure> {
+        self.put_new(taken_key, Bytes::new()).await.map(drop)
     }
 
     async fn touch(&self, key: &str) -> Result<(), Failure> {
@@ -101,7 +114,7 @@ impl ArchiveStore for S3Store {
     }
 
     async fn delete(&self, key: &str) -> Result<(), Failure> {
-        match self.client.delete(&self.path(key)).await {
+        match self.client().delete(&self.path(key)).await {
             Err(error) if S3Error::of(&error).is_some_and(S3Error::is_missing_key) => Ok(()),
             answer => answer.map_err(self.failed("delete", key)),
         }
@@ -114,7 +127,7 @@ impl S3Store {
         let bucket = settings::bucket(location)?;
         let prefix = settings::prefix(&location[bucket.len()..])?;
         Ok(Self {
-            client: settings::client(env, bucket, variables).await?,
+            clients: settings::clients(env, bucket, variables).await?,
             bucket: bucket.into(),
             prefix,
             tasks: env.tasks.clone(),
@@ -122,10 +135,23 @@ impl S3Store {
     }
 
     async fn upload(&self, key: &str, to: &mut dyn MultipartUpload, mut parts: PartStream<'_>) -> Result<(), Failure> {
+        let mut bytes = 0;
         while let Some(part) = parts.try_next().await? {
+            bytes += part.len() as u64;
             to.put_part(part.into()).await.map_err(self.failed("write", key))?;
         }
-        to.complete().await.map(drop).map_err(self.failed("write", key))
+        let Err(error) = to.complete().await else { return Ok(()) };
+        // If the answer is lost, the retry finds no upload any more. No key is ever given two contents, so a file of
+        // this size is the right one.
+        let is_gone = S3Error::of(&error).is_some_and(S3Error::is_missing_key);
+        if is_gone && self.client().head(&self.path(key)).await.is_ok_and(|file| file.size == bytes) {
+            return Ok(());
+        }
+        Err(self.failed("write", key)(error))
+    }
+
+    fn client(&self) -> &impl ObjectStore {
+        &self.clients.first
     }
 
     fn path(&self, key: &str) -> Path {
@@ -144,7 +170,7 @@ impl S3Store {
     }
 }
 
-/// Leaves out the client, which has the keys.
+/// Leaves out the clients, which have the keys.
 impl fmt::Debug for S3Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.locate("").fmt(f)
@@ -168,7 +194,7 @@ impl ObjectReader {
         let mut part = self.body.try_next().await;
         if part.is_err() {
             let rest = GetOptions { range: Some(GetRange::Offset(self.offset)), ..GetOptions::default() };
-            let answer = self.store.client.get_opts(&self.store.path(&self.key), rest).await;
+            let answer = self.store.client().get_opts(&self.store.path(&self.key), rest).await;
             self.body = answer.map_err(self.store.failed("read", &self.key))?.into_stream();
             part = self.body.try_next().await;
         }

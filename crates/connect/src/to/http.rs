@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::header::RETRY_AFTER;
 use http::{Method, Request, StatusCode};
-use meridian_archive::HttpPool;
+use meridian_archive::{HttpPool, ProxySettings, TransportError};
 use meridian_client::{RowJsonWriter, WrittenRow};
 use meridian_env::real::HttpsDialer;
 use meridian_env::{Class, run};
@@ -63,7 +63,7 @@ impl HttpTarget {
             let dialer = run(&*context.env.work, Class::Scan, move || HttpsDialer::new(ca_cert.as_deref())).await;
             https = Some(dialer.map_err(|error| Failure::new(Code::Tls, error.to_string()))?);
         }
-        let pool = HttpPool::new(context.env.clone(), https, SILENCE_MAX);
+        let pool = HttpPool::new(context.env.clone(), https, ProxySettings::of_process(), SILENCE_MAX);
         Ok(Self { settings, context: context.clone(), pool, outage: Outage::new(context, "http") })
     }
 
@@ -100,6 +100,7 @@ impl HttpTarget {
             *request.headers_mut() = self.settings.headers.clone();
             let (head, answer) = match self.pool.send(request).await {
                 Ok(response) => response.into_parts(),
+                Err(TransportError::Proxy(why)) => return Err(Failure::new(Code::BadRequest, why)),
                 Err(error) => {
                     self.outage.pause(error).await;
                     continue;

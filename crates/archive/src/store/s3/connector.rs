@@ -18,27 +18,30 @@ use object_store::client::{
 use parking_lot::Mutex;
 
 use super::errors::S3Error;
-use crate::http_pool::{HttpBody, HttpPool};
+use crate::http_pool::{HttpBody, HttpPool, ProxySettings};
 
 /// Longest wait for an answer, and for each further piece of it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// Time for which a server that has never answered is retried. Its address is probably wrong.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(2);
 const ERROR_BYTES_MAX: usize = 64 << 10;
+/// A page of a listing has 1,000 keys of up to 1 KiB.
+const DOCUMENT_BYTES_MAX: usize = 64 << 20;
 
-/// Makes one client for the store, and one for the service that hands out credentials.
+/// Makes the clients for the store, and the one for the service that hands out credentials.
 #[derive(Clone, Debug)]
 pub(super) struct EnvConnector {
     pub(super) env: Env,
     /// `None` if no address needs TLS.
     pub(super) https: Option<HttpsDialer>,
+    pub(super) proxies: ProxySettings,
 }
 
 impl HttpConnector for EnvConnector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(S3Transport {
             clock: Arc::clone(&self.env.clock),
-            pool: HttpPool::new(self.env.clone(), self.https.clone(), SILENCE_MAX),
+            pool: HttpPool::new(self.env.clone(), self.https.clone(), self.proxies.clone(), SILENCE_MAX),
             first_request: OnceLock::new(),
             was_answered: AtomicBool::new(false),
         }))
@@ -71,14 +74,33 @@ impl HttpService for S3Transport {
 
 impl S3Transport {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, S3Error> {
+        // Listings and the steps of multipart uploads have a query, and downloads have none.
+        let has_document = request.uri().query().is_some();
         let answer = self.pool.send(request).await?;
         self.was_answered.store(true, Ordering::Relaxed);
-        if answer.status().is_success() {
-            return Ok(answer.map(streamed));
-        }
         let (head, body) = answer.into_parts();
-        Err(S3Error::from_answer(&head, &body.beginning(ERROR_BYTES_MAX).await))
+        if !head.status.is_success() {
+            return Err(S3Error::from_answer(&head, &body.beginning(ERROR_BYTES_MAX).await));
+        }
+        let body = if has_document { document(body).await? } else { streamed(body) };
+        Ok(HttpResponse::from_parts(head, body))
     }
+}
+
+/// Reads a whole answer, because `object_store` does not retry a request whose answer breaks off in its body.
+async fn document(mut body: HttpBody) -> Result<HttpResponseBody, S3Error> {
+    let mut text = Vec::new();
+    while let Some(piece) = body.next_piece().await? {
+        if text.len() + piece.len() > DOCUMENT_BYTES_MAX {
+            return Err(S3Error::Oversized(DOCUMENT_BYTES_MAX >> 20));
+        }
+        text.extend(piece);
+    }
+    // `object_store` would read the list of all buckets as an empty bucket.
+    if String::from_utf8_lossy(&text).contains("<ListAllMyBucketsResult") {
+        return Err(S3Error::BucketNotAddressed);
+    }
+    Ok(text.into())
 }
 
 fn streamed(body: HttpBody) -> HttpResponseBody {

@@ -13,6 +13,17 @@ pub(super) enum S3Error {
     Network(String),
     #[error("{0}; check AWS_ENDPOINT_URL, or name the store's CA in AWS_CA_BUNDLE")]
     Tls(String),
+    #[error("{0}")]
+    Proxy(String),
+    #[error("the store takes no bucket from this host name: unset AWS_VIRTUAL_HOSTED_STYLE_REQUEST")]
+    BucketNotAddressed,
+    #[error("the answer has more than {0} MiB: check that AWS_ENDPOINT_URL names an S3 store")]
+    Oversized(usize),
+    #[error(
+        "the file is in an archive storage class, such as Glacier: restore it with the store's tools, and remove the \
+         lifecycle rule that moved it"
+    )]
+    Archived,
     #[error("the bucket does not exist: create it, or correct the URL")]
     NoBucket,
     #[error("the bucket is in another region: set AWS_REGION={0}")]
@@ -33,6 +44,9 @@ impl S3Error {
         match (head.status.as_u16(), code, region.or_else(|| element(body, "Region"))) {
             (_, "NoSuchBucket", _) => Self::NoBucket,
             (_, "RequestTimeTooSkewed", _) => Self::ClockSkew,
+            // These two come with status 403, although the credentials are good.
+            (_, "InvalidObjectState", _) => Self::Archived,
+            (_, "QuotaExceeded", _) => Self::Status { status: head.status, code: code.into() },
             (301 | 307, _, Some(region)) | (_, "AuthorizationHeaderMalformed", Some(region)) => {
                 Self::OtherRegion(region.into())
             }
@@ -50,6 +64,7 @@ impl S3Error {
         match self {
             Self::NoBucket => Code::NoBackup,
             Self::Denied(_) => Code::ArchiveDenied,
+            Self::Proxy(_) | Self::BucketNotAddressed => Code::BadRequest,
             _ => Code::ArchiveFailed,
         }
     }
@@ -60,6 +75,16 @@ impl S3Error {
 
     pub(super) fn is_taken_key(&self) -> bool {
         matches!(self, Self::Status { status: StatusCode::PRECONDITION_FAILED | StatusCode::NOT_MODIFIED, .. })
+    }
+
+    pub(super) fn is_not_implemented(&self) -> bool {
+        matches!(self, Self::Status { status, code } if status.as_u16() == 501 || code == "NotImplemented")
+    }
+
+    /// True for the answers that stores give to a header which they do not support.
+    pub(super) fn may_refuse_header(&self) -> bool {
+        self.is_not_implemented()
+            || matches!(self, Self::Status { code, .. } if code == "InvalidArgument" || code == "InvalidRequest")
     }
 
     pub(super) fn is_transient(&self) -> bool {
@@ -78,6 +103,7 @@ impl From<TransportError> for S3Error {
         match error {
             TransportError::Network(text) => Self::Network(text),
             TransportError::Tls(text) => Self::Tls(text),
+            TransportError::Proxy(text) => Self::Proxy(text),
         }
     }
 }

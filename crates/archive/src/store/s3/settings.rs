@@ -2,27 +2,31 @@
 //! a variable that may hold a secret.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use http::Uri;
 use meridian_env::real::HttpsDialer;
 use meridian_env::{Class, Env};
 use meridian_types::{Code, Failure};
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::AmazonS3Builder;
 use object_store::path::Path;
 use object_store::{BackoffConfig, RetryConfig};
 
+use super::checksums::S3Clients;
 use super::connector::EnvConnector;
-use crate::http_pool::is_base_url;
+use crate::http_pool::{ProxySettings, is_base_url};
 
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
 const IDENTITY_FILE: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
 const ROLE: &str = "AWS_ROLE_ARN";
 const STS_ENDPOINT: &str = "AWS_ENDPOINT_URL_STS";
+const CHECKSUMS: &str = "AWS_REQUEST_CHECKSUM_CALCULATION";
 
 /// Variables that `object_store` interprets.
-const PASSED_ON: [&str; 13] = [
+const PASSED_ON: [&str; 12] = [
     KEY_ID,
     SECRET_KEY,
     "AWS_SESSION_TOKEN",
@@ -33,15 +37,18 @@ const PASSED_ON: [&str; 13] = [
     "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
     "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
-    "AWS_VIRTUAL_HOSTED_STYLE_REQUEST",
     "AWS_SERVER_SIDE_ENCRYPTION",
     "AWS_SSE_KMS_KEY_ID",
 ];
 
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+/// Time for which a request is retried.
+const RETRY_MAX: Duration = Duration::from_mins(2);
 const RETRY: RetryConfig = RetryConfig {
-    backoff: BackoffConfig { init_backoff: Duration::from_millis(250), max_backoff: Duration::from_secs(5), base: 3.0 },
-    max_retries: 10,
-    retry_timeout: Duration::from_mins(2),
+    backoff: BackoffConfig { init_backoff: PAUSE_MIN, max_backoff: Duration::from_secs(5), base: 3.0 },
+    // So many that the time always runs out first.
+    max_retries: (RETRY_MAX.as_millis() / PAUSE_MIN.as_millis()) as usize,
+    retry_timeout: RETRY_MAX,
 };
 
 /// Returns the bucket of `bucket/prefix`.
@@ -57,7 +64,12 @@ pub(super) fn prefix(text: &str) -> Result<Path, Failure> {
     })
 }
 
-pub(super) async fn client(env: &Env, bucket: &str, variables: &BTreeMap<String, String>) -> Result<AmazonS3, Failure> {
+pub(super) async fn clients(
+    env: &Env,
+    bucket: &str,
+    variables: &BTreeMap<String, String>,
+) -> Result<S3Clients, Failure> {
+    let proxies = ProxySettings::of(variables);
     let variables = AwsVariables(variables);
     variables.check_credentials()?;
     // A prune checks its marker before each delete, and not every store has bulk deletes.
@@ -70,13 +82,32 @@ pub(super) async fn client(env: &Env, bucket: &str, variables: &BTreeMap<String,
         builder = builder.with_config(name.to_ascii_lowercase().parse().map_err(bad_setting)?, value);
     }
     let endpoint = variables.endpoint()?;
+    let is_virtual_hosted = variables.flag("AWS_VIRTUAL_HOSTED_STYLE_REQUEST")? == Some(true);
+    builder = builder.with_virtual_hosted_style_request(is_virtual_hosted);
     if let Some(endpoint) = endpoint {
-        builder = builder.with_endpoint(endpoint);
+        let url = if is_virtual_hosted { bucket_url(endpoint, bucket)? } else { endpoint.to_owned() };
+        builder = builder.with_endpoint(url);
     }
     let needs_tls = endpoint.is_none_or(|url| url.starts_with("https:")) || variables.get(KEY_ID).is_none();
     let https = if needs_tls { Some(https(env, variables.get("AWS_CA_BUNDLE")).await?) } else { None };
-    let connector = EnvConnector { env: env.clone(), https };
-    builder.with_region(variables.region()?).with_http_connector(connector).build().map_err(bad_setting)
+    let connector = EnvConnector { env: env.clone(), https, proxies };
+    let builder = builder.with_region(variables.region()?).with_http_connector(connector);
+    S3Clients::build(builder, variables.sends_checksums()?).map_err(bad_setting)
+}
+
+/// Returns the URL of a bucket in virtual-hosted style. `object_store` takes it for the endpoint, and adds no bucket.
+fn bucket_url(endpoint: &str, bucket: &str) -> Result<String, Failure> {
+    let endpoint = endpoint.trim_end_matches('/');
+    let url: Uri = endpoint.parse().map_err(bad_setting)?;
+    let host = url.host().unwrap_or_default();
+    let has_bucket =
+        format!("{host}.").starts_with(&format!("{bucket}.")) || url.path().ends_with(&format!("/{bucket}"));
+    Ok(match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        _ if has_bucket => endpoint.to_owned(),
+        // An address has no subdomains. Amazon's own clients use the path then, too.
+        Ok(_) => format!("{endpoint}/{bucket}"),
+        Err(_) => endpoint.replacen("://", &format!("://{bucket}."), 1),
+    })
 }
 
 struct AwsVariables<'a>(&'a BTreeMap<String, String>);
@@ -122,11 +153,22 @@ impl AwsVariables<'_> {
         }
     }
 
+    /// The variable and its values are those of Amazon's own clients.
+    fn sends_checksums(&self) -> Result<bool, Failure> {
+        match self.get(CHECKSUMS).map(str::to_ascii_lowercase).as_deref() {
+            None | Some("when_supported") => Ok(true),
+            Some("when_required") => Ok(false),
+            Some(other) => {
+                Err(bad_setting(format!("{CHECKSUMS} is {other:?}: set it to when_supported or when_required")))
+            }
+        }
+    }
+
     fn flag(&self, name: &str) -> Result<Option<bool>, Failure> {
         match self.get(name).map(str::to_ascii_lowercase).as_deref() {
             None => Ok(None),
-            Some("true" | "1") => Ok(Some(true)),
-            Some("false" | "0") => Ok(Some(false)),
+            Some("true" | "1" | "on" | "yes" | "y") => Ok(Some(true)),
+            Some("false" | "0" | "off" | "no" | "n") => Ok(Some(false)),
             Some(other) => Err(bad_setting(format!("{name} is {other:?}: set it to true or false"))),
         }
     }
