@@ -184,6 +184,14 @@ class Stores(BackupCase):
         self.assertEqual(backup.wait(60), 0, backup.stderr.read())
         self.assert_all_restorable(self.store, dict.fromkeys(source.backup_ids(self.store), source.answers()))
 
+    def test_a_lock_from_the_future_has_expired(self):
+        self.source.expect(f"backup create {self.store}")
+        lock = self.store / "locks/backup-0123456789abcdef"
+        lock.touch()
+        os.utime(lock, (time.time() + 365 * 86_400,) * 2)
+        self.source.expect(f"backup prune {self.store} --keep-last 1")
+        self.assertFalse(lock.exists())
+
     def test_a_prune_keeps_the_newest_backup_and_foreign_files(self):
         source = self.source
         source.expect(f"backup create {self.store}")
@@ -255,6 +263,55 @@ class Stores(BackupCase):
         source.expect("backup create roomy")
         source.expect(f"backup restore roomy --db noise --as copy --scratch {self.store}", "E0039", "space", code=1)
         self.assertNotIn("copy", source.databases())
+
+    def test_a_restore_that_would_fill_a_disk_is_refused_at_its_start(self):
+        write_noise(self.source, 12)
+        self.source.expect(f"backup create {self.store}")
+        target = self.unstarted(1)
+        disk = target.folder / "n1-data"
+        disk.mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", disk], check=True)
+        self.addCleanup(subprocess.run, ["umount", "--lazy", disk], check=True)
+        target.launch()
+        target.expect(f"backup restore {self.store} --dry-run", "MiB on a node")
+        # More than the backup's size stays free, but a node needs some of that to take writes.
+        (disk / "ballast").write_bytes(bytes(shutil.disk_usage(disk).free - (14 << 20)))
+        dry_run = f"backup restore {self.store} --dry-run"
+        wait_until(lambda: target.run_for(30, dry_run).returncode != 0, "the node has measured its disk again")
+        for flags in ("", "--dry-run", "--db noise", "--db noise --dry-run"):
+            target.expect(f"backup restore {self.store} {flags}", "the restore needs about", "has room for", code=7)
+        target.expect(f"backup restore {self.store} --db plant")
+        target.change(2)
+
+    def test_a_replica_in_which_a_backup_finds_damage_is_rebuilt(self):
+        cluster = self.cluster(3, shards=1)
+        write_noise(cluster, 1)
+        cluster.expect(f"backup create {self.store}")
+        [block] = cluster.folder.glob("n?-data/**/*.block")
+        node = block.relative_to(cluster.folder).parts[0].removesuffix("-data")
+        with block.open("r+b") as file:
+            file.seek(block.stat().st_size // 2)
+            file.write(b"not what was written")
+        damaged = block.read_bytes()
+        shutil.rmtree(self.store / "files")
+        cluster.expect(f"backup create {self.store}", "does not match its hash")
+        cluster.expect(f"backup verify {self.store}")
+        self.assertIn("a backup has found that", (cluster.folder / f"{node}.log").read_text())
+        wait_until(lambda: not block.exists() or block.read_bytes() != damaged, "the damaged block is gone")
+        cluster.wait_healthy()
+
+    def test_late_answers_are_not_taken_for_a_lost_majority(self):
+        cluster = self.cluster(3)
+        for name in ("n1", "n2"):
+            cluster.processes[name].send_signal(signal.SIGSTOP)
+        done = cluster.run_for(90, f"backup create {self.store} --timeout 5s")
+        self.assertEqual(done.returncode, 6, done)
+        self.assertIn("did not answer in time", done.stderr)
+        self.assertNotIn("--from-survivors", done.stderr)
+        cluster.kill("n1", "n2")
+        cluster.expect(
+            f"backup create {self.store} --timeout 5s", "no leader with a majority", "--from-survivors", code=6
+        )
 
     def test_s3_takes_large_files_keeps_foreign_ones_and_explains_refusals(self):
         source = self.source

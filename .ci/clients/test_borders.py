@@ -90,7 +90,8 @@ class Borders(unittest.TestCase):
         write(f"http://{cls.resized.http}", "marks", f"mark v=1 {border * 1000 - 20_500}", precision="ms")
         file = cls.folder / "default.toml"
         file.write_text(f'name = "default"\nshards = {shards}\nvoters = 3\n')
-        applied = json.loads(cls.resized.meridian("placement", "apply", str(file), "--start-in", "20s", "--json"))
+        flags = ["--start-in", "20s", "--max-delay", "36500d", "--json"]
+        applied = json.loads(cls.resized.meridian("placement", "apply", str(file), *flags))
         assert datetime.fromisoformat(applied["border"]).timestamp() == border, applied
 
     def same(self, ask, *arguments, **parameters):

@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+import subprocess
 import tempfile
 import time
 import unittest
@@ -245,6 +246,58 @@ class Rollups(RollupCase):
             self.cluster.meridian("backup", "restore", archive, *options)
             self.write(f"sensors value=3 {PAST + 1}")
             self.shows([[PAST, 2]])
+
+    def back_up(self):
+        archive = str(Path(self.cluster.folder) / "backups")
+        self.cluster.meridian("backup", "create", archive)
+        return archive
+
+    def restore(self, archive, *options):
+        command = [self.cluster.binary, "backup", "restore", archive, *options, "--server", self.cluster.grpc]
+        return subprocess.run(command, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False)
+
+    def test_a_restore_with_a_longer_retention_keeps_the_rollup_of_a_window_that_was_cut(self):
+        self.write("\n".join(f"sensors value={value} {PAST + at}" for value, at in [(1, 0), (3, 3000), (7, HOUR)]))
+        self.create("hourly", HOURLY)
+        rollups = [[PAST, 2], [PAST + HOUR, 7]]
+        self.shows(rollups)
+        self.ask(f"ALTER RETENTION POLICY autogen ON plant DURATION {int(time.time()) - PAST - 1500}s")
+        self.shows([[PAST + 3000, 3], [PAST + HOUR, 7]], "SELECT value FROM sensors")
+        archive = self.back_up()
+        # The second backup has a policy without a retention, and without a cutoff in its shards.
+        for _ in range(2):
+            self.ask("DROP DATABASE plant")
+            self.assertEqual(self.restore(archive, "--db", "plant", "--retention", "0").returncode, 0)
+            rollups.append([rollups[-1][0] + HOUR, 9])
+            self.write(f"sensors value=9 {rollups[-1][0]}")
+            self.shows(rollups[-1:], f"SELECT mean FROM year.sensors WHERE time >= {rollups[-1][0]}s")
+            self.settle()
+            self.assertEqual(self.rows("SELECT mean FROM year.sensors"), rollups)
+            self.back_up()
+
+    def test_a_restore_of_one_database_overwrites_no_rollup_in_another(self):
+        self.ask("CREATE DATABASE reports")
+        select = "SELECT sum(value) INTO reports.autogen.sensors FROM plant.autogen.sensors GROUP BY time(1h)"
+        report = "SELECT sum FROM reports.autogen.sensors"
+        self.create("hourly", HOURLY)
+        self.create("outward", select)
+        self.write(f"sensors value=1 {PAST}")
+        archive = self.back_up()
+        self.write(f"sensors value=10 {PAST + 1}")
+        self.shows([[PAST, 11]], report)
+        self.ask("DROP DATABASE plant")
+        done = self.restore(archive, "--db", "plant")
+        self.assertRegex(done.stderr, 'left out, because .* database "reports".*outward')
+        self.shows([[PAST, 1]])
+        self.settle()
+        self.assertEqual(self.rows(report), [[PAST, 11]])
+
+        # A query that belongs to the other database outlives the drop.
+        self.ask(f"CREATE CONTINUOUS QUERY inward ON reports BEGIN {select} END; DROP DATABASE plant")
+        for dry_run in (["--dry-run"], []):
+            done = self.restore(archive, "--db", "plant", *dry_run)
+            self.assertEqual((done.returncode, '"inward" on "reports"' in done.stderr), (3, True), done.stderr)
+        self.assertEqual(self.restore(archive, "--db", "plant", "--as", "copy").returncode, 0)
 
 
 if __name__ == "__main__":

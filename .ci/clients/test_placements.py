@@ -7,6 +7,7 @@ import time
 import unittest
 import uuid
 from datetime import datetime, timedelta
+from itertools import islice
 
 from pods import NOW, PodCase, pods
 from secured import wait_until
@@ -75,6 +76,51 @@ class Resizing(PodCase):
         cluster.expect(apply(cluster, "shards = 1\nvoters = 1"), "s7 takes", 'delayed: database "plant"')
         cluster.base.end("n1", in_order=True)
         cluster.expect("inspect n1-data", "3 epochs", f"..{border}")
+
+    def test_a_far_border_needs_a_flag_and_is_withdrawn_while_its_shards_are_empty(self):
+        cluster = self.pod_cluster()
+        cluster.expect("db create plant --future 3650d")
+        cluster.expect("db create slip --future 3650d")
+        far = NOW + 2000 * 86_400
+        year = str(time.gmtime(far).tm_year)
+        cluster.write("slip", f"m v=1 {far}")
+        cluster.execute("DELETE FROM m", "slip")
+        command = apply(cluster, "shards = 4\nvoters = 1") + " --start-in 1s"
+        cluster.expect(f"{command} --dry-run", f"would take the points from {year}", '"slip"', "would be refused")
+        cluster.expect(command, f"would start at {year}", '"slip"', "--max-delay 2", code=3)
+        cluster.expect("placement withdraw default", "no border", code=3)
+        self.assertEqual(layout(cluster), [(None, None)] * 2)
+
+        cluster.expect(f"{command} --max-delay 2001d", f"take the points from {year}")
+        cluster.expect("db drop slip --yes")
+        cluster.expect(apply(cluster, "shards = 3\nvoters = 1"), "placement withdraw", code=3)
+        rows = put_around(cluster, NOW)
+        feed = self.enterContext(cluster.spawn("changes --db plant"))
+        self.addCleanup(feed.kill)
+        feed.stdout.readline()
+        cluster.expect("placement withdraw default --dry-run", "would be withdrawn")
+        self.assertEqual(len(layout(cluster)), 6)
+        cluster.expect("placement withdraw default", "s1 to s2 take the points", "shards = 2")
+        self.assertEqual(layout(cluster), [(None, None)] * 2)
+        border = resize(cluster, 3)
+        self.assertLess(border, time.time() + 60)
+        rows += put_around(cluster, border, "db") + put_around(cluster, far + 86_400, "late")
+        self.assertTrue(any("late" in line for line in islice(feed.stdout, 200)), "the change feed goes on")
+        cluster.expect("placement withdraw default", '"plant" has stored a point', code=3)
+        cluster.crash_and_restart()
+        self.assert_rows(cluster, rows)
+
+    def test_old_shards_take_the_points_after_a_withdrawn_border(self):
+        cluster = self.pod_cluster(3)
+        cluster.expect("db create plant")
+        cluster.expect(apply(cluster, "shards = 4\nvoters = 3") + " --start-in 1h")
+        rows = put_around(cluster, NOW)
+        cluster.kill("n3")
+        cluster.expect("placement withdraw default")
+        rows += put_around(cluster, NOW + 4 * 3600, "late")
+        cluster.revive("n3")
+        cluster.wait_healthy()
+        self.assert_rows(cluster, rows)
 
     def test_refusals_name_the_cause_and_change_nothing(self):
         cluster = self.pod_cluster()

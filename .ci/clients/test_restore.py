@@ -1,14 +1,32 @@
 """What a restore takes from the backup, what the target keeps, and what is refused."""
 
+import json
 import os
 import shutil
 import signal
 import subprocess
 import time
 import unittest
+from datetime import datetime
 
+import xxhash
 from backups import START, BackupCase, kill_delays
+from clocks import shifted
 from secured import REPOSITORY, wait_until
+
+
+def misdate(store, backup):
+    """Dates a backup four years later, as a command of 0.3 with such a clock did. Returns its new id."""
+    old = store / "backups" / backup
+    head, _, body = old.read_text().partition("\n")
+    index = json.loads(body)
+    index["id"] = f"{int(backup[:4]) + 4}{backup[4:]}"
+    index["time_nanos"] += 1461 * 86_400 * 10**9
+    new_body = json.dumps(index)
+    checksums = [xxhash.xxh3_128_hexdigest(text.encode()) for text in (body, new_body)]
+    old.with_name(index["id"]).write_text(f"{head.replace(*checksums)}\n{new_body}")
+    old.unlink()
+    return index["id"]
 
 
 class Restore(BackupCase):
@@ -145,6 +163,8 @@ class Restore(BackupCase):
             self.assert_answers(target, source.answers())
             self.assertEqual(target.influxql(reader, "SHOW MEASUREMENTS", "plant").status, status)
             self.assertEqual(target.influxql("", "SHOW MEASUREMENTS", "plant").status, 401)
+        for flags in ("--with-tokens", "--db plant --as copy"):
+            self.cluster().expect(f"backup restore {self.store} {flags}", "authentication", "meridian auth enable")
         shutil.move(self.store, source.folder)
         self.assertEqual(source.leaks(), [])
 
@@ -154,12 +174,56 @@ class Restore(BackupCase):
         dev.expect(f"backup restore {self.store}")
         for cluster in (source, dev):
             cluster.change(2)
-        dev.expect(f"backup create {self.store}")
+        backup = dev.expect(f"backup create {self.store}")
         dev.crash_and_restart()
         self.assert_answers(dev, source.answers())
         source.expect("db drop plant --yes")
-        source.expect(f"backup restore {self.store}")
+        source.expect(f"backup restore {self.store} --id {backup}")
         self.assert_answers(source, dev.answers())
+
+    def test_the_backups_of_two_clusters_are_told_apart(self):
+        production, staging = self.backed_up(), self.cluster()
+        staging.expect("db create plant")
+        staging.expect(f"backup create {self.store}")
+        backups = production.backup_ids(self.store)
+        clusters = [cluster.status()["cluster"] for cluster in (production, staging)]
+        production.expect(f"backup list {self.store}", *clusters)
+        answers = production.answers()
+        production.expect("db drop plant --yes")
+        for flags in ("", "--db plant", "--db plant --dry-run"):
+            production.expect(f"backup restore {self.store} {flags}", "--id", *backups, *clusters, code=3)
+        production.expect(f"backup restore {self.store} --db plant --id {backups[0]}")
+        self.assert_answers(production, answers)
+
+    def test_a_command_with_a_wrong_clock_misdates_and_removes_nothing(self):
+        source = self.backed_up()
+        [first] = source.backup_ids(self.store)
+        for offset in ("+365d", "-365d"):
+            for command in ("create", "restore --db plant --as copy"):
+                source.expect(f"backup {command} {self.store}", "clock", code=3, **shifted(offset))
+        self.assertEqual((source.backup_ids(self.store), source.databases()), ([first], ["plant", "plant.archive"]))
+        for offset in ("+30m", "-30m"):
+            source.expect(f"backup create {self.store}", **shifted(offset))
+            newest = source.listed(f"backup list {self.store}")[-1]
+            self.assertLess(datetime.fromisoformat(newest["time"]).timestamp(), time.time())
+            self.assertNotEqual(newest["id"], first)
+        source.expect(f"backup create {self.store} --from-survivors", "warning", "clock", **shifted("+365d"))
+        source.stop()
+        for offset in ("+365d", "-365d"):
+            self.assertEqual(source.expect(f"backup prune {self.store} --keep 30d", **shifted(offset)), "")
+        self.assertEqual(len(source.backup_ids(self.store)), 4)
+
+    def test_a_backup_from_the_future_hides_no_later_one(self):
+        source = self.backed_up()
+        misdated = misdate(self.store, source.backup_ids(self.store)[0])
+        source.change(2)
+        newest = source.expect(f"backup create {self.store}")
+        source.expect(f"backup restore {self.store} --db plant --as copy", f"{misdated} is dated in the future", newest)
+        self.assert_answers(source, source.answers(), "copy")
+        for command in ("list", "verify", "prune --keep-last 1"):
+            source.expect(f"backup {command} {self.store}", f"{misdated} is dated in the future")
+        self.assertEqual(source.backup_ids(self.store), [newest, misdated])
+        source.expect(f"backup restore {self.store} --db plant --as old --id {misdated}", "in the future")
 
     def test_earlier_releases_are_backed_up_before_the_upgrade(self):
         directories = sorted(REPOSITORY.glob("cli/testdata/released/*/data.tar.xz"))
@@ -167,6 +231,7 @@ class Restore(BackupCase):
         for packed in directories:
             with self.subTest(packed.parent.name):
                 old = self.dev(packed)
+                shutil.rmtree(self.store, ignore_errors=True)
                 old.expect(f"backup create {self.store}")
                 if packed.parent.name in ("1916a2f", "1f31cf4"):  # restores need cluster version 0.3
                     old.expect(f"backup restore {self.store} --db plant --as copy", "E0022", code=5)

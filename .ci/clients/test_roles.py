@@ -63,7 +63,7 @@ DATA |= {"Write": "write", "WriteFrames": "write", "Delete": "delete"}
 FOR_CLIENTS = """AlterDatabase ApplyPlacement ChangePolicy CreateDatabase CreateToken DrainNode DropDatabase
     DropPlacement ExplainShard ListDatabases ListMoves ListPlacements MoveReplica PlanMoves RaiseVersion RemoveNodes
     RevokeToken SetAuthentication SetLimits StepMove TransferLeader CatalogueVersion DropMeasurement RegisterFields
-    ConfirmTime"""
+    ConfirmTime WithdrawBorder"""
 FOR_NODES = """ConfirmDropped ConfirmFence ConfirmFormed CountSeries Join ReplaceReplica AuthenticationStatus
     ListTokens"""
 # Certificates that a node admits to the methods of `Admin`, besides those of nodes.

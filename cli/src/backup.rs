@@ -52,7 +52,11 @@ struct ArchiveUrl {
 
 impl ArchiveUrl {
     async fn open(&self, env: &Env) -> Result<Archive, Failure> {
-        Archive::open(env, &self.url, &aws_variables()).await
+        let archive = Archive::open(env, &self.url, &aws_variables()).await?;
+        if let Some(folder) = archive.path() {
+            real::make_files_private_unless_shared(folder);
+        }
+        Ok(archive)
     }
 }
 
@@ -83,9 +87,10 @@ struct CreateArgs {
 /// Restore everything into a cluster without databases, or one database into any cluster
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Nothing is overwritten, and databases appear only when they are complete. An interrupted restore
-can be run again. The exit code is 4 for an existing database or an unknown backup, and 1 for a
-damaged one.
+Nothing is overwritten, and databases appear only when they are complete. With --db, continuous
+queries that write into other databases are left out. An interrupted restore can be run again. The
+exit code is 4 for an existing database or an unknown backup, 1 for a damaged one, and 7 if a node
+lacks the space.
 
 Examples:
   meridian backup restore /mnt/backups
@@ -93,7 +98,7 @@ Examples:
 struct RestoreArgs {
     #[command(flatten)]
     archive: ArchiveUrl,
-    /// The backup [default: the newest]
+    /// The backup; required if the store has those of several clusters [default: the newest]
     #[arg(long)]
     id: Option<String>,
     /// Restore only this database, or DATABASE/POLICY as a database of its own
@@ -140,6 +145,10 @@ async fn create(env: &Env, args: CreateArgs, server: &Server) -> Result<(), CliE
             failure,
             "start the nodes that `meridian cluster status` names; if they are lost for good, add --from-survivors",
         ),
+        Code::NotReady => CliError::with_help(
+            failure,
+            "run it again, perhaps with a longer --timeout; `meridian cluster status` shows if nodes stay silent",
+        ),
         _ => failure.into(),
     })?;
     output::print(format!("{}\n", index.id))?;
@@ -172,6 +181,7 @@ async fn restore(env: &Env, args: RestoreArgs, server: &Server) -> Result<(), Cl
             CliError::with_help(failure, "`meridian backup list URL` shows the databases of each backup")
         }
         Code::BadRequest => CliError::with_help(failure, "see `meridian backup restore --help`"),
+        Code::Overloaded => CliError::with_help(failure, "`meridian cluster nodes` shows the free space of each node"),
         Code::Unknown => CliError::with_help(failure, "run it again, unless `meridian db list` shows the databases"),
         _ => failure.into(),
     })?;

@@ -14,7 +14,7 @@ use self::limits::LimitArgs;
 use crate::confirm::Confirmation;
 use crate::failure::CliError;
 use crate::server::Server;
-use crate::{output, table};
+use crate::{output, table, token};
 
 /// A shorter retention is often a slip: `12m` is minutes, not months.
 const HOUR_NANOS: i64 = 3_600_000_000_000;
@@ -154,8 +154,15 @@ async fn create(args: Create, server: &Server) -> Result<(), CliError> {
         })?;
     let made = reply.into_inner().database.unwrap_or_default();
     warn_of_other_settings(&args, &made);
+    warn_of_earlier_roles(&args.name, server).await;
     output::say(&format!("database {:?} is ready ({})", args.name, DatabaseId(made.id)));
     if args.json { output::print(json(vec![made], &[])) } else { Ok(()) }
+}
+
+async fn warn_of_earlier_roles(name: &str, server: &Server) {
+    if let Some(warning) = token::warning_of_roles(name, &format!("already give access to {name:?}"), server).await {
+        output::say(&warning);
+    }
 }
 
 /// Names each setting in which an existing database differs from what was asked for.
@@ -213,6 +220,7 @@ async fn check_create(args: &Create, server: &Server) -> Result<(), CliError> {
         return Err(CliError::with_help(failure, "see `meridian placement list`"));
     }
     databases.iter().filter(|database| database.name == *name).for_each(|found| warn_of_other_settings(args, found));
+    warn_of_earlier_roles(name, server).await;
     output::say(&match exists {
         true => format!("database {name:?} exists, and would stay as it is"),
         false => format!("database {name:?} would be made in placement {placement}"),
@@ -317,16 +325,20 @@ async fn drop_database(args: Drop, server: &Server) -> Result<(), CliError> {
     let Drop { name, confirmation } = args;
     confirmation.require_yes_in_scripts("dropping a database")?;
     let (_, policies) = policies(server).await?;
-    let stored: Vec<&str> = match policies.0.get(&name) {
+    let (stored, names): (Vec<&str>, Vec<&str>) = match policies.0.get(&name) {
         Some(known) => {
             let own = known.all.iter().filter(|policy| !policies.is_ambiguous(&name, policy));
-            own.map(|policy| &*policy.stored_as).collect()
+            own.map(|policy| (&*policy.stored_as, &*policy.name)).unzip()
         }
-        None => vec![policies.find(&name).map_err(not_listed)?],
+        None => (vec![policies.find(&name).map_err(not_listed)?], Vec::new()),
     };
     let rows = loss::rows(server, confirmation, &stored, TimeRange::ALL).await.unwrap_or_else(|| "no rows".to_owned());
     let parts =
-        if stored.len() > 1 { format!(" in its retention policies {}", stored.join(", ")) } else { String::new() };
+        if names.len() > 1 { format!(" in its retention policies {}", names.join(", ")) } else { String::new() };
+    let effect = format!("outlive {name:?}, and hold for any database that gets this name");
+    if let Some(warning) = token::warning_of_roles(&name, &effect, server).await {
+        output::say(&warning);
+    }
     if !confirmation.confirm(&server.env, &format!("This drops {name:?}, with {rows}{parts}."), &name).await? {
         return Ok(());
     }

@@ -147,6 +147,7 @@ pub(crate) async fn run(env: Env, mut args: Args, log: &LogArgs) -> Result<(), C
     let admin_token = credentials::admin_token(&env, &args.admin_token_file).await?;
     let changes = StartupChanges { admin_token, setup };
     let env = security::with_audit_log(env, args.audit_log.clone())?;
+    meridian_env::real::make_files_private_unless_shared(&args.data);
     let (_lock, record) = record::open(&env, &args.data, args.regions.clone(), args.shards).await?;
     if args.processes {
         live(&env, (&args, changes), record, Children::new(&env, log, args.audit_log.as_deref())?).await

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use meridian_env::Env;
+use meridian_env::{Env, real};
 use meridian_node::{Addresses, Config, LogSettings, StorageSettings, Timing};
 use meridian_types::{CertificateRole, ClusterVersion};
 
@@ -141,6 +141,7 @@ pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
     security.files.addresses =
         [&config.advertise.data, &config.advertise.raft].into_iter().filter(is_named).cloned().collect();
     let env = security.apply(env).await?;
+    real::make_files_private_unless_shared(&config.data);
     let told = |at: Addresses| {
         output::say(&format!("node listens: grpc {}, raft {}, http {}", at.data, at.raft, at.http));
     };

@@ -4,6 +4,7 @@ mod change; // effect of new rules
 mod removal; // `placement drop`
 mod resize; // effect of another number of shards
 mod wait; // applies a placement, and waits for its resize
+mod withdrawal; // `placement withdraw`
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use meridian_client::read_placement;
 use meridian_env::Class;
 use meridian_proto::v1;
 use meridian_router::report::ResizeRecord;
-use meridian_types::limits::{START_IN_NANOS_MAX, START_IN_NANOS_MIN};
+use meridian_types::limits::{START_IN_DEFAULT_NANOS, START_IN_NANOS_MAX, START_IN_NANOS_MIN};
 use meridian_types::{Code, Duration, Failure, parse_duration};
 use serde::Serialize;
 
@@ -43,6 +44,7 @@ enum Command {
     Apply(Apply),
     List(List),
     Drop(removal::DropArgs),
+    Withdraw(withdrawal::WithdrawArgs),
 }
 
 /// Create a placement, or change its rules or its number of shards
@@ -77,6 +79,9 @@ struct Apply {
     /// For a resize: time until the new shards take the points, at least 1s [default: 10m]
     #[arg(long, value_name = "SPAN", value_parser = start_in)]
     start_in: Option<Duration>,
+    /// For a resize: longest delay beyond --start-in, by points with future timestamps or the last border
+    #[arg(long, value_name = "SPAN", default_value = "2d", value_parser = crate::positive_duration)]
+    max_delay: Duration,
     #[command(flatten)]
     confirmation: Confirmation,
     /// Print the outcome as one JSON object
@@ -105,6 +110,7 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
         Command::Apply(args) => apply(&args, server).await,
         Command::List(args) => list(&args, server).await,
         Command::Drop(args) => removal::run(args, server).await,
+        Command::Withdraw(args) => withdrawal::run(args, server).await,
     }
 }
 
@@ -139,6 +145,9 @@ async fn apply(args: &Apply, server: &Server) -> Result<(), CliError> {
     let planned = wait::plan(&placement, start_in, server).await?;
     let change = PlacementChange::new(&placement, &status, &planned);
     output::say(&change::lead_warnings(&placement, &status));
+    if before.is_some_and(|before| before.resize.is_none()) {
+        check_delay(args, &planned, status.reply(), server)?;
+    }
     let goes_on = match change.loss() {
         Some(loss) => args.confirmation.confirm(&server.env, &loss, "yes").await?,
         None => !args.confirmation.dry_run,
@@ -169,6 +178,23 @@ async fn apply(args: &Apply, server: &Server) -> Result<(), CliError> {
     if args.json {
         output::print(serde_json::to_string(&outcome).expect("strings are always JSON") + "\n")?;
     }
+    Ok(())
+}
+
+/// Refuses a resize whose border is far later than was asked for. A dry run only warns, and goes on to show it.
+fn check_delay(
+    args: &Apply,
+    planned: &v1::PlanMovesReply,
+    status: &v1::ClusterStatusReply,
+    server: &Server,
+) -> Result<(), CliError> {
+    let now = if status.time_nanos == 0 { server.env.clock.wall().nanos() } else { status.time_nanos };
+    let asked = now.saturating_add(args.start_in.map_or(START_IN_DEFAULT_NANOS, Duration::nanos));
+    let Some((problem, remedy)) = resize::excessive_delay(planned, asked, args.max_delay) else { return Ok(()) };
+    if !args.confirmation.dry_run {
+        return Err(CliError::with_help(Failure::new(Code::BadRequest, problem), remedy));
+    }
+    output::say(&format!("warning: this would be refused: {problem}; {remedy}"));
     Ok(())
 }
 

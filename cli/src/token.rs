@@ -1,16 +1,18 @@
 //! `meridian token`: creates, lists and revokes tokens. The secret is drawn here, and only its hash is sent.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use meridian_client::health;
 use meridian_env::real;
 use meridian_proto::v1;
-use meridian_types::{Code, Duration, Failure, Timestamp, Token};
+use meridian_types::{ALL_DATABASES, Access, Code, Duration, Failure, Timestamp, Token};
 use serde_json::json;
 
 use crate::credentials::adopt_secret;
 use crate::failure::CliError;
 use crate::server::Server;
-use crate::{output, table};
+use crate::{db, output, table};
 
 /// Create, list and revoke the tokens of clients
 #[derive(Debug, clap::Args)]
@@ -92,8 +94,9 @@ async fn create(args: Create, server: &Server) -> Result<(), CliError> {
         Some(file) => adopt_secret(&server.env, file).await?,
         None => real::new_secret().map_err(CliError::Start)?,
     };
-    let [read, write, delete] =
+    let [read, write, delete]: [Vec<String>; 3] =
         [read, write, delete].map(|names| names.iter().map(|name| name.trim().into()).collect());
+    let databases: BTreeSet<String> = [&read, &write, &delete].into_iter().flatten().cloned().collect();
     let request = v1::CreateTokenRequest {
         name: name.clone(),
         hash: secret.hash().0.to_vec().into(),
@@ -111,7 +114,44 @@ async fn create(args: Create, server: &Server) -> Result<(), CliError> {
         output::print(format!("{}\n", secret.expose()))?;
     }
     output::say(&format!("token {name:?} is created"));
+    warn_of_unknown_databases(&databases, server).await;
     Ok(())
+}
+
+/// A role may precede its database, so an unknown name is no error. Neither is a failure to look: the token exists.
+async fn warn_of_unknown_databases(names: &BTreeSet<String>, server: &Server) {
+    if names.iter().all(|name| name == ALL_DATABASES) {
+        return;
+    }
+    let Ok((_, policies)) = db::policies(server).await else {
+        return output::say("warning: the names of its databases could not be checked: see `meridian db list`");
+    };
+    for name in names.iter().filter(|name| *name != ALL_DATABASES && !policies.0.contains_key(*name)) {
+        output::say(&match policies.owner_of(name) {
+            owner if owner != name => {
+                format!("warning: {name:?} is a retention policy, and roles hold for whole databases: name {owner:?}")
+            }
+            _ => format!("warning: there is no database {name:?}: the role holds for any that gets this name"),
+        });
+    }
+}
+
+/// Returns a warning that names the tokens with a role on a database of this name, if there are any. Roles go by
+/// name, so they outlive a drop. `effect` says what that means.
+pub(crate) async fn warning_of_roles(database: &str, effect: &str, server: &Server) -> Option<String> {
+    let listed =
+        async { Ok::<_, CliError>(server.ask(server.admin().await?.list_tokens(v1::ListTokensRequest {})).await?) };
+    // Clusters before 0.3 have no tokens, and no drop may fail for the sake of a warning.
+    let tokens = listed.await.ok()?.into_inner().tokens.into_iter().filter_map(|token| Token::try_from(token).ok());
+    let has_role = |token: &Token| Access::ALL.iter().any(|access| token.roles.databases(*access).contains(database));
+    let names: Vec<String> = tokens.filter(has_role).map(|token| format!("{:?}", token.name)).collect();
+    let subject = if names.len() == 1 { "token" } else { "tokens" };
+    (!names.is_empty()).then(|| {
+        let names = health::list(names, "and");
+        format!(
+            "warning: the roles of {subject} {names} {effect}: see `meridian token list` and `meridian token revoke`"
+        )
+    })
 }
 
 /// Prints all tokens.

@@ -38,6 +38,7 @@ pub(crate) struct DiskStatus {
     /// Bytes of writes that may still be admitted before the next measurement.
     write_room: watch::Sender<u64>,
     merge_room: AtomicU64,
+    usable_bytes: AtomicU64,
     unflushed_bytes: AtomicU64,
 }
 
@@ -86,7 +87,8 @@ impl DiskStatus {
         };
         let unknown = (state == v1::DiskState::Full).then_some(VolumeSpace { free_bytes: 0, total_bytes: 0 });
         let VolumeSpace { free_bytes, total_bytes } = self.volume.lock().or(unknown)?;
-        Some(v1::DiskSpace { free_bytes, total_bytes, state: state.into() })
+        let usable_bytes = Some(self.usable_bytes.load(Ordering::Relaxed));
+        Some(v1::DiskSpace { free_bytes, total_bytes, state: state.into(), usable_bytes })
     }
 }
 
@@ -160,6 +162,7 @@ impl DiskMonitor {
         let level = self.gauge.observe(&sample, self.env.clock.now());
         log_change(self.status.level(), level, sample.free);
         self.groups.set_disk(level, self.gauge.replication_room(&sample));
+        self.status.usable_bytes.store(self.gauge.usable_bytes(&sample), Ordering::Relaxed);
         *self.status.volume.lock() = volume;
         self.status.level.send_if_modified(|known| std::mem::replace(known, level) != level);
         self.status.merge_room.store(self.gauge.merge_room(&sample), Ordering::Relaxed);

@@ -201,7 +201,11 @@ async fn enter_cluster(
     }
     let time = StoredTime::read(env, data_dir.path()).await;
     let generations = generation::read(env, data_dir.path()).await;
-    let groups = open_log(env, config, data_dir, &identity).await?;
+    let groups = open_log(env, config, data_dir, &identity).await.map_err(|halt| match halt.is_data_lost {
+        // No replica has run yet, so the process need not abort.
+        true => RunError::Start(Failure::new(Code::LostDisk, halt.reason)),
+        false => RunError::Halt(halt),
+    })?;
     groups.generations().restore(generations.clone());
     // On a full disk, all that follows needs the space of the reserve.
     services.spawn(DiskMonitor::start(env, config, &groups, &service.disk).await.run());

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use meridian_client::{Map, Node, Shard};
-use meridian_env::Context;
+use meridian_env::{Context, Instant, deadline};
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, NodeId, ReplicaId, ShardId, Timestamp};
 
@@ -21,6 +21,16 @@ pub(crate) const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
 pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest wait for the newest map before the status of the cluster.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest wait for a node that has not answered to refuse a connection.
+const REFUSAL_WAIT_MAX: Duration = Duration::from_millis(300);
+
+/// The version and the time of the cluster, as one node has reported them.
+struct ClusterView {
+    version: u32,
+    /// 0 from a node of 0.3.
+    time_nanos: i64,
+    received: Instant,
+}
 
 /// Asks every node for its state. Needs no majority.
 pub(crate) async fn cluster_status(router: &RouterState, context: &Context) -> Result<v1::ClusterStatusReply, Failure> {
@@ -32,15 +42,26 @@ pub(crate) async fn cluster_status(router: &RouterState, context: &Context) -> R
     let nodes = map.nodes.iter().map(|(id, node)| node_state(router, &context, &map, *id, node));
     // Without the catalogue's group, the status comes without the placements.
     let (nodes, placements) = join(join_all(nodes), router.cluster.placements(&context)).await;
-    let (nodes, versions): (Vec<_>, Vec<_>) = nodes.into_iter().unzip();
+    let (nodes, views): (Vec<_>, Vec<_>) = nodes.into_iter().unzip();
+    let views: Vec<ClusterView> = views.into_iter().flatten().collect();
     Ok(v1::ClusterStatusReply {
-        cluster_version: versions.into_iter().max().unwrap_or(0),
+        cluster_version: views.iter().map(|view| view.version).max().unwrap_or(0),
+        time_nanos: median_time(&views, router.env.clock.now()),
         cluster: map.cluster.clone(),
         map_version: map.version,
         nodes,
         shards: shards_to_proto(&map),
         placements: placements.unwrap_or_default(),
     })
+}
+
+/// Advances each time to `now`, because the status may have waited for a silent node since.
+fn median_time(views: &[ClusterView], now: Instant) -> i64 {
+    let age = |view: &ClusterView| i64::try_from((now - view.received).as_nanos()).unwrap_or(i64::MAX);
+    let known = views.iter().filter(|view| view.time_nanos != 0);
+    let mut times: Vec<i64> = known.map(|view| view.time_nanos.saturating_add(age(view))).collect();
+    times.sort_unstable();
+    times.get(times.len() / 2).copied().unwrap_or(0)
 }
 
 /// Returns the moves under way and the last ones that have ended; `None` if the catalogue does not answer in time.
@@ -52,15 +73,14 @@ fn within(router: &RouterState, context: &Context, timeout: Duration) -> Context
     Context { deadline: context.deadline.min(router.env.clock.now() + timeout), ..context.clone() }
 }
 
-/// Returns the state of a node of this map, and the version in which the cluster writes as far as this node knows. The
-/// version is 0 if the node does not answer.
+/// Returns the state of a node of this map, and its view of the cluster if it answers.
 async fn node_state(
     router: &RouterState,
     context: &Context,
     map: &Map,
     id: NodeId,
     node: &Node,
-) -> (v1::NodeState, u32) {
+) -> (v1::NodeState, Option<ClusterView>) {
     router.metrics.node_status_calls.inc();
     let status = router.cluster.node_status(context, id).await;
     let node = v1::Node {
@@ -81,7 +101,7 @@ async fn node_state(
         Ok(status) if status.node == 0 => {
             let why = if status.waits_for.is_empty() { "it initializes a new cluster" } else { &status.waits_for };
             let state = unreachable(node, &Failure::new(Code::NotReady, why));
-            (v1::NodeState { disk: status.disk, ..state }, 0)
+            (v1::NodeState { disk: status.disk, ..state }, None)
         }
         Ok(v1::NodeStatusReply {
             at,
@@ -96,6 +116,7 @@ async fn node_state(
             rolled_back,
             ..
         }) => {
+            let time_nanos = clock.as_ref().map_or(0, |clock| clock.time);
             let v1::Node { zone, provider, .. } = at.unwrap_or_default();
             let node = Some(v1::Node { zone, provider, ..node });
             let state = v1::NodeState {
@@ -111,10 +132,20 @@ async fn node_state(
                 rolled_back,
                 ..<_>::default()
             };
-            (state, cluster_version)
+            let received = router.env.clock.now();
+            (state, Some(ClusterView { version: cluster_version, time_nanos, received }))
         }
-        Err(failure) => (unreachable(node, &failure), 0),
+        Err(failure) => {
+            let is_late = failure.code == Code::Unreachable && !refuses_connections(router, &node.data_address).await;
+            (v1::NodeState { is_late, ..unreachable(node, &failure) }, None)
+        }
     }
+}
+
+/// Tells a stopped node from a slow one. A failed call does not, since silent connections are closed as well.
+async fn refuses_connections(router: &RouterState, address: &str) -> bool {
+    let clock = &*router.env.clock;
+    matches!(deadline(clock, clock.now() + REFUSAL_WAIT_MAX, router.env.net.connect(address)).await, Ok(Err(_)))
 }
 
 fn unreachable(node: v1::Node, failure: &Failure) -> v1::NodeState {

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 
-use meridian_archive::{BackupSummary, KeepRule};
+use meridian_archive::{BackupSummary, KeepRule, is_from_future};
 use meridian_env::Env;
 use meridian_types::{Code, Duration, Failure};
 use serde_json::json;
@@ -38,8 +38,8 @@ pub(super) struct VerifyArgs {
 /// Remove old backups, and the files that no other one needs
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("rules").required(true).multiple(true), after_help = "\
-A backup stays if either rule keeps it. The newest of each cluster always stays. The ids of those
-that are removed go to stdout.
+A backup stays if either rule keeps it. The newest of each cluster always stays, and so does one
+that is dated in the future. The ids of those that are removed go to stdout.
 
 Examples:
   meridian backup prune /mnt/backups --keep 30d
@@ -47,7 +47,7 @@ Examples:
 pub(super) struct PruneArgs {
     #[command(flatten)]
     archive: ArchiveUrl,
-    /// Keep the backups that are at most this old
+    /// Keep the backups that were at most this old when the last one was stored
     #[arg(long, group = "rules", value_name = "SPAN", value_parser = crate::positive_duration)]
     keep: Option<Duration>,
     /// Keep so many of the newest backups
@@ -68,9 +68,13 @@ pub(super) async fn list(env: &Env, args: ListArgs) -> Result<(), CliError> {
             table::text("time"),
             table::number("size"),
             table::number("new"),
+            table::text("cluster"),
             table::text("databases"),
         ];
         output::print(table::render(&headings, list.backups.iter().map(row)))?;
+    }
+    for backup in list.backups.iter().filter(|backup| is_from_future(backup.time, env.clock.wall())) {
+        output::say(&format!("warning: backup {} is dated in the future, so a clock is or was wrong", backup.id));
     }
     let last = list.unreadable.pop();
     list.unreadable.iter().for_each(|failure| output::say(&failure.message));
@@ -84,6 +88,7 @@ fn row(backup: &BackupSummary) -> Vec<String> {
         output::whole_seconds(backup.time).to_string(),
         output::size(backup.bytes),
         output::size(backup.new_bytes),
+        backup.cluster.clone(),
         backup.databases.join(", ") + caveat,
     ]
 }
@@ -103,7 +108,14 @@ fn json_line(backup: &BackupSummary) -> String {
 
 pub(super) async fn verify(env: &Env, args: VerifyArgs) -> Result<(), CliError> {
     let archive = args.archive.open(env).await?;
-    let index = archive.index(args.id.map(|id| id.parse()).transpose()?.as_ref()).await?;
+    let index = match args.id {
+        Some(id) => archive.index(Some(&id.parse()?)).await?,
+        None => {
+            let newest = archive.newest(env.clock.wall()).await?;
+            newest.warnings().for_each(|warning| output::say(&warning));
+            newest.index
+        }
+    };
     let bad = archive.verify(&index).await?;
     if bad.is_empty() {
         output::say(&format!("backup {} is intact: {}", index.id, output::size(index.bytes())));
@@ -119,6 +131,12 @@ pub(super) async fn prune(env: &Env, args: PruneArgs) -> Result<(), CliError> {
     let keep = KeepRule { within: args.keep, last: args.keep_last.map(NonZeroUsize::get) };
     let report = args.archive.open(env).await?.prune(keep, args.dry_run).await?;
     output::print(report.removed.iter().map(|id| format!("{id}\n")).collect::<String>())?;
+    for id in &report.from_future {
+        output::say(&format!(
+            "warning: backup {id} is dated in the future, by this machine's clock or the store's: it stays, and counts \
+             for no rule"
+        ));
+    }
     let backups = output::counted(report.removed.len() as u64, "backup");
     let removed =
         format!("{backups} and {} with {}", output::counted(report.files, "file"), output::size(report.bytes));

@@ -137,7 +137,8 @@ mod tests {
     #[test]
     fn each_node_is_one_row() {
         let mut reply = cluster();
-        reply.nodes[0].disk = Some(v1::DiskSpace { free_bytes: 5 << 20, total_bytes: 1 << 30, state: 1 });
+        reply.nodes[0].disk =
+            Some(v1::DiskSpace { free_bytes: 5 << 20, total_bytes: 1 << 30, state: 1, usable_bytes: None });
         reply.nodes[0].groups[1].unflushed_bytes = 2_048;
         let table = render(&Status::from(reply), false);
         let rows: Vec<_> = table.lines().map(|row| row.split_whitespace().collect::<Vec<_>>().join(" ")).collect();

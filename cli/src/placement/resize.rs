@@ -1,7 +1,9 @@
 //! Describes what applying a placement does to its number of shards. Pure.
 
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, ShardId, Timestamp};
+use meridian_types::{Code, Duration, Failure, ShardId, Timestamp};
+
+const DAY_NANOS: i64 = 86_400_000_000_000;
 
 /// Effect of a placement file on the epochs.
 #[derive(Debug)]
@@ -77,6 +79,25 @@ impl ResizeEffect {
     }
 }
 
+/// Describes a planned border that is more than `limit` after the time that was `asked` for, and the remedy.
+pub(super) fn excessive_delay(plan: &v1::PlanMovesReply, asked: i64, limit: Duration) -> Option<(String, String)> {
+    let resize = plan.resize.as_ref()?;
+    let border = resize.border.filter(|border| border.saturating_sub(asked) > limit.nanos())?;
+    let (cause, remedy) = match &resize.delayed_by {
+        Some(v1::FuturePoint { database, time: newest }) => (
+            format!("database {database:?} has stored a point at {}", time(*newest)),
+            "a deleted point counts until its database is dropped",
+        ),
+        None => ("the last border is that late".to_owned(), "`meridian placement withdraw` takes the last border back"),
+    };
+    let problem = format!(
+        "the new shards would start at {}, over {limit} later than --start-in asks, because {cause}",
+        time(border)
+    );
+    let days = border.saturating_sub(asked) / DAY_NANOS + 1;
+    Some((problem, format!("to accept that, add --max-delay {days}d; {remedy}")))
+}
+
 fn newest_start(placement: &v1::Placement) -> Option<i64> {
     let newest = placement.epochs.last()?;
     newest.border.or(newest.range.map(|range| range.start))
@@ -99,14 +120,14 @@ fn resize_text(resize: &v1::Resize, is_applied: bool) -> String {
         text += &format!("the start is delayed: database {database:?} has stored a point at {}\n", time(*newest));
     }
     if !is_applied {
-        text += "points with future timestamps would delay the start: a dry run does not look for them\n";
+        text += "further points with future timestamps would delay the start\n";
         text += "active series are indexed in both sets of shards until the old one expires, which takes memory\n";
     }
     text
 }
 
 /// Names the shards of an epoch, whose ids are consecutive, with a verb that agrees with them.
-fn subject(shards: &[u32], verb: &str, is_applied: bool) -> String {
+pub(super) fn subject(shards: &[u32], verb: &str, is_applied: bool) -> String {
     let names = match shards {
         [first, .., last] => format!("{} to {}", ShardId(*first), ShardId(*last)),
         _ => shards.iter().map(|only| ShardId(*only).to_string()).collect(),
@@ -118,7 +139,7 @@ fn subject(shards: &[u32], verb: &str, is_applied: bool) -> String {
     }
 }
 
-fn time(nanos: i64) -> String {
+pub(super) fn time(nanos: i64) -> String {
     Timestamp::new(nanos).unwrap_or(Timestamp::END).to_string()
 }
 
@@ -127,7 +148,6 @@ mod tests {
     use super::*;
 
     const BORDER: i64 = 1_798_449_000_000_000_000;
-    const DAY: i64 = 86_400_000_000_000;
 
     fn plan() -> v1::PlanMovesReply {
         let resize =
@@ -137,7 +157,8 @@ mod tests {
 
     #[test]
     fn the_outcome_follows_the_published_epochs() {
-        let old = v1::PlacementEpoch { shards: (1..=8).collect(), expires: Some(BORDER + 30 * DAY), ..<_>::default() };
+        let old =
+            v1::PlacementEpoch { shards: (1..=8).collect(), expires: Some(BORDER + 30 * DAY_NANOS), ..<_>::default() };
         let range = Some(v1::TimeRange { start: BORDER, end: Timestamp::END.nanos() });
         let new = v1::PlacementEpoch { shards: (9..=24).collect(), range, ..<_>::default() };
         let before = v1::Placement { shards: 8, epochs: vec![old.clone()], ..<_>::default() };

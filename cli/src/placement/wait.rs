@@ -38,6 +38,25 @@ pub(super) async fn apply(
     repeat(server, || async { server.change(admin.clone().apply_placement(request.clone()), by).await })
         .await
         .map_err(about_placement)?;
+    await_resize(&placement.name, placement.shards > 0, server).await
+}
+
+/// Returns the placement once the withdrawal of its last border has ended, whether that has succeeded or not.
+pub(super) async fn withdraw(request: &v1::WithdrawBorderRequest, server: &Server) -> Result<v1::Placement, CliError> {
+    let admin = server.admin().await?;
+    let by = server.deadline();
+    let begun = repeat(server, || async { server.change(admin.clone().withdraw_border(request.clone()), by).await });
+    begun.await.map_err(|failure| match failure.code {
+        Code::BadRequest | Code::Unknown => CliError::with_help(failure, "`meridian shard list` shows the borders"),
+        Code::NoSuchPath => Failure::new(Code::WrongVersion, "the router and all nodes must run 0.4 for this").into(),
+        _ => failure.into(),
+    })?;
+    await_resize(&request.placement, !request.dry_run, server).await
+}
+
+/// Returns a placement: once it has no resize if `waits` is true, and otherwise at once.
+async fn await_resize(name: &str, waits: bool, server: &Server) -> Result<v1::Placement, CliError> {
+    let admin = server.admin().await?;
     let mut by = server.deadline();
     let mut formed = 0;
     loop {
@@ -45,13 +64,12 @@ pub(super) async fn apply(
             repeat(server, || async { server.ask(admin.clone().list_placements(v1::ListPlacementsRequest {})).await });
         let listed = listed
             .await
-            .map_err(|failure| unfinished(format!("the placement is accepted, but its state is unknown: {failure}")))?;
-        let found =
-            listed.into_inner().placements.into_iter().find(|known| known.name == placement.name).unwrap_or_default();
-        let Some(resize) = ResizeRecord::of(&found).filter(|_| placement.shards > 0) else { return Ok(found) };
+            .map_err(|failure| unfinished(format!("the change is accepted, but its state is unknown: {failure}")))?;
+        let found = listed.into_inner().placements.into_iter().find(|known| known.name == name).unwrap_or_default();
+        let Some(resize) = ResizeRecord::of(&found).filter(|_| waits) else { return Ok(found) };
         if server.env.clock.now() >= by {
             // Thousands of shards may take longer than one timeout to form.
-            let progress = formed_shards(&placement.name, server).await;
+            let progress = formed_shards(name, server).await;
             formed = progress.filter(|count| *count > formed).ok_or_else(|| unfinished(resize.text()))?;
             by = server.deadline();
         }

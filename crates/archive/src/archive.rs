@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -66,6 +66,11 @@ impl Archive {
         Ok(Self { env: env.clone(), store: store::open(env, url, variables).await? })
     }
 
+    /// Returns the folder of the archive; `None` if it is in a bucket.
+    pub fn path(&self) -> Option<&Path> {
+        self.store.folder()
+    }
+
     /// Reads all indexes.
     pub async fn list(&self) -> Result<BackupList, Failure> {
         let mut list = BackupList::default();
@@ -82,16 +87,16 @@ impl Archive {
         Ok(list)
     }
 
-    /// Reads the index of a backup, by default of the newest. An older one never stands in for a damaged one.
+    /// Returns the number of clusters that have files here. Reads no index, so some may have no backup.
+    pub async fn cluster_count(&self) -> Result<usize, Failure> {
+        Ok(self.store.list_dirs(keys::FILES, keys::is_cluster).await?.len())
+    }
+
+    /// Reads the index of a backup, by default of the [newest](Archive::newest) by the local clock.
     pub async fn index(&self, id: Option<&BackupId>) -> Result<BackupIndex, Failure> {
-        let index = match id {
-            Some(id) => self.read_index(id.clone()).await?,
-            None => self.newest_first().await?.try_next().await?,
-        };
-        index.ok_or_else(|| {
-            let id = id.map(|id| format!(" {id}")).unwrap_or_default();
-            Failure::new(Code::NoBackup, format!("there is no backup{id} in {}", self.store.locate("")))
-        })
+        let Some(id) = id else { return Ok(self.newest(self.env.clock.wall()).await?.index) };
+        let missing = || Failure::new(Code::NoBackup, format!("there is no backup {id} in {}", self.store.locate("")));
+        self.read_index(id.clone()).await?.ok_or_else(missing)
     }
 
     /// Reads a file in parts of 1 MiB. A damaged file gives `DamagedBackup`, at the latest in place of its last part.

@@ -11,6 +11,7 @@ mod id;
 mod index; // the format of an index
 mod keys; // the names in a store
 mod marker; // the lock between backups and prunes
+mod newest; // finds the newest backup despite wrong clocks
 mod parts; // checks and cuts streams of bytes
 mod prune;
 mod store; // folders and S3
@@ -23,5 +24,6 @@ pub use export::ExportStore;
 pub use http_pool::{HttpBody, HttpPool, ProxySettings, TransportError, is_base_url};
 pub use id::BackupId;
 pub use index::{BackupContent, BackupIndex, SavedFile, SavedShard, fuzz_index};
+pub use newest::{CLOCK_DIFFERENCE_NANOS_MAX, NewestBackup, is_from_future};
 pub use prune::{KeepRule, PruneReport};
 pub use writer::BackupWriter;

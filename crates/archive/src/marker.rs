@@ -2,7 +2,8 @@
 //! overlap at least one sees the other. Commands of one kind do not exclude each other.
 //!
 //! Only the store's clock decides about expiry. A command reads it as the time of its own marker. A new marker is
-//! empty, so that a prune can start on a full disk.
+//! empty, so that a prune can start on a full disk. A marker also expires if that clock is set far back, or a killed
+//! command could hold the lock for years.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -140,7 +141,7 @@ impl LocalTime {
 
     fn age(self, archive: &Archive) -> Duration {
         let now = Self::now(archive);
-        (now.monotonic - self.monotonic).max(elapsed(self.wall, now.wall))
+        (now.monotonic - self.monotonic).max(distance(self.wall, now.wall))
     }
 }
 
@@ -160,7 +161,7 @@ impl MarkerLease {
         let markers = list(archive).await?;
         let store_time = markers.get(name).ok_or_else(|| lost(archive, name))?.modified;
         for (other, status) in &markers {
-            let age = elapsed(status.modified, store_time);
+            let age = distance(status.modified, store_time);
             if age >= EXPIRY {
                 if kind == MarkerKind::Prune {
                     archive.store.delete(&key(other)).await?;
@@ -179,7 +180,7 @@ impl MarkerLease {
         if !self.is_lost && list(&self.archive).await?.contains_key(&self.name) {
             self.archive.store.touch(&key(&self.name)).await?;
             if let Some(status) = list(&self.archive).await?.get(&self.name)
-                && elapsed(self.store_time, status.modified) < GIVE_UP_AFTER
+                && distance(self.store_time, status.modified) < GIVE_UP_AFTER
             {
                 self.store_time = status.modified;
                 self.local_time = began;
@@ -200,8 +201,8 @@ fn key(name: &str) -> String {
     format!("{LOCKS}/{name}")
 }
 
-fn elapsed(from: Timestamp, to: Timestamp) -> Duration {
-    Duration::from_nanos(to.nanos().saturating_sub(from.nanos()).try_into().unwrap_or(0))
+fn distance(from: Timestamp, to: Timestamp) -> Duration {
+    Duration::from_nanos(to.nanos().abs_diff(from.nanos()))
 }
 
 fn lost(archive: &Archive, name: &str) -> Failure {

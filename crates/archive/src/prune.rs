@@ -4,21 +4,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
-use meridian_types::{Duration, Failure};
+use meridian_types::{Duration, Failure, Timestamp};
 
 use crate::archive::is_unreadable;
 use crate::keys::{self, BACKUPS, FILES};
 use crate::marker::{self, LockMarker, MarkerKind};
-use crate::{Archive, BackupId, BackupIndex};
+use crate::{Archive, BackupId, BackupIndex, is_from_future};
 
 /// Most deletes under way at a time.
 const DELETES_MAX: usize = 8;
 
 /// The backups that a prune keeps: those that either field keeps, and the newest of each cluster. A backup from
-/// survivors never takes the place of a complete one.
+/// survivors never takes the place of a complete one. One that is dated in the future stays, and counts for nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct KeepRule {
-    /// Keeps backups up to this age.
+    /// Keeps backups up to this age, counted back from the moment at which the last one was stored.
     pub within: Option<Duration>,
     /// Keeps this many backups of each cluster.
     pub last: Option<usize>,
@@ -31,6 +31,8 @@ pub struct PruneReport {
     pub removed: Vec<BackupId>,
     /// Number of backups that stay.
     pub kept: usize,
+    /// Those of them that stay because they are dated in the future.
+    pub from_future: Vec<BackupId>,
     /// Number of deleted files, without indexes and markers.
     pub files: u64,
     /// Size of these files.
@@ -72,8 +74,12 @@ impl KeptBackups {
         let is_newest = self.successors(&index) == 0;
         self.all += 1;
         self.complete += usize::from(!index.content.is_from_survivors);
-        self.hashes.extend(index.content.distinct_files().iter().map(|file| file.hash));
+        self.keep_files_of(&index);
         self.unchecked.extend(is_newest.then_some(index));
+    }
+
+    fn keep_files_of(&mut self, index: &BackupIndex) {
+        self.hashes.extend(index.content.distinct_files().iter().map(|file| file.hash));
     }
 }
 
@@ -110,10 +116,17 @@ impl Archive {
     async fn plan_prune(&self, keep: KeepRule) -> Result<PrunePlan, Failure> {
         let mut plan = PrunePlan::default();
         let mut clusters = BTreeMap::<String, KeptBackups>::new();
-        let horizon = keep.within.map(|span| self.env.clock.wall().saturating_add(-span.nanos()));
+        let now = self.proven_time().await?;
+        let horizon = keep.within.map(|span| now.saturating_add(-span.nanos()));
         let mut indexes = self.newest_first().await?;
         while let Some(index) = indexes.try_next().await.map_err(|why| refused(why, "it is readable or deleted"))? {
             let kept = clusters.entry(index.cluster.clone()).or_default();
+            if is_from_future(index.time, now) {
+                kept.keep_files_of(&index);
+                plan.report.kept += 1;
+                plan.report.from_future.push(index.id);
+                continue;
+            }
             if kept.successors(&index) < keep.last.unwrap_or(0).max(1) || horizon.is_some_and(|at| index.time >= at) {
                 kept.add(index);
                 plan.report.kept += 1;
@@ -141,6 +154,16 @@ impl Archive {
             }
         }
         Ok(plan)
+    }
+
+    /// Returns a time that has certainly come. No cluster can be asked, so it needs two witnesses: the local clock, and
+    /// the store's as of the last backup. If either is behind, more backups stay.
+    async fn proven_time(&self) -> Result<Timestamp, Failure> {
+        let indexes = self.store.list(BACKUPS, |name| BackupId::parse(name).is_some()).await?;
+        let now = self.env.clock.wall();
+        // An index that a wrong clock has stored in the future proves nothing.
+        let stored = indexes.values().map(|status| status.modified).filter(|time| !is_from_future(*time, now)).max();
+        Ok(stored.map_or(now, |stored| stored.min(now)))
     }
 
     async fn delete_all(&self, keys: Vec<String>, marker: &LockMarker) -> Result<(), Failure> {

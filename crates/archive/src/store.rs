@@ -6,6 +6,7 @@ mod s3;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -25,6 +26,11 @@ pub(crate) type NameFilter = fn(&str) -> bool;
 pub(crate) trait ArchiveStore: Send + Sync + Debug {
     /// Returns the path or URL of a key, for messages.
     fn locate(&self, key: &str) -> String;
+
+    /// Returns the root, if it is a folder.
+    fn folder(&self) -> Option<&Path> {
+        None
+    }
 
     /// Returns the files in `dir` by their names. A missing `dir` is empty, but a missing root is `NoBackup`.
     async fn list(&self, dir: &str, filter: NameFilter) -> Result<BTreeMap<String, FileStatus>, Failure>;

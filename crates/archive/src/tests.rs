@@ -1,5 +1,6 @@
 //! Tests of archives in folders, on the simulated disk and in virtual time.
 
+mod clocks; // wrong clocks of commands and stores
 mod faults; // crashes, pauses and races
 mod s3; // settings, and a scripted server
 
@@ -101,7 +102,7 @@ async fn a_real_folder_returns_large_and_empty_files() {
     }
     writer.abandon().await;
     let index = back_up(&archive, &["one"]).await.unwrap();
-    let report = PruneReport { removed: vec![], kept: 1, files: 2, bytes: 2_400_000 };
+    let report = PruneReport { removed: vec![], kept: 1, from_future: vec![], files: 2, bytes: 2_400_000 };
     assert_eq!(archive.prune(NEWEST, false).await, Ok(report));
     assert_eq!(verified_ids(&archive).await, [index.id]);
 }

@@ -14,6 +14,7 @@ use meridian_types::{ClusterVersion, Code, Failure, Timestamp};
 
 use self::attempt::{BackupAttempt, PinnedShard};
 use self::sources::SourceChoice;
+use crate::clock::ClusterClock;
 use crate::session::{AdminSession, Router, Step, live_nodes, may_pass, of_read};
 
 /// Number of attempts that may fail while they copy. Others are repeated until the timeout.
@@ -41,8 +42,15 @@ pub async fn create(session: &AdminSession, archive: &Archive, source: BackupSou
         let text = format!("{node} runs {}, and a backup needs 0.3 or later on all nodes", old.version);
         return Err(Failure::new(Code::WrongVersion, text));
     }
+    let cluster_clock = ClusterClock::of(session, &status);
+    match cluster_clock.check() {
+        // The survivors may not last until a clock is set.
+        Err(failure) if source == BackupSource::Survivors => session.notice(format!("warning: {failure}")),
+        checked => checked?,
+    }
     let writer = session.interruptible(archive.begin(&status.cluster)).await?;
-    let (content, time, instant) = match Box::pin(copy_cluster(session, &writer, source, &status)).await {
+    let copied = Box::pin(copy_cluster(session, &writer, source, &status, &cluster_clock));
+    let (content, time, instant) = match copied.await {
         Ok(copied) => copied,
         Err(failure) => {
             writer.abandon().await;
@@ -53,9 +61,8 @@ pub async fn create(session: &AdminSession, archive: &Archive, source: BackupSou
     let index = writer.finish(time, content).await?;
     if source == BackupSource::Cut && index.content.cluster_version >= ClusterVersion::V0_3 {
         let age = u64::try_from((session.env.clock.now() - instant).as_nanos()).unwrap_or(u64::MAX);
-        if let Err(failure) =
-            session.interruptible(session.call(Router::record_backup, v1::RecordBackupRequest { age })).await
-        {
+        let request = v1::RecordBackupRequest { age, time: (status.time_nanos != 0).then(|| time.nanos()) };
+        if let Err(failure) = session.interruptible(session.call(Router::record_backup, request)).await {
             session.notice(format!("the backup is complete, but the cluster's metric may not show it: {failure}"));
         }
     }
@@ -68,6 +75,7 @@ async fn copy_cluster(
     writer: &BackupWriter,
     source: BackupSource,
     status: &v1::ClusterStatusReply,
+    cluster_clock: &ClusterClock,
 ) -> Result<(BackupContent, Timestamp, Instant), Failure> {
     let clock = &session.env.clock;
     let sources = SourceChoice::new(writer.previous());
@@ -79,9 +87,9 @@ async fn copy_cluster(
         let work = async {
             let pinned = match source {
                 BackupSource::Cut => cut::pin(&attempt).await?,
-                BackupSource::Survivors => survivors::pin(&attempt, status).await?,
+                BackupSource::Survivors => survivors::pin(&attempt, status, cluster_clock.now()).await?,
             };
-            let time = clock.wall();
+            let time = cluster_clock.now();
             let instant = clock.now();
             until = None;
             copies += 1;

@@ -4,6 +4,7 @@
 //! A command may die at any await. Whatever it leaves in the cluster or in the archive is unused, and expires. This
 //! crate reaches the outside only through `Env`, so the simulation runs what ships.
 
+mod clock; // the time of the cluster
 mod create;
 mod recover;
 mod replication; // waits for the replicas of new groups

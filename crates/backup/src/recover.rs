@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use meridian_client::health::{ClusterHealth, list};
 use meridian_meta::{Catalogue, Command, Reply};
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, GroupId, NodeId, ShardId};
+use meridian_types::{Code, Failure, GroupId, NodeId, ShardId, Timestamp};
 
+use crate::clock::ClusterClock;
 use crate::replication::{STALL_MIN, await_replicas};
 use crate::session::{AdminSession, Router, Step, live_nodes, silent_nodes};
 
@@ -26,6 +27,8 @@ pub async fn recover(
     dry_run: bool,
 ) -> Result<RecoveryReport, Failure> {
     let status = session.status().await?;
+    // The time only dates the moves that a recovery ends, so a wrong local clock need not hold it up.
+    let clock = ClusterClock::of(session, &status);
     if let Some((node, _)) = live_nodes(&status).find(|(node, _)| lost.contains(node)) {
         let text = format!("{node} is not lost: it answers. `meridian cluster remove {node}` loses no data");
         return Err(Failure::new(Code::BadRequest, text));
@@ -39,7 +42,7 @@ pub async fn recover(
         return Err(Failure::new(Code::NoLeader, text));
     }
     let catalogue = session.catalogue().await?;
-    let report = forecast(session, &catalogue, &status, lost, &stalled)?;
+    let report = forecast(&catalogue, &status, lost, &stalled, clock.now())?;
     check_all_named(&catalogue, &status, lost)?;
     if dry_run {
         return Ok(report);
@@ -48,6 +51,7 @@ pub async fn recover(
     let request = v1::RecoverRequest {
         lost: lost.iter().map(|node| node.0).collect(),
         shards: stalled.iter().map(|shard| shard.0).collect(),
+        now: (status.time_nanos != 0).then(|| clock.now().nanos()),
     };
     session.call(Router::recover, request).await?;
     session.begin(Step::AwaitShards);
@@ -57,14 +61,14 @@ pub async fn recover(
 }
 
 fn forecast(
-    session: &AdminSession,
     catalogue: &Catalogue,
     status: &v1::ClusterStatusReply,
     lost: &BTreeSet<NodeId>,
     stalled: &BTreeSet<ShardId>,
+    now: Timestamp,
 ) -> Result<RecoveryReport, Failure> {
     let mut after = catalogue.clone();
-    let command = Command::Recover { lost: lost.clone(), stalled: stalled.clone(), now: session.env.clock.wall() };
+    let command = Command::Recover { lost: lost.clone(), stalled: stalled.clone(), now };
     if let Reply::Refused(refused) = after.apply(&command) {
         return Err(refused.into());
     }

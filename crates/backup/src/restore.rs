@@ -1,11 +1,13 @@
 //! Restores a backup: stages its databases in the catalogue, loads their data, and publishes them by one command. Until
 //! then no client sees them, and a failure removes all that was loaded.
 
+mod continuous; // continuous queries that are restored, or in the way
 mod expiry; // rows that retention would remove at once
 mod files; // loads whole shards
 mod frames; // reads a saved shard as frames
 mod plan; // what is restored, and where
 mod rows; // loads one database
+mod space; // disk space that the nodes need
 mod stored; // reads the files of a backup
 
 use std::collections::BTreeMap;
@@ -19,6 +21,7 @@ use meridian_types::{Code, DatabaseId, Duration, Failure, RestoreId, limits};
 
 use self::plan::RestorePlan;
 use self::stored::StoredBackup;
+use crate::clock::ClusterClock;
 use crate::session::{AdminSession, CLEAN_UP_MAX, RENEW_EVERY, Router, Step, of_read};
 
 /// Bytes of names after which a command takes no more fields.
@@ -27,7 +30,7 @@ const FIELD_BYTES_MAX: usize = limits::PROPOSAL_BYTES_MAX / 2;
 /// The operator's choices for a restore.
 #[derive(Clone, Default, Debug)]
 pub struct RestoreOptions {
-    /// The backup; `None` for the newest.
+    /// The backup; `None` for the newest, if all are of one cluster.
     pub id: Option<BackupId>,
     /// The one database to restore; `None` for everything.
     pub database: Option<DatabaseChoice>,
@@ -58,13 +61,17 @@ pub async fn restore(
     archive: &Archive,
     options: &RestoreOptions,
 ) -> Result<Vec<String>, Failure> {
-    let backup = session.interruptible(StoredBackup::open(archive, options.id.as_ref())).await?;
-    let plan = session.interruptible(Box::pin(RestorePlan::make(session, &backup, options))).await?;
+    let status = session.interruptible(session.status()).await?;
+    let clock = ClusterClock::of(session, &status);
+    clock.check()?;
+    let backup = session.interruptible(StoredBackup::open(session, archive, options.id.as_ref(), clock.now())).await?;
+    let plan = RestorePlan::make(session, &backup, options, &status, clock.now());
+    let plan = session.interruptible(Box::pin(plan)).await?;
     let names = plan.databases.iter().map(|database| database.name.clone()).collect();
     if options.dry_run {
         return Ok(names);
     }
-    let run = RestoreRun { session, id: RestoreId(session.env.rng.u64()), backup, plan };
+    let run = RestoreRun { session, id: RestoreId(session.env.rng.u64()), backup, plan, clock };
     let scratch = options.database.as_ref().map(|choice| choice.scratch.join(format!("meridian-restore-{}", run.id)));
     let outcome = session.interruptible(Box::pin(run.all_steps(scratch.as_deref()))).await;
     if outcome.is_err() {
@@ -83,6 +90,7 @@ struct RestoreRun<'a> {
     id: RestoreId,
     backup: StoredBackup<'a>,
     plan: RestorePlan,
+    clock: ClusterClock,
 }
 
 impl RestoreRun<'_> {

@@ -283,6 +283,17 @@ impl Cluster {
         self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
     }
 
+    /// Begins to take back the last resize of a placement. Returns once this process knows.
+    #[doc(hidden)]
+    pub async fn withdraw_border(&self, context: &Context, request: v1::WithdrawBorderRequest) -> Result<(), Failure> {
+        let call = |mut client: AdminClient<NodeChannel>| {
+            let request = request.clone();
+            async move { client.withdraw_border(request).await }.boxed()
+        };
+        let reply = self.meta(context, AttemptLimit::Repeatable, call).await?;
+        self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
+    }
+
     /// Returns all placements.
     pub async fn placements(&self, context: &Context) -> Result<Vec<v1::Placement>, Failure> {
         let request = v1::ListPlacementsRequest {};
@@ -409,7 +420,10 @@ mod tests {
     #[test]
     fn a_transfer_is_retried_if_only_the_node_does_not_know_the_replica() {
         let shard = v1::Shard { id: 1, replicas: vec![v1::Replica { id: 1, node: 2 }], ..Default::default() };
-        let update = v1::CatalogueUpdate { shards: Some(v1::ShardList { shards: vec![shard] }), ..Default::default() };
+        let update = v1::CatalogueUpdate {
+            shards: Some(v1::ShardList { shards: vec![shard], last_removed: 0 }),
+            ..Default::default()
+        };
         let map = Map::default().updated(update).unwrap();
         for (shard, to, told, expected) in [
             (1, 2, Code::NoGroup, Code::NotReady),

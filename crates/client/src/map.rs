@@ -112,6 +112,7 @@ pub struct Map {
     /// Shards by id, also those of resizes that are not published.
     pub shards: Arc<BTreeMap<ShardId, Shard>>,
     readers: Arc<BTreeMap<ShardId, BTreeMap<ReplicaId, NodeId>>>,
+    last_removed: Option<ShardId>,
     /// Epochs of the default placement, in which databases are made unless another one is named.
     pub epochs: Arc<Vec<Epoch>>,
     /// Epochs by the name of their placement; empty for the default one.
@@ -196,10 +197,10 @@ impl Map {
         epochs.iter().find(|epoch| epoch.table.shards().binary_search(&shard).is_ok())
     }
 
-    /// True if the shard is gone for good. Ids only rise, so one below a known shard is not still to come.
+    /// True if the shard is gone for good. Ids only rise, so one below a known or removed shard is not still to come.
     #[doc(hidden)]
     pub fn is_removed(&self, shard: ShardId) -> bool {
-        self.shards.range(shard..).next().is_some_and(|(next, _)| *next != shard)
+        self.shards.range(shard..).next().map_or(Some(shard) <= self.last_removed, |(next, _)| *next != shard)
     }
 
     /// Returns the time before which the id of a request may be known only to shards of a placement that have expired.
@@ -279,6 +280,7 @@ impl Map {
             let with_readers = list.shards.iter().filter(|shard| !shard.readers.is_empty());
             map.readers =
                 Arc::new(with_readers.map(|shard| (ShardId(shard.id), replicas_in(&shard.readers))).collect());
+            map.last_removed = (list.last_removed > 0).then_some(ShardId(list.last_removed));
             map.shards = Arc::new(list.shards.into_iter().map(shard_in).collect());
         }
         if let Some(authentication) = update.authentication {

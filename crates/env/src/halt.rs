@@ -8,12 +8,23 @@
 pub struct Halt {
     /// The failure, in words for the operator.
     pub reason: String,
+    /// True if synced data is gone, so that no restart helps.
+    pub is_data_lost: bool,
 }
 
 impl Halt {
     /// Makes a halt with this reason.
     pub fn new(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into() }
+        Self { reason: reason.into(), is_data_lost: false }
+    }
+
+    /// Makes a halt for a node that has lost synced data. Its cluster refuses an empty directory until it is replaced.
+    pub fn data_lost(what: impl std::fmt::Display) -> Self {
+        let reason = format!(
+            "{what}. Synced data is gone: unless the file can be put back, run `meridian cluster replace NODE` for \
+             this node, and then start it in an empty directory"
+        );
+        Self { reason, is_data_lost: true }
     }
 
     /// Makes a halt for an IO error. `what` names the operation that failed.

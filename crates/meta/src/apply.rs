@@ -105,6 +105,7 @@ impl Catalogue {
             Command::ConfirmReader(shard, replica) => Ok(self.confirm_reader(*shard, *replica)),
             Command::Continuous(change) => self.change_continuous(change),
             Command::RepairCutoffs { now } => Ok(self.repair_cutoffs(*now)),
+            Command::WithdrawBorder { placement, epoch } => self.begin_withdrawal(placement, *epoch),
         }
     }
 

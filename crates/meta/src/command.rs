@@ -16,7 +16,7 @@ use crate::moves::{MoveReason, MoveStep};
 use crate::placement::{PlacementChange, Rules};
 use crate::recovery::RecoveryStep;
 use crate::resize::ResizeStep;
-use crate::restore::RestoreStep;
+use crate::restore::{RestoreStage, RestoreStep};
 
 /// Identifies a cluster for ever: 128 random bits, drawn by the node that is told to initialise it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -362,12 +362,23 @@ pub enum Command {
         /// The present time.
         now: Timestamp,
     },
+    /// Begins to remove the newest epoch of a placement, which succeeds if it has no points. Idempotent.
+    WithdrawBorder {
+        /// Name of the placement.
+        placement: String,
+        /// The epoch.
+        epoch: EpochId,
+    },
 }
 
 impl Command {
     /// Returns the first version whose programs can read this command. Earlier ones halt on it.
     pub fn since(&self) -> ClusterVersion {
         match self {
+            Self::Restore(_, RestoreStep::Stage(RestoreStage::KeptFrom(_))) => ClusterVersion::V0_4,
+            Self::WithdrawBorder { .. } | Self::StepResize { step: ResizeStep::Withdraw(_), .. } => {
+                ClusterVersion::V0_4
+            }
             Self::Form
             | Self::RegisterNode(_)
             | Self::CreateDatabase { .. }

@@ -3,6 +3,7 @@
 
 mod expiry; // removes the oldest epoch
 mod next_step; // decisions of the catalogue's leader
+mod withdrawal; // removes the newest epoch
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +23,7 @@ use crate::sites::Sites;
 /// A resize that is not published yet.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Resize {
-    /// The new shards, ascending. Empty once the resize is cancelled.
+    /// The new shards, ascending. Empty once the resize is cancelled, and in the withdrawal of a border.
     pub shards: Vec<ShardId>,
     /// Seal that the old shards are to hold.
     pub seal: Seal,
@@ -82,6 +83,8 @@ pub enum ResizeStep {
     End(BTreeSet<ShardId>),
     /// Lifts the seals with an attempt above this one, which a shard has from a catalogue that was lost.
     Override(u64),
+    /// Removes the newest epoch. These shards hold the seal of this attempt, and no point. Since 0.4.
+    Withdraw(BTreeSet<ShardId>),
 }
 
 /// The section of the catalogue with the resizes.
@@ -215,6 +218,10 @@ impl Catalogue {
             }
             (ResizeStep::Override(held), _) if *held >= attempt => {
                 self.resizes.pending.entry(placement.to_owned()).and_modify(|resize| resize.seal.attempt = *held);
+                self.begin_attempt(placement, None, None);
+            }
+            (ResizeStep::Withdraw(sealed), Some(_)) if self.is_withdrawing(placement) && sealed.iter().eq(old) => {
+                self.remove_newest_epoch(placement);
                 self.begin_attempt(placement, None, None);
             }
             (ResizeStep::Lift, Some(_)) => self.begin_attempt(placement, None, None),

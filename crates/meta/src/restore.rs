@@ -55,6 +55,8 @@ pub enum RestoreStage {
     Epoch(String, SavedEpoch),
     /// A continuous query of a staged database. It starts without progress.
     ContinuousQuery(ContinuousDefinition),
+    /// Times before which the saved policies had lost rows to their retention, by their new ids. Since 0.4.
+    KeptFrom(BTreeMap<DatabaseId, Timestamp>),
 }
 
 impl RestoreStage {
@@ -141,8 +143,8 @@ impl Catalogue {
         }
     }
 
-    /// Refuses a restore into a placement whose epochs are about to change.
-    fn check_not_resizing(&self, name: &str) -> Result<(), Refused> {
+    /// Refuses a restore or a withdrawal in a placement whose epochs are about to change.
+    pub(crate) fn check_not_resizing(&self, name: &str) -> Result<(), Refused> {
         let Some(resize) = self.resizes().get(name) else { return Ok(()) };
         let placement = name.to_owned();
         Err(match resize.shards.len() {
@@ -191,6 +193,9 @@ impl Catalogue {
             }
             RestoreStage::ContinuousQuery(query) if restore.continuous_queries.contains(query) => {}
             RestoreStage::ContinuousQuery(query) => restore.continuous_queries.push(query.clone()),
+            RestoreStage::KeptFrom(times) => {
+                restore.databases.values_mut().for_each(|database| database.keep_from(times));
+            }
             _ if restore.name.is_some() => return Err(malformed("only a full restore has this step")),
             RestoreStage::SkipIdsBelow(id) => self.counters.next_database = self.counters.next_database.max(id.0),
             RestoreStage::Placement(placement) => self.stage_placement(restore, placement)?,

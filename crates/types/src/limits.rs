@@ -67,6 +67,8 @@ pub const SHARD_ID_MAX: u32 = (1 << 21) - 1;
 pub const START_IN_NANOS_MIN: i64 = 1_000_000_000;
 /// Longest time from a resize until its new shards take over, unless points with future timestamps delay that.
 pub const START_IN_NANOS_MAX: i64 = 365 * 24 * 3_600 * 1_000_000_000;
+/// Time until the shards of a resize take over, unless the operator names one.
+pub const START_IN_DEFAULT_NANOS: i64 = 10 * 60 * 1_000_000_000;
 /// Cores for which one process can be sized, by the setting `threads`.
 pub const THREADS_MAX: usize = 1_024;
 /// Queries that one router runs at a time.

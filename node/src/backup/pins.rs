@@ -7,8 +7,9 @@ use std::time::Duration;
 use meridian_env::{Class, Instant, deadline, run};
 use meridian_proto::v1;
 use meridian_raft::{JobError, LogReader, Machine, MachineFile, MachineSnapshot};
-use meridian_types::{Code, Failure, LogIndex, ShardId};
+use meridian_types::{Code, Failure, LogIndex, ReplicaId, ShardId};
 use parking_lot::Mutex;
+use xxhash_rust::xxh3::Xxh3Default;
 
 use super::{LEASE, not_ready, survivor};
 use crate::node::Node;
@@ -25,12 +26,44 @@ struct AttemptPins {
     expires: Instant,
     files: BTreeMap<u32, Vec<MachineFile>>,
     logs: BTreeMap<u32, LogReader>,
+    /// By shard. Survivors have none: they stay in service whatever their files are like.
+    checks: BTreeMap<u32, FileCheck>,
+}
+
+/// Hashes a replica's files as a backup reads them, one after the other. So damage is repaired even in blocks that no
+/// query reads, and the node need not take the command's word for it.
+struct FileCheck {
+    replica: ReplicaId,
+    /// Number of the file, and offset of its next part.
+    next: (u32, u64),
+    hasher: Xxh3Default,
+}
+
+impl FileCheck {
+    fn new(replica: ReplicaId) -> Self {
+        Self { replica, next: (0, 0), hasher: Xxh3Default::new() }
+    }
+
+    /// Adds a part. Returns true if it ends the file, and the hash is wrong. Ignores a part that is read again.
+    fn finds_damage(&mut self, file: &MachineFile, (number, offset): (u32, u64), part: &[u8]) -> bool {
+        if offset == 0 {
+            self.next = (number, 0);
+            self.hasher.reset();
+        }
+        if self.next != (number, offset) {
+            return false;
+        }
+        self.hasher.update(part);
+        self.next.1 += part.len() as u64;
+        self.next.1 == file.bytes && self.hasher.digest128() != file.hash
+    }
 }
 
 /// Serves `PinReplica`.
 pub(crate) async fn pin(node: &Node, request: v1::PinReplicaRequest) -> Result<v1::PinReplicaReply, Failure> {
     let pin = request.pin.unwrap_or_default();
     let mut reply = v1::PinReplicaReply::default();
+    let replica = node.shards.read().get(&ShardId(pin.shard)).map(|group| group.spec().replica);
     let (log, snapshot) = match request.survivor {
         true => survivor::pin(node, ShardId(pin.shard), request.incarnation, &mut reply).await?,
         false => flush_and_pin(node, pin.shard, request.incarnation).await?,
@@ -39,7 +72,9 @@ pub(crate) async fn pin(node: &Node, request: v1::PinReplicaRequest) -> Result<v
     reply.files = snapshot.files.iter().map(MachineFile::to_wire).collect();
     let expires = node.env.clock.now() + LEASE;
     let mut all = node.backups.pins.0.lock();
-    let pins = all.entry(pin.attempt).or_insert(AttemptPins { expires, files: BTreeMap::new(), logs: BTreeMap::new() });
+    let new = AttemptPins { expires, files: BTreeMap::new(), logs: BTreeMap::new(), checks: BTreeMap::new() };
+    let pins = all.entry(pin.attempt).or_insert(new);
+    pins.checks.extend(replica.filter(|_| !request.survivor).map(|replica| (pin.shard, FileCheck::new(replica))));
     pins.files.insert(pin.shard, snapshot.files);
     pins.logs.insert(pin.shard, log);
     Ok(reply)
@@ -90,15 +125,39 @@ pub(crate) async fn read_log(node: &Node, request: v1::ReadLogRequest) -> Result
 /// Serves `ReadFile`.
 pub(crate) async fn read_file(node: &Node, request: v1::ReadFileRequest) -> Result<v1::ReadFileReply, Failure> {
     let file = pinned(node, request.pin, |pins, shard| pins.files.get(&shard)?.get(request.file as usize).cloned())?;
-    Ok(v1::ReadFileReply { data: node.raft.read_part(&file, request.offset).await.map_err(not_ready)? })
+    let data = node.raft.read_part(&file, request.offset).await.map_err(not_ready)?;
+    let damaged = pinned(node, request.pin, |pins, shard| {
+        let check = pins.checks.get_mut(&shard)?;
+        check.finds_damage(&file, (request.file, request.offset), &data).then_some((ShardId(shard), check.replica))
+    });
+    if let Ok((shard, replica)) = damaged {
+        report_damage(node, shard, replica, file).await;
+    }
+    Ok(v1::ReadFileReply { data })
+}
+
+/// Takes the replica out of service if it still uses the file, and others can take its place.
+async fn report_damage(node: &Node, shard: ShardId, replica: ReplicaId, file: MachineFile) {
+    let why = format!("a backup has found that {} does not match its hash", file.name);
+    if node.catalogue().shards().get(&shard).is_none_or(|shard| shard.replicas.len() < 2) {
+        // A backup must not make the other rows of the only replica unreadable.
+        return tracing::error!(%shard, why, "the only replica of a shard is damaged");
+    }
+    let Some(group) = node.shards.read().get(&shard).filter(|group| group.spec().replica == replica).cloned() else {
+        return;
+    };
+    let snapshot = run(&*node.env.work, Class::Control, move || group.machine().read().snapshot()).await;
+    if snapshot.unwrap_or_default().files.iter().any(|used| used.name == file.name && used.hash == file.hash) {
+        node.record_damage(shard, replica, why);
+    }
 }
 
 fn pinned<T>(
     node: &Node,
     pin: Option<v1::PinRef>,
-    find: impl FnOnce(&AttemptPins, u32) -> Option<T>,
+    find: impl FnOnce(&mut AttemptPins, u32) -> Option<T>,
 ) -> Result<T, Failure> {
     let pin = pin.unwrap_or_default();
-    let found = node.backups.pins.0.lock().get(&pin.attempt).and_then(|pins| find(pins, pin.shard));
+    let found = node.backups.pins.0.lock().get_mut(&pin.attempt).and_then(|pins| find(pins, pin.shard));
     found.ok_or_else(|| Failure::new(Code::NoGroup, "the pin has expired, or the node has restarted"))
 }

@@ -8,7 +8,7 @@ use futures::future::{join, join_all};
 use meridian_client::ShardSeal;
 use meridian_env::{Context, deadline};
 use meridian_meta::{Catalogue, Command, Resize, ResizeStep, Seal};
-use meridian_types::{Mutant, ShardId, Timestamp};
+use meridian_types::{DatabaseId, Mutant, ShardId, Timestamp};
 
 use crate::node::Node;
 
@@ -18,6 +18,8 @@ const RESIZE_EVERY: Duration = Duration::from_millis(200);
 const WAITING_EVERY: Duration = Duration::from_secs(1);
 /// Longest wait for the shards, and then for the catalogue.
 const STEP_MAX: Duration = Duration::from_secs(5);
+/// Longest wait for the shards while a caller waits for a forecast.
+const FORECAST_MAX: Duration = Duration::from_secs(1);
 
 /// Runs passes for as long as it is polled.
 pub(crate) async fn run(node: Node) {
@@ -63,6 +65,7 @@ async fn advance(node: &Node, placement: &str) {
                 *now = node.clock.latest();
                 tracing::info!(placement, attempt, "publishing");
             }
+            ResizeStep::Withdraw(_) => tracing::info!(placement, attempt, "withdrawing the border"),
             ResizeStep::Seal(border, Some(point)) => {
                 tracing::warn!(placement, %border, point.database, "points with future timestamps delay a resize");
             }
@@ -100,15 +103,26 @@ fn next_step(
     if let Some(attempt) = others.map(|held| held.attempt).max() {
         return Some(ResizeStep::Override(attempt));
     }
-    let replies = held.iter().map(|(shard, held)| {
-        // A database that this catalogue does not know yet counts, too.
-        let marks = held
-            .marks
-            .iter()
-            .filter(|(id, _)| catalogue.database_by_id(**id).is_some() || **id >= catalogue.next_database());
-        (*shard, marks.map(|(database, time)| (*time, *database)).max())
-    });
+    let replies = held.iter().map(|(shard, held)| (*shard, newest_mark(catalogue, held)));
     catalogue.next_resize_step(placement, &replies.collect(), now)
+}
+
+/// Returns the newest point that the newest shards of a placement have ever stored, as far as they answer.
+pub(crate) async fn newest_point(node: &Node, placement: &str) -> Option<(Timestamp, DatabaseId)> {
+    let catalogue = node.catalogue();
+    let context = Context::own(node.env.clock.now() + FORECAST_MAX);
+    // No attempt has the number 0, so this changes no seal.
+    let calls = catalogue.newest_shards(placement).iter().map(|shard| node.client.seal(&context, *shard, 0, None));
+    join_all(calls).await.iter().flatten().filter_map(|held| newest_mark(&catalogue, held)).max()
+}
+
+fn newest_mark(catalogue: &Catalogue, held: &ShardSeal) -> Option<(Timestamp, DatabaseId)> {
+    // A database that this catalogue does not know yet counts, too.
+    let marks = held
+        .marks
+        .iter()
+        .filter(|(id, _)| catalogue.database_by_id(**id).is_some() || **id >= catalogue.next_database());
+    marks.map(|(database, time)| (*time, *database)).max()
 }
 
 async fn remove_expired(node: &Node, catalogue: &Catalogue) {

@@ -125,6 +125,11 @@ impl SpaceGauge {
         (sample.available().saturating_sub(FULL * self.segment_bytes) / 8).max(self.segment_bytes / 4)
     }
 
+    /// Returns the bytes that files may grow by. They leave the margin that a full disk needs to take writes again.
+    pub(super) fn usable_bytes(&self, sample: &SpaceSample) -> u64 {
+        sample.available().saturating_sub(RECOVERED * self.segment_bytes)
+    }
+
     fn is_full(&self, sample: &SpaceSample) -> bool {
         let segments = if self.level == DiskLevel::Full { RECOVERED } else { FULL };
         sample.is_refused || sample.available() < segments * self.segment_bytes

@@ -331,7 +331,8 @@ impl Admin for NodeService {
         let node = self.node()?;
         node.read_meta(deadline_in(&node.env, 0)).await.map_err(status)?;
         let (reports, request) = (node.reports(), request.into_inner());
-        let planned = node.in_job(move |catalogue| departures::plan(catalogue, &reports, &request)).await;
+        let newest = placements::newest_point_before_resize(&node, request.placement.as_ref()).await;
+        let planned = node.in_job(move |catalogue| departures::plan(catalogue, &reports, &request, newest)).await;
         planned.map(Response::new).map_err(|failure| status((failure, None)))
     }
 
@@ -358,6 +359,13 @@ impl Admin for NodeService {
         request: Request<v1::DropPlacementRequest>,
     ) -> Result<Response<v1::DropPlacementReply>, Status> {
         placements::remove(&self.node()?, request.into_inner().name).await.map(Response::new).map_err(status)
+    }
+
+    async fn withdraw_border(
+        &self,
+        request: Request<v1::WithdrawBorderRequest>,
+    ) -> Result<Response<v1::WithdrawBorderReply>, Status> {
+        placements::withdraw_border(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
     }
 
     async fn list_placements(

@@ -6,10 +6,11 @@ use meridian_meta::{Catalogue, Command, DecodeError, RecoveryStep, RestoreStage,
 use meridian_proto::v1::backups_server::Backups;
 use meridian_proto::v1::step_restore_request::Step;
 use meridian_proto::{status_of, v1};
-use meridian_types::{Code, Failure, NodeId, RestoreId, ShardId};
+use meridian_types::{Code, Failure, NodeId, RestoreId, ShardId, Timestamp};
 use tonic::{Request, Response, Status};
 
 use super::admin::refuse_router_call;
+use super::seal::checked_time;
 use super::{NodeService, deadline_in, status};
 use crate::backup::{cut, pins, survivor, uploads};
 use crate::node::Node;
@@ -56,7 +57,8 @@ impl Backups for NodeService {
 
     async fn record_backup(&self, request: Request<v1::RecordBackupRequest>) -> Served<v1::BackupStepDone> {
         let age = i64::try_from(request.get_ref().age).unwrap_or(i64::MAX);
-        self.change(Command::RecordBackup(self.node()?.clock.now().saturating_add(-age))).await
+        let time = sent_time(request.get_ref().time)?.unwrap_or(self.node()?.clock.now().saturating_add(-age));
+        self.change(Command::RecordBackup(time)).await
     }
 
     async fn step_restore(&self, request: Request<v1::StepRestoreRequest>) -> Served<v1::BackupStepDone> {
@@ -92,7 +94,8 @@ impl Backups for NodeService {
             return served(Err(Failure::new(Code::NotReady, format!("{id} is not lost: it answers {}", node.id))));
         }
         let stalled = request.get_ref().shards.iter().copied().map(ShardId).collect();
-        self.change(Command::Recover { lost, stalled, now: self.node()?.clock.now() }).await
+        let now = sent_time(request.get_ref().now)?.unwrap_or_else(|| node.clock.now());
+        self.change(Command::Recover { lost, stalled, now }).await
     }
 
     async fn step_recovery(&self, request: Request<v1::StepRecoveryRequest>) -> Served<v1::BackupStepDone> {
@@ -123,6 +126,10 @@ impl NodeService {
 
 fn served<T>(outcome: Result<T, Failure>) -> Served<T> {
     outcome.map(Response::new).map_err(|failure| status_of(&failure))
+}
+
+fn sent_time(nanos: Option<i64>) -> Result<Option<Timestamp>, Status> {
+    nanos.map(checked_time).transpose().map_err(status)
 }
 
 fn malformed(error: DecodeError) -> Status {

@@ -55,7 +55,8 @@ pub(super) fn shards(catalogue: &Catalogue) -> v1::ShardList {
         readers: catalogue.readers(shard.id).iter().map(|r| v1::Replica { id: r.id.0, node: r.node.0 }).collect(),
         range: None,
     };
-    v1::ShardList { shards: catalogue.shards().values().map(shard).collect() }
+    let last_removed = catalogue.dropped_shards().keys().next_back().map_or(0, |shard| shard.0);
+    v1::ShardList { shards: catalogue.shards().values().map(shard).collect(), last_removed }
 }
 
 pub(super) fn epochs(catalogue: &Catalogue) -> v1::EpochList {

@@ -6,7 +6,7 @@ use meridian_client::health::group_names;
 use meridian_meta::{Catalogue, Command, Departure, MoveReason, PlannedMove, Reply, Reports, StuckMove, Verdict};
 use meridian_proto::v1;
 use meridian_types::limits::NODES_MAX;
-use meridian_types::{ClusterVersion, Code, Failure, NodeId, ShardId, Timestamp};
+use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, NodeId, ShardId, Timestamp};
 
 use super::{FailureWithLeader, deadline_in, placements, resizes};
 use crate::node::Node;
@@ -73,6 +73,7 @@ pub(super) fn plan(
     catalogue: &Catalogue,
     reports: &Reports,
     request: &v1::PlanMovesRequest,
+    newest_point: Option<(Timestamp, DatabaseId)>,
 ) -> Result<v1::PlanMovesReply, Failure> {
     let mut after = catalogue.clone();
     let leave =
@@ -107,11 +108,12 @@ pub(super) fn plan(
         reason: reason(planned.reason).into(),
     };
     let stuck = |StuckMove { shard, from, why }| v1::StuckMove { shard: shard.0, from_node: number(from), why };
+    let name = request.placement.as_ref().map(|placement| &placement.name);
     Ok(v1::PlanMovesReply {
         moves: planned.moves.into_iter().map(planned_move).collect(),
         stuck: planned.stuck.into_iter().map(stuck).collect(),
         reader_moves: planned.readers.into_iter().map(planned_move).collect(),
-        resize: request.placement.as_ref().and_then(|new| resizes::planned(catalogue, &after, &new.name, reports.now)),
+        resize: name.and_then(|name| resizes::planned(catalogue, &after, name, newest_point, reports.now)),
     })
 }
 
@@ -154,7 +156,7 @@ mod tests {
     fn an_unknown_departure_does_not_let_nodes_stay() {
         assert!(command(&[1], 7, Timestamp::default()).unwrap_err().message.contains("`how` is 7"));
         let request = v1::PlanMovesRequest { how: v1::Departure::Lost.into(), ..<_>::default() };
-        let refused = plan(&Catalogue::default(), &Reports::default(), &request).unwrap_err();
+        let refused = plan(&Catalogue::default(), &Reports::default(), &request, None).unwrap_err();
         assert!(refused.message.contains("`nodes` is empty"));
     }
 

@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 use super::NodeService;
 
 /// Methods of `Admin` that routers call for their clients.
-const OF_ROUTERS: [&str; 25] = [
+const OF_ROUTERS: [&str; 26] = [
     "AlterDatabase",
     "ApplyPlacement",
     "CatalogueVersion",
@@ -39,6 +39,7 @@ const OF_ROUTERS: [&str; 25] = [
     "SetLimits",
     "StepMove",
     "TransferLeader",
+    "WithdrawBorder",
 ];
 
 /// Returns the roles that may call a method; `None` if anyone may, even without TLS.

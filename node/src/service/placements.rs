@@ -3,13 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_meta::{
-    Apart, Catalogue, Command, PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, PlacementChange, ReaderRules, Rules, Voters,
+    Apart, Catalogue, Command, PLACEMENT_CATALOGUE, PLACEMENT_DEFAULT, PlacementChange, ReaderRules, Reply, Rules,
+    Voters,
 };
 use meridian_proto::v1;
 use meridian_types::limits::{NODES_MAX, READERS_MAX, VOTERS_MAX};
-use meridian_types::{ClusterVersion, Code, Failure, IDENTIFIERS, NodeId, identifier_is_valid};
+use meridian_types::{
+    ClusterVersion, Code, DatabaseId, EpochId, Failure, IDENTIFIERS, NodeId, Timestamp, identifier_is_valid,
+};
 
 use super::{FailureWithLeader, deadline_in, resizes};
+use crate::control::resize::newest_point;
 use crate::join::address::check_region;
 use crate::node::Node;
 
@@ -42,6 +46,48 @@ pub(super) async fn remove(node: &Node, name: String) -> Result<v1::DropPlacemen
     check_name(&name).map_err(|failure| (failure, None))?;
     node.command(&Command::DropPlacement { name }, deadline_in(&node.env, 0)).await?;
     Ok(v1::DropPlacementReply { version: node.catalogue().version() })
+}
+
+/// Serves `WithdrawBorder`. Looks for points first only to name them: the seals of the withdrawal decide.
+pub(super) async fn withdraw_border(
+    node: &Node,
+    request: v1::WithdrawBorderRequest,
+) -> Result<v1::WithdrawBorderReply, FailureWithLeader> {
+    let v1::WithdrawBorderRequest { placement, epoch, dry_run } = request;
+    check_name(&placement).map_err(|failure| (failure, None))?;
+    node.read_meta(deadline_in(&node.env, 0)).await?;
+    let command = Command::WithdrawBorder { placement: placement.clone(), epoch: EpochId(epoch) };
+    let mut rehearsed = Catalogue::clone(&node.catalogue());
+    if let Reply::Refused(refused) = rehearsed.apply(&command) {
+        return Err((refused.into(), None));
+    }
+    if rehearsed.resizes().contains_key(&placement)
+        && let Some((time, database)) = newest_point(node, &placement).await
+    {
+        let database =
+            rehearsed.database_by_id(database).map_or_else(|| database.to_string(), |known| known.name.clone());
+        let text = format!(
+            "the border of placement {placement:?} cannot be withdrawn: database {database:?} has stored a point after \
+             it, at {time}. Deleted points count too, until their database is dropped"
+        );
+        return Err((Failure::new(Code::BadRequest, text), None));
+    }
+    if !dry_run {
+        node.command(&command, deadline_in(&node.env, 0)).await?;
+    }
+    Ok(v1::WithdrawBorderReply { version: node.catalogue().version() })
+}
+
+/// Returns the point that the border must lie after, if `wanted` changes the number of shards.
+pub(super) async fn newest_point_before_resize(
+    node: &Node,
+    wanted: Option<&v1::Placement>,
+) -> Option<(Timestamp, DatabaseId)> {
+    let catalogue = node.catalogue();
+    let is_resized =
+        |wanted: &&v1::Placement| ![0, catalogue.newest_shards(&wanted.name).len()].contains(&(wanted.shards as usize));
+    let wanted = wanted.filter(is_resized).filter(|_| catalogue.cluster_version() >= ClusterVersion::V0_3)?;
+    newest_point(node, &wanted.name).await
 }
 
 /// Returns the command for a change. Before version 0.3 that is the older one, if it can express the change.

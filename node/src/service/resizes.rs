@@ -2,10 +2,8 @@
 
 use meridian_meta::{Catalogue, FuturePoint};
 use meridian_proto::v1;
-use meridian_types::limits::{START_IN_NANOS_MAX, START_IN_NANOS_MIN};
-use meridian_types::{Code, Duration, Failure, ShardId, Timestamp};
-
-const START_IN_DEFAULT_NANOS: i64 = 10 * 60 * 1_000_000_000;
+use meridian_types::limits::{START_IN_DEFAULT_NANOS, START_IN_NANOS_MAX, START_IN_NANOS_MIN};
+use meridian_types::{Code, DatabaseId, Duration, Failure, ShardId, Timestamp};
 
 /// Checks the time until the shards of a resize take over.
 pub(super) fn start_in(nanos: Option<i64>) -> Result<Duration, Failure> {
@@ -33,10 +31,19 @@ pub(super) fn pending(catalogue: &Catalogue, placement: &str) -> Option<v1::Resi
 }
 
 /// Returns the resize that a change from `before` to `after` would begin, continue or cancel.
-pub(super) fn planned(before: &Catalogue, after: &Catalogue, placement: &str, now: Timestamp) -> Option<v1::Resize> {
+pub(super) fn planned(
+    before: &Catalogue,
+    after: &Catalogue,
+    placement: &str,
+    newest_point: Option<(Timestamp, DatabaseId)>,
+    now: Timestamp,
+) -> Option<v1::Resize> {
     match after.resizes().get(placement).filter(|resize| !resize.is_cancelled()) {
-        Some(resize) => {
-            with_border(after, placement, resize.seal.border.or_else(|| after.border_after(placement, now)))
+        Some(resize) if resize.seal.border.is_some() => pending(after, placement),
+        Some(_) => {
+            let (border, delayed_by) = after.next_border(placement, newest_point, now).unzip();
+            let delayed_by = delayed_by.flatten().as_ref().map(future_point);
+            Some(v1::Resize { delayed_by, ..with_border(after, placement, border)? })
         }
         None => Some(v1::Resize {
             phase: v1::ResizePhase::Cancelling.into(),

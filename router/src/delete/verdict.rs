@@ -2,7 +2,7 @@
 
 use meridian_types::{Code, Failure, Kind, ShardId, Witness};
 
-use crate::write::badness;
+use crate::write::{badness, of_shard};
 
 /// Result of a delete in one shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,7 +41,7 @@ pub(super) fn verdict(outcomes: Vec<ShardOutcome>) -> Result<Vec<Witness>, Failu
         return Ok(outcomes.into_iter().filter_map(|o| o.result.ok()).collect());
     };
     if outcomes.iter().all(|o| o.state() == DeleteState::NotDone) {
-        return Err(Failure { message: format!("{shard}: {}", worst.message), ..worst.clone() });
+        return Err(of_shard(shard, worst));
     }
     let code = if matches!(worst.kind(), Kind::Unknown | Kind::Broken) { worst.code } else { Code::Unknown };
     let message = format!("{}; {shard}: {}: {}", describe(&outcomes), worst.code, worst.message);

@@ -256,6 +256,19 @@ impl v1::admin_server::Admin for Admin {
         respond(dropped.map(|()| v1::DropPlacementReply { version: self.0.cluster.map().version }))
     }
 
+    async fn withdraw_border(
+        &self,
+        request: Request<v1::WithdrawBorderRequest>,
+    ) -> Result<Response<v1::WithdrawBorderReply>, Status> {
+        let (context, request) = (self.context(&request), request.into_inner());
+        let withdrawing = self.0.cluster.withdraw_border(&context, request.clone());
+        let begun = match request.dry_run {
+            true => withdrawing.await,
+            false => self.0.audited(&context.caller, "withdraw border", &request.placement, withdrawing).await,
+        };
+        respond(begun.map(|()| v1::WithdrawBorderReply { version: self.0.cluster.map().version }))
+    }
+
     async fn list_placements(
         &self,
         request: Request<v1::ListPlacementsRequest>,

@@ -52,7 +52,7 @@ pub(crate) use refused::{Cause, Refusal, RefusedRows};
 pub(crate) use samples::{SampleSummary, is_retryable};
 pub(crate) use series_cache::SeriesCache;
 pub(crate) use source::Source;
-pub(crate) use verdict::badness;
+pub(crate) use verdict::{badness, of_shard};
 
 /// Requests above this size are parsed by worker threads. Smaller ones are parsed on the thread of their connection.
 const INLINE_BYTES_MAX: usize = 64 << 10;

@@ -7,7 +7,8 @@ use meridian_client::{Database, Map};
 use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_types::{
-    Access, Code, DatabaseId, Duration, Failure, PolicyAction, PolicyChange, Timestamp, limits, split_policy,
+    Access, Code, DatabaseId, Duration, Failure, PolicyAction, PolicyChange, PolicyStep, Timestamp, limits,
+    split_policy,
 };
 
 use super::attempts::WriteAttempts;
@@ -64,8 +65,7 @@ impl RouterState {
         new_fields: &NewFields,
     ) -> Result<bool, Failure> {
         if database.id == NOT_MADE {
-            let (database, policy) = split_policy(&database.name);
-            self.change_policy(context, PolicyChange::new(PolicyAction::CreateMissing, database, policy)).await?;
+            self.create_for_write(context, database).await?;
             return Ok(false);
         }
         match self.register_fields(context, database.id, new_fields).await {
@@ -73,6 +73,22 @@ impl RouterState {
             // The name may mean another database by now.
             Err(failure) if failure.code == Code::NoDatabase => self.cluster.refresh(context).await.map(|_| false),
             Err(failure) => Err(failure),
+        }
+    }
+
+    async fn create_for_write(&self, context: &RequestContext, placeholder: &Database) -> Result<(), Failure> {
+        let (database, policy) = split_policy(&placeholder.name);
+        let missing = PolicyChange::new(PolicyAction::CreateMissing, database, policy);
+        // That action takes no retention, but its step names the policy that the client means.
+        let steps = missing.steps(self.cluster.map().policies(), &|_| None).unwrap_or_default();
+        let ([PolicyStep::Add(policy, _)], 1..) = (&steps[..], placeholder.retention.nanos()) else {
+            return self.change_policy(context, missing).await;
+        };
+        let create = PolicyChange::new(PolicyAction::Create, database, policy);
+        match self.change_policy(context, PolicyChange { retention: Some(placeholder.retention), ..create }).await {
+            // Somebody else has just created it, with another retention.
+            Err(failure) if failure.code == Code::DatabaseExists => self.cluster.refresh(context).await.map(drop),
+            created => created,
         }
     }
 
@@ -99,14 +115,18 @@ impl RouterState {
 }
 
 /// Makes the placeholder for a database that does not exist yet. It has default settings and no fields, so every valid
-/// row has new fields.
+/// row has new fields. A new policy gets the retention of its database, which a writer could otherwise evade.
 pub(super) fn not_created(name: &str, map: &Map) -> Database {
     let default = Duration::default();
+    let policies = map.policies().0.get(split_policy(name).0);
+    // The default policy may have been dropped.
+    let model = policies.and_then(|known| known.get(&known.default).or(known.all.first()));
+    let retention = model.and_then(|policy| map.databases.get(&policy.stored_as)).map(|stored| stored.retention);
     Database {
         id: NOT_MADE,
         name: name.to_owned(),
         shard_by: None,
-        retention: default,
+        retention: retention.unwrap_or(default),
         future: default,
         kept_from: Timestamp::MIN,
         placement: String::new(),

@@ -55,13 +55,22 @@ pub(super) fn verdict(outcomes: Vec<ShardOutcome>) -> Result<AllStored, Failure>
         });
     };
     if outcomes.iter().all(|o| o.witness.is_none()) || matches!(worst.kind(), Kind::Broken | Kind::Unknown) {
-        let message = format!("{shard}: {}", worst.message);
-        return Err(Failure { message, ..worst.clone() });
+        return Err(of_shard(shard, worst));
     }
     let all_final = outcomes.iter().filter_map(|o| o.failure.as_ref()).all(|f| f.kind() == Kind::Fix);
     let code = if all_final { Code::PartlyRefused } else { Code::Unknown };
     let message = format!("{}; {shard}: {}: {}", describe(&outcomes), worst.code, worst.message);
     Err(Failure { code, message, retry_after_ms: worst.retry_after_ms })
+}
+
+/// Returns the failure of a shard, with a message that begins with the shard's name.
+pub(crate) fn of_shard(shard: ShardId, failure: &Failure) -> Failure {
+    let is_named = failure.message.split([' ', ':']).next() == Some(&shard.to_string());
+    if is_named {
+        failure.clone()
+    } else {
+        Failure { message: format!("{shard}: {}", failure.message), ..failure.clone() }
+    }
 }
 
 /// Lists the shards by how much of their part is stored. Each shard is in one list.
@@ -106,6 +115,13 @@ mod tests {
 
     fn code(outcomes: Vec<ShardOutcome>) -> Code {
         verdict(outcomes).expect_err("a failure").code
+    }
+
+    #[test]
+    fn a_message_names_its_shard_once() {
+        let message = |text| of_shard(ShardId(4), &Failure::new(Code::NoLeader, text)).message;
+        assert_eq!(message("s4 has no majority"), "s4 has no majority");
+        assert_eq!(message("s41 has no majority"), "s4: s41 has no majority");
     }
 
     #[test]

@@ -69,6 +69,7 @@ pub(crate) fn cluster() -> v1::ClusterStatusReply {
     v1::ClusterStatusReply {
         cluster: "6f1c2d3e".into(),
         map_version: 12,
+        time_nanos: 0,
         cluster_version: 1,
         nodes: vec![
             node_at(1, "a", "", vec![state(0, 1, "leader", 3, 40), state(1, 4, "leader", 7, 99), empty]),

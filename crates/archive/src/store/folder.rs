@@ -32,6 +32,10 @@ impl ArchiveStore for FolderStore {
         self.root.join(key).display().to_string()
     }
 
+    fn folder(&self) -> Option<&Path> {
+        Some(&self.root)
+    }
+
     async fn list(&self, dir: &str, filter: NameFilter) -> Result<BTreeMap<String, FileStatus>, Failure> {
         let names = self.names(dir, filter).await?;
         self.run(READ, dir, |disk, dir| {

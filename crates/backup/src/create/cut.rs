@@ -1,11 +1,11 @@
 //! Finds an end for the logs of all shards, such that no write is in the backup without those that were acknowledged
 //! before it was sent. It needs no clock. The leaders' part is in node/src/backup/cut.rs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use meridian_client::health::{ClusterHealth, GroupHealth, group_names};
+use meridian_client::health::{ClusterHealth, GroupHealth, group_names, list};
 use meridian_meta::{Catalogue, Refused};
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, GroupId, Mutant, NodeId, ShardId};
@@ -81,16 +81,37 @@ async fn assign(
     let mut status = session.status().await?;
     status.shards.retain(|shard| shard.range.is_some());
     let health = ClusterHealth::of(&status);
-    let down = group_names(health.groups().iter().filter(|group| group.leader.is_none()).map(|group| group.id));
-    if !down.is_empty() {
-        return Err(Failure::new(Code::NoLeader, format!("no leader with a majority answers for {down}")));
-    }
+    check_leaders(&status, &health)?;
     let mut assigned = ShardsByNode::new();
     for (group, shard) in health.groups().iter().filter(|group| group.id != GroupId::META).zip(&status.shards) {
         let node = choose(group, group.leader.expect("checked above"));
         assigned.entry(node).or_default().push(v1::ShardRef { shard: shard.id, incarnation: shard.incarnation });
     }
     Ok(assigned)
+}
+
+/// Fails with `NoLeader` only if a majority is known to be down. A node that answers late may just be overloaded.
+fn check_leaders(status: &v1::ClusterStatusReply, health: &ClusterHealth) -> Result<(), Failure> {
+    let late = status.nodes.iter().filter(|state| state.is_late).filter_map(|state| state.node.as_ref());
+    let late: BTreeSet<NodeId> = late.map(|node| NodeId(node.id)).collect();
+    let leaderless: Vec<&GroupHealth> = health.groups().iter().filter(|group| group.leader.is_none()).collect();
+    let may_have_quorum = |group: &GroupHealth| group.is_quorum(group.serving.len() + (&group.voters & &late).len());
+    let lost = group_names(leaderless.iter().filter(|group| !may_have_quorum(group)).map(|group| group.id));
+    if !lost.is_empty() {
+        return Err(Failure::new(Code::NoLeader, format!("no leader with a majority answers for {lost}")));
+    }
+    if leaderless.is_empty() {
+        return Ok(());
+    }
+    let groups = group_names(leaderless.iter().map(|group| group.id));
+    let text = match late.is_empty() {
+        true => format!("a majority runs, but no leader is confirmed yet for {groups}"),
+        false => format!(
+            "the leaders of {groups} are unknown, because {} did not answer in time: overloaded, cut off or down",
+            list(late, "and")
+        ),
+    };
+    Err(Failure::new(Code::NotReady, text))
 }
 
 fn check_covers(assigned: &ShardsByNode, catalogue: &Catalogue) -> Result<(), Failure> {

@@ -17,7 +17,11 @@ use crate::session::{AdminSession, Router, decode_catalogue, live_nodes};
 
 /// Pins the best replica of each shard. A node that answered in the `first` status must still do so: a survivor that
 /// restarts must not make the backup worse.
-pub(super) async fn pin(attempt: &BackupAttempt<'_>, first: &v1::ClusterStatusReply) -> Result<PinnedCluster, Failure> {
+pub(super) async fn pin(
+    attempt: &BackupAttempt<'_>,
+    first: &v1::ClusterStatusReply,
+    now: Timestamp,
+) -> Result<PinnedCluster, Failure> {
     let session = attempt.session;
     let status = session.status().await?;
     let nodes: BTreeSet<NodeId> = live_nodes(first).chain(live_nodes(&status)).map(|(node, _)| node).collect();
@@ -34,7 +38,7 @@ pub(super) async fn pin(attempt: &BackupAttempt<'_>, first: &v1::ClusterStatusRe
         session.notice(format!("no replica of {lost} has survived: these rows are not in the backup"));
     }
     let mut shards: Vec<PinnedShard> = best.into_values().collect();
-    catalogue.learn_epochs(&oldest_rows(attempt, &catalogue, &shards).await?, session.env.clock.wall());
+    catalogue.learn_epochs(&oldest_rows(attempt, &catalogue, &shards).await?, now);
     let mut catalogue = catalogue.without_resizes();
     shards.retain(|shard| catalogue.shards().contains_key(&ShardId(shard.pin.shard)));
     shards.sort_by_key(|shard| shard.reply.fence);

@@ -1,15 +1,18 @@
 //! Finds the rows of a backup that are older than their retention by now, and so would be gone seconds after a restore.
-//! Reads manifests and log tails, and no blocks.
+//! Also finds the time before which rows had expired already. Reads manifests and log tails, and no blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use meridian_meta::SavedDatabase;
+use meridian_meta::{Catalogue, SavedDatabase};
 use meridian_node::written_time_spans;
 use meridian_types::{Code, DatabaseId, Failure, Timestamp};
 
 use super::stored::StoredBackup;
 use crate::session::AdminSession;
+
+/// Time by which the clock of a shard's leader may have been ahead when it set a cutoff.
+const CUTOFF_AHEAD_NANOS_MAX: i64 = 60 * 1_000_000_000;
 
 /// Times of the oldest and the newest row of each stored database that has rows.
 type TimeSpans = BTreeMap<DatabaseId, RangeInclusive<i64>>;
@@ -19,12 +22,12 @@ pub(super) async fn check(
     session: &AdminSession,
     backup: &StoredBackup<'_>,
     databases: &[SavedDatabase],
+    now: Timestamp,
 ) -> Result<(), Failure> {
     let limited =
         databases.iter().filter(|database| database.policies.iter().any(|policy| policy.stored.retention.nanos() > 0));
     let ids = limited.clone().flat_map(|database| &database.policies).map(|policy| policy.stored.id).collect();
     let spans = time_spans(backup, ids).await?;
-    let now = session.env.clock.wall();
     for database in limited {
         let mut keeps_rows = None;
         for policy in &database.policies {
@@ -50,6 +53,29 @@ pub(super) async fn check(
         }
     }
     Ok(())
+}
+
+/// Returns the time from which a saved policy has all its rows, given the latest cutoff of its shards. A time that a
+/// wrong clock has set is capped, so that the restored policy takes writes again.
+pub(super) fn kept_from(
+    saved: &Catalogue,
+    policy: DatabaseId,
+    cutoff: Option<Timestamp>,
+    now: Timestamp,
+) -> Option<Timestamp> {
+    let retention = saved.database_by_id(policy)?.retention.nanos();
+    let latest_possible = now.saturating_add(-retention).saturating_add(CUTOFF_AHEAD_NANOS_MAX);
+    let cutoff = cutoff.map(|cutoff| cutoff.min(latest_possible));
+    saved.kept_from(policy).max(cutoff).map(|time| time.min(now))
+}
+
+/// True if a database may have lost rows that its retention in the target would still keep.
+pub(super) fn outlasts_its_rows(saved: &Catalogue, database: &SavedDatabase, now: Timestamp) -> bool {
+    let cutoff = |nanos: i64| if nanos > 0 { now.saturating_add(-nanos) } else { Timestamp::MIN };
+    database.policies.iter().any(|policy| {
+        let old = saved.database_by_id(policy.stored.id).map(|old| cutoff(old.retention.nanos()));
+        old.max(policy.kept_from) > Some(cutoff(policy.stored.retention.nanos()))
+    })
 }
 
 async fn time_spans(backup: &StoredBackup<'_>, databases: BTreeSet<DatabaseId>) -> Result<TimeSpans, Failure> {

@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::health::{group_names, list};
 use meridian_meta::{
-    Catalogue, Command, PLACEMENT_DEFAULT, ReaderRules, Refused, Reply, RestoreStage, RestoreStep, Rules,
-    SavedDatabase, SavedPlacement,
+    Catalogue, Command, PLACEMENT_DEFAULT, PendingRestore, ReaderRules, Refused, Reply, RestoreStage, RestoreStep,
+    Rules, SavedDatabase, SavedPlacement,
 };
-use meridian_types::{Code, Failure, GroupId, NodeId, RestoreId, split_policy};
+use meridian_proto::v1;
+use meridian_types::{Code, Failure, GroupId, NodeId, RestoreId, Timestamp, split_policy};
 
+use super::space::SpaceNeeded;
 use super::stored::StoredBackup;
-use super::{DatabaseChoice, RestoreOptions, expiry};
+use super::{DatabaseChoice, RestoreOptions, continuous, expiry};
 use crate::session::{AdminSession, silent_nodes};
 
 /// The content of a restore.
@@ -29,6 +31,8 @@ impl RestorePlan {
         session: &AdminSession,
         backup: &StoredBackup<'_>,
         options: &RestoreOptions,
+        status: &v1::ClusterStatusReply,
+        now: Timestamp,
     ) -> Result<Self, Failure> {
         let saved = &backup.catalogue;
         let target = session.catalogue().await?;
@@ -37,22 +41,34 @@ impl RestorePlan {
         }
         let mut plan = match &options.database {
             Some(choice) => Self::of_database(saved, choice, options.ignore_placement)?,
-            None => {
-                let absent = silent_nodes(&target, &session.status().await?);
-                Self::of_cluster(saved, &target, &absent, options.ignore_placement)
-            }
+            None => Self::of_cluster(saved, &target, &silent_nodes(&target, status), options.ignore_placement),
         };
         for policy in plan.databases.iter_mut().flat_map(|database| &mut database.policies) {
             policy.stored.retention = options.retention.unwrap_or(policy.stored.retention);
         }
         plan.stages.extend(plan.databases.iter().cloned().map(RestoreStage::Database));
-        plan.add_continuous_queries(session, saved, options.database.as_ref());
+        plan.add_continuous_queries(session, (saved, &target), options.database.as_ref(), now);
         if options.with_tokens {
             plan.add_tokens(session, saved, &target);
         }
-        plan.rehearse(target, RestoreId(session.env.rng.u64()))?;
+        let staged = plan.rehearse(target.clone(), RestoreId(session.env.rng.u64()))?;
         describe(session, backup);
-        expiry::check(session, backup, &plan.databases).await?;
+        let space = match (&plan.name, &plan.databases[..]) {
+            (Some(name), [database]) => {
+                continuous::check_target(&target, name)?;
+                SpaceNeeded::of_database(backup, database, &target).await?
+            }
+            _ => SpaceNeeded::of_cluster(backup, &staged)?,
+        };
+        space.check(session, status)?;
+        expiry::check(session, backup, &plan.databases, now).await?;
+        if saved.authentication().is_enabled && !target.authentication().is_enabled {
+            session.notice(
+                "warning: the saved cluster had authentication on, and this one has it off, so anyone who reaches it \
+                 can read and change the restored data: turn it on with `meridian auth enable`"
+                    .into(),
+            );
+        }
         Ok(plan)
     }
 
@@ -83,14 +99,19 @@ impl RestorePlan {
         Self { name: None, databases: saved.saved_databases(), stages }
     }
 
-    /// A statement names its database and its policies, so it is restored only with all of them, under their names.
-    fn add_continuous_queries(&mut self, session: &AdminSession, saved: &Catalogue, choice: Option<&DatabaseChoice>) {
+    fn add_continuous_queries(
+        &mut self,
+        session: &AdminSession,
+        (saved, target): (&Catalogue, &Catalogue),
+        choice: Option<&DatabaseChoice>,
+        now: Timestamp,
+    ) {
         let all = saved.continuous_queries().values();
+        let alone = self.databases.first().filter(|_| choice.is_some());
         for query in all.filter(|query| choice.is_none_or(|choice| choice.name == query.database)) {
-            if self.name.as_ref().is_none_or(|name| *name == query.database) {
-                self.stages.push(RestoreStage::ContinuousQuery(query.clone()));
-            } else {
-                session.notice(format!("left out, because the database gets another name: {}", query.statement));
+            match alone.and_then(|database| continuous::reason_to_leave_out(query, database, saved, target, now)) {
+                Some(reason) => session.notice(format!("left out, because {reason}: {}", query.statement)),
+                None => self.stages.push(RestoreStage::ContinuousQuery(query.clone())),
             }
         }
     }
@@ -106,10 +127,15 @@ impl RestorePlan {
         }
     }
 
-    fn rehearse(&self, mut target: Catalogue, id: RestoreId) -> Result<(), Failure> {
+    /// Returns the restore as it would be just before its publication.
+    fn rehearse(&self, mut target: Catalogue, id: RestoreId) -> Result<PendingRestore, Failure> {
+        let mut staged = None;
         let start = self.name.is_none().then(|| RestoreStage::Start(BTreeMap::new()));
         let stages = self.stages.iter().cloned().chain(start).map(RestoreStep::Stage);
         for step in [RestoreStep::Begin(self.name.clone())].into_iter().chain(stages).chain([RestoreStep::Publish]) {
+            if step == RestoreStep::Publish {
+                staged = target.restores().get(&id).cloned();
+            }
             let why = match target.apply(&Command::Restore(id, step)) {
                 Reply::Refused(Refused::Unfulfilled(shortage)) => shortage.to_string(),
                 Reply::Refused(lack @ Refused::Placement { .. }) => lack.to_string(),
@@ -124,7 +150,7 @@ impl RestorePlan {
             let text = format!("{why}, or use this cluster's rules by --ignore-placement");
             return Err(Failure::new(Code::BadRequest, text));
         }
-        Ok(())
+        Ok(staged.ok_or(Refused::RestoreEnded)?)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Loads one database: opens each of its saved shards in a scratch folder, replays the tail, and writes the rows to the
 //! target's shards. Files cannot be reused, because the id of a database decides the shards of its series.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,15 +13,15 @@ use meridian_archive::SavedShard;
 use meridian_client::Sessions;
 use meridian_engine::MANIFEST;
 use meridian_env::{Class, Disk, Env, File, Open};
-use meridian_meta::{Catalogue, Refused};
+use meridian_meta::{Catalogue, Refused, RestoreStage};
 use meridian_node::OfflineShard;
 use meridian_proto::v1;
 use meridian_raft::JobError;
-use meridian_types::{Code, DatabaseId, Failure, ShardId};
+use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, ShardId, Timestamp};
 
-use super::RestoreRun;
 use super::frames::FrameReader;
 use super::stored::damaged;
+use super::{RestoreRun, expiry};
 use crate::session::{AdminSession, Router};
 
 /// Number of frames that are under way at a time.
@@ -32,8 +32,12 @@ pub(super) async fn load(run: &RestoreRun<'_>, target: &Catalogue, scratch: &Pat
     let policies = run.policies(target)?;
     let ids: BTreeSet<DatabaseId> = policies.keys().copied().collect();
     let requests = Sessions::new(env);
+    let mut cutoffs = BTreeMap::<DatabaseId, Timestamp>::new();
     for saved in run.backup.shards_of(ids.iter().copied())? {
         let shard = Arc::new(open(run, saved, &ids, scratch).await?);
+        for (database, cutoff) in shard.engine().cutoffs() {
+            cutoffs.entry(database).and_modify(|latest| *latest = cutoff.max(*latest)).or_insert(cutoff);
+        }
         for (old, new) in &policies {
             let fields = run.backup.catalogue.fields(*old).cloned().unwrap_or_default();
             let reader = FrameReader::new(Arc::clone(&shard), (*old, fields), new, target.epochs_of(&new.placement));
@@ -47,7 +51,14 @@ pub(super) async fn load(run: &RestoreRun<'_>, target: &Catalogue, scratch: &Pat
         drop(shard);
         remove_scratch(run.session, scratch.to_owned()).await;
     }
-    Ok(())
+    if target.cluster_version() < ClusterVersion::V0_4 {
+        // The plan has left out the continuous queries that would need these times.
+        return Ok(());
+    }
+    let kept_from = policies.iter().filter_map(|(old, new)| {
+        Some((new.id, expiry::kept_from(&run.backup.catalogue, *old, cutoffs.get(old).copied(), run.clock.now())?))
+    });
+    run.stage(&RestoreStage::KeptFrom(kept_from.collect())).await
 }
 
 /// Opens a saved shard with the rows of these databases, as of the cut.
@@ -59,12 +70,10 @@ async fn open(
 ) -> Result<OfflineShard, Failure> {
     let env = &run.session.env;
     let mut snapshot = Vec::new();
-    if let Some(mut manifest) = run.backup.manifest(saved).await? {
-        manifest.keep_rows_of(databases);
+    if let Some((manifest, files)) = run.backup.part_of(saved, databases).await? {
         let bytes = manifest.encode().map(Bytes::from).map_err(|error| damaged(saved.id, error));
         snapshot.push(download(env, scratch, MANIFEST, stream::iter([bytes]).boxed()).await?);
-        let needed = manifest.files();
-        for file in saved.files.iter().filter(|file| needed.contains(&file.name)) {
+        for file in files {
             snapshot.push(download(env, scratch, &file.name, run.backup.read(file)).await?);
         }
     }

@@ -46,11 +46,12 @@ impl Cluster {
 }
 
 impl Coverage {
-    /// Only the newest epoch can get a border. Those of the others are published, and never move.
+    /// The only known border of a shard is the end of its epoch. Even that may have been withdrawn and set anew.
     pub(super) fn note_borders(&self, borders: &[v1::ShardBorder]) {
         for sealed in borders.iter().filter(|sealed| sealed.border < self.range.end().nanos()) {
             let shard = ShardId(sealed.shard);
-            if self.epochs.last().is_some_and(|newest| newest.table.shards().contains(&shard)) {
+            let mut others = self.epochs.iter().filter(|epoch| epoch.range.end().nanos() != sealed.border);
+            if others.any(|epoch| epoch.table.shards().contains(&shard)) {
                 tracing::debug!(%shard, border = sealed.border, "a read meets an unknown border");
                 self.has_unknown_border.store(true, Ordering::Relaxed);
             }
@@ -59,7 +60,11 @@ impl Coverage {
 
     fn check(&self, map: &Map) -> Result<(), Failure> {
         let mut needed = epochs_of(map, self.database)?.iter().filter(|epoch| epoch.range.overlaps(self.range));
-        if needed.all(|epoch| self.epochs.iter().any(|known| known.id == epoch.id)) {
+        // An epoch ends later than was known if the border after it has been withdrawn.
+        let covers = |known: &Epoch, epoch: &Epoch| {
+            known.id == epoch.id && known.range.end() >= epoch.range.end().min(self.range.end())
+        };
+        if needed.all(|epoch| self.epochs.iter().any(|known| covers(known, epoch))) {
             return Ok(());
         }
         Err(Failure::new(Code::StaleCatalogue, "the database has got new shards meanwhile: ask again"))
@@ -113,5 +118,14 @@ mod tests {
         assert_eq!(coverage(300).check(&map(&[0, 100, 999])), Ok(()), "pending or lifted");
         assert_eq!(coverage(300).check(&map(&[0, 100, 300, 999])), Ok(()), "moved out of the range");
         assert_eq!(coverage(300).check(&map(&[0, 100, 299, 999])).unwrap_err().code, Code::StaleCatalogue);
+    }
+
+    #[test]
+    fn a_withdrawn_border_fails_the_reads_that_it_affects() {
+        assert_eq!(coverage(300).check(&map(&[0, 999])).unwrap_err().code, Code::StaleCatalogue);
+        assert_eq!(coverage(100).check(&map(&[0, 999])), Ok(()));
+        let before_the_border = coverage(90);
+        before_the_border.note_borders(&[v1::ShardBorder { shard: 1, border: 50 }]);
+        assert!(before_the_border.has_unknown_border.into_inner(), "the next resize has chosen an earlier one");
     }
 }

@@ -119,7 +119,7 @@ fn full_disks_do_not_count() {
     ] {
         let mut status = cluster(3, &[THREE; 2]);
         for (node, state) in status.nodes.iter_mut().zip(states) {
-            node.disk = Some(v1::DiskSpace { free_bytes: 5 << 20, total_bytes: 1 << 30, state });
+            node.disk = Some(v1::DiskSpace { free_bytes: 5 << 20, total_bytes: 1 << 30, state, usable_bytes: None });
         }
         assert_says(&status, says);
         assert_eq!(ClusterHealth::of(&status).groups()[1].can_write(), says.starts_with("work"));

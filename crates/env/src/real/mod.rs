@@ -7,6 +7,7 @@ mod audit;
 mod capacity;
 mod clock;
 mod disk;
+mod file_modes;
 mod hangup;
 mod kv_store;
 mod limits;
@@ -29,6 +30,7 @@ use crate::{AuditLog, BoundedDisk, Clock, Disk, Env, KvStores, Rng, Secret, Task
 
 pub use audit::audit_file;
 pub use capacity::{available_cores, available_memory_bytes};
+pub use file_modes::make_files_private_unless_shared;
 pub use hangup::{ignore_hangup, reload_on_hangup};
 pub use limits::{abort, make_files_private, open_files_limit};
 pub use memory::use_small_pages;

@@ -32,7 +32,9 @@ impl Parser {
         if self.takes(&["create"]) {
             return self.create();
         }
-        if self.takes(&["alter", "retention", "policy"]) {
+        if self.takes(&["alter"]) {
+            self.expect("retention")?;
+            self.expect("policy")?;
             return self.retention_policy(PolicyAction::Alter);
         }
         if self.takes(&["delete"]) {

@@ -36,6 +36,8 @@ impl Catalogue {
         match resize.seal.border {
             // The shards that did answer must not refuse points for as long as another one is down.
             Some(_) if !is_complete && !Mutant::PublishUnsealed.is_planted() => Some(ResizeStep::Lift),
+            Some(_) if newest.is_none() && self.is_withdrawing(placement) => Some(ResizeStep::Withdraw(answered)),
+            Some(_) if resize.is_cancelled() => Some(ResizeStep::Lift),
             Some(border) if newest.is_none_or(|(time, _)| time < border) => {
                 Some(ResizeStep::Publish { sealed: answered, now })
             }
@@ -53,6 +55,16 @@ impl Catalogue {
         now: Timestamp,
     ) -> Option<ResizeStep> {
         self.resizes().get(placement).filter(|resize| self.is_prepared(resize))?;
+        self.next_border(placement, newest, now).map(|(border, delayed_by)| ResizeStep::Seal(border, delayed_by))
+    }
+
+    /// Returns the border of a resize whose old shards have this newest point, and the point if it delays the border.
+    pub fn next_border(
+        &self,
+        placement: &str,
+        newest: Option<(Timestamp, DatabaseId)>,
+        now: Timestamp,
+    ) -> Option<(Timestamp, Option<FuturePoint>)> {
         let border = self.border_after(placement, newest.map_or(now, |(time, _)| time.max(now)))?;
         // The clocks of writers are often a little ahead.
         let expected = now.max(self.newest_epoch(placement)?.range.start()).saturating_add(SECOND);
@@ -60,7 +72,7 @@ impl Catalogue {
             database: self.database_by_id(id).map_or_else(|| id.to_string(), |database| database.name.clone()),
             time,
         });
-        Some(ResizeStep::Seal(border, delayed_by))
+        Some((border, delayed_by))
     }
 
     /// Returns the first whole second that lies a resize's lead time after `latest`, and after all earlier borders.

@@ -175,6 +175,62 @@ fn the_old_number_cancels_and_no_id_is_used_again() {
     assert!(catalogue.dropped_shards().keys().map(|shard| shard.0).eq(3..7));
 }
 
+fn withdraw(catalogue: &mut Catalogue, epoch: u32) -> Result<(), Code> {
+    let command = Command::WithdrawBorder { placement: PLACEMENT_DEFAULT.into(), epoch: EpochId(epoch) };
+    apply(catalogue, command).map_err(|refused| refused.code())
+}
+
+/// Takes the next step. All of the newest shards answer that they have never stored a point.
+fn advance_empty(catalogue: &mut Catalogue) {
+    let replies = catalogue.newest_shards(PLACEMENT_DEFAULT).iter().map(|shard| (*shard, None)).collect();
+    if let Some(next) = catalogue.next_resize_step(PLACEMENT_DEFAULT, &replies, at(0)) {
+        step(catalogue, seal(catalogue).attempt, next).unwrap();
+    }
+}
+
+#[test]
+fn a_border_with_empty_shards_is_withdrawn_once_and_no_longer_delays_the_next() {
+    let mut catalogue = cluster();
+    assert_eq!(withdraw(&mut catalogue, 0), Err(Code::BadRequest), "there is no border");
+    resize(&mut catalogue, 1, 0);
+    resize(&mut catalogue, 3, 1_000_000);
+    assert_eq!([1, 2, 2].map(|epoch| withdraw(&mut catalogue, epoch)), [Err(Code::BadRequest), Ok(()), Ok(())]);
+    let sealed = seal(&catalogue);
+    assert_eq!(sealed.border, Some(at(1_000_010)));
+    assert_eq!(ask_for(&mut catalogue, 5), Err(Code::Resizing));
+    assert!(step(&mut catalogue, sealed.attempt, ResizeStep::Withdraw([ShardId(4)].into())).is_err());
+    advance_empty(&mut catalogue);
+    assert_eq!(layout(&catalogue), [(Timestamp::MIN, vec![1, 2]), (at(10), vec![3])]);
+    assert!(seal(&catalogue).border.is_none() && seal(&catalogue).attempt > sealed.attempt, "s3 is still sealed");
+    advance(&mut catalogue, 0, 20, 20);
+    assert_eq!(withdraw(&mut catalogue, 2), Ok(()));
+    assert!(catalogue.resizes().is_empty());
+    resize(&mut catalogue, 2, 30);
+    assert_eq!(layout(&catalogue)[2], (at(40), vec![7, 8]));
+}
+
+#[test]
+fn a_withdrawal_gives_way_to_a_point_a_silent_shard_and_an_expiry() {
+    let events: [fn(&mut Catalogue); 3] = [
+        |catalogue| advance(catalogue, 0, 10, 0),
+        |catalogue| advance(catalogue, 1, 10, 0),
+        |catalogue| {
+            apply(catalogue, Command::ExpireEpoch { epoch: EpochId(0), now: at(110) }).unwrap();
+            advance_empty(catalogue);
+        },
+    ];
+    for event in events {
+        let mut catalogue = cluster();
+        resize(&mut catalogue, 3, 0);
+        withdraw(&mut catalogue, 1).unwrap();
+        event(&mut catalogue);
+        assert_eq!(seal(&catalogue).border, None);
+        advance_empty(&mut catalogue);
+        assert!(catalogue.resizes().is_empty());
+        assert_eq!(catalogue.newest_shards(PLACEMENT_DEFAULT), [3, 4, 5].map(ShardId));
+    }
+}
+
 #[test]
 fn a_resize_can_be_cancelled_after_a_node_is_lost() {
     let mut catalogue = cluster();
@@ -282,7 +338,7 @@ proptest! {
 
     /// `apply` checks that every time has one epoch, and that the catalogue accepts each step that it has proposed.
     #[test]
-    fn a_resize_can_end_after_any_events(events in prop::collection::vec((0_u32..9, 0_i64..400), 0..24)) {
+    fn a_resize_can_end_after_any_events(events in prop::collection::vec((0_u32..11, 0_i64..400), 0..24)) {
         let mut catalogue = cluster();
         for (event, now) in events {
             match event {
@@ -291,6 +347,11 @@ proptest! {
                     let _ = apply(&mut catalogue, Command::ExpireEpoch { epoch, now: at(now) });
                 }
                 1..=3 => _ = ask_for(&mut catalogue, event),
+                9 => {
+                    let newest = catalogue.epochs().keys().next_back().unwrap().0;
+                    let _ = withdraw(&mut catalogue, newest);
+                }
+                10 => advance_empty(&mut catalogue),
                 _ => advance(&mut catalogue, usize::from(event == 4), now % 97, now),
             }
             form_all(&mut catalogue);

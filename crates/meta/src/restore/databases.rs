@@ -53,7 +53,7 @@ impl Catalogue {
             }
             self.check_not_resizing(&policy.stored.placement)?;
             policy.stored.id = DatabaseId(next);
-            // No shard has expired rows of the new id.
+            // A later stage sets it, once the cutoffs of the saved shards are known.
             policy.kept_from = None;
             next = next.checked_add(1).ok_or(Refused::DatabaseIds(next))?;
         }

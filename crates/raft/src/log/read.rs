@@ -28,11 +28,7 @@ impl SegmentFile {
 
     /// Makes the halt for damage at `offset`.
     pub(super) fn damaged(&self, offset: u64, what: impl std::fmt::Display) -> Halt {
-        Halt::new(format!(
-            "log segment {} is damaged at byte {offset}: {what}. Synced data is gone: give this node an empty \
-             directory and let the cluster replace its replicas",
-            self.name()
-        ))
+        Halt::data_lost(format_args!("log segment {} is damaged at byte {offset}: {what}", self.name()))
     }
 }
 

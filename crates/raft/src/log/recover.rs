@@ -103,10 +103,9 @@ impl LogDirectory {
         directory.chain.reverse();
         if directory.chain.is_empty() && highest != 0 && !numbers.contains(&1) {
             // The first segment is removed only when a later one is in use.
-            return Err(Halt::new(format!(
+            return Err(Halt::data_lost(format_args!(
                 "no log segment in {} can be read as one in use, although there are files up to number {highest}, and \
-                 without the first one: what was in use is damaged or missing. Give this node an empty directory and \
-                 let the cluster replace its replicas",
+                 without the first one: what was in use is damaged or missing",
                 dir.display()
             )));
         }
@@ -151,9 +150,8 @@ impl LogDirectory {
                 self.chain.push(segment);
             }
             (FirstSector::Used(_), named) => {
-                return Err(Halt::new(format!(
-                    "log segment {} is missing: the one after it follows on it, and {} is still there. Put the file \
-                     back, or give this node an empty directory and let the cluster replace its replicas",
+                return Err(Halt::data_lost(format_args!(
+                    "log segment {} is missing: the one after it follows on it, and {} is still there",
                     named.unwrap_or(0),
                     path.display()
                 )));
@@ -268,9 +266,8 @@ impl Replay {
     pub(super) fn finish(mut self) -> Result<BTreeMap<Key, GroupIndex>, Halt> {
         for ((group, incarnation), index) in &mut self.groups {
             if let Some(missing) = index.missing() {
-                return Err(Halt::new(format!(
-                    "entries {} to {} of {group}/{incarnation} are in no log segment: the oldest segment is missing. \
-                     Put the file back, or give this node an empty directory and let the cluster replace its replicas",
+                return Err(Halt::data_lost(format_args!(
+                    "entries {} to {} of {group}/{incarnation} are in no log segment: the oldest segment is missing",
                     missing.start(),
                     missing.end()
                 )));

@@ -42,7 +42,7 @@ fn cluster(session: Option<SessionFloor>) -> Cluster {
     });
     let update = v1::CatalogueUpdate {
         nodes: Some(v1::NodeList { nodes: nodes.into() }),
-        shards: Some(v1::ShardList { shards: shards.into() }),
+        shards: Some(v1::ShardList { shards: shards.into(), last_removed: 0 }),
         ..Default::default()
     };
     inner.map.send_replace(Arc::new(Map::default().updated(update).unwrap()));

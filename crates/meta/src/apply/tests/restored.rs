@@ -135,6 +135,21 @@ fn one_database_gets_a_new_id_whose_rows_an_abort_drops() {
 }
 
 #[test]
+fn one_database_keeps_nothing_from_before_its_saved_cutoff() {
+    let mut target = saved();
+    let mut steps = alone(1, "old");
+    let kept_from = RestoreStep::Stage(RestoreStage::KeptFrom([(DatabaseId(3), at(40))].into()));
+    steps.insert(2, Command::Restore(RestoreId(1), kept_from));
+    assert_eq!(apply_stored(&mut target, &steps[2]), Some(Code::WrongVersion), "nodes of 0.3 would halt on it");
+    for id in 1..=5 {
+        target.apply(&runs(id, ClusterVersion::V0_4));
+    }
+    target.apply(&Command::RaiseVersion { to: ClusterVersion::V0_4, nodes: vec![] });
+    accept(&mut target, &steps);
+    assert_eq!([1, 3].map(|id| target.kept_from(DatabaseId(id))), [None, Some(at(40))]);
+}
+
+#[test]
 fn an_outdated_catalogue_learns_from_its_shards() {
     let mut saved = saved();
     assert_eq!(saved.learn_database(DatabaseId(5), ShardId(1)), "recovered_d5");
