@@ -18,7 +18,7 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 The cluster goes by the time on which most nodes agree, and ignores a clock that is far from it.
-If that time jumps by more than a minute, retention follows only after an hour. docs/clocks.md has more.
+If that time jumps by more than a minute, retention follows only after an hour.
 
 Examples:
   meridian cluster clocks
