@@ -137,6 +137,22 @@ class ThreeNodes(ClockCase):
             self.assertEqual(self.influxql("DELETE FROM m WHERE time < now() - 10d")[0], 200)
             self.assertEqual(self.counts("WHERE time > now() - 5d AND time < now() + 1m"), {90})
 
+    def test_a_wrong_machine_with_a_router_while_another_node_is_down(self):
+        self.begin(3)
+        for name in (1, "router"):
+            self.clocks[name].set("+365d")
+        self.wait_for("cluster status", "the clock of n1 is 365 days ahead")
+        self.kill(2)
+        for restarted in ([], [1], [1, 3]):
+            with self.subTest(restarted=restarted):
+                for node in restarted:
+                    self.restart(node)
+                self.wait_for("cluster clocks", "no majority of the nodes agrees")
+                time.sleep(WRONG_SECONDS)
+                self.write_rows()
+                self.assertEqual(self.influxql("DELETE FROM m WHERE time < now() - 10d")[0], 200)
+                self.assertEqual(self.counts("WHERE time > now() - 5d AND time < now() + 1m"), {90})
+
 
 class OneNode(ClockCase):
     def test_a_clock_that_is_corrected_in_time(self):

@@ -16,7 +16,7 @@ use meridian_raft::Groups;
 use meridian_types::{Code, Failure, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 
-use self::majority::{ClockComparison, compare, is_close};
+use self::majority::{ClockComparison, compare, corroborated, is_close};
 use self::steady::{SavedTime, SteadyTime};
 use crate::identity::{LOG, read_note, write_note};
 
@@ -123,8 +123,14 @@ impl ClusterClock {
     /// Returns the time for routers, if it is more credible than the clock of a single machine.
     pub(crate) fn for_routers(&self) -> Option<Timestamp> {
         let times = self.read();
-        (times.comparison.agreed.is_some() && times.comparison.clocks > 1 && times.jump().is_none())
-            .then_some(times.now)
+        if times.agreed.is_some() {
+            // Also once the majority is lost: the router may run on the machine whose wrong clock has ended it.
+            return (times.comparison.nodes > 1 && times.jump().is_none()).then_some(times.now);
+        }
+        let since_boot = self.clock.since_boot_nanos();
+        let [own, steady] = [times.wall, times.steady].map(|time| time.nanos().saturating_sub(since_boot));
+        let boot = corroborated(own, steady, &self.groups.clocks())?;
+        Some(Timestamp::default().saturating_add(boot.saturating_add(since_boot)))
     }
 
     /// Lets a jump take effect, if it has led to the time that an operator has seen.

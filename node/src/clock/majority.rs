@@ -1,7 +1,7 @@
 //! Finds the time on which most clocks of a cluster agree. Pure. Each clock is given as the time that it gives to this
 //! machine's boot, in nanoseconds.
 
-use meridian_raft::PeerClock;
+use meridian_raft::{ClockReading, PeerClock};
 use meridian_types::limits::CLOCK_OFFSET_NANOS_MAX;
 
 /// This node's own clock is used if it is this close to the median, because readings of the others are less exact.
@@ -12,8 +12,8 @@ const OWN_CLOCK_WITHIN_NANOS: u64 = 1_000_000_000;
 pub(super) struct ClockComparison {
     /// The median of the clocks, if a majority of all nodes is close to it.
     pub(super) agreed: Option<i64>,
-    /// Number of clocks that were read, including this node's.
-    pub(super) clocks: usize,
+    /// Number of nodes that have a clock to compare, including this one and those that are silent.
+    pub(super) nodes: usize,
     /// True if some clock is far from this node's.
     pub(super) has_dissent: bool,
     /// True if the steady time of most other nodes that answer is the agreed time.
@@ -24,11 +24,15 @@ pub(super) fn is_close(one: i64, other: i64) -> bool {
     one.abs_diff(other) <= CLOCK_OFFSET_NANOS_MAX.unsigned_abs()
 }
 
-pub(super) fn compare(own: i64, peers: &[PeerClock]) -> ClockComparison {
-    let readings = peers.iter().filter_map(|peer| match peer {
+fn readings(peers: &[PeerClock]) -> impl Iterator<Item = &ClockReading> + Clone {
+    peers.iter().filter_map(|peer| match peer {
         PeerClock::Read(reading) => Some(reading),
         PeerClock::Unknown | PeerClock::NotReported => None,
-    });
+    })
+}
+
+pub(super) fn compare(own: i64, peers: &[PeerClock]) -> ClockComparison {
+    let readings = readings(peers);
     let mut clocks: Vec<i64> = readings.clone().map(|reading| reading.wall).chain([own]).collect();
     clocks.sort_unstable();
     // Of two in the middle, the earlier one expires less.
@@ -40,15 +44,24 @@ pub(super) fn compare(own: i64, peers: &[PeerClock]) -> ClockComparison {
     let steady = readings.filter(|reading| reading.steady.is_some_and(|steady| is_close(steady, median))).count();
     ClockComparison {
         agreed: has_majority.then_some(if own.abs_diff(median) <= OWN_CLOCK_WITHIN_NANOS { own } else { median }),
-        clocks: clocks.len(),
+        nodes,
         has_dissent: clocks.iter().any(|clock| !is_close(*clock, own)),
         is_steady_elsewhere: 2 * steady > clocks.len() - 1,
     }
 }
 
+/// Returns a clock that is credible without a majority, because a steady time vouches for it: that of its own node, or
+/// `steady`, which this node has from before its start. `None` for a single node, which has nobody to ask.
+pub(super) fn corroborated(own: i64, steady: i64, peers: &[PeerClock]) -> Option<i64> {
+    let readings = readings(peers);
+    let unchanged = readings.clone().find(|peer| peer.steady.is_some_and(|steady| is_close(steady, peer.wall)));
+    let own = peers.iter().any(|peer| *peer != PeerClock::NotReported).then_some(own);
+    let mut clocks = own.into_iter().chain(readings.map(|reading| reading.wall));
+    unchanged.map(|reading| reading.wall).or_else(|| clocks.find(|clock| is_close(*clock, steady)))
+}
+
 #[cfg(test)]
 mod tests {
-    use meridian_raft::ClockReading;
     use proptest::prelude::*;
 
     use super::*;
@@ -77,6 +90,16 @@ mod tests {
         assert!(compare(YEAR, &[read(0), read(0)]).is_steady_elsewhere);
         assert!(!compare(YEAR, &[read(YEAR), read(YEAR)]).is_steady_elsewhere);
         assert!(!compare(0, &[]).is_steady_elsewhere);
+    }
+
+    #[test]
+    fn without_a_majority_a_steady_time_vouches_for_a_clock() {
+        let started = |wall| PeerClock::Read(ClockReading { wall, steady: None });
+        assert_eq!(corroborated(YEAR, -YEAR, &[read(7), PeerClock::Unknown]), Some(7));
+        assert_eq!(corroborated(YEAR, 0, &[started(7), PeerClock::Unknown]), Some(7));
+        assert_eq!(corroborated(5, 0, &[read(YEAR), PeerClock::Unknown]), Some(5));
+        assert_eq!(corroborated(YEAR, 0, &[read(-YEAR), PeerClock::Unknown]), None);
+        assert_eq!(corroborated(5, 0, &[]), None);
     }
 
     proptest! {
