@@ -55,7 +55,7 @@ groups:
 
       - alert: MeridianClockWrong
         expr: abs(meridian_node_clock_offset_seconds) > 60 or abs(meridian_router_clock_offset_seconds) > 60
-        for: 1m
+        for: 15m
         labels:
           severity: warning
         annotations:
@@ -66,7 +66,7 @@ groups:
       # A restart of all machines looks like a jump by their downtime, so short jumps call nobody.
       - alert: MeridianTimeJumped
         expr: max by (cluster) (abs(meridian_node_clock_jump_seconds)) > 3600
-        for: 1m
+        for: 5m
         labels:
           severity: critical
         annotations:
@@ -76,7 +76,7 @@ groups:
 
       - alert: MeridianCutoffInFuture
         expr: sum by (cluster) (meridian_node_future_cutoffs) > 0
-        for: 1m
+        for: 5m
         labels:
           severity: critical
         annotations:
