@@ -123,7 +123,9 @@ async fn a_damaged_replica_is_replaced_from_its_peers() {
     let replica = |s: &v1::NodeStatusReply, group: u32| s.groups.iter().find(|g| g.group == group).map(|g| g.replica);
     let back = until(&env, &at.data, |s| {
         let replaced = |group: &v1::GroupState| {
-            group.group == 0 || (replica(&before, group.group) != Some(group.replica) && group.role == "follower")
+            // One new replica may be handed the lead before the other has caught up.
+            let votes = ["follower", "leader"].contains(&&*group.role);
+            group.group == 0 || (replica(&before, group.group) != Some(group.replica) && votes)
         };
         s.groups.len() == 3 && s.groups.iter().all(replaced)
     });
