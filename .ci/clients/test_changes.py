@@ -183,7 +183,7 @@ class Changes(DatabaseCase):
         self.write("m v=3", rp="y")
         self.assertIn("with --retention 0, not 30d", self.cli("db create t --retention 30d --if-absent"))
         self.assertIn("12m (less than an hour) deletes 1 row", self.cli("db alter t --retention 12m --dry-run"))
-        self.assertIn("3 rows in its retention policies t, t.y", self.cli("db drop t --dry-run"))
+        self.assertIn("3 rows in its retention policies autogen, y", self.cli("db drop t --dry-run"))
         self.assertIn("deletes 2 rows", self.cli("delete m --db t --start 0s --end now --dry-run --yes"))
         keyboard, terminal = os.openpty()
         self.addCleanup(os.close, keyboard)
