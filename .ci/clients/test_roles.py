@@ -360,7 +360,7 @@ class Roles(unittest.TestCase):
         replies = method(iter(frames.get, None), metadata=self.bearer("new0"), timeout=60)
 
         def is_refused():
-            frames.put(self.data_request("WriteFrames"))
+            frames.put(data_request(self.messages, "WriteFrames"))
             try:
                 return next(replies).error.code == 31
             except grpc.RpcError as error:
