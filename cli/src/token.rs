@@ -118,7 +118,7 @@ async fn create(args: Create, server: &Server) -> Result<(), CliError> {
     Ok(())
 }
 
-/// A role may precede its database, so an unknown name is no error. Neither is a failure to look: the token exists.
+/// A role may precede its database, so an unknown name is not an error. Neither is a failure to look: the token exists.
 async fn warn_of_unknown_databases(names: &BTreeSet<String>, server: &Server) {
     if names.iter().all(|name| name == ALL_DATABASES) {
         return;

@@ -121,7 +121,7 @@ fn refusal(name: &str, message: &str, remedy: &str) -> CliError {
     CliError::with_help(Failure::new(Code::BadRequest, format!("{name}: {message}")), remedy)
 }
 
-/// Runs a call of the `parquet` crate, whose decoders panic on some damaged pages. A panic is no bug of ours here,
+/// Runs a call of the `parquet` crate, whose decoders panic on some damaged pages. A panic is not our bug here,
 /// so a hook reports the file as bad input and ends the process.
 fn exit_on_panic<T>(name: &str, decode: impl FnOnce() -> T) -> T {
     let name = name.to_owned();

@@ -17,7 +17,7 @@ pub fn is_from_future(time: Timestamp, now: Timestamp) -> bool {
 /// The backup that a command takes if it is given no id.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewestBackup {
-    /// Its index.
+    /// The index of the chosen backup.
     pub index: BackupIndex,
     /// The backups that are dated in the future. They include this one only if the archive has no other.
     pub from_future: Vec<BackupId>,

@@ -15,7 +15,7 @@ const SLEW_DIVISOR: i64 = 100;
 /// A jump of the agreed time that has not taken effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Jump {
-    /// Its smallest size since it began; negative if it goes back. Only this much has lasted all the time.
+    /// The smallest size that the jump has had, since only that much has lasted. Negative for a jump back.
     nanos: i64,
     lasted_nanos: i64,
 }

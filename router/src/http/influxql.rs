@@ -135,7 +135,7 @@ fn parse(parameters: &mut Parameters<'_>, headers: &HeaderMap, method: &Method) 
     // The client for Go sends null if a query has no values.
     let values: Option<BTreeMap<_, _>> = serde_json::from_str(parameters.given("params").unwrap_or("null"))
         .map_err(|error| bad_request(format!("params are no JSON object: {error}")))?;
-    // Like InfluxDB, take the default in place of a size that is no number of rows.
+    // Like InfluxDB, take the default in place of a size that is not a number of rows.
     let chunk_size = parameters.count("chunk_size").ok().map(Option::unwrap_or_default);
     let chunk_size = chunk_size.unwrap_or_else(|| {
         parameters.ignored.add(format_args!("an invalid value of parameter \"chunk_size\""));

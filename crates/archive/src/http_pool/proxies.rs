@@ -68,7 +68,7 @@ impl ProxySettings {
         let Some((_, list)) = self.get("no_proxy") else { return false };
         let port = format!(":{}", port_of(url));
         list.split([',', ' ']).any(|entry| {
-            // The end of an IPv6 address without brackets is no port.
+            // The end of an IPv6 address without brackets is not a port.
             let host = entry.strip_suffix(&port).filter(|_| entry.parse::<IpAddr>().is_err()).unwrap_or(entry);
             let host = host.strip_prefix("*.").unwrap_or(host).trim_matches(['[', ']']);
             host == "*" || Matcher::builder().all("any").no(host).build().intercept(url).is_none()

@@ -27,7 +27,7 @@ pub(super) struct Bucket {
 #[schema(as = RetentionRule)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Rule {
-    /// The retention; 0 is for ever. Without it, the rule sets none.
+    /// The retention; 0 means forever. Without it, the rule sets none.
     pub(super) every_seconds: Option<i64>,
     /// Only `expire` is served.
     #[serde(rename = "type")]
@@ -37,7 +37,7 @@ pub(super) struct Rule {
 impl Bucket {
     pub(super) fn read(body: &[u8], ignored: &mut IgnoredInput) -> Result<Self, Failure> {
         let mut keys: JsonKeys<'_> =
-            serde_json::from_slice(body).map_err(|error| bad_request(format!("the body is no bucket: {error}")))?;
+            serde_json::from_slice(body).map_err(|error| bad_request(format!("the body is not a bucket: {error}")))?;
         let rules: Vec<Option<JsonKeys<'_>>> = keys.take("retentionRules")?.unwrap_or_default();
         let rules = rules.into_iter().flatten().map(|keys| Rule::read(keys, ignored)).collect::<Result<_, _>>()?;
         let bucket =
@@ -51,7 +51,7 @@ impl Bucket {
         }
     }
 
-    /// Returns the retention in nanoseconds, if a rule sets one; 0 is for ever.
+    /// Returns the retention in nanoseconds, if a rule sets one; 0 means forever.
     pub(super) fn retention(&self) -> Result<Option<i64>, Failure> {
         let rule = match self.retention_rules.as_deref().unwrap_or_default() {
             [] => return Ok(None),

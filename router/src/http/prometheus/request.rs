@@ -127,7 +127,7 @@ impl ApiRequest {
         if let Some(boundary) = multipart::boundary(&self.content_type) {
             return multipart::fields(&self.body, boundary);
         }
-        ignored.add(format_args!("a body that is no form"));
+        ignored.add(format_args!("a body that is not a form"));
         Ok(Vec::new())
     }
 
