@@ -1,10 +1,13 @@
 //! Serves HTTP, and closes connections that hold a descriptor for nothing: those whose headers do not arrive, idle
 //! ones, and those whose client has stopped reading.
 
+mod framing; // boundaries of requests, and their URLs
+mod simple_clients; // clients that write HTTP by hand
+
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -20,14 +23,17 @@ use futures::future::BoxFuture;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+pub use self::simple_clients::HttpConnection;
+use self::simple_clients::RequestReader;
 use crate::gate::OPENING_MAX;
+use crate::read_filter::ReadFilter;
 use crate::{Clock, Conn, Identity, Instant, Listener};
 
 /// Time for which a connection stays open while no byte moves.
 const IDLE_MAX: Duration = Duration::from_mins(5);
 
-/// Serves `routes` until `stop` resolves and all requests are answered. Each request has the caller's [`Identity`] as
-/// an extension. `request_max` is the longest time for which a request may be silent.
+/// Serves `routes` until `stop` resolves and all requests are answered. Each request has the caller's [`Identity`] and
+/// an `Arc<HttpConnection>` as extensions. `request_max` is the longest time for which a request may be silent.
 pub async fn serve_http(
     clock: Arc<dyn Clock>,
     listener: Box<dyn Listener>,
@@ -43,6 +49,7 @@ pub async fn serve_http(
 /// Counts a request as under way until the body of its response is dropped.
 async fn count_request(ConnectInfo(peer): ConnectInfo<HttpPeer>, mut request: Request, next: Next) -> Response {
     peer.requests.begun.fetch_add(1, Ordering::Relaxed);
+    request.extensions_mut().insert(Arc::clone(&peer.requests));
     let under_way = RequestUnderWay(peer.requests);
     request.extensions_mut().insert(peer.identity);
     let keep_counting = move |error| {
@@ -52,25 +59,18 @@ async fn count_request(ConnectInfo(peer): ConnectInfo<HttpPeer>, mut request: Re
     next.run(request).await.map(|body| Body::new(body.map_err(keep_counting)))
 }
 
-/// Requests of one connection.
-#[derive(Debug, Default)]
-struct RequestCounts {
-    begun: AtomicU64,
-    ended: AtomicU64,
-}
-
-struct RequestUnderWay(Arc<RequestCounts>);
+struct RequestUnderWay(Arc<HttpConnection>);
 
 impl Drop for RequestUnderWay {
     fn drop(&mut self) {
-        self.0.ended.fetch_add(1, Ordering::Relaxed);
+        self.0.end_request();
     }
 }
 
 #[derive(Clone, Debug)]
 struct HttpPeer {
     identity: Identity,
-    requests: Arc<RequestCounts>,
+    requests: Arc<HttpConnection>,
 }
 
 impl Connected<IncomingStream<'_, HttpListener>> for HttpPeer {
@@ -109,7 +109,7 @@ struct TimedConn {
     clock: Arc<dyn Clock>,
     idle_max: Duration,
     last_active: Instant,
-    requests: Arc<RequestCounts>,
+    requests: Arc<HttpConnection>,
     /// Number of the last request of which a byte has arrived, and the deadline for its headers.
     headers: (u64, Instant),
     /// Set again only when it fires or is too late, so that a busy connection costs no timers.
@@ -120,12 +120,14 @@ impl TimedConn {
     fn new(conn: Conn, clock: &Arc<dyn Clock>, idle_max: Duration) -> Self {
         let now = clock.now();
         let first = now + OPENING_MAX;
+        let requests = Arc::default();
+        let io = RequestReader::new(Arc::clone(clock), Arc::clone(&requests)).apply(conn.io);
         Self {
-            conn,
+            conn: Conn { io, ..conn },
             clock: Arc::clone(clock),
             idle_max,
             last_active: now,
-            requests: Arc::default(),
+            requests,
             headers: (0, first),
             timer: (first, clock.sleep_until(first)),
         }

@@ -33,7 +33,7 @@ mod work;
 
 use std::sync::Arc;
 
-pub use self::http::serve_http;
+pub use self::http::{HttpConnection, serve_http};
 pub use audit::{AuditEvent, AuditLog, AuditSink};
 pub use call_guard::{CallGuard, GuardLayer, GuardedService};
 pub use clock::{Clock, Elapsed, Instant, deadline};

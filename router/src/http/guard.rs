@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
-use meridian_env::Identity;
-use meridian_types::Failure;
+use meridian_env::{HttpConnection, Identity};
+use meridian_types::{Access, Code, Failure};
 
 use super::answer::{Dialect, failure_response, write_response};
 use super::consistency::{add_report, kind_of_route};
@@ -17,6 +17,9 @@ use crate::auth::{Caller, MetricsApi, Requirement, of_route};
 use crate::consistency::ConsistencyRequest;
 use crate::state::RouterState;
 use crate::status::STATUS_WAIT_MAX;
+
+/// Headers that say where a body ends. By the rules of HTTP, a request without them has none.
+static FRAMING_HEADERS: [HeaderName; 2] = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING];
 
 /// Passes a request on with its [`Caller`] as an extension, or refuses it.
 pub(super) async fn guard(router: &Arc<RouterState>, mut request: Request, next: Next) -> Response {
@@ -30,9 +33,21 @@ pub(super) async fn guard(router: &Arc<RouterState>, mut request: Request, next:
     }
     // The status is wanted most when the catalogue does not answer.
     let wait = if uri.path() == "/api/status" { STATUS_WAIT_MAX } else { router.config.request_timeout };
+    let connection: Arc<HttpConnection> =
+        request.extensions_mut().remove().expect("the server adds it to each request");
+    let is_write = required == Requirement::Role(Access::Write);
+    if is_write {
+        connection.finish_without_client();
+    }
+    let lacks_length = is_write && !FRAMING_HEADERS.iter().any(|name| request.headers().contains_key(name));
     let mut response = match router.admit(&caller, required, uri.path(), wait).await {
         Err(failure) => refusal(&request.into_parts().0, failure),
         Ok(()) if requirement.is_none() => nothing_here(uri).await,
+        // A write that really is empty succeeds, because clients test their connection with it.
+        Ok(()) if lacks_length && connection.has_undeclared_body(&*router.env.clock).await => {
+            let message = "the request has a body but no Content-Length, so nothing is stored: add that header";
+            refusal(&request.into_parts().0, Failure::new(Code::BadRequest, message))
+        }
         Ok(()) => run_handler(router, caller, request, next).await,
     };
     if response.status() == StatusCode::UNAUTHORIZED {

@@ -1,0 +1,118 @@
+//! Serves clients that write HTTP by hand, such as small devices and shell scripts. They leave characters of a URL
+//! unencoded, forget `Content-Length`, or close their side of the connection before the response.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use std::{fmt, io};
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::io::ReadBuf;
+
+use super::framing::RequestFraming;
+use crate::read_filter::ReadFilter;
+use crate::{Clock, Io};
+
+/// Time for which any request goes on after its client has closed. A client that has closed only its sending side, as
+/// `nc` does, looks the same as one that is gone.
+const CLOSE_GRACE: Duration = Duration::from_millis(250);
+/// Time for which a body may follow its headers. It covers a delayed acknowledgement, for which the sender may wait.
+const STRAY_BYTES_WAIT: Duration = Duration::from_millis(250);
+
+/// The connection on which a request has arrived. It serves one request at a time.
+#[derive(Debug, Default)]
+pub struct HttpConnection {
+    /// Number of requests whose handlers have started.
+    pub(super) begun: AtomicU64,
+    /// Number of requests whose responses are complete.
+    pub(super) ended: AtomicU64,
+    outlives_client: AtomicBool,
+    has_stray_bytes: AtomicBool,
+}
+
+impl HttpConnection {
+    /// Lets the current request run to its end even if the client closes the connection.
+    pub fn finish_without_client(&self) {
+        self.outlives_client.store(true, Ordering::Relaxed);
+    }
+
+    /// Waits a moment, and returns true if the client has sent a body without declaring its length.
+    pub async fn has_undeclared_body(&self, clock: &dyn Clock) -> bool {
+        if !self.has_stray_bytes.load(Ordering::Relaxed) {
+            clock.sleep(STRAY_BYTES_WAIT).await;
+        }
+        self.has_stray_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn end_request(&self) {
+        self.outlives_client.store(false, Ordering::Relaxed);
+        self.ended.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// Reads requests for hyper. Holds back the end of the stream, at which hyper would cancel the current request.
+pub(super) struct RequestReader {
+    clock: Arc<dyn Clock>,
+    connection: Arc<HttpConnection>,
+    framing: RequestFraming,
+    /// Bytes with an encoded URL that are not passed on yet.
+    unread: Bytes,
+    /// Timer of the grace period, once the client has closed.
+    grace: Option<BoxFuture<'static, ()>>,
+}
+
+impl RequestReader {
+    pub(super) fn new(clock: Arc<dyn Clock>, connection: Arc<HttpConnection>) -> Self {
+        Self { clock, connection, framing: RequestFraming::default(), unread: Bytes::new(), grace: None }
+    }
+
+    /// True if a request that may be whole still lacks its response. Its handler may not even have started.
+    fn owes_response(&self) -> bool {
+        let arrived = self.framing.requests().max(self.connection.begun.load(Ordering::Relaxed));
+        !self.framing.is_incomplete() && self.connection.ended.load(Ordering::Relaxed) < arrived
+    }
+
+    /// Waits until hyper may learn that the client has closed.
+    fn poll_grace(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        loop {
+            ready!(self.grace.get_or_insert_with(|| self.clock.sleep(CLOSE_GRACE)).poll_unpin(cx));
+            self.grace = None;
+            if !self.connection.outlives_client.load(Ordering::Relaxed) {
+                return Poll::Ready(());
+            }
+        }
+    }
+}
+
+impl ReadFilter for RequestReader {
+    fn poll_read(&mut self, io: Pin<&mut dyn Io>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.grace.is_some() {
+            return self.poll_grace(cx).map(Ok);
+        }
+        if self.unread.is_empty() {
+            let before = buf.filled().len();
+            let read = ready!(io.poll_read(cx, buf));
+            // A close is an error if the client has left a response unread, or has not ended its TLS session.
+            if read.is_err() || buf.filled().len() == before {
+                return if self.owes_response() { self.poll_grace(cx).map(Ok) } else { Poll::Ready(read) };
+            }
+            let encoded = self.framing.advance(&buf.filled()[before..]);
+            self.connection.has_stray_bytes.store(self.framing.has_stray_bytes(), Ordering::Relaxed);
+            let Some(encoded) = encoded else { return Poll::Ready(Ok(())) };
+            buf.set_filled(before);
+            self.unread = encoded.into();
+        }
+        buf.put_slice(&self.unread.split_to(self.unread.len().min(buf.remaining())));
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl fmt::Debug for RequestReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RequestReader").field("connection", &self.connection).finish_non_exhaustive()
+    }
+}
