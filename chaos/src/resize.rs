@@ -8,6 +8,7 @@ mod load; // random requests around the borders
 mod operator; // applies placements, and checks their epochs
 mod restore; // a backup from the middle of a resize
 mod steps; // steps and traps, by the product's log events
+mod withdrawal; // a border that is taken back
 
 use std::time::Duration;
 
@@ -50,6 +51,8 @@ pub(crate) async fn play(bed: &Testbed) -> Checked {
     }
     if bed.rng.chance(0.4) {
         Box::pin(expiry::play(&operator)).await?;
+    } else if bed.rng.chance(0.7) {
+        Box::pin(withdrawal::play(&operator)).await?;
     }
     operator.wait_for_cleanup().await?;
     cluster.compare_replicas().await?;

@@ -80,10 +80,39 @@ impl<'a> ResizeOperator<'a> {
         Ok(())
     }
 
+    /// Resizes while no client writes. Returns the id of the new epoch.
+    pub(super) async fn add_empty_epoch(&self, start_in: i64) -> Checked<u32> {
+        let shards = self.wait_for_end().await?.shards % SHARDS_MAX + 1;
+        self.bed.retry("placement apply", async || self.apply_in(shards, start_in).await).await?;
+        Ok(self.wait_for_end().await?.epochs.pop().expect("the epochs were checked").id)
+    }
+
+    /// Tries to withdraw the newest epoch. Returns true if it is gone.
+    pub(super) async fn withdraw(&self, epoch: u32) -> Checked<bool> {
+        let withdrawing = self.bed.retry("placement withdraw", async || {
+            let request = v1::WithdrawBorderRequest { placement: PLACEMENT_DEFAULT.into(), epoch, dry_run: false };
+            match call(&self.bed.env, self.clients.cluster.admin().withdraw_border(request)).await {
+                // The epoch has a point, or an earlier try is still lifting its seals.
+                Err(failure) if matches!(failure.code, Code::BadRequest | Code::Resizing) => Ok(()),
+                outcome => outcome.map(drop),
+            }
+        });
+        withdrawing.await?;
+        let is_withdrawn = self.wait_for_end().await?.epochs.iter().all(|listed| listed.id != epoch);
+        if is_withdrawn {
+            self.clients.borders.borrow_mut().pop();
+        }
+        Ok(is_withdrawn)
+    }
+
     async fn apply(&self, shards: u32) -> Result<(), Failure> {
+        self.apply_in(shards, SECOND).await
+    }
+
+    async fn apply_in(&self, shards: u32, start_in: i64) -> Result<(), Failure> {
         let anywhere = self.clients.cluster.plan.replication;
         let placement = v1::Placement { name: PLACEMENT_DEFAULT.into(), shards, anywhere, ..Default::default() };
-        let outcome = self.apply_placement(placement, Some(SECOND)).await;
+        let outcome = self.apply_placement(placement, Some(start_in)).await;
         tracing::info!(shards, ?outcome, "placement apply");
         outcome
     }

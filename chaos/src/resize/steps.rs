@@ -21,6 +21,8 @@ pub(super) const REPEATED_DELETE: &str = "delete repeated after a resize";
 pub(super) const RESTORE: &str = "restore";
 pub(super) const REMOVAL: &str = "removal";
 pub(super) const REMOVAL_HELD: &str = "removal held by another database";
+pub(super) const WITHDRAWN: &str = "withdrawn border";
+pub(super) const WITHDRAWAL_DEFEATED: &str = "withdrawal that a row or a fault defeats";
 
 /// Log messages that show a trap. Each counts as a situation of that name.
 const TRAPS: [&str; 7] = [
@@ -124,5 +126,13 @@ pub(crate) fn required() -> Vec<&'static str> {
         [MORE_SHARDS, FEWER_SHARDS, CANCELLED, SECOND_REFUSED, DELAYED_BORDER, RESTORE, REMOVAL, REMOVAL_HELD];
     let faults = [LATER_ATTEMPT, WRONG_CLOCK, MOVE, ROUTER_OUTAGE, NO_CATALOGUE];
     let requests = [NUMBERED_ACROSS, REPEATED_WRITE, REPEATED_DELETE];
-    [&resizes[..], &faults, &requests, &TRAPS, &ResizeStep::ALL.map(ResizeStep::crash_situation)].concat()
+    [
+        &resizes[..],
+        &faults,
+        &requests,
+        &[WITHDRAWN, WITHDRAWAL_DEFEATED],
+        &TRAPS,
+        &ResizeStep::ALL.map(ResizeStep::crash_situation),
+    ]
+    .concat()
 }
