@@ -195,7 +195,7 @@ class OneNode(ClockCase):
         self.expect("cluster clocks confirm")
         self.wait_until(self.counts, lambda counts: counts == {0})
         self.clocks[1].set("+0")
-        self.wait_for("cluster status", "the time has jumped and is 365 days behind")
+        self.wait_for("cluster status", "the time has jumped and is 365 days behind.* clocks repair")
         status, text = self.try_rows()
         self.assertEqual(status, 400, text)
         self.assertIn("the shard has expired all points before", text)

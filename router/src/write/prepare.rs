@@ -400,6 +400,9 @@ impl<'a> Rows<'a> {
         if time < self.rules.earliest {
             let Database { retention, name, kept_from, .. } = &*self.rules.database;
             let (retention, database, from) = (*retention, name.clone(), *kept_from);
+            if self.rules.now < from {
+                return Err(RowError::FutureCutoff { time, from, now: self.rules.now });
+            }
             return Err(match time < from {
                 true => RowError::Gone { time, from, database },
                 false => RowError::Old { time, retention, database },

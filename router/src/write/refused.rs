@@ -146,6 +146,12 @@ pub(crate) enum RowError {
          shorter; write it to another database"
     )]
     Gone { time: Timestamp, from: Timestamp, database: String },
+    /// The database has expired times that have not come yet by this router's clock.
+    #[error(
+        "timestamp {time} is before {from}, up to which points have expired, but the clock says {now}: set it, or run \
+         `meridian cluster clocks repair` if it is right"
+    )]
+    FutureCutoff { time: Timestamp, from: Timestamp, now: Timestamp },
     /// The time looks like one of today, but in another unit than the request declares.
     #[error("{time}: this looks like {}: send precision={unit}", unit.name())]
     Unit { time: Timestamp, unit: Precision },
@@ -182,7 +188,12 @@ impl RowError {
     pub(super) fn depends_on_map(&self) -> bool {
         matches!(
             self,
-            Self::Type { .. } | Self::Whole { .. } | Self::Ahead { .. } | Self::Old { .. } | Self::Gone { .. }
+            Self::Type { .. }
+                | Self::Whole { .. }
+                | Self::Ahead { .. }
+                | Self::Old { .. }
+                | Self::Gone { .. }
+                | Self::FutureCutoff { .. }
         )
     }
 
@@ -197,6 +208,7 @@ impl RowError {
             | Self::Ahead { .. }
             | Self::Old { .. }
             | Self::Gone { .. }
+            | Self::FutureCutoff { .. }
             | Self::Unit { .. } => Code::TimeOutOfRange,
             Self::Type { .. } | Self::Whole { .. } => Code::TypeConflict,
             Self::Push(error) => error.code(),
@@ -208,7 +220,7 @@ impl RowError {
     fn cause(&self) -> Cause {
         match self {
             Self::Type { .. } | Self::Whole { .. } => Cause::Type,
-            Self::Old { .. } | Self::Gone { .. } => Cause::Age,
+            Self::Old { .. } | Self::Gone { .. } | Self::FutureCutoff { .. } => Cause::Age,
             Self::NewSeries { .. } => Cause::Series,
             _ => Cause::Form,
         }

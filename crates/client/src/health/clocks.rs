@@ -31,8 +31,10 @@ pub(super) fn faults(nodes: &Nodes<'_>) -> Vec<String> {
     }
     let jumped = clocks().find(|(_, clock)| clock.jump.is_some_and(|jump| !jump.may_be_downtime));
     faults.extend(jumped.map(|(_, clock)| {
+        // Retention has gone by the later time, so its cutoffs may now lie in the future.
+        let command = if clock.time < clock.steady { "repair" } else { "confirm" };
         format!(
-            "the time has jumped and is {}: correct the clocks, or run `meridian cluster clocks confirm` if they are \
+            "the time has jumped and is {}: correct the clocks, or run `meridian cluster clocks {command}` if they are \
              right",
             describe_offset(clock.time.saturating_sub(clock.steady))
         )
