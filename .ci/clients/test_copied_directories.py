@@ -143,5 +143,44 @@ class OldImages(CopyCase):
         self.write_rows()
 
 
+class RoutersThatOutliveARollback(OperatorCase):
+    def write(self, database, line):
+        file = self.folder / "rows"
+        file.write_text(line)
+        return self.call(f"write --db {database} {file}")
+
+    def restart(self, nodes, source, target):
+        self.kill(*nodes)
+        for node in nodes:
+            shutil.rmtree(self.folder / target.format(node), ignore_errors=True)
+            shutil.copytree(self.folder / source.format(node), self.folder / target.format(node))
+            self.start_node(node)
+
+    def check(self, nodes):
+        self.form(["" for _ in nodes])
+        self.expect("db create plant")
+        self.restart(nodes, "{}", "image-{}")
+        self.wait_for("cluster status", "^healthy")
+        self.expect("db create later")
+        for database in ("plant", "later"):
+            self.assertEqual(self.write(database, "m v=1 1").returncode, 0)
+        # The router asks for the generations within a second of a change.
+        time.sleep(3)
+        self.assertNotIn("older copy", (self.folder / "router.log").read_text())
+        self.restart(nodes, "image-{}", "{}")
+        self.wait_until(lambda: self.write("plant", "m v=2 2"), lambda done: done.returncode == 0)
+        self.assertIn("does not exist", self.write("later", "m v=2 2").stderr)
+        self.kill("router")
+        self.start_router()
+        self.wait_for("cluster status", "^healthy")
+        self.assertRegex(self.expect("query --db plant --influxql 'SELECT sum(v) FROM m' --format csv"), r",2\s*$")
+
+    def test_a_single_node(self):
+        self.check([1])
+
+    def test_three_nodes(self):
+        self.check([1, 2, 3])
+
+
 if __name__ == "__main__":
     unittest.main()

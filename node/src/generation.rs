@@ -21,7 +21,7 @@ const ROLLED_BACK_TEXT: &str = "This directory is an older copy, and may lack ac
     this file once it has caught up. See docs/operating.md.\n";
 /// Time between two generations of a running node. An image that is only this much older may go unnoticed.
 const STEP_EVERY: Duration = Duration::from_secs(10);
-/// Time between two checks of whether a node that was rolled back has caught up.
+/// Time between two checks of whether the start may be counted, or a node that was rolled back has caught up.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Serialize, Deserialize, Default)]
@@ -63,7 +63,7 @@ pub(crate) async fn run(node: Node, mut stored: GenerationRecord) {
                 node.raft.probe().await;
             }
         }
-        let pause = if generations.is_rolled_back() { CHECK_EVERY } else { STEP_EVERY };
+        let pause = if generations.is_rolled_back() || step_at.is_none() { CHECK_EVERY } else { STEP_EVERY };
         let _ = deadline(clock, clock.now() + pause, generations.wait_for_news()).await;
     }
 }
@@ -73,7 +73,8 @@ pub(crate) async fn run(node: Node, mut stored: GenerationRecord) {
 fn may_advance(node: &Node) -> bool {
     let others = node.raft.reachable();
     let compared = others.iter().filter(|(other, _)| node.raft.generations().is_compared_with(*other)).count();
-    !others.is_empty() && 2 * (compared + 1) > others.len() + 1
+    // A node that knows no other one may just not have learned of them yet, unless it leads the catalogue.
+    if others.is_empty() { node.meta.is_leader() } else { 2 * (compared + 1) > others.len() + 1 }
 }
 
 /// True if the catalogue has caught up, and so has each replica that it places here.

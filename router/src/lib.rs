@@ -35,7 +35,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use meridian_client::Cluster;
 use meridian_env::{Env, Listener, Port, deadline};
+use meridian_types::NodeId;
 use tokio::sync::watch;
 
 use crate::state::RouterState;
@@ -152,23 +154,53 @@ fn run_boxed<'a>(
     Box::pin(run_router(env, config, started, stop))
 }
 
-async fn run_router(env: Env, config: Config, started: Started<'_>, stop: BoxFuture<'_, ()>) -> Result<(), RunError> {
+async fn run_router(
+    env: Env,
+    config: Config,
+    started: Started<'_>,
+    mut stop: BoxFuture<'_, ()>,
+) -> Result<(), RunError> {
     if config.nodes.is_empty() {
         return Err(RunError::NoNodes);
     }
-    let http = listen(&env, Port::RouterHttp, &config.http).await?;
-    let grpc = listen(&env, Port::RouterGrpc, &config.grpc).await?;
-    started(RouterAddresses { http: http.local_addr(), grpc: grpc.local_addr() });
+    let mut http = listen(&env, Port::RouterHttp, &config.http).await?;
+    let mut grpc = listen(&env, Port::RouterGrpc, &config.grpc).await?;
+    let addresses = RouterAddresses { http: http.local_addr(), grpc: grpc.local_addr() };
+    started(addresses.clone());
+    let mut cluster = Cluster::connect(&env, config.nodes.clone());
+    // Any cache may hold something that the nodes have forgotten, so the router starts again with none.
+    while let ServingEnd::RolledBack(node) = serve(&env, &config, &cluster, http, grpc, &mut stop).await? {
+        tracing::warn!(%node, "a node runs on an older copy of its directory: this router reloads all that it has cached");
+        http = listen(&env, Port::RouterHttp, &addresses.http).await?;
+        grpc = listen(&env, Port::RouterGrpc, &addresses.grpc).await?;
+        cluster = cluster.reconnect(&config.nodes);
+    }
+    Ok(())
+}
+
+/// Reason why [`serve`] has returned.
+enum ServingEnd {
+    Stopped,
+    /// Open connections still complete their requests, without this node.
+    RolledBack(NodeId),
+}
+
+async fn serve(
+    env: &Env,
+    config: &Config,
+    cluster: &Cluster,
+    http: Box<dyn Listener>,
+    grpc: Box<dyn Listener>,
+    stop: &mut BoxFuture<'_, ()>,
+) -> Result<ServingEnd, RunError> {
     let (stop_sender, stopping) = watch::channel(false);
-    let clock = Arc::clone(&env.clock);
-    let drain = config.request_timeout;
-    let router = Arc::new(RouterState::new(env, config, stopping));
+    let router = Arc::new(RouterState::new(env.clone(), config.clone(), cluster.clone(), stopping));
     let http = http::serve(Arc::clone(&router), http);
     let grpc = grpc::serve(Arc::clone(&router), grpc);
     let serving = async {
         tokio::select! {
             biased;
-            served = async { tokio::try_join!(http, grpc) } => served.map(drop),
+            served = async { tokio::try_join!(http, grpc) } => served.map(|_| ServingEnd::Stopped),
             never = router.keep_tokens_current() => match never {},
             never = router.warn_of_unknown_region() => match never {},
             never = router.run_continuous_queries() => match never {},
@@ -181,15 +213,19 @@ async fn run_router(env: Env, config: Config, started: Started<'_>, stop: BoxFut
         ended = &mut serving => return ended,
         conflict = router.cluster.conflict() => return Err(RunError::MixedClusters(conflict)),
         () = stop => {}
+        node = cluster.rolled_back_node() => {
+            stop_sender.send_replace(true);
+            return Ok(ServingEnd::RolledBack(node));
+        }
     }
     stop_sender.send_replace(true);
-    match deadline(&*clock, clock.now() + drain, serving).await {
+    match deadline(&*env.clock, env.clock.now() + config.request_timeout, serving).await {
         Ok(ended) => ended,
         Err(_) => {
             tracing::warn!(
                 "requests were still under way when the time to drain was over; their clients see them cut off"
             );
-            Ok(())
+            Ok(ServingEnd::Stopped)
         }
     }
 }

@@ -65,9 +65,8 @@ pub(crate) struct RouterState {
 }
 
 impl RouterState {
-    pub(crate) fn new(env: Env, config: Config, stopping: watch::Receiver<bool>) -> Self {
+    pub(crate) fn new(env: Env, config: Config, cluster: Cluster, stopping: watch::Receiver<bool>) -> Self {
         let memory_bytes = usize::try_from(config.memory_limit_bytes).unwrap_or(usize::MAX);
-        let cluster = Cluster::connect(&env, config.nodes.clone());
         if let Some(region) = &config.region {
             cluster.set_region(region);
         }
@@ -227,7 +226,8 @@ mod tests {
     #[tokio::test]
     async fn a_client_is_not_blamed_for_the_clock_of_its_router() {
         let (_stop, stopping) = watch::channel(false);
-        let router = RouterState::new(real::env().expect("the real world"), Config::default(), stopping);
+        let env = real::env().expect("the real world");
+        let router = RouterState::new(env.clone(), Config::default(), Cluster::connect(&env, Vec::new()), stopping);
         let sessions = std::cell::RefCell::new(Vec::new());
         let change = |id: RequestId, _| {
             sessions.borrow_mut().push(id.session);

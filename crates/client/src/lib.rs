@@ -25,6 +25,7 @@ mod names;
 mod nodes;
 mod placement_file;
 mod propose;
+mod rollback;
 mod scan;
 mod scan_stream;
 mod seal;

@@ -17,6 +17,7 @@ use tonic::transport::Channel;
 use tonic_health::pb::health_client::HealthClient;
 
 use self::identity::{ClusterCheck, OwnCluster};
+use crate::rollback::RollbackDetector;
 use crate::scan_stream::IdleStreams;
 
 /// Makes a channel to a server at `host:port`, for programs that call one server's services themselves.
@@ -57,6 +58,7 @@ pub(crate) struct Channels {
     scan_streams: AtomicU32,
     pub(crate) idle: IdleStreams,
     cluster: OwnCluster,
+    pub(crate) rollbacks: Arc<RollbackDetector>,
 }
 
 impl Channels {
@@ -69,6 +71,7 @@ impl Channels {
             scan_streams: AtomicU32::new(0),
             idle: IdleStreams::new(connections),
             cluster: OwnCluster::default(),
+            rollbacks: Arc::default(),
         }
     }
 
@@ -93,8 +96,11 @@ impl Channels {
             },
         };
         let open = || {
-            NodeChannel::new(&self.env, address, settings)
-                .checked_by(Arc::new(ClusterCheck::new(&self.cluster, address)))
+            NodeChannel::new(&self.env, address, settings).checked_by(Arc::new(ClusterCheck::new(
+                &self.cluster,
+                &self.rollbacks,
+                address,
+            )))
         };
         self.open.lock().entry((Arc::clone(address), traffic)).or_insert_with(open).clone()
     }

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meridian_proto::v1;
 use meridian_types::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -77,6 +78,12 @@ impl Generations {
     pub fn record(&self) -> GenerationRecord {
         let state = self.state.lock();
         GenerationRecord { own: state.record.own.max(state.known_elsewhere), ..state.record.clone() }
+    }
+
+    /// Returns the generations of this node's directory, for routers.
+    pub fn report(&self) -> v1::DirectoryGeneration {
+        let state = self.state.lock();
+        v1::DirectoryGeneration { at_start: state.at_start.0, current: state.record.own.0 }
     }
 
     /// Sets the generation that other nodes are told. It must be on disk.

@@ -235,6 +235,7 @@ impl NodeService {
                 .as_ref()
                 .map(|node| v1::NodeClock { future_cutoffs: cutoffs::report(node), ..node.clock.report() }),
             rolled_back: node.as_ref().is_some_and(|node| node.raft.generations().is_rolled_back()),
+            generation: node.as_ref().map(|node| node.raft.generations().report()),
             version: env!("CARGO_PKG_VERSION").into(),
             newest: self.newest.number(),
             waits_for,

@@ -9,10 +9,12 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use meridian_env::{NodeChannel, ServerCheck};
 use meridian_proto::v1::admin_client::AdminClient;
-use meridian_proto::{CLUSTER_KEY, status_of, v1};
+use meridian_proto::{CLUSTER_KEY, status_of};
 use meridian_types::{Code, Failure};
 use tonic::Status;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
+
+use crate::rollback::RollbackDetector;
 
 /// Id of the caller's cluster, once it is known. It never changes.
 pub(crate) type OwnCluster = Arc<OnceLock<AsciiMetadataValue>>;
@@ -21,23 +23,26 @@ pub(crate) type OwnCluster = Arc<OnceLock<AsciiMetadataValue>>;
 #[derive(Debug)]
 pub(super) struct ClusterCheck {
     own: OwnCluster,
+    rollbacks: Arc<RollbackDetector>,
     address: Arc<str>,
     has_warned: AtomicBool,
 }
 
 impl ClusterCheck {
-    pub(super) fn new(own: &OwnCluster, address: &Arc<str>) -> Self {
-        Self { own: Arc::clone(own), address: Arc::clone(address), has_warned: AtomicBool::new(false) }
+    pub(super) fn new(own: &OwnCluster, rollbacks: &Arc<RollbackDetector>, address: &Arc<str>) -> Self {
+        Self {
+            own: Arc::clone(own),
+            rollbacks: Arc::clone(rollbacks),
+            address: Arc::clone(address),
+            has_warned: AtomicBool::new(false),
+        }
     }
 
     async fn ask(&self, server: NodeChannel) -> Result<bool, Status> {
         let Some(own) = self.own.get().and_then(|own| own.to_str().ok()) else { return Ok(false) };
         let address = &*self.address;
-        let reply = AdminClient::new(server).node_status(v1::NodeStatusRequest {}).await;
-        let found = reply
-            .map_err(|status| Status::unavailable(format!("{address}: {}", status.message())))?
-            .into_inner()
-            .cluster;
+        let reply = self.rollbacks.check(AdminClient::new(server), own).await;
+        let found = reply.map_err(|status| Status::unavailable(format!("{address}: {}", status.message())))?.cluster;
         // A node without a cluster serves nothing yet, and may still join any.
         if found.is_empty() || found == own {
             self.has_warned.store(false, Ordering::Relaxed);

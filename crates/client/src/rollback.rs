@@ -1,0 +1,130 @@
+//! Notices a node that has gone back to an older copy of its directory. If all nodes do, none of them can tell, and a
+//! router would keep writing to databases and fields that they have forgotten. Why: docs/design/cluster.md.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::future::join_all;
+use meridian_env::{NodeChannel, deadline};
+use meridian_proto::v1;
+use meridian_proto::v1::admin_client::AdminClient;
+use meridian_types::NodeId;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tonic::Status;
+
+use crate::Cluster;
+
+/// Shortest and longest time between two polls of the generations. A change of the catalogue is followed by one soon.
+const POLL_PAUSE_MIN: Duration = Duration::from_secs(1);
+const POLL_PAUSE_MAX: Duration = Duration::from_secs(10);
+/// Longest wait for the answers to a poll.
+const ANSWER_WAIT_MAX: Duration = Duration::from_secs(2);
+
+impl Cluster {
+    /// Resolves when a node turns out to run on an older copy of its directory than this handle has seen. The handle
+    /// sends no calls to such a node: replace it by [`Cluster::reconnect`]. Nothing is checked before the first poll.
+    #[doc(hidden)]
+    pub async fn rolled_back_node(&self) -> NodeId {
+        let detector = &self.inner.channels.rollbacks;
+        detector.is_enabled.store(true, Ordering::Relaxed);
+        let mut found = detector.found.subscribe();
+        tokio::select! {
+            biased;
+            node = found.wait_for(Option::is_some) => node.expect("self holds the sender").expect("waited for"),
+            never = self.poll_generations() => match never {},
+        }
+    }
+
+    /// Returns a new handle to the same cluster, which keeps only the addresses of the nodes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reconnect(&self, seeds: &[String]) -> Self {
+        let map = self.map();
+        let known = map.nodes.values().map(|node| node.data_address.to_string());
+        let seeds = seeds.iter().cloned().chain(known).collect();
+        match &*map.cluster {
+            "" => Self::connect(&self.inner.env, seeds),
+            cluster => Self::connect_to(&self.inner.env, cluster, seeds),
+        }
+    }
+
+    async fn poll_generations(&self) -> Infallible {
+        let (clock, channels) = (&*self.inner.env.clock, &self.inner.channels);
+        let mut maps = self.inner.map.subscribe();
+        loop {
+            let _changed_or_due = deadline(clock, clock.now() + POLL_PAUSE_MAX, maps.changed()).await;
+            let map = self.map();
+            let nodes = map.nodes.values().map(|node| channels.admin(&node.data_address));
+            let checks = join_all(nodes.map(|node| channels.rollbacks.check(node, &map.cluster)));
+            // A node that does not answer is checked when its next connection opens.
+            drop(deadline(clock, clock.now() + ANSWER_WAIT_MAX, checks).await);
+            clock.sleep(POLL_PAUSE_MIN).await;
+        }
+    }
+}
+
+/// Remembers the generation of each node's directory.
+#[derive(Debug, Default)]
+pub(crate) struct RollbackDetector {
+    is_enabled: AtomicBool,
+    /// By the nonce of the directory.
+    seen: Mutex<BTreeMap<u64, SeenGeneration>>,
+    found: watch::Sender<Option<NodeId>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct SeenGeneration {
+    generation: u64,
+    process: u64,
+}
+
+impl RollbackDetector {
+    /// Returns the status of a node, or an error if it belongs to `cluster` and was rolled back.
+    pub(crate) async fn check(
+        &self,
+        mut node: AdminClient<NodeChannel>,
+        cluster: &str,
+    ) -> Result<v1::NodeStatusReply, Status> {
+        // Answers may overtake each other, so each is compared with what was known before its call.
+        let before = self.seen.lock().clone();
+        let status = node.node_status(v1::NodeStatusRequest {}).await?.into_inner();
+        let is_checked = status.cluster == cluster && self.is_enabled.load(Ordering::Relaxed);
+        let Some(generation) = status.generation.filter(|_| is_checked) else { return Ok(status) };
+        if before.get(&status.nonce).is_some_and(|seen| seen.is_ahead_of(status.process, generation)) {
+            self.found.send_replace(Some(NodeId(status.node)));
+            return Err(Status::unavailable("the node runs on an older copy of its directory: try again"));
+        }
+        let mut seen = self.seen.lock();
+        if seen.get(&status.nonce).is_none_or(|seen| seen.generation <= generation.current) {
+            seen.insert(status.nonce, SeenGeneration { generation: generation.current, process: status.process });
+        }
+        Ok(status)
+    }
+}
+
+impl SeenGeneration {
+    fn is_ahead_of(self, process: u64, reported: v1::DirectoryGeneration) -> bool {
+        // A new process may already have counted past what was seen. The same one goes back only with a snapshot of a
+        // virtual machine that includes its memory.
+        self.generation > if process == self.process { reported.current } else { reported.at_start }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restart_is_no_rollback_but_an_older_image_is() {
+        let seen = SeenGeneration { generation: 5, process: 1 };
+        for (process, at_start, current, is_rollback) in
+            [(1, 2, 5, false), (1, 2, 4, true), (2, 5, 5, false), (2, 7, 9, false), (2, 4, 9, true)]
+        {
+            let reported = v1::DirectoryGeneration { at_start, current };
+            assert_eq!(seen.is_ahead_of(process, reported), is_rollback, "process {process}: {reported:?}");
+        }
+    }
+}
