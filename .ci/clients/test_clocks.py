@@ -171,6 +171,28 @@ class OneNode(ClockCase):
                     self.write_rows()
                     self.assertEqual(self.counts(), {90})
 
+    def test_senders_with_a_right_clock_lose_nothing_while_node_and_router_have_jumped(self):
+        self.begin(1)
+        secret, admin = (
+            self.call(f"token create {flags}").stdout.strip()
+            for flags in ("agent --write plant --expires 20d", "root --admin")
+        )
+        for offset, text in (("-20d", "20 days behind"), ("+40d", "40 days ahead")):
+            for name in (1, "router"):
+                self.clocks[name].set(offset)
+            self.wait_for("cluster status", f"the time has jumped and is {text}")
+            time.sleep(WRONG_SECONDS)
+            self.write_rows()
+            self.assertEqual(self.counts(), {90})
+        (self.folder / "admin").write_text(admin)
+        self.expect(f"auth enable --token-file {self.folder}/admin")
+        path = f"/write?db=plant&u=agent&p={secret}"
+        self.wait_until(lambda: self.request(path, b"other v=1"), lambda answer: answer[0] != 204)
+        status, text = self.request(path, b"other v=1")
+        self.assertEqual((status, "jumped past the expiry" in text), (503, True), text)
+        self.expect(f"cluster clocks confirm --token-file {self.folder}/admin")
+        self.wait_until(lambda: self.request(path, b"other v=1"), lambda answer: answer[0] == 401)
+
     def test_a_month_without_power_needs_no_command(self):
         self.begin(1)
         self.kill(1, "router")
@@ -195,7 +217,7 @@ class OneNode(ClockCase):
         self.expect("cluster clocks confirm")
         self.wait_until(self.counts, lambda counts: counts == {0})
         self.clocks[1].set("+0")
-        self.wait_for("cluster status", "the time has jumped and is 365 days behind.* clocks repair")
+        self.wait_for("cluster status", "^the time has jumped and is 365 days behind.* clocks repair")
         status, text = self.try_rows()
         self.assertEqual(status, 400, text)
         self.assertIn("the shard has expired all points before", text)

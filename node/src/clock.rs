@@ -133,6 +133,12 @@ impl ClusterClock {
         Some(Timestamp::default().saturating_add(boot.saturating_add(since_boot)))
     }
 
+    /// Returns the steady time, if the time has jumped while this node ran and may yet be corrected.
+    pub(crate) fn without_jump(&self) -> Option<Timestamp> {
+        let times = self.read();
+        times.jump().filter(|jump| !jump.may_be_downtime).map(|_| times.steady)
+    }
+
     /// Lets a jump take effect, if it has led to the time that an operator has seen.
     pub(crate) fn confirm(&self, confirmed: Timestamp) -> Result<(), Failure> {
         let (mut state, times) = self.update();
@@ -171,7 +177,12 @@ impl ClusterClock {
         let (mut logged, mut save_at, mut wrong_checks) = ((false, false), env.clock.now(), 0_u32);
         loop {
             let report = self.report();
-            wrong_checks = if is_close(report.offset, 0) { 0 } else { wrong_checks.saturating_add(1) };
+            // A node that is cut off reports no offset either, which does not make its clock right.
+            if !is_close(report.offset, 0) {
+                wrong_checks = wrong_checks.saturating_add(1);
+            } else if report.has_majority {
+                wrong_checks = 0;
+            }
             let faults = (wrong_checks >= WRONG_CHECKS_MIN, report.jump.is_some());
             log_changes(logged, faults, &report);
             let steady = self.read().agreed.map(|agreed| agreed.steady.saved(self.clock.since_boot_nanos()));

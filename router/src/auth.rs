@@ -187,6 +187,14 @@ impl RouterState {
     pub(crate) fn token_of<'m>(&self, caller: &Caller, map: &'m Map) -> Result<&'m Token, Failure> {
         let text = match caller.token.map(|hash| map.authentication().tokens.get(&hash)) {
             Some(Some(token)) if token.is_valid_at(self.env.clock.wall()) => return Ok(token),
+            // Senders drop their points after a 401. They keep them after a 503, until the clocks are corrected.
+            Some(Some(token)) if token.is_valid_at(self.cluster.clock().plausible().earliest) => {
+                let text = format!(
+                    "the time has just jumped past the expiry of token {:?}: set the clocks, or use another token",
+                    token.name
+                );
+                return Err(Failure::new(Code::NotReady, text));
+            }
             Some(Some(token)) => format!("token {:?} expired at {}", token.name, token.expires.unwrap_or_default()),
             Some(None) => "the token is not known: it is wrong, or was revoked".into(),
             None if self.config.refuses_anonymous && !map.authentication().is_enabled => {

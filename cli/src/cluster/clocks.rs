@@ -148,6 +148,13 @@ fn describe_time(clocks: &[(NodeId, v1::NodeClock)]) -> String {
 /// Returns a line about a jump that retention has not followed yet, or nothing.
 pub(super) fn describe_jump<'a>(mut clocks: impl Iterator<Item = &'a v1::NodeClock>) -> String {
     let Some((clock, jump)) = clocks.find_map(|clock| Some((clock, clock.jump?))) else { return String::new() };
+    if clock.time < clock.steady {
+        return format!(
+            "the time has jumped and is {}: databases with a retention may refuse points of that time. If it is right, \
+             run `meridian cluster clocks repair`\n",
+            describe_offset(clock.time.saturating_sub(clock.steady))
+        );
+    }
     format!(
         "the time has jumped{} and is {}: retention follows in {}, or after `meridian cluster clocks confirm`\n",
         if jump.may_be_downtime { ", as after a downtime," } else { "" },

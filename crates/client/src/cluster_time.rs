@@ -19,17 +19,52 @@ pub struct CorrectedClock {
     own: Arc<dyn Clock>,
     /// The time that the nodes give to this machine's boot; `None` while they report no time.
     boot_nanos: Mutex<Option<i64>>,
+    /// The same without a jump that has not taken effect yet.
+    boot_without_jump_nanos: Mutex<Option<i64>>,
     was_wrong: AtomicBool,
+}
+
+/// The present time, and the range in which the true time lies. All three are equal unless the time has just jumped.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PlausibleTime {
+    pub now: Timestamp,
+    pub earliest: Timestamp,
+    pub latest: Timestamp,
+}
+
+impl From<Timestamp> for PlausibleTime {
+    fn from(now: Timestamp) -> Self {
+        Self { now, earliest: now, latest: now }
+    }
 }
 
 impl CorrectedClock {
     pub(crate) fn new(own: Arc<dyn Clock>) -> Self {
-        Self { own, boot_nanos: Mutex::default(), was_wrong: AtomicBool::new(false) }
+        Self {
+            own,
+            boot_nanos: Mutex::default(),
+            boot_without_jump_nanos: Mutex::default(),
+            was_wrong: AtomicBool::new(false),
+        }
     }
 
     /// Returns how far this machine's clock is ahead of the cluster's time; 0 while that is unknown.
     pub fn offset_nanos(&self) -> i64 {
         self.offset_of(self.own.wall())
+    }
+
+    /// Returns the times by which to judge a request. After a jump, its sender's clock may be on either side of it.
+    pub fn plausible(&self) -> PlausibleTime {
+        let now = self.wall();
+        let Some(boot_nanos) = *self.boot_without_jump_nanos.lock() else { return now.into() };
+        let other = Timestamp::default().saturating_add(boot_nanos.saturating_add(self.own.since_boot_nanos()));
+        PlausibleTime { now, earliest: now.min(other), latest: now.max(other) }
+    }
+
+    /// Takes the time without a pending jump, which a node has just reported.
+    pub(crate) fn learn_jump(&self, time_nanos: Option<i64>) {
+        *self.boot_without_jump_nanos.lock() = time_nanos.map(|time| time.saturating_sub(self.own.since_boot_nanos()));
     }
 
     /// Takes the time that a node has just reported.

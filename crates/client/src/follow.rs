@@ -94,7 +94,7 @@ async fn watch_one(
         if clock.since_boot() > std::mem::replace(&mut heard_at, clock.since_boot()) + 2 * WATCH_SILENCE_MAX {
             return Err("this process was paused".into());
         }
-        let time = update.time;
+        let (time, time_without_jump) = (update.time, update.time_without_jump);
         let map = base.as_deref().cloned().unwrap_or_default().updated(update).map_err(|e| e.to_string())?;
         let map = Arc::new(map);
         base = Some(Arc::clone(&map));
@@ -104,6 +104,7 @@ async fn watch_one(
             return Err(format!("{address} belongs to cluster {}, not to {known}", map.cluster));
         }
         held.clock.learn(time);
+        held.clock.learn_jump(time_without_jump);
         held.map.send_if_modified(|known| {
             let newer = map.version > known.version;
             if newer {

@@ -51,7 +51,9 @@ impl ClusterHealth {
         if is_writable {
             problems.extend(placement::unmet(&status.placements, &published, &nodes));
             let mut clocks = status.nodes.iter().filter_map(|state| state.clock.as_ref());
-            let refuses_writes = clocks.any(|clock| !clock.future_cutoffs.is_empty());
+            // After a jump back, cutoffs do not count as future ones until the new time is confirmed.
+            let has_jumped_back = |clock: &v1::NodeClock| clock.jump.is_some() && clock.time < clock.steady;
+            let refuses_writes = clocks.any(|clock| !clock.future_cutoffs.is_empty() || has_jumped_back(clock));
             if let Some(first) = problems.first_mut().filter(|_| !refuses_writes) {
                 first.insert_str(0, "writes and reads work, but ");
             }

@@ -39,7 +39,7 @@ mod writer;
 pub use changes::{Change, ChangeReader, DeletedRows, JsonStyle, RowJsonWriter, TagCondition, WrittenRow, WrittenRows};
 pub use cluster::{Cluster, ReadScope, SessionFloor};
 #[doc(hidden)]
-pub use cluster_time::CorrectedClock;
+pub use cluster_time::{CorrectedClock, PlausibleTime};
 pub use conflicts::{Conflicts, Extent, Fields, Times, hash_series, row_points};
 pub use credentials::{BearerToken, TlsSettings, with_tls};
 pub use delete::Deletion;

@@ -99,7 +99,7 @@ async fn request_join(
         }
     }
     let why = if why.is_empty() {
-        "its directory belongs to no cluster, and it runs without --join".into()
+        "its directory belongs to no cluster, and no other node is named by --join".into()
     } else {
         why.join("; ")
     };

@@ -89,6 +89,7 @@ impl Updates {
             authentication,
             continuous_queries: None,
             time: None,
+            time_without_jump: None,
         }
     }
 
@@ -131,7 +132,8 @@ pub(super) fn serve(node: Node, knows_placements: bool) -> BoxStream<'static, Re
         }
         let catalogue = Arc::clone(&catalogues.borrow_and_update());
         let time = node.clock.for_routers().map(|time| time.nanos());
-        let update = v1::CatalogueUpdate { time, ..updates.next(&catalogue) };
+        let time_without_jump = node.clock.without_jump().map(|time| time.nanos());
+        let update = v1::CatalogueUpdate { time, time_without_jump, ..updates.next(&catalogue) };
         Some((Ok(update), (node, catalogues, updates)))
     })
     .take_until(closed)

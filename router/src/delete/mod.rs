@@ -87,7 +87,7 @@ impl RouterState {
         selection: &Selection,
         ids: RequestIds,
     ) -> Result<Vec<Witness>, Failure> {
-        check_birth(ids, self.env.clock.wall())?;
+        check_birth(ids, self.cluster.clock().plausible().latest)?;
         // All acknowledged rows must go, so the map must have every shard that could hold some.
         let (map, database) = self.newest_database(context, name, &[Access::Delete]).await?;
         if !map.is_formed() {

@@ -93,7 +93,7 @@ enum DeleteBodyError {
     Key(Failure),
     #[error("{0:?} is missing: give \"start\" and \"stop\" in RFC 3339, such as 2026-01-31T12:00:00Z")]
     NoTime(&'static str),
-    #[error("{what:?} is {text:?}: give it in RFC 3339, such as 2026-01-31T12:00:00Z")]
+    #[error("{what:?} is {text:?}: give it in RFC 3339, such as 2026-01-31T12:00:00Z, within the years 1678 to 2261")]
     BadTime { what: &'static str, text: String },
     #[error("\"stop\" is before \"start\": {0}")]
     Range(#[from] TimeError),
@@ -240,7 +240,7 @@ mod tests {
         for text in
             ["-1h", "now", "1700000000s", "1700000000", "today", "T", "-T", "2026-01-01", "9999-12-31T00:00:00Z"]
         {
-            let remedy = "give it in RFC 3339, such as 2026-01-31T12:00:00Z";
+            let remedy = "give it in RFC 3339, such as 2026-01-31T12:00:00Z, within the years 1678 to 2261";
             assert_eq!(day(text), format!("E0001: \"start\" is {text:?}: {remedy}"));
         }
         let turned = day("2026-01-03T00:00:00Z");

@@ -94,7 +94,7 @@ impl RouterState {
         // Writes share a deadline, so one whose body came slowly would leave the others no time.
         let has_time = context.deadline >= self.env.clock.now() + self.config.request_timeout * 9 / 10;
         let map = self.cluster.map();
-        let write = WriteRequest { database, source, ids: RequestIds::Router, clock: self.env.clock.wall() };
+        let write = WriteRequest { database, source, ids: RequestIds::Router, clock: self.cluster.clock().plausible() };
         let mut attempts = WriteAttempts::default();
         let known = database_in(&map, database).ok();
         if let Some(known) = known.filter(|_| has_time && write.source.bytes() <= SMALL_BYTES_MAX) {

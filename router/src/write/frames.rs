@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use meridian_client::{Database, Map};
+use meridian_client::{Database, Map, PlausibleTime};
 use meridian_frame::Frame;
 use meridian_proto::{request_id, v1};
-use meridian_types::{Code, Failure, FieldType, ShardId, Timestamp, limits};
+use meridian_types::{Code, Failure, FieldType, ShardId, limits};
 
 use super::refused::RefusedRows;
 use super::split::{SplitFrame, split};
@@ -27,7 +27,7 @@ struct FrameWrite {
     only_shard: Option<ShardId>,
     ids: RequestIds,
     /// Time at which the request arrived.
-    clock: Timestamp,
+    clock: PlausibleTime,
 }
 
 impl RouterState {
@@ -39,8 +39,8 @@ impl RouterState {
     ) -> Result<WriteSummary, Failure> {
         let ids =
             RequestIds::Client { request: request_id(request.request.as_ref())?, pending_from: request.pending_from };
-        let clock = self.env.clock.wall();
-        check_birth(ids, clock)?;
+        let clock = self.cluster.clock().plausible();
+        check_birth(ids, clock.latest)?;
         self.admit_write(context, &request.database).await?;
         let (request_shard, mut held) = (request.shard, self.budget.hold());
         held.grow_to(request.frame.len())?;
@@ -120,14 +120,14 @@ fn check_frame(bytes: Bytes) -> Result<Frame, Failure> {
     Frame::check(bytes).map_err(|error| Failure::new(error.code(), error.to_string()))
 }
 
-fn check_times(frame: &Frame, database: &Database, ids: RequestIds, clock: Timestamp) -> Result<(), Failure> {
+fn check_times(frame: &Frame, database: &Database, ids: RequestIds, clock: PlausibleTime) -> Result<(), Failure> {
     let times = || frame.tables().iter().flat_map(|table| table.times().iter().copied());
-    let latest = latest(database, clock);
+    let latest = latest(database, clock.latest);
     let text = if let Some(time) = times().max().filter(|time| *time > latest.nanos()) {
         format!(
             "the frame has the time {time} ns, after {latest}, the last that the database's `future` setting allows now"
         )
-    } else if let Some(time) = times().min().filter(|time| *time < earliest(database, ids, clock).nanos()) {
+    } else if let Some(time) = times().min().filter(|time| *time < earliest(database, ids, clock.earliest).nanos()) {
         let Database { retention, name, kept_from, .. } = database;
         if time < kept_from.nanos() {
             format!(
@@ -172,7 +172,7 @@ fn missing_fields(map: &Map, database: &Database, frame: &Frame) -> Result<NewFi
 #[cfg(test)]
 mod tests {
     use meridian_frame::FrameBuilder;
-    use meridian_types::{SeriesKey, ValueRef};
+    use meridian_types::{SeriesKey, Timestamp, ValueRef};
 
     use super::*;
 
@@ -183,7 +183,7 @@ mod tests {
         builder.push("cpu", &SeriesKey::default(), at(100), &[("v", ValueRef::F64(1.0))]).expect("it fits");
         let frame = Frame::check(builder.finish()).expect("valid");
         let why = |database: &Database| {
-            check_times(&frame, database, RequestIds::Router, at(1_000)).expect_err("too old").message
+            check_times(&frame, database, RequestIds::Router, at(1_000).into()).expect_err("too old").message
         };
         let minute = meridian_types::parse_duration("1m").expect("a span");
         let short = Database { retention: minute, ..super::super::target::not_created("d", &Map::default()) };

@@ -28,7 +28,7 @@ mod verdict; // outcomes of all shards, pure
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_client::{Database, Map};
+use meridian_client::{Database, Map, PlausibleTime};
 use meridian_env::{Class, Context, run};
 use meridian_proto::v1;
 use meridian_types::{Access, Code, Failure, RequestId, SeriesNumber, SessionId, ShardId, Timestamp, Witness};
@@ -98,7 +98,7 @@ struct WriteRequest<'a> {
     source: Source,
     ids: RequestIds,
     /// Time at which the request arrived.
-    clock: Timestamp,
+    clock: PlausibleTime,
 }
 
 /// Result of a write in which no shard failed. Some or all rows may have been refused.
@@ -179,8 +179,8 @@ impl RouterState {
         source: Source,
         ids: RequestIds,
     ) -> Result<WriteSummary, FailedWrite> {
-        let clock = self.env.clock.wall();
-        check_birth(ids, clock)?;
+        let clock = self.cluster.clock().plausible();
+        check_birth(ids, clock.latest)?;
         self.write_rest(context, &WriteRequest { database, source, ids, clock }, WriteAttempts::default()).await
     }
 
@@ -276,17 +276,17 @@ impl WriteRequest<'_> {
     fn rules(&self, map: Arc<Map>, database: Arc<Database>) -> Rules {
         let Self { ids, clock, .. } = *self;
         // A retry must be judged like the first try.
-        let now = if let RequestIds::IdempotencyKey(session) = ids { session.birth } else { clock };
+        let time = if let RequestIds::IdempotencyKey(session) = ids { session.birth.into() } else { clock };
         Rules {
             map,
             default_time: match ids {
-                RequestIds::Router => Some(clock),
+                RequestIds::Router => Some(clock.now),
                 RequestIds::IdempotencyKey(session) => Some(session.birth),
                 RequestIds::Client { .. } => None,
             },
-            earliest: earliest(&database, ids, clock),
-            latest: latest(&database, now),
-            now,
+            earliest: earliest(&database, ids, clock.earliest),
+            latest: latest(&database, time.latest),
+            now: time.now,
             database,
             one_frame: matches!(ids, RequestIds::Client { .. }),
             by_number: matches!(ids, RequestIds::Router),

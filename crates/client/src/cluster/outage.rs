@@ -38,7 +38,9 @@ impl Cluster {
             return failure;
         };
         let catalogue = if group == GroupId::META { "the catalogue does not answer, and " } else { "" };
-        Failure { message: format!("{catalogue}{shard} has no majority: {} down", subject(&down)), ..failure }
+        // A probe also fails if one side takes the other's certificate for expired.
+        let tls = if self.inner.env.net.tls().is_some() { ", or TLS fails: check certificates and clocks" } else { "" };
+        Failure { message: format!("{catalogue}{shard} has no majority: {} down{tls}", subject(&down)), ..failure }
     }
 
     fn probed(&self, result: ProbeResult) -> BTreeSet<NodeId> {
