@@ -206,6 +206,8 @@ class OneNode(ClockCase):
         self.assertEqual(self.counts(), {90})
         self.assertIn("today", self.influxql("SELECT v FROM today")[1])
         self.expect("cluster clocks confirm", "the time is confirmed")
+        self.restart(1)
+        self.wait_for("cluster status", "(?s)^healthy(?!.*jumped)")
         self.wait_until(self.counts, lambda counts: counts == {30 + 18})
 
     def test_a_cutoff_in_the_future_refuses_writes_until_it_is_repaired(self):

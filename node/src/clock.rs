@@ -37,6 +37,8 @@ pub(crate) struct ClusterClock {
     clock: Arc<dyn Clock>,
     groups: Groups,
     state: Mutex<State>,
+    /// Held during a save, so that an older state never replaces a newer one.
+    saving: tokio::sync::Mutex<()>,
 }
 
 /// Clocks are kept as the time that they give to this machine's boot.
@@ -89,7 +91,7 @@ impl StoredTime {
 impl ClusterClock {
     pub(crate) fn new(env: &Env, groups: Groups, stored: StoredTime) -> Self {
         let state = Mutex::new(State { saved: stored.0, compared: None, agreed: None });
-        Self { clock: Arc::clone(&env.clock), groups, state }
+        Self { clock: Arc::clone(&env.clock), groups, state, saving: tokio::sync::Mutex::default() }
     }
 
     /// Returns the time on which a majority of the nodes agrees. Without one, the last such time goes on.
@@ -185,13 +187,20 @@ impl ClusterClock {
             }
             let faults = (wrong_checks >= WRONG_CHECKS_MIN, report.jump.is_some());
             log_changes(logged, faults, &report);
-            let steady = self.read().agreed.map(|agreed| agreed.steady.saved(self.clock.since_boot_nanos()));
-            if let Some(steady) = steady.filter(|_| faults != logged || env.clock.now() >= save_at) {
-                write_note(&env, dir.join(FILE), steady).await;
+            if self.read().agreed.is_some() && (faults != logged || env.clock.now() >= save_at) {
+                self.save(&env, &dir).await;
                 save_at = env.clock.now() + SAVE_EVERY;
             }
             logged = faults;
             env.clock.sleep(CHECK_EVERY).await;
+        }
+    }
+
+    /// Writes the steady time. A failure is only logged: on a full disk, retention must go on all the more.
+    pub(crate) async fn save(&self, env: &Env, dir: &Path) {
+        let _saving = self.saving.lock().await;
+        if let Some(agreed) = self.read().agreed {
+            write_note(env, dir.join(FILE), agreed.steady.saved(self.clock.since_boot_nanos())).await;
         }
     }
 

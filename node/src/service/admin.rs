@@ -207,6 +207,7 @@ impl Admin for NodeService {
     ) -> Result<Response<v1::ConfirmTimeReply>, Status> {
         let (node, v1::ConfirmTimeRequest { time, repair_cutoffs }) = (self.node()?, request.into_inner());
         node.clock.confirm(checked_time(time).map_err(status)?).map_err(|failure| status((failure, None)))?;
+        node.clock.save(&node.env, &node.dir).await;
         if repair_cutoffs {
             Box::pin(cutoffs::repair(&node, deadline_in(&node.env, 0)))
                 .await
