@@ -1,5 +1,6 @@
 """Real processes with certificates and tokens, and clients that call them with any credential."""
 
+import contextlib
 import http.client
 import json
 import os
@@ -140,7 +141,11 @@ class SecuredCluster(Cluster):
     def leaks(self) -> list[str]:
         """Returns the files, outputs and answers that have a secret."""
         files = [path for path in self.folder.rglob("*") if path.is_file() and path.suffix not in (".token", ".key")]
-        texts = {str(path): path.read_bytes() for path in files} | {text: text.encode() for text in self.printed}
+        texts = {text: text.encode() for text in self.printed}
+        for path in files:
+            # Running nodes rename and remove files.
+            with contextlib.suppress(FileNotFoundError):
+                texts[str(path)] = path.read_bytes()
         keys = [path.read_text().splitlines()[2] for path in self.folder.glob("*/*.key")]
         secrets = [secret.encode() for secret in [*self.secrets.values(), *keys]]
         return [place for place, text in texts.items() if any(secret in text for secret in secrets)]
