@@ -41,7 +41,8 @@ impl PanicCatcher {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        self.tasks.spawn(self.clone().catch_owned(work))
+        // Boxed, because a future is copied several times on its way into a task.
+        self.tasks.spawn(self.clone().catch_owned(Box::pin(work)))
     }
 
     /// Returns a body that ends with the frame or error of `ending` if `body` panics.

@@ -169,10 +169,14 @@ pub(crate) fn decode_vote(mut bytes: &[u8]) -> Result<Vote, EntryError> {
 /// Encodes a log id: `term:u64 replica:u64 index:u64`.
 pub(crate) fn encode_log_id(id: &LogId) -> Bytes {
     let mut bytes = BytesMut::with_capacity(24);
+    put_log_id(&mut bytes, id);
+    bytes.freeze()
+}
+
+pub(crate) fn put_log_id(bytes: &mut BytesMut, id: &LogId) {
     bytes.put_u64_le(id.leader_id.term);
     bytes.put_u64_le(id.leader_id.node_id);
     bytes.put_u64_le(id.index);
-    bytes.freeze()
 }
 
 pub(crate) fn decode_log_id(mut bytes: &[u8]) -> Result<LogId, EntryError> {
@@ -185,6 +189,11 @@ pub(crate) fn decode_log_id(mut bytes: &[u8]) -> Result<LogId, EntryError> {
 /// Encodes a membership: `configs:u8 (voters:u16 replica:u64*)* nodes:u16 (replica:u64 node:u32)*`.
 pub(crate) fn encode_membership(membership: &Membership) -> Bytes {
     let mut bytes = BytesMut::new();
+    put_membership(&mut bytes, membership);
+    bytes.freeze()
+}
+
+pub(crate) fn put_membership(bytes: &mut BytesMut, membership: &Membership) {
     let configs = membership.get_joint_config();
     bytes.put_u8(u8::try_from(configs.len()).expect("a joint configuration has two parts"));
     for config in configs {
@@ -196,7 +205,6 @@ pub(crate) fn encode_membership(membership: &Membership) -> Bytes {
         bytes.put_u64_le(*replica);
         bytes.put_u32_le(member.node.0);
     }
-    bytes.freeze()
 }
 
 pub(crate) fn decode_membership(mut bytes: Bytes) -> Result<Membership, EntryError> {

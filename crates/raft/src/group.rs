@@ -230,7 +230,7 @@ impl<M: Machine> Group<M> {
                 Ok((LogIndex(response.log_id.index), reply))
             }
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
-                Err(ProposeError::Moved(self.next_leader(at).await.or(node(&to))))
+                Err(ProposeError::Moved(Box::pin(self.next_leader(at)).await.or(node(&to))))
             }
             Ok(Err(_)) => Err(ProposeError::Unknown(INTERRUPTED.into())),
         }

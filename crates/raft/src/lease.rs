@@ -1,6 +1,7 @@
 //! openraft takes no entry without a lease. A new leader has none yet, and that of a quiet one ends between two of its
 //! few heartbeats. So their first entry may have to wait for one more heartbeat.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use meridian_env::{Elapsed, Instant, deadline};
@@ -27,10 +28,10 @@ impl<M: Machine> Group<M> {
         F: Future<Output = Result<T, WriteError>>,
     {
         let clock = &*self.env().clock;
-        let ended = deadline(clock, at, write()).await;
+        let ended = deadline(clock, at, pin!(write())).await;
         let Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) = &ended else { return ended };
-        if to.reason == ForwardReason::LeaseExpired && self.expects_lease() && self.renew_lease(at).await {
-            return deadline(clock, at, write()).await;
+        if to.reason == ForwardReason::LeaseExpired && self.expects_lease() && Box::pin(self.renew_lease(at)).await {
+            return deadline(clock, at, pin!(write())).await;
         }
         ended
     }

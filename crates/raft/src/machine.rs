@@ -216,12 +216,13 @@ pub struct ReceivedSnapshot {
 
 /// Encodes an applied mark. Layout: `docs/formats/entry.md`.
 pub(crate) fn encode_mark(applied: Option<&LogId>, membership: &StoredMembership) -> AppliedMark {
-    let mut bytes = BytesMut::new();
+    // Each applied batch gets a mark. This holds that of five voters without growing.
+    let mut bytes = BytesMut::with_capacity(160);
     for id in [applied, membership.log_id().as_ref()] {
         bytes.put_u8(u8::from(id.is_some()));
-        bytes.extend_from_slice(&id.map(entry::encode_log_id).unwrap_or_else(|| Bytes::from_static(&[0; 24])));
+        entry::put_log_id(&mut bytes, id.unwrap_or(&entry::log_id(0, 0, 0)));
     }
-    bytes.extend_from_slice(&entry::encode_membership(membership.membership()));
+    entry::put_membership(&mut bytes, membership.membership());
     AppliedMark(bytes.freeze())
 }
 

@@ -117,7 +117,7 @@ pub(super) async fn prepare_proposal(
     let group = node.shard(entry.shard, entry.incarnation).map_err(plain)?;
     let context = node.context(deadline_in(&node.env, entry.deadline_ms), entry.traceparent);
     if !group.is_leader() {
-        let leader = group.next_leader(context.deadline).await;
+        let leader = Box::pin(group.next_leader(context.deadline)).await;
         if leader != Some(node.id) {
             return Err(not_leader(&ShardId(entry.shard), leader));
         }

@@ -113,7 +113,8 @@ impl Node {
         if self.shard_versions.of(shard) >= version {
             return Ok(());
         }
-        match self.propose_own(group, ShardCommand::Version(version), DatabaseId(0), at).await {
+        // Boxed, so that the future of every write does not carry this rare one.
+        match Box::pin(self.propose_own(group, ShardCommand::Version(version), DatabaseId(0), at)).await {
             Ok(_) => {
                 tracing::info!(%shard, %version, "goes by the rules of the cluster's version");
                 Ok(())

@@ -1,5 +1,7 @@
 //! Answers an HTTP request whose handler panics with an internal error, in the dialect of its path.
 
+use std::pin::pin;
+
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::header;
@@ -18,7 +20,8 @@ pub(super) async fn catch<F: Future<Output = Response>>(
     let uri = request.uri().clone();
     let formats =
         [header::ACCEPT, header::CONTENT_TYPE].map(|name| Some((request.headers().get(&name)?.clone(), name)));
-    match catcher.catch(handle(request)).await {
+    let handling = pin!(handle(request));
+    match catcher.catch(handling).await {
         // A body of known size is in memory already.
         Ok(response) if response.body().size_hint().exact().is_some() => response,
         Ok(response) => response.map(|body| caught_body(catcher, body)),

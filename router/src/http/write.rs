@@ -1,6 +1,7 @@
 //! `POST /api/v2/write` and `POST /write`. They take line protocol, and return `204` or an error in the client's
 //! dialect.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use axum::extract::{Extension, Request, State};
@@ -92,7 +93,9 @@ async fn handle(dialect: Dialect, router: Arc<RouterState>, caller: Arc<Caller>,
     let span = tracing::info_span!("write", endpoint, peer = %caller.peer.address, database, trace);
     let target = target(dialect, request.uri());
     let named = target.as_ref().map(|target| target.database.clone()).unwrap_or_default();
-    let result = counted(&router, endpoint, span, write(dialect, &router, caller, target, request)).await;
+    // Pinned here, or each wrapper would hold and copy the whole future again.
+    let writing = pin!(write(dialect, &router, caller, target, request));
+    let result = counted(&router, endpoint, span, writing).await;
     answer::write_response(dialect, &named, &result)
 }
 

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -189,8 +190,8 @@ impl RouterState {
             let proposing = async move {
                 // A panic must not unwind into the one write that happens to poll. The frames may be on their way, so
                 // no write is repeated: a late copy could overwrite newer values.
-                let outcome =
-                    router.panics.catch(router.propose_shard(&context, route, shard, frames, RequestIds::Router)).await;
+                let proposal = pin!(router.propose_shard(&context, route, shard, frames, RequestIds::Router));
+                let outcome = router.panics.catch(proposal).await;
                 let outcome = outcome
                     .unwrap_or_else(|failure| ShardOutcome { failure: Some(failure), ..ShardOutcome::new(shard) });
                 drop(under_way);
