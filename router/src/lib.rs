@@ -170,7 +170,7 @@ async fn run_router(
     let mut cluster = Cluster::connect(&env, config.nodes.clone());
     // Any cache may hold something that the nodes have forgotten, so the router starts again with none.
     while let ServingEnd::RolledBack(node) = serve(&env, &config, &cluster, http, grpc, &mut stop).await? {
-        tracing::warn!(%node, "a node runs on an older copy of its directory: this router reloads all that it has cached");
+        tracing::warn!(%node, "a node runs on an older copy of its directory: this router drops its caches");
         http = listen(&env, Port::RouterHttp, &addresses.http).await?;
         grpc = listen(&env, Port::RouterGrpc, &addresses.grpc).await?;
         cluster = cluster.reconnect(&config.nodes);
