@@ -199,8 +199,13 @@ async fn what_a_writer_calls_stored_is_there() {
 
     let settings = WriterSettings { patience: patience(), ..WriterSettings::default() };
     let mut writer = Writer::open(&env, connect(&env, &first.at), DATABASE, settings);
-    assert_eq!(write(&mut writer, 0).await, all_stored(), "by key");
-    assert_eq!(numbered(&mut writer), SERIES as usize, "every shard has told");
+    // A new shard may answer so late that the router repeats its frame, and a repetition learns no numbers.
+    until(&env, async || {
+        assert_eq!(write(&mut writer, 0).await, all_stored(), "by key");
+        let count = numbered(&mut writer);
+        if count == SERIES as usize { Ok(()) } else { Err(format!("only {count} series have a number")) }
+    })
+    .await;
     assert_eq!(write(&mut writer, 1).await, all_stored(), "by number");
     assert_eq!(operator.count().await, 2 * SERIES as u64);
 
