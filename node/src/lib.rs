@@ -24,6 +24,7 @@ mod memory; // memory in use, and its limits
 mod meta;
 mod metrics;
 mod node; // state that services and background tasks share
+mod probe; // lets the simulation read the replicas
 mod replicas; // replicas of shards on this node
 mod retention;
 mod retired; // replicas that have moved away
@@ -41,6 +42,7 @@ pub use inspect::{
     ShardReport, Usage, inspect,
 };
 pub use meridian_raft::{LogSettings, Timing};
-pub use run::{RunError, run};
+pub use probe::ReplicaProbe;
+pub use run::{RunError, run, run_with_probe};
 pub use service::Updates;
 pub use shard::offline::{OfflineShard, written_time_spans};

@@ -22,6 +22,7 @@ use crate::join::bootstrap::{FIRST_NODE, obtain_identity};
 use crate::join::{address, duplicate, formation, rediscovery, register};
 use crate::meta::Meta;
 use crate::node::{Node, Storage};
+use crate::probe::ReplicaProbe;
 use crate::service::{InitRequest, NodeService, Phase};
 use crate::{backup, compare, cutoffs, drain, forgetting, generation, http, retention, serve, storage};
 
@@ -53,11 +54,21 @@ pub async fn run(
     started: impl FnOnce(Addresses) + Send,
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), RunError> {
+    run_with_probe(env, config, |addresses, _| started(addresses), stop).await
+}
+
+/// Like [`run`], and `started` also gets a probe of the node's replicas.
+pub async fn run_with_probe(
+    env: Env,
+    config: Config,
+    started: impl FnOnce(Addresses, ReplicaProbe) + Send,
+    stop: impl Future<Output = ()> + Send,
+) -> Result<(), RunError> {
     run_boxed(env, config, Box::new(started), stop.boxed()).await
 }
 
-/// Callback that gets the addresses.
-type Started<'a> = Box<dyn FnOnce(Addresses) + Send + 'a>;
+/// Callback that gets the addresses and the probe.
+type Started<'a> = Box<dyn FnOnce(Addresses, ReplicaProbe) + Send + 'a>;
 
 /// Async and generic code is compiled in each crate that awaits it. Behind this box, the node is compiled once, here.
 #[inline(never)]
@@ -84,7 +95,7 @@ async fn run_node(env: Env, mut config: Config, started: Started<'_>, stop: BoxF
     let (mut calls, mut services) = (TaskSet::new(&env), TaskSet::new(&env));
     calls.spawn(serve::data(data, service.clone(), closing.subscribe()));
     services.spawn(http::serve(web, service.clone()));
-    started(listening.clone());
+    started(listening.clone(), ReplicaProbe(service.clone()));
 
     let mut stop = pin!(stop);
     let closes = closing.subscribe();

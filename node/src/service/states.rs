@@ -11,6 +11,11 @@ use crate::shard::Shard;
 impl Node {
     /// Returns the state of all replicas on this node.
     pub(crate) fn groups(&self) -> Vec<v1::GroupState> {
+        self.groups_at(Stamp(self.clock.steady().nanos()))
+    }
+
+    /// Like [`Self::groups`], with the write rates as of `now`.
+    pub(crate) fn groups_at(&self, now: Stamp) -> Vec<v1::GroupState> {
         // A replica moves between these two maps, so both are read at the same moment.
         let (damaged, shards) = {
             let damages = self.damages.lock();
@@ -19,7 +24,6 @@ impl Node {
         };
         let running = shards.iter().filter(|(shard, _)| damaged.iter().all(|state| state.group != shard.0));
         let meta = group_state(&self.meta.status(), &self.meta.members());
-        let now = Stamp(self.clock.steady().nanos());
         std::iter::once(meta).chain(running.map(|(_, group)| shard_state(group, now))).chain(damaged.clone()).collect()
     }
 
