@@ -217,6 +217,13 @@ impl Shard {
         unstored: &mut Vec<Accepted>,
         answer: impl FnOnce(Reply),
     ) -> Result<(), Halt> {
+        assert!(
+            entry.index >= self.index || Mutant::ApplyOutOfOrder.is_planted(),
+            "{}: entry {} is applied after entry {}",
+            self.id,
+            entry.index,
+            self.index
+        );
         self.index = entry.index;
         self.stamp = self.stamp.next(entry.header.stamp);
         let header = &entry.header;

@@ -192,6 +192,14 @@ impl Manifest {
         Ok(manifest)
     }
 
+    /// Panics unless this manifest may replace `before`. The next start would refuse a wrong one as damaged, and by
+    /// then the files of the right one would be gone.
+    pub(crate) fn assert_replaces(&self, before: &Self) {
+        assert_eq!(self.check(), Ok(()), "the manifest of {} at entry {}", self.owner, self.applied);
+        let (next, used) = (self.next_file, before.next_file);
+        assert!(next >= used, "{} would reuse the file numbers from {next} to {used}", self.owner);
+    }
+
     /// Checks what the engine relies on.
     fn check(&self) -> Result<(), &'static str> {
         let numbers = self.blocks.iter().map(|b| b.meta.number).chain(self.series_tables.iter().map(|n| n.file));

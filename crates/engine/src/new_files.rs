@@ -31,6 +31,8 @@ impl Store {
     ) -> Result<Self, StoreError> {
         let mut files = NewFiles { dir: &self.dir, next_file: self.manifest.next_file, paths: Vec::new() };
         let committed = job(&mut files).and_then(|manifest| {
+            let (applied, before) = (manifest.applied, self.manifest.applied);
+            assert!(applied >= before, "the files go back from entry {before} to {applied}");
             let store = self.with_manifest(Manifest { next_file: files.next_file, ..manifest })?;
             self.dir.commit(&self.manifest, &store.manifest).map(|()| store)
         });

@@ -133,6 +133,7 @@ impl ShardDir {
     /// Replaces the manifest on disk. This is the only commit point. All files of the new manifest must be written and
     /// synced. Then removes the files that only `before` names.
     pub(crate) fn commit(&self, before: &Manifest, manifest: &Manifest) -> Result<(), StoreError> {
+        manifest.assert_replaces(before);
         let (path, temporary) = (self.path.join(MANIFEST), self.path.join(TEMPORARY));
         let bytes = manifest.encode()?;
         let write = || {

@@ -84,16 +84,14 @@ impl Adapter {
         for (entry, responder) in batch {
             let (leader, index) = entry.log_id_parts();
             let id = LogId::new(*leader, index);
-            self.applied = Some(id);
+            let next = self.applied.replace(id).map_or(0, |before| before.index + 1);
+            // openraft's test suite for storage applies entries with gaps, and memberships that no group would commit.
+            assert!(cfg!(test) || index == next, "{}: entry {index} is applied in place of {next}", self.spec.group);
             match entry.payload {
                 Payload::Blank => others.extend(responder),
                 Payload::Membership(membership) => {
                     let (old, new) = (self.membership.membership().get_joint_config(), membership.get_joint_config());
-                    // openraft's test suite for storage applies memberships that no group would commit.
-                    debug_assert!(
-                        cfg!(test) || majorities_meet(old, new),
-                        "{old:?} and {new:?} could elect two leaders"
-                    );
+                    assert!(cfg!(test) || majorities_meet(old, new), "{old:?} and {new:?} could elect two leaders");
                     self.membership = StoredMembership::new(self.applied, membership);
                     others.extend(responder);
                 }

@@ -1,5 +1,5 @@
 //! The invariant of changes of members: any majority of a committed membership meets any majority of the next one.
-//! Otherwise two leaders could be elected. Simulations check it for every change that a replica applies.
+//! Otherwise two leaders could be elected. A replica asserts it for every change that it applies.
 
 use std::collections::BTreeSet;
 

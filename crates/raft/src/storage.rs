@@ -129,6 +129,9 @@ impl RaftLogStorage<TypeConfig> for Storage {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        // Only the leader ids are compared, because a restarted leader takes back that its vote has won.
+        let before = self.read_vote().await?.map(|before| before.leader_id);
+        assert!(before <= Some(vote.leader_id), "the vote goes back from {before:?} to {:?}", vote.leader_id);
         self.log.save_vote(entry::encode_vote(vote)).await.map_err(io::Error::other)
     }
 

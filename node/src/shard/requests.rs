@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_types::{RequestId, SessionId, Stamp, Timestamp, limits};
+use meridian_types::{Mutant, RequestId, SessionId, Stamp, Timestamp, limits};
 
 use super::forgotten::ForgottenBirths;
 
@@ -148,7 +148,8 @@ impl<R: Clone + Weight> RequestTable<R> {
         let session = self.sessions.entry(id).or_insert_with(new);
         session.used = stamp;
         self.bytes += outcome.reply.weight();
-        session.outcomes.insert(request.seq, outcome);
+        let is_new = session.outcomes.insert(request.seq, outcome).is_none();
+        assert!(is_new || Mutant::ApplyTwice.is_planted(), "request {request} was applied twice");
         // A request that arrives is pending itself, so the lowest pending seq cannot be above its own.
         let pending_from = session.pending_from.max(pending_from.min(request.seq));
         self.bytes -= session.forget_below(pending_from);

@@ -94,6 +94,7 @@ impl Writer {
             return Err((stop, batch.queued));
         }
         let (number, offset) = (current.number, current.offset);
+        assert!(offset + span <= current.len, "{span} bytes at {offset} exceed the {} that are reserved", current.len);
         // Zeros fill the last block, so that no commit waits for a read.
         let end = (offset + span).next_multiple_of(BLOCK_BYTES).min(current.len);
         let file = Arc::clone(&current.file);
@@ -146,6 +147,7 @@ impl Writer {
     async fn begin(&mut self, previous: u64, previous_end: u64) -> Result<CurrentSegment, StopReason> {
         let next = self.next.take().expect("the writer ends when a segment could not be made");
         let number = next.number;
+        assert!(number > previous, "segment {number} follows {previous}, but numbers are never reused");
         self.preallocator.shared.set_lacks_segment(true);
         let file = next.finish().await?;
         self.preallocator.shared.set_lacks_segment(false);
