@@ -17,7 +17,7 @@ Examples:
   meridian connect --dry-run 5 sensors.toml
   meridian connect sensors.toml upload.toml --state /var/lib/meridian-connect
 
-docs/pipelines.md describes the files.")]
+docs/using/pipelines.md describes the files.")]
 pub(crate) struct Args {
     /// Pipeline files in TOML, each with one source and one target
     #[arg(required = true, value_name = "FILE")]

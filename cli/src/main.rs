@@ -42,7 +42,7 @@ mod token;
 mod write;
 
 #[cfg(test)]
-mod manual; // tests that docs/cli.md is current
+mod manual; // tests that docs/reference/cli.md is current
 #[cfg(test)]
 mod surface; // tests that everything stays that releases offer
 

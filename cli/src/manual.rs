@@ -1,12 +1,12 @@
-//! Tests docs/cli.md: it has a row for every command that says what it prints and how it ends, and its second half
-//! equals the current help pages. Every help page must show an example. Test code only.
+//! Tests docs/reference/cli.md: it has a row for every command that says what it prints and how it ends, and its second
+//! half equals the current help pages. Every help page must show an example. Test code only.
 
 use std::path::Path;
 
 use clap::{Command, CommandFactory as _};
 use meridian_env::real;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md");
 const PAGE_BYTES_MAX: u64 = 1 << 20;
 /// Everything above this line of the page is written by people.
 const MARK: &str = "<!-- What follows is generated: MERIDIAN_BLESS=1 cargo test -p meridian-cli -->\n";
@@ -74,7 +74,7 @@ fn the_help_pages_in_the_manual_are_current() {
         real::disk().replace(Path::new(PAGE), text.as_bytes()).expect("written");
         return;
     }
-    assert!(found == expected, "docs/cli.md is old: MERIDIAN_BLESS=1 cargo test -p meridian-cli");
+    assert!(found == expected, "docs/reference/cli.md is old: MERIDIAN_BLESS=1 cargo test -p meridian-cli");
 }
 
 #[test]
@@ -92,10 +92,10 @@ fn the_manual_says_what_every_command_prints_and_how_it_ends() {
     let leaves: Vec<_> = commands().into_iter().filter(|(_, command)| !command.has_subcommands()).collect();
     for (path, _) in &leaves {
         let row = rows.iter().find(|row| row[1].trim() == format!("`{path}`"));
-        let row = row.unwrap_or_else(|| panic!("docs/cli.md has no row for `{path}`"));
+        let row = row.unwrap_or_else(|| panic!("docs/reference/cli.md has no row for `{path}`"));
         assert!(row.len() == 5 && row[2..4].iter().all(|cell| !cell.trim().is_empty()), "`{path}`: an empty cell");
     }
-    assert_eq!(rows.len(), leaves.len(), "docs/cli.md has a row for a command that is not there");
+    assert_eq!(rows.len(), leaves.len(), "docs/reference/cli.md has a row for a command that is not there");
 }
 
 /// clap wraps a longer line, which leaves its last word on a line of its own.

@@ -74,7 +74,8 @@ impl SecuritySettings {
         let env = with_audit_log(env, self.audit_log)?;
         let Some(role) = self.files.role.filter(|_| self.files.certs.is_some()) else { return Ok(env) };
         let tls = meridian_env::run(&*env.work, Class::Scan, move || real::tls(self.files)).await.map_err(|error| {
-            let help = format!("`meridian cert create {} HOST...` makes the folder; see docs/security.md", role.name());
+            let command = format!("meridian cert create {} HOST...", role.name());
+            let help = format!("`{command}` makes the folder; see docs/operating/security.md");
             CliError::with_help(Failure::new(Code::Tls, error.to_string()), help)
         })?;
         Ok(env.with_tls(tls, TlsPurpose::Server(self.plaintext)))

@@ -1,10 +1,10 @@
 //! Settings of `meridian node` and `meridian router`. One definition gives the key in a file, the variable, the flag,
-//! the help text, and the row in docs/config.md. Variables override the file, and flags override both. All mistakes are
-//! reported at once, each with its source. Pure: callers pass in everything that is read.
+//! the help text, and the row in docs/reference/config.md. Variables override the file, and flags override both. All
+//! mistakes are reported at once, each with its source. Pure: callers pass in everything that is read.
 
 mod parse; // text into values
 #[cfg(test)]
-mod reference; // tests that docs/config.md is current
+mod reference; // tests that docs/reference/config.md is current
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -265,7 +265,7 @@ impl Values {
             [one] => one.clone(),
             several => format!("{} settings are wrong:\n  {}", several.len(), several.join("\n  ")),
         };
-        Err(CliError::usage(message, format!("meridian {} --help, or docs/config.md", self.program)))
+        Err(CliError::usage(message, format!("meridian {} --help, or docs/reference/config.md", self.program)))
     }
 }
 

@@ -116,7 +116,7 @@ fn error_and_exit_codes_stay() {
 /// Takes the metrics from the page. `.ci/observe` checks that the page names exactly those that are served.
 #[test]
 fn metrics_stay() {
-    let page = read("docs/metrics.md").expect("the page is there");
+    let page = read("docs/reference/metrics.md").expect("the page is there");
     let mut lines = Lines::new();
     for row in page.lines().filter(|line| line.starts_with("| `")) {
         let cells: Vec<&str> = row.split('|').map(str::trim).collect();

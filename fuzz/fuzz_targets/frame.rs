@@ -1,4 +1,4 @@
-//! Fuzzes the check of frames: docs/formats/frame.md.
+//! Fuzzes the check of frames: docs/internals/formats/frame.md.
 #![no_main]
 
 use bytes::Bytes;

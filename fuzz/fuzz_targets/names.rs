@@ -1,4 +1,4 @@
-//! Fuzzes the reader of a series table's files: docs/formats/names.md.
+//! Fuzzes the reader of a series table's files: docs/internals/formats/names.md.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {

@@ -1,5 +1,5 @@
 //! The part of a node in backups, restores and recoveries. Commands drive the first two, and whatever a dead command
-//! leaves here expires. A node never sees the store of the backups. Why: docs/design/backup.md.
+//! leaves here expires. A node never sees the store of the backups. Why: docs/internals/design/backup.md.
 
 pub(crate) mod cut; // one moment in all shards
 pub(crate) mod pins; // keeps files and logs readable

@@ -1,6 +1,6 @@
 //! The time of the cluster. No decision of a node goes by its wall clock alone: [`ClusterClock::now`] is the time on
 //! which most nodes agree, and [`ClusterClock::steady`] does not follow a jump of that for an hour. Whatever cannot be
-//! undone goes by the steady time. Why: docs/design/clocks.md.
+//! undone goes by the steady time. Why: docs/internals/design/clocks.md.
 
 mod majority; // the time on which most clocks agree
 mod steady; // the time that does not jump

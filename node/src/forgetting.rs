@@ -1,5 +1,5 @@
 //! The leader of a shard looks for series without rows, and proposes to forget them. Removes nothing itself: replicas
-//! have different files, so only the log may decide that a series is gone. Design: `docs/design/series.md`.
+//! have different files, so only the log may decide that a series is gone. Design: `docs/internals/design/series.md`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

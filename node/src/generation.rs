@@ -1,5 +1,5 @@
 //! Raises and stores the generation of this node's directory, and those of the other nodes. By them, a node finds out
-//! that it runs on an older copy of its directory. Why: docs/design/cluster.md.
+//! that it runs on an older copy of its directory. Why: docs/internals/design/cluster.md.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ const FILE: &str = "generation.toml";
 /// File that exists while the directory is known to be rolled back. An operator may remove it to accept the loss.
 const ROLLED_BACK: &str = "rolled-back.txt";
 const ROLLED_BACK_TEXT: &str = "This directory is an older copy, and may lack acknowledged writes. The node removes \
-    this file once it has caught up. See docs/operating.md.\n";
+    this file once it has caught up. See docs/operating/nodes.md.\n";
 /// Time between two generations of a running node. An image that is only this much older may go unnoticed.
 const STEP_EVERY: Duration = Duration::from_secs(10);
 /// Time between two checks of whether the start may be counted, or a node that was rolled back has caught up.

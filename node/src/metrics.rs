@@ -1,4 +1,4 @@
-//! Metrics of a node. Names: `docs/metrics.md`.
+//! Metrics of a node. Names: `docs/reference/metrics.md`.
 
 use meridian_metrics::{Page, ProcessFigures};
 use meridian_types::Kind;

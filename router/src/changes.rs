@@ -1,5 +1,5 @@
 //! The change feed of a database: admits a reader, and starts the task that sends its events. The position has all
-//! state, so any router can continue a feed. Why it is right: docs/design/changes.md.
+//! state, so any router can continue a feed. Why it is right: docs/internals/design/changes.md.
 
 mod deletes; // delete events, pure
 mod events; // write events, pure

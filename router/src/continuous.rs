@@ -1,5 +1,5 @@
 //! Continuous queries: creates and drops them, and runs all of them while this router holds the lease. Why it works
-//! as it does: docs/design/continuous-queries.md.
+//! as it does: docs/internals/design/continuous-queries.md.
 //!
 //! Makes no call while the cluster has no continuous query. Never removes a row.
 

@@ -1,5 +1,5 @@
-//! `costs`: what one load of line protocol takes of nodes, router, disk and network. docs/sizing.md is made of such
-//! runs.
+//! `costs`: what one load of line protocol takes of nodes, router, disk and network. docs/operating/sizing.md is made
+//! of such runs.
 
 use std::fmt::Write as _;
 use std::time::Duration;

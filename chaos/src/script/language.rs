@@ -226,7 +226,7 @@ language! {
         Unknown: "unknown";
     }
 
-    /// A code or a kind of `docs/errors.md`.
+    /// A code or a kind of `docs/reference/errors.md`.
     Why is "[CODE | KIND]" {
         Fix: "Fix";
         NotFound: "NotFound";

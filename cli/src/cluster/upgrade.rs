@@ -16,7 +16,7 @@ use crate::{input, output};
 #[command(after_help = "\
 Nodes that run different releases write what the oldest of them reads. Restart them one after the
 other with the new release, then the routers, and then run this: from here on the cluster may use
-what is new, and no node can go back. docs/operating.md has all steps.
+what is new, and no node can go back. docs/operating/upgrading.md has all steps.
 
 Examples:
   meridian cluster upgrade

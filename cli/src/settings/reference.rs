@@ -1,4 +1,4 @@
-//! Tests that docs/config.md equals the definitions of the settings. Test code only.
+//! Tests that docs/reference/config.md equals the definitions of the settings. Test code only.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -9,7 +9,7 @@ use super::{Program, Shape};
 use crate::node::Node;
 use crate::router::Router;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/config.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/config.md");
 const PAGE_BYTES_MAX: u64 = 1 << 20;
 
 const HEAD: &str = "\
@@ -67,5 +67,8 @@ fn the_page_of_settings_is_current() {
         disk.replace(page, expected.as_bytes()).expect("written");
     }
     let found = disk.read(page, PAGE_BYTES_MAX).expect("the page is there");
-    assert!(found == expected.as_bytes(), "docs/config.md is old: MERIDIAN_BLESS=1 cargo test -p meridian-cli");
+    assert!(
+        found == expected.as_bytes(),
+        "docs/reference/config.md is old: MERIDIAN_BLESS=1 cargo test -p meridian-cli"
+    );
 }

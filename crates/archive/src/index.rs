@@ -1,5 +1,5 @@
-//! The index of a backup: a line with a checksum, then JSON. Layout: `docs/formats/backup.md`. Pure. The names of the
-//! fields below are part of the format.
+//! The index of a backup: a line with a checksum, then JSON. Layout: `docs/internals/formats/backup.md`. Pure. The
+//! names of the fields below are part of the format.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
 //! Keeps backups in a folder or in S3: files by their hash, and an index for each backup that lists all its files.
-//! Layout: `docs/formats/backup.md`. Knows nothing of clusters, and never looks into a file.
+//! Layout: `docs/internals/formats/backup.md`. Knows nothing of clusters, and never looks into a file.
 //!
 //! A backup writes its index last, and a prune deletes indexes first. So a listed backup has all its files, wherever a
 //! command is killed. Markers keep the two from running at the same time.

@@ -1,5 +1,5 @@
 //! Backup, restore and recovery, as an operator's command drives them through a router: [`create()`], [`restore()`] and
-//! [`recover()`]. The protocols and their reasons: docs/design/backup.md.
+//! [`recover()`]. The protocols and their reasons: docs/internals/design/backup.md.
 //!
 //! A command may die at any await. Whatever it leaves in the cluster or in the archive is unused, and expires. This
 //! crate reaches the outside only through `Env`, so the simulation runs what ships.

@@ -2,7 +2,8 @@
 //! cluster and its watch, calls that follow leaders, deadlines on everything, and retries with the same request id.
 //! There are also a writer and a reader of the change feed, for programs that go through a router.
 //!
-//! Retries happen here and at no other layer. This crate knows no storage and no openraft.
+//! This crate repeats a call until its deadline. Callers that outlast a deadline or an overload, such as imports,
+//! backups, pipelines and the router's jobs, repeat it again themselves. It knows no storage and no openraft.
 
 mod access;
 mod admin;

@@ -1,5 +1,5 @@
 //! Notices a node that has gone back to an older copy of its directory. If all nodes do, none of them can tell, and a
-//! router would keep writing to databases and fields that they have forgotten. Why: docs/design/cluster.md.
+//! router would keep writing to databases and fields that they have forgotten. Why: docs/internals/design/cluster.md.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -1,5 +1,6 @@
 //! The manifest: the list of a shard's files, and the replicated state as of the last entry that they hold. Replacing
-//! the manifest is the only commit point. Files that it does not name do not exist. Layout: docs/formats/manifest.md.
+//! the manifest is the only commit point. Files that it does not name do not exist. Layout:
+//! docs/internals/formats/manifest.md.
 //!
 //! Never changed in place, and never used before its checksum was compared.
 

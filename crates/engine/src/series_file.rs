@@ -1,6 +1,6 @@
 //! Files of the series table that are read page by page, so that their series need not be in memory. Each has a range
 //! of series numbers in three sorted tables: keys by number, numbers by the hash of the key, and posting lists by tag.
-//! Layout: docs/formats/names.md, version 2.
+//! Layout: docs/internals/formats/names.md, version 2.
 //!
 //! A file does not know which of its series are forgotten. A series that should be in it and is not means damage.
 

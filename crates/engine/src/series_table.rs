@@ -1,5 +1,5 @@
 //! Files of the series table in version 1, which a shard writes until its cluster has version 0.3. They are read whole
-//! at a start, and written from memory. Layout: docs/formats/names.md.
+//! at a start, and written from memory. Layout: docs/internals/formats/names.md.
 
 use std::path::Path;
 

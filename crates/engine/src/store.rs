@@ -1,5 +1,5 @@
 //! The files of one shard: a directory with a manifest, and `blocks/` with the files that it names. Layout:
-//! docs/formats/manifest.md.
+//! docs/internals/formats/manifest.md.
 //!
 //! A file that the manifest does not name is never used. A file is removed only after a manifest without it is durable.
 

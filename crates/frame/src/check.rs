@@ -1,5 +1,5 @@
 //! Checks and decodes frames. All errors are found here, once, so that no later code has to check again. The
-//! counterpart of `write`. Layout: `docs/formats/frame.md`.
+//! counterpart of `write`. Layout: `docs/internals/formats/frame.md`.
 //!
 //! Total: any bytes give a frame or an error. Before memory is allocated for a size that the bytes claim, that size is
 //! compared with the bytes that are there or, for packed values, with the limit on points.

@@ -3,7 +3,7 @@
 //!
 //! Pure: bytes in, values out. This crate never reads a clock or a file, never decides where a shard lives, and never
 //! looks at a database or its catalogue. No bytes from a client, a peer or a disk make [`Frame::check`] panic, or take
-//! more memory than it documents. Layout: `docs/formats/frame.md`.
+//! more memory than it documents. Layout: `docs/internals/formats/frame.md`.
 
 // In reading order: the content of a frame, building, checking and splitting it, and counting the values that are
 // replaced within it; then the codecs that make columns small, and the instructions that make them fast.

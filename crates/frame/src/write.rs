@@ -1,4 +1,4 @@
-//! Encodes frames: the counterpart of `check`. Layout: `docs/formats/frame.md`.
+//! Encodes frames: the counterpart of `check`. Layout: `docs/internals/formats/frame.md`.
 //!
 //! Writes what it is given and decides nothing: callers check limits and decide about cuts.
 

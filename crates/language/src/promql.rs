@@ -1,5 +1,5 @@
 //! PromQL, as Prometheus 3 answers it for floats. Shards compute selectors, range functions and the aggregation right
-//! above them. The rest runs here, on whole series. `docs/design/promql.md` gives the reasons.
+//! above them. The rest runs here, on whole series. `docs/internals/design/promql.md` gives the reasons.
 
 mod aggregate; // aggregations in the router
 mod annotations; // warnings and infos

@@ -1,5 +1,5 @@
 //! Compares answers with those that real InfluxDBs gave. The recorded answers are not part of this repository, and
-//! without them these tests count as ignored. `docs/testing.md` says where they are looked for.
+//! without them these tests count as ignored. `docs/internals/testing.md` says where they are looked for.
 
 #![expect(clippy::print_stderr, reason = "a developer reads how many queries passed")]
 #![expect(clippy::disallowed_methods, reason = "reads files of a developer, which are not part of the repository")]

@@ -1,6 +1,6 @@
 //! Fences: changes after which an older catalogue would misplace rows. Each shard of the database applies the fence in
 //! its own log, and from then on refuses routers whose catalogue is older. The change is complete once all have
-//! confirmed. Why: docs/design/policies.md.
+//! confirmed. Why: docs/internals/design/policies.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 

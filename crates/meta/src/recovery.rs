@@ -1,6 +1,6 @@
 //! Recovers shards whose majority is lost for good. Each survivor leaves the old group and reports the end of its log.
-//! The best one makes files for a new incarnation, which then replaces the old one. Why: docs/design/backup.md.
-//! The order of variants and fields is stored: only append, never reorder.
+//! The best one makes files for a new incarnation, which then replaces the old one. Why:
+//! docs/internals/design/backup.md. The order of variants and fields is stored: only append, never reorder.
 
 use std::collections::{BTreeMap, BTreeSet};
 

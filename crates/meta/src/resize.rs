@@ -1,5 +1,6 @@
 //! Changes of a placement's number of shards. The new shards run, but own nothing, until one command publishes their
-//! epoch. Why: docs/design/resizing.md. The order of variants and fields is stored: only append, never reorder.
+//! epoch. Why: docs/internals/design/resizing.md. The order of variants and fields is stored: only append, never
+//! reorder.
 
 mod expiry; // removes the oldest epoch
 mod next_step; // decisions of the catalogue's leader

@@ -1,5 +1,5 @@
 //! Restores under way. Their databases wait here, unknown to routers, until one command publishes them all. Why:
-//! docs/design/backup.md. The order of variants and fields is stored: only append, never reorder.
+//! docs/internals/design/backup.md. The order of variants and fields is stored: only append, never reorder.
 
 mod databases; // stages and publishes databases
 mod placements; // stages, starts and publishes the shards of a full restore

@@ -1,5 +1,5 @@
 //! Encoding of log entries: Raft's log id, a fixed header, and the payload. The log and the network carry the same
-//! bytes. Layout: `docs/formats/entry.md`. Entry kinds are stored: never renumber them.
+//! bytes. Layout: `docs/internals/formats/entry.md`. Entry kinds are stored: never renumber them.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use meridian_types::{DatabaseId, RequestId, SessionId, Stamp, Timestamp, limits};

@@ -214,7 +214,7 @@ pub struct ReceivedSnapshot {
     pub files: Vec<(String, PathBuf)>,
 }
 
-/// Encodes an applied mark. Layout: `docs/formats/entry.md`.
+/// Encodes an applied mark. Layout: `docs/internals/formats/entry.md`.
 pub(crate) fn encode_mark(applied: Option<&LogId>, membership: &StoredMembership) -> AppliedMark {
     // Each applied batch gets a mark. This holds that of five voters without growing.
     let mut bytes = BytesMut::with_capacity(160);

@@ -1,5 +1,5 @@
 //! Reads a group's log from outside of Raft, for backups and recoveries, and encodes the entries for a file. Layout:
-//! `docs/formats/backup.md`. Never changes the log.
+//! `docs/internals/formats/backup.md`. Never changes the log.
 
 use std::ops::Range;
 use std::sync::Arc;

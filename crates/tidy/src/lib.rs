@@ -2,4 +2,4 @@
 //!
 //! Everything is in `tests/tidy/`, because nothing may depend on this crate and it exports nothing. The rules' data
 //! stands where people read it: `ARCHITECTURE.md` (allowed edges), `deny.toml` (licences, bans, minimum versions) and
-//! `docs/design/dependencies.md` (why each dependency is here).
+//! `docs/internals/design/dependencies.md` (why each dependency is here).

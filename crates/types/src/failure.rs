@@ -26,7 +26,7 @@ pub enum Kind {
 
 macro_rules! codes {
     ($($(#[doc = $doc:literal])* $name:ident = $number:literal, $kind:ident, $help:literal;)*) => {
-        /// Stable number of a failure, printed as `E0007`; each has a paragraph in `docs/errors.md`.
+        /// Stable number of a failure, printed as `E0007`; each has a paragraph in `docs/reference/errors.md`.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
         #[repr(u16)]
         pub enum Code { $($(#[doc = $doc])* $name = $number,)* }
@@ -105,7 +105,7 @@ codes! {
     /// The request id was used for another request.
     RequestIdReused = 23, Fix, "Give every request a fresh id or Idempotency-Key.";
     /// Nothing is served at this path or by this method.
-    NoSuchPath = 24, NotFound, "See docs/http.md for the paths that are served.";
+    NoSuchPath = 24, NotFound, "See docs/reference/http.md for the paths that are served.";
     /// A directory or an address is in use by another process.
     InUse = 25, Exists, "Stop the process that uses it, or choose another directory or address.";
     /// A node that has run before came back without its data.
@@ -132,7 +132,7 @@ codes! {
     TokenExists = 34, Exists, "Choose another, or revoke the existing token first.";
     /// TLS is missing on one side, or a certificate is not accepted.
     Tls = 35, NotAllowed, "Correct what the message names. Commands connect with `--ca-cert FILE`, `--tls` or \
-        `--certs DIR`; see docs/security.md.";
+        `--certs DIR`; see docs/operating/security.md.";
     /// The database is at its limit of series, or a node is near its limit of memory.
     SeriesLimit = 36, Fix, "Write to existing series, or raise the limit that the message names: `meridian db alter \
         NAME --max-series N`, or the memory of the node.";
@@ -148,7 +148,7 @@ codes! {
         after 10 minutes.";
     /// The store of the backups has refused the credentials, or there are none.
     ArchiveDenied = 41, NotAllowed, "Check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and their permissions; see \
-        docs/backup.md.";
+        docs/operating/backup.md.";
     /// A restore is under way, or has replaced this one.
     Restoring = 42, Overloaded, "Try again when the restore has ended. That of a killed command ends after a minute.";
     /// The shard takes no points at or after the border of a resize.

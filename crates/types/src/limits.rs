@@ -1,5 +1,5 @@
 //! All limits in one table, with the relations between them checked at compile time. An error names the limit, the
-//! value seen and the remedy. Each comment here is a row of docs/limits.md.
+//! value seen and the remedy. Each comment here is a row of docs/reference/limits.md.
 
 /// Body of one HTTP request as it arrives, compressed or not.
 pub const REQUEST_BYTES_MAX: usize = 32 << 20;
@@ -45,9 +45,9 @@ pub const TOKEN_DATABASES_MAX: usize = 32;
 pub const SECRET_BYTES_MAX: usize = 1 << 10;
 /// Bytes of the tag names by which a database is sharded.
 pub const SHARD_BY_BYTES_MAX: usize = 4 << 10;
-/// Nodes with which a cluster can begin. Version 0.1 has no more.
+/// Nodes that `cluster init --nodes` can ask for. More can join later, once the cluster version is 0.2 or newer.
 pub const FIRST_NODES_MAX: u32 = 256;
-/// Shards with which a cluster can begin. Version 0.1 has no more.
+/// Shards that `cluster init --shards` can ask for. Placements and resizes can add more later.
 pub const FIRST_SHARDS_MAX: u32 = 1_024;
 /// Nodes of one cluster. Each one holds the catalogue.
 pub const NODES_MAX: u32 = 512;
@@ -55,7 +55,7 @@ pub const NODES_MAX: u32 = 512;
 pub const SHARDS_MAX: u32 = 4_096;
 /// Placements of one cluster. Every router holds a table of 65,536 slots for each.
 pub const PLACEMENTS_MAX: usize = 32;
-/// Copies of a shard that a placement can ask for.
+/// Voting replicas of a shard that a placement can ask for.
 pub const VOTERS_MAX: u8 = 15;
 /// Read-only replicas of a shard that a placement can ask for. The leader sends its log to each.
 pub const READERS_MAX: u8 = 15;
@@ -91,21 +91,21 @@ pub const QUERY_STEP_SOURCES_MAX: usize = 10_000;
 pub const CHANGED_RANGES_MAX: usize = 16_384;
 /// Latest deletes that one shard keeps for the change feed. A position from before them cannot continue.
 pub const KEPT_DELETES_BYTES_MAX: usize = 1 << 20;
-/// Writes that one node buffers for the change feed. A reader that is further behind catches up from the stored rows.
+/// Writes that one node buffers for the change feed. A consumer that is further behind catches up from stored rows.
 pub const CHANGE_BUFFERS_BYTES_MAX: usize = 64 << 20;
 /// Change feeds that one router serves at a time. A feed counts once for each 32 shards of its database.
 pub const FEEDS_MAX: usize = 256;
 /// Events that one delete becomes in the change feed: one for each combination of the tag values that it lists.
 pub const DELETE_EVENTS_MAX: usize = 100_000;
-/// Sessions that a shard keeps in its request table.
+/// Request sessions that a shard keeps in its request table.
 pub const SESSIONS_MAX: usize = 10_000;
-/// Outcomes that a shard keeps for one session.
+/// Outcomes that a shard keeps for one request session.
 pub const SESSION_OUTCOMES_MAX: usize = 4_096;
 /// Message of one outcome in the request table. Longer ones are cut.
 pub const OUTCOME_BYTES_MAX: usize = 1 << 10;
 /// Bytes of all outcomes that a shard keeps. They are written into every manifest.
 pub const SHARD_OUTCOMES_BYTES_MAX: usize = 64 << 20;
-/// Limit on how far a session's birth may be ahead of the leader's stamp.
+/// Limit on how far a request session's birth may be ahead of the leader's stamp.
 pub const SESSION_AHEAD_NANOS_MAX: i64 = 60 * 1_000_000_000;
 /// Largest difference at which two clocks agree, and largest step of the time that takes effect at once.
 pub const CLOCK_OFFSET_NANOS_MAX: i64 = 60 * 1_000_000_000;
@@ -113,7 +113,7 @@ pub const CLOCK_OFFSET_NANOS_MAX: i64 = 60 * 1_000_000_000;
 pub const FRAME_BYTES_MAX: usize = 4 << 20;
 /// One frame as a router proposes it: larger ones are cut by rows. Bounds the size of a log entry.
 pub const PROPOSAL_BYTES_MAX: usize = 1 << 20;
-/// Bytes of writes in progress in one node or one router, from arrival to outcome.
+/// Bytes of writes in progress in one node, from arrival to outcome. A router takes at least as many.
 pub const NODE_PROPOSAL_BYTES_MAX: usize = 256 << 20;
 /// One log record.
 pub const RECORD_BYTES_MAX: usize = 8 << 20;

@@ -41,7 +41,7 @@ nodes:
   domain: ""
   # An upgrade leaves pods with a lower number as they are.
   partition: 0
-  # Other settings of docs/config.md, such as log_bytes: 4GiB, or threads: 8 on a host with many more cores.
+  # Other settings of docs/reference/config.md, such as log_bytes: 4GiB, or threads: 8 on a host with many more cores.
   settings: {}
   nodeSelector: {}
   tolerations: []
@@ -67,7 +67,7 @@ routers:
     annotations: {}
   # Sites whose pages may send changes without a token, such as https://app.example.org.
   allowedOrigins: []
-  # Other settings of docs/config.md, such as auto_create_databases: true.
+  # Other settings of docs/reference/config.md, such as auto_create_databases: true.
   settings: {}
   nodeSelector: {}
   tolerations: []

@@ -1,5 +1,5 @@
 //! Drives resizes and removes expired epochs, as leader of the catalogue. Only carries messages: the catalogue decides
-//! and records each step, so the next leader goes on at any point. Why: docs/design/resizing.md.
+//! and records each step, so the next leader goes on at any point. Why: docs/internals/design/resizing.md.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Decides how short of space a node is, and how large its reserve should be. Pure. All sizes are multiples of the
-//! log's segment, so that they shrink with it on a small volume. Reasons: docs/design/log.md.
+//! log's segment, so that they shrink with it on a small volume. Reasons: docs/internals/design/log.md.
 
 use std::time::Duration;
 

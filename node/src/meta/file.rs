@@ -1,5 +1,5 @@
 //! The catalogue as one file beside the registry. The log is purged up to this file, other replicas receive it as a
-//! snapshot, and an unusable registry is rebuilt from it. Layout: `docs/formats/catalogue.md`.
+//! snapshot, and an unusable registry is rebuilt from it. Layout: `docs/internals/formats/catalogue.md`.
 //!
 //! The file is replaced as a whole and never changed. Reading is total: any bytes are a catalogue or a typed refusal.
 

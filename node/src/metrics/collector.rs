@@ -1,4 +1,4 @@
-//! Figures of the groups and of the log, read at each scrape. Names: `docs/metrics.md`.
+//! Figures of the groups and of the log, read at each scrape. Names: `docs/reference/metrics.md`.
 //!
 //! Never waits for a machine's lock, because `apply` holds it for as long as it computes.
 

@@ -1,4 +1,4 @@
-//! Metrics of a node's memory and files. Names: `docs/metrics.md`.
+//! Metrics of a node's memory and files. Names: `docs/reference/metrics.md`.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The service `ContinuousQueries`. The router has checked the caller and the statement, and writes the audit log.
 //!
 //! The lease is in the memory of the catalogue's leader alone, so a new leader may grant it again at once. That wastes
-//! work for a moment, and harms no rollup: docs/design/continuous-queries.md.
+//! work for a moment, and harms no rollup: docs/internals/design/continuous-queries.md.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! Encoding of small writes that share one log entry. Each keeps its own request id, and is answered by itself. Layout:
-//! `docs/formats/entry.md`. Pure.
+//! `docs/internals/formats/entry.md`. Pure.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use meridian_raft::Header;

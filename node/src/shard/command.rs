@@ -1,4 +1,4 @@
-//! The entries of a shard's log as values. Layout: `docs/formats/entry.md`. Pure.
+//! The entries of a shard's log as values. Layout: `docs/internals/formats/entry.md`. Pure.
 //!
 //! A command says what was proposed, and not what became of it: the log also holds refused and repeated writes.
 

@@ -1,6 +1,6 @@
 //! State that a shard keeps beside the engine's, as bytes in the manifest: stamp, request table, fences, seal and
-//! change index. Layout: docs/formats/manifest.md. The order of variants and fields is stored: only append, never
-//! reorder.
+//! change index. Layout: docs/internals/formats/manifest.md. The order of variants and fields is stored: only append,
+//! never reorder.
 
 use meridian_types::{
     ClusterVersion, Code, Failure, Incarnation, LogIndex, Mutant, SessionId, ShardId, Stamp, Timestamp, Witness,

@@ -142,8 +142,8 @@ fn as_influxdb_1(mut response: Response) -> Response {
 
 async fn nothing_here(uri: Uri) -> Response {
     let message = format!(
-        "{} is not served here, or not by this method: the paths are in docs/http.md, such as POST /api/v2/write, \
-         POST /api/v2/query, GET /query and GET /health",
+        "{} is not served here, or not by this method: the paths are in docs/reference/http.md, such as \
+         POST /api/v2/write, POST /api/v2/query, GET /query and GET /health",
         clip(uri.path(), 100)
     );
     let failure = Failure::new(Code::NoSuchPath, message);

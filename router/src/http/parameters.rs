@@ -16,7 +16,7 @@ use crate::state::clip;
 
 pub(super) use json_keys::JsonKeys;
 
-/// Parameters that change neither what is stored nor what is answered, on any path. Listed in docs/http.md.
+/// Parameters that change neither what is stored nor what is answered, on any path. Listed in docs/reference/http.md.
 const INERT: [&str; 6] = ["org", "orgID", "u", "p", "consistency", "_"];
 /// Meridian's own parameters on the paths of others. They keep statements from running, so no value may be ignored.
 const OWN: [&str; 2] = ["explain", "read_only"];

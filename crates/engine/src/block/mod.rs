@@ -1,5 +1,5 @@
 //! Block files: the sealed rows of one database and one span of time, series by series, immutable once written. Layout:
-//! `docs/formats/block.md`.
+//! `docs/internals/formats/block.md`.
 //!
 //! - `writer` writes blocks. `body` encodes and decodes the columns of a chunk, and `layout` the parts of fixed shape
 //!   around the chunks.

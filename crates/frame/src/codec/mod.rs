@@ -1,5 +1,6 @@
 //! Codecs for columns. They encode up to [`VALUES_MAX`] values of one type as bytes, plus one byte that names the
-//! encoding. For each column, the smallest of a few cheap candidates is chosen. Layout: `docs/formats/block.md`.
+//! encoding. For each column, the smallest of a few cheap candidates is chosen. Layout:
+//! `docs/internals/formats/block.md`.
 //!
 //! Encoders and decoders append to a buffer of the caller, so that a column of many pieces is read into one buffer. For
 //! numbers, all temporary data lies on the stack. The codecs are pure and total: any bytes give values or a

@@ -333,13 +333,13 @@ impl<'g> Machine<'g> {
 
 /// Returns the error for a name that means nothing.
 pub(crate) fn unknown(name: &str) -> Fault {
-    Fault::new(format!("{name:?} is not known here: functions are listed in docs/flux.md"))
+    Fault::new(format!("{name:?} is not known here: functions are listed in docs/reference/flux.md"))
 }
 
 /// Returns the error for a name that a package does not have.
 pub(crate) fn not_in(package: &str, name: &str) -> Fault {
     let package = package.rsplit('/').next().unwrap_or_default();
-    Fault::new(format!("{package}.{name}() is not supported: functions are listed in docs/flux.md"))
+    Fault::new(format!("{package}.{name}() is not supported: functions are listed in docs/reference/flux.md"))
 }
 
 /// Returns a field of a record, or a function of a package.

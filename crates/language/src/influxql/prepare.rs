@@ -452,7 +452,8 @@ fn function(name: &str, arguments: &[Expression]) -> Result<Function> {
             _ => return Err(Fault::new("sample takes a count of at least 1: sample(field, 3)")),
         },
         "holt_winters" | "holt_winters_with_fit" => {
-            return Err(Fault::new(format!("{name}() is not supported: functions are listed in docs/influxql.md")));
+            let text = format!("{name}() is not supported: functions are listed in docs/reference/influxql.md");
+            return Err(Fault::new(text));
         }
         _ => return Err(Fault::new(format!("undefined function {name}()"))),
     };

@@ -128,7 +128,7 @@ pub(super) fn unknown(name: &str) -> String {
         | "ts_of_min_over_time"
         | "ts_of_max_over_time" => experimental(&format!("{name}()")),
         "holt_winters" => "holt_winters() is called double_exponential_smoothing() since Prometheus 3".into(),
-        _ => format!("unknown function {name:.100}(): the functions are listed in docs/promql.md"),
+        _ => format!("unknown function {name:.100}(): the functions are listed in docs/reference/promql.md"),
     }
 }
 

@@ -1,5 +1,5 @@
 //! PromQL by scripts: ours in `testdata/promql`, and Prometheus' own. Those are not part of this repository, and count
-//! as ignored without it. `docs/testing.md` says where they are looked for.
+//! as ignored without it. `docs/internals/testing.md` says where they are looked for.
 
 #![expect(clippy::print_stderr, reason = "a developer reads how many cases passed")]
 #![expect(clippy::disallowed_methods, reason = "reads scripts")]

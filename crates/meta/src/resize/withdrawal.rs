@@ -1,6 +1,6 @@
 //! Takes back a published border whose shards are empty. It runs as a cancelled resize with a seal: the newest shards
 //! are sealed at their own start, and are removed if they hold no point. Either way, the seals of the shards that are
-//! then the newest get lifted. Why: docs/design/resizing.md.
+//! then the newest get lifted. Why: docs/internals/design/resizing.md.
 
 use meridian_types::{Duration, EpochId, TimeRange, Timestamp};
 

@@ -1,7 +1,7 @@
 //! The node's write-ahead log, for all Raft groups. Votes, entries, truncations and purges are one ordered stream.
 //! Group commit: one sync covers all records that were queued in the meantime. The log is bounded: segments that are no
 //! longer needed are removed, and the few needed entries of an old segment are copied forward. Layout and recovery:
-//! docs/formats/log.md.
+//! docs/internals/formats/log.md.
 //!
 //! The log never reports a record as durable before it is synced. It never goes on after a failed write or sync: all
 //! waiting callers get the [`Halt`], and the owner stops the process. A full disk is not such a failure: the log waits,

@@ -1,4 +1,5 @@
-//! Encoding of records and group commits. Layout: docs/formats/log.md. Record kinds are stored: never renumber them.
+//! Encoding of records and group commits. Layout: docs/internals/formats/log.md. Record kinds are stored: never
+//! renumber them.
 //!
 //! Pure: never touches a file, and never relies on a length before it was compared with the bytes that remain.
 

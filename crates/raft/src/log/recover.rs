@@ -3,7 +3,7 @@
 //!
 //! Runs inside one job. Bytes that were not synced are never trusted, synced bytes are never cut off, and nothing is
 //! guessed: damage is a [`Halt`] that names the file and the offset. Recovery needs no disk space. The argument for
-//! each rule is in docs/formats/log.md.
+//! each rule is in docs/internals/formats/log.md.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,5 +1,5 @@
 //! Segment files: their names, their header, how they are prepared, and how they are put into use. Layout:
-//! docs/formats/log.md.
+//! docs/internals/formats/log.md.
 //!
 //! Runs inside jobs of `Work`. A segment number is never reused. A reused file still holds bytes of its earlier
 //! segment, and with the same number they could be read as bytes of the new one.

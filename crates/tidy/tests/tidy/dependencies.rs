@@ -6,7 +6,7 @@ use toml::{Table, Value};
 
 use crate::{assert_none, edges, tree};
 
-const PAGE: &str = "docs/design/dependencies.md";
+const PAGE: &str = "docs/internals/design/dependencies.md";
 
 fn parse(path: &str) -> Table {
     tree::read(path).parse().unwrap_or_else(|e| panic!("{path}: {e}"))

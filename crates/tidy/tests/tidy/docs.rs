@@ -1,4 +1,5 @@
-//! Tests of pages: generated ones are current, design pages explain each decision in full, and links lead to files.
+//! Tests of pages: generated ones are current, design pages explain each decision in full, links lead to files, and
+//! each page of the manual is in an index.
 
 use std::fmt::Write as _;
 
@@ -6,9 +7,12 @@ use meridian_types::{Code, Duration, Kind};
 
 use crate::{assert_none, source, tree};
 
-const ERRORS: &str = "docs/errors.md";
+/// Name of the page that lists the others of its folder.
+const INDEX: &str = "README.md";
 
-const LIMITS: &str = "docs/limits.md";
+const ERRORS: &str = "docs/reference/errors.md";
+
+const LIMITS: &str = "docs/reference/limits.md";
 /// The table of limits stands between these lines of its page.
 const LIMITS_BEGIN: &str = "<!-- limits -->\n";
 const LIMITS_END: &str = "<!-- end of the limits -->\n";
@@ -167,9 +171,10 @@ fn misshapen(path: &str, text: &str) -> Vec<String> {
 #[test]
 fn design_pages_explain_each_decision() {
     assert_eq!(misshapen("why.md", "# Why\n\n- [A](#a)\n\n## B\n\n**Problem.** C.\n").len(), 5);
-    let pages = tree::files().into_iter().filter(|file| file.path.starts_with("docs/design/"));
+    let pages = tree::files().into_iter().filter(|file| file.path.starts_with("docs/internals/design/"));
+    let pages = pages.filter(|file| !file.path.ends_with(INDEX));
     let found: Vec<String> = pages.flat_map(|file| misshapen(&file.path, &file.text)).collect();
-    assert_none("docs/design", &found);
+    assert_none("docs/internals/design", &found);
 }
 
 /// Returns those targets of a page's Markdown links that are files of the repository.
@@ -192,6 +197,61 @@ fn links_lead_somewhere() {
         }
     }
     assert_none("links to files that are not there", &found);
+}
+
+/// Returns the pages of the manual.
+fn manual() -> Vec<tree::File> {
+    tree::files().into_iter().filter(|file| file.path.starts_with("docs/") && file.path.ends_with(".md")).collect()
+}
+
+/// Makes a page for the test of a rule.
+fn example(path: &str, text: &str) -> tree::File {
+    tree::File { path: path.to_owned(), text: text.to_owned() }
+}
+
+/// True for a page that is in none of the manual's folders.
+fn is_at_the_top(page: &tree::File) -> bool {
+    page.path.matches('/').count() == 1
+}
+
+/// Returns the pages that the index of their folder does not link to. An index belongs into that of the folder above.
+fn unlisted(pages: &[tree::File]) -> Vec<&str> {
+    let is_listed = |path: &str| {
+        let entry = path.strip_suffix(INDEX).map_or(path, |folder| folder.trim_end_matches('/'));
+        let (folder, _) = entry.rsplit_once('/').unwrap_or_default();
+        let index = pages.iter().find(|page| page.path == format!("{folder}/{INDEX}"));
+        index.is_some_and(|index| links(&index.text).iter().any(|link| format!("{folder}/{link}") == path))
+    };
+    pages.iter().filter(|page| !is_at_the_top(page) && !is_listed(&page.path)).map(|page| page.path.as_str()).collect()
+}
+
+#[test]
+fn every_page_is_in_the_index_of_its_folder() {
+    let pages = [
+        example("docs/README.md", "[a](a/README.md)"),
+        example("docs/a/README.md", "[b](b.md#c)"),
+        example("docs/a/b.md", "[d](d.md)"),
+        example("docs/a/d.md", ""),
+        example("docs/a/e/README.md", ""),
+        example("docs/f/g.md", ""),
+    ];
+    assert_eq!(unlisted(&pages), ["docs/a/d.md", "docs/a/e/README.md", "docs/f/g.md"]);
+    let found: Vec<String> = unlisted(&manual()).into_iter().map(str::to_owned).collect();
+    assert_none("pages that the README.md of their folder does not list", &found);
+}
+
+/// True for a page of one line with a link. Such pages stay at the paths that earlier releases name in their messages.
+fn is_pointer(page: &tree::File) -> bool {
+    page.text.lines().count() == 1 && !links(&page.text).is_empty()
+}
+
+#[test]
+fn the_top_of_the_manual_has_only_its_index_and_pointers() {
+    let texts = ["See [a](b/a.md).\n", "# A\n\nSee [a](b/a.md).\n", "Gone.\n"];
+    assert_eq!(texts.map(|text| is_pointer(&example("docs/a.md", text))), [true, false, false]);
+    let pages = manual().into_iter().filter(|page| is_at_the_top(page) && page.path != format!("docs/{INDEX}"));
+    let found: Vec<String> = pages.filter(|page| !is_pointer(page)).map(|page| page.path).collect();
+    assert_none("pages that belong into a folder of docs", &found);
 }
 
 /// Returns the paths of Rust files and pages that a page names in backticks, or at the end of a line of an example.

@@ -31,7 +31,7 @@ fn no_text_names_a_path_of_one_machine() {
     assert_none("paths of one machine", &found);
 }
 
-/// Work for later belongs into docs/limits.md or an issue, not into a comment.
+/// Work for later belongs into docs/reference/limits.md or an issue, not into a comment.
 #[test]
 fn no_code_puts_work_off() {
     let marks = ["TO", "FIX", "XX"].iter().zip(["DO", "ME", "X"]).map(|(a, b)| format!("{a}{b}"));

@@ -1,4 +1,4 @@
-# Alerts for Prometheus. docs/runbook.md says for each what users notice and what to type.
+# Alerts for Prometheus. docs/operating/runbook.md says for each what users notice and what to type.
 #
 # critical: the service fails. Wake somebody after 5 minutes.
 # warning:  it gets worse. Look the same day.
@@ -22,7 +22,7 @@ groups:
         annotations:
           summary: Group {{ $labels.group }} has no leader
           description: Its points cannot be written or read. Without g0, the catalogue, nothing new can be created.
-          runbook_url: docs/runbook.md#meridiangroupwithoutleader
+          runbook_url: docs/operating/runbook.md#meridiangroupwithoutleader
 
       - alert: MeridianNoRouter
         expr: |
@@ -35,7 +35,7 @@ groups:
         annotations:
           summary: No router answers
           description: Clients reach nothing, however well the nodes are.
-          runbook_url: docs/runbook.md#meridiannorouter
+          runbook_url: docs/operating/runbook.md#meridiannorouter
 
       - alert: MeridianWritesRefused
         expr: |
@@ -51,7 +51,7 @@ groups:
         annotations:
           summary: '{{ $value | humanizePercentage }} of writes fail'
           description: Clients see 429, 500, 503 or 504, and must keep their points until writes succeed again.
-          runbook_url: docs/runbook.md#meridianwritesrefused
+          runbook_url: docs/operating/runbook.md#meridianwritesrefused
 
       - alert: MeridianClockWrong
         expr: abs(meridian_node_clock_offset_seconds) > 60 or abs(meridian_router_clock_offset_seconds) > 60
@@ -61,7 +61,7 @@ groups:
         annotations:
           summary: The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}
           description: The cluster ignores it. If most clocks go wrong, it cannot.
-          runbook_url: docs/runbook.md#meridianclockwrong
+          runbook_url: docs/operating/runbook.md#meridianclockwrong
 
       # A restart of all machines looks like a jump by their downtime, so short jumps call nobody.
       - alert: MeridianTimeJumped
@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: The time of the cluster has jumped by {{ $value | humanizeDuration }}
           description: Retention follows it after an hour. If the clocks are wrong, it then removes points for good.
-          runbook_url: docs/runbook.md#meridiantimejumped
+          runbook_url: docs/operating/runbook.md#meridiantimejumped
 
       - alert: MeridianCutoffInFuture
         expr: sum by (cluster) (meridian_node_future_cutoffs) > 0
@@ -82,7 +82,7 @@ groups:
         annotations:
           summary: A wrong clock has expired times that should be kept
           description: Writes for these times are refused until `meridian cluster clocks repair` is run.
-          runbook_url: docs/runbook.md#meridiancutoffinfuture
+          runbook_url: docs/operating/runbook.md#meridiancutoffinfuture
 
       # Nodes refuse frames from a router whose clock is more than a minute ahead of theirs. A router of 0.3, or of a
       # single node, has no offset to show, so this looks for a router that has every write refused.
@@ -99,7 +99,7 @@ groups:
         annotations:
           summary: Nodes refuse all writes of the router {{ $labels.instance }}
           description: Its clock is probably ahead. Clients see 400 with E0005, and many drop their points then.
-          runbook_url: docs/runbook.md#meridianclocksapart
+          runbook_url: docs/operating/runbook.md#meridianclocksapart
 
       # A node that is cut off may have missed the end of the resize, so any node that hears the catalogue overrules it.
       - alert: MeridianResizeOverdue
@@ -113,7 +113,7 @@ groups:
         annotations:
           summary: The border of a resize passed {{ $value | humanizeDuration }} ago, and it is not published
           description: The old shards are sealed, so points from the border on get 503.
-          runbook_url: docs/runbook.md#meridianresizeoverdue
+          runbook_url: docs/operating/runbook.md#meridianresizeoverdue
 
       - alert: MeridianDiskFullSoon
         expr: meridian_node_free_bytes < 5e9
@@ -123,7 +123,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left
           description: Once it is full, the node refuses writes, and deletes too.
-          runbook_url: docs/runbook.md#meridiandiskfullsoon
+          runbook_url: docs/operating/runbook.md#meridiandiskfullsoon
 
       - alert: MeridianMemoryShort
         expr: max_over_time(meridian_node_memory_short[2m]) == 1
@@ -133,7 +133,7 @@ groups:
         annotations:
           summary: The memory of {{ $labels.instance }} is near its limit
           description: Its shards refuse new series. Known series are still written and read.
-          runbook_url: docs/runbook.md#meridianmemoryshort
+          runbook_url: docs/operating/runbook.md#meridianmemoryshort
 
       - alert: MeridianCertificateLastDay
         expr: |
@@ -146,7 +146,7 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.instance }} expires within a day, or has expired
           description: Once it has expired, new connections to and from the process fail.
-          runbook_url: docs/runbook.md#meridiancertificatelastday
+          runbook_url: docs/operating/runbook.md#meridiancertificatelastday
 
       # By default, cert-manager renews when a third of the lifetime is left. Lower the numbers if certificates are
       # renewed later. With `unless`, the days alone count for a process of 0.3, which reports no lifetime.
@@ -161,7 +161,7 @@ groups:
         annotations:
           summary: A certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left
           description: Renew its certificate, its public certificate or its CA. That needs no restart.
-          runbook_url: docs/runbook.md#meridiancertificateexpiressoon
+          runbook_url: docs/operating/runbook.md#meridiancertificateexpiressoon
 
       # No metric has the size of the disk: what the node uses and what is free are all that it can ever have.
       - alert: MeridianDiskNearlyFull
@@ -176,7 +176,7 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} left
           description: Shorten a retention or grow the volume while the node still takes writes.
-          runbook_url: docs/runbook.md#meridiandisknearlyfull
+          runbook_url: docs/operating/runbook.md#meridiandisknearlyfull
 
       - alert: MeridianNodeDown
         expr: max by (cluster, node) (meridian_node_reachable) == 0
@@ -186,7 +186,7 @@ groups:
         annotations:
           summary: Node {{ $labels.node }} answers no other node
           description: Others have taken over its shards, which lack one copy until it is back.
-          runbook_url: docs/runbook.md#meridiannodedown
+          runbook_url: docs/operating/runbook.md#meridiannodedown
 
       - alert: MeridianRouterDown
         expr: |
@@ -199,7 +199,7 @@ groups:
         annotations:
           summary: The router {{ $labels.instance }} does not answer
           description: The other routers carry its load.
-          runbook_url: docs/runbook.md#meridianrouterdown
+          runbook_url: docs/operating/runbook.md#meridianrouterdown
 
       - alert: MeridianMajorityAtRisk
         expr: max by (cluster, group) (meridian_group_copies_missing) > 0
@@ -209,7 +209,7 @@ groups:
         annotations:
           summary: Group {{ $labels.group }} lacks {{ $value }} of its copies
           description: With three copies, the next node that fails stops its writes and reads.
-          runbook_url: docs/runbook.md#meridianmajorityatrisk
+          runbook_url: docs/operating/runbook.md#meridianmajorityatrisk
 
       - alert: MeridianCopyBehind
         expr: |
@@ -222,7 +222,7 @@ groups:
         annotations:
           summary: The copy of {{ $labels.group }} on {{ $labels.node }} is {{ $value }} entries behind
           description: The node answers, but its copy does not catch up and cannot take over.
-          runbook_url: docs/runbook.md#meridiancopybehind
+          runbook_url: docs/operating/runbook.md#meridiancopybehind
 
       # Queries that are too large for their timeouts count too, so this wakes nobody.
       - alert: MeridianQueriesFail
@@ -239,7 +239,7 @@ groups:
         annotations:
           summary: '{{ $value | humanizePercentage }} of queries fail'
           description: Shards do not answer, or the queries take longer than their timeouts.
-          runbook_url: docs/runbook.md#meridianqueriesfail
+          runbook_url: docs/operating/runbook.md#meridianqueriesfail
 
       # A quarter above the default of `log_bytes`, 1 GiB. Whoever changes the setting changes this number too.
       - alert: MeridianLogOverBudget
@@ -250,7 +250,7 @@ groups:
         annotations:
           summary: The log of {{ $labels.instance }} takes {{ $value | humanize1024 }}B
           description: Flushes do not keep up with writes. The disk fills faster, and a restart takes longer.
-          runbook_url: docs/runbook.md#meridianlogoverbudget
+          runbook_url: docs/operating/runbook.md#meridianlogoverbudget
 
       - alert: MeridianWritesSlow
         expr: histogram_quantile(0.99, sum by (cluster, le) (rate(meridian_router_write_seconds_bucket[5m]))) > 1
@@ -260,7 +260,7 @@ groups:
         annotations:
           summary: One write in a hundred takes {{ $value | humanizeDuration }} or longer
           description: The usual causes are slow disks, a lack of CPU, and a group that keeps electing leaders.
-          runbook_url: docs/runbook.md#meridianwritesslow
+          runbook_url: docs/operating/runbook.md#meridianwritesslow
 
       # The replica is often replaced within minutes, but the disk that damaged it remains: so look at the last hour.
       - alert: MeridianReplicaDamaged
@@ -271,7 +271,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} found damaged files'
           description: Its disk returns other bytes than were written. The replica is copied anew from the others.
-          runbook_url: docs/runbook.md#meridianreplicadamaged
+          runbook_url: docs/operating/runbook.md#meridianreplicadamaged
 
       - alert: MeridianReplicasDiffer
         expr: increase(meridian_node_replicas_differing_total[1d]) > 0
@@ -281,7 +281,7 @@ groups:
         annotations:
           summary: Copies of a shard that {{ $labels.instance }} leads differed
           description: Copies must be equal. This is a fault of Meridian or of a disk, and worth a report.
-          runbook_url: docs/runbook.md#meridianreplicasdiffer
+          runbook_url: docs/operating/runbook.md#meridianreplicasdiffer
 
       - alert: MeridianFewFilesLeft
         expr: process_open_fds > 0.9 * process_max_fds and on (job, instance) meridian_build_info
@@ -291,7 +291,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has {{ $value }} files and connections open, nearly all that it may'
           description: Beyond the limit it refuses connections.
-          runbook_url: docs/runbook.md#meridianfewfilesleft
+          runbook_url: docs/operating/runbook.md#meridianfewfilesleft
 
       # The time is 0 until the first backup, so a cluster that makes none has no alert.
       - alert: MeridianBackupOld
@@ -302,7 +302,7 @@ groups:
         annotations:
           summary: The last backup is {{ $value | humanizeDuration }} old
           description: A restore would lose all that was written since.
-          runbook_url: docs/runbook.md#meridianbackupold
+          runbook_url: docs/operating/runbook.md#meridianbackupold
 
       - alert: MeridianConnectDown
         expr: |
@@ -315,7 +315,7 @@ groups:
         annotations:
           summary: 'The pipelines of {{ $labels.instance }} do not run'
           description: Their input waits, for as long as its broker keeps it.
-          runbook_url: docs/runbook.md#meridianconnectdown
+          runbook_url: docs/operating/runbook.md#meridianconnectdown
 
       - alert: MeridianPipelineStopped
         expr: meridian_connect_running == 0
@@ -325,7 +325,7 @@ groups:
         annotations:
           summary: An error has stopped the pipeline {{ $labels.pipeline }}
           description: No retry can help. It stays down until its process is restarted.
-          runbook_url: docs/runbook.md#meridianpipelinestopped
+          runbook_url: docs/operating/runbook.md#meridianpipelinestopped
 
       - alert: MeridianPipelineFails
         expr: |
@@ -337,7 +337,7 @@ groups:
         annotations:
           summary: The pipeline {{ $labels.pipeline }} keeps failing
           description: It cannot reach its source or its target, and tries again without limit.
-          runbook_url: docs/runbook.md#meridianpipelinefails
+          runbook_url: docs/operating/runbook.md#meridianpipelinefails
 
       - alert: MeridianPipelineBehind
         expr: meridian_connect_lag_seconds > 300
@@ -347,7 +347,7 @@ groups:
         annotations:
           summary: The pipeline {{ $labels.pipeline }} is {{ $value | humanizeDuration }} behind
           description: Its target lacks the newest rows.
-          runbook_url: docs/runbook.md#meridianpipelinebehind
+          runbook_url: docs/operating/runbook.md#meridianpipelinebehind
 
       - alert: MeridianPipelineRejects
         expr: rate(meridian_connect_rejected_total[10m]) > 0.01 * rate(meridian_connect_received_total[10m])
@@ -357,7 +357,7 @@ groups:
         annotations:
           summary: The pipeline {{ $labels.pipeline }} rejects more than 1% of its input
           description: Rejected messages are not stored. The log has the reason for each.
-          runbook_url: docs/runbook.md#meridianpipelinerejects
+          runbook_url: docs/operating/runbook.md#meridianpipelinerejects
 
       # A gap is mostly found right after a start, so that the first sample of the counter has it already.
       - alert: MeridianPipelineGap
@@ -370,7 +370,7 @@ groups:
         annotations:
           summary: The pipeline {{ $labels.pipeline }} has lost messages
           description: Its broker dropped them before they were read.
-          runbook_url: docs/runbook.md#meridianpipelinegap
+          runbook_url: docs/operating/runbook.md#meridianpipelinegap
 
       - alert: MeridianContinuousQueryFails
         expr: |
@@ -382,7 +382,7 @@ groups:
         annotations:
           summary: A continuous query keeps failing
           description: Its rollup lacks windows, or has old values in them.
-          runbook_url: docs/runbook.md#meridiancontinuousqueryfails
+          runbook_url: docs/operating/runbook.md#meridiancontinuousqueryfails
 
       - alert: MeridianContinuousQueryBehind
         expr: max by (cluster) (meridian_router_continuous_lag_seconds) > 600
@@ -392,7 +392,7 @@ groups:
         annotations:
           summary: A continuous query is {{ $value | humanizeDuration }} behind
           description: Its rollup lacks the newest windows and late rows.
-          runbook_url: docs/runbook.md#meridiancontinuousquerybehind
+          runbook_url: docs/operating/runbook.md#meridiancontinuousquerybehind
 
       - alert: MeridianResizeUnfinished
         expr: min by (cluster) (meridian_resizes_pending) > 0
@@ -402,7 +402,7 @@ groups:
         annotations:
           summary: A resize has been under way for four hours
           description: It waits for a shard without a leader. The old shards still take all points.
-          runbook_url: docs/runbook.md#meridianresizeunfinished
+          runbook_url: docs/operating/runbook.md#meridianresizeunfinished
 
       - alert: MeridianMixedReleases
         expr: count by (cluster) (count by (cluster, version) (meridian_build_info)) > 1
@@ -412,4 +412,4 @@ groups:
         annotations:
           summary: '{{ $value }} releases have run side by side for four hours'
           description: An upgrade was begun and not finished.
-          runbook_url: docs/runbook.md#meridianmixedreleases
+          runbook_url: docs/operating/runbook.md#meridianmixedreleases

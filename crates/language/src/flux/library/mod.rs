@@ -102,7 +102,7 @@ pub(crate) fn package(path: &str) -> Option<&'static str> {
 
 /// Returns the error for a package that does not exist.
 pub(crate) fn no_package(path: &str) -> String {
-    format!("package {path:?} is not supported: packages are listed in docs/flux.md")
+    format!("package {path:?} is not supported: packages are listed in docs/reference/flux.md")
 }
 
 /// Returns what a package has by a name. Package `universe` has what needs no import.
@@ -369,7 +369,7 @@ mod tests {
 
     use super::*;
 
-    const MANUAL: &str = include_str!("../../../../../docs/flux.md");
+    const MANUAL: &str = include_str!("../../../../../docs/reference/flux.md");
 
     #[test]
     fn the_manual_has_each_function_with_its_parameters() {

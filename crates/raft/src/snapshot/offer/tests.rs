@@ -37,7 +37,7 @@ fn an_offer_is_read_as_it_was_made() {
     assert_eq!(files, [("MANIFEST", 3, 5 << 100), ("b-1.blk", 3, 5 << 100)]);
 }
 
-/// Compares the message with the bytes in docs/formats/snapshot.md.
+/// Compares the message with the bytes in docs/internals/formats/snapshot.md.
 #[test]
 fn an_offer_has_the_bytes_of_the_document() {
     let mut offer = offered();
