@@ -10,45 +10,22 @@ compile_error!(
     "the simulation does not replay without --cfg tokio_unstable: an environment RUSTFLAGS overrides .cargo/config.toml"
 );
 
-mod actions; // lets simulated clients act on machines
-mod backup; // backup, restore and recovery
 mod bars; // requirements on the judge itself
-mod changes; // the change feed and continuous queries
-mod churn; // series that come and go
-mod cities; // how far regions are apart
-mod combined; // all features at once
-mod drills; // single faults under which service must go on
+mod checks; // invariants of every run
+mod cluster; // the simulator: hosts, links and faults
 mod elastic; // bars of clusters that change
-mod health; // checks the status against the machines
-mod hosts; // settings of the simulated nodes
-mod invariants; // properties of replicas that hold at any time
 mod ledger; // results of seeds
-mod members; // nodes that join, fail during moves, and are lost for good
 mod mutants; // checks that planted faults are found
-mod operator; // who moves copies and leaders
-mod pods; // series and their model, for churn, resizing and changes
-mod processes; // what has happened to each process
 mod real; // tests with real processes
 mod record; // the record of a run
-mod regions; // bounded staleness, readers and sessions
-mod releases; // which release each node runs
 mod report; // a run as a page
-mod resize; // changes of the number of shards
-mod rest; // checks of a cluster whose moves are done
-mod scenario; // the course of every run
+mod scenarios; // workloads and their models
 mod script; // parses stories
-mod secured; // a cluster with TLS and tokens
-mod shape; // size and kinds of faults of a simulated cluster
 mod story; // plays stories
 mod sweep; // runs many seeds
-mod testbed; // clusters and faults for scenarios that have their own subcommand
 mod time;
 mod trace;
-mod trouble; // faults of links, disks, clocks and routers
-mod upgrade; // the operator who raises the cluster version
 mod verify; // checks that a seed repeats
-mod workload; // the clients
-mod world; // the simulated hosts
 
 use std::io::{self, Write as _};
 use std::ops::Range;
@@ -58,6 +35,9 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use meridian_trial::TrialError;
 use meridian_types::Mutant;
+
+use crate::scenarios::shape::Shape;
+use crate::scenarios::{backup, changes, churn, combined, random, regions, resize, secured, testbed};
 
 /// Exit code if the judge itself has failed.
 const HARNESS: u8 = 4;
@@ -83,6 +63,9 @@ enum Command {
         seed: u64,
         #[command(flatten)]
         length: Length,
+        /// Leave out the extremes that the seed draws, such as a single node or a clock that is wrong by years
+        #[arg(long)]
+        plain: bool,
         /// Where to write every event, or - for standard output
         #[arg(long, value_name = "FILE")]
         trace: Option<String>,
@@ -157,17 +140,7 @@ enum Command {
         mutant: Option<Mutant>,
     },
     /// Run a cluster with TLS and tokens: a certificate expires, and tokens are revoked while a node is isolated
-    Secured {
-        /// The seed; with an odd one, all servers are 240 ms apart
-        #[arg(long)]
-        seed: u64,
-        /// Where to write every event, or - for standard output
-        #[arg(long, value_name = "FILE")]
-        trace: Option<String>,
-        /// A fault to plant in the product
-        #[arg(long, value_name = "NAME", value_parser = mutants::named)]
-        mutant: Option<Mutant>,
-    },
+    Secured(testbed::SeedOptions),
     /// Make backups under faults, restore them into a second cluster, and check what they have
     Backup(testbed::SeedOptions),
     /// Lose the majority of a shard or of the catalogue, and recover under faults
@@ -234,32 +207,26 @@ fn main() -> ExitCode {
         }
     };
     let done = match cli.command {
-        Command::Run { seed, length, trace, report, ledger, mutant } => {
+        Command::Run { seed, length, plain, trace, report, ledger, mutant } => {
             let planted = mutant.map_or_else(String::new, |mutant| format!(" --mutant {}", mutant.name()));
             mutant.into_iter().for_each(Mutant::plant);
-            let again = sweep::again(seed, length.seconds) + &planted;
-            run((seed, length.seconds, again), trace.as_deref(), report, ledger)
+            let again = sweep::again(seed, length.seconds) + if plain { " --plain" } else { "" } + &planted;
+            run((seed, length.seconds, again), random::shape(seed, plain), trace.as_deref(), report, ledger)
         }
         Command::Mutants { names, seeds, length } => {
             let chosen = if names.is_empty() { Mutant::ALL } else { &names };
             mutants::run(chosen, seeds, length.seconds)
         }
         Command::Sweep { seeds, length, jobs, mixed, members, ledger } => {
-            let seeds = seeds.filter(|seed| !mixed || scenario::shape(*seed).mixed.is_some());
-            let seeds = seeds.filter(|seed| !members || scenario::shape(*seed).members.is_some()).collect();
+            let seeds = seeds.filter(|seed| !mixed || random::shape(*seed, false).mixed.is_some());
+            let seeds = seeds.filter(|seed| !members || random::shape(*seed, false).members.is_some()).collect();
             sweep::run(seeds, length.seconds, jobs, ledger)
         }
         Command::Verify { seeds, length } => verify::run(seeds, length.seconds),
         Command::Script { files, seed, trace, events, jobs, mutant } => {
             script(files, (seed, mutant), (trace.as_deref(), events.as_deref()), jobs)
         }
-        Command::Secured { seed, trace, mutant } => {
-            mutant.into_iter().for_each(Mutant::plant);
-            trace::start(trace.as_deref(), None).and_then(|mut events| {
-                let code = secured::run(seed);
-                events.flush().map(|()| code)
-            })
-        }
+        Command::Secured(options) => options.with_tls().run("secured", secured::play, &[]),
         Command::Backup(options) => options.run("backup", backup::play_backup, &[]),
         Command::Recovery(options) => options.run("recovery", backup::play_recovery, &[]),
         Command::Churn(options) => options.run("churn", churn::play, churn::REQUIRED),
@@ -281,12 +248,13 @@ fn main() -> ExitCode {
 
 fn run(
     (seed, seconds, again): (u64, u64, String),
+    shape: Shape,
     trace: Option<&str>,
     report: Option<PathBuf>,
     ledger: Option<PathBuf>,
 ) -> io::Result<u8> {
     let mut events = trace::start(trace, None)?;
-    let ran = scenario::run(seed, seconds, &again);
+    let ran = random::run(seed, shape, seconds, &again);
     tracing::info!(held = ran.outcome.is_ok(), "the run is over");
     events.flush()?;
     if let Some(path) = report {

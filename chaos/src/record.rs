@@ -10,7 +10,7 @@ use meridian_types::{NodeId, ShardId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::report::{Breach, Fault, LeaderSpan, Run, SecondCounts, Shard, Target};
-use crate::workload::{Clients, Sighting};
+use crate::scenarios::random::{Clients, Sighting};
 
 /// A leader that was not seen for longer than this does not lead any more.
 const UNSEEN_MAX: Duration = Duration::from_millis(700);

@@ -1,7 +1,7 @@
 //! Plays a story: executes its statements on a simulated cluster, one after the other, and checks what they expect.
 //!
 //! A client inside the simulation executes the statements. It waits and sends requests as people do. Actions on
-//! machines are queued in `WorldActions`, and executed between two steps of the simulation. Nothing is drawn at random
+//! machines are queued in a `ClusterHandle`, and executed between two steps of the simulation. Nothing is drawn at random
 //! here: the seed only decides what happens in the world.
 
 mod condition; // conditions that can be seen from outside
@@ -12,31 +12,30 @@ mod sight; // leaders and metrics, as seen from outside
 mod strike; // faults of one host
 mod told; // checks rows against the answers to clients
 
-use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::rc::Rc;
 use std::time::Duration;
 
 use meridian_env::Env;
 use meridian_proto::v1;
 use meridian_trial::{TrialError, wait_settled};
-use meridian_types::NodeId;
+use meridian_types::{ClusterVersion, NodeId};
 
-use crate::actions::WorldActions;
+use crate::cluster::{ClusterHandle, HaltPolicy, HostFault, SimCluster, cities};
+use crate::scenarios::formation;
+use crate::scenarios::shape::{HEAL_MAX, Mixed, Shape, older_release};
 use crate::script::{
     self, Action, Cluster, Far, List, Node, Nodes, Numbered, Outcome, Process, Processes, Script, Span, Step, Within,
 };
-use crate::shape::{Mixed, Shape};
-use crate::workload::HEAL_MAX;
-use crate::world::{PEOPLE, World};
-use crate::{HARNESS, cities, exit_code, hosts, scenario, sweep, trace};
+use crate::{HARNESS, exit_code, sweep, trace};
 use people::StoryClients;
 use sight::ClusterObserver;
 use strike::strike;
 
+/// Host of the client that plays a story.
+const PEOPLE: &str = "people";
 /// The seed of a story that names none.
 const SEED: u64 = 1;
 /// Longest simulated time of a story.
@@ -168,29 +167,22 @@ fn play(script: &Script, seed: u64) -> StoryResult {
         }
     }
     shape.mixed = script.steps.iter().any(|step| step.action == Action::BeginOld {}).then_some(Mixed::Told);
-    let mut world = World::new(seed, shape, STORY_MAX);
-    world.let_nodes_end();
-    let (hands, outcome) = (WorldActions::default(), Rc::new(RefCell::new(None)));
-    let (script, told, shape) = (script.clone(), Rc::clone(&outcome), world.shape.clone());
-    let own = hands.clone();
-    world.client(PEOPLE, move |env| async move {
-        let ended = tell(env, &script, shape, own).await;
-        *told.borrow_mut() = Some(ended);
-        Ok(())
-    });
-    loop {
-        let stepped = world.step();
-        world.bury();
-        hands.execute(&mut world);
-        let failed = stepped.err().map(|error| Err(Box::new((None, scenario::failed(&*error).into()))));
-        if let Some(outcome) = failed.or_else(|| outcome.borrow_mut().take()) {
-            return StoryResult { outcome, simulated: world.sim.elapsed() };
-        }
-    }
+    let mut machines = shape.start(seed, STORY_MAX, HaltPolicy::AllowAny);
+    let (script, older) = (script.clone(), older_release(seed));
+    let played = machines.play(PEOPLE, async move |host, handle| tell(host.env(), &script, shape, older, handle).await);
+    let outcome = played.unwrap_or_else(|broken| Err(Box::new((None, broken.into()))));
+    StoryResult { outcome, simulated: machines.elapsed() }
 }
 
-async fn tell(env: Env, script: &Script, shape: Shape, hands: WorldActions) -> Result<(), FailedStatement> {
-    let mut teller = StoryRunner::begin(env, script, shape, hands).await.map_err(|failed| Box::new((None, failed)))?;
+async fn tell(
+    env: Env,
+    script: &Script,
+    shape: Shape,
+    older: ClusterVersion,
+    machines: ClusterHandle,
+) -> Result<(), FailedStatement> {
+    let begun = StoryRunner::begin(env, script, shape, older, machines).await;
+    let mut teller = begun.map_err(|failed| Box::new((None, failed)))?;
     for step in &script.steps {
         tracing::info!(line = step.line, text = step.text, "the story");
         teller.step(&step.action).await.map_err(|failed| Box::new((Some(step.clone()), failed)))?;
@@ -201,7 +193,9 @@ async fn tell(env: Env, script: &Script, shape: Shape, hands: WorldActions) -> R
 /// Executes the statements of a story.
 struct StoryRunner {
     env: Env,
-    hands: WorldActions,
+    machines: ClusterHandle,
+    /// The release that the story calls the one before.
+    older: ClusterVersion,
     people: StoryClients,
     sight: ClusterObserver,
     /// Hosts that are paused.
@@ -214,7 +208,13 @@ struct StoryRunner {
 
 impl StoryRunner {
     /// Waits until the cluster is formed and every group has a leader.
-    async fn begin(env: Env, script: &Script, shape: Shape, hands: WorldActions) -> Result<Self, StoryError> {
+    async fn begin(
+        env: Env,
+        script: &Script,
+        shape: Shape,
+        older: ClusterVersion,
+        machines: ClusterHandle,
+    ) -> Result<Self, StoryError> {
         let retention = script.steps.iter().find_map(|step| match &step.action {
             Action::KeepRows { retention } => Some(retention.0),
             _ => None,
@@ -237,7 +237,7 @@ impl StoryRunner {
             settled(HEAL_MAX).await?;
         }
         let (copies, sight) = (shape.copies(), ClusterObserver::begin(&env, shape).await);
-        Ok(Self { env, hands, people, sight, paused: BTreeSet::new(), removed: BTreeSet::new(), copies })
+        Ok(Self { env, machines, older, people, sight, paused: BTreeSet::new(), removed: BTreeSet::new(), copies })
     }
 
     async fn step(&mut self, action: &Action) -> Result<(), StoryError> {
@@ -323,6 +323,7 @@ impl StoryRunner {
             | Action::FillDisk { of }
             | Action::FreeDisk { of }
             | Action::Lie { of }
+            | Action::Exempt { of }
             | Action::WipeDisk { of }
             | Action::DamageBlock { of }
             | Action::DamageLog { of }
@@ -350,9 +351,10 @@ impl StoryRunner {
             Action::WipeDisk { .. } => self.removed.retain(|host| !hosts.contains(host)),
             _ => {}
         }
-        let action = action.clone();
-        let done = self.hands.act(move |world| hosts.iter().try_for_each(|host| strike(world, &action, host)));
-        done.await?.map_err(StoryError::Story)
+        let (action, older) = (action.clone(), self.older);
+        let done =
+            self.machines.act(move |machines| hosts.iter().try_for_each(|host| strike(machines, &action, host, older)));
+        done.await.map_err(StoryError::Story)
     }
 
     async fn cut(&mut self, action: &Action) -> Result<(), StoryError> {
@@ -363,17 +365,14 @@ impl StoryRunner {
             Action::LoseAnswers { router } => (vec![router_name(*router)], vec![PEOPLE.to_owned()]),
             other => return Err(StoryError::Story(format!("{other} cuts nothing"))),
         };
-        let action = action.clone();
-        let cut = move |world: &mut World| {
-            for (a, b) in here.iter().flat_map(|a| there.iter().map(move |b| (a.as_str(), b.as_str()))) {
-                match action {
-                    Action::Cut { .. } => world.sim.partition(a, b),
-                    Action::Hold { .. } => world.sim.hold(a, b),
-                    _ => world.sim.partition_oneway(a, b),
-                }
-            }
+        let kind = match action {
+            Action::Cut { .. } => HostFault::Partition,
+            Action::Hold { .. } => HostFault::Pause,
+            _ => HostFault::Mute,
         };
-        Ok(self.hands.act(cut).await?)
+        let faults = here.into_iter().map(move |host| kind(host, there.clone()));
+        self.machines.act(move |machines| faults.for_each(|fault| machines.begin(&fault))).await;
+        Ok(())
     }
 
     async fn sides(&mut self, here: &Processes, there: &Far) -> Result<(Vec<String>, Vec<String>), StoryError> {
@@ -388,16 +387,17 @@ impl StoryRunner {
     async fn begin_other(&mut self, node: &Node) -> Result<(), StoryError> {
         let name = self.node(node).await?;
         let host = self.sight.shape.nodes().find(|host| host.to_string() == name).expect("it names a node");
-        Ok(hosts::begin_other(&self.env, host, self.sight.shape.shards).await?)
+        Ok(formation::begin_other(&self.env, host, self.sight.shape.shards).await?)
     }
 
     async fn heal(&mut self) -> Result<(), StoryError> {
         let paused = self.paused.clone();
-        let heal = move |world: &mut World| {
-            world.heal();
-            paused.iter().for_each(|host| world.hold(host));
+        let heal = move |machines: &mut SimCluster| {
+            machines.heal();
+            paused.into_iter().for_each(|host| machines.begin(&HostFault::Pause(host, machines.servers())));
         };
-        Ok(self.hands.act(heal).await?)
+        self.machines.act(heal).await;
+        Ok(())
     }
 
     async fn flush(&mut self, of: &Nodes) -> Result<(), StoryError> {

@@ -11,8 +11,9 @@ use meridian_types::NodeId;
 
 use super::Row;
 use super::timed::{TimedClient, quantile};
-use crate::regions::{Deployment, LONDON, SEOUL};
-use crate::testbed::{self, Checked, ShardEvents, Testbed};
+use crate::checks::Checked;
+use crate::scenarios::regions::{Deployment, LONDON, SEOUL};
+use crate::scenarios::testbed::{self, ShardEvents, Testbed};
 
 const SEED: u64 = 1;
 const SHARDS: u32 = 4;

@@ -17,7 +17,8 @@ use tonic::{Response, Status};
 use super::processes::run_trial;
 use super::timed::{ROW_POINTS, TimedClient, quantile};
 use super::{Options, Row};
-use crate::testbed::{Checked, PATIENCE};
+use crate::checks::Checked;
+use crate::scenarios::testbed::PATIENCE;
 
 /// Name of the database and of its placement.
 const NAME: &str = "resized";

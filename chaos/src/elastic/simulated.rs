@@ -1,7 +1,5 @@
 //! Rows of `elastic-bars` that run in the simulation.
 
-use std::cell::Cell;
-use std::rc::Rc;
 use std::time::Duration;
 
 use meridian_env::Env;
@@ -9,11 +7,9 @@ use meridian_trial::moves::{ProcessChange, move_and_kill};
 use meridian_trial::{GROUPS, TrialError, create_database, elections, wait_settled};
 
 use super::{MOVE_GAP_MAX, Row, idle_span, told_gaps};
-use crate::actions::WorldActions;
-use crate::shape::Shape;
-use crate::workload::{FRONT, HEAL_MAX};
-use crate::world::World;
-use crate::{scenario, story};
+use crate::cluster::{ClusterHandle, HaltPolicy};
+use crate::scenarios::shape::{FRONT, HEAL_MAX, Shape};
+use crate::story;
 
 const SEED: u64 = 1;
 const MOVES: u32 = 500;
@@ -77,14 +73,15 @@ pub(super) fn region() -> Row {
 }
 
 pub(super) fn moves(quick: bool) -> Row {
-    let trial = simulate(Shape::calm(4, 1, 2), async move |env, nodes, world| {
+    let trial = simulate(Shape::calm(4, 1, 2), async move |env, nodes, machines| {
         let change = async |change| {
             let host = |node: usize| format!("n{}", node + 1);
-            let changed = world.act(move |world| match change {
-                ProcessChange::Kill(node) => world.kill(&host(node)),
-                ProcessChange::Start(node) => world.restart(&host(node)),
+            let changed = machines.act(move |machines| match change {
+                ProcessChange::Kill(node) => machines.kill(&host(node)),
+                ProcessChange::Start(node) => machines.restart(&host(node)),
             });
-            changed.await
+            changed.await;
+            Ok(())
         };
         let gaps = move_and_kill(env, (FRONT, nodes), if quick { MOVES / 10 } else { MOVES }, change).await?;
         Ok((told_gaps(&gaps), gaps.at(1.0) < MOVE_GAP_MAX))
@@ -106,23 +103,13 @@ pub(super) fn idle(quick: bool) -> Row {
 /// Runs a trial as a client of a simulated cluster, once that is formed. It gets the addresses of the nodes.
 fn simulate<T: 'static>(
     shape: Shape,
-    trial: impl AsyncFnOnce(&Env, &[String], &WorldActions) -> Result<T, TrialError> + 'static,
+    trial: impl AsyncFnOnce(&Env, &[String], &ClusterHandle) -> Result<T, TrialError> + 'static,
 ) -> Result<T, TrialError> {
-    let mut world = World::new(SEED, shape.clone(), SIMULATED_MAX);
-    let (actions, outcome) = (WorldActions::default(), Rc::new(Cell::new(None)));
-    let (own_actions, own_outcome) = (actions.clone(), Rc::clone(&outcome));
-    world.client("trial", move |env| async move {
+    shape.start(SEED, SIMULATED_MAX, HaltPolicy::StayDown).play("trial", async move |host, machines| {
+        let env = host.env();
         let (nodes, until) = (shape.addresses(), env.clock.now() + 2 * HEAL_MAX);
-        create_database(&env, FRONT, until).await?;
+        create_database(&env, FRONT, until).await.map_err(|failure| TrialError::Liveness(failure.message))?;
         wait_settled(&env, &nodes, shape.copies(), until).await?;
-        own_outcome.set(Some(trial(&env, &nodes, &own_actions).await));
-        Ok(())
-    });
-    loop {
-        world.step().map_err(|error| scenario::failed(&*error))?;
-        actions.execute(&mut world);
-        if let Some(outcome) = outcome.take() {
-            return outcome;
-        }
-    }
+        trial(&env, &nodes, &machines).await
+    })?
 }

@@ -13,8 +13,9 @@ use meridian_trial::post_lines;
 use meridian_types::{Code, Failure};
 use tonic::transport::Channel;
 
-use crate::regions::ask;
-use crate::testbed::{Checked, PATIENCE, is_transient, must_succeed, violation};
+use crate::checks::{Checked, violation};
+use crate::scenarios::regions::ask;
+use crate::scenarios::testbed::{PATIENCE, is_transient, must_succeed};
 
 /// Fields of a row.
 pub(super) const ROW_POINTS: u64 = 4;

@@ -54,10 +54,10 @@ one_word! {
     Measurement(String): "MEASUREMENT", "a measurement", name, String::clone;
     /// Name of a request, a writer or a metric.
     Name(String): "NAME", "a name", name, String::clone;
-    City(crate::cities::City): "CITY", "a city such as seoul", crate::cities::City::named, |city| city.name();
+    City(crate::cluster::cities::City): "CITY", "a city such as seoul", crate::cluster::cities::City::named, |city| city.name();
     /// Name of a placement that has a file.
     Placement(String): "PLACEMENT", "a placement such as asia",
-        |word| crate::cities::placement(word).map(|placement| placement.name), String::clone;
+        |word| crate::cluster::cities::placement(word).map(|placement| placement.name), String::clone;
     Tag((String, String)): "TAG=VALUE", "a tag", tag, |(key, value)| format!("{key}={value}");
     /// Value that is written.
     Value(i64): "value=N", "a value such as value=1", |word| integer(word.strip_prefix("value=")?),

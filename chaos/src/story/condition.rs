@@ -8,8 +8,8 @@ use meridian_trial::{TrialError, Violation, checksums, wait_settled};
 use meridian_types::NodeId;
 
 use super::{LOOK_EVERY, StoryError, StoryRunner};
+use crate::cluster::HostState;
 use crate::script::{Condition, State};
-use crate::world::World;
 
 /// Time between two looks at a group that should keep its leader.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
@@ -71,13 +71,13 @@ impl StoryRunner {
             Condition::Is { process, state } => {
                 let (host, state) = (self.process(process).await?, state.clone());
                 self.poll(until, async |teller: &mut Self| {
-                    let (host, wanted) = (host.clone(), state.clone());
-                    let is = teller.hands.act(move |world| state_of(world, &host)).await;
-                    match is {
-                        Ok(is) if is == wanted => Ok(()),
-                        Ok(is) => Err(format!("it is {is}")),
-                        Err(_) => Err("the world has ended".to_owned()),
-                    }
+                    let host = host.clone();
+                    let is = match teller.machines.act(move |machines| machines.state(&host)).await {
+                        HostState::Running => State::Running {},
+                        HostState::Down => State::Down {},
+                        HostState::Halted => State::Halted {},
+                    };
+                    if is == state { Ok(()) } else { Err(format!("it is {is}")) }
                 })
                 .await
             }
@@ -125,13 +125,5 @@ impl StoryRunner {
             }
             self.env.clock.sleep(LOOK_EVERY).await;
         }
-    }
-}
-
-fn state_of(world: &World, host: &str) -> State {
-    match (world.is_down(host), world.has_halted(host)) {
-        (false, _) => State::Running {},
-        (true, false) => State::Down {},
-        (true, true) => State::Halted {},
     }
 }

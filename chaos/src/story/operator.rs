@@ -10,8 +10,8 @@ use meridian_types::{Failure, Kind};
 
 use super::people::{AGAIN, StoryClients};
 use super::{StoryError, StoryRunner};
+use crate::scenarios::shape::HEAL_MAX;
 use crate::script::{Node, Nodes, Numbered, OneOf, Outcome, Within};
-use crate::workload::HEAL_MAX;
 
 impl StoryClients {
     /// Asks a router to make a node the leader of a shard.

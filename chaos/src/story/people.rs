@@ -18,11 +18,12 @@ use tokio::task::{JoinHandle, spawn_local};
 use super::request::{DATABASE, Request, RequestOutcome, address, key_of, request, select, send, spread, statement};
 use super::told::{ClientChange, ClientHistory, Key, Rows, unlike};
 use super::{LOOK_EVERY, StoryError};
+use crate::checks::META;
+use crate::scenarios::shape::HEAL_MAX;
 use crate::script::{
     Action, Answer, Change, Count, DataTime, Earlier, Name, Numbered, OneOf, Outcome, Place, Question, Range, Series,
     Then, When, Why, Within,
 };
-use crate::workload::{HEAL_MAX, META};
 
 /// Time between two rows of one request.
 const ROW_NANOS: i64 = 1_000_000_000;

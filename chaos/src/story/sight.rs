@@ -8,8 +8,8 @@ use meridian_trial::TrialError;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{LOOK_EVERY, StoryError};
-use crate::shape::Shape;
-use crate::workload::{HEAL_MAX, look};
+use crate::scenarios::random::look;
+use crate::scenarios::shape::{HEAL_MAX, Shape};
 
 /// Most bytes of a page of metrics.
 const PAGE_BYTES_MAX: u64 = 4 << 20;

@@ -2,78 +2,75 @@
 
 use std::path::PathBuf;
 
-use meridian_types::{ClusterVersion, NodeId};
+use meridian_types::ClusterVersion;
 
+use crate::cluster::{HostFault, SimCluster};
 use crate::script::{Action, Span};
-use crate::trouble::Trouble;
-use crate::world::World;
 
-/// Executes a statement on one host.
-pub(super) fn strike(world: &mut World, action: &Action, host: &str) -> Result<(), String> {
-    let node = || host[1..].parse().map(NodeId).map_err(|_| format!("{host} is no node"));
-    let must_be_down = |world: &World| match world.is_down(host) {
-        true => Ok(()),
-        false => Err(format!("{host} runs: crash it first")),
-    };
+/// Executes a statement on one host. `older` is the release before the newest.
+pub(super) fn strike(
+    machines: &mut SimCluster,
+    action: &Action,
+    host: &str,
+    older: ClusterVersion,
+) -> Result<(), String> {
     let ahead = |span: &Span| i64::try_from(span.0.as_nanos()).unwrap_or(i64::MAX);
     match action {
-        Action::CrashAfterFsync { .. } => world.crash_after_sync(host),
+        Action::WipeDisk { .. } | Action::DamageLog { .. } if !machines.is_down(host) => {
+            return Err(format!("{host} runs: crash it first"));
+        }
+        Action::CrashAfterFsync { .. } => machines.crash_after_sync(host),
         Action::Crash { .. } => {
-            world.crash(host);
-            world.fall_back(host);
+            machines.crash(host);
+            machines.roll_back(host);
         }
-        Action::Kill { .. } => world.kill(host),
-        Action::Terminate { .. } => world.terminate(node()?),
-        Action::Restart { .. } => world.restart(host),
+        Action::Kill { .. } => machines.kill(host),
+        Action::Terminate { .. } => machines.terminate(host),
+        Action::Restart { .. } => machines.restart(host),
         Action::Start { city, .. } => {
-            world.stand(host, city.0);
-            world.restart(host);
+            machines.move_to(host, city.0);
+            machines.restart(host);
         }
-        Action::Lose { .. } => world.crash(host),
-        Action::Pause { .. } => world.hold(host),
-        Action::Resume { .. } => world.release(host),
-        Action::Move { city, .. } => world.stand(host, city.0),
-        Action::FillDisk { .. } => world.strike(&Trouble::Full { node: node()?, bytes: 0 }),
-        Action::FreeDisk { .. } => world.lift(&Trouble::Full { node: node()?, bytes: 0 }),
-        Action::FailFsync { .. } => world.strike(&Trouble::FailSync { node: node()? }),
-        Action::LendAddress { .. } => world.lend_address(node()?, true),
-        Action::ReturnAddress { .. } => world.lend_address(node()?, false),
-        Action::Lie { .. } => world.lie(host),
-        Action::InstallNew { .. } => world.install(node()?, ClusterVersion::NEWEST),
-        Action::InstallOld { .. } => world.install(node()?, world.releases.older()),
-        Action::WipeDisk { .. } => {
-            must_be_down(world)?;
-            world.parts(host).wipe();
-        }
-        Action::DamageBlock { .. } => return damage_block(world, host),
-        Action::DamageLog { .. } => {
-            must_be_down(world)?;
-            return damage_log(world, host);
-        }
-        Action::SlowDisk { by, .. } => world.parts(host).slow_disk(by.0.as_millis() as u64),
-        Action::SlowLongReads { by, .. } => world.parts(host).slow_long_scans(by.0.as_millis() as u64),
-        Action::SetClockAhead { by, .. } => world.parts(host).clock().set_offset_nanos(ahead(by)),
-        Action::SetClockBehind { by, .. } => world.parts(host).clock().set_offset_nanos(-ahead(by)),
-        Action::SetClockRight { .. } => world.parts(host).clock().set_offset_nanos(0),
+        Action::Lose { .. } => machines.crash(host),
+        Action::Pause { .. } => machines.begin(&HostFault::Pause(host.into(), machines.servers())),
+        Action::Resume { .. } => machines.end(&HostFault::Pause(host.into(), machines.servers())),
+        Action::Move { city, .. } => machines.move_to(host, city.0),
+        Action::FillDisk { .. } => machines.begin(&HostFault::FullDisk(host.into(), 0)),
+        Action::FreeDisk { .. } => machines.end(&HostFault::FullDisk(host.into(), 0)),
+        Action::FailFsync { .. } => machines.begin(&HostFault::FailingSync(host.into())),
+        Action::LendAddress { .. } => machines.lend_address(host, true),
+        Action::ReturnAddress { .. } => machines.lend_address(host, false),
+        Action::Lie { .. } => machines.lie(host),
+        Action::Exempt { .. } => machines.stop_observing(host),
+        Action::InstallNew { .. } => machines.install(host, ClusterVersion::NEWEST),
+        Action::InstallOld { .. } => machines.install(host, older),
+        Action::WipeDisk { .. } => machines.parts(host).wipe(),
+        Action::DamageBlock { .. } => return damage_block(machines, host),
+        Action::DamageLog { .. } => return damage_log(machines, host),
+        Action::SlowDisk { by, .. } => machines.begin(&HostFault::SlowDisk(host.into(), by.0)),
+        Action::SlowLongReads { by, .. } => machines.parts(host).slow_long_scans(by.0.as_millis() as u64),
+        Action::SetClockAhead { by, .. } => machines.set_clock(host, ahead(by)),
+        Action::SetClockBehind { by, .. } => machines.set_clock(host, -ahead(by)),
+        Action::SetClockRight { .. } => machines.set_clock(host, 0),
         other => return Err(format!("{other} is nothing that is done to a process")),
     }
     Ok(())
 }
 
 /// Flips a bit in the middle of the largest block.
-fn damage_block(world: &World, host: &str) -> Result<(), String> {
-    let (path, bytes) = files(world, host, "block")
+fn damage_block(machines: &SimCluster, host: &str) -> Result<(), String> {
+    let (path, bytes) = files(machines, host, "block")
         .into_iter()
         .max_by_key(|(_, bytes)| *bytes)
         .ok_or_else(|| format!("{host} has no block: flush it first"))?;
-    world.parts(host).disk().flip_bit(&path, bytes * 4).map_err(|error| error.to_string())
+    machines.parts(host).disk().flip_bit(&path, bytes * 4).map_err(|error| error.to_string())
 }
 
 /// Flips a bit in the first half of the log. Commits that were written later say that this part was durable. The byte
 /// is not zero, because the zeros between commits are never read.
-fn damage_log(world: &World, host: &str) -> Result<(), String> {
-    let disk = world.parts(host).disk();
-    let used = files(world, host, "seg").into_iter().filter_map(|(path, bytes)| {
+fn damage_log(machines: &SimCluster, host: &str) -> Result<(), String> {
+    let disk = machines.parts(host).disk();
+    let used = files(machines, host, "seg").into_iter().filter_map(|(path, bytes)| {
         let content = disk.mount().read(&path, bytes).ok()?;
         let used = content.iter().rposition(|byte| *byte != 0)?;
         let middle = content[..=used / 2].iter().rposition(|byte| *byte != 0)?;
@@ -83,7 +80,7 @@ fn damage_log(world: &World, host: &str) -> Result<(), String> {
     disk.flip_bit(&path, middle * 8).map_err(|error| error.to_string())
 }
 
-fn files(world: &World, host: &str, end: &str) -> Vec<(PathBuf, u64)> {
-    let files = world.parts(host).disk().files();
+fn files(machines: &SimCluster, host: &str, end: &str) -> Vec<(PathBuf, u64)> {
+    let files = machines.parts(host).disk().files();
     files.into_iter().filter(|(path, _)| path.extension().is_some_and(|e| e == end)).collect()
 }

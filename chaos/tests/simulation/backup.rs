@@ -30,9 +30,3 @@ fn more_recoveries_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("recovery", seed));
     must_hold(&["recovery", "--seeds", "1..101", "--jobs", &jobs()]);
 }
-
-#[test]
-#[ignore = "long: .ci/full mutants"]
-fn planted_faults_of_backups_are_found() {
-    must_hold(&["mutants", "skip-cut-confirmation", "short-tail", "catalogue-first", "restart-log", "--seeds", "50"]);
-}

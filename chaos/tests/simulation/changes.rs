@@ -13,9 +13,3 @@ fn fresh_seeds_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("changes", seed));
     must_hold(&["changes", "--seeds", &fresh_seeds(1_000), "--jobs", &jobs()]);
 }
-
-#[test]
-#[ignore = "long: .ci/full mutants"]
-fn planted_faults_of_changes_are_found() {
-    must_hold(&["mutants", "position-early", "skip-resend", "ignore-late-row", "--seeds", "50"]);
-}

@@ -18,9 +18,3 @@ fn fresh_seeds_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("churn", seed));
     must_hold(&["churn", "--seeds", &fresh_seeds(500), "--jobs", &jobs()]);
 }
-
-#[test]
-#[ignore = "long: .ci/full mutants"]
-fn the_planted_fault_is_found() {
-    must_hold(&["mutants", "forget-written", "--seeds", "50"]);
-}

@@ -13,9 +13,3 @@ fn fresh_seeds_hold_and_repeat() {
     (1..4).for_each(|seed| must_repeat("regions", seed));
     must_hold(&["regions", "--seeds", &fresh_seeds(200), "--jobs", &jobs()]);
 }
-
-#[test]
-#[ignore = "long: .ci/full mutants"]
-fn the_planted_faults_are_found() {
-    must_hold(&["mutants", "fresh-on-reply", "count-reader-vote", "--seeds", "50"]);
-}

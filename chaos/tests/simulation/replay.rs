@@ -26,14 +26,14 @@ fn fresh_seeds_hold() {
     must_hold(&["sweep", "--seeds", &fresh_seeds(24), "--seconds", "15", "--jobs", &jobs()]);
 }
 
-/// Faults that are planted in the product must be found. Otherwise a run without findings would prove nothing.
+/// Every fault of `Mutant::ALL` must be found. Otherwise a run without findings would prove nothing.
 #[test]
 #[ignore = "long: .ci/full mutants"]
 fn planted_faults_are_found() {
-    must_hold(&["mutants", "skip-sync", "lose-flush-tail", "forget-too-early", "--seconds", "15"]);
+    must_hold(&["mutants", "--seeds", "50", "--seconds", "15"]);
 }
 
-/// Runs all seeds that once failed.
+/// Runs all seeds that once failed. Extremes would change the course that each had then.
 #[test]
 #[ignore = "long: .ci/full seeds"]
 fn kept_seeds_hold() {
@@ -43,6 +43,6 @@ fn kept_seeds_hold() {
         let (Some(seed), Some(seconds)) = (words.next(), words.next()) else {
             panic!("{line:?}: a seed, its seconds, what it found")
         };
-        must_hold(&["run", "--seed", seed, "--seconds", seconds]);
+        must_hold(&["run", "--seed", seed, "--seconds", seconds, "--plain"]);
     }
 }

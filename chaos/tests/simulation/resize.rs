@@ -13,9 +13,3 @@ fn fresh_seeds_hold_and_repeat() {
     (1..5).for_each(|seed| must_repeat("resize", seed));
     must_hold(&["resize", "--seeds", &fresh_seeds(200), "--jobs", &jobs()]);
 }
-
-#[test]
-#[ignore = "long: .ci/full mutants"]
-fn planted_faults_of_resizing_are_found() {
-    must_hold(&["mutants", "publish-unsealed", "record-sealed", "--seeds", "50"]);
-}
