@@ -6,20 +6,25 @@ BUILD_FOLDER=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}")
 export BUILD_FOLDER
 
 steps=()
-declare -A limits commands minutes results
-child=""
+declare -A limits commands predecessors started minutes results
+# The name of each running step, by its process id.
+declare -A running=()
+logs=""
 
-# step NAME LIMIT COMMAND: declares a step. The command is a line of bash, and may call the functions of its script.
+# step NAME LIMIT COMMAND [PREDECESSOR...]: declares a step. The command is a line of bash, and may call the functions of
+# its script. It waits for those of its predecessors that take part in the run.
 step() {
     steps+=("$1")
     limits[$1]=$2
     commands[$1]=$3
+    predecessors[$1]=${*:4}
 }
 
-# run_steps stop|continue [NAME...]: runs the named steps, or all. The first word says what follows a failure.
+# run_steps stop|continue JOBS [NAME...]: runs the named steps, or all, JOBS at a time. The first word says what follows
+# a failure.
 run_steps() {
-    local on_failure=$1 name code=0
-    shift
+    local on_failure=$1 jobs=$2 name code=0
+    shift 2
     for name in "$@"; do
         if [ -z "$name" ] || [ -z "${commands[$name]-}" ]; then
             printf 'error: there is no step "%s"\nusage: %s [STEP...]\nsteps: %s\n' "$name" "$0" "${steps[*]}" >&2
@@ -27,33 +32,74 @@ run_steps() {
         fi
     done
     [ "$#" = 0 ] || steps=("$@")
+    # The output of steps that run side by side is held back until they end.
+    [ "$jobs" = 1 ] || [ "${#steps[@]}" = 1 ] || logs=$(mktemp -d)
     trap report EXIT
     trap 'exit 130' INT
     trap 'exit 143' TERM
-    for name in "${steps[@]}"; do
-        run_step "$name" && continue
+    while true; do
+        for name in "${steps[@]}"; do
+            if [ "${#running[@]}" -lt "$jobs" ] && is_ready "$name"; then start_step "$name"; fi
+        done
+        [ "${#running[@]}" != 0 ] || return "$code"
+        finish_step && continue
         code=1
-        [ "$on_failure" = continue ] || break
+        [ "$on_failure" = continue ] || return "$code"
     done
-    return "$code"
 }
 
-# run_step NAME: `timeout` passes a signal on to the whole step, so that ending it ends what it started.
-run_step() {
-    local name=$1 start=$SECONDS code=0
-    printf '\n== %s (at most %s): %s\n' "$name" "${limits[$name]}" "${commands[$name]}"
-    results[$name]=interrupted
-    timeout --kill-after=20s "${limits[$name]}" bash -euo pipefail <(declare -f && echo "${commands[$name]}") </dev/null &
-    child=$!
-    wait "$child" || code=$?
-    child=""
-    minutes[$name]=$(minutes_since "$start")
+# is_ready NAME: true if the step has not begun, and waits for no other.
+is_ready() {
+    local other
+    [ -z "${started[$1]-}" ] || return 1
+    for other in ${predecessors[$1]}; do
+        [[ " ${steps[*]} " != *" $other "* || -n ${minutes[$other]-} ]] || return 1
+    done
+}
+
+# start_step NAME: `timeout` passes a signal on to the whole step, so that ending it ends what it started.
+start_step() {
+    printf '\n== %s (at most %s): %s\n' "$1" "${limits[$1]}" "${commands[$1]}"
+    started[$1]=$SECONDS
+    results[$1]=interrupted
+    (
+        [ -z "$logs" ] || exec >"$logs/$1" 2>&1
+        exec timeout --kill-after=20s "${limits[$1]}" bash -euo pipefail <(declare -f && echo "${commands[$1]}")
+    ) </dev/null &
+    running[$!]=$1
+}
+
+# finish_step: waits until a step ends, and returns its exit code.
+finish_step() {
+    local process name code=0
+    # `wait -n` would miss a step that has ended before the call.
+    until process=$(first_ended "${!running[@]}"); do sleep 0.2; done
+    wait "$process" || code=$?
+    name=${running[$process]}
+    unset "running[$process]"
+    minutes[$name]=$(minutes_since "${started[$name]}")
     case $code in
         0) results[$name]=ok ;;
         124 | 137) results[$name]="over a time limit, or killed" ;;
         *) results[$name]="failed with $code" ;;
     esac
+    print_log "$name"
     return "$code"
+}
+
+# first_ended PROCESS...: prints one that has ended, or fails.
+first_ended() {
+    local process
+    for process in "$@"; do
+        kill -0 "$process" 2>/dev/null || { echo "$process" && return; }
+    done
+    return 1
+}
+
+print_log() {
+    [ -n "$logs" ] || return 0
+    printf '\n== output of %s (%s)\n' "$1" "${results[$1]}"
+    cat "$logs/$1"
 }
 
 minutes_since() {
@@ -61,11 +107,13 @@ minutes_since() {
 }
 
 report() {
-    local name
-    if [ -n "$child" ]; then
-        kill "$child" 2>/dev/null || true
-        wait "$child" 2>/dev/null || true
-    fi
+    local name process
+    for process in "${!running[@]}"; do
+        kill "$process" 2>/dev/null || true
+        wait "$process" 2>/dev/null || true
+        print_log "${running[$process]}"
+    done
+    [ -z "$logs" ] || rm -rf "$logs"
     printf '\n%-12s %8s  %s\n' step minutes result
     for name in "${steps[@]}"; do
         printf '%-12s %8s  %s\n' "$name" "${minutes[$name]--}" "${results[$name]-not run}"
