@@ -275,8 +275,10 @@ impl Shape {
             self.processes |= self.layers.is_empty();
             self.drills = vec![Drill::AllFull];
         }
-        self.has_metrics = rng.chance(EXTREME);
-        self.layers.extend(rng.chance(EXTREME).then_some(LayerKind::FarClock));
+        let (has_metrics, has_far_clock) = (rng.chance(EXTREME), rng.chance(EXTREME));
+        // Only the metrics have a retention, by which a wrong clock could destroy them.
+        self.has_metrics = has_metrics || has_far_clock;
+        self.layers.extend(has_far_clock.then_some(LayerKind::FarClock));
         if !self.drills.is_empty() {
             // A single node that is rolled back has lost its newest rows.
             let is_possible = |drill: &Drill| self.nodes > 1 || *drill != Drill::RolledBackDirectory;

@@ -148,7 +148,7 @@ impl DrillRun<'_> {
         let bad_requests: [(String, &[&str]); 6] = [
             ("/api/v2/write?bucket=missing".into(), &[]),
             (format!("/api/v2/write?bucket={DATABASE}&precision=weeks"), &[]),
-            (format!("/query?db={DATABASE}&q=SHOW+MEASUREMENTS"), &["Origin: http://elsewhere.example"]),
+            (format!("/api/v2/write?bucket={DATABASE}"), &["Origin: http://elsewhere.example"]),
             (format!("/query?db={DATABASE}&q=SELEC"), &[]),
             (format!("/prometheus/{DATABASE}/api/v1/query?query=sum("), &[]),
             (format!("/prometheus/{DATABASE}/api/v1/write"), &["Content-Encoding: snappy"]),

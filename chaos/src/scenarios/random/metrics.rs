@@ -17,12 +17,13 @@ use meridian_trial::{Load, TrialError};
 use prost::Message;
 use serde::Deserialize;
 
-use super::workload::RETENTION_NANOS;
 use crate::checks::{Checked, violation};
 use crate::scenarios::http;
 use crate::scenarios::shape::{FRONT, LayerKind, Shape};
 
 const DATABASE: &str = "metrics";
+/// Keeps all samples, unless a clock that is far ahead decides.
+const RETENTION_NANOS: i64 = 30 * 86_400 * 1_000_000_000;
 const SERIES: u64 = 5;
 /// Time of sample 0, an hour before the simulation. Each further one is a millisecond later.
 const FIRST_MS: i64 = START_NANOS / 1_000_000 - 3_600_000;

@@ -12,7 +12,7 @@ use meridian_proto::v1::admin_client::AdminClient;
 use meridian_trial::call::call;
 use meridian_trial::moves::cluster_status;
 use meridian_trial::{
-    DATABASE, Generator, Load, ReadCounts, TrialError, Violation, checksums, create_database, led_by, statuses, verify,
+    Generator, Load, ReadCounts, TrialError, Violation, checksums, create_database, led_by, statuses, verify,
     wait_settled,
 };
 use meridian_types::NodeId;
@@ -23,7 +23,7 @@ use super::operator::operate;
 use super::{drills, health, members, rest};
 use crate::checks::META;
 use crate::cluster::{ClusterHandle, SimCluster};
-use crate::scenarios::shape::{FRONT, HEAL_MAX, LayerKind, LostDisk, Shape};
+use crate::scenarios::shape::{FRONT, HEAL_MAX, LostDisk, Shape};
 
 const SERIES: u32 = 24;
 const PAUSE_MS_MAX: u64 = 60;
@@ -33,8 +33,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const ANSWER_MAX: Duration = Duration::from_millis(200);
 /// Longest time in which a node that leaves must be gone.
 pub(crate) const LEAVE_MAX: Duration = Duration::from_secs(60);
-/// Keeps all rows of a run, which are up to four months old, unless a clock that is a year ahead decides.
-pub(super) const RETENTION_NANOS: i64 = 200 * 86_400 * 1_000_000_000;
 
 /// Observation of a node that says that it leads a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -167,25 +165,6 @@ fn start_operators(machines: &mut SimCluster, shape: &Shape, clients: &Clients, 
             drop(handle);
             Ok(())
         });
-    }
-    if shape.layers.contains(&LayerKind::FarClock) {
-        let load = clients.load.clone();
-        machines.add_client("retention", move |env| async move {
-            set_retention(&env, &load).await;
-            Ok(())
-        });
-    }
-}
-
-/// Gives the database a retention, so that a wrong clock has something to destroy.
-async fn set_retention(env: &Env, load: &Load) {
-    let request =
-        v1::AlterDatabaseRequest { name: DATABASE.into(), retention: Some(RETENTION_NANOS), ..Default::default() };
-    while load.is_running() {
-        if call(env, AdminClient::new(connect(env, FRONT)).alter_database(request.clone())).await.is_ok() {
-            return;
-        }
-        env.clock.sleep(LOOK_EVERY).await;
     }
 }
 
