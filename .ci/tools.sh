@@ -1,13 +1,13 @@
 # shellcheck shell=bash
 # Installs the tools that checks need, once, into cargo's target folder. A tool that cannot be installed fails the
-# check. Scripts source this from the root of the repository.
+# check. Scripts source this from the root of the repository, and may run at the same time.
 
 MERIDIAN_TEST_TOOLS=$(realpath --canonicalize-missing "${CARGO_TARGET_DIR:-target}/tools")
 export MERIDIAN_TEST_TOOLS PYTHONPYCACHEPREFIX=$MERIDIAN_TEST_TOOLS/pycache
 
 # use_python: puts a Python with the packages of all checks on the PATH.
 use_python() {
-    local files=(.ci/requirements.txt .ci/clients/requirements.txt deploy/test/requirements.txt)
+    local files=(.ci/requirements.txt tests/requirements.txt deploy/test/requirements.txt)
     install_once python "$(python3 --version && cat "${files[@]}")" install_python "${files[@]}"
     export PATH="$MERIDIAN_TEST_TOOLS/python/bin:$PATH"
 }
@@ -69,18 +69,56 @@ use_influx_inspect() {
 use_system() {
     local installed
     installed=$(dpkg-query --show --showformat='${db:Status-Status}\n' "$@" 2>/dev/null | grep -cx installed || true)
-    [ "$installed" = "$#" ] || three_tries "$*" install_system "$@"
+    [ "$installed" = "$#" ] || with_lock /var/lib/dpkg three_tries "$*" install_system "$@" || exit
+}
+
+# The tools that tests name in their mark `tools`, besides `mosquitto` and `influx_inspect`.
+use_influxdb() { use_debian influxdb; }
+use_influx_cli() { use_debian influxdb-client; }
+use_libfaketime() { use_debian libfaketime; }
+use_tinyproxy() { use_debian tinyproxy-bin; }
+use_seaweedfs() { use_conda seaweedfs 4.18; }
+use_postgresql() { use_system postgresql; }
+use_openssl() { command -v openssl >/dev/null || use_system openssl; }
+use_prometheus() { use_peer prometheus; }
+use_victoria_metrics() { use_peer victoria-metrics; }
+use_node_red() { use_npm node-red node-red@4.1.18 node-red-contrib-influxdb@0.7.0; }
+
+use_javascript_clients() {
+    use_npm javascript-clients @influxdata/influxdb-client@1.35.0 @influxdata/influxdb-client-apis@1.35.0 influx@5.12.0
+}
+
+use_go_client() {
+    use_system golang-go
+    use_debian golang-github-influxdata-influxdb1-client-dev
+}
+
+# use_peer PACKAGE: as use_debian, unless MERIDIAN_TEST_PEERS names a folder with other builds of its programs.
+use_peer() {
+    if [ -n "${MERIDIAN_TEST_PEERS:-}" ]; then
+        PATH=$(realpath --canonicalize-existing "$MERIDIAN_TEST_PEERS"):$PATH
+    else
+        use_debian "$1"
+    fi
 }
 
 # install_once NAME VERSION INSTALLER ARGUMENT...: the installer gets an empty folder before its arguments.
 install_once() {
+    mkdir -p "$MERIDIAN_TEST_TOOLS/locks/$1"
+    with_lock "$MERIDIAN_TEST_TOOLS/locks/$1" install_if_missing "$@" || exit
+}
+
+install_if_missing() {
     local folder=$MERIDIAN_TEST_TOOLS/$1
     [ "$(cat "$folder/.version" 2>/dev/null)" != "$2" ] || return 0
-    rm -rf "$folder"
-    mkdir -p "$folder"
-    three_tries "$1" "$3" "$folder" "${@:4}"
-    echo "$2" >"$folder/.version"
+    rm -rf "$folder" && mkdir "$folder" && three_tries "$1" "$3" "$folder" "${@:4}" && echo "$2" >"$folder/.version"
 }
+
+# with_lock FOLDER COMMAND...: runs it in a subshell once no other script holds the folder's lock. The command does not
+# inherit the lock, since it may leave a server behind.
+with_lock() (
+    exec 9<"$1" && flock 9 && "${@:2}" 9<&-
+)
 
 # three_tries NAME COMMAND...: a package index may fail for a moment.
 three_tries() {
@@ -104,11 +142,13 @@ install_python() {
 # The package lists of the system may be old or missing, and only root can update them. So this keeps its own.
 unpack_debian() (
     lists=$MERIDIAN_TEST_TOOLS/apt-lists
-    apt=(timeout 120 apt-get -qq -o "Dir::State::Lists=$lists" -o "Dir::Cache=$lists")
-    mkdir -p "$lists/partial" && cd "$1" &&
-        { "${apt[@]}" download "$2" 2>/dev/null || { "${apt[@]}" update && "${apt[@]}" download "$2"; }; } &&
-        dpkg -x "$2"_*.deb .
+    mkdir -p "$lists/partial" && cd "$1" && with_lock "$lists" download_debian "$lists" "$2" && dpkg -x "$2"_*.deb .
 )
+
+download_debian() {
+    local apt=(timeout 120 apt-get -qq -o "Dir::State::Lists=$1" -o "Dir::Cache=$1")
+    "${apt[@]}" download "$2" 2>/dev/null || { "${apt[@]}" update && "${apt[@]}" download "$2"; }
+}
 
 unpack_debian_unstable() (
     apt=(timeout 120 apt-get -qq -o "Dir::State::Lists=$1/lists" -o "Dir::Cache=$1/lists"
