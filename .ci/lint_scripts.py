@@ -42,7 +42,8 @@ def is_script(file: Path, suffix: str, interpreter: bytes) -> bool:
 
 
 def is_test(file: Path) -> bool:
-    return file.name.startswith("test_") or not {"test", "tests"}.isdisjoint(file.parent.parts)
+    """Tells a test by its name or its folder. In the top-level `tests`, only the name counts: the harness has types."""
+    return file.name.startswith("test_") or not {"test", "tests"}.isdisjoint(file.parent.parts[1:])
 
 
 def lint(command: str, files: list[Path]) -> bool:
