@@ -32,19 +32,9 @@ fail() {
     exit 1
 }
 
-# free_ports N: N different ports that nobody listens on. They lie below those that the kernel gives to outgoing
-# connections: one of these may take the port of a server that has yet to start.
+# free_ports N: N different ports that nobody listens on, and that no other check gets.
 free_ports() {
-    python3 - "$1" <<'PY'
-import random, socket, sys
-held = []
-while len(held) < int(sys.argv[1]):
-    try:
-        held.append(socket.create_server(("127.0.0.1", random.randrange(15_000, 30_000))))
-    except OSError:
-        continue
-print(*(s.getsockname()[1] for s in held))
-PY
+    python3 tests/harness/ports.py "$1"
 }
 
 # choose_ports: sets http and grpc for the whole script, so that a restart finds the same ones.

@@ -1,8 +1,6 @@
 """The main path of docs/backup.md: back up to a folder, undo a drop, restore a new cluster, and prune."""
 
-import unittest
-
-from backups import BackupCase
+from harness.backups import BackupCase
 
 
 class MainPath(BackupCase):
@@ -28,7 +26,3 @@ class MainPath(BackupCase):
         target = self.cluster(shards=3)
         target.expect(f"backup restore {self.store}")
         self.assert_answers(target, new_answers)
-
-
-if __name__ == "__main__":
-    unittest.main()

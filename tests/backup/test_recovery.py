@@ -3,10 +3,14 @@
 import itertools
 import shutil
 import signal
-import unittest
 
-from backups import BackupCase, kill_delays
-from secured import is_ready, wait_until
+import pytest
+
+from harness.backups import BackupCase, kill_delays
+from harness.http_client import is_ready
+from harness.processes import wait_until
+
+pytestmark = pytest.mark.slow
 
 
 def node_ids(cluster):
@@ -151,7 +155,3 @@ class LostCatalogue(BackupCase):
         self.assertEqual(len(target.status()["nodes"]), 1)
         for database in ("plant", "copy"):
             self.assert_answers(target, answers, database)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -6,13 +6,17 @@ import shutil
 import signal
 import subprocess
 import time
-import unittest
 from datetime import datetime
 
+import pytest
 import xxhash
-from backups import START, BackupCase, kill_delays
-from clocks import shifted
-from secured import REPOSITORY, wait_until
+
+from harness.backups import START, BackupCase, kill_delays
+from harness.clocks import shifted
+from harness.processes import wait_until
+from harness.settings import REPOSITORY
+
+pytestmark = [pytest.mark.slow, pytest.mark.tools("libfaketime")]
 
 
 def misdate(store, backup):
@@ -249,7 +253,3 @@ class Restore(BackupCase):
         variables = {"PATH": os.environ["PATH"], "BIN": cluster.binary, "SERVER": grpc, "HTTP": http}
         asked = subprocess.run(["bash", folder / "ask.sh"], env=variables, capture_output=True, text=True, check=True)
         self.assertEqual(asked.stdout, (folder / "want.csv").read_text(), asked.stderr)
-
-
-if __name__ == "__main__":
-    unittest.main()

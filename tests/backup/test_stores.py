@@ -1,7 +1,4 @@
-"""Backups in folders and in S3: under load, with kills, beside a prune, damaged, and in stores that refuse.
-
-Mounts a small file system, so it runs in a mount namespace of its own.
-"""
+"""Backups in folders and in S3: under load, with kills, beside a prune, damaged, and in stores that refuse."""
 
 import base64
 import hashlib
@@ -13,16 +10,20 @@ import signal
 import subprocess
 import threading
 import time
-import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import pytest
 import xxhash
-from backups import BackupCase, kill_delays
-from intermediaries import BEHIND_PROXY, PROXY_PASSWORD, forward_proxy, openssl_certificate, tls_relay
-from s3_front import s3_error, s3_front
-from s3_server import s3_request, s3_server
-from secured import send, wait_until
+
+from backup.s3_front import s3_error, s3_front
+from harness.backups import BackupCase, kill_delays
+from harness.http_client import send
+from harness.intermediaries import BEHIND_PROXY, PROXY_PASSWORD, forward_proxy, openssl_certificate, tls_relay
+from harness.processes import wait_until
+from harness.s3_server import s3_request, s3_server
+
+pytestmark = [pytest.mark.slow, pytest.mark.tools("seaweedfs", "tinyproxy", "openssl")]
 
 BUCKET = "s3://backups/meridian"
 
@@ -248,6 +249,7 @@ class Stores(BackupCase):
         self.assert_damaged(self.cluster(), "../")
         self.assertEqual(list(self.folder.rglob("escaped*")), [])
 
+    @pytest.mark.mounts
     def test_a_full_disk_is_named_and_harms_no_backup(self):
         source = self.source
         self.store.mkdir()
@@ -264,6 +266,7 @@ class Stores(BackupCase):
         source.expect(f"backup restore roomy --db noise --as copy --scratch {self.store}", "E0039", "space", code=1)
         self.assertNotIn("copy", source.databases())
 
+    @pytest.mark.mounts
     def test_a_restore_that_would_fill_a_disk_is_refused_at_its_start(self):
         write_noise(self.source, 12)
         self.source.expect(f"backup create {self.store}")
@@ -455,7 +458,3 @@ class OtherS3Stores(BackupCase):
         done = self.source.run_for(300, f"backup create {BUCKET}")
         self.assertEqual(done.returncode, 0, done)
         self.source.expect(f"backup verify {BUCKET}")
-
-
-if __name__ == "__main__":
-    unittest.main()

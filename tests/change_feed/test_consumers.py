@@ -1,7 +1,6 @@
 """The change feed as users read it: server-sent events by curl, and `meridian changes`."""
 
 import json
-import os
 import subprocess
 import tempfile
 import threading
@@ -10,12 +9,17 @@ import urllib.parse
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from cluster import Cluster
-from feed_copies import NEW_YEAR, Database, RandomChanges, copy_of
-from influx_http import post, small_cluster
-from secured import SecuredCluster, wait_until
+import pytest
 
-SEED = int(os.environ.get("MERIDIAN_TEST_SEED", "1"))
+from harness.cluster import Cluster
+from harness.feed_copies import NEW_YEAR, Database, RandomChanges, copy_of
+from harness.http_client import post
+from harness.processes import wait_until
+from harness.routers import small_cluster
+from harness.secured import SecuredCluster
+from harness.settings import SEED
+
+pytestmark = pytest.mark.slow
 
 
 def parse_events(text):
@@ -249,7 +253,3 @@ class Roles(unittest.TestCase):
         self.assertEqual(cluster.request("root", "POST", "/write?db=plant", "m v=1").status, 204)
         self.assertEqual(follower.process.wait(90), 5)
         self.assertEqual(changes_in(follower.events()), [])
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -10,6 +10,9 @@ import os
 import unittest
 
 import httpx
+import pytest
+
+pytestmark = pytest.mark.usefixtures("dev_server")
 
 BUCKET = "requests_of_clients"
 ORG = {"org": "any"}
@@ -216,7 +219,3 @@ class PrometheusTools(ClientCase):
         options = {"dedup": "true", "explain": "false", "analyze": "false", "engine": "", "partial_response": "false"}
         data = self.data("query", data={"query": "sum(air_level)", "time": START} | options)
         self.assertEqual(data, {"resultType": "vector", "result": [{"metric": {}, "value": [BASE, "3"]}]})
-
-
-if __name__ == "__main__":
-    unittest.main()

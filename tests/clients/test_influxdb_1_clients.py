@@ -8,7 +8,6 @@ import csv
 import gzip
 import io
 import json
-import os
 import re
 import subprocess
 import tempfile
@@ -18,34 +17,16 @@ import urllib.parse
 import urllib.request
 
 import msgpack
+import pytest
 import requests
 from influxdb import InfluxDBClient
 from influxdb.exceptions import InfluxDBClientError
 
-URL = os.environ["INFLUXDB_URL"]
+from harness.dev_requests import BASE, URL, ask, post
+
+pytestmark = [pytest.mark.usefixtures("dev_server"), pytest.mark.tools("influx_cli")]
+
 HOST, PORT = urllib.parse.urlsplit(URL).netloc.split(":")
-# 2026-01-01, in seconds.
-BASE = 1_767_225_600
-
-
-def post(path, body, headers=None, **parameters):
-    """Sends a request, and returns the status and the text of the answer."""
-    url = f"{URL}{path}?{urllib.parse.urlencode(parameters)}"
-    request = urllib.request.Request(url, data=body, headers=headers or {}, method="POST")
-    try:
-        with urllib.request.urlopen(request, timeout=30) as answer:
-            packed = answer.headers.get("Content-Encoding") == "gzip"
-            return answer.status, (gzip.decompress(answer.read()) if packed else answer.read()).decode()
-    except urllib.error.HTTPError as error:
-        return error.code, error.read().decode()
-
-
-def ask(query, **parameters):
-    """Asks InfluxQL as Grafana does: what is asked in the body, all else in the URL. Returns one result."""
-    status, text = post("/query", urllib.parse.urlencode({"q": query}).encode(), **parameters)
-    if status != 200:
-        raise AssertionError(f"{query}: {status} {text}")
-    return json.loads(text)["results"][0]
 
 
 class Python(unittest.TestCase):
@@ -384,7 +365,3 @@ class CommandLine(unittest.TestCase):
         self.assertEqual(self.influx(*query, "SELECT count(celsius) FROM weather; SHOW TAG KEYS"),
                          "name,time,count\nweather,0,3\nname,tagKey\nweather,city\n")
         self.assertIn("databases,imported\n", self.influx("-format", "csv", "-execute", "SHOW DATABASES"))
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -15,6 +15,7 @@ import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from influxdb_client import (
     BucketRetentionRules,
     Dialect,
@@ -25,6 +26,8 @@ from influxdb_client import (
 )
 from influxdb_client.client.write_api import SYNCHRONOUS
 from influxdb_client.rest import ApiException
+
+pytestmark = pytest.mark.usefixtures("dev_server")
 
 BUCKET = "clients"
 NANOS = {WritePrecision.S: 10**9, WritePrecision.MS: 10**6, WritePrecision.US: 10**3, WritePrecision.NS: 1}
@@ -367,7 +370,3 @@ class InfluxdbClient(unittest.TestCase):
 
 def as_lines(data):
     return (data.decode() if isinstance(data, bytes) else data).splitlines()
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -12,11 +12,14 @@ import urllib.parse
 from pathlib import Path
 
 import httpx
-from cluster import free_port
-from secured import wait_until
+import pytest
+
+from harness.ports import free_port
+from harness.processes import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("dev_server"), pytest.mark.tools("node_red")]
 
 URL = os.environ["MERIDIAN_URL"]
-MODULES = Path(os.environ["NODE_PATH"])
 DATABASE = "node_red"
 MODES = ["1.x", "1.8-flux", "2.0"]
 BASE = 1_767_225_600
@@ -67,7 +70,8 @@ class NodeRed(unittest.TestCase):
         (folder / "flows.json").write_text(json.dumps(flows()))
         credentials = {f"{mode}/server": {"username": "any", "password": "unused", "token": "unused"} for mode in MODES}
         (folder / "flows_cred.json").write_text(json.dumps(credentials))
-        command = ["node", MODULES / "node-red/red.js", "--userDir", folder, "--settings", folder / "settings.js"]
+        program = Path(os.environ["NODE_PATH"], "node-red/red.js")
+        command = ["node", program, "--userDir", folder, "--settings", folder / "settings.js"]
         process = self.enterContext(subprocess.Popen(command, stdin=subprocess.DEVNULL))
         self.addCleanup(process.kill)
         self.client = self.enterContext(httpx.Client(base_url=f"http://127.0.0.1:{port}", timeout=60, trust_env=False))
@@ -96,7 +100,3 @@ class NodeRed(unittest.TestCase):
                 query, column = (f"SELECT * FROM {name}", "level") if mode == "1.x" else (flux, "_value")
                 rows = self.send(f"/{mode}/in", query=query)
                 self.assertEqual([(row["room"], row[column]) for row in rows], [("a b", 1.5), ("a b", 2.5)])
-
-
-if __name__ == "__main__":
-    unittest.main()

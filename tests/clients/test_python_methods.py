@@ -9,11 +9,14 @@ import urllib.parse
 
 import influxdb
 import pandas
+import pytest
 from influxdb_client import InfluxDBClient, Point
 from influxdb_client.client.influxdb_client_async import InfluxDBClientAsync
 from influxdb_client.client.query_api import QueryOptions
 from influxdb_client.client.write_api import ASYNCHRONOUS, SYNCHRONOUS
 from influxdb_client.rest import ApiException
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("dev_server")]
 
 URL = os.environ["MERIDIAN_URL"]
 BUCKET = "python_methods"
@@ -79,7 +82,3 @@ class Methods(unittest.IsolatedAsyncioTestCase):
         client.drop_continuous_query("hourly")
         client.drop_retention_policy("week")
         self.assertEqual([one["name"] for one in client.get_list_retention_policies()], ["autogen"])
-
-
-if __name__ == "__main__":
-    unittest.main()

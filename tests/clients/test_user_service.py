@@ -4,8 +4,12 @@ import datetime
 import time
 import unittest
 
-import user_service
+import pytest
 from fastapi.testclient import TestClient
+
+from clients import user_service
+
+pytestmark = pytest.mark.usefixtures("dev_server")
 
 PATIENCE_SECONDS = 20
 
@@ -73,7 +77,3 @@ class UserService(unittest.TestCase):
         monitor.join(PATIENCE_SECONDS)
         self.assertEqual((monitor.failures, monitor.points), (0, 8))
         self.assertGreaterEqual(monitor.queries, 5)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -2,19 +2,22 @@
 
 Both must take or refuse each step alike, and be left with the same policies and rows. Each step goes to one of two
 routers. docs/influxdb-differences.md lists where the two are meant to differ: a delete that only Meridian refuses is
-not sent to InfluxDB. Usage: random_changes.py INMEM_URL TSI_URL FIRST_SEED COUNT, with MERIDIAN_BIN set.
+not sent to InfluxDB.
 """
 
 import random
-import sys
 import tempfile
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
-from influx_http import add_router, post, query, small_cluster
+from harness.http_client import post, query
+from harness.influx_server import influx_server
+from harness.routers import add_router, small_cluster
 
 STEPS = 14
 # In these sequences InfluxDB's default index gets a delete wrong, so they are compared with its other index, tsi1.
@@ -215,22 +218,19 @@ class ChangeSequence:
         return found
 
 
-def main() -> int:
-    inmem, tsi = sys.argv[1:3]
-    first, count = map(int, sys.argv[3:5])
-    with tempfile.TemporaryDirectory() as folder:
-        cluster = small_cluster(folder)
-        try:
-            routers = [add_router(cluster) for _ in range(2)]
-            seeds = range(first, first + count)
-            sequences = (ChangeSequence(seed, routers, tsi if seed in TSI_SEEDS else inmem) for seed in seeds)
-            with ThreadPoolExecutor(4) as pool:
-                counts: Counter[str] = sum(pool.map(ChangeSequence.run, sequences), Counter())
-        finally:
-            cluster.stop()
-    print(f"{count} sequences from seed {first}:", *(f"{n} {what}" for what, n in sorted(counts.items())), sep="\n    ")
-    return 1 if counts["sequences that differ"] or not counts["rows compared"] else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+def run_sequences(seeds: range) -> Counter[str]:
+    """Runs one sequence for each seed. Prints each difference, and returns how often what has happened."""
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        inmem, tsi = (
+            stack.enter_context(influx_server(folder / index, "log-enabled = false", index=index))
+            for index in ("inmem", "tsi1")
+        )
+        cluster = small_cluster(str(folder))
+        stack.callback(cluster.stop)
+        routers = [add_router(cluster) for _ in range(2)]
+        sequences = (ChangeSequence(seed, routers, tsi if seed in TSI_SEEDS else inmem) for seed in seeds)
+        with ThreadPoolExecutor(4) as pool:
+            counts: Counter[str] = sum(pool.map(ChangeSequence.run, sequences), Counter())
+    print(f"{len(seeds)} sequences:", *(f"{n} {what}" for what, n in sorted(counts.items())), sep="\n    ")
+    return counts

@@ -10,15 +10,20 @@ import time
 import unittest
 from pathlib import Path
 
-from influx_http import add_router, post, query, small_cluster, unused_address
+from harness.dev import dev_server
+from harness.http_client import post, query
+from harness.routers import add_router, small_cluster
+from harness.settings import BINARY, REPOSITORY
 
-BINARY = os.environ["MERIDIAN_BIN"]
-ENVIRONMENT = {key: value for key, value in os.environ.items() if not key.startswith("MERIDIAN_")}
-RELEASED = Path(__file__).parents[2] / "cli/testdata/released/1f31cf4/data.tar.xz"
-NOW = int(time.time())
-OLD_AND_NEW = f"m v=1 {NOW - 100 * 86_400}\nm v=2 {NOW - 600}"
+RELEASED = REPOSITORY / "cli/testdata/released/1f31cf4/data.tar.xz"
 DOORS = 'door,id=1 state="ok",v=1 1\ndoor,id=2 state="bad",v=2 1\ntemp,id=1 v=3 1'
 ALWAYS = {"start": "1970-01-01T00:00:00Z", "stop": "2100-01-01T00:00:00Z"}
+
+
+def old_and_new():
+    """Returns a row of 100 days ago, and one of ten minutes ago."""
+    now = int(time.time())
+    return f"m v=1 {now - 100 * 86_400}\nm v=2 {now - 600}"
 
 
 class DatabaseCase(unittest.TestCase):
@@ -93,7 +98,7 @@ class Changes(DatabaseCase):
         self.assertEqual(self.values(), [-1, 5_999])
 
     def test_a_refused_policy_statement_changes_nothing(self):
-        self.write(OLD_AND_NEW)
+        self.write(old_and_new())
         for statement, reason in [
             ("CREATE RETENTION POLICY autogen ON t DURATION 1d REPLICATION 1", "already exists"),
             ("ALTER RETENTION POLICY autogen ON t DURATION 6m", "at least 1h"),
@@ -179,7 +184,7 @@ class Changes(DatabaseCase):
 
     def test_commands_say_what_they_discard(self):
         self.add_policy("y")
-        self.write(OLD_AND_NEW)
+        self.write(old_and_new())
         self.write("m v=3", rp="y")
         self.assertIn("with --retention 0, not 30d", self.cli("db create t --retention 30d --if-absent"))
         self.assertIn("12m (less than an hour) deletes 1 row", self.cli("db alter t --retention 12m --dry-run"))
@@ -205,14 +210,8 @@ class EarlierRelease(DatabaseCase):
         folder = self.enterContext(tempfile.TemporaryDirectory())
         with tarfile.open(RELEASED) as archive:
             archive.extractall(folder)
-        http = unused_address()
-        self.url = f"http://{http}"
-        self.grpc = unused_address()
-        command = [BINARY, "dev", "--data", f"{folder}/d", "--http", http, "--grpc", self.grpc]
-        server = self.enterContext(subprocess.Popen(command, env=ENVIRONMENT, stdout=subprocess.DEVNULL))
-        self.addCleanup(server.kill)
-        retries = ["--retry", "90", "--retry-all-errors", "--retry-delay", "1"]
-        subprocess.run(["curl", "-fs", *retries, f"{self.url}/ready"], capture_output=True, check=True)
+        server = self.enterContext(dev_server(Path(folder, "d")))
+        self.url, self.grpc = server.url, server.grpc
 
     def check_names(self):
         count = "SELECT count(temperature) FROM {}weather"
@@ -240,7 +239,3 @@ class EarlierRelease(DatabaseCase):
         self.rows("DROP DATABASE plant")
         self.assertNotIn("plant.week", self.cli("db list"))
         self.assertEqual(self.values("x", db="plant.other"), [1, 2, 3])
-
-
-if __name__ == "__main__":
-    unittest.main()

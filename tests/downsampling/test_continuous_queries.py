@@ -10,7 +10,10 @@ import unittest
 import urllib.request
 from pathlib import Path
 
-from influx_http import add_router, post, query, small_cluster
+import pytest
+
+from harness.http_client import post, query
+from harness.routers import add_router, small_cluster
 
 HOUR, DAY = 3_600, 86_400
 # Noon of the day before yesterday.
@@ -71,6 +74,7 @@ class RollupCase(unittest.TestCase):
             self.eventually(lambda since=since: metric(self.url, "lag_seconds") + 1.5 < time.monotonic() - since, True)
 
 
+@pytest.mark.usefixtures("dev_server")
 class MainPath(RollupCase):
     def test_existing_and_late_rows_are_rolled_up(self):
         self.url, self.database = os.environ["MERIDIAN_URL"], "rollups"
@@ -91,6 +95,7 @@ class MainPath(RollupCase):
         return [row for series in self.ask("SHOW CONTINUOUS QUERIES") for row in series.get("values", [])]
 
 
+@pytest.mark.slow
 class Rollups(RollupCase):
     def setUp(self):
         self.start_cluster()
@@ -298,7 +303,3 @@ class Rollups(RollupCase):
             done = self.restore(archive, "--db", "plant", *dry_run)
             self.assertEqual((done.returncode, '"inward" on "reports"' in done.stderr), (3, True), done.stderr)
         self.assertEqual(self.restore(archive, "--db", "plant", "--as", "copy").returncode, 0)
-
-
-if __name__ == "__main__":
-    unittest.main()

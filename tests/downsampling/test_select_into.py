@@ -7,8 +7,13 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from influx_http import post, query
-from influx_server import influx_server
+import pytest
+
+from harness.http_client import post, query
+from harness.influx_server import influx_server
+from harness.settings import SEED
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("dev_server"), pytest.mark.tools("influxdb")]
 
 URL = os.environ["MERIDIAN_URL"]
 ROWS = """m,a=1,b=x v=1,n=2i,s="k",ok=true 10
@@ -115,7 +120,7 @@ class Into(unittest.TestCase):
         self.same("SELECT count(v), sum(v), sum(w) FROM year.big GROUP BY id")
 
     def test_random_statements(self):
-        draw = random.Random(int(os.environ.get("MERIDIAN_TEST_SEED", "1")))
+        draw = random.Random(SEED)
         tags, fields = ["", ",a=1", ",a=2", ",b=1", ",a=1,b=2"], ["v={}", "n={}i", "n=3i,v={}.5"]
         times = draw.sample(range(240), 120)
         self.write("\n".join(f"r{draw.choice(tags)} {draw.choice(fields).format(at % 17)} {at}" for at in times))
@@ -126,7 +131,3 @@ class Into(unittest.TestCase):
             groups = draw.choice(["", ", a", ", a, b", ", *"])
             windows = f"time({draw.choice(['7s', '30s', '1m, 10s'])}){groups} fill({draw.choice(['null', 'none'])})"
             self.same_rows(", ".join(columns), f"random{number}", f"FROM r {RANGE}{condition} GROUP BY {windows}")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -3,11 +3,14 @@
 import re
 import shutil
 import time
-import unittest
 import urllib.error
 import urllib.request
 
-from test_operating import OperatorCase, host
+import pytest
+
+from harness.operator_case import OperatorCase, host
+
+pytestmark = pytest.mark.slow
 
 EXIT_EXISTS = 4
 
@@ -180,7 +183,3 @@ class RoutersThatOutliveARollback(OperatorCase):
 
     def test_three_nodes(self):
         self.check([1, 2, 3])
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -17,14 +17,23 @@ import unittest
 import urllib.error
 import urllib.request
 
-from cluster import Cluster
+import pytest
 from influxdb_client import InfluxDBClient, Point, WriteOptions
-from telegraf_like import Sender
+
+from faults.telegraf_like import Sender
+from harness.cluster import Cluster
+from harness.settings import SEED
+
+pytestmark = [pytest.mark.slow, pytest.mark.mounts, pytest.mark.tools("javascript_clients")]
 
 BUCKET = "full"
 FULL_SECONDS, WRITE_SECONDS, GIVE_UP_SECONDS = 15, 18, 150
 DISK = "640m"
 BASE = 1_760_000_000 * 10**9
+
+
+def setUpModule():
+    random.seed(SEED)
 
 
 class FullDisk(unittest.TestCase):
@@ -75,7 +84,7 @@ class FullDisk(unittest.TestCase):
                 time.sleep(0.1)
 
     def write_javascript(self, measurement):
-        script = os.path.join(os.path.dirname(__file__), "write.js")
+        script = os.path.join(os.path.dirname(__file__), "write_points.js")
         command = ["node", script, self.url, BUCKET, measurement, str(WRITE_SECONDS)]
         done = subprocess.run(command, capture_output=True, text=True, timeout=WRITE_SECONDS + GIVE_UP_SECONDS, check=False)
         print(f"  javascript: {done.stdout.strip()} {done.stderr.strip()[-500:]}")
@@ -227,8 +236,3 @@ class SmallDisks(unittest.TestCase):
             self.assertEqual(self.write(), (204, ""))
         os.remove(os.path.join(self.disks[2], "other"))
         self.expect_recovery()
-
-
-if __name__ == "__main__":
-    random.seed(int(os.environ.get("MERIDIAN_TEST_SEED", "1")))
-    unittest.main()

@@ -5,7 +5,6 @@ processes of its own; needs MERIDIAN_BIN (the binary).
 """
 
 import json
-import os
 import random
 import sys
 import tempfile
@@ -13,15 +12,24 @@ import threading
 import time
 import unittest
 
-from cluster import Cluster
+import pytest
 from influxdb_client import InfluxDBClient, Point, WriteOptions, WritePrecision
 from influxdb_client.client.write_api import SYNCHRONOUS
+
+from harness.cluster import Cluster
+from harness.settings import SEED
+
+pytestmark = pytest.mark.slow
 
 BUCKET = "kills"
 # Seconds in which nodes are killed, and between two kills.
 SECONDS, EVERY = 20, 4
 # Nanoseconds since 1970 of the first point; each writer has its own second of data time between two points.
 BASE = 1_760_000_000 * 10**9
+
+
+def setUpModule():
+    random.seed(SEED)
 
 
 class Writer:
@@ -116,8 +124,3 @@ class LeaderKill(unittest.TestCase):
 def stamp(nanos):
     """Whole seconds as `meridian query` prints them."""
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(nanos // 10**9))
-
-
-if __name__ == "__main__":
-    random.seed(int(os.environ.get("MERIDIAN_TEST_SEED", "1")))
-    unittest.main()

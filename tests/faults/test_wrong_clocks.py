@@ -4,13 +4,16 @@ import itertools
 import json
 import re
 import time
-import unittest
 import urllib.error
 import urllib.parse
 import urllib.request
 
-from clocks import AdjustableClock
-from test_operating import OperatorCase, host
+import pytest
+
+from harness.clocks import AdjustableClock
+from harness.operator_case import OperatorCase, host
+
+pytestmark = pytest.mark.tools("libfaketime")
 
 ROUTER = 99
 # Longer than a node needs to notice a clock and to propose a cutoff.
@@ -90,6 +93,7 @@ class MainPath(ClockCase):
         self.assertEqual(self.counts(), {90})
 
 
+@pytest.mark.slow
 class ThreeNodes(ClockCase):
     def test_a_year_ahead_or_behind_as_leader_or_follower(self):
         self.begin(3)
@@ -154,6 +158,7 @@ class ThreeNodes(ClockCase):
                 self.assertEqual(self.counts("WHERE time > now() - 5d AND time < now() + 1m"), {90})
 
 
+@pytest.mark.slow
 class OneNode(ClockCase):
     def test_a_clock_that_is_corrected_in_time(self):
         self.begin(1)
@@ -234,7 +239,3 @@ class OneNode(ClockCase):
         self.restart(1)
         self.wait_for("cluster status", "^healthy")
         self.assertEqual(self.counts(), {90})
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,5 +1,5 @@
 // InfluxDB's own client for JavaScript with its defaults: one point every tenth of a second, numbered from 0.
-// node write.js URL BUCKET MEASUREMENT SECONDS; ends when every point was acknowledged or given up.
+// node write_points.js URL BUCKET MEASUREMENT SECONDS; ends when every point was acknowledged or given up.
 'use strict'
 const {InfluxDB, Point} = require('@influxdata/influxdb-client')
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from influx_http import post
+from harness.http_client import post
 
 PREFIX = "/behind/proxy"
 

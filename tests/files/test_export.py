@@ -14,11 +14,13 @@ from urllib.parse import quote
 
 import duckdb
 import pandas
-from cluster import Cluster
-from prometheus_api import PrometheusApi, succeeded
-from prometheus_wire import STALE, series
-from s3_server import s3_download, s3_request, s3_server
-from secured import wait_until
+import pytest
+
+from harness.cluster import Cluster
+from harness.processes import wait_until
+from harness.prometheus_api import PrometheusApi, succeeded
+from harness.prometheus_wire import STALE, series
+from harness.s3_server import s3_download, s3_request, s3_server
 
 FORMATS = ("parquet", "lp", "csv", "excel-csv")
 DAY = 86_400 * 10**9
@@ -95,6 +97,7 @@ class MainPath(ExportCase):
             self.assertEqual(duckdb.sql(query).fetchall()[0], ('one\r\n\n# "two",\\',))
 
 
+@pytest.mark.slow
 class Contents(ExportCase):
     def test_names_stay_in_the_folder_and_apart(self):
         names = ["..", "../up", "a/b", "a%2Fb", "cpu", "CPU", "_SUCCESS", ".git", "é" * 300, "é" * 301, "k=v", "a.tmp"]
@@ -203,6 +206,8 @@ class Contents(ExportCase):
                 self.assertNotIn("'", self.meridian(*command, "--db=sheet", "--format=csv")[0])
 
 
+@pytest.mark.slow
+@pytest.mark.tools("seaweedfs")
 class S3(ExportCase):
     def test_a_bucket_gets_the_files_of_a_folder(self):
         variables = self.enterContext(s3_server(self.folder / "s3"))
@@ -219,6 +224,7 @@ class S3(ExportCase):
             self.assertIn(text, self.meridian(command, f"s3://{url}", code=4, **variables)[1])
 
 
+@pytest.mark.slow
 class Faults(ExportCase):
     nodes = 3
 
@@ -249,7 +255,3 @@ class Faults(ExportCase):
         self.assertEqual(export.returncode, 0, errors)
         self.assertRegex(errors, b"(?s)asking again.*left out 1 row")
         self.assertTrue((first + rest).decode() == "".join(sorted(lines)), "each row comes once")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -10,10 +10,15 @@ import unittest
 import urllib.parse
 from pathlib import Path
 
-from influx_http import post, small_cluster
-from influx_proxy import ProxyAnswer, ProxyRequest, influx_proxy
-from influx_server import influx_server
-from intermediaries import BEHIND_PROXY, forward_proxy, openssl_certificate
+import pytest
+
+from files.influx_proxy import ProxyAnswer, ProxyRequest, influx_proxy
+from harness.http_client import post
+from harness.influx_server import influx_server
+from harness.intermediaries import BEHIND_PROXY, forward_proxy, openssl_certificate
+from harness.routers import small_cluster
+
+pytestmark = [pytest.mark.slow, pytest.mark.tools("influxdb", "influx_inspect", "tinyproxy", "openssl")]
 
 SECOND = 10**9
 HOUR = 3_600 * SECOND
@@ -365,7 +370,3 @@ class Authentication(MigrationTest):
         self.copy(self.influx, code=9, **login)
         (state,) = self.state_files()
         self.assertNotIn(b"s3cret", state.read_bytes() + log.read_bytes()[logged:])
-
-
-if __name__ == "__main__":
-    unittest.main()

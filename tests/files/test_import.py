@@ -10,7 +10,12 @@ import time
 import unittest
 from pathlib import Path
 
-from cluster import Cluster, free_port
+import pytest
+
+from harness.cluster import Cluster
+from harness.ports import free_port
+
+pytestmark = pytest.mark.slow
 
 READINGS = "time,device,v\n2024-01-01T00:00:00Z,a,1.5\n2024-01-01T00:00:00Z,b,2\n"
 
@@ -174,7 +179,3 @@ class Import(unittest.TestCase):
         """Returns the retention of each database of this test."""
         records = map(json.loads, self.cluster.meridian("db", "list", "--json").splitlines())
         return {record["name"]: record["retention"] for record in records if record["name"].startswith(self.db)}
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -16,6 +16,9 @@ import duckdb
 import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
+import pytest
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("dev_server")]
 
 NOON = datetime(2024, 7, 1, 12, tzinfo=UTC)
 NOON_TEXT = "2024-07-01T12:00:00Z"
@@ -273,7 +276,3 @@ class WeReadTheirs(ParquetCase):
         for at in range(4, len(whole) - pq.read_metadata(pa.py_buffer(whole)).serialized_size):
             self.file.write_bytes(whole[:at] + rng.randbytes(1) + whole[at + 1 :])
             self.assertNotIn("panicked", self.load("--dry-run", codes=[0, REFUSED, PARTIAL]))
-
-
-if __name__ == "__main__":
-    unittest.main()

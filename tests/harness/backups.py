@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from cluster import READY_SECONDS
-from secured import SecuredCluster, wait_until
+from harness.processes import READY_SECONDS, wait_until
+from harness.secured import SecuredCluster
 
 # Time of the first sample row, in seconds.
 START = 1_700_000_000

@@ -3,18 +3,14 @@
 import atexit
 import json
 import os
-import random
-import socket
 import subprocess
 import time
 import urllib.error
 import urllib.request
+from pathlib import Path
 
-# Below the ports that the kernel gives to outgoing connections: one of those may take a node's port while the node is down.
-PORTS = range(15_000, 30_000)
-READY_SECONDS = 90
-# A port looks free until its process has started, and while that is down.
-given_ports = set()
+from harness.ports import free_port
+from harness.processes import READY_SECONDS, clean_environment, tail
 
 
 class Cluster:
@@ -57,10 +53,9 @@ class Cluster:
             time.sleep(0.1)
 
     def start(self, name, *arguments):
-        environment = {key: value for key, value in os.environ.items() if not key.startswith("MERIDIAN_")}
         with open(os.path.join(self.folder, f"{name}.log"), "ab") as log:
             self.processes[name] = subprocess.Popen([self.binary, *arguments], stdin=subprocess.DEVNULL, stdout=log,
-                                                    stderr=log, env=environment)
+                                                    stderr=log, env=clean_environment())
 
     def kill_node(self, node):
         self.end(f"n{node + 1}")
@@ -84,8 +79,7 @@ class Cluster:
                 raise AssertionError(f"{name} ended by itself with {process.returncode}:\n{self.tail(name)}")
 
     def tail(self, name, lines=40):
-        with open(os.path.join(self.folder, f"{name}.log"), encoding="utf-8", errors="replace") as log:
-            return "".join(log.readlines()[-lines:])
+        return tail(Path(self.folder, f"{name}.log"), lines)
 
     def wait_ready(self):
         deadline = time.monotonic() + READY_SECONDS
@@ -118,17 +112,3 @@ class Cluster:
         leaders = [group["leader"] for group in status["groups"]]
         led = [leaders.count(ids.get(f"127.0.0.1:{data}")) for data, _, _ in self.ports]
         return led.index(max(led))
-
-
-def free_port() -> int:
-    for _ in range(1_000):
-        port = random.SystemRandom().choice(PORTS)
-        if port in given_ports:
-            continue
-        given_ports.add(port)
-        try:
-            with socket.create_server(("127.0.0.1", port)):
-                return port
-        except OSError:
-            continue
-    raise AssertionError(f"no free port in {PORTS}")

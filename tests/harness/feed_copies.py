@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from influx_http import post
+from harness.http_client import post
 
 # Fields by measurement, sorted tags and nanoseconds.
 Rows = dict[tuple[str, tuple[tuple[str, str], ...], int], dict[str, Any]]

@@ -1,13 +1,14 @@
-"""Writes and InfluxQL over HTTP, for Meridian and InfluxDB alike, and further routers for a cluster."""
+"""HTTP requests, writes and InfluxQL, for Meridian and InfluxDB alike."""
 
+import http.client
 import json
-import time
+import ssl
 import urllib.error
 import urllib.parse
 import urllib.request
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
-
-from cluster import READY_SECONDS, Cluster, free_port
 
 
 def post(url: str, body: str, method: str = "POST", **parameters: str) -> tuple[int, str]:
@@ -29,25 +30,29 @@ def query(server: str, statement: str, **parameters: str) -> Any:
     return answer.get("results", [answer])[-1]
 
 
-def add_router(cluster: Any, *flags: str) -> str:
-    """Starts a router that creates no databases by itself, and returns its URL."""
-    http = unused_address()
-    cluster.start(http, "router", "--nodes", cluster.addresses(), "--http", http, "--grpc", unused_address(), *flags)
-    deadline = time.monotonic() + READY_SECONDS
-    while time.monotonic() < deadline:
-        try:
-            with urllib.request.urlopen(f"http://{http}/ready", timeout=5):
-                return f"http://{http}"
-        except OSError:
-            cluster.check_alive()
-            time.sleep(0.1)
-    raise AssertionError(f"the router is not ready: {cluster.tail(http)}")
+@dataclass(frozen=True)
+class Answer:
+    status: int
+    text: str
 
 
-def small_cluster(folder: str) -> Any:
-    """Starts one node with two shards, and a router that creates databases at their first write."""
-    return Cluster(folder, nodes=1, shards=2)  # type: ignore[no-untyped-call]
+def send(address: str, ca_cert: Path | None, request: tuple[str, str, str], headers: dict[str, str]) -> Answer:
+    """Sends a method, a target and a body on a new connection, which has TLS if there is a CA."""
+    connection = http.client.HTTPConnection(address, timeout=30)
+    if ca_cert:
+        context = ssl.create_default_context(cafile=ca_cert)
+        context.verify_flags |= ssl.VERIFY_X509_STRICT
+        connection = http.client.HTTPSConnection(address, timeout=30, context=context)
+    try:
+        connection.request(*request, headers)
+        answer = connection.getresponse()
+        return Answer(answer.status, answer.read().decode())
+    finally:
+        connection.close()
 
 
-def unused_address() -> str:
-    return f"127.0.0.1:{free_port()}"
+def is_ready(address: str, path: str = "/ready") -> bool:
+    try:
+        return send(address, None, ("GET", path, ""), {}).status == 200
+    except OSError:
+        return False

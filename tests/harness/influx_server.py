@@ -1,12 +1,12 @@
 """An InfluxDB 1 on loopback, which reports nothing to its makers."""
 
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from influx_http import post, unused_address
-from secured import wait_until
+from harness.http_client import post
+from harness.ports import unused_address
+from harness.processes import running
 
 CONFIG = """
 reporting-disabled = true
@@ -16,6 +16,7 @@ dir = "meta"
 [data]
 dir = "data"
 wal-dir = "wal"
+index-version = "{index}"
 query-log-enabled = false
 [monitor]
 store-enabled = false
@@ -25,18 +26,14 @@ bind-address = "{http}"
 
 
 @contextmanager
-def influx_server(folder: Path, *http_settings: str) -> Iterator[str]:
+def influx_server(folder: Path, *http_settings: str, index: str = "inmem") -> Iterator[str]:
     """Runs the server with `data`, `wal` and `log` in this folder, and returns its URL."""
     folder.mkdir(exist_ok=True)
     http = unused_address()
-    (folder / "conf").write_text(CONFIG.format(rpc=unused_address(), http=http) + "\n".join(http_settings))
-    command = ["influxd", "-config", "conf"]
-    with (folder / "log").open("w") as log, subprocess.Popen(command, cwd=folder, stdout=log, stderr=log) as server:
-        try:
-            wait_until(lambda: answers_ping(f"http://{http}"), "InfluxDB answers")
-            yield f"http://{http}"
-        finally:
-            server.kill()
+    config = CONFIG.format(rpc=unused_address(), http=http, index=index)
+    (folder / "conf").write_text(config + "\n".join(http_settings))
+    with running(["influxd", "-config", "conf"], folder / "log", lambda: answers_ping(f"http://{http}")):
+        yield f"http://{http}"
 
 
 def answers_ping(url: str) -> bool:

@@ -11,8 +11,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from influx_http import unused_address
-from secured import wait_until
+from harness.ports import listens, unused_address
+from harness.processes import running
 
 # Only the proxy resolves this name and the one below it, so whoever reaches them has used the proxy.
 BEHIND_PROXY = "server.test"
@@ -39,19 +39,8 @@ def forward_proxy(folder: Path) -> Iterator[ForwardProxy]:
     (folder / "hosts").write_text(HOSTS)
     script = "mount --bind hosts /etc/hosts && exec tinyproxy -d -c conf"
     command = ["unshare", "--mount", "--map-root-user", "sh", "-c", script]
-
-    def listens() -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port)) == 0
-
-    with (folder / "log").open("w") as log, subprocess.Popen(command, cwd=folder, stdout=log, stderr=log) as server:
-        try:
-            wait_until(lambda: server.poll() is not None or listens(), "tinyproxy listens")
-            if server.poll() is not None:
-                raise AssertionError(f"tinyproxy has ended: {(folder / 'log').read_text()}")
-            yield ForwardProxy(address)
-        finally:
-            server.kill()
+    with running(command, folder / "log", lambda: listens(port)):
+        yield ForwardProxy(address)
 
 
 def openssl_certificate(folder: Path, name: str, *options: str, curve: str = "P-256") -> Path:

@@ -2,11 +2,9 @@
 
 import json
 import os
-import socket
 import subprocess
 import tempfile
 import threading
-import time
 import unittest
 import urllib.error
 import urllib.parse
@@ -20,8 +18,10 @@ import confluent_kafka
 import confluent_kafka.admin
 import confluent_kafka.cimpl
 import paho.mqtt.client as paho
-from cluster import free_port
 from paho.mqtt.enums import CallbackAPIVersion
+
+from harness.ports import free_port, listens
+from harness.processes import wait_until
 
 WAIT_SECONDS = 120
 PARTITIONS = 4
@@ -29,12 +29,7 @@ PARTITIONS = 4
 
 def until(condition: Callable[[], Any], explain: Callable[[], str] = str) -> Any:
     """Returns the first true value of the condition."""
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not (value := condition()):
-        if time.monotonic() > deadline:
-            raise AssertionError(f"not true within {WAIT_SECONDS} s\n{explain()}")
-        time.sleep(0.1)
-    return value
+    return wait_until(condition, "the condition holds", WAIT_SECONDS, explain)
 
 
 def unique(prefix: str) -> str:
@@ -61,11 +56,6 @@ def post(url: str, body: bytes) -> dict[str, Any] | None:
             raise
         error.close()
         return None
-
-
-def listens(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 class PipelineTest(unittest.TestCase):

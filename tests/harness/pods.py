@@ -8,8 +8,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from backups import BackupCase, BackupCluster
-from secured import send, wait_until
+from harness.backups import BackupCase, BackupCluster
+from harness.http_client import send
+from harness.processes import wait_until
 
 NOW = int(time.time())
 TWO_DAYS_AGO = NOW - 2 * 86_400

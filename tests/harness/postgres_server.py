@@ -9,8 +9,8 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from influx_http import unused_address
-from secured import wait_until
+from harness.ports import unused_address
+from harness.processes import wait_until
 
 PASSWORD = "it's a secret"
 

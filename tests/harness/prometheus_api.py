@@ -6,7 +6,8 @@ from dataclasses import dataclass
 from typing import Any
 
 import httpx
-from prometheus_wire import Matcher, Series, read_request, read_response, snappy, write_request
+
+from harness.prometheus_wire import Matcher, Series, read_request, read_response, snappy, write_request
 
 PROTOBUF = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
 WRITE_HEADERS = {

@@ -6,18 +6,34 @@ import subprocess
 import tempfile
 import time
 import unittest
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster import Cluster
-from influx_http import unused_address
-from prometheus_api import PrometheusApi, data_of, difference
-from secured import is_ready, wait_until
+from harness.cluster import Cluster
+from harness.http_client import is_ready
+from harness.ports import unused_address
+from harness.processes import running, wait_until
+from harness.prometheus_api import PrometheusApi, data_of, difference
 
 
 @functools.cache
 def is_prometheus_3() -> bool:
     return "version 2." not in subprocess.check_output(["prometheus", "--version"], text=True).splitlines()[0]
+
+
+@contextmanager
+def prometheus_server(folder: Path, config: dict[str, Any], *flags: str) -> Iterator[PrometheusApi]:
+    """Runs a Prometheus with its files in this folder."""
+    folder.mkdir(exist_ok=True)
+    # JSON is YAML, too.
+    (folder / "prometheus.yml").write_text(json.dumps(config))
+    address = unused_address()
+    command = ["prometheus", f"--web.listen-address={address}", "--config.file=prometheus.yml"]
+    command += ["--web.enable-remote-write-receiver", "--scrape.discovery-reload-interval=100ms", *flags]
+    with running([*command, "--storage.tsdb.path=data"], folder / "log", lambda: is_ready(address, "/-/ready")):
+        yield PrometheusApi(f"http://{address}")
 
 
 def scrape_config(interval: str = "250ms", **jobs: list[str]) -> dict[str, Any]:
@@ -84,25 +100,13 @@ class PeerTest(unittest.TestCase):
 
     @classmethod
     def start_prometheus(cls, config: dict[str, Any], *flags: str) -> PrometheusApi:
-        address = unused_address()
-        command = ["prometheus", f"--web.listen-address={address}", f"--config.file={cls.yaml_file(config)}"]
-        command += ["--web.enable-remote-write-receiver", "--scrape.discovery-reload-interval=100ms", *flags]
-        return cls.start_peer([*command, "--storage.tsdb.path=data"], address, "/-/ready")
+        return cls.enterClassContext(prometheus_server(Path(tempfile.mkdtemp(dir=cls.folder)), config, *flags))
 
     @classmethod
     def start_victoria(cls, program: str, *flags: str) -> PrometheusApi:
-        address = unused_address()
-        return cls.start_peer([program, f"-httpListenAddr={address}", *flags], address, "/health")
-
-    @classmethod
-    def start_peer(cls, command: list[str], address: str, ready_path: str) -> PrometheusApi:
-        home = Path(tempfile.mkdtemp(dir=cls.folder))
-        with (home / "log").open("wb") as log:
-            process = subprocess.Popen(command, cwd=home, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        cls.addClassCleanup(process.wait)
-        cls.addClassCleanup(process.kill)
-        wait_until(lambda: process.poll() is not None or is_ready(address, ready_path), f"{command[0]} is ready")
-        assert process.poll() is None, (home / "log").read_text()
+        address, log = unused_address(), Path(tempfile.mkdtemp(dir=cls.folder), "log")
+        command = [program, f"-httpListenAddr={address}", *flags]
+        cls.enterClassContext(running(command, log, lambda: is_ready(address, "/health")))
         return PrometheusApi(f"http://{address}")
 
     @classmethod

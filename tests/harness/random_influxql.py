@@ -1,7 +1,6 @@
 """Asks random InfluxQL of Meridian and of an InfluxDB 1, and compares the answers.
 
-Both get the same lines. Usage: random_influxql.py MERIDIAN_URL INFLUXDB_URL [SEED [COUNT]]. Prints each difference and
-ends with status 1 if there is one.
+Both get the same lines.
 """
 
 from __future__ import annotations
@@ -9,7 +8,6 @@ from __future__ import annotations
 import json
 import math
 import random
-import sys
 import urllib.parse
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -291,11 +289,8 @@ def first_difference(a: Any, b: Any, place: str = "") -> str:
     return f"{place}: {json.dumps(a)[:300]} and {json.dumps(b)[:300]}"
 
 
-def main() -> int:
-    """Loads both servers and asks both."""
-    ours, theirs = sys.argv[1:3]
-    seed = int(sys.argv[3]) if len(sys.argv) > 3 else 1
-    count = int(sys.argv[4]) if len(sys.argv) > 4 else 2_000
+def differences(ours: str, theirs: str, seed: int, count: int) -> int:
+    """Loads both servers and asks both. Prints each difference, and returns their number."""
     draw = random.Random(seed)
     body = lines(draw)
     for server in (ours, theirs):
@@ -312,8 +307,4 @@ def main() -> int:
             place = first_difference(plain(answers[0]), plain(answers[1]))
             print(f"{statement}\n    {place}\n    {json.dumps(answers[0])[:200]}\n    {json.dumps(answers[1])[:200]}")
     print(f"{count} statements of seed {seed}, {different} differ")
-    return 1 if different else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    return different

@@ -9,7 +9,7 @@ import math
 import random
 import re
 
-from prometheus_wire import STALE, Sample, Series, series
+from harness.prometheus_wire import STALE, Sample, Series, series
 
 # The samples span a midnight and the end of a leap February.
 START = 1_709_250_600

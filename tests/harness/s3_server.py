@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from influx_http import unused_address
-from secured import wait_until
+from harness.ports import unused_address
+from harness.processes import running
 
 # Actions by the id of a key. Commands are no admin, for whom this server would create a missing bucket.
 KEYS = {"owner": ["Admin"], "meridian": ["Read", "Write", "List"]}
@@ -30,20 +30,18 @@ def s3_server(folder: Path, *options: str) -> Iterator[dict[str, str]]:
     command += ["-s3.port.iceberg=0", "-volume.max=100", "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]
     command += [f"-{flag}={port}" for flag, port in ports.items()] + list(options)
     endpoint = f"http://127.0.0.1:{ports['s3.port']}"
-    with (folder / "log").open("w") as log, subprocess.Popen(command, cwd=folder, stdout=log, stderr=log) as server:
-        try:
-            wait_until(lambda: s3_request("PUT", f"{endpoint}/backups"), "SeaweedFS has created the bucket")
+    try:
+        with running(command, folder / "log", lambda: s3_request("PUT", f"{endpoint}/backups")):
             yield {
                 "AWS_ENDPOINT_URL": endpoint,
                 "AWS_REGION": "us-east-1",
                 "AWS_ACCESS_KEY_ID": "meridian",
                 "AWS_SECRET_ACCESS_KEY": SECRET,
             }
-        finally:
-            server.kill()
-            # No flag moves these sockets into the folder.
-            for part in PARTS:
-                Path(f"/tmp/seaweedfs-{part}-grpc-{ports[f'{part}.port.grpc']}.sock").unlink(missing_ok=True)
+    finally:
+        # No flag moves these sockets into the folder.
+        for part in PARTS:
+            Path(f"/tmp/seaweedfs-{part}-grpc-{ports[f'{part}.port.grpc']}.sock").unlink(missing_ok=True)
 
 
 def s3_request(method: str, url: str) -> bool:

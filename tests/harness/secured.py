@@ -1,31 +1,19 @@
 """Real processes with certificates and tokens, and clients that call them with any credential."""
 
 import contextlib
-import http.client
 import json
 import os
-import re
-import ssl
 import subprocess
-import sys
-import time
 import urllib.parse
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import grpc  # type: ignore[import-untyped]
-from cluster import READY_SECONDS, Cluster
-from influx_http import unused_address
 
-REPOSITORY = Path(__file__).resolve().parents[2]
-
-
-@dataclass(frozen=True)
-class Answer:
-    status: int
-    text: str
+from harness.cluster import Cluster
+from harness.http_client import Answer, is_ready, send
+from harness.ports import unused_address
+from harness.processes import READY_SECONDS, clean_environment, wait_until
 
 
 class SecuredCluster(Cluster):
@@ -84,11 +72,10 @@ class SecuredCluster(Cluster):
 
     def attempt(self, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
         """Runs the binary in the folder, with no other settings than these."""
-        environment = {key: value for key, value in os.environ.items() if not key.startswith("MERIDIAN_")}
         done = subprocess.run(
             [self.binary, *arguments],
             cwd=self.folder,
-            env=environment | variables,
+            env=clean_environment() | variables,
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
@@ -149,66 +136,3 @@ class SecuredCluster(Cluster):
         keys = [path.read_text().splitlines()[2] for path in self.folder.glob("*/*.key")]
         secrets = [secret.encode() for secret in [*self.secrets.values(), *keys]]
         return [place for place, text in texts.items() if any(secret in text for secret in secrets)]
-
-
-def send(address: str, ca_cert: Path | None, request: tuple[str, str, str], headers: dict[str, str]) -> Answer:
-    """Sends a method, a target and a body on a new connection, which has TLS if there is a CA."""
-    connection = http.client.HTTPConnection(address, timeout=30)
-    if ca_cert:
-        context = ssl.create_default_context(cafile=ca_cert)
-        context.verify_flags |= ssl.VERIFY_X509_STRICT
-        connection = http.client.HTTPSConnection(address, timeout=30, context=context)
-    try:
-        connection.request(*request, headers)
-        answer = connection.getresponse()
-        return Answer(answer.status, answer.read().decode())
-    finally:
-        connection.close()
-
-
-def is_ready(address: str, path: str = "/ready") -> bool:
-    try:
-        return send(address, None, ("GET", path, ""), {}).status == 200
-    except OSError:
-        return False
-
-
-def wait_until(is_true: Callable[[], object], what: str, seconds: float = READY_SECONDS) -> None:
-    deadline = time.monotonic() + seconds
-    while not is_true():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"after {seconds} s it is not true that {what}")
-        time.sleep(0.1)
-
-
-def call(channel: Any, path: str, message: bytes = b"", metadata: Sequence[tuple[str, str]] = ()) -> tuple[str, str]:
-    """Calls a method of any shape with one message. Returns the name and the text of the status of its first reply."""
-    replies = channel.stream_stream(path)(iter([message]), metadata=metadata, timeout=30)
-    try:
-        next(replies, None)
-        return "OK", ""
-    except grpc.RpcError as error:
-        return error.code().name, error.details()
-    finally:
-        replies.cancel()
-
-
-def surface_routes() -> list[tuple[str, ...]]:
-    """Returns the process, the method and the path of each HTTP route that the binary has."""
-    lines = (REPOSITORY / "cli/testdata/surface/http.txt").read_text().splitlines()
-    return [tuple(line.split()) for line in lines if "?" not in line]
-
-
-def surface_methods() -> list[str]:
-    """Returns each gRPC method that the binary has, as in `Data/Write`."""
-    text = (REPOSITORY / "cli/testdata/surface/grpc.txt").read_text()
-    return ["/".join(names) for names in re.findall(r"^service meridian\.v1\.(\w+): (\w+)\(", text, re.MULTILINE)]
-
-
-def data_messages(folder: Path) -> Any:
-    """Compiles and returns the module with the messages of the service `Data`."""
-    sources = sorted((REPOSITORY / "proto/meridian/v1").glob("*.proto"))
-    command = [sys.executable, "-m", "grpc_tools.protoc", f"-I{REPOSITORY}/proto", f"--python_out={folder}"]
-    subprocess.run([*command, *sources], check=True)
-    sys.path.append(str(folder))
-    return __import__("meridian.v1.data_pb2", fromlist=["data_pb2"])

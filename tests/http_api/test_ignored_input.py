@@ -5,59 +5,16 @@ and logged. Deletes, drops and Meridian's own paths refuse it.
 """
 
 import json
-import re
-import tempfile
-import unittest
-from pathlib import Path
 
-import httpx
-from influx_http import small_cluster
-from prometheus_api import PROTOBUF
-from prometheus_wire import snappy
+from harness.prometheus_api import PROTOBUF
+from harness.prometheus_wire import snappy
+from http_api.input_case import METRICS, InputCase
 
 FLUX = {"query": 'from(bucket: "t") |> range(start: 0, stop: 9) |> keep(columns: ["_value"])'}
 FLUX_ROWS = ",result,table,_value\r\n,_result,0,7\r\n\r\n"
 SELECT = {"db": "t", "q": "SELECT v FROM m"}
 ALWAYS = {"start": "1970-01-01T00:00:00Z", "stop": "2100-01-01T00:00:00Z"}
 PROMQL = {"query": "m_v", "time": 2}
-METRICS = "/prometheus/t/api/v1"
-
-
-class InputCase(unittest.TestCase):
-    @classmethod
-    def setUpClass(cls):
-        cls.folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        cluster = small_cluster(str(cls.folder))
-        cls.addClassCleanup(cluster.stop)
-        cls.client = cls.enterClassContext(httpx.Client(base_url=f"http://{cluster.http}", timeout=60, trust_env=False))
-        cls.client.post("/write?db=t", content="m,host=a v=7 1000000000").raise_for_status()
-
-    def counts(self):
-        page = self.client.get("/metrics").text
-        found = re.findall(r'^meridian_router_ignored_input_total\{endpoint="(\w+)"\} (\d+)$', page, re.MULTILINE)
-        return {endpoint: int(count) for endpoint, count in found}
-
-    def log(self):
-        return (self.folder / "router.log").read_text()
-
-    def accepted(self, path, method="POST", ignored_by=None, **request):
-        """Sends a request that must succeed, and be counted for the endpoint `ignored_by` or else not at all."""
-        before = self.counts()
-        answer = self.client.request(method, path, **request)
-        self.assertTrue(answer.is_success, f"{path} {request}: {answer.text}")
-        grown = {name: count - before[name] for name, count in self.counts().items() if count != before[name]}
-        self.assertEqual(grown, {ignored_by: 1} if ignored_by else {}, f"{path} {request}")
-        return answer
-
-    def refused(self, name, path, method="POST", **request):
-        before = self.counts()
-        answer = self.client.request(method, path, **request)
-        self.assertEqual((answer.status_code, name in answer.text), (400, True), f"{path} {request}: {answer.text}")
-        self.assertEqual(self.counts(), before)
-
-    def rows(self, query, database="t"):
-        [result] = self.client.get("/query", params={"db": database, "q": query, "epoch": "ns"}).json()["results"]
-        return [row for series in result.get("series", []) for row in series["values"]]
 
 
 class Input(InputCase):
@@ -238,7 +195,3 @@ class Log(InputCase):
             self.client.get("/query", params=SELECT | {f"name{number}": 1}).raise_for_status()
         self.assertEqual(self.counts(), before | {"influxql": before["influxql"] + 50})
         self.assertEqual(self.log().count("is ignored"), 32)
-
-
-if __name__ == "__main__":
-    unittest.main()

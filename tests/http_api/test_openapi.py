@@ -11,11 +11,17 @@ import unittest
 import urllib.parse
 from pathlib import Path
 
+import pytest
 import requests
 from jsonschema import Draft202012Validator
 from openapi_spec_validator import OpenAPIV31SpecValidator
-from prometheus_wire import snappy
-from secured import SecuredCluster, surface_routes, wait_until
+
+from harness.processes import wait_until
+from harness.prometheus_wire import snappy
+from harness.secured import SecuredCluster
+from harness.surface import surface_routes
+
+pytestmark = pytest.mark.slow
 
 FORM = "application/x-www-form-urlencoded"
 JSON = "application/json"
@@ -281,7 +287,3 @@ def closed(components):
     for name in copy["schemas"].keys() - parts:
         copy["schemas"][name]["unevaluatedProperties"] = False
     return copy
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -3,9 +3,8 @@
 import http.client
 import socket
 import time
-import unittest
 
-from test_ignored_input import METRICS, InputCase
+from http_api.input_case import METRICS, InputCase
 
 
 def write_request(body, path="/write?db=t"):
@@ -65,7 +64,3 @@ class RawHttp(InputCase):
             connection.sendall(f"GET {url} HTTP/1.1\r\nHost: a\r\n\r\n".encode())
             self.assertIn(expected, response(connection)[1])
         self.assertEqual(self.rows("SELECT text FROM quoted"), [[1, "GET /<a>"]])
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,112 +1,14 @@
 """An operator's commands and slips on real processes: what the status says, what is refused, and the help."""
 
-import json
-import os
 import random
-import re
-import shlex
 import shutil
-import subprocess
-import tempfile
 import time
-import unittest
-from pathlib import Path
 
-from cluster import free_port
+import pytest
 
-BINARY = os.environ["MERIDIAN_BIN"]
-ENVIRONMENT = {key: value for key, value in os.environ.items() if not key.startswith("MERIDIAN_")}
-WAIT_SECONDS = 120
+from harness.operator_case import OperatorCase, host
 
-
-def host(node):
-    return f"127.0.12.{node}"
-
-
-class OperatorCase(unittest.TestCase):
-    """Starts processes and types commands. Has no tests of its own."""
-
-    def setUp(self):
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        self.processes = {}
-        self.addCleanup(lambda: self.kill(*self.processes))
-        ports = set()
-        while len(ports) < 3:
-            ports.add(free_port())
-        self.grpc, self.raft, self.http = ports
-
-    def address(self, node):
-        return f"{host(node)}:{self.grpc}"
-
-    def start(self, name, line, variables=None):
-        with (self.folder / f"{name}.log").open("ab") as log:
-            environment = ENVIRONMENT | (variables or {})
-            self.processes[name] = subprocess.Popen([BINARY, *shlex.split(line)], stderr=log, env=environment)
-
-    def node_line(self, node):
-        listen = f"--listen-raft {host(node)}:{self.raft} --listen-http {host(node)}:{self.http}"
-        return f"node --data {self.folder}/{node} --listen-data {self.address(node)} {listen}"
-
-    def start_node(self, node, flags=""):
-        self.start(node, f"{self.node_line(node)} --join {self.address(1)} {flags}")
-
-    def start_router(self):
-        self.start(
-            "router", f"router --nodes {self.address(1)} --grpc {self.address(99)} --http {host(99)}:{self.http}"
-        )
-
-    def kill(self, *names):
-        for name in names:
-            process = self.processes.pop(name)
-            process.kill()
-            process.wait()
-
-    def form(self, nodes, shards=2):
-        """Starts one node for each text of flags."""
-        for node, flags in enumerate(nodes, 1):
-            self.start_node(node, flags)
-        self.expect(f"cluster init --server {self.address(1)} --nodes {len(nodes)} --shards {shards} --if-absent")
-        self.start_router()
-        self.wait_for("cluster status", "^healthy")
-
-    def call(self, line, stdin=subprocess.DEVNULL):
-        environment = ENVIRONMENT | {"MERIDIAN_SERVER": self.address(99)}
-        command = [BINARY, *shlex.split(line)]
-        return subprocess.run(
-            command, stdin=stdin, env=environment, capture_output=True, text=True, timeout=WAIT_SECONDS, check=False
-        )
-
-    def expect(self, line, *texts, code=0, stdin=subprocess.DEVNULL):
-        done = self.call(line, stdin)
-        said = done.stderr + done.stdout
-        self.assertEqual(done.returncode, code, f"{line}: {said}")
-        for text in texts:
-            self.assertIn(text, said)
-        return said
-
-    def wait_until(self, look, holds):
-        deadline = time.monotonic() + WAIT_SECONDS
-        while not holds(seen := look()):
-            self.assertLess(time.monotonic(), deadline, seen)
-            time.sleep(0.2)
-
-    def wait_for(self, line, pattern):
-        self.wait_until(lambda: self.call(line), lambda done: re.search(pattern, done.stderr + done.stdout))
-
-    def status(self):
-        return json.loads(self.call("cluster status --json").stdout)
-
-    def terminal(self, typed):
-        keyboard, terminal = os.openpty()
-        self.addCleanup(os.close, keyboard)
-        self.addCleanup(os.close, terminal)
-        os.write(keyboard, f"{typed}\n".encode())
-        return terminal
-
-    def apply_line(self, name, rules):
-        file = self.folder / "placement.toml"
-        file.write_text(f'name = "{name}"\n{rules}\n')
-        return f"placement apply {file}"
+pytestmark = pytest.mark.slow
 
 
 class Operating(OperatorCase):
@@ -253,7 +155,3 @@ class Operating(OperatorCase):
         # No router runs here, so each command goes on to exit code 6.
         self.expect("query --flux 'buckets()' --db b", "warning: --db b has no effect", code=6)
         self.expect("query --flux 'buckets()' --explain --format csv", "warning: --explain", code=6)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -2,10 +2,14 @@
 
 import os
 import stat
-import unittest
 
-from backups import START, BackupCase
-from secured import Answer, wait_until
+import pytest
+
+from harness.backups import START, BackupCase
+from harness.http_client import Answer
+from harness.processes import wait_until
+
+pytestmark = pytest.mark.slow
 
 
 def modes(folder):
@@ -75,7 +79,3 @@ class Slips(BackupCase):
         (cluster.folder / "n3-data").rename(cluster.folder / "damaged")
         cluster.revive("n3")
         cluster.wait_healthy()
-
-
-if __name__ == "__main__":
-    unittest.main()

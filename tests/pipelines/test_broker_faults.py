@@ -5,10 +5,14 @@ import os
 import random
 import subprocess
 import time
-import unittest
 
-from cluster import Cluster, free_port
-from pipelines import WAIT_SECONDS, Connect, Kafka, Mosquitto, PipelineTest, influxql, unique
+import pytest
+
+from harness.cluster import Cluster
+from harness.pipelines import WAIT_SECONDS, Connect, Kafka, Mosquitto, PipelineTest, influxql, unique
+from harness.ports import free_port
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("dev_server"), pytest.mark.tools("mosquitto")]
 
 URL = os.environ["MERIDIAN_URL"]
 JSON = """
@@ -200,7 +204,3 @@ class Faults(PipelineTest):
         self.assertEqual([json.loads(line)["fields"]["n"] for line in printed], [1, 2])
         connect.until(lambda: self.stored("mqtt") == set(range(1, 6)))
         self.assertEqual(connect.metric("errors_total", "mqtt"), 0)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -4,10 +4,13 @@ import os
 import socket
 import ssl
 import subprocess
-import unittest
 
-from cluster import free_port
-from pipelines import WAIT_SECONDS, Connect, Mosquitto, PipelineTest, influxql, unique
+import pytest
+
+from harness.pipelines import WAIT_SECONDS, Connect, Mosquitto, PipelineTest, influxql, unique
+from harness.ports import free_port
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("dev_server"), pytest.mark.tools("mosquitto", "openssl")]
 
 URL = os.environ["MERIDIAN_URL"]
 
@@ -69,7 +72,3 @@ class SecuredBrokers(PipelineTest):
                     self.assertRaises(OSError, context.wrap_socket, server.accept()[0], server_side=True)
                     connect.logs("certificate verify failed")
                 connect.kill()
-
-
-if __name__ == "__main__":
-    unittest.main()

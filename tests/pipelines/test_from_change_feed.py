@@ -7,69 +7,22 @@ import random
 import ssl
 import tempfile
 import threading
-import time
-import unittest
-from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 from unittest import mock
 
+import pytest
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
-from feed_copies import NEW_YEAR, Database, RandomChanges, copy_of, nanoseconds
-from influx_http import small_cluster, unused_address
-from intermediaries import BEHIND_PROXY, forward_proxy
-from pipelines import PARTITIONS, Connect, Kafka, PipelineTest
-from postgres_server import PASSWORD, PostgresServer
 
-SEED = int(os.environ.get("MERIDIAN_TEST_SEED", "1"))
+from harness.feed_copies import NEW_YEAR, Database, RandomChanges, copy_of
+from harness.intermediaries import BEHIND_PROXY, forward_proxy
+from harness.pipelines import PARTITIONS, Kafka
+from harness.ports import unused_address
+from harness.postgres_server import PASSWORD
+from harness.routers import small_cluster
+from harness.settings import SEED
+from pipelines.feed_case import ChangesTest, PostgresTest
 
-
-class ChangesTest(PipelineTest):
-    @classmethod
-    def setUpClass(cls):
-        cls.shared = Path(cls.enterClassContext(tempfile.TemporaryDirectory()))
-        cls.cluster = small_cluster(str(cls.shared))
-        cls.addClassCleanup(cls.cluster.stop)
-        for ca in ("ca", "other-ca"):
-            cls.cluster.meridian("cert", "create-ca", "--out", cls.shared / ca)
-        cls.cluster.meridian(
-            "cert", "create", "router", "localhost", "--ca", cls.shared / "ca", "--out", cls.shared / "tls"
-        )
-
-    def setUp(self):
-        super().setUp()
-        self.enterContext(mock.patch.dict(os.environ, SECRET=PASSWORD, MERIDIAN_SERVER=self.cluster.grpc))
-        self.db = Database(self.cluster.http, self.id().rsplit(".test_")[1][:40])
-
-    def file(self, target, source="", name="copy"):
-        return self.pipeline(name, f'[from.changes]\ndatabase = "{self.db.name}"\n{source}\n{target}\n')
-
-    def start(self, file):
-        return Connect(self, file, "--state", str(self.folder / "state"))
-
-    def assert_stops(self, run, code, text):
-        self.assertEqual(run.process.wait(90), code, run.log())
-        self.assertIn(text, run.log())
-
-    def assert_becomes_equal(self, run, copy, expected):
-        try:
-            run.until(lambda: copy() == expected)
-        except AssertionError:
-            self.assertEqual(copy(), expected, run.log())
-            raise
-
-    def kill_five_times(self, file, workload):
-        """Kills the pipeline at random moments while the database changes. Returns its sixth run."""
-        draw = random.Random(SEED)
-        with ThreadPoolExecutor() as pool:
-            for _ in range(5):
-                run, changing = self.start(file), pool.submit(workload.run, 40)
-                run.until(lambda run=run: run.metric("received_total", "copy") > 0)
-                time.sleep(draw.uniform(0, 0.5))
-                run.kill()
-                changing.result()
-                workload.run(5)
-        return self.start(file)
+pytestmark = [pytest.mark.slow, pytest.mark.tools("postgresql", "tinyproxy")]
 
 
 class EdgeSite(ChangesTest):
@@ -290,54 +243,6 @@ class KafkaTarget(ChangesTest):
         self.assert_becomes_equal(self.start(self.file(self.target(topic))), lambda: self.copy(poll()), self.db.rows())
 
 
-def quote(name):
-    return '"' + name.replace('"', '""') + '"'
-
-
-class PostgresTest(ChangesTest):
-    @classmethod
-    def setUpClass(cls):
-        super().setUpClass()
-        cls.server = PostgresServer(cls.shared / "tls")
-        cls.addClassCleanup(cls.server.stop)
-
-    def setUp(self):
-        super().setUp()
-        self.schema = quote(f"\"{self.db.name}' S")
-        self.target = f'[to.postgres]\nurl = "{self.server.url()}"\npassword_env = "SECRET"\n'
-        self.target += f"schema = {json.dumps(self.schema[2:-1])}\n"
-
-    def start(self, file):
-        return Connect(self, file)
-
-    def sql(self, text):
-        return self.server.execute(f"SET search_path = {self.schema}; {text}").splitlines()
-
-    def copy(self):
-        """Reads all tables back, by the bookkeeping."""
-        rows, select = {}, self.server.select
-        if self.sql("SELECT to_regclass('meridian_columns')") == [""]:
-            return rows
-        for table in select(f"SELECT * FROM {self.schema}.meridian_tables"):
-            stored = select(f"SELECT * FROM {self.schema}.{quote(table['table_name'])}")
-            columns = select(f"SELECT * FROM {self.schema}.meridian_columns")
-            columns = [column for column in columns if column["table_name"] == table["table_name"]]
-            for row in stored:
-                cells = [
-                    (c["type"], c["name"], row[c["column_name"]])
-                    for c in columns
-                    if row.get(c["column_name"]) is not None
-                ]
-                tags = tuple(sorted((name, value) for kind, name, value in cells if kind == "tag"))
-                key = (table["measurement"], tags, nanoseconds(row["time"].removesuffix("+00:00")) + row["time_ns"])
-                self.assertNotIn(key, rows)
-                rows[key] = {name: value for kind, name, value in cells if kind != "tag"}
-        return rows
-
-    def assert_copied(self, run):
-        self.assert_becomes_equal(run, self.copy, self.db.rows())
-
-
 class PostgresTarget(PostgresTest):
     def test_the_copy_is_equal_after_five_kills_and_a_crash_of_postgres(self):
         workload = RandomChanges(self.db, SEED)
@@ -461,7 +366,3 @@ class PostgresTarget(PostgresTest):
         self.assert_stops(first, 4, "taken over")
         self.db.write("m v=2 2")
         self.assert_copied(second)
-
-
-if __name__ == "__main__":
-    unittest.main()

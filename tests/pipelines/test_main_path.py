@@ -5,9 +5,12 @@ import json
 import os
 import signal
 import time
-import unittest
 
-from pipelines import Connect, Kafka, Mosquitto, PipelineTest, influxql, unique
+import pytest
+
+from harness.pipelines import Connect, Kafka, Mosquitto, PipelineTest, influxql, unique
+
+pytestmark = [pytest.mark.usefixtures("dev_server"), pytest.mark.tools("mosquitto")]
 
 URL = os.environ["MERIDIAN_URL"]
 NEW_YEAR = 1_767_225_600 * 10**9
@@ -121,7 +124,3 @@ class MainPath(PipelineTest):
         connect.until(lambda: connect.metric("rows_total", "sensors") >= 100)
         self.assertEqual(len(influxql(URL, self.database, "SELECT value FROM sensors WHERE city = 'bern'")), 100)
         self.assertEqual(connect.metric("received_total", "sensors"), 100)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,8 +1,10 @@
 """A pipeline to PostgreSQL over TLS. Needs a `meridian-connect` that is built with `--features tls`."""
 
-import unittest
+import pytest
 
-from test_connect_changes import PostgresTest
+from pipelines.feed_case import PostgresTest
+
+pytestmark = [pytest.mark.slow, pytest.mark.tools("postgresql")]
 
 
 class PostgresTls(PostgresTest):
@@ -15,7 +17,3 @@ class PostgresTls(PostgresTest):
         self.assert_copied(self.start(self.file(target + f'ca_cert = "{self.shared}/ca/ca.crt"')))
         sessions = "SELECT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name ~ 'connect'"
         self.assertEqual(self.sql(sessions), ["t"])
-
-
-if __name__ == "__main__":
-    unittest.main()

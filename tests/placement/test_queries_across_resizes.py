@@ -14,16 +14,20 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-import random_influxql
-from cluster import Cluster
-from influx_http import post
-from influx_server import influx_server
-from prometheus_api import EVERYTHING, PLAIN_CLIENT, PrometheusApi, succeeded
-from prometheus_wire import STALE, series
-from random_promql import RandomPromql
-from random_queries import RandomQueries
+import pytest
 
-SEED = int(os.environ.get("MERIDIAN_TEST_SEED", "1"))
+from harness import random_influxql
+from harness.cluster import Cluster
+from harness.http_client import post
+from harness.influx_server import influx_server
+from harness.prometheus_api import EVERYTHING, PLAIN_CLIENT, PrometheusApi, succeeded
+from harness.prometheus_wire import STALE, series
+from harness.random_promql import RandomPromql
+from harness.settings import SEED
+from placement.random_queries import RandomQueries
+
+pytestmark = [pytest.mark.slow, pytest.mark.tools("influxdb")]
+
 QUERIES = int(os.environ.get("MERIDIAN_TEST_QUERIES", "1000"))
 # 2098-10-25T22:00:00Z, since a border lies after the clock. Three hours later, clocks in Europe go back.
 START = 4_065_112_800
@@ -258,7 +262,3 @@ def command(cluster, *arguments):
     line = [cluster.binary, *arguments, "--server", cluster.grpc]
     done = subprocess.run(line, capture_output=True, text=True, timeout=90, check=False)
     return done.stdout + done.stderr
-
-
-if __name__ == "__main__":
-    unittest.main()

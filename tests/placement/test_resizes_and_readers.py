@@ -4,13 +4,16 @@ import json
 import math
 import shutil
 import time
-import unittest
 import uuid
 from datetime import datetime, timedelta
 from itertools import islice
 
-from pods import NOW, PodCase, pods
-from secured import wait_until
+import pytest
+
+from harness.pods import NOW, PodCase, pods
+from harness.processes import wait_until
+
+pytestmark = pytest.mark.slow
 
 
 def apply(cluster, rules, name="default"):
@@ -72,7 +75,7 @@ class Resizing(PodCase):
         [listed] = cluster.listed("placement list")
         self.assertEqual((listed["shards"], listed["old_shards"], listed["resize"]), (4, 2, None))
 
-        cluster.put(pods("early", 1, NOW + 7200))
+        cluster.put(pods("early", 1, int(time.time()) + 7200))
         cluster.expect(apply(cluster, "shards = 1\nvoters = 1"), "s7 takes", 'delayed: database "plant"')
         cluster.base.end("n1", in_order=True)
         cluster.expect("inspect n1-data", "3 epochs", f"..{border}")
@@ -235,7 +238,7 @@ class Backups(PodCase):
         source.put(pods("web", 20))
         body = json.dumps({"start": "2000-01-01T00:00:00Z", "stop": "2200-01-01T00:00:00Z"})
         delete = ("", "POST", "/api/v2/delete?bucket=plant", body)
-        key = str(uuid.UUID(f"{NOW * 1000:012x}70008000000000000001"))
+        key = str(uuid.UUID(f"{int(time.time()) * 1000:012x}70008000000000000001"))
         self.assertEqual(source.request(*delete, idempotency_key=key).status, 204)
         rows = put_around(source, resize(source, 3))
         source.expect(f"backup create {self.store}")
@@ -297,7 +300,3 @@ class Readers(PodCase):
         self.assert_rows(cluster, rows)
         rows += put_around(cluster, resize(cluster, 1, name="edge"), "db")
         self.assert_rows(cluster, rows)
-
-
-if __name__ == "__main__":
-    unittest.main()

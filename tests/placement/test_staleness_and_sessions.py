@@ -12,12 +12,18 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import grpc
+import pytest
 import requests
-from cluster import Cluster
-from influx_http import add_router
-from otlp_metrics import json_request
-from prometheus_wire import decode, message, read_request, series, snappy, varint, write_request
-from secured import data_messages, wait_until
+
+from harness.cluster import Cluster
+from harness.otlp_metrics import json_request
+from harness.processes import wait_until
+from harness.prometheus_wire import decode, message, read_request, series, snappy, varint, write_request
+from harness.routers import add_router
+from harness.settings import REPOSITORY
+from harness.surface import data_messages
+
+pytestmark = pytest.mark.slow
 
 BOUND = "Meridian-Max-Staleness"
 STALENESS = "Meridian-Staleness"
@@ -26,7 +32,7 @@ TOKEN_FIELDS = ["cluster", "version", "coverage", "shards", "incarnations", "ind
 HOUR_NS = 3_600 * 10**9
 NOW = int(time.time())
 PLACEMENT = 'name = "far"\nshards = 2\nvoters = { r1 = 1, r2 = 1, r3 = 1 }\nreaders = { r4 = 1 }\n'
-GOLDEN_FRAME = Path(__file__).resolve().parents[2] / "crates/frame/testdata/frame_v2.hex"
+GOLDEN_FRAME = REPOSITORY / "crates/frame/testdata/frame_v2.hex"
 SELECT = "/query?db=d&q=SELECT v FROM cpu"
 METRICS = "/prometheus/d/api/v1"
 # The path, the body of a POST, and a part of the answer.
@@ -305,7 +311,3 @@ def forged(token, **changes):
     """Returns a token with other fields and a valid checksum."""
     content = b"\x01" + message(*map((token_fields(token) | changes).get, TOKEN_FIELDS))
     return base64.urlsafe_b64encode(content + zlib.crc32(content).to_bytes(4, "little")).decode().rstrip("=")
-
-
-if __name__ == "__main__":
-    unittest.main()

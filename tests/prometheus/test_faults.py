@@ -1,10 +1,9 @@
 """Prometheus writes while nodes are killed and the router restarts, and no sample is lost."""
 
-import unittest
+import pytest
 
-from prometheus_api import data_of
-from prometheus_exporter import QUERIES, exporter
-from prometheus_peers import (
+from harness.prometheus_api import data_of
+from harness.prometheus_peers import (
     PeerTest,
     is_prometheus_3,
     remote_read,
@@ -13,7 +12,10 @@ from prometheus_peers import (
     time_between_samples,
     wait_for_scrapes,
 )
-from prometheus_wire import series
+from harness.prometheus_wire import series
+from prometheus.exporter import QUERIES, exporter
+
+pytestmark = [pytest.mark.slow, pytest.mark.tools("prometheus")]
 
 
 class Faults(PeerTest):
@@ -69,7 +71,3 @@ class Faults(PeerTest):
             self.cluster.start_node(node)
         self.cluster.wait_ready()
         wait_for_scrapes(prometheus, 16)
-
-
-if __name__ == "__main__":
-    unittest.main()

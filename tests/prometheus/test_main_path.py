@@ -1,13 +1,16 @@
 """The main path of docs/prometheus.md: Prometheus writes, and Meridian answers as Prometheus does."""
 
 import json
-import unittest
 
+import pytest
 from opentelemetry.exporter.otlp.proto.http.metric_exporter import OTLPMetricExporter
 from opentelemetry.sdk.metrics import MeterProvider
 from opentelemetry.sdk.metrics.export import PeriodicExportingMetricReader
-from prometheus_exporter import QUERIES, exporter
-from prometheus_peers import PeerTest, remote_write, scrape_config, time_between_samples, wait_for_scrapes
+
+from harness.prometheus_peers import PeerTest, remote_write, scrape_config, time_between_samples, wait_for_scrapes
+from prometheus.exporter import QUERIES, exporter
+
+pytestmark = pytest.mark.tools("prometheus")
 
 
 class MainPath(PeerTest):
@@ -31,7 +34,3 @@ class MainPath(PeerTest):
         provider.get_meter("shop").create_counter("shop.orders").add(3)
         provider.shutdown()
         self.assertEqual(shop.values("sum(shop_orders_total)"), {"{}": "3"})
-
-
-if __name__ == "__main__":
-    unittest.main()

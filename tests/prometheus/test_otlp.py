@@ -3,9 +3,9 @@
 import gzip
 import json
 import time
-import unittest
 
 import grpc
+import pytest
 from google.protobuf import json_format
 from opentelemetry.exporter.otlp.proto.common.metrics_encoder import encode_metrics
 from opentelemetry.exporter.otlp.proto.grpc.metric_exporter import OTLPMetricExporter as GrpcExporter
@@ -16,9 +16,12 @@ from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2_grpc import Me
 from opentelemetry.sdk.metrics import Counter, Histogram
 from opentelemetry.sdk.metrics.export import AggregationTemporality, MetricExportResult
 from opentelemetry.sdk.metrics.view import ExponentialBucketHistogramAggregation
-from otlp_metrics import json_request, odd_points, shop_metrics
-from prometheus_api import EVERYTHING, data_of, succeeded
-from prometheus_peers import PeerTest
+
+from harness.otlp_metrics import json_request, odd_points, shop_metrics
+from harness.prometheus_api import EVERYTHING, data_of, succeeded
+from harness.prometheus_peers import PeerTest
+
+pytestmark = pytest.mark.slow
 
 JSON = {"Content-Type": "application/json"}
 PROTOBUF = {"Content-Type": "application/x-protobuf"}
@@ -115,7 +118,3 @@ class Otlp(PeerTest):
 
 def as_json(request):
     return json_format.MessageToJson(request, use_integers_for_enums=True).encode()
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,12 +1,15 @@
 """Errors and limits of the query API, line protocol as metrics, and `meridian query --promql`."""
 
 import json
-import unittest
 
-from influx_http import post
-from prometheus_api import data_of, succeeded
-from prometheus_peers import PeerTest
-from prometheus_wire import series
+import pytest
+
+from harness.http_client import post
+from harness.prometheus_api import data_of, succeeded
+from harness.prometheus_peers import PeerTest
+from harness.prometheus_wire import series
+
+pytestmark = pytest.mark.slow
 
 
 class Queries(PeerTest):
@@ -117,7 +120,3 @@ class Queries(PeerTest):
             [(job, time, rate) for job, rate in [("api", 3), ("web", 4)] for time in times],
         )
         self.assertRegex(self.cluster.meridian(*command, "--explain"), "(?i)rate")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -5,15 +5,18 @@ MERIDIAN_TEST_SEED chooses samples and queries, and MERIDIAN_TEST_QUERIES their 
 
 import collections
 import os
-import unittest
 from dataclasses import replace
 
-from prometheus_api import PrometheusApi, data_of, difference, succeeded
-from prometheus_peers import PeerTest, is_prometheus_3
-from random_promql import RandomPromql
-from secured import wait_until
+import pytest
 
-SEED = int(os.environ.get("MERIDIAN_TEST_SEED", "1"))
+from harness.processes import wait_until
+from harness.prometheus_api import PrometheusApi, data_of, difference, succeeded
+from harness.prometheus_peers import PeerTest, is_prometheus_3
+from harness.random_promql import RandomPromql
+from harness.settings import SEED
+
+pytestmark = [pytest.mark.slow, pytest.mark.tools("prometheus")]
+
 QUERIES = int(os.environ.get("MERIDIAN_TEST_QUERIES", "3000"))
 
 
@@ -37,8 +40,9 @@ class RandomQueries(PeerTest):
     def test_answers_equal_those_of_prometheus(self):
         self.compare_with(self.start_prometheus({}), "query", QUERIES)
 
-    @unittest.skipUnless(is_prometheus_3(), "Prometheus 2 cannot remove names late")
     def test_names_are_removed_late(self):
+        if not is_prometheus_3():
+            self.skipTest("Prometheus 2 cannot remove names late")
         prometheus = self.start_prometheus({}, "--enable-feature=promql-delayed-name-removal")
         self.compare_with(prometheus, "names", QUERIES // 10)
 
@@ -83,7 +87,3 @@ def compare(query, found, expected):
 
 def order(data):
     return [f"{float(one['value'][1]) + 0.0:.12g}" for one in data["result"]]
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,21 +1,31 @@
-"""Prometheus and OpenTelemetry's SDK with TLS and tokens. test_roles.py tries each route with each role."""
+"""Prometheus and OpenTelemetry's SDK with TLS and tokens. The tests in `security` try each route with each role."""
 
 import os
 import ssl
-import unittest
 from unittest import mock
 
 import grpc
 import httpx
+import pytest
 from opentelemetry.exporter.otlp.proto.grpc.metric_exporter import OTLPMetricExporter as GrpcExporter
 from opentelemetry.exporter.otlp.proto.http.metric_exporter import OTLPMetricExporter as HttpExporter
 from opentelemetry.sdk.metrics.export import MetricExportResult
-from otlp_metrics import shop_metrics
-from prometheus_api import PROTOBUF, PrometheusApi
-from prometheus_exporter import exporter
-from prometheus_peers import PeerTest, remote_read, remote_write, scrape_config, time_between_samples, wait_for_scrapes
-from prometheus_wire import read_request, series, snappy
-from secured import SecuredCluster
+
+from harness.otlp_metrics import shop_metrics
+from harness.prometheus_api import PROTOBUF, PrometheusApi
+from harness.prometheus_peers import (
+    PeerTest,
+    remote_read,
+    remote_write,
+    scrape_config,
+    time_between_samples,
+    wait_for_scrapes,
+)
+from harness.prometheus_wire import read_request, series, snappy
+from harness.secured import SecuredCluster
+from prometheus.exporter import exporter
+
+pytestmark = [pytest.mark.slow, pytest.mark.tools("prometheus")]
 
 
 class Tokens(PeerTest):
@@ -77,7 +87,3 @@ class Tokens(PeerTest):
                 self.addCleanup(sender.shutdown)
                 self.assertEqual(sender.export(shop_metrics()) == MetricExportResult.SUCCESS, token == "write-shop")
         self.assertEqual(shop.values("sum(count_over_time(shop_orders_total[1h]))"), {"{}": "2"})
-
-
-if __name__ == "__main__":
-    unittest.main()

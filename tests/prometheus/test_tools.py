@@ -4,13 +4,14 @@ import json
 import re
 import subprocess
 import time
-import unittest
 
-import dashboards
+import pytest
 import yaml
-from prometheus_api import data_of, difference, succeeded
-from prometheus_exporter import exporter
-from prometheus_peers import (
+
+from harness import monitoring
+from harness.processes import wait_until
+from harness.prometheus_api import data_of, difference, succeeded
+from harness.prometheus_peers import (
     PeerTest,
     is_prometheus_3,
     remote_write,
@@ -18,8 +19,10 @@ from prometheus_peers import (
     time_between_samples,
     wait_for_scrapes,
 )
-from prometheus_wire import series
-from secured import wait_until
+from harness.prometheus_wire import series
+from prometheus.exporter import exporter
+
+pytestmark = [pytest.mark.slow, pytest.mark.tools("prometheus", "victoria_metrics")]
 
 
 class VictoriaMetricsTools(PeerTest):
@@ -79,12 +82,12 @@ class MonitoredCluster(PeerTest):
     @classmethod
     def setUpClass(cls):
         super().setUpClass()
-        cluster = dashboards.Cluster(cls.cluster.http, cls.cluster.grpc)
-        cluster.use()
-        config = scrape_config("2s", nodes=cluster.nodes(), routers=[cluster.http])
+        http, grpc = cls.cluster.http, cls.cluster.grpc
+        monitoring.write_and_read(http, grpc)
+        config = scrape_config("2s", nodes=monitoring.node_addresses(grpc), routers=[http])
         cls.prometheus = cls.start_prometheus(config | {"remote_write": [remote_write(cls.meridian)]})
         for _ in range(5):
-            cluster.use()
+            monitoring.write_and_read(http, grpc)
             wait_for_scrapes(cls.prometheus, 1)
         cls.end = time_between_samples(cls.prometheus)
 
@@ -92,8 +95,8 @@ class MonitoredCluster(PeerTest):
         self.assert_same_samples(self.meridian, self.prometheus, self.end)
 
     def test_dashboards_and_alerts_are_answered(self):
-        panels = [expression for _, expression in dashboards.expressions()]
-        groups = yaml.safe_load((dashboards.FILES / "alerts.yaml").read_text())["groups"]
+        panels = [expression for _, expression in monitoring.expressions()]
+        groups = yaml.safe_load((monitoring.FILES / "alerts.yaml").read_text())["groups"]
         alerts = [rule["expr"] for group in groups for rule in group["rules"]]
         print(f"{len(panels)} queries of panels, {len(alerts)} of alerts")
         for query in panels + alerts:
@@ -155,7 +158,3 @@ class MonitoredCluster(PeerTest):
 
 def usage(program):
     return subprocess.run([program, "-help"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True).stdout
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -2,16 +2,27 @@
 
 import math
 import time
-import unittest
 from dataclasses import replace
 
-from influx_http import add_router, query
-from prometheus_api import EVERYTHING, PROTOBUF, WRITE_HEADERS, PrometheusApi, data_of, succeeded
-from prometheus_peers import PeerTest
-from prometheus_wire import STALE, Series, field, read_request, series, snappy, varint, write_request
+import pytest
+
+from harness.http_client import query
+from harness.prometheus_api import EVERYTHING, PROTOBUF, WRITE_HEADERS, PrometheusApi, data_of, succeeded
+from harness.prometheus_peers import PeerTest
+from harness.prometheus_wire import STALE, Series, field, read_request, series, snappy, varint, write_request
+from harness.routers import add_router
+
+pytestmark = [pytest.mark.slow, pytest.mark.tools("prometheus")]
 
 NOW = int(time.time()) * 1000
 ONE = [(NOW, 1.0)]
+
+
+def setUpModule():
+    """Renews the time of the samples, since an instant query sees only those of the last five minutes."""
+    global NOW, ONE
+    NOW = int(time.time()) * 1000
+    ONE = [(NOW, 1.0)]
 
 
 class Version1(PeerTest):
@@ -174,7 +185,3 @@ class RemoteRead(PeerTest):
                 answer = self.meridian.send("/api/v1/read", data, PROTOBUF)
                 self.assertEqual(answer.status_code, status, answer.text)
                 self.assertRegex(answer.text, cause)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -7,7 +7,8 @@ import tempfile
 import unittest
 import urllib.parse
 
-from influx_http import post, query, small_cluster
+from harness.http_client import post, query
+from harness.routers import small_cluster
 
 ALWAYS = json.dumps({"start": "1970-01-01T00:00:00Z", "stop": "2100-01-01T00:00:00Z"})
 
@@ -91,7 +92,3 @@ class Dashboards(unittest.TestCase):
         long = "x" * (quotes + 1)
         for line in [f'm s="{long}"', f"m {long}=1", f"{long} v=1"]:
             self.assertIn("65537 bytes, over the limit", post(f"{self.url}/write", line, db="logs")[1])
-
-
-if __name__ == "__main__":
-    unittest.main()

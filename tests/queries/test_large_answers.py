@@ -7,7 +7,11 @@ import json
 import unittest
 import urllib.parse
 
-from test_influxql_clients import BASE, ask, post
+import pytest
+
+from harness.dev_requests import BASE, ask, post
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("dev_server")]
 
 HOSTS = 20
 WINDOWS = 8_640
@@ -50,7 +54,3 @@ class LargeAnswers(unittest.TestCase):
         refused = ask(f"SELECT * FROM ({inner}) LIMIT 1", db="sparse")
         self.assertRegex(refused["error"], "sorting the rows of a subquery.*256 MiB")
         self.assertEqual(ask("SELECT count(f) FROM m", db="sparse")["series"][0]["values"][0][1], HOSTS)
-
-
-if __name__ == "__main__":
-    unittest.main()

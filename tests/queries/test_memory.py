@@ -12,7 +12,11 @@ import time
 import unittest
 import urllib.parse
 
-from cluster import Cluster
+import pytest
+
+from harness.cluster import Cluster
+
+pytestmark = pytest.mark.slow
 
 ROWS = 30_000
 FROM = 'from(bucket: "logs") |> range(start: 2026-01-01T00:00:00Z, stop: 2026-01-02T00:00:00Z)'
@@ -70,7 +74,3 @@ class QueryMemory(unittest.TestCase):
             answers = pool.map(lambda _: self.send(*flux(f"{FROM} |> sort(desc: true)"))[1], range(4))
             self.assertEqual([text.count(",_result,") for text in answers], [ROWS] * 4)
         self.wait_until_returned()
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -9,9 +9,14 @@ import unittest
 import urllib.parse
 import urllib.request
 
-from influx_http import add_router, post, query, small_cluster
+import pytest
 from influxdb_client import InfluxDBClient
 from influxdb_client.client.flux_csv_parser import FluxQueryException
+
+from harness.http_client import post, query
+from harness.routers import add_router, small_cluster
+
+pytestmark = pytest.mark.slow
 
 TIMEOUT_SECONDS = 10
 # The router waits so long for a client that reads nothing.
@@ -74,7 +79,3 @@ class SlowReaders(unittest.TestCase):
         self.assertIn(header, text[-2_000:])
         with InfluxDBClient(self.url, org="o") as client:
             self.assertRaises(FluxQueryException, list, client.query_api().query_stream(broken))
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -9,9 +9,15 @@ import time
 import unittest
 from pathlib import Path
 
-from influx_http import unused_address
-from intermediaries import openssl_certificate, tls_relay
-from secured import SecuredCluster, is_ready, send, wait_until
+import pytest
+
+from harness.http_client import is_ready, send
+from harness.intermediaries import openssl_certificate, tls_relay
+from harness.ports import unused_address
+from harness.processes import wait_until
+from harness.secured import SecuredCluster
+
+pytestmark = [pytest.mark.slow, pytest.mark.tools("openssl")]
 
 
 class Certificates(unittest.TestCase):
@@ -205,7 +211,3 @@ class Certificates(unittest.TestCase):
         for address, start, connection in connections:
             with self.subTest(address=address, start=start):
                 self.assertNotIn(b" 20", b"".join(iter(lambda peer=connection: peer.recv(4096), b""))[:12])
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -7,7 +7,9 @@ from pathlib import Path
 import influxdb
 import influxdb_client
 from influxdb_client.client.write_api import SYNCHRONOUS
-from secured import SecuredCluster, send
+
+from harness.http_client import send
+from harness.secured import SecuredCluster
 
 
 class MainPath(unittest.TestCase):
@@ -40,7 +42,3 @@ class MainPath(unittest.TestCase):
         self.assertIn(("admin", "revoke token", "agent", "ok"), audit)
         self.assertIn(("agent", "read", "metrics", "refused"), audit)
         self.assertEqual(cluster.leaks(), [])
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -12,7 +12,12 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from secured import SecuredCluster, wait_until
+import pytest
+
+from harness.processes import wait_until
+from harness.secured import SecuredCluster
+
+pytestmark = pytest.mark.slow
 
 WRITERS, LINES = 3, 200
 RETRY_SECONDS = 30
@@ -130,7 +135,3 @@ class Securing(unittest.TestCase):
             counted = json.loads(cluster.influxql("root", "SELECT count(v) FROM m", "load", router).text)
             self.assertEqual(counted["results"][0]["series"][0]["values"], [[0, sum(self.batches) * LINES]])
         self.assertEqual(cluster.leaks(), [])
-
-
-if __name__ == "__main__":
-    unittest.main()

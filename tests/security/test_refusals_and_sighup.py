@@ -15,10 +15,15 @@ from functools import partial
 from pathlib import Path
 
 import grpc
-from influx_http import unused_address
-from prometheus_wire import read_request, snappy
-from secured import SecuredCluster, call, data_messages, is_ready, send, surface_methods, surface_routes, wait_until
-from test_roles import DATA, ROUTES, SNAPPY, data_request
+import pytest
+
+from harness.http_client import is_ready, send
+from harness.ports import unused_address
+from harness.processes import wait_until
+from harness.prometheus_wire import read_request, snappy
+from harness.secured import SecuredCluster
+from harness.surface import call, data_messages, surface_methods, surface_routes
+from security.routes import DATA, ROUTES, SNAPPY, data_request
 
 # Services that are not in our own schema.
 OTHER_METHODS = [
@@ -196,6 +201,7 @@ class MainPath(SurvivalCase):
         return connection.sock.getpeercert(binary_form=True)
 
 
+@pytest.mark.slow
 class EveryRoute(SurvivalCase):
     def test_each_bad_request_is_the_first_of_a_router(self):
         for check, kind in itertools.product(self.checks(), KINDS):
@@ -223,7 +229,3 @@ class EveryRoute(SurvivalCase):
                 self.start_anew(cluster, "n1")
                 self.assertEqual(send(probes, None, (method, path, MALFORMED), headers).status, 200, path)
         self.assertEqual(cluster.request("root", "POST", "/write?db=a", "m v=1 1").status, 204)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -14,52 +14,18 @@ import uuid
 from pathlib import Path
 
 import grpc
-from secured import SecuredCluster, call, data_messages, send, surface_methods, surface_routes, wait_until
+import pytest
 
-ALL_TIME = '{"start": "1970-01-01T00:00:00Z", "stop": "1970-01-01T00:00:00Z"}'
-# The least token that is served, a query string and a body. `other` has all roles but admin, on another database.
-ROUTES = {
-    **{("GET", path): ("", "", "") for path in ["/health", "/metrics", "/ping", "/ready"]},
-    ("GET", "/api/status"): ("root", "", ""),
-    ("GET", "/api/databases"): ("other", "", ""),
-    ("GET", "/api/cardinality"): ("read", "?db=a", ""),
-    ("GET", "/api/changes"): ("read", "?db=a&follow=false", ""),
-    ("GET", "/api/v2/orgs"): ("other", "", ""),
-    ("GET", "/api/v2/buckets"): ("other", "", ""),
-    ("GET", "/api/v2/buckets/{id}"): ("read", "", ""),
-    ("GET", "/api/v2/buckets/{id}/labels"): ("read", "", ""),
-    ("POST", "/api/v2/buckets"): ("root", "", '{"name": "made"}'),
-    ("PATCH", "/api/v2/buckets/{id}"): ("root", "", '{"retentionRules": []}'),
-    ("DELETE", "/api/v2/buckets/{id}"): ("root", "", ""),
-    ("GET", "/query"): ("read", "?db=a&q=SHOW+MEASUREMENTS", ""),
-    ("POST", "/query"): ("delete", "?db=a&q=DROP+MEASUREMENT+gone", ""),
-    ("POST", "/write"): ("write", "?db=a", "m v=1 1"),
-    ("POST", "/api/v2/write"): ("write", "?bucket=a", "m v=1 1"),
-    ("POST", "/api/v2/delete"): ("delete", "?bucket=a", ALL_TIME),
-    ("POST", "/api/v2/query"): ("read", "", '{"query": "from(bucket: \\"a\\") |> range(start: 0)"}'),
-}
+from harness.http_client import send
+from harness.processes import wait_until
+from harness.secured import SecuredCluster
+from harness.surface import call, data_messages, surface_methods, surface_routes
+from security.routes import ALL_TIME, DATA, ROUTES, SNAPPY, data_request
+
+pytestmark = pytest.mark.slow
+
 # Paths that need TLS but no token, with their statuses.
 PUBLIC = {"/": 307, "/ui": 307, "/ui/": 200, "/ui/{path}": 200, "/api/openapi.json": 200}
-# An empty message, compressed by snappy.
-SNAPPY = "\0"
-PROMETHEUS_FORMS = {name: "?query=1" for name in ["query", "query_exemplars", "format_query"]}
-PROMETHEUS_FORMS |= {"query_range": "?query=m_v&start=0&end=1&step=1", "series": "?match[]=absent"}
-PROMETHEUS_FORMS |= dict.fromkeys(["labels", "label/{label}/values", "metadata"], "")
-PROMETHEUS_FORMS |= dict.fromkeys(["rules", "alerts", "status/buildinfo"], "")
-METRICS_ROUTES = {
-    **{
-        (method, f"/api/v1/{name}"): ("read", query, "")
-        for name, query in PROMETHEUS_FORMS.items()
-        for method in ["GET", "POST"]
-    },
-    **{("POST", f"/api/v1/{role}"): (role, "", SNAPPY) for role in ["read", "write"]},
-    **{("POST", path): ("write", "", "{}") for path in ["/v1/metrics", "/api/v1/otlp/v1/metrics"]},
-}
-ROUTES |= METRICS_ROUTES
-ROUTES |= {(method, "/prometheus/{database}" + path): route for (method, path), route in METRICS_ROUTES.items()}
-ROUTES |= {("POST", f"/api/v1/prom/{role}"): (role, "?db=a", SNAPPY) for role in ["read", "write"]}
-DATA = {"Ask": "read", "Query": "read", "Schema": "read", "Count": "read", "Changes": "read"}
-DATA |= {"Write": "write", "WriteFrames": "write", "Delete": "delete"}
 FOR_CLIENTS = """AlterDatabase ApplyPlacement ChangePolicy CreateDatabase CreateToken DrainNode DropDatabase
     DropPlacement ExplainShard ListDatabases ListMoves ListPlacements MoveReplica PlanMoves RaiseVersion RemoveNodes
     RevokeToken SetAuthentication SetLimits StepMove TransferLeader CatalogueVersion DropMeasurement RegisterFields
@@ -78,20 +44,6 @@ ENABLED = b"\x08\x01"
 # Messages that name n1, directly or in a pin. A router would retry an empty one until the timeout.
 FOR_N1 = dict.fromkeys(["KeepPins", "BeginCut", "ConfirmCut", "UploadFile", "SeedShard"], b"\x08\x01")
 FOR_N1 |= dict.fromkeys(["PinReplica", "ReadLog", "ReadFile"], b"\x0a\x02\x08\x01")
-
-
-def data_request(messages, name):
-    row = messages.Row(measurement="m", time=1, fields=[messages.Field(name="v", f64=1)])
-    return {
-        "Ask": messages.AskRequest(database="a", language="LANGUAGE_INFLUXQL", text="SELECT * FROM m"),
-        "Query": messages.Select(database="a", measurement="m", fields=["v"], range={"start": 0, "end": 9}),
-        "Schema": messages.SchemaRequest(database="a"),
-        "Count": messages.CountRequest(database="a", measurement="m", range={"start": 0, "end": 9}),
-        "Changes": messages.ChangesRequest(database="a", follow=False),
-        "Write": messages.WriteRequest(database="a", rows=[row]),
-        "WriteFrames": messages.FrameRequest(database="a", request={"session": {"birth": 1}, "seq": 1}),
-        "Delete": messages.DeleteRequest(database="a", measurement="gone", range={"start": 0, "end": 9}),
-    }[name].SerializeToString()
 
 
 class Roles(unittest.TestCase):
@@ -446,7 +398,3 @@ class Roles(unittest.TestCase):
         self.assertEqual(cluster.influxql("root", "SELECT count(v) FROM m", "a").status, 200)
         self.assertGreater(len(answer.read()), 40_000_000)
         wait_until(lambda: cluster.influxql(*count).status == 200, "queries pass again", 10)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,11 +1,14 @@
 """GET /api/cardinality, compared with what was written and with SHOW ... CARDINALITY."""
 
-import unittest
+import pytest
 
-from influx_http import add_router, post, query
-from prometheus_api import PrometheusApi, succeeded
-from prometheus_peers import PeerTest
-from prometheus_wire import series
+from harness.http_client import post, query
+from harness.prometheus_api import PrometheusApi, succeeded
+from harness.prometheus_peers import PeerTest
+from harness.prometheus_wire import series
+from harness.routers import add_router
+
+pytestmark = pytest.mark.slow
 
 
 class Cardinality(PeerTest):
@@ -112,7 +115,3 @@ class Cardinality(PeerTest):
 
     def get(self, **parameters):
         return self.meridian.client.get(f"{self.meridian.url}/api/cardinality", params={"db": self.db, **parameters})
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -1,13 +1,19 @@
 """Series without rows leave listings, counts and files, and may return."""
 
-import unittest
+import time
 
-from pods import NOW, TWO_DAYS_AGO, PodCase, pod_lines, pods
-from secured import wait_until
+from harness.pods import NOW, TWO_DAYS_AGO, PodCase, pod_lines, pods
+from harness.processes import wait_until
 
 LIVE = pods("live", 50)
 OLD = pods("retired", 1_000, TWO_DAYS_AGO)
 RETURNING = pods("retired", 20)
+
+
+def setUpModule():
+    """Renews the time of the live rows, which must be of the last hour."""
+    global LIVE
+    LIVE = pods("live", 50, int(time.time()))
 
 
 class Churn(PodCase):
@@ -114,7 +120,3 @@ class DamagedSeriesTable(PodCase):
         cluster.wait_healthy()
         cluster.wait_for_series(3 * len(OLD))
         self.assert_rows(cluster, OLD + RETURNING)
-
-
-if __name__ == "__main__":
-    unittest.main()

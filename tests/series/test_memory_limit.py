@@ -1,11 +1,15 @@
 """A node near its memory limit refuses new series, serves the known ones, and recovers once series are gone."""
 
 import re
-import unittest
 
-from backups import BackupCluster
-from pods import NOW, PodCase, pod_lines, pods
-from secured import send, wait_until
+import pytest
+
+from harness.backups import BackupCluster
+from harness.http_client import send
+from harness.pods import NOW, PodCase, pod_lines, pods
+from harness.processes import wait_until
+
+pytestmark = pytest.mark.slow
 
 BATCH = 10_000
 
@@ -39,7 +43,3 @@ class MemoryLimit(PodCase):
         cluster.wait_for_series(10)
         wait_until(lambda: post(cluster, pods("new", 1)).status == 204, "new series are taken again")
         wait_until(lambda: resident_bytes(cluster) < 160 << 20, "the memory of the series is returned")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -2,12 +2,15 @@
 
 import csv
 import json
-import unittest
 
-from influx_http import post, query
-from prometheus_api import succeeded
-from prometheus_peers import PeerTest
-from prometheus_wire import STALE, series
+import pytest
+
+from harness.http_client import post, query
+from harness.prometheus_api import succeeded
+from harness.prometheus_peers import PeerTest
+from harness.prometheus_wire import STALE, series
+
+pytestmark = pytest.mark.slow
 
 ALL_TIME = {"start": "1970-01-01T00:00:00Z", "stop": "1971-01-01T00:00:00Z"}
 
@@ -93,7 +96,3 @@ class MetricNames(PeerTest):
     def selected(self, arguments: str) -> list[str]:
         """Returns the lines of `meridian query` without their times."""
         return [line.partition(",")[2] for line in self.command(f"query {arguments} --format csv").splitlines()]
-
-
-if __name__ == "__main__":
-    unittest.main()

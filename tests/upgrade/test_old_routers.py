@@ -5,11 +5,15 @@ Needs MERIDIAN_BIN, the previous release in MERIDIAN_OLD_BIN, and 0.2 in MERIDIA
 
 import os
 import subprocess
-import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-from pods import NOW, PodCase, pods
-from secured import SecuredCluster, wait_until
+import pytest
+
+from harness.pods import NOW, PodCase, pods
+from harness.processes import wait_until
+from harness.secured import SecuredCluster
+
+pytestmark = pytest.mark.slow
 
 WRITE = ("POST", "/write?db=a", "cpu value=1")
 QUERY = ("GET", "/query?db=a&q=SELECT+*+FROM+cpu", "")
@@ -117,7 +121,3 @@ class Release02(OldRelease, PodCase):
         for request in [WRITE, QUERY, DELETE]:
             self.assertIn("nodes serve only routers of 0.3", cluster.request("", *request, "r2").text)
         self.assertEqual(cluster.request("root", *WRITE).status, 204)
-
-
-if __name__ == "__main__":
-    unittest.main()

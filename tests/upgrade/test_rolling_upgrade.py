@@ -3,7 +3,7 @@
 No write may fail after its repetitions, none may take a second, and all must be there. Needs MERIDIAN_OLD_BIN and MERIDIAN_BIN, binaries of
 two releases that follow each other, and that of 0.2 in MERIDIAN_0_2_BIN:
 
-    MERIDIAN_0_2_BIN=... MERIDIAN_OLD_BIN=... MERIDIAN_BIN=... python3 .ci/clients/test_upgrade.py -v
+    MERIDIAN_0_2_BIN=... MERIDIAN_OLD_BIN=... MERIDIAN_BIN=... tests/run upgrade
 """
 
 import http.client
@@ -16,9 +16,15 @@ import time
 import unittest
 import urllib.request
 
-from cluster import Cluster, free_port
-from influx_http import add_router, post
-from secured import wait_until
+import pytest
+
+from harness.cluster import Cluster
+from harness.http_client import post
+from harness.ports import free_port
+from harness.processes import wait_until
+from harness.routers import add_router
+
+pytestmark = pytest.mark.slow
 
 BUCKET = "upgrade"
 WRITERS, LINES = 4, 2_000
@@ -208,7 +214,3 @@ class Upgrade(UpgradeCase):
         answer = self.cluster.meridian("query", "cpu", "--db", BUCKET, "--agg", "count", "--format", "csv")
         self.assertEqual(int(answer.split()[-1].split(",")[-1]), self.batches * LINES)
         self.assertLess(took[-1], SLOWEST_SECONDS)
-
-
-if __name__ == "__main__":
-    unittest.main()

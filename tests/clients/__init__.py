@@ -1,0 +1,1 @@
+"""InfluxDB's clients and tools, unchanged."""

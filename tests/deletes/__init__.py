@@ -1,0 +1,1 @@
+"""Deletes, drops and retention policies."""

@@ -1,0 +1,1 @@
+"""`SELECT INTO` and continuous queries."""

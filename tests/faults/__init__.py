@@ -1,0 +1,1 @@
+"""Killed leaders, full disks, wrong clocks and copied directories."""

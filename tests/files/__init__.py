@@ -1,0 +1,1 @@
+"""`meridian import` and `meridian export`."""

@@ -1,0 +1,1 @@
+"""The rules of the HTTP interface as a whole."""

@@ -1,0 +1,1 @@
+"""Resizes, readers and regions."""

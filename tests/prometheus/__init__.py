@@ -1,0 +1,1 @@
+"""Prometheus, its tools, and OpenTelemetry's SDK."""

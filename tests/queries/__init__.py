@@ -1,0 +1,1 @@
+"""Answers under load, their memory, and random InfluxQL."""

@@ -1,0 +1,60 @@
+"""A valid request for each HTTP route and each method of `Data`, with the least role that it needs."""
+
+from typing import Any
+
+ALL_TIME = '{"start": "1970-01-01T00:00:00Z", "stop": "1970-01-01T00:00:00Z"}'
+# The least token that is served, a query string and a body. `other` has all roles but admin, on another database.
+ROUTES = {
+    **{("GET", path): ("", "", "") for path in ["/health", "/metrics", "/ping", "/ready"]},
+    ("GET", "/api/status"): ("root", "", ""),
+    ("GET", "/api/databases"): ("other", "", ""),
+    ("GET", "/api/cardinality"): ("read", "?db=a", ""),
+    ("GET", "/api/changes"): ("read", "?db=a&follow=false", ""),
+    ("GET", "/api/v2/orgs"): ("other", "", ""),
+    ("GET", "/api/v2/buckets"): ("other", "", ""),
+    ("GET", "/api/v2/buckets/{id}"): ("read", "", ""),
+    ("GET", "/api/v2/buckets/{id}/labels"): ("read", "", ""),
+    ("POST", "/api/v2/buckets"): ("root", "", '{"name": "made"}'),
+    ("PATCH", "/api/v2/buckets/{id}"): ("root", "", '{"retentionRules": []}'),
+    ("DELETE", "/api/v2/buckets/{id}"): ("root", "", ""),
+    ("GET", "/query"): ("read", "?db=a&q=SHOW+MEASUREMENTS", ""),
+    ("POST", "/query"): ("delete", "?db=a&q=DROP+MEASUREMENT+gone", ""),
+    ("POST", "/write"): ("write", "?db=a", "m v=1 1"),
+    ("POST", "/api/v2/write"): ("write", "?bucket=a", "m v=1 1"),
+    ("POST", "/api/v2/delete"): ("delete", "?bucket=a", ALL_TIME),
+    ("POST", "/api/v2/query"): ("read", "", '{"query": "from(bucket: \\"a\\") |> range(start: 0)"}'),
+}
+# An empty message, compressed by snappy.
+SNAPPY = "\0"
+PROMETHEUS_FORMS = {name: "?query=1" for name in ["query", "query_exemplars", "format_query"]}
+PROMETHEUS_FORMS |= {"query_range": "?query=m_v&start=0&end=1&step=1", "series": "?match[]=absent"}
+PROMETHEUS_FORMS |= dict.fromkeys(["labels", "label/{label}/values", "metadata"], "")
+PROMETHEUS_FORMS |= dict.fromkeys(["rules", "alerts", "status/buildinfo"], "")
+METRICS_ROUTES = {
+    **{
+        (method, f"/api/v1/{name}"): ("read", query, "")
+        for name, query in PROMETHEUS_FORMS.items()
+        for method in ["GET", "POST"]
+    },
+    **{("POST", f"/api/v1/{role}"): (role, "", SNAPPY) for role in ["read", "write"]},
+    **{("POST", path): ("write", "", "{}") for path in ["/v1/metrics", "/api/v1/otlp/v1/metrics"]},
+}
+ROUTES |= METRICS_ROUTES
+ROUTES |= {(method, "/prometheus/{database}" + path): route for (method, path), route in METRICS_ROUTES.items()}
+ROUTES |= {("POST", f"/api/v1/prom/{role}"): (role, "?db=a", SNAPPY) for role in ["read", "write"]}
+DATA = {"Ask": "read", "Query": "read", "Schema": "read", "Count": "read", "Changes": "read"}
+DATA |= {"Write": "write", "WriteFrames": "write", "Delete": "delete"}
+
+
+def data_request(messages: Any, name: str) -> Any:
+    row = messages.Row(measurement="m", time=1, fields=[messages.Field(name="v", f64=1)])
+    return {
+        "Ask": messages.AskRequest(database="a", language="LANGUAGE_INFLUXQL", text="SELECT * FROM m"),
+        "Query": messages.Select(database="a", measurement="m", fields=["v"], range={"start": 0, "end": 9}),
+        "Schema": messages.SchemaRequest(database="a"),
+        "Count": messages.CountRequest(database="a", measurement="m", range={"start": 0, "end": 9}),
+        "Changes": messages.ChangesRequest(database="a", follow=False),
+        "Write": messages.WriteRequest(database="a", rows=[row]),
+        "WriteFrames": messages.FrameRequest(database="a", request={"session": {"birth": 1}, "seq": 1}),
+        "Delete": messages.DeleteRequest(database="a", measurement="gone", range={"start": 0, "end": 9}),
+    }[name].SerializeToString()

@@ -1,0 +1,1 @@
+"""The names and numbers of series, and series that come and go."""
