@@ -3,11 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 import re
-import signal
-import socket
-import subprocess
 import sys
 import tempfile
 import time
@@ -19,13 +15,14 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+from harness.dev import dev_server
+from harness.http_client import is_ready
+from harness.monitoring import FILES, expressions, meridian, node_addresses, panels, write_and_read
+from harness.ports import unused_address
+from harness.processes import running
+from harness.prometheus_peers import prometheus_server, scrape_config
+from harness.settings import BINARY
 
-ROOT = Path(__file__).resolve().parents[2]
-FILES = ROOT / "deploy/helm/meridian/files"
-MERIDIAN = os.environ.get("MERIDIAN_BIN", str(ROOT / "target/release/meridian"))
-
-# Values that Grafana would put in the place of the variables.
-VARIABLES = {"$cluster": ".*", "$group": "s1", "$__rate_interval": "1m"}
 # Rows of a dashboard that fit on a screen and a half. Grafana's rows have 38 pixels.
 ROWS_MAX = 36
 # Alerts that the machine of the test may set off: its disk is nearly full, or slow.
@@ -34,77 +31,15 @@ OF_THE_MACHINE = {"MeridianDiskFullSoon", "MeridianDiskNearlyFull", "MeridianWri
 OF_TLS = {"meridian_certificate_expiry_timestamp_seconds", "meridian_certificate_lifetime_seconds"}
 
 
-@contextmanager
-def running(command: list[str], ready: str, log: Path) -> Iterator[None]:
-    """Starts a program and waits until the address answers with 200. Ends the program afterwards."""
-    with log.open("w") as out:
-        process = subprocess.Popen(command, stdout=out, stderr=out, stdin=subprocess.DEVNULL, start_new_session=True)
-    try:
-        end = time.monotonic() + 60
-        while not answers(ready):
-            if process.poll() is not None or time.monotonic() > end:
-                sys.exit(f"FAILED: {ready} does not answer:\n{log.read_text()[-2000:]}")
-            time.sleep(0.1)
-        yield
-    finally:
-        process.terminate()
-        try:
-            process.wait(20)
-        except subprocess.TimeoutExpired:
-            os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
-
-
-def answers(url: str) -> bool:
-    """True if the address answers with 200."""
-    try:
-        with urllib.request.urlopen(url, timeout=2):
-            return True
-    except OSError:
-        return False
-
-
-def free_addresses(count: int) -> list[str]:
-    """Returns addresses at which nobody listens."""
-    held = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    addresses = [f"127.0.0.1:{server.getsockname()[1]}" for server in held]
-    for server in held:
-        server.close()
-    return addresses
-
-
-class Cluster:
-    """A cluster that runs in one process, and its addresses."""
-
-    def __init__(self, http: str, grpc: str) -> None:
-        self.http = http
-        self.grpc = grpc
-
-    def run(self, *args: str) -> str:
-        """Runs a command of `meridian` that must succeed, and returns what it printed."""
-        command = [MERIDIAN, *args, "--server", self.grpc]
-        return subprocess.run(command, capture_output=True, text=True, check=True, timeout=30).stdout
-
-    def nodes(self) -> list[str]:
-        """Returns the HTTP addresses of the nodes."""
-        return [node["http_address"] for node in json.loads(self.run("cluster", "status", "--json"))["nodes"]]
-
-    def use(self) -> None:
-        """Writes some points and reads them."""
-        lines = "\n".join(f"cpu,host=h{host} usage={host}" for host in range(20))
-        urllib.request.urlopen(f"http://{self.http}/api/v2/write?bucket=demo", lines.encode(), timeout=30).close()
-        self.run("query", "cpu", "--db", "demo")
-
-
 class Prometheus:
     """The HTTP interface of a Prometheus."""
 
-    def __init__(self, address: str) -> None:
-        self.address = address
+    def __init__(self, url: str) -> None:
+        self.url = url
 
     def get(self, path: str, **parameters: str) -> Any:
         """Returns the data of an answer."""
-        url = f"http://{self.address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
+        url = f"{self.url}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
         with urllib.request.urlopen(url, timeout=10) as answer:
             return json.load(answer)["data"]
 
@@ -119,47 +54,25 @@ class Prometheus:
 @contextmanager
 def monitored_cluster() -> Iterator[Prometheus]:
     """Starts a cluster with a pipeline, and a Prometheus that has seen them at work for some seconds."""
-    http, grpc, connect, address = free_addresses(4)
-    cluster, prometheus = Cluster(http, grpc), Prometheus(address)
-    with tempfile.TemporaryDirectory() as folder, ExitStack() as pipelines:
-        dev = [MERIDIAN, "dev", "--data", f"{folder}/data", "--http", http, "--grpc", grpc]
-        with running(dev, f"http://{http}/ready", Path(folder, "dev.log")):
-            cluster.use()
-            cluster.run("db", "create", "copy")
-            Path(folder, "copy.toml").write_text('from.changes.database = "demo"\nto.meridian.database = "copy"\n')
-            copy = [MERIDIAN, "connect", f"{folder}/copy.toml", "--state", folder, "--server", grpc, "--http", connect]
-            pipelines.enter_context(running(copy, f"http://{connect}/ready", Path(folder, "connect.log")))
-            jobs = {"nodes": cluster.nodes(), "routers": [http], "connect": [connect]}
-            config = {
-                "global": {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"},
-                "rule_files": [str(FILES / "alerts.yaml")],
-                "scrape_configs": [{"job_name": job, "static_configs": [{"targets": jobs[job]}]} for job in jobs],
-            }
-            # JSON is YAML, too.
-            Path(folder, "prometheus.yml").write_text(json.dumps(config))
-            command = ["prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/tsdb"]
-            command.append(f"--web.listen-address={address}")
-            with running(command, f"http://{address}/-/ready", Path(folder, "prometheus.log")):
-                seen = "count(sum_over_time(up[1m]) >= 3) == 5"
-                end = time.monotonic() + 20
-                while prometheus.fault(seen) and time.monotonic() < end:
-                    cluster.use()
-                    time.sleep(0.3)
-                yield prometheus
-
-
-def panels() -> list[tuple[str, dict[str, Any]]]:
-    """Returns all panels, each with a name for people."""
-    boards = [(file.stem, json.loads(file.read_text())) for file in sorted((FILES / "dashboards").glob("*.json"))]
-    return [(f"{name}, {panel['title']}", panel) for name, board in boards for panel in board["panels"]]
-
-
-def expressions() -> list[tuple[str, str]]:
-    """Returns the expressions of all panels, with values in the place of variables."""
-    found = [(name, target["expr"]) for name, panel in panels() for target in panel["targets"]]
-    for variable, value in VARIABLES.items():
-        found = [(name, expression.replace(variable, value)) for name, expression in found]
-    return found
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        dev = stack.enter_context(dev_server(folder / "data"))
+        write_and_read(dev.http, dev.grpc)
+        meridian(dev.grpc, "db", "create", "copy")
+        (folder / "copy.toml").write_text('from.changes.database = "demo"\nto.meridian.database = "copy"\n')
+        connect = unused_address()
+        copy = [BINARY, "connect", "copy.toml", "--state", str(folder), "--server", dev.grpc, "--http", connect]
+        stack.enter_context(running(copy, folder / "connect.log", lambda: is_ready(connect)))
+        config = scrape_config("1s", nodes=node_addresses(dev.grpc), routers=[dev.http], connect=[connect])
+        config["global"]["evaluation_interval"] = "1s"
+        config["rule_files"] = [str(FILES / "alerts.yaml")]
+        prometheus = Prometheus(stack.enter_context(prometheus_server(folder / "prometheus", config)).url)
+        seen = "count(sum_over_time(up[1m]) >= 3) == 5"
+        end = time.monotonic() + 20
+        while prometheus.fault(seen) and time.monotonic() < end:
+            write_and_read(dev.http, dev.grpc)
+            time.sleep(0.3)
+        yield prometheus
 
 
 def check_names(prometheus: Prometheus) -> list[str]:

@@ -4,7 +4,6 @@ import json
 import os
 import statistics
 import subprocess
-import sys
 import unittest
 import urllib.error
 import urllib.parse
@@ -12,15 +11,12 @@ import urllib.request
 from collections import defaultdict
 from datetime import datetime
 from math import pi, sin
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / ".ci/clients"))
+from harness.pipelines import WAIT_SECONDS, Connect, Kafka, Mosquitto, PipelineTest, influxql, until
+from harness.ports import free_port, listens
+from harness.settings import REPOSITORY
 
-from cluster import free_port  # noqa: E402
-from pipelines import WAIT_SECONDS, Connect, Kafka, Mosquitto, PipelineTest, influxql, listens, until  # noqa: E402
-
-EXAMPLE = ROOT / "deploy/examples/iot"
+EXAMPLE = REPOSITORY / "deploy/examples/iot"
 MERIDIAN = os.environ["MERIDIAN_BIN"]
 PYTHON = os.environ["FORECAST_PYTHON"]
 REGIONS = ["oslo", "rome", "tokyo"]
