@@ -15,7 +15,7 @@ import yaml
 ROOT = Path(__file__).resolve().parents[2]
 RULES = ROOT / "deploy/helm/meridian/files/alerts.yaml"
 TESTS = ROOT / "deploy/test/alerts_test.yaml"
-RUNBOOK = "docs/runbook.md"
+RUNBOOK = "docs/operating/runbook.md"
 
 # Time that a condition must last before its alert fires.
 LASTS = {"critical": "5m", "warning": "15m", "info": "4h"}

@@ -29,7 +29,7 @@ CONTENT = {
     "/usr/bin/meridian-connect": "-rwxr-xr-x root/root",
     "/usr/share/bash-completion/completions/meridian": "-rw-r--r-- root/root",
     "/usr/share/doc/meridian/copyright": "-rw-r--r-- root/root",
-    "/usr/share/doc/meridian/operating.md": "-rw-r--r-- root/root",
+    "/usr/share/doc/meridian/operating/README.md": "-rw-r--r-- root/root",
     "/usr/share/fish/vendor_completions.d/meridian.fish": "-rw-r--r-- root/root",
     "/usr/share/zsh/vendor-completions/_meridian": "-rw-r--r-- root/root",
 }

@@ -1,4 +1,4 @@
-"""The main path of docs/backup.md: back up to a folder, undo a drop, restore a new cluster, and prune."""
+"""The main path of docs/operating/backup.md: back up to a folder, undo a drop, restore a new cluster, and prune."""
 
 from harness.backups import BackupCase
 

@@ -1,4 +1,4 @@
-"""The main path of docs/prometheus.md: Prometheus writes, and Meridian answers as Prometheus does."""
+"""The main path of docs/start/prometheus.md: Prometheus writes, and Meridian answers as Prometheus does."""
 
 import json
 

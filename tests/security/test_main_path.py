@@ -1,4 +1,4 @@
-"""The main path of docs/security.md: a cluster with TLS and tokens from its start, and foreign clients."""
+"""The main path of docs/operating/security.md: a cluster with TLS and tokens from its start, and foreign clients."""
 
 import tempfile
 import unittest

@@ -1,4 +1,4 @@
-"""Three nodes and two routers under load go through the migration and the CA rotation of docs/security.md.
+"""Three nodes and two routers under load go through the migration and the CA rotation of docs/operating/security.md.
 
 No write may fail after its retries, every one must be there, and the rotation restarts nothing.
 """

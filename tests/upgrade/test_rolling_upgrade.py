@@ -111,7 +111,7 @@ class UpgradeCase(unittest.TestCase):
         return took
 
     def exchange(self, node, binary):
-        """As docs/operating.md has it."""
+        """As docs/operating/upgrading.md has it."""
         began = time.monotonic()
         self.cluster.binary = binary
         self.cluster.end(f"n{node + 1}", in_order=True)

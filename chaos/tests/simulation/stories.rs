@@ -5,16 +5,30 @@ use std::process::Command;
 
 use crate::{jobs, must_hold};
 
-/// Stories that take many times as long as the others.
+/// The stories that take longest.
 const LONG: &[&str] = &[
     "chaos/scripts/a-city-is-lost.txt",
+    "chaos/scripts/a-cluster-moves-house.txt",
     "chaos/scripts/a-database-stays-in-asia.txt",
+    "chaos/scripts/a-far-region-is-lost.txt",
+    "chaos/scripts/a-leader-dies-in-a-joint-membership.txt",
     "chaos/scripts/a-new-node-gets-its-share.txt",
     "chaos/scripts/a-node-stays-silent.txt",
+    "chaos/scripts/a-node-that-is-needed.txt",
+    "chaos/scripts/a-region-is-lost-during-a-move.txt",
+    "chaos/scripts/all-old-nodes-leave.txt",
+    "chaos/scripts/an-old-catalogue-forms-no-second-group.txt",
+    "chaos/scripts/clock-behind.txt",
     "chaos/scripts/copies-follow-their-rules.txt",
+    "chaos/scripts/deletes-on-full-disks.txt",
+    "chaos/scripts/disk-full-on-a-minority.txt",
     "chaos/scripts/drained-for-a-repair.txt",
     "chaos/scripts/far-apart.txt",
     "chaos/scripts/leaders-come-home.txt",
+    "chaos/scripts/one-machine-becomes-three.txt",
+    "chaos/scripts/quiet-bridge.txt",
+    "chaos/scripts/retention.txt",
+    "chaos/scripts/two-of-three-cities.txt",
 ];
 
 /// Uses the default log filter of `meridian node`.

@@ -1,7 +1,7 @@
 //! Reads a help page: the flags, what they take, and which are required.
 
 /// Flags that are not drawn. The first four take whole queries, for which the manual's examples are run; the next two
-/// have tests of their own in the router, the next seven in `steps.rs`, and the credentials in `.ci/clients`.
+/// have tests of their own in the router, the next seven in `steps.rs`, and the credentials in `tests`.
 const NOT_DRAWN: [&str; 18] = [
     "--max-staleness",
     "--flux",
@@ -75,7 +75,7 @@ impl Page {
     }
 }
 
-/// Leaves out the sections on tables and on InfluxDB, whose flags are tested in `.ci/clients`.
+/// Leaves out the sections on tables and on InfluxDB, whose flags are tested in `tests`.
 fn drawn_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut is_drawn = true;
     text.lines().filter(move |line| {

@@ -1,4 +1,4 @@
-//! Round trips and damaged files. The files of other programs are tested in `.ci/clients/test_parquet.py`.
+//! Round trips and damaged files. The files of other programs are tested in `tests/files/test_parquet.py`.
 
 use std::path::Path;
 use std::sync::Arc;
