@@ -1,4 +1,4 @@
-"""Both ways out of a lost majority, as docs/operating/runbook.md has them: `cluster recover`, and `--from-survivors`."""
+"""Both ways out of a lost majority in docs/operating/runbook.md: `cluster recover`, and `--from-survivors`."""
 
 import itertools
 import shutil

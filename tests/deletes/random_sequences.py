@@ -1,8 +1,8 @@
 """Sends random writes, deletes, and database and policy statements to Meridian and to an InfluxDB 1.
 
 Both must take or refuse each step alike, and be left with the same policies and rows. Each step goes to one of two
-routers. docs/start/influxdb-differences.md lists where the two are meant to differ: a delete that only Meridian refuses is
-not sent to InfluxDB.
+routers. docs/start/influxdb-differences.md lists where the two are meant to differ: a delete that only Meridian
+refuses is not sent to InfluxDB.
 """
 
 import random
