@@ -67,7 +67,7 @@ class FeedTest(unittest.TestCase):
         cls.addClassCleanup(cls.cluster.stop)
 
     def setUp(self):
-        self.db = Database(self.cluster.http, self.id().rsplit(".test_")[1][:40])
+        self.db = Database(self.cluster.http, self.id().split(".test_")[-1][:40])
 
     def url(self, **parameters):
         return f"{self.db.url}/api/changes?{urllib.parse.urlencode({'db': self.db.name} | parameters)}"

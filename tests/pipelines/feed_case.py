@@ -37,7 +37,7 @@ class ChangesTest(PipelineTest):
     def setUp(self) -> None:
         super().setUp()
         self.enterContext(mock.patch.dict(os.environ, SECRET=PASSWORD, MERIDIAN_SERVER=self.cluster.grpc))
-        self.db = Database(self.cluster.http, self.id().rsplit(".test_")[1][:40])
+        self.db = Database(self.cluster.http, self.id().split(".test_")[-1][:40])
 
     def file(self, target: str, source: str = "", name: str = "copy") -> str:
         return self.pipeline(name, f'[from.changes]\ndatabase = "{self.db.name}"\n{source}\n{target}\n')

@@ -29,7 +29,7 @@ class Version1(PeerTest):
     version = 1
 
     def setUp(self):
-        self.database = self.id().split(".test_")[1][:40]
+        self.database = self.id().split(".test_")[-1][:40]
         self.api = self.meridian.database(self.database)
 
     def write(self, *batch):
