@@ -1,8 +1,8 @@
 //! Plays a story: executes its statements on a simulated cluster, one after the other, and checks what they expect.
 //!
 //! A client inside the simulation executes the statements. It waits and sends requests as people do. Actions on
-//! machines are queued in a `ClusterHandle`, and executed between two steps of the simulation. Nothing is drawn at random
-//! here: the seed only decides what happens in the world.
+//! machines are queued in a `ClusterHandle`, and executed between two steps of the simulation. Nothing is drawn at
+//! random here: the seed only decides what happens in the world.
 
 mod condition; // conditions that can be seen from outside
 mod operator; // requests of operators

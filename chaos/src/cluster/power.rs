@@ -179,7 +179,11 @@ impl SimCluster {
     fn handle_halt(&mut self, name: &str, error: &RunError) -> Checked {
         let (host, policy) = (&self.hosts[name], self.settings.on_halt);
         let is_refused = matches!(error, RunError::Start(failure) if Some(failure.code) == host.allowed_refusal);
-        if !(is_refused || host.may_halt || policy == HaltPolicy::AllowAny || self.is_outdated(name, error)) {
+        if !(is_refused
+            || host.may_halt
+            || policy == HaltPolicy::AllowAny
+            || self.is_outdated(name, &error.to_string()))
+        {
             return Err(TrialError::Crash(format!("{name} has ended: {error}")));
         }
         tracing::info!(host = name, %error, "ended by itself");

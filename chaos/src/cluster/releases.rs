@@ -2,7 +2,6 @@
 //! format that only later ones have.
 
 use meridian_env::Rng;
-use meridian_node::RunError;
 use meridian_types::ClusterVersion;
 
 use super::SimCluster;
@@ -51,12 +50,12 @@ impl SimCluster {
         }
     }
 
-    /// True if a node of an older release has halted on a newer format, and the cluster may write that because every
-    /// node has run the newest release.
-    pub(super) fn is_outdated(&self, name: &str, error: &RunError) -> bool {
+    /// True if a node of an older release has halted on a newer format, and tells its operator what to install. The
+    /// cluster may write that format only once every node has run the newest release.
+    pub(super) fn is_outdated(&self, name: &str, message: &str) -> bool {
         let mut nodes = self.hosts.values().filter(|host| host.process.node_config().is_some());
         self.has_older_release(name)
-            && error.to_string().contains(&format!("install {}", ClusterVersion::NEWEST))
+            && message.contains(&format!("install {}", ClusterVersion::NEWEST))
             && nodes.all(|host| host.process.has_run_newest.get())
     }
 

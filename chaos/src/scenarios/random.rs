@@ -1,5 +1,5 @@
-//! The scenario of `run` and `sweep`. Clients write, overwrite, delete and read, while processes, links, disks and clocks
-//! fail as the seed draws it. Then all faults end, and the stored rows must be those that were promised.
+//! The scenario of `run` and `sweep`. Clients write, overwrite, delete and read, while processes, links, disks and
+//! clocks fail as the seed draws it. Then all faults end, and the stored rows must be those that were promised.
 
 mod drills; // single faults under which service must go on
 mod health; // checks the status against the machines

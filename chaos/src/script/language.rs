@@ -134,8 +134,8 @@ language! {
         FreeDisk: "free the disk of" of: Nodes;
         /// Makes fsyncs lie: data that is synced from here on is lost in a `Crash`.
         Lie: "lie about the fsyncs of" of: Nodes;
-        /// For a node whose committed entries the others have lost, which breaks the assumptions of Raft.
-        Exempt: "stop checking the invariants of" of: Nodes;
+        /// For nodes that commit different entries, because a disk has broken the assumptions of Raft.
+        Exempt: "exempt" of: Nodes, "from the invariants";
         /// Deletes everything on the disk. The node must be down.
         WipeDisk: "wipe the disk of" of: Nodes;
         /// Kills a node, and starts one with an empty directory and without `--join` at its address.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::words::Words;
+use crate::cluster::cities;
 
 /// Longest span: ten years, so that every row has a time that a database can hold.
 const SPAN_MS_MAX: i64 = 3_650 * 86_400_000;
@@ -54,10 +55,10 @@ one_word! {
     Measurement(String): "MEASUREMENT", "a measurement", name, String::clone;
     /// Name of a request, a writer or a metric.
     Name(String): "NAME", "a name", name, String::clone;
-    City(crate::cluster::cities::City): "CITY", "a city such as seoul", crate::cluster::cities::City::named, |city| city.name();
+    City(cities::City): "CITY", "a city such as seoul", cities::City::named, |city| city.name();
     /// Name of a placement that has a file.
     Placement(String): "PLACEMENT", "a placement such as asia",
-        |word| crate::cluster::cities::placement(word).map(|placement| placement.name), String::clone;
+        |word| cities::placement(word).map(|placement| placement.name), String::clone;
     Tag((String, String)): "TAG=VALUE", "a tag", tag, |(key, value)| format!("{key}={value}");
     /// Value that is written.
     Value(i64): "value=N", "a value such as value=1", |word| integer(word.strip_prefix("value=")?),
