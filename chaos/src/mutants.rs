@@ -46,9 +46,13 @@ fn found(mutant: Mutant, seeds: u64, seconds: u64) -> io::Result<Option<(u64, St
 fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result<Output> {
     let mut command = Command::new(std::env::current_exe()?);
     match mutant {
-        Mutant::ForgetTooEarly => {
-            command.args(["script", concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/a-full-node-leaves.txt")])
-        }
+        Mutant::ForgetTooEarly => command.args(story("a-full-node-leaves")),
+        Mutant::StaleRead => command.args(story("old-leader-serves-stale-reads")),
+        Mutant::StaleMap => command.args(story("followers-know-a-field-first")),
+        Mutant::RaiseTooEarly => command.args(story("upgrade")),
+        Mutant::FormTwice => command.args(story("a-copy-moves")),
+        Mutant::StartTheMovedAgain => command.args(story("a-moved-copy-wakes-up")),
+        Mutant::ReuseNodeId => command.args(story("wiped-disk")),
         Mutant::CheckStreamOnce | Mutant::TrustWatch => command.arg("secured"),
         Mutant::SkipCutConfirmation | Mutant::ShortTail | Mutant::CatalogueFirst | Mutant::RestartLog => {
             command.arg("backup")
@@ -68,6 +72,11 @@ fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result
         Some(code) if code == i32::from(HARNESS) => Err(io::Error::other(String::from_utf8_lossy(&output.stderr))),
         _ => Ok(output),
     }
+}
+
+/// Returns the arguments that play a story.
+fn story(name: &str) -> [String; 2] {
+    ["script".into(), format!("{}/scripts/{name}.txt", env!("CARGO_MANIFEST_DIR"))]
 }
 
 /// Reads a mutant's name.

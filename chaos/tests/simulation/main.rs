@@ -10,13 +10,18 @@ mod resize;
 mod secured;
 mod stories;
 
-use std::process::Command;
+use std::process::{Command, Output};
 
-/// Runs `meridian-chaos` in the root of the repository, and fails with its output unless everything held.
-fn must_hold(arguments: &[&str]) {
+/// Runs `meridian-chaos` in the root of the repository.
+fn simulate(arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_meridian-chaos"));
     command.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
-    let output = command.args(arguments).output().expect("the simulation starts");
+    command.args(arguments).output().expect("the simulation starts")
+}
+
+/// Runs `meridian-chaos`, and fails with its output unless everything held.
+fn must_hold(arguments: &[&str]) {
+    let output = simulate(arguments);
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 

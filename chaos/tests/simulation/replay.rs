@@ -1,6 +1,6 @@
 //! Determinism is the first thing that CI proves: if two runs of a seed differ, no other result counts.
 
-use crate::{fresh_seeds, jobs, must_hold};
+use crate::{fresh_seeds, jobs, must_hold, simulate};
 
 /// A fresh process for each run: task ids are process-wide.
 #[test]
@@ -31,6 +31,16 @@ fn fresh_seeds_hold() {
 #[ignore = "long: .ci/full mutants"]
 fn planted_faults_are_found() {
     must_hold(&["mutants", "--seeds", "50", "--seconds", "15"]);
+}
+
+/// A replica that forms its group anew elects itself without the group's entries.
+#[test]
+fn stories_and_scenarios_check_the_invariants() {
+    for run in [&["script", "chaos/scripts/a-copy-moves.txt"][..], &["churn", "--seed", "901"]] {
+        let output = simulate(&[run, &["--mutant", "form-twice"]].concat());
+        let messages = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(1) && messages.contains(" is broken after "), "{run:?}: {messages}");
+    }
 }
 
 /// Runs all seeds that once failed. Extremes would change the course that each had then.
