@@ -13,7 +13,7 @@ use meridian_types::{Code, Incarnation, LogIndex, NodeId, ReplicaId};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteResponse};
 use parking_lot::Mutex;
 use tonic::{Status, Streaming};
 
@@ -29,12 +29,16 @@ use crate::types::{LogId, TypeConfig, Vote};
 use crate::wire;
 
 impl<M: Machine> Group<M> {
-    /// True if this replica hears a leader or leads a majority, and wants no other leader. openraft knows only of the
+    /// True if this replica leads a majority, or hears a leader other than the candidate. openraft knows only of the
     /// leader's own heartbeats, which are rare in a quiet group.
-    fn is_content(&self) -> bool {
-        let role = self.raft().metrics().borrow_watched().state;
+    fn has_live_leader(&self, candidate: ReplicaId) -> bool {
+        let (role, leader) = {
+            let metrics = self.raft().metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.state, metrics.current_leader)
+        };
         match role {
-            ServerState::Follower => self.hears_leader(self.env().clock.now()),
+            ServerState::Follower => leader != Some(candidate.0) && self.hears_leader(self.env().clock.now()),
             ServerState::Leader => self.leads_quietly(),
             _ => false,
         }
@@ -78,17 +82,12 @@ impl<M: Machine> Replica for Group<M> {
             .boxed()
     }
 
-    fn heartbeat(&self, from: NodeId, request: v1::AppendRequest) -> BoxFuture<'_, Result<v1::AppendReply, Status>> {
+    fn heartbeat(&self, request: v1::AppendRequest) -> BoxFuture<'_, Result<v1::AppendReply, Status>> {
         async move {
-            let previous = request.previous;
             let mut request = wire::append_in(request).map_err(|e| malformed(&e))?;
             self.note_leader_commit(&request);
             self.check_heartbeat(&mut request).await?;
-            let response = self.raft().append_entries(request).await.map_err(fatal)?;
-            if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                self.hear_leader(from);
-            }
-            Ok(wire::response_out(response, previous))
+            self.raft().append_entries(request).await.map(wire::appended_out).map_err(fatal)
         }
         .boxed()
     }
@@ -100,13 +99,13 @@ impl<M: Machine> Replica for Group<M> {
         is_marked: bool,
     ) -> BoxFuture<'_, Result<v1::VoteReply, Status>> {
         async move {
-            let request = wire::vote_request_in(request).map_err(|e| malformed(&e))?;
+            let own_vote = || self.raft().metrics().borrow_watched().vote;
+            let request = wire::vote_request_in(request, own_vote()).map_err(|e| malformed(&e))?;
             let candidate = ReplicaId(request.vote.leader_id.node_id);
-            if pre && !request.leadership_transfer && self.is_content()
+            if pre && self.has_live_leader(candidate)
                 || !self.may_support(candidate, request.last_log_id, is_marked).await
             {
-                let vote = self.raft().metrics().borrow_watched().vote;
-                return Ok(wire::vote_reply_out(&VoteResponse::new(vote, None, false)));
+                return Ok(wire::vote_reply_out(&VoteResponse::new(own_vote(), None, false)));
             }
             let reply = if pre { self.raft().pre_vote(request).await } else { self.raft().vote(request).await };
             Ok(wire::vote_reply_out(&reply.map_err(fatal)?))

@@ -55,7 +55,7 @@ impl Claim {
     /// Returns all voters except this node's, with their nodes.
     fn others(&self) -> impl Iterator<Item = (u64, NodeId)> {
         let membership = self.membership.membership();
-        let readers = membership.learner_ids().filter(|_| Mutant::CountReaderVote.is_planted());
+        let readers = membership.non_write_voter_ids().filter(|_| Mutant::CountReaderVote.is_planted());
         let others = membership.voter_ids().chain(readers).filter(|id| *id != self.group.from);
         others.filter_map(|id| Some((id, membership.get_node(&id)?.node)))
     }

@@ -1,6 +1,6 @@
 //! Elections that begin at once when the process of a leader has ended. Its kernel then closes its connections and
 //! refuses new ones, which no living process does, so its followers need not wait until its lease has ended. A machine
-//! that fails, or that is cut off, refuses nothing: there the election timeouts decide.
+//! that fails, or that is cut off, refuses nothing: its followers begin the same election once the lease has ended.
 //!
 //! This only chooses when to ask for votes. Who leads is still decided by the votes, so a wrong guess costs a change of
 //! leader and nothing else.
@@ -110,7 +110,7 @@ impl<M: Machine> Group<M> {
         if members.voters.get(&ReplicaId(leader)) != Some(&gone) {
             return;
         }
-        self.pace().forget_leader();
+        self.pace().give_up_leader(self.env().clock.now());
         // openraft ends the lease when a leader hands over, and does no more than that if the successor is another
         // replica.
         if raft.handle_transfer_leader(TransferLeaderRequest::new(vote, leader, None)).await.is_err() {

@@ -1,6 +1,6 @@
 //! Raft replication of any [`Machine`]: the node's one log, the network between replicas, and the groups.
 //!
-//! This is the only crate that imports openraft (pinned `=0.10.0-alpha.37`), and none of openraft's types leave it.
+//! This is the only crate that imports openraft (pinned `=0.10.2`), and none of openraft's types leave it.
 //! Traps in openraft, and the rules that follow from them:
 //!
 //! - **The storage guarantees durability.** `save_vote` returns only after the fsync, and the callback of an append is
@@ -11,8 +11,6 @@
 //!   if it became leader after this process started, has applied an entry of its own term, and is confirmed by a
 //!   majority. `confirm` asks the majority, for all groups that are read together at once. No read relies on a lease,
 //!   because clocks drift. A read with a staleness bound relies on such a confirmation from a while ago.
-//! - **A restarted leader does not resume its old term.** It could assign an index twice, and it has forgotten the
-//!   commit index.
 //! - **Entries are applied only after the local sync.** openraft applies an entry once a majority has synced it, even
 //!   if this replica has not. The adapter waits for the local sync. Otherwise, a machine's files could be ahead of its
 //!   log after a crash.
@@ -20,7 +18,6 @@
 //!   discarded entry, the outcome of a write that was handed over is *unknown*.
 //! - **Deadlines are set here.** openraft sets none, and a connection may swallow a response and stay open. So every
 //!   call in this crate has a deadline, and streams have an idle limit while requests are in flight.
-//! - **Reconnects in a busy loop.** openraft's backoff is a part of the request stream: see `network`.
 //! - **Never hold `metrics().borrow_watched()` across an await**: it deadlocks.
 //! - **Membership** changes one at a time. Replica ids are never reused. openraft forms a group only on a
 //!   replica that has neither entries nor votes: see `restart`.

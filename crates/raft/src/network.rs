@@ -1,11 +1,7 @@
 //! Calls between replicas. Every call has a deadline and carries the sender's identity.
-//!
-//! A stream of appends is opened only once its first request is there. openraft's backoff is a part of that request
-//! stream: if the connect failed before the stream was polled, openraft would retry at once, for ever.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::task::Poll;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -19,15 +15,14 @@ use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unr
 use openraft::network::v2::RaftNetworkV2;
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::{OptionalSend, RPCTypes};
 
 use crate::backlog::Backlog;
 use crate::commits;
 use crate::disks::DiskLevel;
-use crate::entry;
 use crate::heartbeats;
 use crate::history;
 use crate::log::GroupLog;
@@ -164,42 +159,6 @@ impl Link {
         RPCError::Timeout(Timeout { action, id: self.group.from, target: self.group.to, timeout })
     }
 
-    /// Ends `requests` without polling them again once the log holds another leader's vote. openraft ends them as well,
-    /// but it first reads the log from the stream's position. A later leader may have truncated the log below that
-    /// position, and a debug assertion in openraft forbids that.
-    fn while_leading<S>(&self, requests: S) -> impl Stream<Item = S::Item> + use<S>
-    where
-        S: Stream + Unpin,
-    {
-        let (log, own) = (self.log.clone(), self.group.from);
-        let leader = move || {
-            let vote = entry::decode_vote(&log.vote()?).ok()?;
-            (vote.leader_id.node_id == own).then_some(vote.leader_id)
-        };
-        until_deposed(requests, leader)
-    }
-
-    async fn heartbeat(
-        &mut self,
-        request: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        // The whole interval, because the batcher also holds the heartbeat back.
-        let timeout = option.hard_ttl();
-        let has_previous = request.prev_log_id.is_some();
-        let message = wire::append_out(self.group, request);
-        let heartbeat = heartbeats::send(&self.peers, self.node, message);
-        let answered = deadline(self.clock(), self.clock().now() + timeout, heartbeat).await;
-        let reply = answered.map_err(|_| self.timeout(RPCTypes::AppendEntries, timeout))??;
-        match wire::response_in(reply).map_err(|e| unreachable(&e.to_string()))? {
-            // openraft would panic at such a conflict.
-            AppendEntriesResponse::Conflict if !has_previous => {
-                Err(unreachable(&format!("{} refuses an entry that it was not asked for", self.node)))
-            }
-            response => Ok(response),
-        }
-    }
-
     async fn ask_for_vote(
         &self,
         request: &VoteRequest<TypeConfig>,
@@ -240,24 +199,27 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        self.heartbeat(request, option).await
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
+        // The whole interval, because the batcher also holds the heartbeat back.
+        let (timeout, previous) = (option.hard_ttl(), request.prev_log_id);
+        let heartbeat = heartbeats::send(&self.peers, self.node, wire::append_out(self.group, request));
+        let answered = deadline(self.clock(), self.clock().now() + timeout, heartbeat).await;
+        let reply = answered.map_err(|_| self.timeout(RPCTypes::AppendEntries, timeout))??;
+        wire::heartbeat_reply_in(reply, previous).map_err(|error| unreachable(&format!("{}: {error}", self.node)))
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         if self.purpose == Purpose::Control {
             return openraft::network::stream_append_sequential(self, input, option);
         }
-        let requests = self.while_leading(input);
-        let mut requests =
-            self.backlog.clone().throttle(requests, ReplicaId(self.group.to), Arc::clone(&self.transfers));
+        let mut requests = self.backlog.clone().throttle(input, ReplicaId(self.group.to), Arc::clone(&self.transfers));
         Box::pin(async move {
             let Some(first) = requests.next().await else {
                 return Ok(futures::stream::empty().boxed());
@@ -268,19 +230,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 None => None,
             };
             let sent = Arc::new(AtomicU64::new(0));
-            let (group, count, log) = (self.group, Arc::clone(&sent), self.log.clone());
-            let is_purged = Arc::new(AtomicBool::new(false));
-            let ends = Arc::clone(&is_purged);
-            // If openraft needs entries that were purged after the stream began, it asks for them again and again. It
-            // gets none, sends heartbeats instead, and does no other work until the stream fails. So the stream ends
-            // here.
-            let lives = move |request: &AppendEntriesRequest<TypeConfig>| {
-                let next = request.prev_log_id.map_or(0, |id| id.index + 1);
-                let is_purged = request.entries.is_empty() && log.has_purged(next);
-                ends.store(is_purged, Ordering::Relaxed);
-                std::future::ready(!is_purged)
-            };
-            let all = futures::stream::iter([first]).chain(requests).take_while(lives);
+            let (group, count) = (self.group, Arc::clone(&sent));
+            let all = futures::stream::iter([first]).chain(requests);
             let (acknowledged, clock) = (Acknowledged::default(), &self.peers.env.clock);
             // A reader is always spare, and must not keep a voter from getting batches.
             let slot = if self.is_to_reader() { SpareSlot::default() } else { self.spare.clone() };
@@ -294,7 +245,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 Err(_) if Mutant::SubQuorum.is_planted() => return Ok(futures::stream::iter([Ok(Ok(last))]).boxed()),
                 opened => opened?,
             };
-            let state = ReplyStream { link: self, replies, sent, received: 0, acknowledged, idle, is_purged };
+            let state = ReplyStream { link: self, replies, sent, received: 0, acknowledged, idle };
             Ok(futures::stream::unfold(Some(state), ReplyStream::next).boxed())
         })
     }
@@ -377,11 +328,9 @@ struct ReplyStream<'s> {
     received: u64,
     acknowledged: Acknowledged,
     idle: Duration,
-    /// True if the stream ended because the entries to send are purged from the log.
-    is_purged: Arc<AtomicBool>,
 }
 
-type Reply = Result<StreamAppendResult<TypeConfig>, RpcError>;
+type Reply = Result<AppendResult<TypeConfig>, RpcError>;
 
 impl<'s> ReplyStream<'s> {
     async fn next(state: Option<Self>) -> Option<(Reply, Option<Self>)> {
@@ -405,9 +354,6 @@ impl<'s> ReplyStream<'s> {
                     self.received += 1;
                     return Some(wire::appended_in(reply).map_err(|e| unreachable(&e.to_string())));
                 }
-                Ok(Ok(None)) if self.is_purged.load(Ordering::Relaxed) => {
-                    return Some(Err(unreachable(&format!("{} lacks entries that are purged", self.link.node))));
-                }
                 Ok(Ok(None)) => return None,
                 Ok(Err(status)) => return Some(Err(unreachable(&format!("{}: {status}", self.link.node)))),
                 Err(_) if under_way => return Some(Err(self.link.timeout(RPCTypes::AppendEntries, self.idle))),
@@ -417,41 +363,6 @@ impl<'s> ReplyStream<'s> {
     }
 }
 
-/// Passes `requests` on as long as the leader is the same as at the start. After that, or if there was no leader at the
-/// start, ends without polling them.
-fn until_deposed<S, L>(mut requests: S, leader: impl Fn() -> Option<L>) -> impl Stream<Item = S::Item>
-where
-    S: Stream + Unpin,
-    L: PartialEq,
-{
-    let began = leader();
-    futures::stream::poll_fn(move |context| {
-        if began.is_some() && leader() == began { requests.poll_next_unpin(context) } else { Poll::Ready(None) }
-    })
-}
-
 pub(crate) fn unreachable(why: &str) -> RpcError {
     RPCError::Unreachable(Unreachable::from_string(why))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::cell::Cell;
-
-    use futures::FutureExt;
-
-    use super::*;
-
-    #[test]
-    fn a_deposed_leader_is_not_asked_for_more() {
-        let leader = Cell::new(Some(1));
-        let requests = futures::stream::iter(0..9).inspect(|_| assert_eq!(leader.get(), Some(1), "its log may be cut"));
-        let mut sent = std::pin::pin!(until_deposed(requests, || leader.get()));
-        assert_eq!(sent.next().now_or_never(), Some(Some(0)));
-        assert_eq!(sent.next().now_or_never(), Some(Some(1)));
-        leader.set(Some(2));
-        assert_eq!(sent.next().now_or_never(), Some(None));
-        let never = futures::stream::iter(0..9).inspect(|_| panic!("it does not lead"));
-        assert_eq!(std::pin::pin!(until_deposed(never, || None::<u8>)).next().now_or_never(), Some(None));
-    }
 }

@@ -1,6 +1,5 @@
-//! One clock for all quiet replicas of a node. openraft's own clock wakes a replica five times for each heartbeat,
-//! which keeps a node with many idle groups busy. So it stands still while a follower hears its leader. It also stands
-//! still while a leader has nothing to replicate, and the heartbeats of all such leaders are sent from here, together.
+//! One timer for all replicas of a node. It sends the heartbeats of all quiet leaders together, and notices leaders that
+//! have fallen silent. openraft's own timers are off meanwhile, so an idle replica is woken by its heartbeats alone.
 //!
 //! A quiet leader sends only a few heartbeats itself. In between, its node vouches for it: see `pulses`.
 
@@ -12,8 +11,8 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use meridian_env::{Instant, deadline};
 use meridian_types::NodeId;
-use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use openraft::{Instant as _, RaftMetrics, ServerState};
 use parking_lot::{Mutex, RwLock};
 
 use crate::group::Group;
@@ -21,6 +20,7 @@ use crate::machine::Machine;
 use crate::peers::Peers;
 use crate::service::ReplicaMap;
 use crate::timing::Timing;
+use crate::types::TypeConfig;
 
 /// Time without a new entry after which a leader is quiet.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
@@ -34,7 +34,10 @@ pub(crate) struct Pace(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    heard: Option<LastHeartbeat>,
+    /// Time at which this follower noticed that its leader is silent.
+    silent_since: Option<Instant>,
+    /// Time at which this follower gave up its leader. Only a later message of a leader counts.
+    given_up_at: Option<Instant>,
     /// Last entry, and the time at which it was first seen.
     last: Option<(Option<u64>, Instant)>,
     /// Time at which the next heartbeat is due, if this is a quiet leader.
@@ -47,26 +50,26 @@ struct State {
     handed_over: Option<u64>,
 }
 
-/// The last heartbeat that a follower got.
+/// Last signs of life of a follower's leader.
 #[derive(Clone, Copy, Debug)]
-struct LastHeartbeat {
-    at: Instant,
-    /// Node of the leader.
-    from: NodeId,
-    /// Time for which this node may be silent. It is drawn at random, so that not all followers stand for election at
-    /// once.
-    patience: Duration,
+struct LeaderContact {
+    /// Time of its last message; `None` if the follower only remembers it from before a restart.
+    replica: Option<Instant>,
+    /// Time of the last call of heartbeats from its node.
+    node: Option<Instant>,
 }
 
-/// Next step for the clock of a replica.
+/// Next step for a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Need {
-    /// openraft's own clock has to run.
-    Clock,
+    /// openraft's own timers have to run.
+    Timers,
     /// A heartbeat is due.
     Heartbeat,
     /// A sign of life from this node is due.
     Pulse,
+    /// The leader is silent, and is to be replaced.
+    Election,
     /// Nothing is due.
     Nothing,
 }
@@ -87,13 +90,9 @@ fn left_out_max(timing: Timing) -> u64 {
 }
 
 impl Pace {
-    fn hear(&self, heartbeat: LastHeartbeat) {
-        self.0.lock().heard = Some(heartbeat);
-    }
-
-    /// Forgets the leader, because its process has ended.
-    pub(crate) fn forget_leader(&self) {
-        self.0.lock().heard = None;
+    /// Stops waiting for the leader, because its process has ended or it is silent.
+    pub(crate) fn give_up_leader(&self, now: Instant) {
+        self.0.lock().given_up_at = Some(now);
     }
 
     /// True if this is a leader that has had no new entry for a while.
@@ -109,16 +108,38 @@ impl Pace {
         since
     }
 
-    /// True if a follower hears its leader, whose node was last heard at the time that `pulse` returns.
-    fn is_led(&self, now: Instant, timing: Timing, pulse: impl FnOnce(NodeId) -> Option<Instant>) -> bool {
-        let mut state = self.0.lock();
-        state.beats_at = None;
-        let Some(LastHeartbeat { at, from, patience }) = state.heard else { return false };
-        let node_heard = pulse(from).map_or(at, |pulse| pulse.max(at));
+    /// True if a follower hears its leader, or the leader's node.
+    fn is_led(&self, now: Instant, timing: Timing, contact: LeaderContact) -> bool {
+        let Some(at) = contact.replica.filter(|at| Some(*at) > self.0.lock().given_up_at) else { return false };
+        let node_heard = contact.node.map_or(at, |pulse| pulse.max(at));
         // The node goes on, and the leader should have sent another heartbeat.
         let sparse = Duration::from_millis(timing.heartbeat_ms) * (left_out_max(timing) as u32 + 1);
         let is_left = node_heard > at + sparse * 3 / 2;
-        now < node_heard + patience && !is_left
+        now < node_heard + Duration::from_millis(timing.election_ms_max) && !is_left
+    }
+
+    /// Returns what a replica needs that does not lead. There is no `contact` if it knows no leader.
+    fn need_of_follower(&self, now: Instant, timing: Timing, contact: Option<LeaderContact>) -> Need {
+        let is_led = contact.is_some_and(|contact| self.is_led(now, timing, contact));
+        let mut state = self.0.lock();
+        state.beats_at = None;
+        let silent_since = state.silent_since.take().unwrap_or(now);
+        let Some(contact) = contact.filter(|contact| state.given_up_at.is_none_or(|at| contact.replica > Some(at)))
+        else {
+            return Need::Timers;
+        };
+        if is_led {
+            return Need::Nothing;
+        }
+        // The silence may be a stall of this machine. So the leader gets time for one more heartbeat, counted from the
+        // moment at which this process noticed it. After a restart it gets a whole lease.
+        let grace_ms = if contact.replica.is_some() { timing.heartbeat_ms } else { timing.election_ms_max };
+        if now < silent_since + Duration::from_millis(grace_ms) {
+            state.silent_since = Some(silent_since);
+            return Need::Nothing;
+        }
+        state.given_up_at = Some(now);
+        Need::Election
     }
 
     /// Returns what a leader needs whose log ends with the entry `last`. `is_vouched` is true if all of its followers
@@ -138,7 +159,7 @@ impl Pace {
         state.last = Some((last, since));
         if now < since + QUIET_AFTER {
             state.beats_at = None;
-            return Need::Clock;
+            return Need::Timers;
         }
         if !is_beat || state.beats_at.is_some_and(|at| now < at) {
             return Need::Nothing;
@@ -194,17 +215,18 @@ async fn pulse(peers: &Peers, to: NodeId) {
 }
 
 impl<M: Machine> Group<M> {
-    /// Records a heartbeat of the leader, which is on the node `from`.
-    pub(crate) fn hear_leader(&self, from: NodeId) {
-        let (env, Timing { election_ms_min, election_ms_max, .. }) = (self.env(), self.run().timing);
-        let patience = election_ms_min + env.rng.below((election_ms_max - election_ms_min).max(1));
-        let patience = Duration::from_millis(patience);
-        self.pace().hear(LastHeartbeat { at: env.clock.now(), from, patience });
-    }
-
     /// True if this follower hears its leader, or the leader's node.
     pub fn hears_leader(&self, now: Instant) -> bool {
-        self.pace().is_led(now, self.run().timing, |node| self.peers().pulses().heard(node))
+        let run = self.run();
+        let leader = self.leader_contact(&run.raft.metrics().borrow_watched());
+        leader.is_some_and(|(_, contact)| self.pace().is_led(now, run.timing, contact))
+    }
+
+    /// Returns the node of the leader that this replica follows, and its last signs of life.
+    fn leader_contact(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<(NodeId, LeaderContact)> {
+        let node = metrics.membership_config.membership().get_node(&metrics.current_leader?)?.node;
+        let replica = metrics.last_leader_contact.and_then(|at| self.env().clock.now().checked_sub(at.elapsed()));
+        Some((node, LeaderContact { replica, node: self.peers().pulses().heard(node) }))
     }
 
     /// Records that this leader hands over, and so must not stand in the way of an election.
@@ -221,32 +243,47 @@ impl<M: Machine> Group<M> {
         self.pace().is_quiet() && !is_handing_over && status.majority.is_some_and(|since| since < patience)
     }
 
-    /// Stops or starts openraft's clock. Returns what is to be sent. Quiet leaders send nothing unless `is_beat`.
+    /// Turns openraft's timers on or off. Returns what is to be sent. Quiet leaders send nothing unless `is_beat`.
     pub(crate) fn keep_pace(&self, now: Instant, is_beat: bool) -> Option<Beat> {
-        let (run, pulses, mut nodes) = (self.run(), self.peers().pulses(), Vec::new());
-        let need = {
+        let (run, mut followers) = (self.run(), Vec::new());
+        let (need, leads, leader) = {
             let metrics = run.raft.metrics();
             let metrics = metrics.borrow_watched();
-            match metrics.state {
-                ServerState::Leader => {
-                    self.pace().need_of_leader((now, is_beat), run.timing, metrics.last_log_index, || {
-                        let own = self.spec().replica.0;
-                        let members =
-                            metrics.membership_config.membership().nodes().filter(|(replica, _)| **replica != own);
-                        nodes = members.map(|(_, member)| member.node).collect();
-                        pulses.are_taken_by(&nodes)
-                    })
-                }
-                ServerState::Follower | ServerState::Learner if self.hears_leader(now) => Need::Nothing,
-                _ => Need::Clock,
+            if metrics.state == ServerState::Leader {
+                let need = self.pace().need_of_leader((now, is_beat), run.timing, metrics.last_log_index, || {
+                    let own = self.spec().replica.0;
+                    let others = metrics.membership_config.membership().nodes().filter(|(replica, _)| **replica != own);
+                    followers = others.map(|(_, member)| member.node).collect();
+                    self.peers().pulses().are_taken_by(&followers)
+                });
+                (need, true, None)
+            } else {
+                let (leader, contact) = self.leader_contact(&metrics).unzip();
+                (self.pace().need_of_follower(now, run.timing, contact), false, leader)
             }
         };
-        run.raft.runtime_config().tick(need == Need::Clock);
-        match need {
+        // A follower's timer for heartbeats stays on, ready for the moment at which it leads. A leader's timer for
+        // elections stays on for a transfer that stalls. Setting either wakes openraft, even to the same value.
+        let (beats, elects) = (!leads || need == Need::Timers, leads || need == Need::Timers);
+        let timers = run.raft.runtime_config();
+        if timers.is_tick_enabled() != beats {
+            timers.tick(beats);
+        }
+        if timers.is_elect_enabled() != elects {
+            timers.elect(elects);
+        }
+        match (need, leader) {
             // An error means that the replica has ended.
-            Need::Heartbeat => Some(Beat::Heartbeat(async move { drop(run.raft.trigger().heartbeat().await) }.boxed())),
-            Need::Pulse => Some(Beat::Pulse(nodes)),
-            Need::Clock | Need::Nothing => None,
+            (Need::Heartbeat, _) => {
+                Some(Beat::Heartbeat(async move { drop(run.raft.trigger().heartbeat().await) }.boxed()))
+            }
+            (Need::Pulse, _) => Some(Beat::Pulse(followers)),
+            (Need::Election, Some(silent)) => {
+                let group = self.clone();
+                self.env().spawn(async move { group.stand_for_election(silent).await });
+                None
+            }
+            _ => None,
         }
     }
 }
@@ -257,8 +294,6 @@ mod tests {
     use meridian_env::sim::SimHost;
 
     use super::*;
-
-    const PATIENCE: Duration = Duration::from_millis(350);
 
     /// Returns the needs of a replica at its first looks, in the usual interval.
     fn needs(looks: usize, mut look: impl FnMut(&Pace, Instant, usize) -> Need) -> Vec<Need> {
@@ -276,7 +311,7 @@ mod tests {
     #[test]
     fn a_quiet_leader_beats_at_every_second_look() {
         let all = leads(40, false);
-        assert!(all[..26].iter().all(|need| *need == Need::Clock), "it has just written: {all:?}");
+        assert!(all[..26].iter().all(|need| *need == Need::Timers), "it has just written: {all:?}");
         assert!(all[26..].chunks(2).all(|pair| pair == [Need::Heartbeat, Need::Nothing]), "{all:?}");
     }
 
@@ -290,21 +325,37 @@ mod tests {
     /// Returns the needs of a follower that hears its leader only at the first look, and the leader's node at `pulses`
     /// more.
     fn follows(pulses: usize) -> Vec<Need> {
-        let mut heard = None;
+        let mut contact = LeaderContact { replica: None, node: None };
         needs(24, |pace, now, number| {
-            if number == 0 {
-                pace.hear(LastHeartbeat { at: now, from: NodeId(2), patience: PATIENCE });
-            }
-            heard = if number <= pulses { Some(now) } else { heard };
-            if pace.is_led(now, Timing::default(), |_| heard) { Need::Nothing } else { Need::Clock }
+            contact.replica.get_or_insert(now);
+            contact.node = if number <= pulses { Some(now) } else { contact.node };
+            pace.need_of_follower(now, Timing::default(), Some(contact))
         })
     }
 
+    fn waits(needs: &[Need]) -> usize {
+        let waits = needs.iter().take_while(|need| **need == Need::Nothing).count();
+        assert_eq!(needs[waits], Need::Election, "{needs:?}");
+        assert!(needs[waits + 1..].iter().all(|need| *need == Need::Timers), "{needs:?}");
+        waits
+    }
+
     #[test]
-    fn a_follower_needs_its_clock_once_its_leader_or_the_node_is_silent() {
-        let waits = |pulses| follows(pulses).iter().take_while(|need| **need == Need::Nothing).count();
-        assert_eq!((waits(0), waits(4)), (6, 10), "the node is silent: it waits out its patience");
-        assert_eq!(waits(23), 17, "the node goes on without the leader");
-        assert!(follows(0)[6..].iter().all(|need| *need == Need::Clock));
+    fn a_follower_stands_for_election_once_its_leader_or_the_node_is_silent() {
+        assert_eq!((waits(&follows(0)), waits(&follows(4))), (9, 13), "the lease, and one more heartbeat");
+        assert_eq!(waits(&follows(23)), 19, "the node goes on without the leader");
+        let remembered = Some(LeaderContact { replica: None, node: None });
+        assert_eq!(waits(&needs(24, |pace, now, _| pace.need_of_follower(now, Timing::default(), remembered))), 7);
+    }
+
+    #[test]
+    fn a_follower_whose_machine_has_stalled_waits_for_the_next_heartbeat() {
+        let stall = Duration::from_secs(5);
+        let all = needs(8, |pace, now, number| {
+            let heard = if number < 2 { now } else { now + stall };
+            let contact = LeaderContact { replica: Some(heard), node: None };
+            pace.need_of_follower(now + stall, Timing::default(), Some(contact))
+        });
+        assert_eq!(all, [Need::Nothing; 8]);
     }
 }

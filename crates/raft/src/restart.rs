@@ -114,17 +114,10 @@ impl<M: Machine> Group<M> {
     /// leaves service and the node goes on.
     pub(crate) fn watch(&self) {
         let (group, run) = (self.clone(), self.run());
-        let (mut metrics, mut roles, mut applies) = (run.raft.metrics(), run.raft.server_metrics(), run.applies);
+        let (mut metrics, mut applies) = (run.raft.metrics(), run.applies);
         self.env().spawn(async move {
-            // The run has not ended before `applies` is closed. The other metrics change with every heartbeat.
-            loop {
-                tokio::select! {
-                    biased;
-                    applied = applies.changed() => if applied.is_err() { break },
-                    // A new leader needs its clock at once, because its first heartbeat is soon due.
-                    Ok(()) = roles.changed() => group.raft().runtime_config().tick(true),
-                }
-            }
+            // The run has not ended before `applies` is closed. The metrics change with every heartbeat.
+            while applies.changed().await.is_ok() {}
             loop {
                 let state = metrics.borrow_watched().running_state.clone();
                 match state {

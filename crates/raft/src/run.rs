@@ -61,7 +61,9 @@ fn config(cluster: &str, timing: Timing) -> Result<Config, Halt> {
     let config = Config {
         cluster_name: cluster.to_owned(),
         heartbeat_interval: timing.heartbeat_ms,
-        heartbeat_min_interval: Some(timing.heartbeat_ms),
+        // A follower that has just acknowledged entries needs no heartbeat. With a whole interval here, a heartbeat
+        // would now and then suppress the next one.
+        heartbeat_min_interval: Some(timing.heartbeat_ms * 7 / 8),
         election_timeout_min: timing.election_ms_min,
         election_timeout_max: timing.election_ms_max,
         snapshot_policy: SnapshotPolicy::Never,
@@ -69,8 +71,7 @@ fn config(cluster: &str, timing: Timing) -> Result<Config, Halt> {
         // openraft does not purge by itself, either. Only `Group::purge` and received snapshots remove entries.
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
-        // A leader that resumed its old term after a restart could assign an index twice: its last entries may be lost
-        // here and kept on another replica. It also does not know its commit index, so its reads would go back in time.
+        // A restarted leader would stand for election without a pre-vote, and so depose the leader that has followed it.
         enable_leader_restore: Some(false),
         // A replica whose disk lied about its syncs comes back without entries that it has acknowledged. With this
         // setting, the leader sends them again. Otherwise, one such disk would end the leaders of all its groups.

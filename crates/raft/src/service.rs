@@ -40,12 +40,7 @@ pub(crate) trait Replica: Send + Sync {
         previous_crc: Option<u32>,
         requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
     ) -> BoxStream<'static, Result<v1::AppendReply, Status>>;
-    /// Answers a heartbeat of a replica on the node `from`.
-    fn heartbeat(
-        &self,
-        from: NodeId,
-        request: v1::AppendRequest,
-    ) -> futures::future::BoxFuture<'_, Result<v1::AppendReply, Status>>;
+    fn heartbeat(&self, request: v1::AppendRequest) -> futures::future::BoxFuture<'_, Result<v1::AppendReply, Status>>;
     /// Answers a candidate. `is_marked` is true if it says that it may have lost entries.
     fn vote(
         &self,
@@ -74,7 +69,7 @@ pub(crate) trait Replica: Send + Sync {
     /// Returns the current timeouts. `restart_with` changes them.
     fn timing(&self) -> Timing;
     fn restart_with(&self, timing: Timing) -> futures::future::BoxFuture<'_, ()>;
-    /// Stops the replica's own clock while it needs none. Returns what is to be sent. Quiet leaders send nothing unless
+    /// Turns the replica's own timers on or off. Returns what is to be sent. Quiet leaders send nothing unless
     /// `is_beat`.
     fn pace(&self, now: Instant, is_beat: bool) -> Option<Beat>;
     fn freshness(&self) -> &Mutex<Freshness>;
@@ -255,7 +250,7 @@ impl Peer for Service {
             async move {
                 let answer = match replica {
                     Ok(_) if !request.entries.is_empty() => Err(refuse(Code::BadRequest, "a heartbeat has entries")),
-                    Ok(replica) => replica.heartbeat(from, request).await,
+                    Ok(replica) => replica.heartbeat(request).await,
                     Err(refused) => Err(refused),
                 };
                 let refused = |status: Status| Part::Refused(failure_of(&status, true).into());

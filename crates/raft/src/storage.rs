@@ -99,8 +99,7 @@ impl RaftLogReader<TypeConfig> for Storage {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let entries = self.read(start, end, limits::APPEND_BYTES_MAX).await?;
-        // A stream that is behind may ask for entries that were purged since it began. It gets none, and its link then
-        // ends it. Later entries in their place would leave a gap.
+        // Later entries in place of purged ones would leave a gap.
         let is_whole = entries.first().is_none_or(|first| first.log_id_parts().1 == start);
         Ok(if is_whole { entries } else { Vec::new() })
     }

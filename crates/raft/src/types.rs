@@ -29,7 +29,7 @@ pub(crate) type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;
 pub(crate) type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
-pub(crate) type Payload = openraft::EntryPayload<Command, u64, Member>;
+pub(crate) type Payload = openraft::EntryPayload<Command, Membership>;
 
 /// Node of a replica. The address is looked up at every connect, because addresses change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

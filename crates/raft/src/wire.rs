@@ -3,8 +3,7 @@
 
 use meridian_proto::v1;
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult};
-use openraft::raft::{VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
 
 use crate::entry::{self, EntryError};
 use crate::types::{LogId, TypeConfig, Vote};
@@ -97,53 +96,41 @@ pub(crate) fn append_in(request: v1::AppendRequest) -> Result<AppendEntriesReque
     Ok(AppendEntriesRequest { vote, prev_log_id: previous, entries, leader_commit: committed })
 }
 
-/// Encodes the reply to one request of a stream.
-pub(crate) fn appended_out(result: StreamAppendResult<TypeConfig>) -> v1::AppendReply {
+/// Encodes the reply to an append or a heartbeat.
+pub(crate) fn appended_out(result: AppendResult<TypeConfig>) -> v1::AppendReply {
     use v1::append_reply::Result as Part;
     let result = match result {
         Ok(last) => Part::Appended(v1::Appended { last: last.as_ref().map(id_out), partial: false }),
-        Err(StreamAppendError::Conflict(at)) => Part::Conflict(id_out(&at)),
-        Err(StreamAppendError::HigherVote(vote)) => Part::HigherVote(vote_out(&vote)),
+        // Without the hint, the leader finds the last common entry by a binary search.
+        Err(AppendError::Conflict { log_id, hint: _ }) => Part::Conflict(id_out(&log_id)),
+        Err(AppendError::HigherVote(vote)) => Part::HigherVote(vote_out(&vote)),
     };
     v1::AppendReply { result: Some(result) }
 }
 
 /// Decodes the reply to one request of a stream.
-pub(crate) fn appended_in(reply: v1::AppendReply) -> Result<StreamAppendResult<TypeConfig>, EntryError> {
+pub(crate) fn appended_in(reply: v1::AppendReply) -> Result<AppendResult<TypeConfig>, EntryError> {
     use v1::append_reply::Result as Part;
     Ok(match reply.result.ok_or(EntryError::Malformed("an append's result is missing"))? {
         Part::Appended(appended) => Ok(id_in(appended.last)?),
-        Part::Conflict(at) => Err(StreamAppendError::Conflict(one_id_in(at)?)),
-        Part::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote_in(Some(vote))?)),
+        Part::Conflict(at) => Err(AppendError::Conflict { log_id: one_id_in(at)?, hint: None }),
+        Part::HigherVote(vote) => Err(AppendError::HigherVote(vote_in(Some(vote))?)),
     })
 }
 
-/// Encodes the reply to a single append. `previous` is the log id that the request named, for a conflict.
-pub(crate) fn response_out(
-    response: AppendEntriesResponse<TypeConfig>,
-    previous: Option<v1::LogId>,
-) -> v1::AppendReply {
-    use v1::append_reply::Result as Part;
-    let result = match response {
-        AppendEntriesResponse::Success => Part::Appended(v1::Appended { last: None, partial: false }),
-        AppendEntriesResponse::PartialSuccess(last) => {
-            Part::Appended(v1::Appended { last: last.as_ref().map(id_out), partial: true })
+/// Decodes the reply to a heartbeat that named the entry `previous`.
+pub(crate) fn heartbeat_reply_in(
+    reply: v1::AppendReply,
+    previous: Option<LogId>,
+) -> Result<AppendResult<TypeConfig>, EntryError> {
+    match appended_in(reply)? {
+        // Nodes of 0.3 and earlier do not repeat the entry.
+        Ok(_) => Ok(Ok(previous)),
+        Err(AppendError::Conflict { .. }) if previous.is_none() => {
+            Err(EntryError::Malformed("a heartbeat that names no entry is answered with a conflict"))
         }
-        AppendEntriesResponse::Conflict => Part::Conflict(previous.unwrap_or_default()),
-        AppendEntriesResponse::HigherVote(vote) => Part::HigherVote(vote_out(&vote)),
-    };
-    v1::AppendReply { result: Some(result) }
-}
-
-/// Decodes the reply to a single append.
-pub(crate) fn response_in(reply: v1::AppendReply) -> Result<AppendEntriesResponse<TypeConfig>, EntryError> {
-    use v1::append_reply::Result as Part;
-    Ok(match reply.result.ok_or(EntryError::Malformed("an append's result is missing"))? {
-        Part::Appended(v1::Appended { partial: false, .. }) => AppendEntriesResponse::Success,
-        Part::Appended(v1::Appended { last, .. }) => AppendEntriesResponse::PartialSuccess(id_in(last)?),
-        Part::Conflict(_) => AppendEntriesResponse::Conflict,
-        Part::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote_in(Some(vote))?),
-    })
+        refused => Ok(refused),
+    }
 }
 
 pub(crate) fn vote_request_out(group: v1::GroupRef, request: &VoteRequest<TypeConfig>) -> v1::VoteRequest {
@@ -151,16 +138,20 @@ pub(crate) fn vote_request_out(group: v1::GroupRef, request: &VoteRequest<TypeCo
         group: Some(group),
         vote: Some(vote_out(&request.vote)),
         last: request.last_log_id.as_ref().map(id_out),
-        leader_transfer: request.leadership_transfer,
+        leader_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
-pub(crate) fn vote_request_in(request: v1::VoteRequest) -> Result<VoteRequest<TypeConfig>, EntryError> {
+/// Decodes a request for the vote of a replica that holds `own`.
+pub(crate) fn vote_request_in(request: v1::VoteRequest, own: Vote) -> Result<VoteRequest<TypeConfig>, EntryError> {
     let vote = vote_in(request.vote)?;
     if vote.committed {
         return Err(EntryError::Malformed("a vote that is asked for is committed already"));
     }
-    Ok(VoteRequest { vote, last_log_id: id_in(request.last)?, leadership_transfer: request.leader_transfer })
+    // A successor stands in the term after that of the leader which hands over. So the message need not name that
+    // leader, and a transfer that was delayed from an earlier term does not depose the present one.
+    let is_successor = request.leader_transfer && vote.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
+    Ok(VoteRequest { vote, last_log_id: id_in(request.last)?, leadership_transfer_from: is_successor.then_some(own) })
 }
 
 pub(crate) fn vote_reply_out(reply: &VoteResponse<TypeConfig>) -> v1::VoteReply {

@@ -222,11 +222,6 @@ impl GroupLog {
         self.shared.is_blocked()
     }
 
-    /// True if the entry at `index` existed and is purged.
-    pub(crate) fn has_purged(&self, index: u64) -> bool {
-        self.state().purged.is_some_and(|(purged, _)| purged >= index)
-    }
-
     /// Returns the state of the group, including records that are queued and not synced yet.
     pub(crate) fn state(&self) -> GroupState {
         self.shared.state(self.key)

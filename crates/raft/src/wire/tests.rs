@@ -15,6 +15,10 @@ fn vote() -> Option<v1::Vote> {
     Some(v1::Vote { term: 3, replica: 1, committed: true })
 }
 
+fn leader_of(term: u64) -> Vote {
+    Vote::new_committed(term, 1)
+}
+
 fn blank_of(term: u64, replica: u64, index: u64) -> v1::Entry {
     let (head, payload) = entry::encode(&Entry::new(entry::log_id(term, replica, index), Payload::Blank));
     v1::Entry { head, payload }
@@ -95,9 +99,20 @@ fn leaders_append_and_candidates_ask_for_votes() {
     let error = append_in(v1::AppendRequest { vote: candidate, ..append(None, &[]) }).expect_err("refused");
     assert_eq!(error, EntryError::Malformed("an append comes from a leader, and its vote is not committed"));
     let request = v1::VoteRequest { vote: candidate, ..Default::default() };
-    vote_request_in(request).expect("well formed");
-    let error = vote_request_in(v1::VoteRequest { vote: leader, ..request }).expect_err("refused");
+    vote_request_in(request, leader_of(2)).expect("well formed");
+    let error = vote_request_in(v1::VoteRequest { vote: leader, ..request }, leader_of(2)).expect_err("refused");
     assert_eq!(error, EntryError::Malformed("a vote that is asked for is committed already"));
+}
+
+#[test]
+fn a_transfer_overrides_only_the_lease_of_the_leader_before_it() {
+    let candidate = Some(v1::Vote { term: 3, replica: 2, committed: false });
+    let overrides = |leader_transfer, own| {
+        let request = v1::VoteRequest { vote: candidate, leader_transfer, ..Default::default() };
+        vote_request_in(request, own).expect("well formed").leadership_transfer_from
+    };
+    assert_eq!(overrides(true, leader_of(2)), Some(leader_of(2)));
+    assert_eq!([overrides(false, leader_of(2)), overrides(true, leader_of(3))], [None, None]);
 }
 
 /// Decodes each message that contains a vote or a log id, with these values. Returns the errors.
@@ -110,11 +125,13 @@ fn all_with(vote: v1::Vote, id: v1::LogId) -> Vec<Option<EntryError>> {
     vec![
         append_in(v1::AppendRequest { vote: vote_is, previous: Some(id), ..append(None, &[]) }).err(),
         append_in(v1::AppendRequest { vote: vote_is, committed: Some(id), ..append(None, &[]) }).err(),
-        vote_request_in(v1::VoteRequest { vote: candidate, last: Some(id), ..Default::default() }).err(),
+        vote_request_in(v1::VoteRequest { vote: candidate, last: Some(id), ..Default::default() }, leader_of(2)).err(),
         vote_reply_in(v1::VoteReply { vote: vote_is, last: Some(id), granted: true }).err(),
         appended_in(reply(appended)).err().or(appended_in(reply(Part::HigherVote(vote))).err()),
         appended_in(reply(Part::Conflict(id))).err().or(appended_in(reply(Part::HigherVote(vote))).err()),
-        response_in(reply(appended)).err().or(response_in(reply(Part::HigherVote(vote))).err()),
+        heartbeat_reply_in(reply(appended), None)
+            .err()
+            .or(heartbeat_reply_in(reply(Part::HigherVote(vote)), None).err()),
     ]
 }
 
@@ -136,25 +153,17 @@ fn no_term_and_no_index_is_taken_that_openraft_could_count_past_its_end() {
 
 #[test]
 fn a_reply_says_what_the_replica_said() {
-    use openraft::raft::AppendEntriesResponse::{Conflict, HigherVote, PartialSuccess, Success};
-    let higher = vote_in(vote()).expect("there");
-    let last = id_in(Some(id(5))).expect("in bounds");
-    for response in [Success, PartialSuccess(last), PartialSuccess(None), Conflict, HigherVote(higher)] {
-        let shown = response.to_string();
-        let back = response_in(response_out(response, Some(id(4)))).expect("well formed");
-        assert_eq!(back.to_string(), shown);
+    let (higher, last) = (leader_of(3), one_id_in(id(5)).expect("in bounds"));
+    let conflict = || Err(AppendError::Conflict { log_id: last, hint: None });
+    for result in [Ok(Some(last)), conflict(), Err(AppendError::HigherVote(higher))] {
+        assert_eq!(appended_in(appended_out(result.clone())), Ok(result.clone()));
+        assert_eq!(heartbeat_reply_in(appended_out(result.clone()), Some(last)), Ok(result));
     }
-    let results: [StreamAppendResult<TypeConfig>; 4] = [
-        Ok(last),
-        Ok(None),
-        Err(StreamAppendError::Conflict(one_id_in(id(4)).expect("in bounds"))),
-        Err(StreamAppendError::HigherVote(higher)),
-    ];
-    for result in results {
-        assert_eq!(appended_in(appended_out(result.clone())).expect("well formed"), result);
-    }
+    assert_eq!(appended_in(appended_out(Ok(None))), Ok(Ok(None)));
+    assert_eq!(heartbeat_reply_in(appended_out(Ok(None)), Some(last)), Ok(Ok(Some(last))), "as 0.3 answers");
+    assert!(heartbeat_reply_in(appended_out(conflict()), None).is_err(), "openraft would panic");
     let empty = v1::AppendReply::default();
-    assert!(appended_in(empty).is_err() && response_in(empty).is_err());
+    assert!(appended_in(empty).is_err() && heartbeat_reply_in(empty, None).is_err());
 }
 
 prop_compose! {
@@ -180,7 +189,7 @@ proptest! {
         let group = v1::GroupRef { group: 7, incarnation: 1, from: 1, to: 2 };
         let candidate = v1::Vote { committed: false, ..vote };
         let request = v1::VoteRequest { group: Some(group), vote: Some(candidate), last, leader_transfer };
-        let read = vote_request_in(request).expect("well formed");
+        let read = vote_request_in(request, leader_of(vote.term.wrapping_sub(1))).expect("well formed");
         prop_assert_eq!(vote_request_out(group, &read), request);
         let reply = v1::VoteReply { vote: Some(vote), granted, last };
         prop_assert_eq!(vote_reply_out(&vote_reply_in(reply).expect("well formed")), reply);

@@ -16,7 +16,7 @@ use turmoil::{Builder, Sim};
 use crate::ledger::{Ledger, Outcome};
 use crate::node::{GROUPS, NODES, Node, are_level, replica};
 
-/// Time within which a group has a new leader after it lost the old one. Lease and election timeout are 600 ms each at
+/// Time within which a group has a new leader after it lost the old one. Lease and election timeout are 400 ms each at
 /// most.
 pub(crate) const ELECTION_MAX: Duration = Duration::from_secs(3);
 /// Time within which the groups recover from any fault.
@@ -269,6 +269,47 @@ fn cut_off(seed: u64) {
 #[test]
 fn a_leader_that_is_cut_off_never_says_yes() {
     cut_off(3);
+}
+
+#[test]
+fn a_silent_leader_is_replaced_soon_after_its_lease() {
+    let mut world = World::new(6);
+    world.await_nodes();
+    for round in 0..6 {
+        world.is_loaded.store(round % 2 == 0, Ordering::Relaxed);
+        world.run(Duration::from_millis(2_500 + 47 * round));
+        let cut = world.leader(GROUPS[0], &NODES).expect("there is one");
+        let others: Vec<NodeId> = NODES.into_iter().filter(|node| *node != cut).collect();
+        others.iter().for_each(|other| world.sim.hold(cut.to_string(), other.to_string()));
+        world.run_until(Duration::from_millis(750), "every group has another leader", |world| {
+            GROUPS.iter().all(|group| world.leader(*group, &others).is_some())
+        });
+        others.iter().for_each(|other| world.sim.release(cut.to_string(), other.to_string()));
+    }
+    world.settle();
+}
+
+#[test]
+fn a_group_has_a_leader_again_if_the_successor_is_cut_off() {
+    let mut world = World::new(7);
+    world.await_nodes();
+    world.await_leaders(&NODES);
+    world.await_acks(5);
+    let group = GROUPS[0];
+    let leader = world.leader(group, &NODES).expect("there is one");
+    let to = NODES.into_iter().find(|node| *node != leader).expect("three nodes");
+    let others: Vec<NodeId> = NODES.into_iter().filter(|node| *node != to).collect();
+    others.iter().for_each(|other| world.sim.hold(to.to_string(), other.to_string()));
+    let term = |world: &World<'_>| world.running.lock()[&leader].replicas[&group].status().term;
+    let before = term(&world);
+    let asked = world.on(leader, async move |node| node.replicas[&group].transfer_leader(replica(group, to)).await);
+    asked.expect("it was asked");
+    world.run_until(Duration::from_secs(1), "a leader of a later term", |world| {
+        term(world) > before && world.leader(group, &others).is_some()
+    });
+    others.iter().for_each(|other| world.sim.release(to.to_string(), other.to_string()));
+    world.await_acks(20);
+    world.settle();
 }
 
 #[test]
