@@ -53,6 +53,8 @@ enum RowName {
     Moves,
     /// The node that leads the most is killed, paused or cut off
     Kill,
+    /// Elections while clients write at the highest rate, and nothing fails
+    Load,
     /// As many nodes join as there are, and leave again
     Sizes,
     /// All nodes are restarted in turn
@@ -87,11 +89,12 @@ enum Method {
 
 type Measure = fn(&Options) -> io::Result<Row>;
 
-const MEASUREMENTS: [(RowName, Method, Measure); 17] = [
+const MEASUREMENTS: [(RowName, Method, Measure); 18] = [
     (RowName::Far, Method::Simulated, |options| Ok(simulated::far(options.quick))),
     (RowName::Far, Method::Links, processes::far),
     (RowName::Kill, Method::Processes, processes::kill),
     (RowName::Kill, Method::Links, processes::silence),
+    (RowName::Load, Method::Processes, processes::load),
     (RowName::Region, Method::Simulated, |_| Ok(simulated::region())),
     (RowName::Region, Method::Links, processes::region),
     (RowName::Moves, Method::Simulated, |options| Ok(simulated::moves(options.quick))),

@@ -1,8 +1,7 @@
 //! Invariants of the replicas, checked while faults go on: each look at a node is compared with all looks before. Pure.
 //! Each invariant is one file that names its source and says why it never fires on a correct cluster.
 //!
-//! No invariant may conclude more from an answer than it says. With openraft 0.10.0-alpha.37 and our own code, it says
-//! this:
+//! No invariant may conclude more from an answer than it says. With openraft 0.10.2 and our own code, it says this:
 //!
 //! - All figures of one replica are from one moment, at or before the answer, and later answers of a process are from
 //!   later moments. The moment may be before the question, because openraft publishes at the end of a round of its

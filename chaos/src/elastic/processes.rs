@@ -8,8 +8,8 @@ use meridian_env::{Env, real};
 use meridian_trial::moves::{ProcessChange, move_and_kill};
 use meridian_trial::real::{Cluster, Kind, form, on_a_cluster};
 use meridian_trial::{
-    GROUPS, TrialError, grow_and_shrink, idle_far_apart, kill_leaders, lose_region, restart_in_turn, silence_leaders,
-    stay_idle,
+    GROUPS, TrialError, elections_under_load, grow_and_shrink, idle_far_apart, kill_leaders, lose_region,
+    restart_in_turn, silence_leaders, stay_idle,
 };
 
 use super::{MOVE_GAP_MAX, Options, Row, idle_span, told_gaps};
@@ -55,10 +55,10 @@ pub(super) fn moves(options: &Options) -> io::Result<Row> {
 }
 
 pub(super) fn silence(options: &Options) -> io::Result<Row> {
-    let bar = "200 pauses and cuts, both ways and one way: p99 < 2 s, none lost";
+    let bar = "200 pauses and cuts, both ways and one way: p99 < 1 s, none lost";
     measured(options, &[Kind::Partition], bar, async |env, cluster| {
         let gaps = silence_leaders(env, cluster, if options.quick { KILLS / 10 } else { KILLS }).await?;
-        Ok((told_gaps(&gaps), gaps.at(0.99) < Duration::from_secs(2)))
+        Ok((told_gaps(&gaps), gaps.at(0.99) < Duration::from_secs(1)))
     })
 }
 
@@ -69,6 +69,14 @@ pub(super) fn kill(options: &Options) -> io::Result<Row> {
         let gaps = kill_leaders(env, cluster, kills).await?;
         let holds = gaps.at(0.5) < Duration::from_millis(500) && gaps.at(0.99) < Duration::from_secs(1);
         Ok((told_gaps(&gaps), holds))
+    })
+}
+
+pub(super) fn load(options: &Options) -> io::Result<Row> {
+    measured(options, &[], "10 minutes at peak: no election", async |env, cluster| {
+        let span = idle_span(options.quick);
+        let elections = elections_under_load(env, cluster, span).await?;
+        Ok((format!("{elections} elections in {} s", span.as_secs()), elections == 0))
     })
 }
 

@@ -17,14 +17,14 @@ use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteResponse};
 use parking_lot::Mutex;
 use tonic::{Status, Streaming};
 
-use crate::confirm::Claim;
 use crate::entry;
-use crate::freshness::Freshness;
 use crate::group::Group;
+use crate::liveness::pace::Beat;
+use crate::liveness::timing::Timing;
 use crate::machine::Machine;
-use crate::pace::Beat;
+use crate::read::confirm::Claim;
+use crate::read::freshness::Freshness;
 use crate::service::{Replica, fatal, malformed, refuse};
-use crate::timing::Timing;
 use crate::types::{LogId, TypeConfig, Vote};
 use crate::wire;
 

@@ -225,7 +225,9 @@ pub(crate) fn decode_membership(mut bytes: Bytes) -> Result<Membership, EntryErr
     if !bytes.is_empty() {
         return Err(EntryError::Malformed("its membership has bytes left over"));
     }
-    Membership::new(configs, nodes).map_err(|_| EntryError::Malformed("its membership lacks voters or their nodes"))
+    let has_voters = configs.iter().all(|voters| !voters.is_empty());
+    let membership = Membership::new(configs, nodes).ok().filter(|_| has_voters);
+    membership.ok_or(EntryError::Malformed("its membership lacks voters or their nodes"))
 }
 
 #[cfg(test)]

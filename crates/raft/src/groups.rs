@@ -11,22 +11,22 @@ use tokio::sync::{mpsc, watch};
 use crate::background::Jobs;
 use crate::clocks::PeerClock;
 use crate::disks::{DiskLevel, DiskRoom};
-use crate::failover;
 use crate::generations::Generations;
 use crate::group::{Group, Parts};
+use crate::liveness::failover;
+use crate::liveness::pace;
+use crate::liveness::timeouts;
+use crate::liveness::timing::Timing;
 use crate::log::{Log, LogFigures, LogSettings};
 use crate::machine::{Machine, MachineFile};
 use crate::network::Network;
-use crate::pace;
 use crate::peers::Peers;
-use crate::read_indexes;
+use crate::read::indexes;
+use crate::replication::lazy::SpareSlot;
 use crate::run::Run;
 use crate::service::{Replicas, Service};
 use crate::snapshot::{SnapshotStaging, Transfers};
-use crate::spare::SpareSlot;
 use crate::tail::{LogPin, LogReader};
-use crate::timeouts;
-use crate::timing::Timing;
 
 /// Settings for the Raft groups of a node.
 #[derive(Clone, Debug)]
@@ -103,7 +103,7 @@ impl Groups {
         let replicas = Arc::downgrade(&groups.replicas);
         env.spawn(pace::keep(Arc::downgrade(&groups.peers), replicas, groups.timing));
         env.spawn(failover::watch(ended, Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas)));
-        env.spawn(read_indexes::refresh(Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas)));
+        env.spawn(indexes::refresh(Arc::downgrade(&groups.peers), Arc::downgrade(&groups.replicas)));
         Ok(groups)
     }
 

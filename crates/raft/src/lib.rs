@@ -9,7 +9,7 @@
 //! - **Reads see the applied state of a confirmed leader.** openraft's ReadIndex is used only right after an election.
 //!   After a restart, the machine is behind the commit index. So a replica answers a read only
 //!   if it became leader after this process started, has applied an entry of its own term, and is confirmed by a
-//!   majority. `confirm` asks the majority, for all groups that are read together at once. No read relies on a lease,
+//!   majority. `read::confirm` asks the majority, for all groups that are read together at once. No read relies on a lease,
 //!   because clocks drift. A read with a staleness bound relies on such a confirmation from a while ago.
 //! - **Entries are applied only after the local sync.** openraft applies an entry once a majority has synced it, even
 //!   if this replica has not. The adapter waits for the local sync. Otherwise, a machine's files could be ahead of its
@@ -43,48 +43,32 @@ mod adapter;
 mod answers;
 mod any_machine; // a machine without its type
 mod background;
-mod backlog; // rate limit for the log that a new learner has missed
-mod bounded_read; // reads from any replica, within a staleness bound
-mod catch_up;
 mod clocks; // readings of the other nodes' clocks
-mod commits;
-mod confirm;
 mod disks; // disk space of this node and of its peers
 mod entry;
-mod failover;
-mod freshness; // staleness of one replica
 mod generations; // finds out that a directory was rolled back
 mod group;
 mod groups;
-mod heartbeats;
-mod history;
-mod lease;
+mod liveness;
 mod log;
 mod machine;
 mod membership;
 mod memory; // nodes that are short of memory
 mod network;
-mod pace;
 mod peers;
 mod position; // entries that a machine has applied
 mod progress;
-mod pulses; // signs of life between nodes
 mod quorum; // invariant of changes of members
-mod reachability;
 mod read;
-mod read_indexes; // keeps the staleness known
 mod readers; // learners that stay for good
+mod replication;
 mod restart;
 mod rolled_back; // elections with replicas that may have lost entries
 mod run;
 mod service;
 mod snapshot;
-mod spare; // batches for followers that the majority does not need
 mod storage;
-mod succession;
 mod tail; // reads the log for backups
-mod timeouts;
-mod timing;
 mod types;
 mod wire;
 
@@ -94,6 +78,8 @@ pub use entry::{EntryError, Header, KIND_MACHINE_MIN};
 pub use generations::{Generation, GenerationRecord, Generations};
 pub use group::{Group, GroupStatus, ProposeError};
 pub use groups::{GroupSpec, Groups, GroupsConfig, SNAPSHOT_BYTES_PER_SECOND};
+pub use liveness::succession::TransferError;
+pub use liveness::timing::Timing;
 pub use log::{Damage, EntrySpan, LogFigures, LogSettings, SegmentSummary, fuzz_segment, inspect_log};
 pub use machine::{
     Answer, AppliedMark, Content, Entry, Garbage, Job, JobError, Machine, MachineFile, MachineSnapshot,
@@ -103,6 +89,4 @@ pub use membership::{Members, MembershipError, MembershipId, Others, Successor};
 pub use memory::MemoryShortage;
 pub use read::{FailedRead, ReadError, UnconfirmedReads};
 pub use snapshot::{fuzz_offer, is_file_name};
-pub use succession::TransferError;
 pub use tail::{LogReader, LogTail, TailError, decode_tail};
-pub use timing::Timing;

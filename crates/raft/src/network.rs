@@ -20,17 +20,17 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RPCTypes};
 
-use crate::backlog::Backlog;
-use crate::commits;
 use crate::disks::DiskLevel;
-use crate::heartbeats;
-use crate::history;
+use crate::liveness::heartbeats;
 use crate::log::GroupLog;
 use crate::peers::{Peers, Purpose};
 use crate::readers::ReaderSet;
+use crate::replication::backlog::Backlog;
+use crate::replication::commits;
+use crate::replication::history;
+use crate::replication::lazy::{self, Acknowledged, SpareSlot};
 use crate::rolled_back::{self, CatchUpProgress};
 use crate::snapshot::{self, Snapshot, SnapshotData, Transfers};
-use crate::spare::{self, Acknowledged, SpareSlot};
 use crate::types::{Member, TypeConfig, Vote};
 use crate::wire;
 
@@ -235,7 +235,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let (acknowledged, clock) = (Acknowledged::default(), &self.peers.env.clock);
             // A reader is always spare, and must not keep a voter from getting batches.
             let slot = if self.is_to_reader() { SpareSlot::default() } else { self.spare.clone() };
-            let all = spare::in_batches(all, slot, acknowledged.clone(), Arc::clone(clock)).boxed();
+            let all = lazy::in_batches(all, slot, acknowledged.clone(), Arc::clone(clock)).boxed();
             let outbound = commits::with_entries(all, Arc::clone(clock)).map(move |request| {
                 count.fetch_add(1, Ordering::Relaxed);
                 v1::AppendRequest { previous_crc: previous_crc.take(), ..wire::append_out(group, request) }

@@ -15,14 +15,14 @@ use tokio::sync::{mpsc, watch};
 use tonic::metadata::MetadataMap;
 
 use crate::clocks::Clocks;
-use crate::confirm::ConfirmTimes;
 use crate::disks::Disks;
 use crate::generations::Generations;
-use crate::heartbeats::HeartbeatBatcher;
+use crate::liveness::heartbeats::HeartbeatBatcher;
+use crate::liveness::nodes::Pulses;
+use crate::liveness::timing::Timing;
 use crate::memory::MemoryShortages;
 use crate::network::{RpcError, unreachable};
-use crate::pulses::Pulses;
-use crate::timing::Timing;
+use crate::read::confirm::ConfirmTimes;
 
 /// A node with a longer round trip than this counts as absent.
 const DISTANCE_MAX: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ pub(crate) struct Peers {
     pub(crate) memory: MemoryShortages,
     pub(crate) clocks: Clocks,
     pub(crate) generations: Generations,
-    /// Wakes `read_indexes` when a replica needs one before the next round.
+    /// Wakes `read::indexes` when a replica needs one before the next round.
     pub(crate) urgent_read_indexes: watch::Sender<()>,
     /// Address of each node, and the time at which it became known.
     addresses: Mutex<BTreeMap<NodeId, (Arc<str>, Instant)>>,

@@ -5,6 +5,12 @@
 //! Reads never rely on a clock. They also never rely on the commit index that openraft reports, because it lags behind
 //! the commits.
 
+mod bounded; // reads from any replica, within a staleness bound
+
+pub(crate) mod confirm;
+pub(crate) mod freshness; // staleness of one replica
+pub(crate) mod indexes; // keeps the staleness known
+
 use std::sync::Arc;
 
 use futures::future::try_join_all;
@@ -15,12 +21,12 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{ReadPolicy, ServerState};
 
-use crate::confirm::{Claim, confirm, no_majority};
 use crate::entry;
 use crate::group::{Group, INTERRUPTED, node};
 use crate::groups::GroupSpec;
 use crate::machine::Machine;
 use crate::peers::Peers;
+use crate::read::confirm::{Claim, confirm, no_majority};
 use crate::types::Vote;
 
 /// Reason why a read has no read index.

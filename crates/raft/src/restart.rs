@@ -16,10 +16,10 @@ use crate::background::EndReason;
 use crate::entry;
 use crate::group::{Group, members_out};
 use crate::groups::halt;
+use crate::liveness::timing::Timing;
 use crate::machine::Machine;
 use crate::run::Run;
 use crate::storage::Storage;
-use crate::timing::Timing;
 use crate::types::{Entry, Membership, Payload};
 
 /// Longest wait for another replica to take over the lead. After that, this one restarts without a successor.

@@ -14,9 +14,9 @@ use tokio::sync::watch;
 use crate::adapter::Adapter;
 use crate::any_machine::AnyMachine;
 use crate::groups::GroupSpec;
+use crate::liveness::timing::Timing;
 use crate::network::Network;
 use crate::storage::Storage;
-use crate::timing::Timing;
 use crate::types::TypeConfig;
 
 /// A running openraft, with its timeouts.

@@ -15,17 +15,17 @@ use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use parking_lot::{Mutex, RwLock};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::confirm::Claim;
 use crate::entry::EntryError;
-use crate::failover::StreamEnd;
-use crate::freshness::Freshness;
-use crate::heartbeats::HEARTBEATS_MAX;
-use crate::pace::Beat;
+use crate::liveness::failover::StreamEnd;
+use crate::liveness::heartbeats::HEARTBEATS_MAX;
+use crate::liveness::nodes::Pulses;
+use crate::liveness::pace::Beat;
+use crate::liveness::timing::Timing;
 use crate::peers::Peers;
-use crate::pulses::Pulses;
-use crate::read_indexes;
+use crate::read::confirm::Claim;
+use crate::read::freshness::Freshness;
+use crate::read::indexes;
 use crate::rolled_back;
-use crate::timing::Timing;
 use crate::types::{LogId, TypeConfig, Vote};
 use crate::wire;
 
@@ -311,7 +311,7 @@ impl Peer for Service {
         self.check(&request)?;
         let groups = request.into_inner().groups.into_iter();
         let claimed = groups.map(|group| self.replica(Some(group), None).ok()?.claimed_read_index()).collect();
-        Ok(Response::new(v1::ReadIndexesReply { indexes: read_indexes::confirmed(&self.peers, claimed).await }))
+        Ok(Response::new(v1::ReadIndexesReply { indexes: indexes::confirmed(&self.peers, claimed).await }))
     }
 
     async fn transfer_leader(

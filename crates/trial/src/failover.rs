@@ -10,13 +10,15 @@ use meridian_proto::v1::admin_client::AdminClient;
 
 use crate::beat::Beat;
 use crate::call;
-use crate::nodes::{busiest, led_by, statuses, wait_settled};
+use crate::nodes::{busiest, elections, led_by, statuses, wait_settled};
 use crate::pace::{SERIES, interval_at_peak, write_during};
 use crate::real::{Cluster, NODES, NetworkCut, form};
 use crate::registers::TrialError;
 
 /// Undisturbed writes before a node ends, and after it is back.
 const CALM: Duration = Duration::from_millis(500);
+/// Time after the start of a cluster within which leaders still move to their preferred nodes.
+const LEADERS_HOME_AFTER: Duration = Duration::from_secs(35);
 const SETTLE_MAX: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
@@ -96,6 +98,19 @@ async fn fail_leaders(
         }
     }
     Gaps::checked(&beat, gaps).await
+}
+
+/// Writes at the highest rate for a while, without any fault. Returns the number of elections meanwhile, none of which
+/// was needed.
+pub async fn elections_under_load(env: &Env, cluster: &Cluster, span: Duration) -> Result<u64, TrialError> {
+    form(env, cluster).await?;
+    let beat = Beat::new(env, &cluster.fronts()[0], SERIES);
+    env.clock.sleep(LEADERS_HOME_AFTER).await;
+    let before = elections(env, &cluster.nodes()).await;
+    write_during(env, &beat, Duration::ZERO, env.clock.sleep(span)).await;
+    let after = elections(env, &cluster.nodes()).await;
+    beat.check().await?;
+    Ok(after.abs_diff(before))
 }
 
 /// Restarts each node in turn at half of the highest rate, as operators do: drains it, stops it, and waits until it is

@@ -31,7 +31,7 @@ mod verify; // final check of all data
 mod witness; // check of log positions
 
 pub use admin_net::with_certificate;
-pub use failover::{Gaps, kill_leaders, restart_in_turn, silence_leaders};
+pub use failover::{Gaps, elections_under_load, kill_leaders, restart_in_turn, silence_leaders};
 pub use far::{idle_far_apart, lose_region};
 pub use faults::{Fault, Faults, Victim};
 pub use file::{HistoryCounts, judge_file};

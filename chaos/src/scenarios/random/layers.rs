@@ -17,7 +17,7 @@ const STORM: &str = "restart storm";
 /// Faults that begin and end together, and count as one.
 #[derive(Clone, Debug)]
 pub(super) struct NamedFault {
-    /// Its name in ledgers.
+    /// Name under which the summary of a run counts it.
     pub(super) kind: &'static str,
     pub(super) parts: Vec<HostFault>,
 }

@@ -275,9 +275,10 @@ fn a_leader_that_is_cut_off_never_says_yes() {
 fn a_silent_leader_is_replaced_soon_after_its_lease() {
     let mut world = World::new(6);
     world.await_nodes();
-    for round in 0..6 {
-        world.is_loaded.store(round % 2 == 0, Ordering::Relaxed);
-        world.run(Duration::from_millis(2_500 + 47 * round));
+    world.await_leaders(&NODES);
+    for (is_loaded, calm_ms) in [(true, 300), (true, 647), (false, 2_000), (false, 2_400)] {
+        world.is_loaded.store(is_loaded, Ordering::Relaxed);
+        world.run(Duration::from_millis(calm_ms));
         let cut = world.leader(GROUPS[0], &NODES).expect("there is one");
         let others: Vec<NodeId> = NODES.into_iter().filter(|node| *node != cut).collect();
         others.iter().for_each(|other| world.sim.hold(cut.to_string(), other.to_string()));

@@ -9,10 +9,10 @@ use futures::future::join_all;
 use meridian_types::{GroupId, NodeId};
 use parking_lot::RwLock;
 
+use crate::liveness::reachability::{Reachability, ReachabilityChange};
+use crate::liveness::timing::Timing;
 use crate::peers::Peers;
-use crate::reachability::{Reachability, ReachabilityChange};
 use crate::service::ReplicaMap;
-use crate::timing::Timing;
 
 /// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! One timer for all replicas of a node. It sends the heartbeats of all quiet leaders together, and notices leaders that
 //! have fallen silent. openraft's own timers are off meanwhile, so an idle replica is woken by its heartbeats alone.
 //!
-//! A quiet leader sends only a few heartbeats itself. In between, its node vouches for it: see `pulses`.
+//! A quiet leader sends only a few heartbeats itself. In between, its node vouches for it: see `nodes`.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -16,10 +16,10 @@ use openraft::{Instant as _, RaftMetrics, ServerState};
 use parking_lot::{Mutex, RwLock};
 
 use crate::group::Group;
+use crate::liveness::timing::Timing;
 use crate::machine::Machine;
 use crate::peers::Peers;
 use crate::service::ReplicaMap;
-use crate::timing::Timing;
 use crate::types::TypeConfig;
 
 /// Time without a new entry after which a leader is quiet.

@@ -11,7 +11,7 @@ use futures::{Stream, StreamExt};
 use meridian_env::{Clock, Elapsed, Instant, deadline};
 use openraft::raft::AppendEntriesRequest;
 
-use crate::spare::PAUSE_MAX;
+use crate::replication::lazy::PAUSE_MAX;
 use crate::types::{LogId, Payload, TypeConfig};
 
 /// Time that a request without entries waits for one with entries, and for which an index is repeated.

@@ -10,8 +10,8 @@ use meridian_proto::v1;
 use meridian_types::{LogIndex, Mutant, NodeId};
 use parking_lot::RwLock;
 
-use crate::confirm::{Claim, confirm};
 use crate::peers::{Peers, Purpose};
+use crate::read::confirm::{Claim, confirm};
 use crate::service::{Replica, ReplicaMap};
 
 /// Time from one round to the next.

@@ -1,0 +1,14 @@
+//! Keeps one leader in each group: heartbeats and their timing, noticing that a leader is gone, and handing over.
+//!
+//! All of this only chooses when votes are asked for. The votes decide who leads.
+
+mod lease;
+mod reachability;
+
+pub(crate) mod failover;
+pub(crate) mod heartbeats;
+pub(crate) mod nodes; // signs of life between nodes
+pub(crate) mod pace;
+pub(crate) mod succession;
+pub(crate) mod timeouts;
+pub(crate) mod timing;
