@@ -248,6 +248,18 @@ test("a link drops nothing, and Run does so only after a confirmation", async ()
   await resultSays(page, "The outcome is unknown");
 });
 
+test("SELECT with INTO writes only after a confirmation", async () => {
+  await harness.influxql("CREATE DATABASE copies");
+  const q = "SELECT count(temperature) INTO copies..counts FROM sensors";
+  const page = await explore({ db: "air", q, view: "table" });
+  await resultSays(page, "so it was not sent");
+  assert.deepEqual(await listed("SHOW MEASUREMENTS ON copies"), []);
+  for (const name of ["Run", "Confirm"]) await button(page, name).click();
+  await resultSays(page, "written");
+  assert.deepEqual(await listed("SHOW MEASUREMENTS ON copies"), ["counts"]);
+  await harness.influxql("DROP DATABASE copies");
+});
+
 test("a newer query aborts the one before", async () => {
   const page = await explore({ db: "air" });
   await page.route(/query/, (route) => route.request().postData().includes("held") || route.continue());

@@ -111,6 +111,12 @@ test("a change is found behind comments and padding, and not in text", () => {
   assert.equal(prepare("influxql", "SELECT drop FROM /;drop/ WHERE a = ';DROP' -- ;DROP").change, undefined);
 });
 
+test("SELECT with INTO is a change, and a name or a text like it is none", () => {
+  const into = "select mean(temperature) into daily FROM weather";
+  assert.deepEqual(prepare("influxql", `SHOW DATABASES; ${into}`).change, { statements: [into], path: "query" });
+  assert.equal(prepare("influxql", `SELECT "into", into_a FROM /into/ WHERE a = 'into' -- INTO b`).change, undefined);
+});
+
 test("a link holds the state, and what is wrong with one is named", () => {
   const state = { db: "a&b/c", lang: "flux", q: "1 + 2 #\n%한", view: "table", from: "now-7d", to: "now", tz: "local" };
   assert.deepEqual(parseLink(new URLSearchParams(formatLink(state).split("?")[1]), NOW_MS), { state, problems: [] });

@@ -86,12 +86,17 @@ function variables({ startMs, endMs, windowMs }) {
  */
 function changingStatements(text) {
   const tokens = tokenize(text, TOKENS).filter(({ kind }) => kind !== "comment");
-  const statements = [""];
+  const statements = [{ text: "", hasInto: false }];
   for (const [index, token] of tokens.entries()) {
-    if (token.text === ";") statements.push("");
-    else statements[statements.length - 1] += (tokens[index - 1]?.end < token.start ? " " : "") + token.text;
+    const statement = statements[statements.length - 1];
+    if (token.text === ";") statements.push({ text: "", hasInto: false });
+    else statement.text += (tokens[index - 1]?.end < token.start ? " " : "") + token.text;
+    // INTO is reserved, so a name like it has quotes.
+    statement.hasInto ||= token.text.toLowerCase() === "into";
   }
-  return statements.map((each) => each.trim()).filter((each) => /^(alter|create|delete|drop|kill)\b/i.test(each));
+  return statements
+    .filter(({ text, hasInto }) => /^ ?(alter|create|delete|drop|kill)\b/i.test(text) || hasInto)
+    .map(({ text }) => text.trim());
 }
 
 /** Decodes one JSON document from each line. A series may go on over several of them. */
