@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use meridian_query::{RowBatch, Selection, StepQuery, StepSeries};
-use meridian_types::{Failure, PolicyChange, Value};
+use meridian_types::{Failure, PolicyChange, Timestamp, Value};
 
 use crate::catalogue::{Leaf, NamesLeaf};
 use crate::influxql::ContinuousQuery;
@@ -129,6 +129,16 @@ pub trait QueryRun: Send {
     /// True if any of its statements changes something. Such a query must not read stale data.
     fn has_changes(&self) -> bool {
         false
+    }
+
+    /// Returns the time that a complete run has found, if its task was to find the last row.
+    fn last_time(&self) -> Option<Timestamp> {
+        None
+    }
+
+    /// Returns the number of rows that the complete statements with `INTO` have written.
+    fn rows_written(&self) -> u64 {
+        0
     }
 
     /// Estimates the work, in rows, of taking so many rows or names and of the call of [`QueryRun::next`] after it.

@@ -86,6 +86,8 @@ struct InfluxqlRun {
     /// True if the last part was full before all rows at hand were used.
     has_rows_left: bool,
     is_done: bool,
+    last_time: Option<i64>,
+    rows_written: u64,
 }
 
 #[derive(Debug)]
@@ -206,6 +208,8 @@ impl InfluxqlRun {
             arrived: None,
             has_rows_left: false,
             is_done: false,
+            last_time: None,
+            rows_written: 0,
         }
     }
 
@@ -315,14 +319,18 @@ impl InfluxqlRun {
                 Some(RunRequest::Rows(leaf)) => return Ok(Some(RunRequest::Rows(Arc::clone(self.asked.insert(leaf))))),
                 Some(write) => return Ok(Some(write)),
                 None => {
-                    let written = Scalar::Int(into.outcome()?.cast_signed());
-                    self.answer_with(Some(0), &[("written", written)]);
+                    let written = into.outcome()?;
+                    self.rows_written += written;
+                    self.answer_with(Some(0), &[("written", Scalar::Int(written.cast_signed()))]);
                 }
             },
             StatementRun::LastTime(select, last) => match (select.pull(&mut self.arrived)?, *last) {
                 (Pulled::Part(part), before) => *last = part.times.into_iter().max().max(before),
                 (Pulled::Scan(leaf), _) => return Ok(Some(RunRequest::Rows(Arc::clone(self.asked.insert(leaf))))),
-                (Pulled::End, time) => self.answer_with(time, &[]),
+                (Pulled::End, time) => {
+                    self.last_time = time;
+                    self.answer_with(time, &[]);
+                }
             },
             StatementRun::Show(show) => {
                 let columns = show.columns().iter().map(|column| (*column).into()).collect();
@@ -450,6 +458,14 @@ impl QueryRun for InfluxqlRun {
 
     fn has_changes(&self) -> bool {
         self.has_changes
+    }
+
+    fn last_time(&self) -> Option<Timestamp> {
+        self.last_time.map(|nanos| Timestamp::default().saturating_add(nanos))
+    }
+
+    fn rows_written(&self) -> u64 {
+        self.rows_written
     }
 
     fn work_for(&self, rows: usize) -> Option<usize> {

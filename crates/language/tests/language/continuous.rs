@@ -82,6 +82,18 @@ fn only_the_fields_that_differ_are_written_and_integers_equal_their_floats() {
 }
 
 #[test]
+fn a_run_tells_its_outcome_without_its_answer() {
+    let (query, world) = (query(SELECTS[0]), World::load("m v=1,w=1 1\nm v=3,w=1 11\n"));
+    let ended = |task| {
+        let run = query.start(task, Arc::new(world.clone()), now(), QueryHandle::default());
+        world.parts(run, WAYS[0], &mut drop).expect("an answer")
+    };
+    let last = |start, end| ended(ContinuousTask::FindLastRow(windows(&query, start, end))).last_time();
+    assert_eq!((last(0, 30).map(Timestamp::nanos), last(20, 30)), (Some(11_000_000_000), None));
+    assert_eq!(ended(ContinuousTask::Refresh(windows(&query, 0, 30))).rows_written(), 2);
+}
+
+#[test]
 fn the_last_row_is_that_of_any_source() {
     let query = query("max(v) INTO answers.autogen.:MEASUREMENT FROM answers.autogen./^[mn]/ GROUP BY time(10s)");
     let lines = "m,a=x v=1 5\nm,a=y v=1 25\nn w=1 37\nn w=1 50\nother v=1 45\n";

@@ -194,12 +194,13 @@ impl World {
     }
 
     /// Passes the parts of the answer to `take`. A change is not made, but described in a part: rows as lines.
+    /// Returns the run that has ended.
     pub(crate) fn parts(
         &self,
         mut run: Box<dyn QueryRun>,
         way: Way,
         take: &mut dyn FnMut(Vec<u8>),
-    ) -> Result<(), Failure> {
+    ) -> Result<Box<dyn QueryRun>, Failure> {
         let mut scans: Vec<(Arc<Leaf>, VecDeque<RowBatch>)> = Vec::new();
         loop {
             match run.next()? {
@@ -223,7 +224,7 @@ impl World {
                 RunRequest::Change(change) => take(format!("{change:?}").into_bytes()),
                 RunRequest::Part(part) => take(part),
                 RunRequest::Steps(leaf) => run.series(self.steps(&leaf.query).map_err(failed)?, true)?,
-                RunRequest::End => return Ok(()),
+                RunRequest::End => return Ok(run),
             }
         }
     }
