@@ -1,12 +1,12 @@
-//! Decides what a caller may do. One layer [admits](RouterState::admit) each request by the table of routes, and every
-//! look-up of a database then [demands](RouterState::authorize) a kind of access.
+//! Decides what a caller may do. One layer [admits](Authorizer::admit) each request by the role of its route, and every
+//! look-up of a database then [demands](Authorizer::authorize) a kind of access.
 //!
 //! A request keeps only the hash of its token. Each check reads the roles from the newest map, so a revocation also
 //! stops requests that are under way.
 
 mod caller; // credentials of a request, pure
 mod confirm; // confirms that the tokens are current
-mod table; // the role of each route and method, pure
+mod databases; // look-ups of databases for a caller
 mod unsecured; // recent clients without TLS or a token
 
 use std::ops::Deref;
@@ -14,23 +14,62 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_client::{Cluster, Map};
-use meridian_env::{AuditEvent, Context, Plaintext};
+use meridian_env::{AuditEvent, Context, Env, Plaintext, Rng, Trace};
 use meridian_types::{Access, Code, Failure, Kind, Policies, Roles, Token, Witness, split_policy};
 
+use self::confirm::TokenConfirmation;
+use self::unsecured::UnsecuredClients;
+use crate::clip::clip;
+use crate::config::Config;
 use crate::consistency::RequestConsistency;
-use crate::metrics::outcome_of;
-use crate::state::{RouterState, clip};
+use crate::lookup::first_map;
+use crate::metrics::{Metrics, outcome_of};
+use crate::process::Process;
 
 pub(crate) use caller::Caller;
 pub use caller::parse_origin;
-pub(crate) use confirm::TokenConfirmation;
-pub(crate) use table::{MetricsApi, Requirement, of_method, of_route};
-pub(crate) use unsecured::UnsecuredClients;
 
 /// The roles of an admin certificate, and of every caller while authentication is off.
 const EVERYTHING: &Roles = &Roles::ADMIN;
 
-/// Context of a client's request.
+/// Admits requests, checks roles, and writes the audit log.
+#[derive(Debug)]
+pub(crate) struct Authorizer {
+    env: Env,
+    config: Arc<Config>,
+    cluster: Cluster,
+    metrics: Arc<Metrics>,
+    confirmation: TokenConfirmation,
+    unsecured: UnsecuredClients,
+    /// Random numbers for the ids of traces.
+    traces: Rng,
+}
+
+/// The least that a caller must have. Look-ups of databases demand more.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Requirement {
+    /// Neither TLS nor a token, so that probes work. The answer must not name a database.
+    Nothing,
+    /// No token, but TLS if the router requires it, so that nobody signs in on a page that came as plaintext.
+    Public,
+    /// A valid token.
+    AnyRole,
+    /// This role on some database.
+    Role(Access),
+    /// An admin token or certificate.
+    Admin,
+    /// Like `Admin`, for a request that is refused anyway, and so need not wait for the catalogue.
+    Unserved,
+}
+
+impl Requirement {
+    /// True if such a request by HTTP counts as a change, which a browser may not send for another site.
+    fn is_change(self) -> bool {
+        matches!(self, Self::Admin | Self::Role(Access::Write | Access::Delete))
+    }
+}
+
+/// Context of a request, of a client or of the router's own jobs.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestContext {
     pub(crate) context: Context,
@@ -70,8 +109,24 @@ impl RequestContext {
     }
 }
 
-impl RouterState {
-    /// Refuses a request to `route` whose caller lacks what the table requires. Waits up to `wait` for the catalogue.
+impl Authorizer {
+    pub(crate) fn new(process: &Process) -> Self {
+        let Process { env, config, cluster, metrics, .. } = process.clone();
+        let traces = env.rng.child("traces");
+        Self { env, config, cluster, metrics, confirmation: <_>::default(), unsecured: <_>::default(), traces }
+    }
+
+    /// Makes the context of a request that arrives now. It joins the trace of the caller, or begins a new one.
+    pub(crate) fn context(&self, caller: Arc<Caller>, timeout: Duration, traceparent: Option<&str>) -> RequestContext {
+        let trace = traceparent.and_then(Trace::named).unwrap_or_else(|| Trace::new(&self.traces));
+        let principal = Arc::clone(&caller.peer.address);
+        let context = Context { principal, deadline: self.env.clock.now() + timeout, trace: Some(trace) };
+        let consistency = caller.consistency.clone();
+        RequestContext { context, caller, cluster: self.cluster.clone(), consistency: None }
+            .with_consistency(consistency)
+    }
+
+    /// Refuses a request to `route` whose caller lacks what that requires. Waits up to `wait` for the catalogue.
     pub(crate) async fn admit(
         &self,
         caller: &Caller,
@@ -105,7 +160,7 @@ impl RouterState {
         let mut map = self.cluster.map();
         // Only the map tells if authentication is on. Other requests wait for it when they look up a database.
         if map.version == 0 && (requirement == Requirement::Admin || caller.token.is_some()) {
-            map = Box::pin(self.first_map(wait)).await?;
+            map = Box::pin(first_map(&self.cluster, &self.config, wait)).await?;
         }
         let is_unknown = caller.token.is_some_and(|hash| !map.authentication().tokens.contains_key(&hash));
         if is_unknown && self.checks_tokens(caller, &map) {

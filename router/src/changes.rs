@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
+use meridian_client::Cluster;
+use meridian_env::Env;
 use meridian_proto::v1;
 use meridian_types::{Access, ClusterVersion, Code, Failure, limits, name_is_valid};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -20,9 +22,11 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use self::position::FeedStart;
 use self::run::FeedRun;
-use crate::auth::RequestContext;
-use crate::metrics::outcome_of;
-use crate::state::RouterState;
+use crate::auth::{Authorizer, RequestContext};
+use crate::config::Config;
+use crate::metrics::{Metrics, outcome_of};
+use crate::panics::PanicCatcher;
+use crate::process::{Process, Shutdown};
 
 /// Shards for which a feed counts once against the limit. Each has a call to its node under way.
 const SHARDS_PER_FEED: usize = 32;
@@ -30,19 +34,26 @@ const SHARDS_PER_FEED: usize = 32;
 /// The events of a feed. Only one that does not follow ends without an error.
 pub(crate) type EventStream = BoxStream<'static, Result<v1::ChangeEvent, Failure>>;
 
+/// Serves the change feeds of a router.
+#[derive(Debug)]
+pub(crate) struct ChangeFeed {
+    env: Env,
+    config: Arc<Config>,
+    cluster: Cluster,
+    metrics: Arc<Metrics>,
+    panics: PanicCatcher,
+    shutdown: Shutdown,
+    auth: Arc<Authorizer>,
+    slots: FeedSlots,
+}
+
 /// Room for the feeds of one router.
 #[derive(Debug)]
-pub(crate) struct FeedSlots(Arc<Semaphore>);
-
-impl Default for FeedSlots {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(limits::FEEDS_MAX)))
-    }
-}
+struct FeedSlots(Arc<Semaphore>);
 
 impl FeedSlots {
     /// Returns the number of slots in use.
-    pub(crate) fn taken(&self) -> usize {
+    fn taken(&self) -> usize {
         limits::FEEDS_MAX - self.0.available_permits()
     }
 
@@ -60,7 +71,13 @@ impl FeedSlots {
     }
 }
 
-impl RouterState {
+impl ChangeFeed {
+    pub(crate) fn new(process: &Process, auth: &Arc<Authorizer>) -> Self {
+        let Process { env, config, cluster, metrics, panics, shutdown } = process.clone();
+        let slots = FeedSlots(Arc::new(Semaphore::new(limits::FEEDS_MAX)));
+        Self { env, config, cluster, metrics, panics, shutdown, auth: Arc::clone(auth), slots }
+    }
+
     /// Opens a feed. A position that cannot continue is refused here, before the first event.
     pub(crate) async fn changes(
         self: &Arc<Self>,
@@ -84,7 +101,7 @@ impl RouterState {
             let text = format!("the measurement has {bytes} bytes: use 1 to {max} bytes without NUL, or leave it out");
             return Err(Failure::new(Code::BadRequest, text));
         }
-        let (map, database) = self.newest_database(&context, &request.database, &[Access::Read]).await?;
+        let (map, database) = self.auth.newest_database(&context, &request.database, &[Access::Read]).await?;
         if map.cluster_version() < ClusterVersion::V0_3 {
             let text = format!(
                 "the change feed needs cluster version {}, and this cluster writes {}: run `meridian cluster upgrade`",
@@ -93,10 +110,10 @@ impl RouterState {
             );
             return Err(Failure::new(Code::WrongVersion, text));
         }
-        let slots = self.feeds.take(database.epochs.iter().map(|epoch| epoch.table.shards().len()).sum())?;
+        let slots = self.slots.take(database.epochs.iter().map(|epoch| epoch.table.shards().len()).sum())?;
         let (events, received) = mpsc::channel(1);
         let feed = Box::pin(FeedRun::open(self, context, request, (&map, &database), start, events.clone())).await?;
-        let (stopped, open) = (self.stopped(), self.metrics.feeds.clone());
+        let (stopped, open) = (self.shutdown.stopped(), self.metrics.feeds.clone());
         let running = self.panics.clone().catch_owned(feed.run());
         let ended = self.env.spawn(async move {
             open.inc();

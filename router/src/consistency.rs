@@ -10,14 +10,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use meridian_client::ReadScope;
-use meridian_env::Context;
+use meridian_client::{Cluster, ReadScope};
+use meridian_env::{Clock, Context};
 use meridian_types::{Code, Failure, Witness};
 use parking_lot::Mutex;
 
-use crate::state::RouterState;
 use request::RequestedSession;
 use token::{SessionToken, TokenCoverage};
+
+use crate::config::Config;
+use crate::lookup::first_map;
 
 pub(crate) use request::ConsistencyRequest;
 
@@ -51,61 +53,65 @@ pub(crate) struct ConsistencyReport {
     pub(crate) token: Option<String>,
 }
 
-impl RouterState {
-    /// Checks the token of a request before anything is read or changed. Afterwards the map is as new as the token.
-    pub(crate) async fn admit_consistency(
-        &self,
-        request: ConsistencyRequest,
-        kind: RequestKind,
-    ) -> Result<Option<Arc<RequestConsistency>>, Failure> {
-        let max_staleness = request.max_staleness.filter(|_| kind == RequestKind::Read);
-        let token = match request.session {
-            Some(session) => Some(Box::pin(self.resume_session(session, kind)).await?),
-            None if max_staleness.is_none() => return Ok(None),
-            None => None,
-        };
-        let scope = ReadScope::new(max_staleness, token.as_ref().map(SessionToken::floor));
-        Ok(Some(Arc::new(RequestConsistency {
-            scope: Arc::new(scope),
-            token: token.map(Mutex::new),
-            is_reading: AtomicBool::new(false),
-            has_untracked_change: AtomicBool::new(false),
-        })))
-    }
+/// Checks the token of a request before anything is read or changed. Afterwards the map is as new as the token.
+pub(crate) async fn admit_consistency(
+    cluster: &Cluster,
+    config: &Config,
+    request: ConsistencyRequest,
+    kind: RequestKind,
+) -> Result<Option<Arc<RequestConsistency>>, Failure> {
+    let max_staleness = request.max_staleness.filter(|_| kind == RequestKind::Read);
+    let token = match request.session {
+        Some(session) => Some(Box::pin(resume_session(cluster, config, session, kind)).await?),
+        None if max_staleness.is_none() => return Ok(None),
+        None => None,
+    };
+    let scope = ReadScope::new(max_staleness, token.as_ref().map(SessionToken::floor));
+    Ok(Some(Arc::new(RequestConsistency {
+        scope: Arc::new(scope),
+        token: token.map(Mutex::new),
+        is_reading: AtomicBool::new(false),
+        has_untracked_change: AtomicBool::new(false),
+    })))
+}
 
-    async fn resume_session(&self, session: RequestedSession, kind: RequestKind) -> Result<SessionToken, Failure> {
-        let context = Context::own(self.env.clock.now() + self.config.request_timeout);
-        let map = self.first_map(self.config.request_timeout).await?;
-        let RequestedSession::Continued(mut token) = session else { return Ok(SessionToken::new(&map.cluster)) };
-        token.check_cluster(&map.cluster)?;
-        // The watch needs no leader, but only the leader can tell that a version does not exist.
-        let map = tokio::select! {
-            biased;
-            Ok(map) = self.cluster.map_at(&context, token.catalogue_version) => map,
-            newest = self.cluster.refresh(&context) => newest.map_err(catalogue_unconfirmed)?,
-        };
-        token.reconcile(&map)?;
-        if token.coverage == TokenCoverage::Nothing && kind == RequestKind::Read {
-            self.cluster.refresh(&context).await.map_err(catalogue_unconfirmed)?;
-            token.coverage = TokenCoverage::ListedShards;
-        }
-        Ok(token)
+async fn resume_session(
+    cluster: &Cluster,
+    config: &Config,
+    session: RequestedSession,
+    kind: RequestKind,
+) -> Result<SessionToken, Failure> {
+    let context = Context::own(cluster.clock().now() + config.request_timeout);
+    let map = first_map(cluster, config, config.request_timeout).await?;
+    let RequestedSession::Continued(mut token) = session else { return Ok(SessionToken::new(&map.cluster)) };
+    token.check_cluster(&map.cluster)?;
+    // The watch needs no leader, but only the leader can tell that a version does not exist.
+    let map = tokio::select! {
+        biased;
+        Ok(map) = cluster.map_at(&context, token.catalogue_version) => map,
+        newest = cluster.refresh(&context) => newest.map_err(catalogue_unconfirmed)?,
+    };
+    token.reconcile(&map)?;
+    if token.coverage == TokenCoverage::Nothing && kind == RequestKind::Read {
+        cluster.refresh(&context).await.map_err(catalogue_unconfirmed)?;
+        token.coverage = TokenCoverage::ListedShards;
     }
+    Ok(token)
+}
 
-    /// Warns once if no node is in the router's region. That is no error, because one may join later.
-    pub(crate) async fn warn_of_unknown_region(&self) -> Infallible {
-        if let Some(region) = &self.config.region {
-            while !self.cluster.map().is_formed() {
-                self.env.clock.sleep(Duration::from_secs(1)).await;
-            }
-            let map = self.cluster.map();
-            let regions: BTreeSet<_> = map.nodes.values().map(|node| &node.region).collect();
-            if !regions.contains(region) {
-                tracing::warn!(region, ?regions, "no node is in this router's --region: bounded reads go by distance");
-            }
+/// Warns once if no node is in the router's region. That is no error, because one may join later.
+pub(crate) async fn warn_of_unknown_region(cluster: &Cluster, config: &Config) -> Infallible {
+    if let Some(region) = &config.region {
+        while !cluster.map().is_formed() {
+            cluster.clock().sleep(Duration::from_secs(1)).await;
         }
-        std::future::pending().await
+        let map = cluster.map();
+        let regions: BTreeSet<_> = map.nodes.values().map(|node| &node.region).collect();
+        if !regions.contains(region) {
+            tracing::warn!(region, ?regions, "no node is in this router's --region: bounded reads go by distance");
+        }
     }
+    std::future::pending().await
 }
 
 fn catalogue_unconfirmed(failure: Failure) -> Failure {
@@ -136,20 +142,20 @@ impl RequestConsistency {
     }
 
     /// Reports on an answer that has opened all its scans.
-    pub(crate) fn report(&self, router: &RouterState) -> ConsistencyReport {
+    pub(crate) fn report(&self, cluster: &Cluster) -> ConsistencyReport {
         let knows_positions = !self.has_untracked_change.load(Ordering::SeqCst);
-        ConsistencyReport { staleness: self.staleness(), token: self.next_token(router, knows_positions) }
+        ConsistencyReport { staleness: self.staleness(), token: self.next_token(cluster, knows_positions) }
     }
 
     /// Reports ahead of an answer. Scans that are still to come may be as stale as the bound, or as new as the leaders.
-    pub(crate) fn report_ahead(&self, router: &RouterState) -> ConsistencyReport {
+    pub(crate) fn report_ahead(&self, cluster: &Cluster) -> ConsistencyReport {
         if !self.is_reading.load(Ordering::SeqCst) {
-            return self.report(router);
+            return self.report(cluster);
         }
-        ConsistencyReport { staleness: self.scope.max_staleness(), token: self.next_token(router, false) }
+        ConsistencyReport { staleness: self.scope.max_staleness(), token: self.next_token(cluster, false) }
     }
 
-    fn next_token(&self, router: &RouterState, knows_positions: bool) -> Option<String> {
+    fn next_token(&self, cluster: &Cluster, knows_positions: bool) -> Option<String> {
         let mut token = self.token.as_ref()?.lock().clone();
         if knows_positions && token.coverage != TokenCoverage::Nothing {
             self.scope.witnesses().into_iter().for_each(|witness| token.note_read(witness));
@@ -157,7 +163,7 @@ impl RequestConsistency {
             token.forget_positions();
         }
         // The request has used no newer map than this one.
-        token.catalogue_version = router.cluster.map().version;
+        token.catalogue_version = cluster.map().version;
         Some(token.encode())
     }
 }

@@ -12,13 +12,13 @@ use parking_lot::Mutex;
 /// Pause that a client is told to make while a database runs all its queries.
 const QUERY_RETRY_AFTER_MS: u32 = 500;
 
-/// Use of the databases that have limits, by name.
+/// The points that the databases with a limit have taken, by name.
 #[derive(Debug, Default)]
-pub(crate) struct DatabaseUsage {
-    points: Mutex<BTreeMap<String, PointDebt>>,
-    /// Each running query holds a clone.
-    queries: Mutex<BTreeMap<String, QuerySlot>>,
-}
+pub(crate) struct PointRates(Mutex<BTreeMap<String, PointDebt>>);
+
+/// The slots of the databases with a limit on queries, by name. Each running query holds a clone.
+#[derive(Debug, Default)]
+pub(crate) struct QuerySlots(Mutex<BTreeMap<String, QuerySlot>>);
 
 /// Counts a query for its database until it is dropped.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ struct PointDebt {
     per_second: u64,
 }
 
-impl DatabaseUsage {
+impl PointRates {
     /// Counts the points of a write to `name`, or refuses it. With 0 points, only checks.
     pub(crate) fn admit_points(&self, map: &Map, name: &str, points: u64, now: Instant) -> Result<(), Failure> {
         self.count_points(map, name, now, |database, debt| {
@@ -69,7 +69,7 @@ impl DatabaseUsage {
         let Some((database, DatabaseLimits { points_per_second: per_second @ 1.., .. })) = limits_of(map, name) else {
             return Ok(());
         };
-        let mut debts = self.points.lock();
+        let mut debts = self.0.lock();
         if debts.get(database).is_none_or(|debt| debt.per_second != per_second) {
             debts.retain(|database, _| map.limits().contains_key(database));
             debts.insert(database.to_owned(), PointDebt { points: 0.0, at: now, per_second });
@@ -79,14 +79,16 @@ impl DatabaseUsage {
         *debt = PointDebt { points: (debt.points - paid).max(0.0), at: now.max(debt.at), per_second };
         count(database, debt)
     }
+}
 
+impl QuerySlots {
     /// Counts a query that reads `name`, or refuses it. `held` has its slots, of which one for each database is enough.
     pub(crate) fn admit_query(&self, map: &Map, name: &str, held: &mut Vec<QuerySlot>) -> Result<(), Failure> {
         let Some((database, DatabaseLimits { queries: limit @ 1.., .. })) = limits_of(map, name) else { return Ok(()) };
         if held.iter().any(|slot| *slot.0 == *database) {
             return Ok(());
         }
-        let mut queries = self.queries.lock();
+        let mut queries = self.0.lock();
         queries.retain(|_, slot| slot.running() > 0);
         let slot = queries.entry(database.to_owned()).or_insert_with(|| QuerySlot(database.into()));
         if slot.running() < limit {
@@ -141,7 +143,7 @@ mod tests {
     fn requests_of_any_size_pass_at_the_rate() {
         let (map, start) = (map(1_000, 0), meridian_env::real::clock().now());
         for size in [1, 70, 1_000, 25_000] {
-            let usage = DatabaseUsage::default();
+            let usage = PointRates::default();
             let times = (0..200_000).map(|step| start + Duration::from_micros(500 * step));
             let taken =
                 times.filter(|now| usage.admit_points(&map, "a/week", size, *now).is_ok()).count() as u64 * size;
@@ -152,7 +154,7 @@ mod tests {
 
     #[test]
     fn a_refusal_says_when_to_retry_and_a_new_limit_forgets_the_debt() {
-        let (usage, start) = (DatabaseUsage::default(), meridian_env::real::clock().now());
+        let (usage, start) = (PointRates::default(), meridian_env::real::clock().now());
         usage.add_points(&map(10, 0), "a", 50, start);
         let failure = usage.admit_points(&map(10, 0), "a", 0, start).expect_err("five seconds are taken");
         assert_eq!((failure.code, failure.retry_after_ms), (Code::Overloaded, Some(4_001)));
@@ -161,7 +163,7 @@ mod tests {
 
     #[test]
     fn a_query_takes_one_slot_for_all_policies_of_a_database() {
-        let (usage, map) = (DatabaseUsage::default(), map(0, 1));
+        let (usage, map) = (QuerySlots::default(), map(0, 1));
         let [mut first, mut second] = [Vec::new(), Vec::new()];
         for name in ["a", "a.week", "b"] {
             assert_eq!(usage.admit_query(&map, name, &mut first), Ok(()));

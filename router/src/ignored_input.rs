@@ -3,18 +3,17 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_env::Instant;
+use meridian_env::{Clock, Instant};
 use meridian_types::{Code, Failure};
 use parking_lot::Mutex;
 
 use crate::auth::Caller;
-use crate::state::RouterState;
+use crate::metrics::Metrics;
+use crate::process::Process;
 
-/// The values of the counter's label.
-pub(crate) const IGNORING_ENDPOINTS: [&str; 6] =
-    ["write_v1", "write_v2", "influxql", "flux", "buckets", "prometheus_api"];
 /// Limit on the inputs that are kept of one request.
 const INPUTS_MAX: usize = 8;
 /// Time within which the same input is logged once.
@@ -27,8 +26,12 @@ const LOG_LINES_MAX: usize = 32;
 pub(crate) struct IgnoredInput(Vec<String>);
 
 /// The inputs that were logged in the current period, with their endpoints.
-#[derive(Debug, Default)]
-pub(crate) struct IgnoredInputLog(Mutex<LogPeriod>);
+#[derive(Debug)]
+pub(crate) struct IgnoredInputLog {
+    clock: Arc<dyn Clock>,
+    metrics: Arc<Metrics>,
+    period: Mutex<LogPeriod>,
+}
 
 #[derive(Debug, Default)]
 struct LogPeriod {
@@ -57,16 +60,20 @@ impl IgnoredInput {
     }
 }
 
-impl RouterState {
+impl IgnoredInputLog {
+    pub(crate) fn new(process: &Process) -> Self {
+        Self { clock: Arc::clone(&process.env.clock), metrics: Arc::clone(&process.metrics), period: Mutex::default() }
+    }
+
     /// Counts a request if it has ignored input, and logs the input that was not logged recently.
-    pub(crate) fn note_ignored(&self, endpoint: &'static str, caller: &Caller, ignored: &IgnoredInput) {
+    pub(crate) fn note(&self, endpoint: &'static str, caller: &Caller, ignored: &IgnoredInput) {
         if ignored.0.is_empty() {
             return;
         }
         self.metrics.ignored_input.get_or_create(&[("endpoint", endpoint)]).inc();
-        let now = self.env.clock.now();
+        let now = self.clock.now();
         for input in &ignored.0 {
-            let is_due = self.ignored_input.0.lock().admit(now, endpoint, input);
+            let is_due = self.period.lock().admit(now, endpoint, input);
             if is_due {
                 tracing::warn!(endpoint, peer = %caller.peer.address, %input, "a request has input that is ignored");
             }

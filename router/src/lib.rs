@@ -7,91 +7,54 @@
 
 pub mod report; // records for operators
 
-mod auth; // who may do what
-mod buffers; // buffers of large request bodies
-mod changes; // the change feed
-mod consistency; // bounded staleness and sessions
-mod continuous; // continuous queries
-mod database_limits; // points and queries of each database
-mod databases; // lists and changes of databases
-mod delete; // deletes, in all shards
+// The front ends. Modules import each other in one direction, as ARCHITECTURE.md shows.
 mod grpc; // gRPC services
 mod http; // HTTP paths for clients and operators
-mod ignored_input; // input that InfluxDB or Prometheus would ignore
-mod metrics; // counters and histograms
-mod opaque; // text of tokens and positions
-mod panics; // panics of requests
-mod policies; // changes of retention policies
+mod services; // the services that both of them offer
+
+// The services.
+mod auth; // who may do what
+mod catalogue; // changes of databases, policies and continuous queries
+mod changes; // the change feed
+mod continuous; // runs continuous queries
+mod delete; // deletes, in all shards
 mod query; // queries
 mod ready; // readiness check
-mod schema; // measurements, fields and tags
-mod state; // state that all requests share
 mod status; // status of the cluster
 mod tags; // check of tag names
 mod write; // writes
 
+// Their parts.
+mod buffers; // buffers of large request bodies
+mod clip; // text of a bounded length
+mod config; // settings
+mod consistency; // bounded staleness and sessions
+mod database_limits; // points and queries of each database
+mod ignored_input; // input that InfluxDB or Prometheus would ignore
+mod lookup; // look-ups in the map
+mod metrics; // counters and histograms
+mod opaque; // text of tokens and positions
+mod panics; // panics of requests
+mod process; // handles from which services are built
+mod selection; // matchers and deletes of gRPC
+
 use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
 
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use meridian_client::Cluster;
 use meridian_env::{Env, Listener, Port, deadline};
 use meridian_types::NodeId;
 use tokio::sync::watch;
 
-use crate::state::RouterState;
+use crate::continuous::ContinuousQueries;
+use crate::process::Process;
+use crate::services::Services;
 
 pub use auth::parse_origin;
+pub use config::Config;
 pub use http::openapi_document;
-
-/// Settings of a router.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Config {
-    /// Address for HTTP, as `host:port`. Port 0 chooses a free one.
-    pub http: String,
-    /// Address for gRPC, as `host:port`. Port 0 chooses a free one.
-    pub grpc: String,
-    /// gRPC addresses of some nodes of the cluster, as `host:port`. The router learns the others from them.
-    pub nodes: Vec<String>,
-    /// Region of this router. Reads with a bound on staleness prefer its replicas, and then the nearest ones.
-    pub region: Option<String>,
-    /// True if a write to a database or retention policy that does not exist creates it.
-    pub auto_create_databases: bool,
-    /// Database of Prometheus and OpenTelemetry requests that name none.
-    pub prometheus_database: String,
-    /// Longest time from the arrival of a write to its answer. Also limits the time to drain requests at shutdown.
-    pub request_timeout: Duration,
-    /// Longest time of a query, without the waits for its client. A gRPC client may set another.
-    pub query_timeout: Duration,
-    /// Memory that all queries in Flux, InfluxQL and PromQL may hold together.
-    pub query_memory_bytes: u64,
-    /// Memory that the router may use. It sizes the cache of series and the budget for writes in progress.
-    pub memory_limit_bytes: u64,
-    /// True if every client needs a token or an admin certificate, even while authentication is off.
-    pub refuses_anonymous: bool,
-    /// Sites whose pages may send changes without an `Authorization` header, as [`parse_origin`] returns them.
-    pub allowed_origins: Vec<String>,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            http: "127.0.0.1:8086".into(),
-            grpc: "127.0.0.1:7171".into(),
-            nodes: Vec::new(),
-            region: None,
-            auto_create_databases: false,
-            prometheus_database: "prometheus".into(),
-            request_timeout: Duration::from_secs(10),
-            query_timeout: Duration::from_mins(1),
-            query_memory_bytes: 512 << 20,
-            memory_limit_bytes: 4 << 30,
-            refuses_anonymous: false,
-            allowed_origins: Vec::new(),
-        }
-    }
-}
 
 /// Addresses at which a router listens, each as `host:port`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -194,24 +157,25 @@ async fn serve(
     stop: &mut BoxFuture<'_, ()>,
 ) -> Result<ServingEnd, RunError> {
     let (stop_sender, stopping) = watch::channel(false);
-    let router = Arc::new(RouterState::new(env.clone(), config.clone(), cluster.clone(), stopping));
-    let http = http::serve(Arc::clone(&router), http);
-    let grpc = grpc::serve(Arc::clone(&router), grpc);
+    let services = Arc::new(Services::new(Process::new(env.clone(), config.clone(), cluster.clone(), stopping)));
+    let continuous = ContinuousQueries::new(&services, Arc::clone(&services.auth), Arc::clone(&services.queries));
+    let http = http::serve(Arc::clone(&services), http).map_err(RunError::Http);
+    let grpc = grpc::serve(Arc::clone(&services), grpc).map_err(RunError::Grpc);
     let serving = async {
         tokio::select! {
             biased;
             served = async { tokio::try_join!(http, grpc) } => served.map(|_| ServingEnd::Stopped),
-            never = router.keep_tokens_current() => match never {},
-            never = router.warn_of_unknown_region() => match never {},
-            never = router.run_continuous_queries() => match never {},
-            never = router.series_cache.evict_idle_forever(&router.env) => match never {},
+            never = services.auth.keep_tokens_current() => match never {},
+            never = consistency::warn_of_unknown_region(cluster, config) => match never {},
+            never = continuous.run() => match never {},
+            never = services.writes.series_cache.evict_idle_forever(&services.env) => match never {},
         }
     };
     tokio::pin!(serving);
     tokio::select! {
         biased;
         ended = &mut serving => return ended,
-        conflict = router.cluster.conflict() => return Err(RunError::MixedClusters(conflict)),
+        conflict = cluster.conflict() => return Err(RunError::MixedClusters(conflict)),
         () = stop => {}
         node = cluster.rolled_back_node() => {
             stop_sender.send_replace(true);

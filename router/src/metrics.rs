@@ -1,5 +1,7 @@
 //! Metrics of one router, as `/metrics` shows them. No decision depends on them.
 
+mod continuous; // metrics of the continuous queries
+
 use std::time::Duration;
 
 use meridian_metrics::{Page, ProcessFigures};
@@ -11,8 +13,11 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
 use crate::consistency::RequestConsistency;
-use crate::continuous::ContinuousMetrics;
-use crate::ignored_input::IGNORING_ENDPOINTS;
+
+pub(crate) use continuous::ContinuousMetrics;
+
+/// The values of the label of `ignored_input`.
+const IGNORING_ENDPOINTS: [&str; 6] = ["write_v1", "write_v2", "influxql", "flux", "buckets", "prometheus_api"];
 
 type Labels = [(&'static str, &'static str); 2];
 

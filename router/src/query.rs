@@ -8,9 +8,11 @@ mod admission; // the queue, and the list of running queries
 mod answer_channel; // parts of an answer, its end and its timeout
 mod cardinality; // the largest counts of series and tag values
 mod checked_map; // the newest map, asked for while the query runs
+mod count; // count of the rows of a delete
 mod distinct_names; // counts of names in bounded memory
 mod listing; // lists of tags, values and series
 mod merged; // merge of the batches of all nodes
+mod schema; // measurements, fields and tags
 mod select; // queries as messages
 mod shard_pruning; // the shards that a query asks
 mod text; // queries as text, in a language
@@ -23,27 +25,32 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::FusedFuture;
 use futures::{FutureExt, StreamExt};
-use meridian_client::{Database, Map, Scan};
+use meridian_client::{Cluster, Database, Map, Scan};
 use meridian_env::{Class, Env, deadline, run};
-use meridian_language::QueryHandle;
+use meridian_language::{MemoryPool, QueryHandle};
 use meridian_query::Plan;
 use meridian_types::{Access, Code, Failure, Kind, TimeRange};
 use tracing::{Instrument, Span};
 
-use crate::auth::{Caller, RequestContext};
-use crate::database_limits::QuerySlot;
-use crate::metrics::outcome_of;
-use crate::state::{RouterState, database_in};
-use admission::QueryTicket;
+use crate::auth::{Authorizer, Caller, RequestContext};
+use crate::catalogue::CatalogueService;
+use crate::database_limits::{QuerySlot, QuerySlots};
+use crate::delete::DeletePath;
+use crate::lookup::database_in;
+use crate::metrics::{Metrics, outcome_of};
+use crate::panics::PanicCatcher;
+use crate::process::Process;
+use crate::tags::TagChecker;
+use crate::write::WritePath;
+use admission::{QueryAdmission, QueryTicket};
 use answer_channel::{AnswerSender, answer_channel};
 use checked_map::CheckedMap;
 use shard_pruning::shards_to_ask;
 
-pub(crate) use admission::{QueryAdmission, QuerySummary};
+pub(crate) use admission::QuerySummary;
 pub(crate) use answer_channel::AnswerStream;
 pub(crate) use cardinality::{CardinalityQuery, CardinalityReport};
-pub(crate) use select::match_op;
-pub(crate) use text::{TextQuery, TextReply};
+pub(crate) use text::{InternalOutcome, InternalQuery, TextQuery, TextReply};
 
 /// Parts that wait for a slow client. The rest of the answer is not computed yet.
 const PARTS_WAITING: usize = 2;
@@ -54,6 +61,25 @@ const CONTENTION_CHECK: Duration = Duration::from_millis(100);
 /// Time between two checks of the token of a running query.
 const TOKEN_CHECK: Duration = Duration::from_millis(500);
 
+/// Answers queries, for clients of any protocol and for the router's own jobs. Statements make their changes through
+/// the other services.
+#[derive(Debug)]
+pub(crate) struct QueryService {
+    env: Env,
+    cluster: Cluster,
+    metrics: Arc<Metrics>,
+    panics: PanicCatcher,
+    auth: Arc<Authorizer>,
+    tags: Arc<TagChecker>,
+    catalogue: Arc<CatalogueService>,
+    writes: Arc<WritePath>,
+    deletes: Arc<DeletePath>,
+    pub(crate) admission: QueryAdmission,
+    /// Memory of the queries in Flux, InfluxQL and PromQL.
+    pub(crate) memory: Arc<MemoryPool>,
+    slots: QuerySlots,
+}
+
 /// A query of any kind.
 trait Query: Send + Sync + 'static {
     /// A part of its answer.
@@ -63,7 +89,23 @@ trait Query: Send + Sync + 'static {
     fn attempt(&self, driver: &mut QueryDriver<'_, Self::Part>) -> impl Future<Output = Result<(), Failure>> + Send;
 }
 
-impl RouterState {
+impl QueryService {
+    pub(crate) fn new(
+        process: &Process,
+        auth: &Arc<Authorizer>,
+        tags: Arc<TagChecker>,
+        catalogue: &Arc<CatalogueService>,
+        writes: &Arc<WritePath>,
+        deletes: &Arc<DeletePath>,
+    ) -> Self {
+        let Process { env, config, cluster, metrics, panics, .. } = process.clone();
+        let memory = Arc::new(MemoryPool::new(usize::try_from(config.query_memory_bytes).unwrap_or(usize::MAX)));
+        let (admission, slots) = (QueryAdmission::new(&env), QuerySlots::default());
+        let (auth, catalogue) = (Arc::clone(auth), Arc::clone(catalogue));
+        let (writes, deletes) = (Arc::clone(writes), Arc::clone(deletes));
+        Self { env, cluster, metrics, panics, auth, tags, catalogue, writes, deletes, admission, memory, slots }
+    }
+
     /// Runs a query until `has_enough` parts or all, so that an early failure still has its own status. Returns these
     /// parts, and the others if there may be any.
     async fn start_query<Q: Query>(
@@ -106,7 +148,7 @@ impl RouterState {
         if let Some(consistency) = &consistency {
             consistency.set_reading(true);
         }
-        let outcome = match self.queries.admit(summary.by(&context.caller), context.deadline).await {
+        let outcome = match self.admission.admit(summary.by(&context.caller), context.deadline).await {
             Ok(ticket) => {
                 // Caught here, a panic ends the answer as any other failure does, in the format of its language.
                 let supervised = QueryDriver::new(&self, context, &ticket, &sender).supervise(&query);
@@ -133,7 +175,7 @@ impl RouterState {
 
 /// All that an admitted query may ask of its router.
 struct QueryDriver<'a, T> {
-    router: &'a Arc<RouterState>,
+    service: &'a Arc<QueryService>,
     context: RequestContext,
     ticket: &'a QueryTicket<'a>,
     parts: &'a AnswerSender<T>,
@@ -153,20 +195,20 @@ struct QueryDriver<'a, T> {
 
 impl<'a, T: Send> QueryDriver<'a, T> {
     fn new(
-        router: &'a Arc<RouterState>,
+        service: &'a Arc<QueryService>,
         context: RequestContext,
         ticket: &'a QueryTicket<'a>,
         parts: &'a AnswerSender<T>,
     ) -> Self {
         Self {
-            map: CheckedMap::at_hand(&router.panics, &context),
+            map: CheckedMap::at_hand(&service.panics, &context),
             slots: Vec::new(),
-            handle: QueryHandle::new(Arc::clone(&router.query_memory)),
+            handle: QueryHandle::new(Arc::clone(&service.memory)),
             needs_newest_map: true,
             was_old: false,
             has_sent: false,
             may_have_changed: false,
-            router,
+            service,
             context,
             ticket,
             parts,
@@ -175,12 +217,12 @@ impl<'a, T: Send> QueryDriver<'a, T> {
 
     /// Runs a query until it ends or is killed, its time is over, its token is no longer valid, or its client has gone.
     async fn supervise(mut self, query: &impl Query<Part = T>) -> Result<(), Failure> {
-        let (router, caller) = (self.router, Arc::clone(&self.context.caller));
+        let (service, caller) = (self.service, Arc::clone(&self.context.caller));
         let outcome = tokio::select! {
             biased;
             killed = self.ticket.killed() => Err(killed),
             outcome = self.parts.supervise(self.attempts(query)) => outcome,
-            refused = token_refused(router, &caller) => Err(refused),
+            refused = token_refused(service, &caller) => Err(refused),
         };
         outcome.map_err(|failure| {
             if self.may_have_changed && matches!(failure.kind(), Kind::Retry | Kind::Overloaded) {
@@ -194,14 +236,14 @@ impl<'a, T: Send> QueryDriver<'a, T> {
     async fn attempts(&mut self, query: &impl Query<Part = T>) -> Result<(), Failure> {
         let mut may_refresh = true;
         loop {
-            self.router.authenticate(&self.context.caller, "query")?;
+            self.service.auth.authenticate(&self.context.caller, "query")?;
             let outcome = query.attempt(self).await;
             if outcome.as_ref().is_err_and(|failure| failure.code == Code::TooStale) {
                 // The catalogue is probably out of reach as well, and asking it would double the wait.
                 return outcome;
             }
             let lacked_memory = self.handle.was_refused();
-            self.handle = QueryHandle::new(Arc::clone(&self.router.query_memory));
+            self.handle = QueryHandle::new(Arc::clone(&self.service.memory));
             // An answer without parts, and a failure, may come of an old map as well.
             if std::mem::take(&mut self.was_old) || self.needs_newest_map && !self.map.is_newest().await? {
                 continue;
@@ -210,12 +252,12 @@ impl<'a, T: Send> QueryDriver<'a, T> {
                 outcome if self.has_sent || self.may_have_changed => return outcome,
                 Err(failure) if may_refresh && may_be_outdated(&failure) || self.was_overtaken(&failure) => {
                     may_refresh = false;
-                    self.map = CheckedMap::at_hand(&self.router.panics, &self.context);
+                    self.map = CheckedMap::at_hand(&self.service.panics, &self.context);
                     self.map.is_newest().await?;
                 }
                 Err(failure) if lacked_memory => {
-                    let waiting = self.router.queries.wait_for_memory(&self.handle);
-                    deadline(&*self.router.env.clock, self.parts.deadline(), waiting).await.map_err(|_| failure)?;
+                    let waiting = self.service.admission.wait_for_memory(&self.handle);
+                    deadline(&*self.service.env.clock, self.parts.deadline(), waiting).await.map_err(|_| failure)?;
                 }
                 outcome => return outcome,
             }
@@ -224,7 +266,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
 
     /// True if an attempt has failed for its map, and a newer one has come since: shards were added or removed.
     fn was_overtaken(&self, failure: &Failure) -> bool {
-        failure.code == Code::StaleCatalogue && self.router.cluster.map().version > self.map.map().version
+        failure.code == Code::StaleCatalogue && self.service.cluster.map().version > self.map.map().version
     }
 
     /// Returns the context for a call to the nodes.
@@ -234,9 +276,9 @@ impl<'a, T: Send> QueryDriver<'a, T> {
 
     /// Returns a stored database that the query reads, if the caller has one of these roles and its limit allows that.
     fn database(&mut self, map: &Map, name: &str, any_of: &[Access]) -> Result<Arc<Database>, Failure> {
-        self.router.authorize(&self.context.caller, any_of, map, name)?;
+        self.service.auth.authorize(&self.context.caller, any_of, map, name)?;
         let database = database_in(map, name)?;
-        self.router.usage.admit_query(map, name, &mut self.slots)?;
+        self.service.slots.admit_query(map, name, &mut self.slots)?;
         Ok(database)
     }
 
@@ -281,7 +323,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
     async fn send(&mut self, part: T) -> Result<(), Failure> {
         self.check_map().await?;
         self.has_sent = true;
-        let clock = &*self.router.env.clock;
+        let clock = &*self.service.env.clock;
         let mut sending = pin!(self.parts.send(part));
         if let Ok(sent) = deadline(clock, clock.now() + STALLED_AFTER, &mut sending).await {
             return sent;
@@ -289,7 +331,7 @@ impl<'a, T: Send> QueryDriver<'a, T> {
         tokio::select! {
             biased;
             sent = sending => sent,
-            evicted = self.router.queries.evicted(&self.handle) => Err(evicted),
+            evicted = self.service.admission.evicted(&self.handle) => Err(evicted),
         }
     }
 }
@@ -302,10 +344,10 @@ impl<T> Drop for QueryDriver<'_, T> {
 }
 
 /// Resolves once the caller's token is revoked or has expired.
-async fn token_refused(router: &RouterState, caller: &Caller) -> Failure {
+async fn token_refused(service: &QueryService, caller: &Caller) -> Failure {
     loop {
-        router.env.clock.sleep(TOKEN_CHECK).await;
-        if let Err(failure) = router.authenticate(caller, "query") {
+        service.env.clock.sleep(TOKEN_CHECK).await;
+        if let Err(failure) = service.auth.authenticate(caller, "query") {
             return failure;
         }
     }

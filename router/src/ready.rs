@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use meridian_client::{Cluster, Map, ReadScope};
-use meridian_env::{Context, Instant};
+use meridian_env::{Clock, Context, Instant};
 use meridian_query::{MatchOp, Matcher, Plan};
 use meridian_types::{Code, DatabaseId, Failure, FieldType, ShardId, TimeRange};
 use tokio::sync::Mutex;
 
-use crate::state::RouterState;
+use crate::process::{Process, Shutdown};
 
 /// Time for which a result is reused.
 const REUSE_TIME: Duration = Duration::from_secs(1);
@@ -32,27 +32,35 @@ pub(crate) type UnservedShards = BTreeMap<ShardId, Failure>;
 /// Staleness of the nearest replica of each shard that can be read.
 type ShardStaleness = BTreeMap<ShardId, Duration>;
 
-/// Results of the last checks and their times.
-#[derive(Default, Debug)]
-pub(crate) struct ReadyCache {
+/// Checks if the router can serve. Keeps the results of the last checks, and their times.
+#[derive(Debug)]
+pub(crate) struct Readiness {
+    clock: Arc<dyn Clock>,
+    cluster: Cluster,
+    shutdown: Shutdown,
     linearizable: Mutex<Option<(Instant, Result<UnservedShards, Failure>)>>,
     bounded: Mutex<Option<(Instant, ShardStaleness)>>,
 }
 
-impl RouterState {
+impl Readiness {
+    pub(crate) fn new(process: &Process) -> Self {
+        let Process { env, cluster, shutdown, .. } = process.clone();
+        Self { clock: env.clock, cluster, shutdown, linearizable: Mutex::default(), bounded: Mutex::default() }
+    }
+
     /// Returns the shards that cannot be served, or a failure if none can be.
     pub(crate) async fn ready(&self) -> Result<UnservedShards, Failure> {
-        if self.is_stopping() {
+        if self.shutdown.is_stopping() {
             return Err(Failure::new(Code::NotReady, "this router is about to stop"));
         }
-        let mut last = self.ready.linearizable.lock().await;
+        let mut last = self.linearizable.lock().await;
         if let Some((at, answer)) = &*last
-            && self.env.clock.now() < *at + REUSE_TIME
+            && self.clock.now() < *at + REUSE_TIME
         {
             return answer.clone();
         }
         let answer = self.check_shards().await;
-        *last = Some((self.env.clock.now(), answer.clone()));
+        *last = Some((self.clock.now(), answer.clone()));
         answer
     }
 
@@ -60,7 +68,7 @@ impl RouterState {
     pub(crate) async fn ready_within(&self, bound: Duration) -> Result<UnservedShards, Failure> {
         let mut staleness = self.shard_staleness().await;
         staleness.retain(|_, staleness| *staleness <= bound);
-        if staleness.is_empty() || self.is_stopping() {
+        if staleness.is_empty() || self.shutdown.is_stopping() {
             return self.ready().await;
         }
         let text = format!("its nearest replica is not within the bound of {bound:?}");
@@ -70,30 +78,30 @@ impl RouterState {
     }
 
     async fn shard_staleness(&self) -> ShardStaleness {
-        let mut last = self.ready.bounded.lock().await;
+        let mut last = self.bounded.lock().await;
         if let Some((at, staleness)) = &*last
-            && self.env.clock.now() < *at + REUSE_TIME
+            && self.clock.now() < *at + REUSE_TIME
         {
             return staleness.clone();
         }
         let map = self.cluster.map();
         let reads = map.shards.keys().map(async |shard| Some((*shard, self.measure_staleness(*shard).await.ok()?)));
         let staleness: ShardStaleness = join_all(reads).await.into_iter().flatten().collect();
-        *last = Some((self.env.clock.now(), staleness.clone()));
+        *last = Some((self.clock.now(), staleness.clone()));
         staleness
     }
 
     async fn measure_staleness(&self, shard: ShardId) -> Result<Duration, Failure> {
         let scope = Arc::new(ReadScope::new(Some(MEASURED_STALENESS_MAX), None));
         let cluster = self.cluster.within(&scope);
-        let map = cluster.refresh(&Context::own(self.env.clock.now() + TIMEOUT)).await?;
+        let map = cluster.refresh(&Context::own(self.clock.now() + TIMEOUT)).await?;
         self.read_from(&cluster, &map, &[shard]).await?;
         Ok(scope.staleness())
     }
 
     /// Reads from all shards together, and if that fails, from each one alone.
     async fn check_shards(&self) -> Result<UnservedShards, Failure> {
-        let context = Context::own(self.env.clock.now() + TIMEOUT);
+        let context = Context::own(self.clock.now() + TIMEOUT);
         let map = match self.cluster.refresh(&context).await {
             Ok(map) => map,
             // Without the catalogue's group, no database or field can be created. Existing ones can be written and
@@ -118,7 +126,7 @@ impl RouterState {
 
     /// Reads from these shards with a plan that selects no row.
     async fn read_from(&self, cluster: &Cluster, map: &Map, shards: &[ShardId]) -> Result<(), Failure> {
-        let context = Context::own(self.env.clock.now() + TIMEOUT);
+        let context = Context::own(self.clock.now() + TIMEOUT);
         let database = map.databases.values().next().map_or(DatabaseId(0), |database| database.id);
         for mut scan in cluster.scan(&context, shards, database, &empty_plan().into()).await? {
             while scan.next().await?.is_some() {}

@@ -11,7 +11,7 @@ use meridian_env::{Context, Instant, deadline};
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, NodeId, ReplicaId, ShardId, Timestamp};
 
-use crate::state::RouterState;
+use crate::process::Process;
 
 pub(crate) use poll::SharedPoll;
 
@@ -33,7 +33,7 @@ struct ClusterView {
 }
 
 /// Asks every node for its state. Needs no majority.
-pub(crate) async fn cluster_status(router: &RouterState, context: &Context) -> Result<v1::ClusterStatusReply, Failure> {
+pub(crate) async fn cluster_status(router: &Process, context: &Context) -> Result<v1::ClusterStatusReply, Failure> {
     // The guard has waited for the first map.
     let known = router.cluster.map();
     // The node that this router watches may lag behind. Without the catalogue's group, what is known must do.
@@ -65,17 +65,17 @@ fn median_time(views: &[ClusterView], now: Instant) -> i64 {
 }
 
 /// Returns the moves under way and the last ones that have ended; `None` if the catalogue does not answer in time.
-pub(crate) async fn moves(router: &RouterState, context: &Context) -> Option<Vec<v1::Move>> {
+pub(crate) async fn moves(router: &Process, context: &Context) -> Option<Vec<v1::Move>> {
     router.cluster.moves(&within(router, context, REFRESH_TIMEOUT + NODE_TIMEOUT)).await.ok()
 }
 
-fn within(router: &RouterState, context: &Context, timeout: Duration) -> Context {
+fn within(router: &Process, context: &Context, timeout: Duration) -> Context {
     Context { deadline: context.deadline.min(router.env.clock.now() + timeout), ..context.clone() }
 }
 
 /// Returns the state of a node of this map, and its view of the cluster if it answers.
 async fn node_state(
-    router: &RouterState,
+    router: &Process,
     context: &Context,
     map: &Map,
     id: NodeId,
@@ -143,7 +143,7 @@ async fn node_state(
 }
 
 /// Tells a stopped node from a slow one. A failed call does not, since silent connections are closed as well.
-async fn refuses_connections(router: &RouterState, address: &str) -> bool {
+async fn refuses_connections(router: &Process, address: &str) -> bool {
     let clock = &*router.env.clock;
     matches!(deadline(clock, clock.now() + REFUSAL_WAIT_MAX, router.env.net.connect(address)).await, Ok(Err(_)))
 }

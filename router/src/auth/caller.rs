@@ -9,8 +9,8 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use meridian_env::{Identity, hash_secret};
 use meridian_types::{CertificateRole, Code, Failure, TokenHash};
 
+use crate::clip::clip;
 use crate::consistency::RequestConsistency;
-use crate::state::clip;
 
 /// The sender of a request.
 #[derive(Clone, Debug)]
@@ -35,6 +35,13 @@ impl Caller {
             consistency: None,
             peer,
         }
+    }
+
+    /// Returns the caller of the router's own jobs. It may do everything: an admin has defined each job, and that
+    /// outlives the admin's token.
+    pub(crate) fn internal() -> Self {
+        let peer = Identity::plain("self");
+        Self { peer, token: None, has_admin_certificate: true, consistency: None, foreign_site: None }
     }
 
     /// Refuses a change that any page could have made a browser send.

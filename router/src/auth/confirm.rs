@@ -1,16 +1,15 @@
 //! Confirms with the catalogue's majority that the tokens of this router are current. A live watch does not prove that,
 //! because an isolated node keeps repeating its version. Without a majority, the known tokens stay valid.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use meridian_client::Map;
 use meridian_env::{Context, deadline};
 use meridian_types::{Code, Failure, Mutant};
 use tokio::sync::{Notify, watch};
 
-use crate::state::RouterState;
+use super::Authorizer;
+use crate::lookup::first_map;
 
 /// Time from the start of one confirmation to that of the next, and the longest time for one.
 const CONFIRM_EVERY: Duration = Duration::from_secs(5);
@@ -19,20 +18,20 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 /// The confirmations of a router, of which one runs at a time.
 #[derive(Debug, Default)]
-pub(crate) struct TokenConfirmation {
+pub(super) struct TokenConfirmation {
     wanted: Notify,
     begun: AtomicU64,
     /// Number of the last one that has ended, and its failure.
     ended: watch::Sender<(u64, Option<Failure>)>,
 }
 
-impl RouterState {
+impl Authorizer {
     /// Confirms the tokens for as long as it is polled.
     pub(crate) async fn keep_tokens_current(&self) -> std::convert::Infallible {
         let (clock, confirmation) = (&*self.env.clock, &self.confirmation);
         loop {
             // The first map may be that of an isolated node, so it is confirmed at once.
-            while self.first_map(CONFIRM_EVERY).await.is_err() {}
+            while first_map(&self.cluster, &self.config, CONFIRM_EVERY).await.is_err() {}
             let next = clock.now() + CONFIRM_EVERY;
             let number = confirmation.begun.fetch_add(1, Ordering::SeqCst) + 1;
             let is_asked = !Mutant::TrustWatch.is_planted();
@@ -56,14 +55,5 @@ impl RouterState {
         };
         let text = format!("this router does not know the token, and cannot ask the catalogue if it is new: {why}");
         Err(Failure::new(Code::NotReady, text))
-    }
-
-    /// Waits for the first map.
-    pub(crate) async fn first_map(&self, wait: Duration) -> Result<Arc<Map>, Failure> {
-        self.cluster.map_at(&Context::own(self.env.clock.now() + wait), 1).await.map_err(|_| {
-            let nodes = self.config.nodes.join(", ");
-            let text = format!("the router has found no cluster at {nodes}: these nodes are down, or not initialized");
-            Failure::new(Code::NotReady, text)
-        })
     }
 }

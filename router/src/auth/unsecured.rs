@@ -8,8 +8,7 @@ use meridian_env::Instant;
 use meridian_proto::v1;
 use parking_lot::Mutex;
 
-use super::Caller;
-use crate::state::RouterState;
+use super::{Authorizer, Caller};
 
 /// Silence after which a client leaves the list.
 const RECENT: Duration = Duration::from_mins(15);
@@ -17,7 +16,7 @@ const CLIENTS_MAX: usize = 1_000;
 
 /// The list, by host.
 #[derive(Debug, Default)]
-pub(crate) struct UnsecuredClients(Mutex<BTreeMap<String, UnsecuredRequests>>);
+pub(super) struct UnsecuredClients(Mutex<BTreeMap<String, UnsecuredRequests>>);
 
 #[derive(Clone, Copy, Debug)]
 struct UnsecuredRequests {
@@ -26,7 +25,7 @@ struct UnsecuredRequests {
     last: Instant,
 }
 
-impl RouterState {
+impl Authorizer {
     /// Counts a request, or a message of a stream, if it lacks TLS or a valid token.
     pub(crate) fn note_unsecured(&self, caller: &Caller) {
         let has_token = caller.token.is_some() && self.token_of(caller, &self.cluster.map()).is_ok();

@@ -10,9 +10,9 @@ use meridian_proto::v1::change_event::Event;
 use meridian_types::{Access, Code, DatabaseId, Failure, MapHasher, ShardId};
 use tokio::sync::mpsc;
 
+use super::ChangeFeed;
 use super::rows::{DecodeEnd, PendingFrames, RowDecoder};
 use crate::auth::RequestContext;
-use crate::state::RouterState;
 
 /// Longest time without an event, so that readers and proxies can tell an idle feed from a dead one.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -22,7 +22,7 @@ const NAMES_MEMORY_SHARE: u64 = 16;
 /// The reader's end of a feed.
 #[derive(Debug)]
 pub(super) struct FeedOutput {
-    pub(super) router: Arc<RouterState>,
+    pub(super) service: Arc<ChangeFeed>,
     context: RequestContext,
     /// Name of the database, as the reader gave it.
     database: String,
@@ -37,20 +37,20 @@ pub(super) struct FeedOutput {
 
 impl FeedOutput {
     pub(super) fn new(
-        router: &Arc<RouterState>,
+        service: &Arc<ChangeFeed>,
         context: RequestContext,
         request: &v1::ChangesRequest,
         database: DatabaseId,
         events: mpsc::Sender<v1::ChangeEvent>,
     ) -> Self {
-        let hasher = MapHasher::seeded(router.env.rng.u64());
+        let hasher = MapHasher::seeded(service.env.rng.u64());
         Self {
-            router: Arc::clone(router),
+            service: Arc::clone(service),
             context,
             database: request.database.clone(),
             events,
             decoder: Some(RowDecoder::new(database, request.measurement.clone(), hasher)),
-            last_event: router.env.clock.now(),
+            last_event: service.env.clock.now(),
             last_position: String::new(),
             has_news: false,
         }
@@ -58,7 +58,7 @@ impl FeedOutput {
 
     /// Returns the context for a call to a shard that may wait this long for a change.
     pub(super) fn call_context(&self, wait: Duration) -> Context {
-        self.context.until(self.router.env.clock.now() + wait + self.router.config.request_timeout).context
+        self.context.until(self.service.env.clock.now() + wait + self.service.config.request_timeout).context
     }
 
     /// True if rows of metrics were sent.
@@ -80,7 +80,7 @@ impl FeedOutput {
     /// Repeats the last position if the reader has long heard nothing. That is always safe: it covers none of the
     /// events since.
     pub(super) async fn keep_alive(&mut self) -> Result<(), Failure> {
-        if self.router.env.clock.now() < self.silence_end() {
+        if self.service.env.clock.now() < self.silence_end() {
             return Ok(());
         }
         self.send(Event::Position(self.last_position.clone())).await
@@ -110,22 +110,22 @@ impl FeedOutput {
         if frames.is_empty() {
             return Ok(());
         }
-        let (router, shard) = (Arc::clone(&self.router), ShardId(source.shard));
-        let mut pending = run(&*router.env.work, Class::Scan, move || PendingFrames::check(shard, frames)).await?;
+        let (service, shard) = (Arc::clone(&self.service), ShardId(source.shard));
+        let mut pending = run(&*service.env.work, Class::Scan, move || PendingFrames::check(shard, frames)).await?;
         loop {
-            let (mut decoder, map) = (self.decoder.take().expect("each job returns it"), router.cluster.map());
-            let share = router.config.memory_limit_bytes / NAMES_MEMORY_SHARE / router.feeds.taken().max(1) as u64;
+            let (mut decoder, map) = (self.decoder.take().expect("each job returns it"), service.cluster.map());
+            let share = service.config.memory_limit_bytes / NAMES_MEMORY_SHARE / service.slots.taken().max(1) as u64;
             decoder.known_bytes_max = usize::try_from(share).unwrap_or(usize::MAX);
             let step = move || (decoder.step(&map, &mut pending), decoder, pending);
-            let ((events, end), mut decoder, rest) = run(&*router.env.work, Class::Scan, step).await;
+            let ((events, end), mut decoder, rest) = run(&*service.env.work, Class::Scan, step).await;
             if let DecodeEnd::Unknown(asked) = &end {
                 tracing::debug!(%shard, series = asked.len(), "a feed asks for the names of series");
-                let named = router.cluster.series_keys(&self.call_context(Duration::ZERO), source, asked).await?;
+                let named = service.cluster.series_keys(&self.call_context(Duration::ZERO), source, asked).await?;
                 decoder.learn(shard, asked, named)?;
             }
             (self.decoder, pending) = (Some(decoder), rest);
             for (rows, count) in events {
-                router.metrics.feed_rows.inc_by(count as u64);
+                service.metrics.feed_rows.inc_by(count as u64);
                 self.has_news = true;
                 self.send(Event::Write(rows)).await?;
             }
@@ -138,9 +138,14 @@ impl FeedOutput {
     /// Sends an event, if the reader may still read the database.
     async fn send(&mut self, event: Event) -> Result<(), Failure> {
         let room = self.events.reserve().await.map_err(|_| Failure::new(Code::Unreachable, "the reader has gone"))?;
-        self.router.authorize(&self.context.caller, &[Access::Read], &self.router.cluster.map(), &self.database)?;
+        self.service.auth.authorize(
+            &self.context.caller,
+            &[Access::Read],
+            &self.service.cluster.map(),
+            &self.database,
+        )?;
         room.send(v1::ChangeEvent { event: Some(event) });
-        self.last_event = self.router.env.clock.now();
+        self.last_event = self.service.env.clock.now();
         Ok(())
     }
 }

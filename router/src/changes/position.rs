@@ -6,8 +6,8 @@ use meridian_proto::v1;
 use meridian_types::{Code, DatabaseId, Failure, ShardId};
 use prost::Message;
 
+use crate::clip::clip;
 use crate::opaque;
-use crate::state::clip;
 
 /// Differs from the format of session tokens, so that neither passes as the other.
 const FORMAT: u8 = 64;

@@ -16,13 +16,12 @@ use meridian_query::Selection;
 use meridian_types::{Code, DatabaseId, Failure, Mutant, ShardId, TimeRange, metrics};
 use tokio::sync::mpsc;
 
-use super::deletes;
 use super::output::FeedOutput;
 use super::position::{Backlog, FeedPosition, FeedStart, ShardPosition, gone};
 use super::rows::malformed;
 use super::shard::ShardFeed;
+use super::{ChangeFeed, deletes};
 use crate::auth::RequestContext;
-use crate::state::RouterState;
 
 /// Longest wait of a poll, after which the leader is confirmed.
 const POLL_WAIT: Duration = Duration::from_secs(5);
@@ -61,7 +60,7 @@ type PageAsk = (v1::ShardDatabase, v1::ReadPageRequest);
 impl FeedRun {
     /// Asks each shard where it is, and if it can continue after the reader's position.
     pub(super) async fn open(
-        router: &Arc<RouterState>,
+        service: &Arc<ChangeFeed>,
         context: RequestContext,
         request: v1::ChangesRequest,
         (map, database): (&Map, &Database),
@@ -69,16 +68,16 @@ impl FeedRun {
         events: mpsc::Sender<v1::ChangeEvent>,
     ) -> Result<Self, Failure> {
         let mut feed = Self {
-            output: FeedOutput::new(router, context, &request, database.id, events),
+            output: FeedOutput::new(service, context, &request, database.id, events),
             database: database.id,
             measurement: request.measurement,
             follows: request.follow.unwrap_or(true),
             cluster: map.cluster.clone(),
             shards: BTreeMap::new(),
-            polls: TaskSet::new(&router.env),
+            polls: TaskSet::new(&service.env),
             map_version: 0,
             deletes_due: None,
-            position_due: router.env.clock.now(),
+            position_due: service.env.clock.now(),
         };
         let (is_continued, is_from_start) = (matches!(start, FeedStart::After(_)), start == FeedStart::Start);
         if let FeedStart::After(position) = start {
@@ -109,7 +108,7 @@ impl FeedRun {
         loop {
             self.send_writes().await?;
             if self.follows {
-                self.follow_map(&self.output.router.cluster.map())?;
+                self.follow_map(&self.output.service.cluster.map())?;
             }
             self.start_polls();
             if self.are_deletes_due()? {
@@ -165,7 +164,7 @@ impl FeedRun {
             let pause = if self.follows && shard.is_current { POLL_PAUSE } else { Duration::ZERO };
             let wait = if self.follows { POLL_WAIT } else { Duration::ZERO };
             let poll = self.poll(shard, Some(shard.position.index), pause, wait);
-            let poll = self.output.router.panics.clone().catch_owned(poll);
+            let poll = self.output.service.panics.clone().catch_owned(poll);
             self.polls.spawn(async move { (id, poll.await.flatten()) });
             self.shards.entry(id).and_modify(|shard| shard.is_polling = true);
         }
@@ -178,30 +177,30 @@ impl FeedRun {
         pause: Duration,
         wait: Duration,
     ) -> impl Future<Output = Result<v1::PollChangesReply, Failure>> + use<> {
-        let (router, context) = (Arc::clone(&self.output.router), self.output.call_context(pause + wait));
+        let (service, context) = (Arc::clone(&self.output.service), self.output.call_context(pause + wait));
         let (wait_ms, bytes_max) = (wait.as_millis() as u32, (REPLIES_BYTES_MAX / self.shards.len()) as u32);
         let request = v1::PollChangesRequest { after, wait_ms, bytes_max, ..Default::default() };
         let source = shard.source(self.database);
         async move {
             if !pause.is_zero() {
-                router.env.clock.sleep(pause).await;
+                service.env.clock.sleep(pause).await;
             }
-            let reply = router.cluster.poll_changes(&context, source, request).await;
+            let reply = service.cluster.poll_changes(&context, source, request).await;
             reply.map_err(|failure| if failure.code == Code::PositionGone { gone(failure.message) } else { failure })
         }
     }
 
     /// Takes the replies that have arrived. Waits for the first one until the given time.
     async fn receive_polls(&mut self, until: Instant) -> Result<(), Failure> {
-        let router = Arc::clone(&self.output.router);
+        let service = Arc::clone(&self.output.service);
         let mut next = self.polls.try_join_next();
         if next.is_none() && self.now() < until {
-            next = deadline(&*router.env.clock, until, self.polls.join_next()).await.ok().flatten();
+            next = deadline(&*service.env.clock, until, self.polls.join_next()).await.ok().flatten();
         }
         while let Some(joined) = next {
             let (id, reply) = joined.map_err(|_| super::stopping())?;
             if reply.as_ref().is_err_and(|failure| failure.code == Code::StaleCatalogue) && self.follows {
-                self.follow_map(&*router.cluster.refresh(&self.output.call_context(Duration::ZERO)).await?)?;
+                self.follow_map(&*service.cluster.refresh(&self.output.call_context(Duration::ZERO)).await?)?;
             }
             if let Some(shard) = self.shards.get_mut(&id) {
                 shard.receive(reply?);
@@ -243,7 +242,7 @@ impl FeedRun {
     async fn send_deletes(&mut self) -> Result<(), Failure> {
         self.deletes_due = None;
         let has_metrics = self.output.has_metrics()
-            || self.output.router.cluster.map().fields(self.database, metrics::MEASUREMENT).is_some();
+            || self.output.service.cluster.map().fields(self.database, metrics::MEASUREMENT).is_some();
         let (mut seen, mut selections) = (BTreeSet::new(), Vec::new());
         for (id, shard) in &mut self.shards {
             for encoded in shard.take_deletes().into_iter().filter(|encoded| seen.insert(encoded.clone())) {
@@ -311,7 +310,7 @@ impl FeedRun {
     }
 
     fn now(&self) -> Instant {
-        self.output.router.env.clock.now()
+        self.output.service.env.clock.now()
     }
 }
 
@@ -328,7 +327,7 @@ fn page_ask(shard: &ShardFeed, database: DatabaseId, selection: &Selection, back
 
 /// Reads pages side by side, and sends their rows. Returns the place of the page after each.
 async fn send_pages(output: &mut FeedOutput, asks: &[PageAsk]) -> Result<Vec<Option<v1::RowCursor>>, Failure> {
-    let (context, cluster) = (output.call_context(Duration::ZERO), &output.router.cluster);
+    let (context, cluster) = (output.call_context(Duration::ZERO), &output.service.cluster);
     let pages = join_all(asks.iter().map(|(source, request)| cluster.read_page(&context, *source, request))).await;
     let mut nexts = Vec::new();
     for ((source, _), page) in asks.iter().zip(pages) {

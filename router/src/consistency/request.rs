@@ -8,7 +8,7 @@ use meridian_types::{Code, Failure, parse_duration};
 
 use super::token::SessionToken;
 use super::{MAX_STALENESS_HEADER, SESSION_HEADER};
-use crate::state::clip;
+use crate::clip::clip;
 
 /// A bound and a token that are well-formed, but not yet compared with the cluster.
 #[derive(PartialEq, Eq, Debug)]

@@ -8,8 +8,8 @@ use meridian_client::{Map, SessionFloor};
 use meridian_types::{Code, Failure, Incarnation, LogIndex, ShardId, Witness};
 use prost::Message;
 
+use crate::clip::clip;
 use crate::opaque;
-use crate::state::clip;
 
 /// Limit on the text of a token. Proxies refuse headers of a few KiB.
 const TOKEN_BYTES_MAX: usize = 2 << 10;

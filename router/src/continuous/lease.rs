@@ -9,7 +9,7 @@ use meridian_proto::v1;
 use meridian_types::{Failure, Timestamp};
 use parking_lot::Mutex;
 
-use crate::state::RouterState;
+use super::ContinuousQueries;
 
 /// Time between two requests, of the holder and of the other routers.
 const ASK_EVERY: Duration = Duration::from_secs(2);
@@ -36,32 +36,32 @@ struct ClockReading {
 
 impl Lease {
     /// Waits until there is a continuous query, and no other router holds the lease.
-    pub(super) async fn acquire(router: &RouterState, router_id: u64) -> Self {
+    pub(super) async fn acquire(service: &ContinuousQueries, router_id: u64) -> Self {
         loop {
-            router.cluster.wait_for_continuous_queries().await;
-            match ask(router, router_id, router.env.clock.now() + ANSWER_MAX).await {
+            service.cluster.wait_for_continuous_queries().await;
+            match ask(service, router_id, service.env.clock.now() + ANSWER_MAX).await {
                 Ok(Some((first_end, reading))) => {
                     return Self { router_id, first_end, clock: Arc::new(LeaderClock(Mutex::new(reading))) };
                 }
                 Ok(None) => {}
                 Err(failure) => tracing::debug!(%failure, "the lease of the continuous queries is asked for again"),
             }
-            router.env.clock.sleep(ASK_EVERY).await;
+            service.env.clock.sleep(ASK_EVERY).await;
         }
     }
 
     /// Renews the lease. Returns the reason why it has ended.
-    pub(super) async fn keep(&self, router: &RouterState) -> String {
+    pub(super) async fn keep(&self, service: &ContinuousQueries) -> String {
         let mut end = self.first_end;
         loop {
-            router.env.clock.sleep(ASK_EVERY).await;
-            if router.cluster.map().continuous_queries().is_empty() {
+            service.env.clock.sleep(ASK_EVERY).await;
+            if service.cluster.map().continuous_queries().is_empty() {
                 return "no query is left".into();
             }
-            if router.env.clock.now() >= end {
+            if service.env.clock.now() >= end {
                 return "it has expired".into();
             }
-            match ask(router, self.router_id, end).await {
+            match ask(service, self.router_id, end).await {
                 Ok(Some((next_end, reading))) => (end, *self.clock.0.lock()) = (next_end, reading),
                 Ok(None) => return "another router holds it".into(),
                 Err(failure) => return failure.message,
@@ -78,10 +78,10 @@ impl LeaderClock {
 }
 
 /// Returns the end of the lease and the leader's time, unless another router holds it.
-async fn ask(router: &RouterState, id: u64, until: Instant) -> Result<Option<(Instant, ClockReading)>, Failure> {
-    let asked_at = router.env.clock.now();
-    let request = v1::ContinuousLeaseRequest { router: id, time: router.env.clock.wall().nanos() };
-    let reply = router.cluster.lease_continuous_queries(&Context::own(until), request).await?;
+async fn ask(service: &ContinuousQueries, id: u64, until: Instant) -> Result<Option<(Instant, ClockReading)>, Failure> {
+    let asked_at = service.env.clock.now();
+    let request = v1::ContinuousLeaseRequest { router: id, time: service.env.clock.wall().nanos() };
+    let reply = service.cluster.lease_continuous_queries(&Context::own(until), request).await?;
     let reading = ClockReading { time: Timestamp::default().saturating_add(reply.time), asked_at };
     Ok((reply.lease_ms > 0).then(|| (asked_at + Duration::from_millis(reply.lease_ms.into()), reading)))
 }

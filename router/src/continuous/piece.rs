@@ -2,27 +2,29 @@
 
 use std::sync::Arc;
 
-use axum::http::{HeaderMap, Uri};
-use futures::TryStreamExt;
-use meridian_env::{Context, Identity};
-use meridian_language::{ContinuousQuery, ContinuousTask, OutputRow};
-use meridian_types::{Code, ContinuousQueryId, Failure, TimeRange, Timestamp};
-use serde_json::Value as Json;
+use futures::future::BoxFuture;
+use meridian_env::Context;
+use meridian_language::{Catalogue, ContinuousQuery, ContinuousTask, OutputRow, QueryHandle, QueryRun};
+use meridian_types::{ContinuousQueryId, Failure, TimeRange, Timestamp};
 
+use super::ContinuousQueries;
 use super::backlog::Piece;
-use super::databases::QueryDatabases;
 use super::lease::LeaderClock;
 use crate::auth::Caller;
-use crate::query::{TextQuery, TextReply};
-use crate::state::RouterState;
+use crate::catalogue::QueryDatabases;
+use crate::query::{InternalOutcome, InternalQuery, QuerySummary};
 
 /// A continuous query, with all that a run of it needs to know.
 #[derive(Clone, Debug)]
-pub(crate) struct PieceQuery {
+pub(super) struct PieceQuery {
+    pub(super) service: Arc<ContinuousQueries>,
     pub(super) id: ContinuousQueryId,
-    pub(crate) query: Arc<ContinuousQuery>,
+    pub(super) query: Arc<ContinuousQuery>,
     pub(super) clock: Arc<LeaderClock>,
 }
+
+/// One step of a piece, as the query service runs it.
+struct PieceTask(PieceQuery, ContinuousTask);
 
 /// The end of a piece.
 #[derive(Debug)]
@@ -35,19 +37,19 @@ pub(super) struct PieceOutcome {
 
 impl PieceQuery {
     /// Computes the last windows of the piece's range, behind which it has no rows.
-    pub(super) async fn compute(&self, router: &Arc<RouterState>, piece: Piece) -> PieceOutcome {
+    pub(super) async fn compute(&self, piece: Piece) -> PieceOutcome {
         let Piece { range, windows, .. } = piece;
         let mut end = range.end();
         if self.start_before(end, windows) > range.start() {
-            match self.ask(router, ContinuousTask::FindLastRow(range)).await.map(|row| row[0].as_i64()) {
-                Ok(Some(last)) => end = self.query.window_around(Timestamp::default().saturating_add(last)).1,
+            match self.run(ContinuousTask::FindLastRow(range)).await.map(|outcome| outcome.last_time) {
+                Ok(Some(last)) => end = self.query.window_around(last).1,
                 Ok(None) => return PieceOutcome { from: range.start(), written: Ok(0) },
                 Err(failure) => return PieceOutcome { from: self.start_before(end, windows), written: Err(failure) },
             }
         }
         let from = self.start_before(end, windows).max(range.start());
         let refresh = ContinuousTask::Refresh(TimeRange::new(from, end).unwrap_or(range));
-        let written = self.ask(router, refresh).await.map(|row| row[1].as_u64().unwrap_or(0));
+        let written = self.run(refresh).await.map(|outcome| outcome.rows_written);
         PieceOutcome { from, written }
     }
 
@@ -56,34 +58,38 @@ impl PieceQuery {
         self.query.window_around(end.saturating_add(-windows.saturating_mul(self.query.window_nanos()))).0
     }
 
-    /// Returns the one row of the answer, or null.
-    async fn ask(&self, router: &Arc<RouterState>, task: ContinuousTask) -> Result<Json, Failure> {
-        // An admin has created the query, and it outlives that token.
-        let mut caller = Caller::new(Identity::plain("self"), &HeaderMap::new(), &Uri::default(), &[]);
-        caller.has_admin_certificate = true;
-        let context = router.context(Arc::new(caller), router.config.query_timeout, None);
-        let answer = match router.query_text(context, TextQuery::continuous(self.clone(), task)).await? {
-            TextReply::Whole(answer) => answer,
-            TextReply::Parts(first, rest) => [first, rest.try_collect().await?].concat().concat(),
-        };
-        let answer: Json = serde_json::from_slice(&answer)
-            .map_err(|error| Failure::new(Code::Internal, format!("a continuous query has answered badly: {error}")))?;
-        Ok(answer["results"][0]["series"][0]["values"][0].clone())
+    async fn run(&self, task: ContinuousTask) -> Result<InternalOutcome, Failure> {
+        let ContinuousQueries { auth, config, queries, .. } = &*self.service;
+        let context = auth.context(Arc::new(Caller::internal()), config.query_timeout, None);
+        queries.query_internal(context, Arc::new(PieceTask(self.clone(), task))).await
+    }
+}
+
+impl InternalQuery for PieceTask {
+    fn summary(&self) -> QuerySummary {
+        let definition = self.0.query.definition();
+        QuerySummary::new("continuous", &definition.database, &definition.statement, definition.statement.len())
+    }
+
+    fn start(&self, catalogue: Arc<dyn Catalogue>, now: Timestamp, handle: QueryHandle) -> Box<dyn QueryRun> {
+        self.0.query.start(self.1, catalogue, now, handle)
     }
 
     /// Leaves out the rows of windows that a retention may have cut while they were read, and all rows once the query
-    /// is dropped. Called before each write.
-    pub(crate) async fn keep_valid(
-        &self,
-        router: &RouterState,
-        context: &Context,
-        rows: &mut Vec<OutputRow>,
-    ) -> Result<(), Failure> {
-        let map = router.cluster.refresh(context).await?;
-        let now = self.clock.time_at(router.env.clock.now());
-        let first = QueryDatabases::find(&map, &self.query)?.first_window(&self.query, now);
-        let exists = map.continuous_queries().contains_key(&self.id);
-        rows.retain(|row| exists && row.time >= first.nanos());
-        Ok(())
+    /// is dropped.
+    fn keep_valid<'a>(
+        &'a self,
+        context: &'a Context,
+        rows: &'a mut Vec<OutputRow>,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        let PieceQuery { service, id, query, clock } = &self.0;
+        Box::pin(async move {
+            let map = service.cluster.refresh(context).await?;
+            let now = clock.time_at(service.env.clock.now());
+            let first = QueryDatabases::find(&map, query)?.first_window(query, now);
+            let exists = map.continuous_queries().contains_key(id);
+            rows.retain(|row| exists && row.time >= first.nanos());
+            Ok(())
+        })
     }
 }

@@ -17,11 +17,11 @@ use meridian_env::{Class, Context, Instant};
 use meridian_types::{ContinuousQueryId, DatabaseId, Failure, TimeRange};
 
 use self::tracked::TrackedQuery;
-use super::definitions::{Definitions, read_all};
+use super::ContinuousQueries;
 use super::lease::LeaderClock;
 use super::piece::{PieceOutcome, PieceQuery};
 use super::progress::{Progress, lowest};
-use crate::state::RouterState;
+use crate::catalogue::{Definitions, read_all};
 
 /// Time between two looks at the map and the clock.
 const TICK: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ const FAILING_RUNNING_MAX: usize = 2;
 
 /// See the module.
 struct Runner<'a> {
-    router: &'a Arc<RouterState>,
+    service: &'a Arc<ContinuousQueries>,
     clock: &'a Arc<LeaderClock>,
     definitions: Arc<Definitions>,
     queries: BTreeMap<ContinuousQueryId, TrackedQuery>,
@@ -69,17 +69,17 @@ enum JobOutcome {
 }
 
 /// Runs for as long as it is polled.
-pub(super) async fn run(router: &Arc<RouterState>, clock: &Arc<LeaderClock>) -> Infallible {
-    let mut runner = Runner::resume(router, clock).await;
-    let mut next_tick = router.env.clock.now();
+pub(super) async fn run(service: &Arc<ContinuousQueries>, clock: &Arc<LeaderClock>) -> Infallible {
+    let mut runner = Runner::resume(service, clock).await;
+    let mut next_tick = service.env.clock.now();
     loop {
         tokio::select! {
             biased;
-            () = router.env.clock.sleep_until(next_tick) => {
+            () = service.env.clock.sleep_until(next_tick) => {
                 runner.follow_map().await;
                 runner.start_polls();
                 runner.start_save();
-                next_tick = router.env.clock.now() + TICK;
+                next_tick = service.env.clock.now() + TICK;
             }
             Some(outcome) = runner.jobs.next() => runner.take(outcome),
         }
@@ -87,30 +87,30 @@ pub(super) async fn run(router: &Arc<RouterState>, clock: &Arc<LeaderClock>) -> 
     }
 }
 
-fn context(router: &RouterState) -> Context {
-    Context::own(router.env.clock.now() + router.config.request_timeout)
+fn context(service: &ContinuousQueries) -> Context {
+    Context::own(service.env.clock.now() + service.config.request_timeout)
 }
 
 /// Returns the saved progress, once the map has all of its queries.
-async fn load(router: &RouterState) -> Result<Progress, Failure> {
-    let progress = router.cluster.load_continuous_progress(&context(router)).await?;
-    router.cluster.refresh(&context(router)).await.map(|_| progress.into())
+async fn load(service: &ContinuousQueries) -> Result<Progress, Failure> {
+    let progress = service.cluster.load_continuous_progress(&context(service)).await?;
+    service.cluster.refresh(&context(service)).await.map(|_| progress.into())
 }
 
 impl<'a> Runner<'a> {
     /// Begins where the last holder of the lease has saved its progress.
-    async fn resume(router: &'a Arc<RouterState>, clock: &'a Arc<LeaderClock>) -> Self {
+    async fn resume(service: &'a Arc<ContinuousQueries>, clock: &'a Arc<LeaderClock>) -> Self {
         let mut saved = loop {
-            match load(router).await {
+            match load(service).await {
                 Ok(saved) => break saved,
                 Err(failure) => tracing::debug!(%failure, "the progress of the continuous queries is asked for again"),
             }
-            router.env.clock.sleep(TICK).await;
+            service.env.clock.sleep(TICK).await;
         };
-        let now = router.env.clock.now();
+        let now = service.env.clock.now();
         let since_save = clock.time_at(now).nanos().saturating_sub(saved.time.nanos());
         let mut runner = Self {
-            router,
+            service,
             clock,
             definitions: Arc::default(),
             queries: BTreeMap::new(),
@@ -134,25 +134,25 @@ impl<'a> Runner<'a> {
 
     /// Adds and removes queries and cursors as the catalogue has changed.
     async fn follow_map(&mut self) {
-        let (router, map) = (self.router, self.router.cluster.map());
+        let (service, map) = (self.service, self.service.cluster.map());
         if !Arc::ptr_eq(&self.definitions, map.continuous_queries()) {
             self.definitions = Arc::clone(map.continuous_queries());
             let definitions = Arc::clone(&self.definitions);
-            let all = meridian_env::run(&*router.env.work, Class::LongScan, move || read_all(&definitions)).await;
+            let all = meridian_env::run(&*service.env.work, Class::LongScan, move || read_all(&definitions)).await;
             self.queries.retain(|id, _| all.contains_key(id));
             for (id, query) in all {
                 match self.queries.get_mut(&id) {
                     Some(known) => known.define(query),
                     None => {
                         let label = self.definitions[&id].to_string();
-                        self.queries.insert(id, TrackedQuery::new(label, query, router.env.clock.now()));
+                        self.queries.insert(id, TrackedQuery::new(label, query, service.env.clock.now()));
                     }
                 }
             }
         }
-        let now = router.env.clock.now();
+        let now = service.env.clock.now();
         for query in self.queries.values_mut() {
-            if query.bind(&map, now, &router.metrics.continuous) {
+            if query.bind(&map, now, &service.metrics.continuous) {
                 self.unsaved_since.get_or_insert(now);
             }
         }
@@ -166,12 +166,12 @@ impl<'a> Runner<'a> {
     }
 
     fn start_polls(&mut self) {
-        let (router, now) = (self.router, self.router.env.clock.now());
+        let (service, now) = (self.service, self.service.env.clock.now());
         for (&database, cursor) in &mut self.cursors {
             // Ticks come a little late, which must not add a whole one.
             if cursor.next_poll.take_if(|due| *due <= now + TICK / 2).is_some() {
                 let after = cursor.positions.clone().unwrap_or_default();
-                let polling = async move { router.cluster.changed_ranges(&context(router), database, &after).await };
+                let polling = async move { service.cluster.changed_ranges(&context(service), database, &after).await };
                 self.jobs.push(polling.map(move |changed| JobOutcome::Polled(database, now, changed)).boxed());
             }
         }
@@ -179,7 +179,7 @@ impl<'a> Runner<'a> {
 
     /// Gives the free places to the queries that have waited longest, and sets the gauges.
     fn start_pieces(&mut self) {
-        let (router, now) = (self.router, self.router.env.clock.now());
+        let (service, now) = (self.service, self.service.env.clock.now());
         let time = self.clock.time_at(now);
         let running = || self.queries.values().filter(|query| query.is_running());
         let (mut count, mut failing_count) = (running().count(), running().filter(|one| one.is_failing()).count());
@@ -195,21 +195,21 @@ impl<'a> Runner<'a> {
             let Some((query, piece)) = has_place.then(|| tracked.start(time, now)).flatten() else { continue };
             count += 1;
             failing_count += usize::from(tracked.is_failing());
-            let query = PieceQuery { id, query, clock: Arc::clone(self.clock) };
-            self.jobs.push(async move { JobOutcome::Computed(id, now, query.compute(router, piece).await) }.boxed());
+            let query = PieceQuery { service: Arc::clone(service), id, query, clock: Arc::clone(self.clock) };
+            self.jobs.push(async move { JobOutcome::Computed(id, now, query.compute(piece).await) }.boxed());
         }
         let current_at = self.queries.values().map(TrackedQuery::current_at).min().unwrap_or(now);
         let failing = self.queries.values().filter(|query| query.is_failing()).count();
-        router.metrics.continuous.lag_seconds.set(now.saturating_duration_since(current_at).as_secs_f64());
-        router.metrics.continuous.failing.set(failing as i64);
+        service.metrics.continuous.lag_seconds.set(now.saturating_duration_since(current_at).as_secs_f64());
+        service.metrics.continuous.failing.set(failing as i64);
     }
 
     fn start_save(&mut self) {
-        let (router, now) = (self.router, self.router.env.clock.now());
+        let (service, now) = (self.service, self.service.env.clock.now());
         if self.unsaved_since.take_if(|since| now >= *since + SAVE_DELAY && now >= self.next_save).is_some() {
             self.next_save = now + SAVE_EVERY;
-            let progress = self.progress(&router.cluster.map(), now).into();
-            let saving = async move { router.cluster.save_continuous_progress(&context(router), progress).await };
+            let progress = self.progress(&service.cluster.map(), now).into();
+            let saving = async move { service.cluster.save_continuous_progress(&context(service), progress).await };
             self.jobs.push(saving.map(JobOutcome::Saved).boxed());
         }
     }
@@ -230,7 +230,7 @@ impl<'a> Runner<'a> {
     }
 
     fn take(&mut self, outcome: JobOutcome) {
-        let (metrics, now) = (&self.router.metrics.continuous, self.router.env.clock.now());
+        let (metrics, now) = (&self.service.metrics.continuous, self.service.env.clock.now());
         match outcome {
             JobOutcome::Polled(database, began, changed) => self.take_changes(database, began, changed),
             JobOutcome::Computed(id, began, outcome) => {
@@ -258,7 +258,7 @@ impl<'a> Runner<'a> {
                 if !was_failing {
                     tracing::warn!(%database, %failure, "continuous queries cannot learn the changes of a database");
                 }
-                self.router.metrics.continuous.errors.inc();
+                self.service.metrics.continuous.errors.inc();
                 return;
             }
         };

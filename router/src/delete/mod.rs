@@ -4,26 +4,26 @@
 //! A delete is not atomic over shards. Success means that all shards have done it. A failure says which of them have.
 
 mod rounds; // the order of epochs, pure
-mod selection; // request to selection, pure
 mod verdict; // result over all shards, pure
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use meridian_client::{Database, Deletion, Map};
+use meridian_client::{Cluster, Database, Deletion, Map, Sessions};
 use meridian_env::Context;
 use meridian_query::Selection;
 use meridian_types::{Access, Code, Failure, RequestId, ShardId, Witness};
 use tracing::Instrument;
 
-use crate::auth::RequestContext;
-use crate::metrics::outcome_of;
-use crate::state::{RouterState, clip};
-use crate::tags::{TagRequest, may_have_metric};
-use crate::write::{RequestIds, check_birth};
+use crate::auth::{Authorizer, RequestContext};
+use crate::clip::clip;
+use crate::metrics::{Metrics, outcome_of};
+use crate::process::Process;
+use crate::tags::{TagChecker, TagRequest, may_have_metric};
+use crate::write::{Budget, RequestIds, WritePath, check_birth, with_own_id};
 use rounds::{DeleteRounds, ShardAnswer, check_remembered, newest_border};
 use verdict::verdict;
-
-pub(crate) use selection::selection;
 
 /// Limit on the bytes of a measurement's name in error texts and logs.
 const NAME_BYTES_MAX: usize = 512;
@@ -39,7 +39,24 @@ fn described(database: &str, selection: &Selection) -> String {
     format!("{database}{measurement}, from {start} to {end}{}", conditions.collect::<String>())
 }
 
-impl RouterState {
+/// Deletes rows. It shares the request ids and the byte budget of the writes.
+#[derive(Debug)]
+pub(crate) struct DeletePath {
+    cluster: Cluster,
+    metrics: Arc<Metrics>,
+    auth: Arc<Authorizer>,
+    tags: Arc<TagChecker>,
+    sessions: Arc<Sessions>,
+    budget: Budget,
+}
+
+impl DeletePath {
+    pub(crate) fn new(process: &Process, auth: &Arc<Authorizer>, tags: &Arc<TagChecker>, writes: &WritePath) -> Self {
+        let Process { cluster, metrics, .. } = process.clone();
+        let (auth, tags) = (Arc::clone(auth), Arc::clone(tags));
+        Self { cluster, metrics, auth, tags, sessions: Arc::clone(&writes.sessions), budget: writes.budget.clone() }
+    }
+
     /// Deletes the selected rows, and counts and logs the request. Returns a witness for each shard that was asked, if
     /// all have done it.
     pub(crate) async fn delete(
@@ -66,7 +83,7 @@ impl RouterState {
         let trace = context.trace.as_ref().map(tracing::field::display);
         let span = tracing::info_span!("delete", endpoint, database, peer = %context.principal, trace);
         let object = described(database, selection);
-        let result = self.audited(&context.caller, "delete", &object, deleting.instrument(span.clone())).await;
+        let result = self.auth.audited(&context.caller, "delete", &object, deleting.instrument(span.clone())).await;
         span.in_scope(|| match &result {
             Err(failure) => tracing::info!(code = %failure.code, why = failure.message, "failed"),
             // Unlike a write, a delete is logged as info: somebody will ask where the points are.
@@ -89,13 +106,13 @@ impl RouterState {
     ) -> Result<Vec<Witness>, Failure> {
         check_birth(ids, self.cluster.clock().plausible().latest)?;
         // All acknowledged rows must go, so the map must have every shard that could hold some.
-        let (map, database) = self.newest_database(context, name, &[Access::Delete]).await?;
+        let (map, database) = self.auth.newest_database(context, name, &[Access::Delete]).await?;
         if !map.is_formed() {
             return Err(Failure::new(Code::NotReady, "the cluster is not formed yet: it has no shards"));
         }
         let selection = &self.resolve_measurement(context, &map, &database, selection.clone()).await?;
-        self.check_no_fields(context, &map, &database, selection).await?;
-        self.check_tags(context, &database, TagRequest::Delete(selection)).await?;
+        self.tags.check_no_fields(context, &map, &database, selection).await?;
+        self.tags.check_tags(context, &database, TagRequest::Delete(selection)).await?;
         self.delete_checked(context, &database, selection, ids).await
     }
 
@@ -109,7 +126,7 @@ impl RouterState {
         mut selection: Selection,
     ) -> Result<Selection, Failure> {
         let Some(name) = &selection.measurement else { return Ok(selection) };
-        if map.fields(database.id, name).is_none() && !self.has_metric(context, database, name).await? {
+        if map.fields(database.id, name).is_none() && !self.tags.has_metric(context, database, name).await? {
             let name = clip(name, NAME_BYTES_MAX);
             let text = format!("measurement {name:?} does not exist in this database: names are case-sensitive");
             return Err(Failure::new(Code::NoMeasurement, text));
@@ -159,7 +176,7 @@ impl RouterState {
             self.cluster.delete_routed(context, deletion, newest_border(&database.epochs))
         };
         match ids {
-            RequestIds::Router => self.with_own_id(delete).await,
+            RequestIds::Router => with_own_id(&self.sessions, delete).await,
             // The key names a single request. It stays pending, because no client says which retry was the last.
             RequestIds::IdempotencyKey(session) => delete(RequestId { session, seq: 0 }, 0).await,
             RequestIds::Client { request, pending_from } => delete(request, pending_from).await,

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::consistency::AdmittedCall;
 use crate::query::{TextQuery, TextReply};
-use crate::state::RouterState;
+use crate::services::Services;
 
 const NANOS_PER_MILLI: i64 = 1_000_000;
 
@@ -18,7 +18,7 @@ pub(super) async fn ask(
     request: v1::AskRequest,
 ) -> Result<impl Stream<Item = Result<v1::AskReply, Status>> + Send + 'static, Failure> {
     let query = text_query(&call.router, request)?;
-    let (first, parts) = match call.router.query_text(call.context.clone(), query).await? {
+    let (first, parts) = match call.router.queries.query_text(call.context.clone(), query).await? {
         TextReply::Whole(bytes) => (vec![bytes.into()], None),
         TextReply::Parts(first, parts) => (first, Some(parts)),
     };
@@ -33,7 +33,7 @@ pub(super) async fn ask(
     }))
 }
 
-fn text_query(router: &RouterState, request: v1::AskRequest) -> Result<TextQuery, Failure> {
+fn text_query(router: &Services, request: v1::AskRequest) -> Result<TextQuery, Failure> {
     let explains = request.explain;
     match request.language() {
         v1::Language::Promql => {

@@ -10,17 +10,15 @@ use meridian_proto::v1::backups_server::Backups;
 use meridian_proto::v1::step_restore_request::Step;
 use meridian_proto::{request_id, status_of, v1};
 use meridian_types::{Code, DatabaseId, Failure, NodeId, ShardId};
-use tonic::{Request, Response, Status};
+use tonic::Request;
 
-use super::query_context;
-use crate::state::RouterState;
-
-type Served<T> = Result<Response<T>, Status>;
+use super::{Served, audited, query_context, served};
+use crate::services::Services;
 
 /// Stands for the node that leads the catalogue.
 const LEADER: u32 = 0;
 
-pub(super) struct BackupsService(pub(super) Arc<RouterState>);
+pub(super) struct BackupsService(pub(super) Arc<Services>);
 
 #[tonic::async_trait]
 impl Backups for BackupsService {
@@ -114,10 +112,7 @@ impl BackupsService {
         let context = query_context(&self.0, &request);
         let node = (node != LEADER).then_some(NodeId(node));
         let call = self.0.cluster.call_backups(&context, node, request.into_inner(), method);
-        served(match audit {
-            Some((action, object)) => self.0.audited(&context.caller, action, &object, call).await,
-            None => call.await,
-        })
+        audited(&self.0, &context, audit, call).await
     }
 
     fn proposal(&self, rows: v1::RestoreRowsRequest) -> Result<Proposal, Failure> {
@@ -136,8 +131,4 @@ impl BackupsService {
         let request = request_id(rows.request.as_ref())?;
         Ok(Proposal { shard, database, request, pending_from: rows.pending_from, frame: rows.frame })
     }
-}
-
-fn served<T>(outcome: Result<T, Failure>) -> Served<T> {
-    outcome.map(Response::new).map_err(|failure| status_of(&failure))
 }

@@ -9,41 +9,30 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use crate::auth::RequestContext;
-use crate::consistency::{ConsistencyReport, ConsistencyRequest, MAX_STALENESS_HEADER, RequestKind, SESSION_HEADER};
-use crate::state::RouterState;
+use crate::consistency::{
+    ConsistencyReport, ConsistencyRequest, MAX_STALENESS_HEADER, RequestKind, SESSION_HEADER, admit_consistency,
+};
+use crate::services::Services;
 
 /// A call whose bound and token are checked.
 #[derive(Clone, Debug)]
 pub(super) struct AdmittedCall {
-    pub(super) router: Arc<RouterState>,
+    pub(super) router: Arc<Services>,
     pub(super) context: RequestContext,
 }
 
 impl AdmittedCall {
-    pub(super) async fn read(
-        router: &Arc<RouterState>,
-        context: RequestContext,
-        max_staleness: Option<i64>,
-        token: &str,
-    ) -> Result<Self, Failure> {
-        Self::new(router, context, ConsistencyRequest::from_fields(max_staleness, token)?, RequestKind::Read).await
-    }
-
-    pub(super) async fn change(
-        router: &Arc<RouterState>,
-        context: RequestContext,
-        token: &str,
-    ) -> Result<Self, Failure> {
+    pub(super) async fn change(router: &Arc<Services>, context: RequestContext, token: &str) -> Result<Self, Failure> {
         Self::new(router, context, ConsistencyRequest::from_fields(None, token)?, RequestKind::Change).await
     }
 
     pub(super) async fn new(
-        router: &Arc<RouterState>,
+        router: &Arc<Services>,
         context: RequestContext,
         request: ConsistencyRequest,
         kind: RequestKind,
     ) -> Result<Self, Failure> {
-        let consistency = router.admit_consistency(request, kind).await?;
+        let consistency = admit_consistency(&router.cluster, &router.config, request, kind).await?;
         Ok(Self { router: Arc::clone(router), context: context.with_consistency(consistency) })
     }
 
@@ -72,7 +61,11 @@ impl AdmittedCall {
     }
 
     fn report(&self) -> ConsistencyReport {
-        self.context.consistency.as_ref().map(|consistency| consistency.report(&self.router)).unwrap_or_default()
+        self.context
+            .consistency
+            .as_ref()
+            .map(|consistency| consistency.report(&self.router.cluster))
+            .unwrap_or_default()
     }
 }
 

@@ -11,11 +11,12 @@ use prost::Message;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::consistency::AdmittedCall;
-use super::{ask, context, query_context};
+use super::{Served, ask, context, query_context};
 use crate::auth::RequestContext;
-use crate::delete::selection;
-use crate::state::RouterState;
-use crate::write::{FailedWrite, Refusal, RequestIds, Source, WriteSummary, counted, write_span};
+use crate::consistency::{ConsistencyRequest, RequestKind};
+use crate::selection::selection;
+use crate::services::Services;
+use crate::write::{FailedWrite, Refusal, RequestIds, Source, WriteSummary, write_span};
 
 /// Frames of one stream that are processed at a time. The client holds the others back.
 const FRAMES_MAX: usize = 64;
@@ -26,7 +27,7 @@ const REFUSED_TEXT_BYTES_MAX: usize = 2 << 10;
 
 /// The Data service.
 #[derive(Clone, Debug)]
-pub(super) struct Data(pub(super) Arc<RouterState>);
+pub(super) struct Data(pub(super) Arc<Services>);
 
 type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
@@ -37,30 +38,27 @@ impl v1::data_server::Data for Data {
     type AskStream = Replies<v1::AskReply>;
     type ChangesStream = Replies<v1::ChangeEvent>;
 
-    async fn write(&self, request: Request<v1::WriteRequest>) -> Result<Response<v1::FrameReply>, Status> {
+    async fn write(&self, request: Request<v1::WriteRequest>) -> Served<v1::FrameReply> {
         let router = &*self.0;
-        let context = context(router, &request, router.config.request_timeout);
+        let context = context(router, &request);
         let request = request.into_inner();
         let id = request.request;
         let span = write_span("rows", &context, &request.database);
         let call = AdmittedCall::change(&self.0, context, &request.session_token).await.map_err(refusal)?;
         let written = write_rows(router, &call.context, request);
-        let result = counted(router, "write_rows", span, written).await;
+        let result = router.writes.counted("write_rows", span, written).await;
         Ok(Response::new(reply(&call, id, result.map_err(|failed| call.status(&failure_with_rows(failed)))?)))
     }
 
-    async fn write_frames(
-        &self,
-        request: Request<Streaming<v1::FrameRequest>>,
-    ) -> Result<Response<Self::WriteFramesStream>, Status> {
+    async fn write_frames(&self, request: Request<Streaming<v1::FrameRequest>>) -> Served<Self::WriteFramesStream> {
         let router = Arc::clone(&self.0);
         let timeout = router.config.request_timeout;
         // The stream may stay open for ever. Each frame has a deadline of its own, and its token is checked anew.
-        let mut first = context(&router, &request, timeout);
+        let mut first = context(&router, &request);
         if Mutant::CheckStreamOnce.is_planted() {
             Arc::make_mut(&mut first.caller).has_admin_certificate = true;
         }
-        let frames = request.into_inner().take_until(router.stopped());
+        let frames = request.into_inner().take_until(router.shutdown.stopped());
         let replies = frames.map(move |frame| {
             let router = Arc::clone(&router);
             let context = first.until(router.env.clock.now() + timeout);
@@ -77,8 +75,8 @@ impl v1::data_server::Data for Data {
         Ok(Response::new(Box::pin(replies.buffer_unordered(FRAMES_MAX))))
     }
 
-    async fn delete(&self, request: Request<v1::DeleteRequest>) -> Result<Response<v1::DeleteReply>, Status> {
-        let context = context(&self.0, &request, self.0.config.request_timeout);
+    async fn delete(&self, request: Request<v1::DeleteRequest>) -> Served<v1::DeleteReply> {
+        let context = context(&self.0, &request);
         let request = request.into_inner();
         let call = AdmittedCall::change(&self.0, context, &request.session_token).await.map_err(refusal)?;
         let witnesses = delete_rows(&self.0, &call.context, request).await;
@@ -86,45 +84,38 @@ impl v1::data_server::Data for Data {
         Ok(Response::new(v1::DeleteReply { witnesses, session_token: call.session_token() }))
     }
 
-    async fn count(&self, request: Request<v1::CountRequest>) -> Result<Response<v1::CountReply>, Status> {
-        let context = query_context(&self.0, &request);
-        let request = request.into_inner();
-        let call = AdmittedCall::read(&self.0, context, request.max_staleness, &request.session_token)
-            .await
-            .map_err(refusal)?;
-        let outcome = self.0.count(&call.context, request).await;
+    async fn count(&self, request: Request<v1::CountRequest>) -> Served<v1::CountReply> {
+        let call = self.admit_read(&request, request.get_ref().max_staleness, &request.get_ref().session_token).await?;
+        let outcome = self.0.queries.count(&call.context, request.into_inner()).await;
         self.0.metrics.note_read(call.context.consistency.as_deref(), &outcome);
         let mut reply = outcome.map_err(|failure| call.status(&failure))?;
         (reply.staleness, reply.session_token) = call.reply_fields();
         Ok(Response::new(reply))
     }
 
-    async fn schema(&self, request: Request<v1::SchemaRequest>) -> Result<Response<v1::SchemaReply>, Status> {
-        let context = query_context(&self.0, &request);
-        let request = request.into_inner();
-        let call = AdmittedCall::read(&self.0, context, request.max_staleness, &request.session_token)
-            .await
-            .map_err(refusal)?;
-        let outcome = self.0.schema(&call.context, request).await;
+    async fn schema(&self, request: Request<v1::SchemaRequest>) -> Served<v1::SchemaReply> {
+        let call = self.admit_read(&request, request.get_ref().max_staleness, &request.get_ref().session_token).await?;
+        let outcome = self.0.queries.schema(&call.context, request.into_inner()).await;
         self.0.metrics.note_read(call.context.consistency.as_deref(), &outcome);
         let mut reply = outcome.map_err(|failure| call.status(&failure))?;
         (reply.staleness, reply.session_token) = call.reply_fields();
         Ok(Response::new(reply))
     }
 
-    async fn changes(&self, request: Request<v1::ChangesRequest>) -> Result<Response<Self::ChangesStream>, Status> {
-        let context = context(&self.0, &request, self.0.config.request_timeout);
-        let events = self.0.changes(context, request.into_inner()).await.map_err(refusal)?;
+    async fn changes(&self, request: Request<v1::ChangesRequest>) -> Served<Self::ChangesStream> {
+        let context = context(&self.0, &request);
+        let events = self.0.feed.changes(context, request.into_inner()).await.map_err(refusal)?;
         Ok(Response::new(Box::pin(events.map(|event| event.map_err(refusal)))))
     }
 
-    async fn query(&self, request: Request<v1::Select>) -> Result<Response<Self::QueryStream>, Status> {
-        let context = query_context(&self.0, &request);
-        let request = request.into_inner();
-        let call = AdmittedCall::read(&self.0, context, request.max_staleness, &request.session_token)
+    async fn query(&self, request: Request<v1::Select>) -> Served<Self::QueryStream> {
+        let call = self.admit_read(&request, request.get_ref().max_staleness, &request.get_ref().session_token).await?;
+        let parts = self
+            .0
+            .queries
+            .select(call.context.clone(), request.into_inner())
             .await
-            .map_err(refusal)?;
-        let parts = self.0.select(call.context.clone(), request).await.map_err(|failure| call.status(&failure))?;
+            .map_err(|failure| call.status(&failure))?;
         Ok(Response::new(Box::pin(parts.map(move |part| {
             let mut part = part.map_err(|failure| call.status(&failure))?;
             if let Some(end) = &mut part.end {
@@ -134,14 +125,23 @@ impl v1::data_server::Data for Data {
         }))))
     }
 
-    async fn ask(&self, request: Request<v1::AskRequest>) -> Result<Response<Self::AskStream>, Status> {
-        let context = query_context(&self.0, &request);
-        let request = request.into_inner();
-        let call = AdmittedCall::read(&self.0, context, request.max_staleness, &request.session_token)
-            .await
-            .map_err(refusal)?;
-        let answer = ask::ask(call.clone(), request).await;
+    async fn ask(&self, request: Request<v1::AskRequest>) -> Served<Self::AskStream> {
+        let call = self.admit_read(&request, request.get_ref().max_staleness, &request.get_ref().session_token).await?;
+        let answer = ask::ask(call.clone(), request.into_inner()).await;
         Ok(Response::new(Box::pin(answer.map_err(|failure| call.status(&failure))?)))
+    }
+}
+
+impl Data {
+    async fn admit_read<T>(
+        &self,
+        request: &Request<T>,
+        max_staleness: Option<i64>,
+        token: &str,
+    ) -> Result<AdmittedCall, Status> {
+        let context = query_context(&self.0, request);
+        let asked = ConsistencyRequest::from_fields(max_staleness, token).map_err(refusal)?;
+        AdmittedCall::new(&self.0, context, asked, RequestKind::Read).await.map_err(refusal)
     }
 }
 
@@ -149,15 +149,15 @@ fn refusal(failure: Failure) -> Status {
     status_of(&failure)
 }
 
-async fn write_frame(router: &Arc<RouterState>, context: RequestContext, frame: v1::FrameRequest) -> v1::FrameReply {
-    router.note_unsecured(&context.caller);
+async fn write_frame(router: &Arc<Services>, context: RequestContext, frame: v1::FrameRequest) -> v1::FrameReply {
+    router.auth.note_unsecured(&context.caller);
     let request = frame.request;
     let call = match AdmittedCall::change(router, context, &frame.session_token).await {
         Ok(call) => call,
         Err(failure) => return v1::FrameReply { request, error: Some(failure.into()), ..Default::default() },
     };
     let span = write_span("frame", &call.context, &frame.database);
-    match counted(router, "write_frames", span, router.write_frame(&call.context, frame)).await {
+    match router.writes.counted("write_frames", span, router.writes.write_frame(&call.context, frame)).await {
         Ok(stored) => reply(&call, request, stored),
         Err(failed) => v1::FrameReply {
             request,
@@ -169,29 +169,29 @@ async fn write_frame(router: &Arc<RouterState>, context: RequestContext, frame: 
 }
 
 async fn write_rows(
-    router: &RouterState,
+    router: &Services,
     context: &RequestContext,
     request: v1::WriteRequest,
 ) -> Result<WriteSummary, FailedWrite> {
     check_count(request.rows.len())?;
-    router.admit_write(context, &request.database).await?;
+    router.writes.admit_write(context, &request.database).await?;
     let ids = ids(request.request.as_ref(), request.pending_from)?;
     let bytes = request.encoded_len();
-    let mut held = router.budget.hold();
+    let mut held = router.writes.budget.hold();
     held.grow_to(bytes)?;
     router.metrics.body_bytes.inc_by(bytes as u64);
     let rows = Arc::new(request.rows);
-    router.write(context, &request.database, Source::Rows { rows, bytes }, ids).await
+    router.writes.write(context, &request.database, Source::Rows { rows, bytes }, ids).await
 }
 
 async fn delete_rows(
-    router: &RouterState,
+    router: &Services,
     context: &RequestContext,
     request: v1::DeleteRequest,
 ) -> Result<Vec<Witness>, Failure> {
     let ids = ids(request.request.as_ref(), request.pending_from)?;
     let selection = selection(&request)?;
-    router.delete("delete", context, &request.database, selection, ids).await
+    router.deletes.delete("delete", context, &request.database, selection, ids).await
 }
 
 fn ids(request: Option<&v1::RequestId>, pending_from: u64) -> Result<RequestIds, Failure> {

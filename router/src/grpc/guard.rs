@@ -10,13 +10,14 @@ use tonic::server::NamedService;
 
 use super::consistency::refuse_headers;
 use super::otlp::{self, OtlpService};
-use crate::auth::{Caller, Requirement, of_method};
-use crate::state::RouterState;
+use super::roles::of_method;
+use crate::auth::{Caller, Requirement};
+use crate::services::Services;
 use crate::status::STATUS_WAIT_MAX;
 
 /// Passes a call on with its [`Caller`] as an extension, or refuses it.
 #[derive(Clone, Debug)]
-pub(super) struct RouterGuard(pub(super) Arc<RouterState>);
+pub(super) struct RouterGuard(pub(super) Arc<Services>);
 
 impl CallGuard for RouterGuard {
     async fn check(&self, call: &mut Parts) -> Result<(), Status> {
@@ -26,11 +27,11 @@ impl CallGuard for RouterGuard {
         let requirement = of_method(path);
         let required = requirement.unwrap_or(Requirement::Unserved);
         if required != Requirement::Nothing && !path.ends_with("/AuthenticationStatus") {
-            router.note_unsecured(&caller);
+            router.auth.note_unsecured(&caller);
         }
         let wait = if path.ends_with("/ClusterStatus") { STATUS_WAIT_MAX } else { router.config.request_timeout };
         let refusal = if path.contains(OtlpService::NAME) { otlp::refusal } else { status_of };
-        router.admit(&caller, required, path, wait).await.map_err(|failure| refusal(&failure))?;
+        router.auth.admit(&caller, required, path, wait).await.map_err(|failure| refusal(&failure))?;
         requirement.ok_or_else(|| Status::unimplemented("a router does not serve this method"))?;
         if path.starts_with("/meridian.v1.Data/") {
             refuse_headers(&call.headers).map_err(|failure| status_of(&failure))?;

@@ -12,12 +12,12 @@ use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
 use super::{AdminServer, DataServer, admin, data};
-use crate::state::RouterState;
+use crate::services::Services;
 
 /// Interval between two checks for clients that watch the status.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct HealthService(pub(super) Arc<RouterState>);
+pub(super) struct HealthService(pub(super) Arc<Services>);
 
 fn check_name(request: &Request<HealthCheckRequest>) -> Result<(), Status> {
     let known = ["", DataServer::<data::Data>::NAME, AdminServer::<admin::Admin>::NAME];
@@ -30,8 +30,8 @@ fn check_name(request: &Request<HealthCheckRequest>) -> Result<(), Status> {
     }
 }
 
-async fn status(router: &RouterState) -> ServingStatus {
-    if router.ready().await.is_ok() { ServingStatus::Serving } else { ServingStatus::NotServing }
+async fn status(router: &Services) -> ServingStatus {
+    if router.readiness.ready().await.is_ok() { ServingStatus::Serving } else { ServingStatus::NotServing }
 }
 
 fn response(status: ServingStatus) -> HealthCheckResponse {
@@ -53,7 +53,7 @@ impl Health for HealthService {
         check_name(&request)?;
         let changes = futures::stream::unfold((Arc::clone(&self.0), None), |(router, reported)| async move {
             loop {
-                if reported == Some(ServingStatus::NotServing) && router.is_stopping() {
+                if reported == Some(ServingStatus::NotServing) && router.shutdown.is_stopping() {
                     return None;
                 }
                 let status = status(&router).await;
@@ -61,7 +61,7 @@ impl Health for HealthService {
                     return Some((Ok(response(status)), (router, Some(status))));
                 }
                 tokio::select! {
-                    () = router.stopped(), if !router.is_stopping() => {}
+                    () = router.shutdown.stopped(), if !router.shutdown.is_stopping() => {}
                     () = router.env.clock.sleep(CHECK_INTERVAL) => {}
                 }
             }

@@ -10,6 +10,7 @@ mod guard; // admission of calls
 mod health; // health checks
 mod otlp; // metrics of OpenTelemetry
 mod panics; // panics of handlers and streams
+mod roles; // the role of each method, pure
 mod tokens; // tokens and their switch
 mod transfer; // transfer of leadership
 
@@ -17,19 +18,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_env::{GuardLayer, Listener, incoming};
-use meridian_proto::DESCRIPTORS;
 use meridian_proto::v1::admin_server::AdminServer;
 use meridian_proto::v1::backups_server::BackupsServer;
 use meridian_proto::v1::data_server::DataServer;
-use meridian_types::limits;
-use tonic::Request;
+use meridian_proto::{DESCRIPTORS, status_of};
+use meridian_types::{Failure, limits};
 use tonic::transport::Server;
+use tonic::{Request, Response, Status};
 use tonic_health::pb::health_server::HealthServer;
 use tower::layer::layer_fn;
 
-use crate::RunError;
 use crate::auth::{Caller, RequestContext};
-use crate::state::{QUERY_TIMEOUT_MAX, RouterState};
+use crate::services::Services;
 
 /// Silence after which the server sends a keep-alive ping to a client, and the longest time for the answer.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -47,8 +47,13 @@ const DATA_BYTES_MAX: usize = limits::FRAME_BYTES_MAX + (64 << 10);
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
 
+/// Longest timeout that a client may set for a query.
+const QUERY_TIMEOUT_MAX: Duration = Duration::from_hours(24);
+
+type Served<T> = Result<Response<T>, Status>;
+
 /// Serves gRPC until the router stops and all calls are answered.
-pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>) -> Result<(), RunError> {
+pub(crate) async fn serve(router: Arc<Services>, listener: Box<dyn Listener>) -> Result<(), tonic::transport::Error> {
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(DESCRIPTORS)
@@ -60,7 +65,7 @@ pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>)
         .max_encoding_message_size(limits::MESSAGE_BYTES_MAX);
     let backups = BackupsServer::new(backups::BackupsService(Arc::clone(&router)))
         .max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
-    let (stopped, catcher) = (router.stopped(), router.panics.clone());
+    let (stopped, catcher) = (router.shutdown.stopped(), router.panics.clone());
     Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
@@ -79,28 +84,42 @@ pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>)
         .add_service(otlp::OtlpService(Arc::clone(&router)))
         .add_service(AdminServer::new(admin::Admin(router)))
         .serve_with_incoming_shutdown(incoming(listener), stopped)
-        .await?;
-    Ok(())
+        .await
+}
+
+/// Answers with the outcome of a call. `audit` is its action and its object for the audit log.
+async fn audited<T>(
+    router: &Services,
+    context: &RequestContext,
+    audit: Option<(&str, String)>,
+    call: impl Future<Output = Result<T, Failure>>,
+) -> Served<T> {
+    served(match audit {
+        Some((action, object)) => router.auth.audited(&context.caller, action, &object, call).await,
+        None => call.await,
+    })
+}
+
+fn served<T>(outcome: Result<T, Failure>) -> Served<T> {
+    outcome.map(Response::new).map_err(|failure| status_of(&failure))
 }
 
 /// Makes the context of a call. The client can shorten the timeout, but not extend it.
-fn context<T>(router: &RouterState, request: &Request<T>, timeout: Duration) -> RequestContext {
+fn context<T>(router: &Services, request: &Request<T>) -> RequestContext {
+    let timeout = router.config.request_timeout;
     context_until(router, request, timeout.min(client_timeout(request).unwrap_or(timeout)))
 }
 
 /// Makes the context of a query. The client chooses the timeout, up to [`QUERY_TIMEOUT_MAX`].
-fn query_context<T>(router: &RouterState, request: &Request<T>) -> RequestContext {
-    context_until(
-        router,
-        request,
-        client_timeout(request).unwrap_or(router.config.query_timeout).min(QUERY_TIMEOUT_MAX),
-    )
+fn query_context<T>(router: &Services, request: &Request<T>) -> RequestContext {
+    let timeout = client_timeout(request).unwrap_or(router.config.query_timeout);
+    context_until(router, request, timeout.min(QUERY_TIMEOUT_MAX))
 }
 
-fn context_until<T>(router: &RouterState, request: &Request<T>, timeout: Duration) -> RequestContext {
+fn context_until<T>(router: &Services, request: &Request<T>, timeout: Duration) -> RequestContext {
     let traceparent = request.metadata().get("traceparent").and_then(|value| value.to_str().ok());
     let caller: &Arc<Caller> = request.extensions().get().expect("the guard adds it to each call");
-    router.context(Arc::clone(caller), timeout, traceparent)
+    router.auth.context(Arc::clone(caller), timeout, traceparent)
 }
 
 fn client_timeout<T>(request: &Request<T>) -> Option<Duration> {

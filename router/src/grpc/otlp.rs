@@ -21,12 +21,12 @@ use tonic::{Request, Response, Status};
 use super::consistency::AdmittedCall;
 use super::{DATA_BYTES_MAX, context};
 use crate::consistency::{ConsistencyRequest, RequestKind};
-use crate::state::RouterState;
-use crate::write::{counted, is_retryable, write_span};
+use crate::services::Services;
+use crate::write::{is_retryable, write_span};
 
 /// The service. Only calls of its one method, `Export`, pass the guard.
 #[derive(Clone, Debug)]
-pub(super) struct OtlpService(pub(super) Arc<RouterState>);
+pub(super) struct OtlpService(pub(super) Arc<Services>);
 
 impl NamedService for OtlpService {
     const NAME: &str = metrics_service_server::SERVICE_NAME;
@@ -56,7 +56,7 @@ pub(super) fn refusal(failure: &Failure) -> Status {
     if is_retryable(failure) { Status::unavailable(status.message()) } else { status }
 }
 
-struct ExportMethod(Arc<RouterState>);
+struct ExportMethod(Arc<Services>);
 
 impl UnaryService<Bytes> for ExportMethod {
     type Response = ExportMetricsServiceResponse;
@@ -70,10 +70,10 @@ impl UnaryService<Bytes> for ExportMethod {
 
 /// The messages of OTLP have no field for a session token, so it travels as metadata.
 async fn export_in_session(
-    router: &Arc<RouterState>,
+    router: &Arc<Services>,
     request: Request<Bytes>,
 ) -> Result<Response<ExportMetricsServiceResponse>, Status> {
-    let context = context(router, &request, router.config.request_timeout);
+    let context = context(router, &request);
     let asked = ConsistencyRequest::from_headers(request.metadata().as_ref()).map_err(|failure| refusal(&failure))?;
     let call =
         AdmittedCall::new(router, context, asked, RequestKind::Change).await.map_err(|failure| refusal(&failure))?;
@@ -90,12 +90,12 @@ async fn export(call: &AdmittedCall, request: Request<Bytes>) -> Result<ExportMe
         _ => return Err(Failure::new(Code::BadRequest, "the metadata `database` is given twice: give one")),
     };
     let body = request.into_inner();
-    let result = counted(router, "otlp_grpc", write_span("otlp_grpc", context, &database), async {
-        router.admit_samples(context, &database).await?;
-        let mut held = router.budget.hold();
+    let result = router.writes.counted("otlp_grpc", write_span("otlp_grpc", context, &database), async {
+        router.writes.admit_samples(context, &database).await?;
+        let mut held = router.writes.budget.hold();
         held.add(body.len())?;
         router.metrics.body_bytes.inc_by(body.len() as u64);
-        let writing = router.write_samples(context, &database, held, move |held| {
+        let writing = router.writes.write_samples(context, &database, held, move |held| {
             Ok(otlp::decode(OtlpEncoding::Protobuf, &body, &mut |bytes| held.add(bytes))?)
         });
         writing.await

@@ -1,15 +1,13 @@
 //! Transfers the leadership of a shard to another node. Checks the state of the replicas first. During a transfer, the
 //! old leader takes no writes until the new one leads, and that would take long if the new one were far behind.
 
-use std::sync::Arc;
-
 use futures::future::join_all;
 use meridian_client::{Map, Shard};
 use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, NodeId, ShardId};
 
-use crate::state::RouterState;
+use crate::process::Process;
 use crate::status::NODE_TIMEOUT;
 
 /// Limit on the log entries by which the new leader may be behind. It catches up with so many within a fraction of a
@@ -21,7 +19,7 @@ type ReplicaReport = (NodeId, Result<v1::GroupState, Failure>);
 
 /// Makes a node the leader of a shard, if its replica is ready for that.
 pub(super) async fn transfer_leader(
-    router: &Arc<RouterState>,
+    router: &Process,
     context: &Context,
     request: v1::TransferShardLeaderRequest,
 ) -> Result<v1::TransferShardLeaderReply, Failure> {
@@ -38,7 +36,7 @@ pub(super) async fn transfer_leader(
     router.cluster.transfer_leader(context, id, to).await
 }
 
-async fn replica_report(router: &RouterState, context: &Context, shard: ShardId, node: NodeId) -> ReplicaReport {
+async fn replica_report(router: &Process, context: &Context, shard: ShardId, node: NodeId) -> ReplicaReport {
     let report = router.cluster.node_status(context, node).await.and_then(|status| {
         let missing = || Failure::new(Code::NotReady, format!("{node} has not started its replica of {shard}"));
         status.groups.into_iter().find(|group| group.group == shard.0).ok_or_else(missing)
@@ -107,6 +105,8 @@ fn check_replicas(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use std::collections::BTreeMap;
 
     use meridian_types::{Incarnation, ReplicaId};

@@ -14,9 +14,10 @@ use meridian_dialect::snappy;
 use meridian_env::{Class, Context, deadline, run};
 use meridian_types::{Code, Failure, limits};
 
+use super::HttpState;
 use crate::buffers::BufferPool;
+use crate::clip::clip;
 use crate::ignored_input::IgnoredInput;
-use crate::state::{RouterState, clip};
 use crate::write::Reservation;
 
 /// Media type of protobuf messages.
@@ -117,7 +118,7 @@ pub(super) fn content_type(headers: &HeaderMap) -> String {
 ///
 /// A `Content-Encoding` that names no compression, such as `utf-8`, is added to `ignored`.
 pub(super) async fn read(
-    router: &RouterState,
+    router: &HttpState,
     context: &Context,
     headers: &HeaderMap,
     body: Body,
@@ -147,7 +148,7 @@ pub(super) async fn read(
 
 /// Like [`read`], for a body that is one snappy block.
 pub(super) async fn read_snappy(
-    router: &RouterState,
+    router: &HttpState,
     context: &Context,
     headers: &HeaderMap,
     body: Body,
@@ -162,12 +163,12 @@ pub(super) async fn read_snappy(
 
 /// Reads a whole body as it is sent. Also returns its part of the byte budget.
 pub(super) async fn receive(
-    router: &RouterState,
+    router: &HttpState,
     context: &Context,
     headers: &HeaderMap,
     body: Body,
 ) -> Result<(Bytes, Reservation), BodyError> {
-    let mut held = router.budget.hold();
+    let mut held = router.writes.budget.hold();
     let arriving = collect(content_length(headers), body, &router.buffers, &mut held);
     let late = |_| BodyError::Cut("the time for the request was over before its end".into());
     let bytes = deadline(&*router.env.clock, context.deadline, arriving).await.map_err(late)??;

@@ -22,8 +22,10 @@ use super::answer::{BodyV2, failure_response};
 use super::openapi::ErrorsV2;
 use super::parameters::{KnownParameters, Parameters};
 use super::write::bad_request;
+use super::{HttpState, Peer, Shared};
 use crate::auth::{Caller, RequestContext};
-use crate::state::{RouterState, clip, database_in};
+use crate::clip::clip;
+use crate::lookup::database_in;
 
 /// Buckets in one answer, if the client names no other number.
 const LIMIT_DEFAULT: usize = 20;
@@ -88,16 +90,14 @@ impl BucketFilter {
     }
 }
 
-type Router = State<Arc<RouterState>>;
-type Peer = Extension<Arc<Caller>>;
 type ReceivedBody = Result<Bytes, BytesRejection>;
 
 fn id(number: u64) -> String {
     format!("{number:016x}")
 }
 
-fn context(router: &RouterState, caller: Arc<Caller>) -> RequestContext {
-    router.context(caller, router.config.request_timeout, None)
+fn context(router: &HttpState, caller: Arc<Caller>) -> RequestContext {
+    router.auth.context(caller, router.config.request_timeout, None)
 }
 
 fn respond(result: Result<Response, Failure>) -> Response {
@@ -113,10 +113,10 @@ fn respond(result: Result<Response, Failure>) -> Response {
     ),
     responses((status = 200, description = "One organisation.", body = OrganisationList), ErrorsV2),
 )]
-pub(super) async fn organisations(State(router): Router, Extension(caller): Peer, uri: Uri) -> Response {
+pub(super) async fn organisations(State(router): Shared, Extension(caller): Peer, uri: Uri) -> Response {
     respond(Parameters::ignoring_unknown(&uri, ORGANISATION_PARAMETERS).and_then(|parameters| {
         let is_first_page = parameters.count("offset")?.unwrap_or(0) == 0;
-        router.note_ignored("buckets", &caller, &parameters.ignored);
+        router.ignored_input.note("buckets", &caller, &parameters.ignored);
         let name = parameters.given("org").unwrap_or("meridian");
         Ok(Json(OrganisationList::new(is_first_page.then_some(name))).into_response())
     }))
@@ -127,16 +127,16 @@ pub(super) async fn organisations(State(router): Router, Extension(caller): Peer
     get, path = "/api/v2/buckets", operation_id = "buckets", tag = "Databases", params(BucketFilter),
     responses((status = 200, description = "A page of buckets, sorted by id.", body = BucketPage), ErrorsV2),
 )]
-pub(super) async fn list(State(router): Router, Extension(caller): Peer, uri: Uri) -> Response {
+pub(super) async fn list(State(router): Shared, Extension(caller): Peer, uri: Uri) -> Response {
     let listed = async {
         let parameters = Parameters::ignoring_unknown(&uri, LIST_PARAMETERS)?;
         let asked = BucketFilter::read(&parameters)?;
-        router.note_ignored("buckets", &caller, &parameters.ignored);
+        router.ignored_input.note("buckets", &caller, &parameters.ignored);
         let context = context(&router, caller);
         let map = context.cluster.refresh(&context).await?;
-        router.authenticate(&context.caller, "list buckets")?;
+        router.auth.authenticate(&context.caller, "list buckets")?;
         if let Some(name) = &asked.name {
-            router.authorize(&context.caller, &Access::ALL, &map, name)?;
+            router.auth.authorize(&context.caller, &Access::ALL, &map, name)?;
         }
         // InfluxDB looks a name up within an organisation. Without one it searches, and may find nothing.
         let is_lookup = asked.org.is_some() || asked.org_id.is_some();
@@ -152,7 +152,7 @@ pub(super) async fn list(State(router): Router, Extension(caller): Peer, uri: Ur
                     .after
                     .as_ref()
                     .is_none_or(|after| if is_descending { number < *after } else { number > *after })
-                && router.lists(&context.caller, &map, &database.name)
+                && router.auth.lists(&context.caller, &map, &database.name)
         };
         let mut databases: Vec<_> = map.databases.values().filter(is_asked).collect();
         databases.sort_by_key(|database| database.id);
@@ -171,7 +171,7 @@ pub(super) async fn list(State(router): Router, Extension(caller): Peer, uri: Ur
 }
 
 /// Reads a request that creates or changes a bucket.
-fn parse(router: &RouterState, caller: &Caller, uri: &Uri, body: ReceivedBody) -> Result<Bucket, Failure> {
+fn parse(router: &HttpState, caller: &Caller, uri: &Uri, body: ReceivedBody) -> Result<Bucket, Failure> {
     let mut ignored = Parameters::ignoring_unknown(uri, KnownParameters::only(&[]))?.ignored;
     let body = body.map_err(|error| match error.status() {
         StatusCode::PAYLOAD_TOO_LARGE => {
@@ -180,7 +180,7 @@ fn parse(router: &RouterState, caller: &Caller, uri: &Uri, body: ReceivedBody) -
         _ => bad_request(error.body_text()),
     })?;
     let bucket = Bucket::read(&body, &mut ignored)?;
-    router.note_ignored("buckets", caller, &ignored);
+    router.ignored_input.note("buckets", caller, &ignored);
     Ok(bucket)
 }
 
@@ -197,7 +197,7 @@ fn converted(database: v1::Database) -> Result<Database, Failure> {
         ErrorsV2,
     ),
 )]
-pub(super) async fn create(State(router): Router, Extension(caller): Peer, uri: Uri, body: ReceivedBody) -> Response {
+pub(super) async fn create(State(router): Shared, Extension(caller): Peer, uri: Uri, body: ReceivedBody) -> Response {
     let created = async {
         let bucket = parse(&router, &caller, &uri, body)?;
         let retention = bucket.retention()?.unwrap_or(0);
@@ -205,7 +205,7 @@ pub(super) async fn create(State(router): Router, Extension(caller): Peer, uri: 
         let context = context(&router, caller);
         let database = if split_policy(&name).1.is_empty() {
             let request = v1::CreateDatabaseRequest { name: name.clone(), retention, ..Default::default() };
-            converted(router.create_database(&context, request).await?)?.into()
+            converted(router.catalogue.create_database(&context, request).await?)?.into()
         } else {
             create_policy(&router, &context, &name, retention).await?
         };
@@ -222,7 +222,7 @@ pub(super) async fn create(State(router): Router, Extension(caller): Peer, uri: 
 
 /// Creates the bucket `database/policy`. The first policy of a database is its default.
 async fn create_policy(
-    router: &RouterState,
+    router: &HttpState,
     context: &RequestContext,
     name: &str,
     retention: i64,
@@ -236,13 +236,13 @@ async fn create_policy(
         if map.policies().0.contains_key(database) { PolicyAction::Create } else { PolicyAction::CreateDatabase };
     let change =
         PolicyChange { retention: Duration::from_nanos(retention), ..PolicyChange::new(action, database, policy) };
-    router.change_policy(context, change).await?;
+    router.catalogue.change_policy(context, change).await?;
     database_in(&router.cluster.map(), name)
 }
 
 /// Returns the name of a bucket that a client gives by name or by id. An unknown id never becomes a new name.
 pub(super) async fn name_of(
-    router: &RouterState,
+    router: &HttpState,
     context: &RequestContext,
     bucket: String,
     access: Access,
@@ -256,7 +256,7 @@ pub(super) async fn name_of(
 
 /// Returns `database/policy` for an id. Unlike the stored name, this means the same if the default policy changes.
 pub(super) async fn name_of_id(
-    router: &RouterState,
+    router: &HttpState,
     context: &RequestContext,
     wanted: &str,
     access: Access,
@@ -269,21 +269,21 @@ pub(super) async fn name_of_id(
 }
 
 /// Returns the database with an id, as a client of InfluxDB knows it.
-async fn find(router: &RouterState, context: &RequestContext, wanted: &str) -> Result<Arc<Database>, Failure> {
+async fn find(router: &HttpState, context: &RequestContext, wanted: &str) -> Result<Arc<Database>, Failure> {
     find_in(router, &context.caller, &*context.cluster.refresh(context).await?, wanted, &Access::ALL)
 }
 
 /// An id that the caller may not see counts as a name, so that the refusal does not tell if it exists.
 fn find_in(
-    router: &RouterState,
+    router: &HttpState,
     caller: &Caller,
     map: &Map,
     wanted: &str,
     any_of: &[Access],
 ) -> Result<Arc<Database>, Failure> {
     let found = map.databases.values().find(|database| id(database.id.0.into()) == wanted);
-    let found = found.filter(|database| router.lists(caller, map, &database.name)).map(Arc::clone);
-    router.authorize(caller, any_of, map, found.as_ref().map_or(wanted, |database| &database.name))?;
+    let found = found.filter(|database| router.auth.lists(caller, map, &database.name)).map(Arc::clone);
+    router.auth.authorize(caller, any_of, map, found.as_ref().map_or(wanted, |database| &database.name))?;
     found.ok_or_else(|| Failure::new(Code::NoDatabase, format!("no bucket has the id {wanted:?}")))
 }
 
@@ -293,7 +293,7 @@ fn find_in(
     params(("id" = String, Path, description = "The id of the bucket.")),
     responses((status = 200, description = "The bucket.", body = BucketAnswer), ErrorsV2),
 )]
-pub(super) async fn show(State(router): Router, Extension(caller): Peer, Path(wanted): Path<String>) -> Response {
+pub(super) async fn show(State(router): Shared, Extension(caller): Peer, Path(wanted): Path<String>) -> Response {
     let found = find(&router, &context(&router, caller), &wanted).await;
     respond(found.map(|database| Json(BucketAnswer::new(&database, &database.name)).into_response()))
 }
@@ -304,7 +304,7 @@ pub(super) async fn show(State(router): Router, Extension(caller): Peer, Path(wa
     params(("id" = String, Path, description = "The id of the bucket.")),
     responses((status = 200, description = "No labels.", body = BucketLabels), ErrorsV2),
 )]
-pub(super) async fn labels(State(router): Router, Extension(caller): Peer, Path(wanted): Path<String>) -> Response {
+pub(super) async fn labels(State(router): Shared, Extension(caller): Peer, Path(wanted): Path<String>) -> Response {
     let found = find(&router, &context(&router, caller), &wanted).await;
     respond(found.map(|_| Json(BucketLabels::default()).into_response()))
 }
@@ -316,7 +316,7 @@ pub(super) async fn labels(State(router): Router, Extension(caller): Peer, Path(
     responses((status = 204, description = "The bucket is dropped."), ErrorsV2),
 )]
 pub(super) async fn remove(
-    State(router): Router,
+    State(router): Shared,
     Extension(caller): Peer,
     Path(wanted): Path<String>,
     uri: Uri,
@@ -329,8 +329,13 @@ pub(super) async fn remove(
         let (name, policy) = split_policy(&database.name);
         let (owner, policy) = policies.locate(name, policy)?;
         match policies.0[owner].all.iter().any(|other| other != policy && !policies.is_ambiguous(owner, other)) {
-            true => router.change_policy(&context, PolicyChange::new(PolicyAction::Drop, owner, &policy.name)).await?,
-            false => router.drop_database(&context, owner).await?,
+            true => {
+                router
+                    .catalogue
+                    .change_policy(&context, PolicyChange::new(PolicyAction::Drop, owner, &policy.name))
+                    .await?
+            }
+            false => router.catalogue.drop_database(&context, owner).await?,
         }
         Ok(StatusCode::NO_CONTENT.into_response())
     };
@@ -344,7 +349,7 @@ pub(super) async fn remove(
     responses((status = 200, description = "The changed bucket.", body = BucketAnswer), ErrorsV2),
 )]
 pub(super) async fn change(
-    State(router): Router,
+    State(router): Shared,
     Extension(caller): Peer,
     Path(wanted): Path<String>,
     uri: Uri,
@@ -362,7 +367,7 @@ pub(super) async fn change(
             retention: bucket.retention()?,
             ..Default::default()
         };
-        let database = converted(router.alter_database(&context, request).await?)?;
+        let database = converted(router.catalogue.alter_database(&context, request).await?)?;
         Ok(Json(BucketAnswer::new(&database, &database.name)).into_response())
     };
     respond(changed.await)

@@ -1,7 +1,5 @@
 //! `GET /api/cardinality`: checks the parameters, and runs the count as a query.
 
-use std::sync::Arc;
-
 use axum::extract::State;
 use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
@@ -11,10 +9,10 @@ use meridian_types::Failure;
 use super::answer::failure_response;
 use super::openapi::ErrorsV2;
 use super::parameters::Parameters;
-use super::write::bad_request;
-use crate::auth::Caller;
+use super::write::{bad_request, traceparent};
+use super::{Peer, Shared};
+use crate::clip::clip;
 use crate::query::{CardinalityQuery, CardinalityReport};
-use crate::state::{RouterState, clip};
 
 const LIMIT_DEFAULT: usize = 20;
 const LIMIT_MAX: usize = 1_000;
@@ -29,14 +27,13 @@ const LIMIT_MAX: usize = 1_000;
     responses((status = 200, description = "The largest counts.", body = CardinalityReport), ErrorsV2),
 )]
 pub(super) async fn cardinality(
-    State(router): State<Arc<RouterState>>,
-    Extension(caller): Extension<Arc<Caller>>,
+    State(router): Shared,
+    Extension(caller): Peer,
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {
-    let traceparent = headers.get("traceparent").and_then(|value| value.to_str().ok());
-    let context = router.context(caller, router.config.query_timeout, traceparent);
-    let counting = async { router.cardinality(context, parse_query(&uri)?).await };
+    let context = router.auth.context(caller, router.config.query_timeout, traceparent(&headers));
+    let counting = async { router.queries.cardinality(context, parse_query(&uri)?).await };
     match counting.await {
         Ok(report) => Json(report).into_response(),
         Err(failure) => failure_response(&failure),

@@ -1,7 +1,6 @@
 //! `GET /api/changes`: the change feed as server-sent events.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Body;
@@ -17,12 +16,10 @@ use meridian_types::Failure;
 use super::answer::{failure_json, failure_response};
 use super::openapi::ErrorsV2;
 use super::parameters::Parameters;
-use super::write::bad_request;
-use crate::auth::Caller;
+use super::write::{bad_request, traceparent};
+use super::{Peer, Shared};
 use crate::consistency::{MAX_STALENESS_HEADER, SESSION_HEADER};
-use crate::state::RouterState;
 
-pub(super) const PATH: &str = "/api/changes";
 /// Text of rows that is made at a time, about. Each row repeats its tags, so one event may become very much of it.
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -44,15 +41,9 @@ const CHUNK_BYTES: usize = 1 << 20;
         ErrorsV2,
     ),
 )]
-pub(super) async fn changes(
-    State(router): State<Arc<RouterState>>,
-    Extension(caller): Extension<Arc<Caller>>,
-    uri: Uri,
-    headers: HeaderMap,
-) -> Response {
-    let traceparent = headers.get("traceparent").and_then(|value| value.to_str().ok());
-    let context = router.context(caller, router.config.request_timeout, traceparent);
-    let opening = async { router.changes(context, parse_request(&uri, &headers)?).await };
+pub(super) async fn changes(State(router): Shared, Extension(caller): Peer, uri: Uri, headers: HeaderMap) -> Response {
+    let context = router.auth.context(caller, router.config.request_timeout, traceparent(&headers));
+    let opening = async { router.feed.changes(context, parse_request(&uri, &headers)?).await };
     let events = match opening.await {
         Ok(events) => events,
         Err(failure) => return failure_response(&failure),

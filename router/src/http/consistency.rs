@@ -1,22 +1,9 @@
-//! The headers of bounded staleness and sessions: the routes that take them, and their values in responses. Pure.
+//! The headers of bounded staleness and sessions in responses. Pure.
 
-use axum::http::{HeaderValue, Method};
+use axum::http::HeaderValue;
 use axum::response::Response;
-use meridian_types::Access;
 
-use crate::auth::{Requirement, of_route};
-use crate::consistency::{ConsistencyReport, RequestKind, SESSION_HEADER, STALENESS_HEADER};
-
-/// Returns the kind of a route, or `None` if it takes neither header.
-pub(super) fn kind_of_route(method: &Method, path: &str) -> Option<RequestKind> {
-    match of_route(method, path)? {
-        _ if path == super::changes::PATH => None,
-        Requirement::AnyRole | Requirement::Role(Access::Read) => Some(RequestKind::Read),
-        Requirement::Role(_) => Some(RequestKind::Change),
-        Requirement::Admin => (!method.is_safe()).then_some(RequestKind::Change),
-        Requirement::Nothing | Requirement::Public | Requirement::Unserved => None,
-    }
-}
+use crate::consistency::{ConsistencyReport, SESSION_HEADER, STALENESS_HEADER};
 
 /// Adds the headers. A failure has a token too, because a part of a write may be stored.
 pub(super) fn add_report(response: &mut Response, report: ConsistencyReport) {

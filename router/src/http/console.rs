@@ -9,7 +9,7 @@ use meridian_types::{Code, Failure};
 
 use super::answer::failure_response;
 use super::openapi::ErrorsV2;
-use crate::state::clip;
+use crate::clip::clip;
 
 macro_rules! embed {
     ($($path:literal),* $(,)?) => {

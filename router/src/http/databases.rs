@@ -1,7 +1,5 @@
 //! `GET /api/databases`: the databases on which the caller has a role, with their settings.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::{Extension, State};
 use axum::http::Uri;
@@ -12,9 +10,8 @@ use utoipa::ToSchema;
 use super::answer::failure_response;
 use super::openapi::ErrorsV2;
 use super::parameters::Parameters;
-use crate::auth::Caller;
+use super::{Peer, Shared};
 use crate::report::DatabaseRecord;
-use crate::state::RouterState;
 
 /// The objects of `meridian db list --json`.
 #[derive(Debug, Serialize, ToSchema)]
@@ -31,14 +28,10 @@ struct DatabaseList {
     tag = "Databases",
     responses((status = 200, description = "The databases that the caller may see.", body = DatabaseList), ErrorsV2),
 )]
-pub(super) async fn list(
-    State(router): State<Arc<RouterState>>,
-    Extension(caller): Extension<Arc<Caller>>,
-    uri: Uri,
-) -> Response {
+pub(super) async fn list(State(router): Shared, Extension(caller): Peer, uri: Uri) -> Response {
     let listed = async {
         Parameters::of_uri(&uri, &[])?;
-        router.list_databases(&router.context(caller, router.config.request_timeout, None)).await
+        router.catalogue.list_databases(&router.auth.context(caller, router.config.request_timeout, None)).await
     };
     match listed.await.map(|reply| DatabaseRecord::with_limits(reply.databases, &reply.limits)) {
         Ok(databases) => Json(DatabaseList { databases }).into_response(),

@@ -12,16 +12,16 @@ use meridian_types::{Access, Code, Failure, TimeError, TimeRange, Timestamp, par
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
-use super::answer;
 use super::buckets;
 use super::openapi::ErrorsV2;
 use super::openapi::headers::{GzipHeader, IdempotencyHeader, TraceHeader};
 use super::parameters::{JsonKeys, Parameters};
-use super::write::ids;
+use super::write::{ids, traceparent};
+use super::{HttpState, Peer, Shared, answer};
 use super::{body, write};
 use crate::auth::{Caller, RequestContext};
+use crate::clip::clip;
 use crate::ignored_input::IgnoredInput;
-use crate::state::{RouterState, clip};
 
 /// Limit on the JSON of one delete. It is many times the largest selection, because escapes may take several bytes
 /// each.
@@ -43,7 +43,7 @@ pub(super) struct Params {
 
 impl Params {
     /// Returns the name of the bucket, which is given by name, by id, or by both.
-    async fn database(self, router: &RouterState, context: &RequestContext) -> Result<String, Failure> {
+    async fn database(self, router: &HttpState, context: &RequestContext) -> Result<String, Failure> {
         match [self.bucket, self.bucket_id].map(|given| given.filter(|text| !text.is_empty())) {
             [None, None] => Err(write::bad_request("the query names no database: add bucket=NAME".into())),
             [Some(bucket), None] => buckets::name_of(router, context, bucket, Access::Delete).await,
@@ -123,8 +123,8 @@ impl From<DeleteBodyError> for Failure {
     responses((status = 204, description = "The rows are deleted."), ErrorsV2),
 )]
 pub(super) async fn v2(
-    State(router): State<Arc<RouterState>>,
-    Extension(caller): Extension<Arc<Caller>>,
+    State(router): Shared,
+    Extension(caller): Peer,
     params: Result<Query<Params>, QueryRejection>,
     request: Request,
 ) -> Response {
@@ -135,7 +135,7 @@ pub(super) async fn v2(
 }
 
 async fn delete(
-    router: &RouterState,
+    router: &HttpState,
     caller: Arc<Caller>,
     params: Result<Query<Params>, QueryRejection>,
     request: Request,
@@ -144,14 +144,13 @@ async fn delete(
     Parameters::of_uri(request.uri(), &["bucket", "bucketID"])?;
     let (parts, body) = request.into_parts();
     let ids = ids(&parts.headers)?;
-    let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
-    let context = router.context(caller, router.config.request_timeout, traceparent);
+    let context = router.auth.context(caller, router.config.request_timeout, traceparent(&parts.headers));
     let database = params.database(router, &context).await?;
     let mut unknown = IgnoredInput::default();
     let (body, _held) = body::read(router, &context, &parts.headers, body, &mut unknown).await?;
     unknown.refuse(&[])?;
     let selection = selection(&body)?;
-    match router.delete("delete_v2", &context, &database, selection, ids).await {
+    match router.deletes.delete("delete_v2", &context, &database, selection, ids).await {
         // InfluxDB also reports success if there is nothing to delete.
         Err(failure) if failure.code == Code::NoMeasurement => Ok(()),
         other => other.map(drop),

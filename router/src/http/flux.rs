@@ -15,15 +15,15 @@ use serde_json::Value as Json;
 use utoipa::ToSchema;
 
 use super::answer::failure_response;
-use super::body;
 use super::openapi::ErrorsV2;
 use super::openapi::headers::{GzipHeader, TraceHeader};
 use super::parameters::{JsonKeys, KnownParameters, Parameters};
-use super::write::bad_request;
+use super::write::{bad_request, traceparent};
+use super::{HttpState, Peer, Shared, body};
 use crate::auth::Caller;
+use crate::clip::clip;
 use crate::ignored_input::IgnoredInput;
 use crate::query::{TextQuery, TextReply};
-use crate::state::{RouterState, clip};
 
 /// Any node gives the same rows.
 const PARAMETERS: KnownParameters<'_> = KnownParameters { used: &["explain"], inert: &["node_id"], refused: &[] };
@@ -143,11 +143,7 @@ fn check_choices(key: &str, values: &[String], choices: &[&str]) -> Result<(), F
         ErrorsV2,
     ),
 )]
-pub(super) async fn query(
-    State(router): State<Arc<RouterState>>,
-    Extension(caller): Extension<Arc<Caller>>,
-    request: Request,
-) -> Response {
+pub(super) async fn query(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
     match answer(&router, caller, request).await {
         Ok(response) => response,
         Err(failure) => {
@@ -167,17 +163,16 @@ pub(super) async fn query(
     }
 }
 
-async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request) -> Result<Response, Failure> {
+async fn answer(router: &Arc<HttpState>, caller: Arc<Caller>, request: Request) -> Result<Response, Failure> {
     let (parts, body) = request.into_parts();
-    let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
-    let context = router.context(caller, router.config.query_timeout, traceparent);
+    let context = router.auth.context(caller, router.config.query_timeout, traceparent(&parts.headers));
     let mut parameters = Parameters::ignoring_unknown(&parts.uri, PARAMETERS)?;
     let (body, _held) = body::read(router, &context, &parts.headers, body, &mut parameters.ignored).await?;
     let (query, now) = parse(&parts.headers, &body, &mut parameters.ignored)?;
     let explains = parameters.switch("explain")?;
-    router.note_ignored("flux", &context.caller, &parameters.ignored);
+    router.ignored_input.note("flux", &context.caller, &parameters.ignored);
     let dialect = query.dialect.clone();
-    let body = body_of(router.query_text(context, TextQuery::flux(query, now, explains)).await?, dialect);
+    let body = body_of(router.queries.query_text(context, TextQuery::flux(query, now, explains)).await?, dialect);
     let content_type = if explains { "text/plain; charset=utf-8" } else { "text/csv; charset=utf-8" };
     Ok(([(header::CONTENT_TYPE, content_type)], body).into_response())
 }

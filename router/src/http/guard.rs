@@ -1,38 +1,35 @@
-//! Admits each HTTP request before its handler sees it, and refuses in the dialect of its path.
+//! Admits each HTTP request before its handler sees it, and refuses in the dialect of its route.
 
 use std::sync::Arc;
 
 use axum::extract::Request;
-use axum::http::request::Parts;
-use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use meridian_env::{HttpConnection, Identity};
 use meridian_types::{Access, Code, Failure};
 
 use super::answer::{Dialect, failure_response, write_response};
-use super::consistency::{add_report, kind_of_route};
-use super::{as_influxdb_1, influxql, nothing_here, otlp, prometheus, remote_write};
-use crate::auth::{Caller, MetricsApi, Requirement, of_route};
-use crate::consistency::ConsistencyRequest;
-use crate::state::RouterState;
+use super::consistency::add_report;
+use super::routes::{ErrorFormat, Rule};
+use super::{HttpState, as_influxdb_1, influxql, nothing_here, otlp, prometheus, remote_write};
+use crate::auth::{Caller, Requirement};
+use crate::consistency::{ConsistencyRequest, admit_consistency};
 use crate::status::STATUS_WAIT_MAX;
 
 /// Headers that say where a body ends. By the rules of HTTP, a request without them has none.
 static FRAMING_HEADERS: [HeaderName; 2] = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING];
 
 /// Passes a request on with its [`Caller`] as an extension, or refuses it.
-pub(super) async fn guard(router: &Arc<RouterState>, mut request: Request, next: Next) -> Response {
+pub(super) async fn guard(router: &HttpState, rule: Rule, mut request: Request, next: Next) -> Response {
     let peer: Identity = request.extensions_mut().remove().expect("the server adds it to each request");
     let caller = Caller::new(peer, request.headers(), request.uri(), &router.config.allowed_origins);
     let uri = request.uri().clone();
-    let requirement = of_route(request.method(), uri.path());
-    let required = requirement.unwrap_or(Requirement::Unserved);
+    let required = rule.requirement;
     if !matches!(required, Requirement::Nothing | Requirement::Public) {
-        router.note_unsecured(&caller);
+        router.auth.note_unsecured(&caller);
     }
-    // The status is wanted most when the catalogue does not answer.
-    let wait = if uri.path() == "/api/status" { STATUS_WAIT_MAX } else { router.config.request_timeout };
+    let wait = if rule.is_urgent { STATUS_WAIT_MAX } else { router.config.request_timeout };
     let connection: Arc<HttpConnection> =
         request.extensions_mut().remove().expect("the server adds it to each request");
     let is_write = required == Requirement::Role(Access::Write);
@@ -40,15 +37,15 @@ pub(super) async fn guard(router: &Arc<RouterState>, mut request: Request, next:
         connection.finish_without_client();
     }
     let lacks_length = is_write && !FRAMING_HEADERS.iter().any(|name| request.headers().contains_key(name));
-    let mut response = match router.admit(&caller, required, uri.path(), wait).await {
-        Err(failure) => refusal(&request.into_parts().0, failure),
-        Ok(()) if requirement.is_none() => nothing_here(uri).await,
+    let mut response = match router.auth.admit(&caller, required, uri.path(), wait).await {
+        Err(failure) => refusal(rule.errors, request.headers(), failure),
+        Ok(()) if required == Requirement::Unserved => nothing_here(rule, &uri),
         // A write that really is empty succeeds, because clients test their connection with it.
         Ok(()) if lacks_length && connection.has_undeclared_body(&*router.env.clock).await => {
             let message = "the request has a body but no Content-Length, so nothing is stored: add that header";
-            refusal(&request.into_parts().0, Failure::new(Code::BadRequest, message))
+            refusal(rule.errors, request.headers(), Failure::new(Code::BadRequest, message))
         }
-        Ok(()) => run_handler(router, caller, request, next).await,
+        Ok(()) => run_handler(router, rule, caller, request, next).await,
     };
     if response.status() == StatusCode::UNAUTHORIZED {
         // After a challenge for `Basic`, a browser would send its user's token for any site.
@@ -58,35 +55,33 @@ pub(super) async fn guard(router: &Arc<RouterState>, mut request: Request, next:
 }
 
 /// Runs the handler under the request's bound and in its session.
-async fn run_handler(router: &RouterState, mut caller: Caller, mut request: Request, next: Next) -> Response {
-    if let Some(kind) = kind_of_route(request.method(), request.uri().path()) {
+async fn run_handler(router: &HttpState, rule: Rule, mut caller: Caller, mut request: Request, next: Next) -> Response {
+    if let Some(kind) = rule.consistency {
         let asked = ConsistencyRequest::from_headers(request.headers());
-        let admitted = async { router.admit_consistency(asked?, kind).await };
+        let admitted = async { admit_consistency(&router.cluster, &router.config, asked?, kind).await };
         caller.consistency = match admitted.await {
             Ok(consistency) => consistency,
-            Err(failure) => return refusal(&request.into_parts().0, failure),
+            Err(failure) => return refusal(rule.errors, request.headers(), failure),
         };
     }
     let consistency = caller.consistency.clone();
     request.extensions_mut().insert(Arc::new(caller));
     let mut response = next.run(request).await;
     if let Some(consistency) = consistency {
-        add_report(&mut response, consistency.report_ahead(router));
+        add_report(&mut response, consistency.report_ahead(&router.cluster));
     }
     response
 }
 
 /// Returns the response to a request that is refused before its handler runs.
-pub(super) fn refusal(request: &Parts, failure: Failure) -> Response {
-    match request.uri.path() {
-        "/write" => as_influxdb_1(write_response(Dialect::V1, "", &Err(failure.into()))),
-        "/api/v2/write" => write_response(Dialect::V2, "", &Err(failure.into())),
-        "/query" => as_influxdb_1(influxql::refusal(&failure, influxql::accepted_format(&request.headers))),
-        path => match MetricsApi::of_path(path) {
-            Some(MetricsApi::RemoteWrite) => remote_write::refusal(&failure),
-            Some(MetricsApi::Otlp) => otlp::refusal(&failure, &request.headers),
-            Some(MetricsApi::Read | MetricsApi::Other) => prometheus::refusal(failure),
-            None => failure_response(&failure),
-        },
+pub(super) fn refusal(errors: ErrorFormat, headers: &HeaderMap, failure: Failure) -> Response {
+    match errors {
+        ErrorFormat::Json => failure_response(&failure),
+        ErrorFormat::WriteV1 => as_influxdb_1(write_response(Dialect::V1, "", &Err(failure.into()))),
+        ErrorFormat::WriteV2 => write_response(Dialect::V2, "", &Err(failure.into())),
+        ErrorFormat::Influxql => as_influxdb_1(influxql::refusal(&failure, influxql::accepted_format(headers))),
+        ErrorFormat::Prometheus => prometheus::refusal(failure),
+        ErrorFormat::RemoteWrite => remote_write::refusal(&failure),
+        ErrorFormat::Otlp => otlp::refusal(&failure, headers),
     }
 }

@@ -15,15 +15,15 @@ use meridian_language::{Format, InfluxqlQuery};
 use meridian_types::{Code, Failure, Kind};
 
 use super::answer::{BodyV1, failure_status};
-use super::body;
 use super::openapi::InfluxqlErrors;
 use super::openapi::headers::TraceHeader;
 use super::openapi::influxql::{InfluxqlAnswer, InfluxqlParameters};
 use super::parameters::{KnownParameters, Parameters, form_pairs};
-use super::write::bad_request;
+use super::write::{bad_request, traceparent};
+use super::{HttpState, Peer, Shared, body};
 use crate::auth::Caller;
+use crate::clip::clip;
 use crate::query::{TextQuery, TextReply};
-use crate::state::{RouterState, clip};
 
 const JSON: &str = "application/json";
 pub(super) const MESSAGE_PACK: &str = "application/x-msgpack";
@@ -63,11 +63,7 @@ const PARAMETERS: KnownParameters<'_> = KnownParameters {
         InfluxqlErrors,
     ),
 )]
-pub(super) async fn query(
-    State(router): State<Arc<RouterState>>,
-    Extension(caller): Extension<Arc<Caller>>,
-    request: Request,
-) -> Response {
+pub(super) async fn query(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
     let accepted = accepted_format(request.headers());
     answer(&router, caller, request).await.unwrap_or_else(|failure| refusal(&failure, accepted))
 }
@@ -95,10 +91,9 @@ pub(super) fn refusal(failure: &Failure, accepted: Format) -> Response {
     response
 }
 
-async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request) -> Result<Response, Failure> {
+async fn answer(router: &Arc<HttpState>, caller: Arc<Caller>, request: Request) -> Result<Response, Failure> {
     let (parts, body) = request.into_parts();
-    let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
-    let context = router.context(caller, router.config.query_timeout, traceparent);
+    let context = router.auth.context(caller, router.config.query_timeout, traceparent(&parts.headers));
     let mut parameters = Parameters::ignoring_unknown(&parts.uri, PARAMETERS)?;
     let (body, _held) = body::read(router, &context, &parts.headers, body, &mut parameters.ignored).await?;
     // A proxy may add this to the URL, so the form cannot take it back.
@@ -114,9 +109,9 @@ async fn answer(router: &Arc<RouterState>, caller: Arc<Caller>, request: Request
     let explains = parameters.switch("explain")?;
     let is_pretty = parameters.switch("pretty")? && !explains && matches!(format, Format::Json | Format::Chunks(_));
     let caller = Arc::clone(&context.caller);
-    let reply = router.query_text(context, TextQuery::influxql(query, explains)).await?;
+    let reply = router.queries.query_text(context, TextQuery::influxql(query, explains)).await?;
     // Only now is it known that no delete has refused this input.
-    router.note_ignored("influxql", &caller, &parameters.ignored);
+    router.ignored_input.note("influxql", &caller, &parameters.ignored);
     let format = format.of_answer(reply.start());
     let kind = match format {
         _ if explains => "text/plain; charset=utf-8",

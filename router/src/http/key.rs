@@ -3,7 +3,7 @@
 use meridian_types::{Code, Failure, SessionId, Timestamp};
 use uuid::Uuid;
 
-use crate::state::clip;
+use crate::clip::clip;
 
 /// Returns the session of a key, which must be a UUIDv7. The birth is the key's time in milliseconds, plus the 12 bits
 /// next to its version as nanoseconds. The nonce is the other half of the key. Different keys are different sessions.

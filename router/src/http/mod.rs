@@ -21,116 +21,160 @@ mod parameters; // names of parameters and JSON keys
 mod probes; // /ping, /health, /ready and /metrics
 mod prometheus; // Prometheus' API for queries
 mod remote_write; // POST /api/v1/write
+mod routes; // routes with their roles
 mod status; // GET /api/status
 mod unread_body; // bodies that a handler has not read
 mod write; // POST /api/v2/write and /write
 
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, Uri};
+use axum::http::{HeaderValue, Method, Uri};
 use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::Response;
 use axum::{Extension, Router};
 use meridian_env::{Listener, serve_http};
+use meridian_types::Access::{Delete, Read, Write};
 use meridian_types::{Code, Failure};
 use utoipa::IntoParams;
-use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt};
+use utoipa_axum::router::UtoipaMethodRouterExt;
 use utoipa_axum::routes;
 
 use self::openapi::prometheus::DatabaseParameters;
 use self::openapi::{DocumentCache, alias};
-use crate::RunError;
-use crate::auth::MetricsApi;
-use crate::state::{RouterState, clip};
+use self::routes::ErrorFormat::{Influxql, Json, Otlp, Prometheus, RemoteWrite, WriteV1, WriteV2};
+use self::routes::{Handlers, Routes, Rule, Rules};
+use crate::auth::Caller;
+use crate::auth::Requirement::{Admin, AnyRole, Nothing, Public, Role, Unserved};
+use crate::buffers::BufferPool;
+use crate::clip::clip;
+use crate::ignored_input::IgnoredInputLog;
+use crate::services::Services;
+use crate::status::SharedPoll;
 
 pub use openapi::openapi_document;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Version of InfluxDB that this server reports to clients of InfluxDB 1. They choose what they send by it.
 const INFLUXDB_VERSION: &str = "1.8.10";
-/// Prefix that selects a database for the paths of Prometheus and OpenTelemetry.
-const DATABASE_PREFIX: &str = "/prometheus/{database}";
 /// Time for which a silent connection stays open beyond the longest that a request may take.
 const IDLE_GRACE: Duration = Duration::from_mins(2);
 
+const PROMETHEUS_READ: Rule = Rule::read(Role(Read), Prometheus);
+const REMOTE_WRITE: Rule = Rule::change(Role(Write), RemoteWrite);
+
+/// The services, and the state that only HTTP has.
+#[derive(Debug)]
+struct HttpState {
+    services: Arc<Services>,
+    rules: Rules,
+    buffers: BufferPool,
+    status_poll: SharedPoll,
+    ignored_input: IgnoredInputLog,
+}
+
+/// Extracts the state in a handler.
+type Shared = State<Arc<HttpState>>;
+/// Extracts the caller that the guard has admitted.
+type Peer = Extension<Arc<Caller>>;
+
+impl Deref for HttpState {
+    type Target = Services;
+
+    fn deref(&self) -> &Services {
+        &self.services
+    }
+}
+
 /// Serves HTTP until the router stops and all requests are answered.
-pub(crate) async fn serve(router: Arc<RouterState>, listener: Box<dyn Listener>) -> Result<(), RunError> {
-    let stopped = Box::pin(router.stopped());
-    let request_max = router.config.query_timeout.max(router.config.request_timeout) + IDLE_GRACE;
-    let clock = Arc::clone(&router.env.clock);
-    serve_http(clock, listener, paths(router), request_max, stopped).await.map_err(RunError::Http)
+pub(crate) async fn serve(services: Arc<Services>, listener: Box<dyn Listener>) -> std::io::Result<()> {
+    let stopped = Box::pin(services.shutdown.stopped());
+    let request_max = services.config.query_timeout.max(services.config.request_timeout) + IDLE_GRACE;
+    let (clock, ignored_input) = (Arc::clone(&services.env.clock), IgnoredInputLog::new(&services));
+    let (handlers, rules) = routes().into_parts();
+    let state =
+        Arc::new(HttpState { services, rules, buffers: <_>::default(), status_poll: <_>::default(), ignored_input });
+    let paths = Router::from(handlers)
+        .fallback(fallback)
+        .method_not_allowed_fallback(fallback)
+        .layer(from_fn_with_state(Arc::clone(&state), around_handler))
+        .with_state(state);
+    serve_http(clock, listener, paths, request_max, stopped).await
 }
 
-fn paths(router: Arc<RouterState>) -> Router {
-    Router::from(routes())
-        .fallback(nothing_here)
-        .method_not_allowed_fallback(nothing_here)
-        .layer(from_fn_with_state(Arc::clone(&router), around_handler))
-        .with_state(router)
-}
-
-/// All routes with their descriptions. The attribute of each handler has its path and methods.
-fn routes() -> OpenApiRouter<Arc<RouterState>> {
+/// All routes, each with its role, error format and consistency. The attribute of a handler has its path and methods.
+fn routes() -> Routes {
     let database = DatabaseParameters::into_params(|| None);
-    let influxdb_1 = OpenApiRouter::default()
-        .routes(routes!(write::v1))
-        .routes(routes!(influxql::query))
-        .routes(routes!(probes::ping))
-        .layer(map_response(async |response| as_influxdb_1(response)));
-    let prometheus = prometheus_routes();
-    OpenApiRouter::default()
-        .merge(influxdb_1)
-        .routes(routes!(write::v2))
-        .routes(routes!(delete::v2))
-        .routes(routes!(flux::query))
-        .routes(routes!(buckets::organisations))
-        .routes(routes!(buckets::list, buckets::create))
-        .routes(routes!(buckets::show, buckets::change, buckets::remove))
-        .routes(routes!(buckets::labels))
-        .merge(prometheus.clone())
-        .nest(DATABASE_PREFIX, prometheus)
-        .routes(alias(routes!(remote_write::write), "/api/v1/prom/write", "influxdb_remote_write", &database))
-        .routes(alias(routes!(prometheus::read), "/api/v1/prom/read", "influxdb_remote_read", &database))
-        .routes(routes!(probes::health))
-        .routes(routes!(probes::ready))
-        .routes(routes!(probes::metrics))
-        .routes(routes!(status::status))
-        .routes(routes!(databases::list))
-        .routes(routes!(cardinality::cardinality))
-        .routes(routes!(changes::changes))
-        .routes(routes!(console::root))
-        .routes(routes!(console::folder))
-        .routes(routes!(console::index))
-        .routes(routes!(console::asset))
-        .routes(routes!(openapi::document).layer(Extension(DocumentCache::default())))
+    let influxdb_1 = |handlers: Handlers| handlers.layer(map_response(async |response| as_influxdb_1(response)));
+    let influxdb_write = alias(routes!(remote_write::write), "/api/v1/prom/write", "influxdb_remote_write", &database);
+    let influxdb_read = alias(routes!(prometheus::read), "/api/v1/prom/read", "influxdb_remote_read", &database);
+    let (probe, public) = (Rule::plain(Nothing, Json), Rule::plain(Public, Json));
+    Routes::default()
+        .serve(routes!(write::v2), Rule::change(Role(Write), WriteV2))
+        .serve(influxdb_1(routes!(write::v1)), Rule::change(Role(Write), WriteV1))
+        .serve(influxdb_1(routes!(influxql::query)), Rule::read(AnyRole, Influxql))
+        .serve(influxdb_1(routes!(probes::ping)), probe)
+        .serve(routes!(delete::v2), Rule::change(Role(Delete), Json))
+        .serve(routes!(flux::query), Rule::read(Role(Read), Json))
+        .serve(routes!(buckets::organisations), Rule::read(AnyRole, Json))
+        .serve(routes!(buckets::list), Rule::read(AnyRole, Json))
+        .serve(routes!(buckets::create), Rule::change(Admin, Json))
+        .serve(routes!(buckets::show), Rule::read(AnyRole, Json))
+        .serve(routes!(buckets::change, buckets::remove), Rule::change(Admin, Json))
+        .serve(routes!(buckets::labels), Rule::read(AnyRole, Json))
+        .serve(influxdb_write, REMOTE_WRITE)
+        .serve(influxdb_read, PROMETHEUS_READ)
+        .serve_with_prefix(prometheus_routes())
+        .serve(routes!(probes::health), probe)
+        .serve(routes!(probes::ready), probe)
+        .serve(routes!(probes::metrics), probe)
+        .serve(routes!(status::status), Rule { is_urgent: true, ..Rule::plain(Admin, Json) })
+        .serve(routes!(databases::list), Rule::read(AnyRole, Json))
+        .serve(routes!(cardinality::cardinality), Rule::read(Role(Read), Json))
+        .serve(routes!(changes::changes), Rule::plain(Role(Read), Json))
+        .serve(routes!(console::root), public)
+        .serve(routes!(console::folder), public)
+        .serve(routes!(console::index), public)
+        .serve(routes!(console::asset), public)
+        .serve(routes!(openapi::document).layer(Extension(DocumentCache::default())), public)
 }
 
 /// The routes of Prometheus and OpenTelemetry, for one database.
-fn prometheus_routes() -> OpenApiRouter<Arc<RouterState>> {
-    OpenApiRouter::default()
-        .routes(routes!(otlp::export))
-        .routes(alias(routes!(otlp::export), "/api/v1/otlp/v1/metrics", "prometheus_otlp_metrics", &[]))
-        .routes(routes!(remote_write::write))
-        .routes(routes!(prometheus::read))
-        .routes(routes!(prometheus::query))
-        .routes(routes!(prometheus::query_range))
-        .routes(routes!(prometheus::query_exemplars))
-        .routes(routes!(prometheus::format_query))
-        .routes(routes!(prometheus::series))
-        .routes(routes!(prometheus::labels))
-        .routes(routes!(prometheus::label_values))
-        .routes(routes!(prometheus::metadata))
-        .routes(routes!(prometheus::rules))
-        .routes(routes!(prometheus::alerts))
-        .routes(routes!(prometheus::build_info))
+fn prometheus_routes() -> Routes {
+    let (export, reads) = (Rule::change(Role(Write), Otlp), [Method::GET, Method::POST]);
+    Routes::default()
+        .serve(routes!(otlp::export), export)
+        .serve(alias(routes!(otlp::export), "/api/v1/otlp/v1/metrics", "prometheus_otlp_metrics", &[]), export)
+        .serve(routes!(remote_write::write), REMOTE_WRITE)
+        .serve(routes!(prometheus::read), PROMETHEUS_READ)
+        .serve(routes!(prometheus::query), PROMETHEUS_READ)
+        .serve(routes!(prometheus::query_range), PROMETHEUS_READ)
+        .serve(routes!(prometheus::query_exemplars), PROMETHEUS_READ)
+        .serve(routes!(prometheus::format_query), PROMETHEUS_READ)
+        .serve(routes!(prometheus::series), PROMETHEUS_READ)
+        .serve(routes!(prometheus::labels), PROMETHEUS_READ)
+        .serve(routes!(prometheus::label_values), PROMETHEUS_READ)
+        .serve(routes!(prometheus::metadata), PROMETHEUS_READ)
+        .serve(routes!(prometheus::rules), PROMETHEUS_READ)
+        .serve(routes!(prometheus::alerts), PROMETHEUS_READ)
+        .serve(routes!(prometheus::build_info), PROMETHEUS_READ)
+        // Near misses need only the role of the route that was meant. Other paths of this API have its error format.
+        .not_found(&[Method::POST], "/api/v1/prom/write", REMOTE_WRITE)
+        .not_found(&reads, "/api/v1/prom/read", PROMETHEUS_READ)
+        .not_found(&reads, "/api/v1/read", PROMETHEUS_READ)
+        .not_found(&reads, "/api/v1/label/values", PROMETHEUS_READ)
+        .not_found(&reads, "/api/v1/label/{*label}/values", PROMETHEUS_READ)
+        .not_found(&[], "/api/v1/{*path}", Rule::plain(Unserved, Prometheus))
 }
 
 /// Does all that each request needs in one layer, because every layer is cloned and boxed for each of them.
-async fn around_handler(State(router): State<Arc<RouterState>>, request: Request, next: Next) -> Response {
-    let guarded = |request| guard::guard(&router, request, next);
-    unread_body::drain(&*router.env.clock, request, |request| panics::catch(&router.panics, request, guarded)).await
+async fn around_handler(State(router): Shared, request: Request, next: Next) -> Response {
+    let rule = router.rules.of(request.method(), request.uri().path());
+    let guarded = |request| guard::guard(&router, rule, request, next);
+    let caught = |request| panics::catch(&router.panics, rule.errors, request, guarded);
+    unread_body::drain(&*router.env.clock, request, caught).await
 }
 
 /// Adds the headers that InfluxDB 1 puts into every response. Some of its clients fail without them.
@@ -140,15 +184,19 @@ fn as_influxdb_1(mut response: Response) -> Response {
     response
 }
 
-async fn nothing_here(uri: Uri) -> Response {
+async fn fallback(State(router): Shared, method: Method, uri: Uri) -> Response {
+    nothing_here(router.rules.of(&method, uri.path()), &uri)
+}
+
+fn nothing_here(rule: Rule, uri: &Uri) -> Response {
     let message = format!(
         "{} is not served here, or not by this method: the paths are in docs/reference/http.md, such as \
          POST /api/v2/write, POST /api/v2/query, GET /query and GET /health",
         clip(uri.path(), 100)
     );
     let failure = Failure::new(Code::NoSuchPath, message);
-    match MetricsApi::of_path(uri.path()) {
-        Some(_) => prometheus::refusal(failure),
-        None => answer::failure_response(&failure),
+    match rule.errors {
+        Prometheus | RemoteWrite | Otlp => prometheus::refusal(failure),
+        Json | WriteV1 | WriteV2 | Influxql => answer::failure_response(&failure),
     }
 }

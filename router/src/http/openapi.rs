@@ -22,7 +22,7 @@ use utoipa::openapi::{Content, ObjectBuilder, PathItem, RefOr, Required};
 use utoipa::{IntoParams, OpenApi};
 use utoipa_axum::router::UtoipaMethodRouter;
 
-use super::{DATABASE_PREFIX, routes};
+use super::routes::{DATABASE_PREFIX, Rules};
 
 pub(super) use errors::{ErrorsV1, ErrorsV2, InfluxqlErrors, OtlpErrors, PrometheusErrors, RemoteWriteErrors};
 
@@ -62,11 +62,12 @@ pub(super) async fn document(Extension(cache): Extension<DocumentCache>) -> Resp
 
 /// Returns the OpenAPI document of a router's HTTP routes, as JSON.
 pub fn openapi_document() -> String {
-    let mut document = DocumentHead::openapi().merge_from(routes().into_openapi());
+    let (handlers, rules) = super::routes().into_parts();
+    let mut document = DocumentHead::openapi().merge_from(handlers.into_openapi());
     document.merge(errors::ErrorComponents::openapi());
     security::add_schemes(document.components.get_or_insert_default());
     for (path, mut item) in std::mem::take(&mut document.paths.paths) {
-        complete_path(&path, &mut item);
+        complete_path(&rules, &path, &mut item);
         // OpenAPI has no notation for a parameter of several segments.
         document.paths.paths.insert(path.replace("{*", "{"), item);
     }
@@ -89,7 +90,7 @@ pub(super) fn alias<S>(
     (schemas, paths, handler)
 }
 
-fn complete_path(path: &str, item: &mut PathItem) {
+fn complete_path(rules: &Rules, path: &str, item: &mut PathItem) {
     // A handler that serves both methods reads its parameters from the URL and from a form.
     if item.get == item.post
         && let Some(post) = &mut item.post
@@ -103,12 +104,15 @@ fn complete_path(path: &str, item: &mut PathItem) {
             prepend_parameters(operation, &prometheus::DatabaseSegment::into_params(|| None));
         }
         operation.operation_id = Some(id);
-        consistency::add_headers(operation, &method, path);
-        security::add_role(operation, &method, path);
+        let rule = rules.of(&method, path);
+        if let Some(kind) = rule.consistency {
+            consistency::add_headers(operation, kind);
+        }
+        security::add_role(operation, rule.requirement);
     }
 }
 
-fn operations(item: &mut PathItem) -> impl Iterator<Item = (Method, &mut Operation)> {
+pub(super) fn operations(item: &mut PathItem) -> impl Iterator<Item = (Method, &mut Operation)> {
     let methods = [
         (Method::GET, &mut item.get),
         (Method::POST, &mut item.post),

@@ -1,7 +1,5 @@
 //! `POST /v1/metrics`: OpenTelemetry's metrics as protobuf or JSON. Answers in the encoding of the request.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::{Extension, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
@@ -19,9 +17,9 @@ use super::openapi::headers::{GzipHeader, TraceHeader};
 use super::prometheus::MetricsDatabase;
 use super::remote_write::with_status_of;
 use super::write::{bad_request, traceparent};
-use crate::auth::Caller;
-use crate::state::{RouterState, clip};
-use crate::write::{counted, write_span};
+use super::{Peer, Shared};
+use crate::clip::clip;
+use crate::write::write_span;
 
 /// The part of `google.rpc.Status` that OTLP uses.
 #[derive(Message, Serialize, ToSchema)]
@@ -60,21 +58,21 @@ struct OtlpPartialSuccess {
     ),
 )]
 pub(super) async fn export(
-    State(router): State<Arc<RouterState>>,
-    Extension(caller): Extension<Arc<Caller>>,
+    State(router): Shared,
+    Extension(caller): Peer,
     MetricsDatabase(database): MetricsDatabase,
     request: Request,
 ) -> Response {
     let (parts, body) = request.into_parts();
     let headers = &parts.headers;
-    let context = router.context(caller, router.config.request_timeout, traceparent(headers));
+    let context = router.auth.context(caller, router.config.request_timeout, traceparent(headers));
     let format = encoding(headers).and_then(|encoding| Ok((encoding, body::encoding(headers)?)));
-    let result = counted(&router, "otlp_http", write_span("otlp_http", &context, &database), async {
+    let result = router.writes.counted("otlp_http", write_span("otlp_http", &context, &database), async {
         let (encoding, compression) = format.clone()?;
         check_database_header(headers, &database)?;
-        router.admit_samples(&context, &database).await?;
+        router.writes.admit_samples(&context, &database).await?;
         let (body, held) = body::receive(&router, &context, headers, body).await?;
-        let writing = router.write_samples(&context, &database, held, move |held| {
+        let writing = router.writes.write_samples(&context, &database, held, move |held| {
             let body = if compression == Encoding::Gzip { body::decompress(&body, held)? } else { body };
             Ok(otlp::decode(encoding, &body, &mut |bytes| held.add(bytes))?)
         });

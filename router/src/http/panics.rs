@@ -1,4 +1,4 @@
-//! Answers an HTTP request whose handler panics with an internal error, in the dialect of its path.
+//! Answers an HTTP request whose handler panics with an internal error, in the dialect of its route.
 
 use std::pin::pin;
 
@@ -8,29 +8,25 @@ use axum::http::header;
 use axum::response::Response;
 
 use super::guard::refusal;
+use super::routes::ErrorFormat;
 use crate::panics::PanicCatcher;
 
 /// Passes a request to its handler. After a panic in a streamed body, the connection is closed without the last chunk.
 pub(super) async fn catch<F: Future<Output = Response>>(
     catcher: &PanicCatcher,
+    errors: ErrorFormat,
     request: Request,
     handle: impl FnOnce(Request) -> F,
 ) -> Response {
     // The handler takes the request. These parts of it choose the format of an error.
-    let uri = request.uri().clone();
-    let formats =
-        [header::ACCEPT, header::CONTENT_TYPE].map(|name| Some((request.headers().get(&name)?.clone(), name)));
+    let formats = [header::ACCEPT, header::CONTENT_TYPE]
+        .map(|name| request.headers().get(&name).cloned().map(|value| (name, value)));
     let handling = pin!(handle(request));
     match catcher.catch(handling).await {
         // A body of known size is in memory already.
         Ok(response) if response.body().size_hint().exact().is_some() => response,
         Ok(response) => response.map(|body| caught_body(catcher, body)),
-        Err(failure) => {
-            let (mut request, ()) = Request::new(()).into_parts();
-            request.uri = uri;
-            request.headers.extend(formats.into_iter().flatten().map(|(value, name)| (name, value)));
-            refusal(&request, failure)
-        }
+        Err(failure) => refusal(errors, &formats.into_iter().flatten().collect(), failure),
     }
 }
 
@@ -54,7 +50,7 @@ mod tests {
         let catcher = PanicCatcher::new(&real::env().unwrap(), panics.clone());
         let parts = stream::iter([Some("first"), None]).map(|part| Ok::<_, Failure>(part.expect("planted")));
         let handle = async |_| Response::new(Body::from_stream(parts));
-        let mut body = catch(&catcher, Request::default(), handle).await.into_body();
+        let mut body = catch(&catcher, ErrorFormat::Json, Request::default(), handle).await.into_body();
         assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), "first");
         assert!(body.frame().await.unwrap().is_err());
         assert_eq!(panics.get(), 1);

@@ -11,8 +11,8 @@ use axum::http::Uri;
 use meridian_types::Failure;
 
 use super::write::bad_request;
+use crate::clip::clip;
 use crate::ignored_input::IgnoredInput;
-use crate::state::clip;
 
 pub(super) use json_keys::JsonKeys;
 

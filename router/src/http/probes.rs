@@ -1,7 +1,5 @@
 //! `GET /ping`, `/health`, `/ready` and `/metrics`. They are public, so no answer names a database.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
@@ -12,9 +10,8 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::answer::{BodyV2, failure_response};
 use super::openapi::headers::MaxStalenessHeader;
-use super::{INFLUXDB_VERSION, VERSION};
+use super::{INFLUXDB_VERSION, Shared, VERSION};
 use crate::consistency::ConsistencyRequest;
-use crate::state::RouterState;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -96,10 +93,10 @@ pub(super) async fn health() -> Response {
         (status = 503, description = "Not ready.", body = Readiness, headers(("Retry-After" = u64))),
     ),
 )]
-pub(super) async fn ready(State(router): State<Arc<RouterState>>, headers: HeaderMap) -> Response {
+pub(super) async fn ready(State(router): Shared, headers: HeaderMap) -> Response {
     let readiness = match ConsistencyRequest::from_headers(&headers).map(|request| request.max_staleness) {
-        Ok(Some(bound)) => router.ready_within(bound).await,
-        Ok(None) => router.ready().await,
+        Ok(Some(bound)) => router.readiness.ready_within(bound).await,
+        Ok(None) => router.readiness.ready().await,
         Err(failure) => return failure_response(&failure),
     };
     match readiness {
@@ -122,10 +119,10 @@ pub(super) async fn ready(State(router): State<Arc<RouterState>>, headers: Heade
     responses((status = 200, description = "The metrics, in the format that `Accept` asks for.",
         content((String = "text/plain"), (String = "application/openmetrics-text")))),
 )]
-pub(super) async fn metrics(State(router): State<Arc<RouterState>>, headers: HeaderMap) -> Response {
+pub(super) async fn metrics(State(router): Shared, headers: HeaderMap) -> Response {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
-    let (map_version, query_memory) = (router.cluster.map().version, router.query_memory.reserved());
-    router.metrics.queries_queued.set(i64::try_from(router.queries.queued()).unwrap_or(i64::MAX));
+    let (map_version, query_memory) = (router.cluster.map().version, router.queries.memory.reserved());
+    router.metrics.queries_queued.set(i64::try_from(router.queries.admission.queued()).unwrap_or(i64::MAX));
     router.metrics.clock_offset.set(router.cluster.clock().offset_nanos() / 1_000_000_000);
     let page = router.metrics.page(map_version, query_memory, ProcessFigures::of(&router.env), accept);
     ([(header::CONTENT_TYPE, page.content_type)], page.text).into_response()

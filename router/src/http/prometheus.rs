@@ -6,8 +6,6 @@ mod envelope; // responses and their statuses
 mod form; // parameters and their values
 mod request; // a request with its context
 
-use std::sync::Arc;
-
 use axum::extract::{Request, State};
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -30,8 +28,7 @@ use super::openapi::prometheus::{
     SeriesFilter, SeriesSelectors,
 };
 use super::write::bad_request;
-use super::{VERSION, body};
-use crate::state::RouterState;
+use super::{Shared, VERSION, body};
 
 pub(super) use database::MetricsDatabase;
 pub(super) use envelope::{PrometheusError, refusal};
@@ -208,7 +205,7 @@ pub(super) async fn alerts(request: ApiRequest) -> ApiResponse {
     ),
 )]
 pub(super) async fn read(
-    State(router): State<Arc<RouterState>>,
+    State(router): Shared,
     MetricsDatabase(database): MetricsDatabase,
     request: Request,
 ) -> ApiResponse {

@@ -2,8 +2,6 @@
 //!
 //! Senders discard a batch after any 4xx, even 429. So whatever may pass is answered with 503.
 
-use std::sync::Arc;
-
 use axum::extract::{Extension, Request, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -12,14 +10,13 @@ use meridian_dialect::snappy;
 use meridian_proto::http_status;
 use meridian_types::{Code, Failure};
 
-use super::body;
 use super::openapi::RemoteWriteErrors;
 use super::openapi::headers::TraceHeader;
 use super::prometheus::MetricsDatabase;
 use super::write::{bad_request, traceparent};
-use crate::auth::Caller;
-use crate::state::{RouterState, clip};
-use crate::write::{SampleSummary, counted, is_retryable, write_span};
+use super::{Peer, Shared, body};
+use crate::clip::clip;
+use crate::write::{SampleSummary, is_retryable, write_span};
 
 /// Writes samples by Prometheus' remote write, version 1 or 2.
 #[utoipa::path(
@@ -35,19 +32,19 @@ use crate::write::{SampleSummary, counted, is_retryable, write_span};
     ),
 )]
 pub(super) async fn write(
-    State(router): State<Arc<RouterState>>,
-    Extension(caller): Extension<Arc<Caller>>,
+    State(router): Shared,
+    Extension(caller): Peer,
     MetricsDatabase(database): MetricsDatabase,
     request: Request,
 ) -> Response {
     let (parts, body) = request.into_parts();
-    let context = router.context(caller, router.config.request_timeout, traceparent(&parts.headers));
+    let context = router.auth.context(caller, router.config.request_timeout, traceparent(&parts.headers));
     let version = version(&parts.headers);
-    let result = counted(&router, "remote_write", write_span("remote_write", &context, &database), async {
+    let result = router.writes.counted("remote_write", write_span("remote_write", &context, &database), async {
         let version = version.clone()?;
-        router.admit_samples(&context, &database).await?;
+        router.writes.admit_samples(&context, &database).await?;
         let (block, held) = body::receive(&router, &context, &parts.headers, body).await?;
-        let writing = router.write_samples(&context, &database, held, move |held| {
+        let writing = router.writes.write_samples(&context, &database, held, move |held| {
             let body = snappy::decompress(&block, &mut |bytes| held.add(bytes))?;
             Ok(remote_write::decode(version, &body.into(), &mut |bytes| held.add(bytes))?)
         });

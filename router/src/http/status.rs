@@ -20,8 +20,8 @@ use utoipa::ToSchema;
 use super::answer::failure_response;
 use super::openapi::ErrorsV2;
 use super::parameters::Parameters;
+use super::{HttpState, Shared};
 use crate::report::{ClusterRecord, MoveRecord};
-use crate::state::RouterState;
 use crate::status::{cluster_status, moves};
 
 /// The object of `meridian cluster status --json`, and the moves of replicas.
@@ -47,7 +47,7 @@ struct StatusResponse {
     tag = "Cluster",
     responses((status = 200, description = "The status, healthy or not.", body = StatusResponse), ErrorsV2),
 )]
-pub(super) async fn status(State(router): State<Arc<RouterState>>, uri: Uri) -> Response {
+pub(super) async fn status(State(router): Shared, uri: Uri) -> Response {
     let polled = async {
         Parameters::of_uri(&uri, &[])?;
         let polling = router.panics.clone().catch_owned(poll(Arc::clone(&router)));
@@ -60,7 +60,7 @@ pub(super) async fn status(State(router): State<Arc<RouterState>>, uri: Uri) -> 
     }
 }
 
-async fn poll(router: Arc<RouterState>) -> Result<Bytes, Failure> {
+async fn poll(router: Arc<HttpState>) -> Result<Bytes, Failure> {
     let context = Context::own(router.env.clock.now() + router.config.request_timeout);
     let (reply, moves) = join(cluster_status(&router, &context), moves(&router, &context)).await;
     let reply = reply?;

@@ -16,11 +16,11 @@ use super::answer::{self, Dialect};
 use super::openapi::headers::{GzipHeader, IdempotencyHeader, TraceHeader};
 use super::openapi::{ErrorsV1, ErrorsV2};
 use super::parameters::{KnownParameters, Parameters};
-use super::{body, key};
+use super::{HttpState, Peer, Shared, body, key};
 use crate::auth::Caller;
+use crate::clip::clip;
 use crate::ignored_input::IgnoredInput;
-use crate::state::{RouterState, clip};
-use crate::write::{FailedWrite, RequestIds, Source, WriteSummary, counted};
+use crate::write::{FailedWrite, RequestIds, Source, WriteSummary};
 
 const PARAMETERS: KnownParameters<'_> = KnownParameters::only(&["bucket", "db", "rp", "precision"]);
 
@@ -64,11 +64,7 @@ struct LinesStored;
     request_body(content = String, example = "sensors,city=oslo temperature=3.5"),
     responses(LinesStored, ErrorsV2),
 )]
-pub(super) async fn v2(
-    State(router): State<Arc<RouterState>>,
-    Extension(caller): Extension<Arc<Caller>>,
-    request: Request,
-) -> Response {
+pub(super) async fn v2(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
     handle(Dialect::V2, router, caller, request).await
 }
 
@@ -79,15 +75,11 @@ pub(super) async fn v2(
     request_body(content = String, example = "sensors,city=oslo temperature=3.5"),
     responses(LinesStored, ErrorsV1),
 )]
-pub(super) async fn v1(
-    State(router): State<Arc<RouterState>>,
-    Extension(caller): Extension<Arc<Caller>>,
-    request: Request,
-) -> Response {
+pub(super) async fn v1(State(router): Shared, Extension(caller): Peer, request: Request) -> Response {
     handle(Dialect::V1, router, caller, request).await
 }
 
-async fn handle(dialect: Dialect, router: Arc<RouterState>, caller: Arc<Caller>, request: Request) -> Response {
+async fn handle(dialect: Dialect, router: Arc<HttpState>, caller: Arc<Caller>, request: Request) -> Response {
     let endpoint = endpoint_of(dialect);
     let (database, trace) = (tracing::field::Empty, tracing::field::Empty);
     let span = tracing::info_span!("write", endpoint, peer = %caller.peer.address, database, trace);
@@ -95,7 +87,7 @@ async fn handle(dialect: Dialect, router: Arc<RouterState>, caller: Arc<Caller>,
     let named = target.as_ref().map(|target| target.database.clone()).unwrap_or_default();
     // Pinned here, or each wrapper would hold and copy the whole future again.
     let writing = pin!(write(dialect, &router, caller, target, request));
-    let result = counted(&router, endpoint, span, writing).await;
+    let result = router.writes.counted(endpoint, span, writing).await;
     answer::write_response(dialect, &named, &result)
 }
 
@@ -108,7 +100,7 @@ fn endpoint_of(dialect: Dialect) -> &'static str {
 
 async fn write(
     dialect: Dialect,
-    router: &Arc<RouterState>,
+    router: &Arc<HttpState>,
     caller: Arc<Caller>,
     target: Result<WriteTarget, Failure>,
     request: Request,
@@ -117,20 +109,20 @@ async fn write(
     let (parts, body) = request.into_parts();
     let ids = ids(&parts.headers)?;
     let traceparent = traceparent(&parts.headers);
-    let context = router.context(caller, router.config.request_timeout, traceparent);
+    let context = router.auth.context(caller, router.config.request_timeout, traceparent);
     tracing::Span::current().record("trace", context.trace.as_ref().map(tracing::field::display));
     let database = super::buckets::name_of(router, &context, database, Access::Write).await?;
     tracing::Span::current().record("database", &database);
-    router.admit_write(&context, &database).await?;
+    router.writes.admit_write(&context, &database).await?;
     // The bytes are held in the budget until the result is known, because the frames made from the body live as long.
     let (body, _held) =
         body::read(router, &context, &parts.headers, body, &mut ignored).await.map_err(Failure::from)?;
-    router.note_ignored(endpoint_of(dialect), &context.caller, &ignored);
+    router.ignored_input.note(endpoint_of(dialect), &context.caller, &ignored);
     let (sent, source) = (body.clone(), Source::Lines { body, precision });
     // A frame has one request id, and belongs to one trace.
     let mut written = match (ids, traceparent) {
-        (RequestIds::Router, None) => router.write_combined(&context, &database, source).await,
-        _ => Box::pin(router.write(&context, &database, source, ids)).await,
+        (RequestIds::Router, None) => router.writes.write_combined(&context, &database, source).await,
+        _ => Box::pin(router.writes.write(&context, &database, source, ids)).await,
     };
     if let Ok(stored) = &mut written
         && stored.refused.total() == stored.rows

@@ -12,7 +12,7 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use super::{CONTENTION_CHECK, STALLED_AFTER};
 use crate::auth::Caller;
-use crate::state::clip;
+use crate::clip::clip;
 
 /// Stalled queries that keep their slots while others wait for one.
 const STALLED_MAX: usize = limits::QUERIES_RUNNING_MAX / 2;

@@ -15,9 +15,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::listing::{calls, hold, list_call_bytes, name_list};
-use super::{Query, QueryDriver, QuerySummary};
+use super::{Query, QueryDriver, QueryService, QuerySummary};
 use crate::auth::RequestContext;
-use crate::state::RouterState;
 
 /// Lists that the nodes are asked for at once.
 const BATCH_LISTS_MAX: usize = 512;
@@ -63,7 +62,7 @@ struct TagCardinality {
     values: usize,
 }
 
-impl RouterState {
+impl QueryService {
     /// Counts the series and tag values of a database.
     pub(crate) async fn cardinality(
         self: &Arc<Self>,

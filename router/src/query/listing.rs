@@ -57,7 +57,7 @@ impl<T: Send> QueryDriver<'_, T> {
         let mut held = 0;
         for ((database, shards), leaves) in by_shards {
             let is_quick = leaves.len() <= INLINE_LEAVES_MAX;
-            for call in compute(&self.router.env, is_quick, move || calls(leaves, call_bytes)).await {
+            for call in compute(&self.service.env, is_quick, move || calls(leaves, call_bytes)).await {
                 let (numbers, asked): (Vec<_>, Vec<_>) = call.into_iter().unzip();
                 let (found, bytes) = context
                     .cluster

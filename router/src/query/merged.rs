@@ -11,7 +11,7 @@ use meridian_types::{ClusterVersion, Failure, Timestamp, Witness};
 use parking_lot::Mutex;
 
 use super::{QueryDriver, compute};
-use crate::policies::needs_upgrade;
+use crate::lookup::needs_upgrade;
 
 /// More bytes of batches are decoded on another thread.
 pub(super) const INLINE_BYTES_MAX: usize = 64 << 10;
@@ -96,7 +96,7 @@ impl MergedSteps {
         query.epochs = inside.map(Timestamp::nanos).collect();
         let version = driver.map.map().cluster_version();
         let is_quick = query.sources.len() <= INLINE_SOURCES_MAX;
-        let (plan, bytes) = compute(&driver.router.env, is_quick, move || encoded_plan(query, version)).await?;
+        let (plan, bytes) = compute(&driver.service.env, is_quick, move || encoded_plan(query, version)).await?;
         let scans = driver.scan(database, &plan.sources, plan.grid.range(), bytes).await?;
         let merge = Arc::new(Mutex::new(StepMerge::new(Arc::clone(&plan), scans.len())));
         Ok(Self { plan, scans, merge, bytes_received: 0, handle: driver.handle.clone() })

@@ -18,20 +18,19 @@ use meridian_types::{Access, Code, Failure, Mutant};
 use prost::Message;
 
 use super::merged::{MergedRows, MergedSteps};
-use super::{AnswerStream, Query, QueryDriver, QuerySummary, compute};
+use super::{AnswerStream, Query, QueryDriver, QueryService, QuerySummary, compute};
 use crate::auth::RequestContext;
-use crate::state::{RouterState, database_in};
+use crate::lookup::database_in;
+use crate::selection::match_op;
 use crate::tags::{TagRequest, may_have_metric};
 use empty::EmptyWindows;
 use gather::QueriedRows;
 use plan::CheckedQuery;
 use step_rows::StepRows;
 
-pub(crate) use plan::match_op;
-
 type SelectDriver<'a> = QueryDriver<'a, v1::QueryReply>;
 
-impl RouterState {
+impl QueryService {
     /// Answers a query. Returns a failure if one is found before the first message. Later failures end the stream.
     pub(crate) async fn select(
         self: &Arc<Self>,
@@ -52,7 +51,7 @@ impl Query for v1::Select {
 
     async fn attempt(&self, driver: &mut SelectDriver<'_>) -> Result<(), Failure> {
         let (query, database, plan) = plan(driver, self.clone()).await?;
-        driver.router.check_tags(&driver.context(), &database, TagRequest::Query(&plan)).await?;
+        driver.service.tags.check_tags(&driver.context(), &database, TagRequest::Query(&plan)).await?;
         let rows = if let Some(steps) = &query.steps {
             let merged = MergedSteps::start(driver, &database, steps.plan(&plan)?).await?;
             QueriedRows::Steps(Box::new(StepRows::new(merged, self)))
@@ -63,7 +62,7 @@ impl Query for v1::Select {
         };
         driver.check_map().await?;
         // Scans carry the version of the map at hand, which may have passed a fence since the query was planned.
-        let newer = driver.router.cluster.map();
+        let newer = driver.service.cluster.map();
         if !driver.needs_newest_map
             && newer.version > driver.map.map().version
             && !is_planned_alike(&newer, &query, &database, &plan)
@@ -72,7 +71,7 @@ impl Query for v1::Select {
         }
         let header = query.steps.as_ref().map_or_else(|| gather::header(&plan), |steps| steps.header(&plan));
         let rows = rows.send_all(driver, plan, header).await?;
-        driver.router.metrics.rows_read.inc_by(rows);
+        driver.service.metrics.rows_read.inc_by(rows);
         tracing::debug!(rows, "answered");
         Ok(())
     }
@@ -86,12 +85,13 @@ async fn plan(
 ) -> Result<(CheckedQuery, Arc<Database>, Arc<Plan>), Failure> {
     driver.needs_newest_map = false;
     let has_patterns = select.matchers.iter().any(|m| match_op(m).is_ok_and(|op| Matcher::is_compiled(op, &m.value)));
-    let mut query = compute(&driver.router.env, !has_patterns, move || CheckedQuery::check(select)).await?;
-    let map = driver.router.map_with(&driver.context(), &query.select.database, &[Access::Read]).await?;
+    let mut query = compute(&driver.service.env, !has_patterns, move || CheckedQuery::check(select)).await?;
+    let map = driver.service.auth.map_with(&driver.context(), &query.select.database, &[Access::Read]).await?;
     driver.map.advance(Arc::clone(&map));
     let database = driver.database(&map, &query.select.database, &[Access::Read])?;
     if may_have_metric(&map, database.id, &query.select.measurement) && query.depends_on_metric(&map, &database) {
-        query.is_metric = driver.router.has_metric(&driver.context(), &database, &query.select.measurement).await?;
+        query.is_metric =
+            driver.service.tags.has_metric(&driver.context(), &database, &query.select.measurement).await?;
     }
     let plan = query.plan(&map, &database);
     driver.needs_newest_map = (plan.is_err() || query.select.fields.is_empty()) && !Mutant::StaleMap.is_planted();

@@ -6,22 +6,23 @@
 mod catalogue; // the map of the cluster, as queries see it
 mod change; // changes that statements ask for
 mod explain; // what runs where
-mod into; // rows that statements write
 mod open_scans; // scans that a query has begun
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
+use meridian_env::Context;
 use meridian_language::{
-    Change, ContinuousTask, FluxQuery, InfluxqlQuery, PrometheusRequest, PromqlQuery, QueryHandle, QueryRun, RunRequest,
+    Catalogue, Change, FluxQuery, InfluxqlQuery, OutputRow, PrometheusRequest, PromqlQuery, QueryHandle, QueryRun,
+    RunRequest,
 };
 use meridian_query::{RowBatch, StepSeries};
 use meridian_types::{Failure, Timestamp};
+use parking_lot::Mutex;
 
-use super::{AnswerStream, Query, QueryDriver, QuerySummary, compute};
+use super::{AnswerStream, Query, QueryDriver, QueryService, QuerySummary, compute};
 use crate::auth::RequestContext;
-use crate::continuous::PieceQuery;
-use crate::state::RouterState;
 use catalogue::MapCatalogue;
 use open_scans::OpenScans;
 
@@ -44,7 +45,32 @@ enum QueryProgram {
     Influxql(InfluxqlQuery),
     Promql(PromqlQuery),
     PrometheusApi(PrometheusRequest),
-    Continuous(PieceQuery, ContinuousTask),
+    /// With the place for its outcome.
+    Internal(Arc<dyn InternalQuery>, Arc<Mutex<InternalOutcome>>),
+}
+
+/// A query that a job of the router has parsed already. It is admitted, listed and retried like that of a client.
+pub(crate) trait InternalQuery: Send + Sync {
+    /// Describes it for the metrics and the list of running queries.
+    fn summary(&self) -> QuerySummary;
+
+    /// Starts an attempt, which begins at `now`.
+    fn start(&self, catalogue: Arc<dyn Catalogue>, now: Timestamp, handle: QueryHandle) -> Box<dyn QueryRun>;
+
+    /// Removes the rows that must not be stored any more. Called before each write.
+    fn keep_valid<'a>(
+        &'a self,
+        context: &'a Context,
+        rows: &'a mut Vec<OutputRow>,
+    ) -> BoxFuture<'a, Result<(), Failure>>;
+}
+
+/// The result of an [`InternalQuery`].
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct InternalOutcome {
+    /// Time of the last row, if the query looks for that and there is one.
+    pub(crate) last_time: Option<Timestamp>,
+    pub(crate) rows_written: u64,
 }
 
 /// The answer to a query.
@@ -85,10 +111,6 @@ impl TextQuery {
     pub(crate) fn prometheus_api(request: PrometheusRequest) -> Self {
         Self { program: QueryProgram::PrometheusApi(request), explains: false }
     }
-
-    pub(crate) fn continuous(query: PieceQuery, task: ContinuousTask) -> Self {
-        Self { program: QueryProgram::Continuous(query, task), explains: false }
-    }
 }
 
 impl TextReply {
@@ -111,10 +133,7 @@ impl QueryProgram {
                 let text = request.describe();
                 QuerySummary::new("prometheus_api", &request.database, &text, text.len())
             }
-            Self::Continuous(piece, _) => {
-                let definition = piece.query.definition();
-                QuerySummary::new("continuous", &definition.database, &definition.statement, definition.statement.len())
-            }
+            Self::Internal(query, _) => query.summary(),
         }
     }
 
@@ -124,7 +143,7 @@ impl QueryProgram {
             Self::Influxql(query) => query.is_short(),
             Self::Promql(query) => query.is_short(),
             Self::Flux(..) | Self::PrometheusApi(_) => false,
-            Self::Continuous(..) => true,
+            Self::Internal(..) => true,
         }
     }
 
@@ -139,12 +158,12 @@ impl QueryProgram {
             Self::Influxql(query) => query.start(catalogue, now, handle),
             Self::Promql(query) => query.start(catalogue, now, handle),
             Self::PrometheusApi(request) => request.start(catalogue, handle),
-            Self::Continuous(piece, task) => Ok(piece.query.start(task, catalogue, now, handle)),
+            Self::Internal(query, _) => Ok(query.start(catalogue, now, handle)),
         }
     }
 }
 
-impl RouterState {
+impl QueryService {
     /// Answers a query in a language.
     pub(crate) async fn query_text(
         self: &Arc<Self>,
@@ -159,6 +178,19 @@ impl RouterState {
             (first, Some(rest)) => TextReply::Parts(first, rest),
         })
     }
+
+    /// Runs a query of the router's own to its end.
+    pub(crate) async fn query_internal(
+        self: &Arc<Self>,
+        context: RequestContext,
+        query: Arc<dyn InternalQuery>,
+    ) -> Result<InternalOutcome, Failure> {
+        let outcome = Arc::<Mutex<_>>::default();
+        let query = TextQuery { program: QueryProgram::Internal(query, Arc::clone(&outcome)), explains: false };
+        // No part of its answer is sent, so the reply comes only at the end.
+        self.query_text(context, query).await?;
+        Ok(*outcome.lock())
+    }
 }
 
 fn is_long(parts: &[Bytes]) -> bool {
@@ -169,7 +201,7 @@ impl Query for TextQuery {
     type Part = Bytes;
 
     async fn attempt(&self, driver: &mut QueryDriver<'_, Bytes>) -> Result<(), Failure> {
-        let catalogue = Arc::new(MapCatalogue::new(driver.router, &driver.context.caller, driver.map.map()));
+        let catalogue = Arc::new(MapCatalogue::new(driver.service, &driver.context.caller, driver.map.map()));
         let mut run = start(driver, self.program.clone(), Arc::clone(&catalogue)).await?;
         if let Some(consistency) = &driver.context.consistency
             && run.has_changes()
@@ -182,7 +214,7 @@ impl Query for TextQuery {
         loop {
             let is_quick = run.work_for(input.len()).is_some_and(|rows| rows <= INLINE_ROWS_MAX);
             let request;
-            (run, request) = compute(&driver.router.env, is_quick, move || resume(run, input)).await?;
+            (run, request) = compute(&driver.service.env, is_quick, move || resume(run, input)).await?;
             scans.close_abandoned();
             let served = match request {
                 RunRequest::Rows(leaf) => scans.next_batch(driver, &catalogue.map(), leaf).await,
@@ -190,14 +222,15 @@ impl Query for TextQuery {
                 RunRequest::Names(leaves) => driver.names(&catalogue.map(), leaves).await.map(RunInput::Names),
                 RunRequest::Change(mut asked) => {
                     driver.check_map().await?;
-                    if let (QueryProgram::Continuous(piece, _), Change::Write { rows, .. }) =
-                        (&self.program, &mut asked)
+                    if let (QueryProgram::Internal(query, _), Change::Write { rows, .. }) = (&self.program, &mut asked)
                     {
-                        Box::pin(piece.keep_valid(driver.router, &driver.context(), rows)).await?;
+                        query.keep_valid(&driver.context(), rows).await?;
                     }
                     change(driver, &catalogue, asked).await
                 }
-                RunRequest::Part(_) if self.explains => Ok(RunInput::Nothing),
+                RunRequest::Part(_) if self.explains || matches!(self.program, QueryProgram::Internal(..)) => {
+                    Ok(RunInput::Nothing)
+                }
                 RunRequest::Part(part) => {
                     driver.send(part.into()).await?;
                     Ok(RunInput::Nothing)
@@ -205,6 +238,9 @@ impl Query for TextQuery {
                 RunRequest::End => break,
             };
             input = served.unwrap_or_else(RunInput::Failed);
+        }
+        if let QueryProgram::Internal(_, outcome) = &self.program {
+            *outcome.lock() = InternalOutcome { last_time: run.last_time(), rows_written: run.rows_written() };
         }
         match scans.explanation() {
             Some(text) => driver.send(text.into()).await,
@@ -230,9 +266,9 @@ async fn start(
     program: QueryProgram,
     catalogue: Arc<MapCatalogue>,
 ) -> Result<Box<dyn QueryRun>, Failure> {
-    let now = driver.router.env.clock.wall();
+    let now = driver.service.env.clock.wall();
     let handle = driver.handle.clone();
-    compute(&driver.router.env, program.is_short(), move || program.start(catalogue, now, handle)).await
+    compute(&driver.service.env, program.is_short(), move || program.start(catalogue, now, handle)).await
 }
 
 fn resume(mut run: Box<dyn QueryRun>, input: RunInput) -> Result<(Box<dyn QueryRun>, RunRequest), Failure> {
@@ -254,8 +290,8 @@ async fn change(
     change: Change,
 ) -> Result<RunInput, Failure> {
     let had_changed = std::mem::replace(&mut driver.may_have_changed, true);
-    let changed = Box::pin(driver.router.change(&driver.context(), &catalogue.map(), change)).await;
+    let changed = Box::pin(driver.service.change(&driver.context(), &catalogue.map(), change)).await;
     driver.may_have_changed = had_changed || changed.is_ok();
-    catalogue.renew(driver.router.cluster.map());
+    catalogue.renew(driver.service.cluster.map());
     changed
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::RwLock;
 
-use crate::databases::DatabaseKey;
+use crate::lookup::DatabaseKey;
 
 /// Limit on the bytes of the cached names. When it is reached, the cache is emptied, and fills again with the names in
 /// use.

@@ -8,8 +8,8 @@ use meridian_language::{may_be_metric, metric_plan};
 use meridian_proto::v1;
 use meridian_types::{ClusterVersion, DatabaseId, Failure, TimeRange, metrics};
 
+use super::TagChecker;
 use crate::auth::RequestContext;
-use crate::state::RouterState;
 
 /// True if the database has metrics, and one of them could have this name.
 pub(crate) fn may_have_metric(map: &Map, database: DatabaseId, name: &str) -> bool {
@@ -18,7 +18,7 @@ pub(crate) fn may_have_metric(map: &Map, database: DatabaseId, name: &str) -> bo
         && may_be_metric(name)
 }
 
-impl RouterState {
+impl TagChecker {
     /// True if a metric of this name has samples. Older epochs are asked only if the newer ones have none.
     pub(crate) async fn has_metric(
         &self,

@@ -4,21 +4,27 @@
 //! A name is refused only after all shards have just said that they do not have it, never because of this router's
 //! cache.
 
-mod count; // count of the rows of a delete
 mod known; // cache of known tags, bounded
 mod metric; // metrics that are named like measurements
 mod refusal; // text for an unknown tag, pure
 
-use meridian_client::{Database, Map};
+use meridian_client::{Cluster, Database, Map};
 use meridian_query::{Matcher, Plan, Selection};
 use meridian_types::{Code, Failure, metrics};
 
+use self::known::KnownTags;
 use crate::auth::RequestContext;
-use crate::databases::DatabaseKey;
-use crate::state::RouterState;
+use crate::lookup::DatabaseKey;
 
-pub(crate) use known::KnownTags;
 pub(crate) use metric::may_have_metric;
+
+/// Checks the names of tags and metrics with the shards.
+#[derive(Debug)]
+pub(crate) struct TagChecker {
+    cluster: Cluster,
+    /// Tags that are known to exist, so that no shard is asked about them.
+    known: KnownTags,
+}
 
 /// A request that names tags.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +58,11 @@ impl<'a> TagRequest<'a> {
     }
 }
 
-impl RouterState {
+impl TagChecker {
+    pub(crate) fn new(cluster: Cluster) -> Self {
+        Self { cluster, known: KnownTags::default() }
+    }
+
     /// Refuses a request with a name that never was a tag of the measurement, if the measurement has series.
     /// Names that are in the cache cost no call.
     pub(crate) async fn check_tags(
@@ -64,7 +74,7 @@ impl RouterState {
         let measurement = request.measurement();
         // The cache may have tags of a measurement that was dropped since, so no delete relies on it.
         let cached = measurement.filter(|_| matches!(request, TagRequest::Query(_)));
-        let unknown = self.tags.unknown(DatabaseKey::of(database), cached, request.names());
+        let unknown = self.known.unknown(DatabaseKey::of(database), cached, request.names());
         if unknown.is_empty() {
             return Ok(());
         }
@@ -85,7 +95,7 @@ impl RouterState {
             tags.some.extend(of_metric);
         }
         if let Some(measurement) = measurement {
-            self.tags.remember(DatabaseKey::of(database), measurement, &tags.known);
+            self.known.remember(DatabaseKey::of(database), measurement, &tags.known);
         }
         let is_missing = |name: &&str| unknown.contains(*name) && !tags.known.contains(*name);
         let Some(name) = request.names().find(is_missing).filter(|_| tags.has_series) else { return Ok(()) };

@@ -4,7 +4,7 @@ use meridian_client::Tags;
 use meridian_query::{MatchOp, Matcher};
 
 use super::TagRequest;
-use crate::state::clip;
+use crate::clip::clip;
 
 /// Limit on the bytes of one name or value in the text.
 const NAME_BYTES_MAX: usize = 100;

@@ -21,9 +21,10 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use super::company::Company;
 use super::prepare::{Prepared, Rules, prepare_together};
 use super::verdict::ShardOutcome;
-use super::{FailedWrite, RequestIds, Route, Source, WriteAttempts, WriteRequest, WriteSummary};
+use super::{FailedWrite, RequestIds, Route, Source, WriteAttempts, WritePath, WriteRequest, WriteSummary};
 use crate::auth::RequestContext;
-use crate::state::{RouterState, database_in};
+use crate::lookup::database_in;
+use crate::panics::PanicCatcher;
 
 /// Larger writes have frames of their own, and wait for no other.
 pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
@@ -50,6 +51,7 @@ struct CombinerWaits {
 pub(crate) struct Combiners {
     lines: Arc<Combiner>,
     samples: Arc<Combiner>,
+    panics: PanicCatcher,
 }
 
 /// Small writes of one kind that have not left yet.
@@ -84,7 +86,7 @@ type CombinedWrite = (Prepared, Vec<SharedProposal>);
 /// Held by each proposal, so that the next writes leave when all have ended.
 type UnderWay = mpsc::Sender<Infallible>;
 
-impl RouterState {
+impl WritePath {
     /// Stores the valid rows of a request without an id, together with those of others if it is small.
     pub(crate) async fn write_combined(
         self: &Arc<Self>,
@@ -100,11 +102,11 @@ impl RouterState {
         let known = database_in(&map, database).ok();
         if let Some(known) = known.filter(|_| has_time && write.source.bytes() <= SMALL_BYTES_MAX) {
             // Once rows share a frame, nobody knows whose they are.
-            self.authorize(&context.caller, &[Access::Write], &map, database)?;
-            self.usage.admit_points(&map, database, 0, self.env.clock.now())?;
+            self.auth.authorize(&context.caller, &[Access::Write], &map, database)?;
+            self.rates.admit_points(&map, database, 0, self.env.clock.now())?;
             let request = (write.rules(map, known), write.source.clone());
             if let Ok((prepared, proposals)) = self.enqueue(context, request.clone()).await {
-                self.usage.add_points(&request.0.map, database, prepared.points_total(), self.env.clock.now());
+                self.rates.add_points(&request.0.map, database, prepared.points_total(), self.env.clock.now());
                 attempts.is_counted = true;
                 let mut outcomes = join_all(proposals).await;
                 for (outcome, (_, points)) in outcomes.iter_mut().zip(&prepared.points) {
@@ -138,7 +140,7 @@ impl RouterState {
         batch.requests.push(request);
         batch.replies.push(reply);
         if batch.bytes >= BATCH_BYTES_MAX {
-            self.panics.spawn(Arc::clone(self).send(std::mem::take(batch), None));
+            self.combiners.panics.spawn(Arc::clone(self).send(std::mem::take(batch), None));
         }
         combiner.arrived.notify_one();
         combined
@@ -152,7 +154,7 @@ impl RouterState {
             let Some(batches) = combiner.take() else { return };
             let (sent, (under_way, mut ended)) = (writes(&batches), mpsc::channel(1));
             for batch in batches.into_values() {
-                self.panics.spawn(Arc::clone(&self).send(batch, Some(under_way.clone())));
+                self.combiners.panics.spawn(Arc::clone(&self).send(batch, Some(under_way.clone())));
             }
             drop(under_way);
             // Proposals that take longer go on.
@@ -186,12 +188,12 @@ impl RouterState {
         let cache = Arc::clone(&self.series_cache);
         let (frames, all) = self.run_job(bytes, move || prepare_together(&requests, &cache)).await;
         let proposal = |(shard, frames)| {
-            let (router, context, under_way) = (Arc::clone(&self), context.clone(), under_way.clone());
+            let (writes, context, under_way) = (Arc::clone(&self), context.clone(), under_way.clone());
             let proposing = async move {
                 // A panic must not unwind into the one write that happens to poll. The frames may be on their way, so
                 // no write is repeated: a late copy could overwrite newer values.
-                let proposal = pin!(router.propose_shard(&context, route, shard, frames, RequestIds::Router));
-                let outcome = router.panics.catch(proposal).await;
+                let proposal = pin!(writes.propose_shard(&context, route, shard, frames, RequestIds::Router));
+                let outcome = writes.combiners.panics.catch(proposal).await;
                 let outcome = outcome
                     .unwrap_or_else(|failure| ShardOutcome { failure: Some(failure), ..ShardOutcome::new(shard) });
                 drop(under_way);
@@ -224,9 +226,9 @@ impl RouterState {
     }
 }
 
-impl Default for Combiners {
-    fn default() -> Self {
-        Self { lines: Combiner::new(LINE_WAITS), samples: Combiner::new(SAMPLE_WAITS) }
+impl Combiners {
+    pub(super) fn new(panics: PanicCatcher) -> Self {
+        Self { lines: Combiner::new(LINE_WAITS), samples: Combiner::new(SAMPLE_WAITS), panics }
     }
 }
 

@@ -12,9 +12,8 @@ use meridian_types::{Code, Failure, FieldType, ShardId, limits};
 use super::refused::RefusedRows;
 use super::split::{SplitFrame, split};
 use super::verdict::AllStored;
-use super::{NewFields, RequestIds, Route, WriteAttempts, WriteSummary, check_birth, earliest, latest};
+use super::{NewFields, RequestIds, Route, WriteAttempts, WritePath, WriteSummary, check_birth, earliest, latest};
 use crate::auth::RequestContext;
-use crate::state::RouterState;
 
 /// Memory that a row and a value take in addition to the bytes of the frame. The budget counts it too.
 const ROW_BYTES: usize = 64;
@@ -30,7 +29,7 @@ struct FrameWrite {
     clock: PlausibleTime,
 }
 
-impl RouterState {
+impl WritePath {
     /// Stores a frame. Each shard stores all of its part or nothing.
     pub(crate) async fn write_frame(
         &self,

@@ -14,10 +14,10 @@ use meridian_types::{Failure, Map, MapHasher, Set};
 use parking_lot::RwLock;
 use prost::Message;
 
-use super::{FailedWrite, RequestIds, Source};
+use super::{FailedWrite, RequestIds, Source, WritePath};
 use crate::auth::RequestContext;
-use crate::databases::DatabaseKey;
-use crate::state::{RouterState, clip, database_in};
+use crate::clip::clip;
+use crate::lookup::{DatabaseKey, database_in};
 
 /// Age at which a description is written again.
 const REFRESH_AFTER: Duration = Duration::from_hours(1);
@@ -57,7 +57,7 @@ pub(super) struct DueMetadata {
     description: u64,
 }
 
-impl RouterState {
+impl WritePath {
     /// Writes descriptions, and caches those that are stored. Returns the reason if some were refused.
     pub(super) async fn write_metadata(
         &self,

@@ -12,6 +12,7 @@ mod frames; // frames that clients have encoded
 mod head; // texts that name series
 mod metadata; // descriptions of metrics
 mod new_fields; // fields that must be registered first, pure
+mod output; // rows that the router has computed
 mod prepare; // rows to frames, pure
 mod propose; // sends frames to their shards
 mod refused; // refused rows with their reasons
@@ -19,6 +20,7 @@ mod samples; // writes of Prometheus and OpenTelemetry
 mod schemas; // numbers for equal lists of fields
 mod series_cache; // parsed series
 mod series_limit; // series that shards refuse
+mod sessions; // request ids of this router
 mod shard_batch; // rows of one shard, pure
 mod source; // rows of a request
 mod split; // frames of clients by shard, pure
@@ -28,29 +30,33 @@ mod verdict; // outcomes of all shards, pure
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_client::{Database, Map, PlausibleTime};
-use meridian_env::{Class, Context, run};
+use meridian_client::{Cluster, Database, Map, PlausibleTime, Sessions};
+use meridian_env::{Class, Context, Env, run};
 use meridian_proto::v1;
 use meridian_types::{Access, Code, Failure, RequestId, SeriesNumber, SessionId, ShardId, Timestamp, Witness};
 use tracing::{Instrument, Span};
 
-use crate::auth::RequestContext;
-use crate::metrics::outcome_of;
-use crate::state::RouterState;
+use crate::auth::{Authorizer, RequestContext};
+use crate::catalogue::CatalogueService;
+use crate::config::Config;
+use crate::database_limits::PointRates;
+use crate::metrics::{Metrics, outcome_of};
+use crate::process::Process;
 use attempts::WriteAttempts;
+use combine::Combiners;
+use metadata::MetadataCache;
 use new_fields::NewFields;
 use prepare::{Prepared, Rules, prepare};
+use series_cache::SeriesCache;
 use target::{Route, earliest, latest};
 use verdict::AllStored;
 
 pub(crate) use budget::{Budget, Reservation};
-pub(crate) use combine::Combiners;
-pub(crate) use metadata::MetadataCache;
 #[cfg(test)]
 pub(crate) use refused::RowError;
 pub(crate) use refused::{Cause, Refusal, RefusedRows};
 pub(crate) use samples::{SampleSummary, is_retryable};
-pub(crate) use series_cache::SeriesCache;
+pub(crate) use sessions::with_own_id;
 pub(crate) use source::Source;
 pub(crate) use verdict::{badness, of_shard};
 
@@ -62,6 +68,24 @@ const REFRESH_MAX: Duration = Duration::from_secs(2);
 /// routers whose clocks differ from theirs. Shards evict sessions by their time of birth, so those of a client with a
 /// fast clock would outlive all others.
 const ROUTER_SESSION_AHEAD_NANOS_MAX: i64 = 30 * 1_000_000_000;
+
+/// Stores rows, for clients of any protocol and for the router's own jobs.
+#[derive(Debug)]
+pub(crate) struct WritePath {
+    env: Env,
+    config: Arc<Config>,
+    cluster: Cluster,
+    metrics: Arc<Metrics>,
+    auth: Arc<Authorizer>,
+    catalogue: Arc<CatalogueService>,
+    /// Request ids for the requests that come without one.
+    pub(crate) sessions: Arc<Sessions>,
+    pub(crate) budget: Budget,
+    pub(crate) series_cache: Arc<SeriesCache>,
+    metadata_cache: Arc<MetadataCache>,
+    combiners: Combiners,
+    rates: PointRates,
+}
 
 /// The request ids of a request's frames or deletes, by who chose them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -148,19 +172,67 @@ impl From<Failure> for FailedWrite {
     }
 }
 
-impl RouterState {
+impl WritePath {
+    pub(crate) fn new(process: &Process, auth: &Arc<Authorizer>, catalogue: &Arc<CatalogueService>) -> Self {
+        let Process { env, config, cluster, metrics, panics, .. } = process.clone();
+        let memory_bytes = usize::try_from(config.memory_limit_bytes).unwrap_or(usize::MAX);
+        let (auth, catalogue) = (Arc::clone(auth), Arc::clone(catalogue));
+        Self {
+            sessions: Arc::new(Sessions::new(&env)),
+            budget: Budget::for_memory(memory_bytes),
+            series_cache: Arc::new(SeriesCache::for_memory(&env.rng, memory_bytes)),
+            metadata_cache: Arc::new(MetadataCache::new(&env.rng)),
+            combiners: Combiners::new(panics),
+            rates: PointRates::default(),
+            env,
+            config,
+            cluster,
+            metrics,
+            auth,
+            catalogue,
+        }
+    }
+
+    /// Counts and logs a write of any protocol.
+    pub(crate) async fn counted<T: WriteCounts, E: Into<FailedWrite>>(
+        &self,
+        endpoint: &'static str,
+        span: Span,
+        writing: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, FailedWrite> {
+        let mut in_flight = self.metrics.begin(endpoint);
+        let started = self.env.clock.now();
+        let result = writing.instrument(span.clone()).await.map_err(Into::into);
+        let counts = result.as_ref().map(T::points_and_refusals);
+        let outcome = match counts {
+            Ok((_, 1..)) => "partial",
+            Ok(_) => "ok",
+            Err(failed) => outcome_of(&failed.failure),
+        };
+        span.in_scope(|| match counts {
+            Err(FailedWrite { failure, refused, .. }) => {
+                let (code, why, refused) = (failure.code, &*failure.message, refused.total());
+                tracing::info!(outcome, %code, why, refused, "refused");
+            }
+            Ok((points, refused)) => tracing::debug!(outcome, points, refused, "stored"),
+        });
+        in_flight.done(outcome);
+        self.metrics.write_took(self.env.clock.now() - started);
+        result
+    }
+
     /// Refuses a write before its rows are read: for its caller, or for the rate of the database. Otherwise a mistake
     /// in the rows would tell a caller without the role whether the database exists.
     pub(crate) async fn admit_write(&self, context: &RequestContext, database: &str) -> Result<(), Failure> {
         let map = self.cluster.map();
         if map.policies().find(database).is_err() {
-            if !self.roles_of(&context.caller, &map).is_ok_and(|roles| roles.is_admin) {
-                Box::pin(self.map_with(context, database, &[Access::Write])).await?;
+            if !self.auth.roles_of(&context.caller, &map).is_ok_and(|roles| roles.is_admin) {
+                Box::pin(self.auth.map_with(context, database, &[Access::Write])).await?;
             }
             return Ok(());
         }
-        self.authorize(&context.caller, &[Access::Write], &map, database)?;
-        self.usage.admit_points(&map, database, 0, self.env.clock.now())
+        self.auth.authorize(&context.caller, &[Access::Write], &map, database)?;
+        self.rates.admit_points(&map, database, 0, self.env.clock.now())
     }
 
     /// Counts the points of a write once, however many attempts it takes. Refuses it if its database is over its rate.
@@ -168,7 +240,7 @@ impl RouterState {
         if std::mem::replace(&mut attempts.is_counted, true) {
             return Ok(());
         }
-        self.usage.admit_points(&self.cluster.map(), database, points, self.env.clock.now())
+        self.rates.admit_points(&self.cluster.map(), database, points, self.env.clock.now())
     }
 
     /// Stores the valid rows of a request in the named database.
@@ -319,34 +391,6 @@ fn over_limit(text: String) -> Failure {
 pub(crate) fn write_span(endpoint: &'static str, context: &Context, database: &str) -> Span {
     let trace = context.trace.as_ref().map(tracing::field::display);
     tracing::info_span!("write", endpoint, peer = %context.principal, database, trace)
-}
-
-/// Counts and logs a write of any protocol.
-pub(crate) async fn counted<T: WriteCounts, E: Into<FailedWrite>>(
-    router: &RouterState,
-    endpoint: &'static str,
-    span: Span,
-    writing: impl Future<Output = Result<T, E>>,
-) -> Result<T, FailedWrite> {
-    let mut in_flight = router.metrics.begin(endpoint);
-    let started = router.env.clock.now();
-    let result = writing.instrument(span.clone()).await.map_err(Into::into);
-    let counts = result.as_ref().map(T::points_and_refusals);
-    let outcome = match counts {
-        Ok((_, 1..)) => "partial",
-        Ok(_) => "ok",
-        Err(failed) => outcome_of(&failed.failure),
-    };
-    span.in_scope(|| match counts {
-        Err(FailedWrite { failure, refused, .. }) => {
-            let (code, why, refused) = (failure.code, &*failure.message, refused.total());
-            tracing::info!(outcome, %code, why, refused, "refused");
-        }
-        Ok((points, refused)) => tracing::debug!(outcome, points, refused, "stored"),
-    });
-    in_flight.done(outcome);
-    router.metrics.write_took(router.env.clock.now() - started);
-    result
 }
 
 #[cfg(test)]

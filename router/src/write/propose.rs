@@ -9,14 +9,13 @@ use meridian_client::{Proposal, Written};
 use meridian_env::Context;
 use meridian_types::{Code, Failure, RequestId, ShardId};
 
-use super::RequestIds;
 use super::prepare::Frames;
 use super::shard_batch::{EncodedFrame, time_to_reserve};
 use super::target::Route;
 use super::verdict::ShardOutcome;
-use crate::state::RouterState;
+use super::{RequestIds, WritePath, with_own_id};
 
-impl RouterState {
+impl WritePath {
     /// Stores all frames.
     pub(super) async fn propose(
         &self,
@@ -56,7 +55,7 @@ impl RouterState {
                 self.cluster.propose_routed(context, proposal(request, pending_from), map_version, is_shared)
             };
             let written = match ids {
-                RequestIds::Router => self.with_own_id(propose).await,
+                RequestIds::Router => with_own_id(&self.sessions, propose).await,
                 RequestIds::IdempotencyKey(session) => {
                     // All frames of a key stay pending, because no client says which retry was the last.
                     propose(RequestId { session, seq: number }, 0).await

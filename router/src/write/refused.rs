@@ -6,7 +6,7 @@ use meridian_frame::PushError;
 use meridian_proto::ConvertError;
 use meridian_types::{Code, Duration, Failure, FieldType, KeyError, TimeError, Timestamp, limits};
 
-use crate::state::clip;
+use crate::clip::clip;
 
 /// Limit on the bytes of one reason. Names may be long, and a reply lists a hundred rows.
 const REASON_BYTES_MAX: usize = 512;

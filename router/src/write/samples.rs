@@ -8,10 +8,9 @@ use meridian_env::{Class, run};
 use meridian_types::{Access, ClusterVersion, Code, Failure, Kind};
 use opentelemetry_proto::tonic::collector::metrics::v1::{ExportMetricsPartialSuccess, ExportMetricsServiceResponse};
 
-use super::{FailedWrite, Reservation, Source, WriteCounts, WriteSummary};
+use super::{FailedWrite, Reservation, Source, WriteCounts, WritePath, WriteSummary};
 use crate::auth::RequestContext;
-use crate::policies::needs_upgrade;
-use crate::state::{RouterState, database_in};
+use crate::lookup::{database_in, needs_upgrade};
 
 /// Result of a request of which everything is stored that ever can be.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -24,17 +23,17 @@ pub(crate) struct SampleSummary {
     pub(crate) reasons: Vec<String>,
 }
 
-impl RouterState {
+impl WritePath {
     /// Refuses a request before its body is read: for its caller, the cluster version, or its database.
     pub(crate) async fn admit_samples(&self, context: &RequestContext, database: &str) -> Result<(), Failure> {
-        let map = self.map_with(context, database, &[Access::Write]).await?;
+        let map = self.auth.map_with(context, database, &[Access::Write]).await?;
         if map.cluster_version() < ClusterVersion::V0_3 {
             return Err(needs_upgrade("a write of Prometheus or OpenTelemetry"));
         }
         if !self.config.auto_create_databases {
             database_in(&map, database)?;
         }
-        self.usage.admit_points(&map, database, 0, self.env.clock.now())
+        self.rates.admit_points(&map, database, 0, self.env.clock.now())
     }
 
     /// Decodes an admitted request on a worker thread, and stores its metadata and its samples.

@@ -22,7 +22,7 @@ use parking_lot::{Mutex, RwLock};
 
 use super::head::HeadPacker;
 use super::schemas::Schemas;
-use crate::databases::DatabaseKey;
+use crate::lookup::DatabaseKey;
 use series::OVERHEAD_BYTES;
 use table::{SERIES_MAX, SeriesTable};
 

@@ -9,10 +9,10 @@ use meridian_frame::Frame;
 use meridian_proto::v1;
 use meridian_types::{Code, DatabaseId, Failure, SeriesKey, ShardId};
 
+use super::WritePath;
 use super::refused::RowError;
 use super::shard_batch::EncodedFrame;
 use super::source::{Row, Series};
-use crate::state::RouterState;
 
 /// Series that one shard refuses.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -45,7 +45,7 @@ impl RefusedSeries {
     }
 }
 
-impl RouterState {
+impl WritePath {
     /// Asks a shard which series of these frames it refuses.
     pub(super) async fn refused_series(
         &self,

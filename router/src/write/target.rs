@@ -12,9 +12,9 @@ use meridian_types::{
 };
 
 use super::attempts::WriteAttempts;
-use super::{NewFields, RequestIds};
+use super::{NewFields, RequestIds, WritePath};
 use crate::auth::RequestContext;
-use crate::state::{RouterState, database_in};
+use crate::lookup::database_in;
 
 /// Limits of one call to the catalogue: number of fields, and bytes of their names.
 const REGISTER_FIELDS_MAX: usize = 4_096;
@@ -31,7 +31,7 @@ pub(super) struct Route {
     pub(super) is_shared: bool,
 }
 
-impl RouterState {
+impl WritePath {
     /// Returns a map, and the database of a write by that map. If it does not exist and may be created, returns a
     /// placeholder. The database is created only once it is known that the input has a row to store.
     pub(super) async fn target(
@@ -41,9 +41,9 @@ impl RouterState {
         attempts: &WriteAttempts,
     ) -> Result<(Arc<Map>, Arc<Database>), Failure> {
         let map = if attempts.has_old_map() {
-            self.newest_map(context, name, &[Access::Write]).await?
+            self.auth.newest_map(context, name, &[Access::Write]).await?
         } else {
-            self.map_with(context, name, &[Access::Write]).await?
+            self.auth.map_with(context, name, &[Access::Write]).await?
         };
         let database = match (attempts.database, database_in(&map, name)) {
             (Some(id), _) => {
@@ -82,10 +82,14 @@ impl RouterState {
         // That action takes no retention, but its step names the policy that the client means.
         let steps = missing.steps(self.cluster.map().policies(), &|_| None).unwrap_or_default();
         let ([PolicyStep::Add(policy, _)], 1..) = (&steps[..], placeholder.retention.nanos()) else {
-            return self.change_policy(context, missing).await;
+            return self.catalogue.change_policy(context, missing).await;
         };
         let create = PolicyChange::new(PolicyAction::Create, database, policy);
-        match self.change_policy(context, PolicyChange { retention: Some(placeholder.retention), ..create }).await {
+        match self
+            .catalogue
+            .change_policy(context, PolicyChange { retention: Some(placeholder.retention), ..create })
+            .await
+        {
             // Somebody else has just created it, with another retention.
             Err(failure) if failure.code == Code::DatabaseExists => self.cluster.refresh(context).await.map(drop),
             created => created,

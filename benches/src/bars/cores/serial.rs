@@ -29,7 +29,7 @@ const LOCKS: [(&str, &[&str]); 7] = [
     ("job queues", &["work::ThreadPools as", "work::Pool::push", "work::Pool::next"]),
     ("series cache", &["SeriesCache::", "schemas::Schemas::"]),
     ("buffer pool", &["meridian_router::buffers::"]),
-    ("small writes", &["RouterState>::enqueue", "Combiner::take", "Node>::submit"]),
+    ("small writes", &["WritePath>::enqueue", "Combiner::take", "Node>::submit"]),
     ("sessions", &["meridian_client::session::"]),
     ("routes", &["Pipes::to", "Cluster::target"]),
 ];

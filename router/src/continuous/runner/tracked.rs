@@ -9,11 +9,11 @@ use meridian_env::Instant;
 use meridian_language::ContinuousQuery;
 use meridian_types::{DatabaseId, Failure, Mutant, TimeRange, Timestamp};
 
+use crate::catalogue::QueryDatabases;
 use crate::continuous::backlog::{Backlog, Piece};
-use crate::continuous::databases::QueryDatabases;
-use crate::continuous::metrics::ContinuousMetrics;
 use crate::continuous::piece::PieceOutcome;
 use crate::continuous::ranges::RangeSet;
+use crate::metrics::ContinuousMetrics;
 
 /// Shortest time between two warnings about one query.
 const WARN_EVERY: Duration = Duration::from_mins(1);

@@ -1,6 +1,5 @@
 //! Describes the headers of bounded staleness and sessions, on the routes on which the guard reads them. Pure.
 
-use axum::http::Method;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::header::Header;
 use utoipa::openapi::path::Operation;
@@ -8,10 +7,8 @@ use utoipa::{IntoParams, PartialSchema};
 
 use super::headers::{MaxStalenessHeader, SessionHeader};
 use crate::consistency::{RequestKind, SESSION_HEADER, STALENESS_HEADER};
-use crate::http::consistency::kind_of_route;
 
-pub(super) fn add_headers(operation: &mut Operation, method: &Method, path: &str) {
-    let Some(kind) = kind_of_route(method, path) else { return };
+pub(super) fn add_headers(operation: &mut Operation, kind: RequestKind) {
     if kind == RequestKind::Read {
         let description = "The most by which the answer lags, such as `734ms`, if the request has a bound.";
         add_header_pair::<MaxStalenessHeader>(operation, STALENESS_HEADER, description);

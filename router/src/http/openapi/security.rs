@@ -1,13 +1,12 @@
-//! Describes credentials, and the role of each operation as the guard's own table has it. Pure.
+//! Describes credentials, and the role of each operation as its route declares it. Pure.
 
-use axum::http::Method;
 use utoipa::openapi::Components;
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::security::{
     ApiKey, ApiKeyValue, HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme,
 };
 
-use crate::auth::{Requirement, of_route};
+use crate::auth::Requirement;
 
 pub(super) fn add_schemes(components: &mut Components) {
     for (name, scheme) in schemes() {
@@ -16,8 +15,8 @@ pub(super) fn add_schemes(components: &mut Components) {
 }
 
 /// States the role of an operation: for programs in its security requirements, for people in its description.
-pub(super) fn add_role(operation: &mut Operation, method: &Method, path: &str) {
-    let role = match of_route(method, path).unwrap_or(Requirement::Unserved) {
+pub(super) fn add_role(operation: &mut Operation, requirement: Requirement) {
+    let role = match requirement {
         Requirement::Nothing | Requirement::Public => {
             operation.security = Some(Vec::new());
             operation.responses.responses.remove("401");

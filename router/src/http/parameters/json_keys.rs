@@ -8,9 +8,9 @@ use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
+use crate::clip::clip;
 use crate::http::write::bad_request;
 use crate::ignored_input::IgnoredInput;
-use crate::state::clip;
 
 /// The members of an object that are not read yet, in their order and with their repetitions.
 #[derive(Debug, Default)]

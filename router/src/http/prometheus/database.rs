@@ -9,10 +9,9 @@ use meridian_types::Failure;
 
 use super::form::REFUSED;
 use crate::auth::Caller;
-use crate::http::guard;
 use crate::http::parameters::{KnownParameters, Parameters};
 use crate::http::write::bad_request;
-use crate::state::RouterState;
+use crate::http::{HttpState, guard};
 
 /// Start of the paths at which InfluxDB 1 serves remote write and read.
 const INFLUXDB_PREFIX: &str = "/api/v1/prom/";
@@ -21,20 +20,23 @@ const INFLUXDB_PREFIX: &str = "/api/v1/prom/";
 #[derive(Debug)]
 pub(in crate::http) struct MetricsDatabase(pub(in crate::http) String);
 
-impl FromRequestParts<Arc<RouterState>> for MetricsDatabase {
+impl FromRequestParts<Arc<HttpState>> for MetricsDatabase {
     type Rejection = Response;
 
-    async fn from_request_parts(parts: &mut Parts, router: &Arc<RouterState>) -> Result<Self, Response> {
-        database_of_url(router, parts).await.map(Self).map_err(|failure| guard::refusal(parts, failure))
+    async fn from_request_parts(parts: &mut Parts, router: &Arc<HttpState>) -> Result<Self, Response> {
+        let database = database_of_url(router, parts).await.map(Self);
+        database.map_err(|failure| {
+            guard::refusal(router.rules.of(&parts.method, parts.uri.path()).errors, &parts.headers, failure)
+        })
     }
 }
 
-async fn database_of_url(router: &RouterState, parts: &mut Parts) -> Result<String, Failure> {
+async fn database_of_url(router: &HttpState, parts: &mut Parts) -> Result<String, Failure> {
     let is_influxdb = parts.uri.path().starts_with(INFLUXDB_PREFIX);
     let used: &[&str] = if is_influxdb { &["db", "rp"] } else { &[] };
     let parameters = Parameters::ignoring_unknown(&parts.uri, KnownParameters { used, inert: &[], refused: &REFUSED })?;
     let caller: &Arc<Caller> = parts.extensions.get().expect("the guard adds it to each request");
-    router.note_ignored("prometheus_api", caller, &parameters.ignored);
+    router.ignored_input.note("prometheus_api", caller, &parameters.ignored);
     if !is_influxdb {
         return database_of_path(router, parts).await;
     }
@@ -46,7 +48,7 @@ async fn database_of_url(router: &RouterState, parts: &mut Parts) -> Result<Stri
 }
 
 /// Returns the database of the prefix `/prometheus/NAME`, or else that of the settings.
-pub(super) async fn database_of_path(router: &RouterState, parts: &mut Parts) -> Result<String, Failure> {
+pub(super) async fn database_of_path(router: &HttpState, parts: &mut Parts) -> Result<String, Failure> {
     Ok(path_segment(parts, "database").await?.unwrap_or_else(|| router.config.prometheus_database.clone()))
 }
 

@@ -5,10 +5,10 @@ use std::ops::RangeInclusive;
 use meridian_language::{PromqlTimes, parse_promql_duration};
 use meridian_types::{Failure, Timestamp, parse_time};
 
+use crate::clip::clip;
 use crate::http::parameters::{FormPairs, KnownParameters, Parameters, form_pairs};
 use crate::http::write::bad_request;
 use crate::ignored_input::IgnoredInput;
-use crate::state::clip;
 
 /// The one parameter that may be repeated.
 pub(super) const SELECTORS: &str = "match[]";

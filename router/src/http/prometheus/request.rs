@@ -19,12 +19,12 @@ use super::database::{database_of_path, path_segment};
 use super::envelope::{ApiError, QueryStage, reply_body, with_statistics};
 use super::form::ApiForm;
 use crate::auth::{Caller, RequestContext};
-use crate::http::body;
 use crate::http::influxql::multipart;
 use crate::http::parameters::{FormPairs, form_pairs};
+use crate::http::write::traceparent;
+use crate::http::{HttpState, body};
 use crate::ignored_input::IgnoredInput;
 use crate::query::{TextQuery, TextReply};
-use crate::state::RouterState;
 use crate::write::Reservation;
 
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -38,7 +38,7 @@ pub(in crate::http) struct ApiRequest {
     /// The label that the path names, if any.
     pub(super) label: String,
     database: String,
-    router: Arc<RouterState>,
+    router: Arc<HttpState>,
     context: RequestContext,
     uri: Uri,
     content_type: String,
@@ -48,10 +48,10 @@ pub(in crate::http) struct ApiRequest {
     _held: Reservation,
 }
 
-impl FromRequest<Arc<RouterState>> for ApiRequest {
+impl FromRequest<Arc<HttpState>> for ApiRequest {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, router: &Arc<RouterState>) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, router: &Arc<HttpState>) -> Result<Self, ApiError> {
         let (mut parts, body) = request.into_parts();
         let context = context_of(router, &parts);
         let database = database_of_path(router, &mut parts).await?;
@@ -74,7 +74,7 @@ impl ApiRequest {
         let mut ignored = self.ignored.clone();
         let body = self.body_pairs(&mut ignored)?;
         let form = ApiForm::new(self.uri.query().unwrap_or_default(), body, used, ignored)?;
-        self.router.note_ignored("prometheus_api", &self.context.caller, &form.parameters.ignored);
+        self.router.ignored_input.note("prometheus_api", &self.context.caller, &form.parameters.ignored);
         Ok(form)
     }
 
@@ -110,7 +110,7 @@ impl ApiRequest {
 
     /// Answers with something that does not depend on stored data.
     pub(super) async fn answer_with(&self, data: serde_json::Value) -> ApiResponse {
-        self.router.map_with(&self.context, &self.database, &[Access::Read]).await?;
+        self.router.auth.map_with(&self.context, &self.database, &[Access::Read]).await?;
         Ok(Json(json!({"status": "success", "data": data})).into_response())
     }
 
@@ -136,29 +136,28 @@ impl ApiRequest {
         let deadline = self.router.env.clock.now() + timeout.min(self.router.config.query_timeout);
         let context = self.context.until(deadline);
         // Grafana's health check reads nothing, and must still fail with the token of another database.
-        self.router.map_with(&context, &self.database, &[Access::Read]).await?;
+        self.router.auth.map_with(&context, &self.database, &[Access::Read]).await?;
         run_query(&self.router, context, query).await
     }
 }
 
-pub(super) fn context_of(router: &RouterState, parts: &Parts) -> RequestContext {
+pub(super) fn context_of(router: &HttpState, parts: &Parts) -> RequestContext {
     let caller: &Arc<Caller> = parts.extensions.get().expect("the guard adds it to each request");
-    let traceparent = parts.headers.get("traceparent").and_then(|value| value.to_str().ok());
-    router.context(Arc::clone(caller), router.config.query_timeout, traceparent)
+    router.auth.context(Arc::clone(caller), router.config.query_timeout, traceparent(&parts.headers))
 }
 
-pub(super) fn lookup_query(router: &RouterState, database: String, lookup: PrometheusLookup) -> TextQuery {
+pub(super) fn lookup_query(router: &HttpState, database: String, lookup: PrometheusLookup) -> TextQuery {
     let allows_missing_database = database == router.config.prometheus_database;
     TextQuery::prometheus_api(PrometheusRequest { database, allows_missing_database, lookup })
 }
 
 pub(super) async fn run_query(
-    router: &Arc<RouterState>,
+    router: &Arc<HttpState>,
     context: RequestContext,
     query: TextQuery,
 ) -> Result<TextReply, ApiError> {
     let deadline = context.deadline;
-    router.query_text(context, query).await.map_err(|failure| {
+    router.queries.query_text(context, query).await.map_err(|failure| {
         // Nodes get the time that is left in whole milliseconds, and may give up that much earlier.
         let is_late = router.env.clock.now() + Duration::from_millis(1) >= deadline;
         ApiError { failure, stage: if is_late { QueryStage::PastDeadline } else { QueryStage::Running } }

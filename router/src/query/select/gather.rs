@@ -75,7 +75,7 @@ impl QueriedRows {
         let mut reply = v1::QueryReply { header: Some(header), ..Default::default() };
         let (mut messages, mut count) = (Messages::new(plan), 0);
         while !self.is_done() {
-            messages = self.next(&driver.router.env, messages).await?;
+            messages = self.next(&driver.service.env, messages).await?;
             if self.is_done() {
                 messages.close();
             }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use meridian_client::{Database, Map};
 use meridian_language::{calendar_windows, fields_with_metric, may_be_metric};
 use meridian_proto::{ConvertError, v1};
-use meridian_query::{Aggregate, Borders, CompareOp, Condition, MatchOp, Matcher, Plan, PlanError, Window};
+use meridian_query::{Aggregate, Borders, CompareOp, Condition, Matcher, Plan, PlanError, Window};
 use meridian_query::{BORDERS_MAX, CONDITIONS_MAX, MATCHERS_MAX};
 use meridian_types::metrics::{self, VALUE_FIELD};
 use meridian_types::{ClusterVersion, Code, Duration, Failure, FieldType, TimeRange, Timestamp, Value, limits};
 
 use super::steps::CheckedSteps;
-use crate::state::clip;
+use crate::clip::clip;
+use crate::selection::match_op;
 
 /// Reason why a query cannot be planned.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
@@ -211,17 +212,6 @@ fn matcher(matcher: &v1::Matcher) -> Result<Matcher, QueryError> {
     Ok(Matcher::new(&matcher.tag, match_op(matcher)?, &matcher.value)?)
 }
 
-/// Converts the comparison of a matcher.
-pub(crate) fn match_op(matcher: &v1::Matcher) -> Result<MatchOp, ConvertError> {
-    match matcher.op() {
-        v1::MatchOp::Unspecified => Err(ConvertError::Unknown("matcher", matcher.op.into())),
-        v1::MatchOp::Eq => Ok(MatchOp::Eq),
-        v1::MatchOp::NotEq => Ok(MatchOp::NotEq),
-        v1::MatchOp::Re => Ok(MatchOp::Re),
-        v1::MatchOp::NotRe => Ok(MatchOp::NotRe),
-    }
-}
-
 fn condition(condition: &v1::Condition) -> Result<Condition, QueryError> {
     let op = match condition.op() {
         v1::CompareOp::Unspecified => return Err(ConvertError::Unknown("comparison", condition.op.into()).into()),
@@ -313,7 +303,7 @@ mod tests {
         v1::Condition { field: field.into(), op: v1::CompareOp::Gt.into(), value: Some(Some(value).into()) }
     }
 
-    /// Unknown fields are refused, so that `RouterState::plan` fetches a newer map.
+    /// Unknown fields are refused, so that the driver fetches a newer map.
     #[test]
     fn conditions_have_the_types_of_their_fields() {
         let entry = |field: &str, field_type: v1::FieldType| v1::FieldEntry {

@@ -8,19 +8,19 @@ use meridian_types::{Access, ClusterVersion, ContinuousDefinition, Failure, Poli
 use parking_lot::RwLock;
 
 use crate::auth::Caller;
-use crate::state::RouterState;
+use crate::query::QueryService;
 
 /// The map that a query goes by. It stays the same until the query itself changes something.
 #[derive(Debug)]
 pub(super) struct MapCatalogue {
-    router: Arc<RouterState>,
+    service: Arc<QueryService>,
     caller: Arc<Caller>,
     map: RwLock<Arc<Map>>,
 }
 
 impl MapCatalogue {
-    pub(super) fn new(router: &Arc<RouterState>, caller: &Arc<Caller>, map: Arc<Map>) -> Self {
-        Self { router: Arc::clone(router), caller: Arc::clone(caller), map: RwLock::new(map) }
+    pub(super) fn new(service: &Arc<QueryService>, caller: &Arc<Caller>, map: Arc<Map>) -> Self {
+        Self { service: Arc::clone(service), caller: Arc::clone(caller), map: RwLock::new(map) }
     }
 
     pub(super) fn map(&self) -> Arc<Map> {
@@ -47,11 +47,11 @@ impl Catalogue for MapCatalogue {
     }
 
     fn authorize(&self, access: Access, database: &str, policy: &str) -> Result<(), Failure> {
-        self.router.authorize_policy(&self.caller, &[access], &self.policies(), (database, policy))
+        self.service.auth.authorize_policy(&self.caller, &[access], &self.policies(), (database, policy))
     }
 
     fn is_listed(&self, database: &str) -> bool {
-        self.router.lists(&self.caller, &self.map(), database)
+        self.service.auth.lists(&self.caller, &self.map(), database)
     }
 
     fn has_deviations(&self) -> bool {
@@ -67,15 +67,15 @@ impl Catalogue for MapCatalogue {
     }
 
     fn running_queries(&self) -> Vec<RunningQuery> {
-        match self.router.roles_of(&self.caller, &self.router.cluster.map()) {
-            Ok(roles) => self.router.queries.list(self.caller.token.filter(|_| !roles.is_admin)),
+        match self.service.auth.roles_of(&self.caller, &self.service.cluster.map()) {
+            Ok(roles) => self.service.admission.list(self.caller.token.filter(|_| !roles.is_admin)),
             Err(_) => Vec::new(),
         }
     }
 
     fn continuous_queries(&self) -> Vec<ContinuousDefinition> {
-        let (map, newest) = (self.map(), self.router.cluster.map());
-        let Ok(roles) = self.router.roles_of(&self.caller, &newest) else { return Vec::new() };
+        let (map, newest) = (self.map(), self.service.cluster.map());
+        let Ok(roles) = self.service.auth.roles_of(&self.caller, &newest) else { return Vec::new() };
         map.continuous_queries().values().filter(|query| roles.allow(Access::Read, &query.database)).cloned().collect()
     }
 

@@ -9,8 +9,9 @@ use meridian_types::{Access, ClusterVersion, Code, Failure, PolicyAction, Policy
 
 use super::RunInput;
 use crate::auth::{Caller, RequestContext};
-use crate::policies::{described, needs_upgrade};
-use crate::state::{RouterState, database_in};
+use crate::catalogue::described;
+use crate::lookup::{database_in, needs_upgrade};
+use crate::query::QueryService;
 use crate::tags::may_have_metric;
 use crate::write::RequestIds;
 
@@ -19,7 +20,7 @@ const DELETES_AT_ONCE: usize = 16;
 /// Before cluster version 0.3 each value of a list is a delete of its own, and each slows queries until a compaction.
 const SINGLE_VALUES_MAX: usize = 256;
 
-impl RouterState {
+impl QueryService {
     /// Makes a change that was planned by this map.
     pub(super) async fn change(
         &self,
@@ -31,16 +32,18 @@ impl RouterState {
         let is_upgraded = map.cluster_version() >= ClusterVersion::V0_3;
         let changed = match change {
             Change::Write { database, rows } => {
-                let refused = self.write_output(context, &database, rows).await?;
+                let refused = self.writes.write_output(context, &database, rows).await?;
                 return Ok(refused.map_or(RunInput::Nothing, |(rows, reason)| RunInput::Refused(rows, reason)));
             }
-            Change::CreateContinuous(query) => self.create_continuous(context, *query).await,
-            Change::DropContinuous { database, name } => self.drop_continuous(context, database, name).await,
-            Change::Policy(change) => self.change_policy(context, change).await,
+            Change::CreateContinuous(query) => self.catalogue.create_continuous(context, *query).await,
+            Change::DropContinuous { database, name } => self.catalogue.drop_continuous(context, database, name).await,
+            Change::Policy(change) => self.catalogue.change_policy(context, change).await,
             Change::KillQuery(id) => {
-                self.audited(&context.caller, "kill query", &id.to_string(), async { self.queries.kill(id) }).await
+                self.auth
+                    .audited(&context.caller, "kill query", &id.to_string(), async { self.admission.kill(id) })
+                    .await
             }
-            Change::DropDatabase(name) => match self.drop_database(context, &name).await {
+            Change::DropDatabase(name) => match self.catalogue.drop_database(context, &name).await {
                 Err(failure) if failure.code == Code::NoDatabase => Ok(()),
                 dropped => dropped,
             },
@@ -52,7 +55,7 @@ impl RouterState {
                     consistency.note_untracked_change();
                 }
                 let dropping = self.cluster.drop_measurement(context, &ids, &measurement);
-                self.audited(&context.caller, "drop measurement", &object, dropping).await?;
+                self.auth.audited(&context.caller, "drop measurement", &object, dropping).await?;
                 tracing::info!(?databases, measurement, peer = %context.principal, "dropped");
                 let with_metrics =
                     databases.into_iter().zip(ids).filter(|(_, id)| may_have_metric(map, *id, &measurement));
@@ -77,26 +80,26 @@ impl RouterState {
             Change::Policy(change)
                 if *change == PolicyChange::new(PolicyAction::CreateDatabase, &change.database, "") =>
             {
-                self.authorize_policy(caller, &[Access::Write], map.policies(), (&change.database, ""))
+                self.auth.authorize_policy(caller, &[Access::Write], map.policies(), (&change.database, ""))
             }
             Change::Policy(change) => {
                 let (action, object) = described(change);
-                self.authorize_admin(caller, action, &object)
+                self.auth.authorize_admin(caller, action, &object)
             }
-            Change::Write { database, .. } => self.authorize(caller, &[Access::Write], map, database),
+            Change::Write { database, .. } => self.auth.authorize(caller, &[Access::Write], map, database),
             Change::CreateContinuous(query) => {
-                self.authorize_admin(caller, "create continuous query", &query.definition().to_string())
+                self.auth.authorize_admin(caller, "create continuous query", &query.definition().to_string())
             }
             Change::DropContinuous { database, name } => {
-                self.authorize_admin(caller, "drop continuous query", &format!("{name:?} on {database:?}"))
+                self.auth.authorize_admin(caller, "drop continuous query", &format!("{name:?} on {database:?}"))
             }
-            Change::KillQuery(id) => self.authorize_admin(caller, "kill query", &id.to_string()),
-            Change::DropDatabase(name) => self.authorize_admin(caller, "drop database", name),
+            Change::KillQuery(id) => self.auth.authorize_admin(caller, "kill query", &id.to_string()),
+            Change::DropDatabase(name) => self.auth.authorize_admin(caller, "drop database", name),
             Change::DropMeasurement { databases, .. } => {
-                databases.iter().try_for_each(|name| self.authorize(caller, &[Access::Delete], map, name))
+                databases.iter().try_for_each(|name| self.auth.authorize(caller, &[Access::Delete], map, name))
             }
             Change::Delete(selections) => {
-                selections.iter().try_for_each(|(name, _)| self.authorize(caller, &[Access::Delete], map, name))
+                selections.iter().try_for_each(|(name, _)| self.auth.authorize(caller, &[Access::Delete], map, name))
             }
         }
     }
@@ -126,8 +129,8 @@ impl RouterState {
         selection: &Selection,
     ) -> Result<(), Failure> {
         let database = database_in(map, name)?;
-        let deleting = self.delete_checked(context, &database, selection, RequestIds::Router);
-        self.log_delete("influxql", context, (name, selection), deleting).await.map(drop)
+        let deleting = self.deletes.delete_checked(context, &database, selection, RequestIds::Router);
+        self.deletes.log_delete("influxql", context, (name, selection), deleting).await.map(drop)
     }
 }
 

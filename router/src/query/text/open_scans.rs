@@ -50,7 +50,7 @@ impl OpenScans {
         map: &Map,
         leaf: Arc<Leaf>,
     ) -> Result<RunInput, Failure> {
-        let env = &driver.router.env;
+        let env = &driver.service.env;
         let began = env.clock.now();
         let mut scan = match self.scans.iter().position(|scan| Arc::ptr_eq(&scan.leaf, &leaf)) {
             Some(open) => self.scans.remove(open),
@@ -67,7 +67,7 @@ impl OpenScans {
                 break (batch, scan.merged.is_done());
             }
         };
-        driver.router.metrics.rows_read.inc_by(batch.len() as u64);
+        driver.service.metrics.rows_read.inc_by(batch.len() as u64);
         scan.rows += batch.len();
         scan.took += env.clock.now() - began;
         self.scans.push(scan);
@@ -81,7 +81,7 @@ impl OpenScans {
         map: &Map,
         leaf: &StepLeaf,
     ) -> Result<RunInput, Failure> {
-        let env = &driver.router.env;
+        let env = &driver.service.env;
         let mut scan = match self.step_scan.take() {
             Some(open) => open,
             None => {
@@ -95,7 +95,7 @@ impl OpenScans {
             }
         };
         let series = scan.merged.next(env).await?;
-        driver.router.metrics.rows_read.inc_by(series.len() as u64);
+        driver.service.metrics.rows_read.inc_by(series.len() as u64);
         scan.series += series.len();
         let is_last = scan.merged.is_done();
         if !is_last {

@@ -8,14 +8,13 @@ use meridian_language::ContinuousQuery;
 use meridian_proto::v1;
 use meridian_types::{ClusterVersion, Code, ContinuousDefinition, ContinuousQueryId, Failure};
 
-use super::databases::QueryDatabases;
+use super::{CatalogueService, QueryDatabases};
 use crate::auth::RequestContext;
-use crate::policies::needs_upgrade;
-use crate::state::RouterState;
+use crate::lookup::needs_upgrade;
 
-pub(super) type Definitions = BTreeMap<ContinuousQueryId, ContinuousDefinition>;
+pub(crate) type Definitions = BTreeMap<ContinuousQueryId, ContinuousDefinition>;
 
-impl RouterState {
+impl CatalogueService {
     /// Creates a query, and returns once this router knows of it.
     pub(crate) async fn create_continuous(
         &self,
@@ -31,7 +30,7 @@ impl RouterState {
                 }
             }
         };
-        self.audited(&context.caller, "create continuous query", &query.definition().to_string(), creating).await
+        self.auth.audited(&context.caller, "create continuous query", &query.definition().to_string(), creating).await
     }
 
     async fn check_and_create(&self, context: &Context, query: &Arc<ContinuousQuery>) -> Result<(), Failure> {
@@ -63,7 +62,7 @@ impl RouterState {
             }
             self.cluster.drop_continuous_query(context, v1::DropContinuousRequest { database, name }).await
         };
-        self.audited(&context.caller, "drop continuous query", &object, dropping).await
+        self.auth.audited(&context.caller, "drop continuous query", &object, dropping).await
     }
 }
 
@@ -78,7 +77,7 @@ fn check_new(query: &ContinuousQuery, existing: &Definitions) -> Result<(), Fail
 }
 
 /// Reads all queries. One that conflicts with an older one is refused: a restore brings queries without that check.
-pub(super) fn read_all(
+pub(crate) fn read_all(
     definitions: &Definitions,
 ) -> BTreeMap<ContinuousQueryId, Result<Arc<ContinuousQuery>, Failure>> {
     let mut all: BTreeMap<_, Result<Arc<ContinuousQuery>, _>> = BTreeMap::new();

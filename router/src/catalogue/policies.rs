@@ -4,11 +4,12 @@
 use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_types::{
-    ClusterVersion, Code, Failure, POLICY_AUTOGEN, PolicyAction, PolicyChange, PolicyStep, policy_database,
+    ClusterVersion, Failure, POLICY_AUTOGEN, PolicyAction, PolicyChange, PolicyStep, policy_database,
 };
 
+use super::CatalogueService;
 use crate::auth::RequestContext;
-use crate::state::RouterState;
+use crate::lookup::needs_upgrade;
 
 /// A call that clusters before 0.3 know.
 enum DatabaseCall {
@@ -17,11 +18,11 @@ enum DatabaseCall {
     Drop(String),
 }
 
-impl RouterState {
+impl CatalogueService {
     /// Makes a change for a caller that is authorized, and returns once this router knows of it.
     pub(crate) async fn change_policy(&self, context: &RequestContext, change: PolicyChange) -> Result<(), Failure> {
         let (action, object) = described(&change);
-        self.audited(&context.caller, action, &object, self.apply_policy_change(context, change)).await
+        self.auth.audited(&context.caller, action, &object, self.apply_policy_change(context, change)).await
     }
 
     async fn apply_policy_change(&self, context: &Context, change: PolicyChange) -> Result<(), Failure> {
@@ -80,9 +81,4 @@ pub(crate) fn described(change: &PolicyChange) -> (&'static str, String) {
     let retention = change.retention.map(|retention| format!(", retention {retention}")).unwrap_or_default();
     let default = if change.is_default { ", default" } else { "" };
     (action, format!("{}{slash}{}{retention}{default}", change.database, change.policy))
-}
-
-/// Refuses something that the formats before 0.3 cannot express.
-pub(crate) fn needs_upgrade(what: &str) -> Failure {
-    Failure::new(Code::WrongVersion, format!("{what} needs the formats of 0.3: run `meridian cluster upgrade`"))
 }

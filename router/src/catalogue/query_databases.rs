@@ -12,21 +12,21 @@ const EXPIRY_MARGIN_NANOS_MAX: i64 = 60 * 1_000_000_000;
 
 /// The target and the sources of a query, by one map.
 #[derive(Debug)]
-pub(super) struct QueryDatabases(Vec<Arc<Database>>);
+pub(crate) struct QueryDatabases(Vec<Arc<Database>>);
 
 impl QueryDatabases {
     /// Fails if a policy is missing, or would never hold a whole window.
-    pub(super) fn find(map: &Map, query: &ContinuousQuery) -> Result<Self, Failure> {
+    pub(crate) fn find(map: &Map, query: &ContinuousQuery) -> Result<Self, Failure> {
         let policies = query.source_policies().chain([query.target_policy()]);
         policies.map(|policy| find_one(map, query, policy)).collect::<Result<_, _>>().map(Self)
     }
 
-    pub(super) fn ids(&self) -> BTreeSet<DatabaseId> {
+    pub(crate) fn ids(&self) -> BTreeSet<DatabaseId> {
         self.0.iter().map(|database| database.id).collect()
     }
 
     /// Returns the start of the first window that the sources have whole, and whose row the target keeps.
-    pub(super) fn first_window(&self, query: &ContinuousQuery, now: Timestamp) -> Timestamp {
+    pub(crate) fn first_window(&self, query: &ContinuousQuery, now: Timestamp) -> Timestamp {
         let kept = self.0.iter().map(|database| match database.retention.nanos() {
             0 => database.kept_from,
             retention => {

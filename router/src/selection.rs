@@ -1,11 +1,10 @@
-//! Converts a delete request of gRPC into a selection. Pure.
+//! Converts a delete request of gRPC into a selection, and the comparisons that queries share with it. Pure.
 
 use meridian_proto::{ConvertError, v1};
-use meridian_query::{MATCHERS_MAX, Matcher, PlanError, Selection, SelectionError};
+use meridian_query::{MATCHERS_MAX, MatchOp, Matcher, PlanError, Selection, SelectionError};
 use meridian_types::{Failure, TimeRange};
 
-use crate::query::match_op;
-use crate::state::clip;
+use crate::clip::clip;
 
 /// Limit on the bytes of an error text, which may quote long names.
 const TEXT_BYTES_MAX: usize = 1_024;
@@ -32,6 +31,17 @@ pub(crate) fn selection(request: &v1::DeleteRequest) -> Result<Selection, Failur
         failure.message.truncate(clip(&failure.message, TEXT_BYTES_MAX).len());
         failure
     })
+}
+
+/// Converts the comparison of a matcher.
+pub(crate) fn match_op(matcher: &v1::Matcher) -> Result<MatchOp, ConvertError> {
+    match matcher.op() {
+        v1::MatchOp::Unspecified => Err(ConvertError::Unknown("matcher", matcher.op.into())),
+        v1::MatchOp::Eq => Ok(MatchOp::Eq),
+        v1::MatchOp::NotEq => Ok(MatchOp::NotEq),
+        v1::MatchOp::Re => Ok(MatchOp::Re),
+        v1::MatchOp::NotRe => Ok(MatchOp::NotRe),
+    }
 }
 
 fn convert(request: &v1::DeleteRequest) -> Result<Selection, RequestError> {

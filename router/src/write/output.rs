@@ -1,4 +1,4 @@
-//! Stores the rows of `SELECT … INTO`, batch by batch, by the same path as the rows of a client.
+//! Stores rows that the router has computed, as for `SELECT … INTO`, by the same path as the rows of a client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,17 +7,16 @@ use meridian_language::OutputRow;
 use meridian_proto::v1;
 use meridian_types::{Failure, Kind, Value};
 
+use super::{Cause, RefusedRows, RequestIds, Source, WritePath};
 use crate::auth::RequestContext;
-use crate::state::RouterState;
-use crate::write::{Cause, RefusedRows, RequestIds, Source};
 
 /// Pause after an overload that names none.
 const OVERLOAD_PAUSE_MS: u32 = 200;
 
-impl RouterState {
+impl WritePath {
     /// Stores a batch, and returns the number of refused rows with the first reason, if there are any. Waits out an
     /// overload, because the client could only begin the whole statement again.
-    pub(super) async fn write_output(
+    pub(crate) async fn write_output(
         &self,
         context: &RequestContext,
         database: &str,

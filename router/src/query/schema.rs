@@ -5,25 +5,26 @@ use meridian_language::fields_with_metric;
 use meridian_proto::v1;
 use meridian_types::{Access, Code, Failure};
 
+use super::QueryService;
 use crate::auth::RequestContext;
-use crate::state::{RouterState, clip};
+use crate::clip::clip;
 
-impl RouterState {
+impl QueryService {
     /// Returns the schema of a database or of one measurement, with everything that was acknowledged before this call.
     pub(crate) async fn schema(
         &self,
         context: &RequestContext,
         request: v1::SchemaRequest,
     ) -> Result<v1::SchemaReply, Failure> {
-        let (map, database) = self.newest_database(context, &request.database, &[Access::Read]).await?;
+        let (map, database) = self.auth.newest_database(context, &request.database, &[Access::Read]).await?;
         let mut slots = Vec::new();
-        self.usage.admit_query(&map, &database.name, &mut slots)?;
+        self.slots.admit_query(&map, &database.name, &mut slots)?;
         let named = request.measurement.as_deref();
         let mut tags = context.cluster.tags_by_measurement(context, database.id, named).await?;
         // Looking up the tags has fetched the newest map.
         let map = self.cluster.map();
         if let Some(name) = named
-            && let Some(mut all_tags) = self.metric_tags(context, &database, name).await?
+            && let Some(mut all_tags) = self.tags.metric_tags(context, &database, name).await?
         {
             all_tags.extend(tags.remove(name).unwrap_or_default());
             let fields = fields_with_metric(map.fields(database.id, name).cloned()).iter().map(column).collect();

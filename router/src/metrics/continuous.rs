@@ -9,12 +9,12 @@ use prometheus_client::registry::{Registry, Unit};
 /// See the module. The gauges are 0 in a router without the lease.
 #[derive(Default, Debug)]
 pub(crate) struct ContinuousMetrics {
-    pub(super) holds_lease: Gauge,
-    pub(super) lag_seconds: Gauge<f64, AtomicU64>,
-    pub(super) failing: Gauge,
-    pub(super) errors: Counter,
-    pub(super) runs: Counter,
-    pub(super) rows_written: Counter,
+    pub(crate) holds_lease: Gauge,
+    pub(crate) lag_seconds: Gauge<f64, AtomicU64>,
+    pub(crate) failing: Gauge,
+    pub(crate) errors: Counter,
+    pub(crate) runs: Counter,
+    pub(crate) rows_written: Counter,
 }
 
 impl ContinuousMetrics {
@@ -29,7 +29,7 @@ impl ContinuousMetrics {
         registry.register("rows_written", "Rows that differed from their target", self.rows_written.clone());
     }
 
-    pub(super) fn clear_gauges(&self) {
+    pub(crate) fn clear_gauges(&self) {
         self.holds_lease.set(0);
         self.lag_seconds.set(0.0);
         self.failing.set(0);

@@ -1,34 +1,46 @@
-//! Lists, creates, changes and drops databases for any protocol. Each change is authorized already, and is written to
-//! the audit log.
+//! Lists and changes databases, retention policies and continuous queries for any protocol. Each change is authorized
+//! already, and is written to the audit log.
 
-use meridian_client::Database;
+mod continuous; // creates, drops and reads continuous queries
+mod policies; // changes of retention policies
+mod query_databases; // the stored databases of a continuous query, pure
+
+use std::sync::Arc;
+
+use meridian_client::{Cluster, Database};
+use meridian_env::Env;
 use meridian_proto::{limits_to_wire, policies_to_wire, v1};
-use meridian_types::{DatabaseId, Duration, EpochId, Failure, Timestamp};
+use meridian_types::{Duration, Failure, Timestamp};
 
-use crate::auth::RequestContext;
-use crate::state::RouterState;
+use crate::auth::{Authorizer, RequestContext};
+use crate::process::Process;
 
-/// Key of a database in caches. A full restore brings back ids that this cluster may have used for other databases, but
-/// it always comes with new epochs.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(crate) struct DatabaseKey(pub(crate) DatabaseId, pub(crate) Option<EpochId>);
+pub(crate) use continuous::{Definitions, read_all};
+pub(crate) use policies::described;
+pub(crate) use query_databases::QueryDatabases;
 
-impl DatabaseKey {
-    pub(crate) fn of(database: &Database) -> Self {
-        Self(database.id, database.epochs.first().map(|epoch| epoch.id))
-    }
+/// Passes changes on to the catalogue.
+#[derive(Debug)]
+pub(crate) struct CatalogueService {
+    env: Env,
+    cluster: Cluster,
+    auth: Arc<Authorizer>,
 }
 
-impl RouterState {
+impl CatalogueService {
+    pub(crate) fn new(process: &Process, auth: &Arc<Authorizer>) -> Self {
+        Self { env: process.env.clone(), cluster: process.cluster.clone(), auth: Arc::clone(auth) }
+    }
+
     /// Lists the databases on which the caller has a role.
     pub(crate) async fn list_databases(&self, context: &RequestContext) -> Result<v1::ListDatabasesReply, Failure> {
         let caller = &context.caller;
         let map = &context.cluster.refresh(context).await?;
-        self.authenticate(caller, "list databases")?;
-        let databases = map.databases.values().filter(|database| self.lists(caller, map, &database.name));
+        self.auth.authenticate(caller, "list databases")?;
+        let databases = map.databases.values().filter(|database| self.auth.lists(caller, map, &database.name));
         let mut policies = policies_to_wire(map.policies());
-        policies.retain(|policies| self.lists(caller, map, &policies.database));
-        let limits = map.limits().iter().filter(|(database, _)| self.lists(caller, map, database));
+        policies.retain(|policies| self.auth.lists(caller, map, &policies.database));
+        let limits = map.limits().iter().filter(|(database, _)| self.auth.lists(caller, map, database));
         Ok(v1::ListDatabasesReply {
             databases: databases.map(|database| database_to_proto(database)).collect(),
             policies,
@@ -42,7 +54,9 @@ impl RouterState {
         request: v1::CreateDatabaseRequest,
     ) -> Result<v1::Database, Failure> {
         let name = request.name.clone();
-        self.audited(&context.caller, "create database", &name, self.cluster.create_database(context, request)).await
+        self.auth
+            .audited(&context.caller, "create database", &name, self.cluster.create_database(context, request))
+            .await
     }
 
     pub(crate) async fn alter_database(
@@ -54,11 +68,13 @@ impl RouterState {
         let spans = spans.filter_map(|(name, nanos)| Some(format!(", {name} {}", Duration::from_nanos(nanos?)?)));
         let floats = request.floats.iter().map(|float| format!(", float {:?} {:?}", float.measurement, float.field));
         let object = request.name.clone() + &spans.chain(floats).collect::<String>();
-        self.audited(&context.caller, "alter database", &object, self.cluster.alter_database(context, request)).await
+        self.auth
+            .audited(&context.caller, "alter database", &object, self.cluster.alter_database(context, request))
+            .await
     }
 
     pub(crate) async fn drop_database(&self, context: &RequestContext, name: &str) -> Result<(), Failure> {
-        self.audited(&context.caller, "drop database", name, self.cluster.drop_database(context, name)).await
+        self.auth.audited(&context.caller, "drop database", name, self.cluster.drop_database(context, name)).await
     }
 
     pub(crate) async fn set_limits(
@@ -73,7 +89,7 @@ impl RouterState {
         ];
         let limits = limits.into_iter().filter_map(|(name, limit)| Some(format!(", {name} {}", limit?)));
         let object = request.database.clone() + &limits.collect::<String>();
-        self.audited(&context.caller, "set limits", &object, self.cluster.set_limits(context, request)).await
+        self.auth.audited(&context.caller, "set limits", &object, self.cluster.set_limits(context, request)).await
     }
 }
 

@@ -11,14 +11,13 @@ use meridian_types::metrics::VALUE_FIELD;
 use meridian_types::{Access, Failure, FieldType};
 use prost::Message;
 
-use super::TagRequest;
+use super::{QueryService, QuerySummary};
 use crate::auth::RequestContext;
-use crate::delete::selection;
 use crate::metrics::outcome_of;
-use crate::query::QuerySummary;
-use crate::state::RouterState;
+use crate::selection::selection;
+use crate::tags::TagRequest;
 
-impl RouterState {
+impl QueryService {
     /// Counts rows. This is admitted like a query.
     pub(crate) async fn count(
         &self,
@@ -38,7 +37,7 @@ impl RouterState {
     ) -> Result<v1::CountReply, Failure> {
         let text = format!("Data.Count of {:?}", request.measurement);
         let summary = QuerySummary::new("count", &request.database, &text, request.encoded_len());
-        let ticket = self.queries.admit(summary.by(&context.caller), context.deadline).await?;
+        let ticket = self.admission.admit(summary.by(&context.caller), context.deadline).await?;
         tokio::select! {
             biased;
             killed = ticket.killed() => Err(killed),
@@ -48,17 +47,17 @@ impl RouterState {
 
     async fn count_all(&self, context: &RequestContext, request: v1::CountRequest) -> Result<v1::CountReply, Failure> {
         let v1::CountRequest { database, measurement, matchers, range, .. } = request;
-        let (map, database) = self.newest_database(context, &database, &[Access::Read, Access::Delete]).await?;
+        let (map, database) = self.auth.newest_database(context, &database, &[Access::Read, Access::Delete]).await?;
         let mut slots = Vec::new();
-        self.usage.admit_query(&map, &database.name, &mut slots)?;
+        self.slots.admit_query(&map, &database.name, &mut slots)?;
         if range.is_none() {
             return context.cluster.count(context, database.id, (&measurement, &matchers), None).await;
         }
         let delete =
             v1::DeleteRequest { measurement: Some(measurement.clone()), matchers, range, ..Default::default() };
         let asked = selection(&delete)?;
-        let resolved = self.resolve_measurement(context, &map, &database, asked.clone()).await?;
-        self.check_tags(context, &database, TagRequest::Delete(&resolved)).await?;
+        let resolved = self.deletes.resolve_measurement(context, &map, &database, asked.clone()).await?;
+        self.tags.check_tags(context, &database, TagRequest::Delete(&resolved)).await?;
         let mut reply =
             context.cluster.count(context, database.id, (&measurement, &delete.matchers), Some(asked.range)).await?;
         // The count may have met a newer epoch.
@@ -87,7 +86,7 @@ impl RouterState {
             .build()
             .map_err(|error| Failure::new(error.code(), error.to_string()))?;
         let list = v1::NameList { plan: plan.encode().into(), of: v1::NamesOf::Series.into(), ..Default::default() };
-        let handle = QueryHandle::new(Arc::clone(&self.query_memory));
+        let handle = QueryHandle::new(Arc::clone(&self.memory));
         Ok(context.count_names(&handle, &database.shards_in(plan.range), database.id, list).await? as u64)
     }
 }

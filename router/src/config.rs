@@ -1,0 +1,51 @@
+//! The settings of a router, and their defaults.
+
+use std::time::Duration;
+
+/// Settings of a router.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Config {
+    /// Address for HTTP, as `host:port`. Port 0 chooses a free one.
+    pub http: String,
+    /// Address for gRPC, as `host:port`. Port 0 chooses a free one.
+    pub grpc: String,
+    /// gRPC addresses of some nodes of the cluster, as `host:port`. The router learns the others from them.
+    pub nodes: Vec<String>,
+    /// Region of this router. Reads with a bound on staleness prefer its replicas, and then the nearest ones.
+    pub region: Option<String>,
+    /// True if a write to a database or retention policy that does not exist creates it.
+    pub auto_create_databases: bool,
+    /// Database of Prometheus and OpenTelemetry requests that name none.
+    pub prometheus_database: String,
+    /// Longest time from the arrival of a write to its answer. Also limits the time to drain requests at shutdown.
+    pub request_timeout: Duration,
+    /// Longest time of a query, without the waits for its client. A gRPC client may set another.
+    pub query_timeout: Duration,
+    /// Memory that all queries in Flux, InfluxQL and PromQL may hold together.
+    pub query_memory_bytes: u64,
+    /// Memory that the router may use. It sizes the cache of series and the budget for writes in progress.
+    pub memory_limit_bytes: u64,
+    /// True if every client needs a token or an admin certificate, even while authentication is off.
+    pub refuses_anonymous: bool,
+    /// Sites whose pages may send changes without an `Authorization` header, as [`crate::parse_origin`] returns them.
+    pub allowed_origins: Vec<String>,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            http: "127.0.0.1:8086".into(),
+            grpc: "127.0.0.1:7171".into(),
+            nodes: Vec::new(),
+            region: None,
+            auto_create_databases: false,
+            prometheus_database: "prometheus".into(),
+            request_timeout: Duration::from_secs(10),
+            query_timeout: Duration::from_mins(1),
+            query_memory_bytes: 512 << 20,
+            memory_limit_bytes: 4 << 30,
+            refuses_anonymous: false,
+            allowed_origins: Vec::new(),
+        }
+    }
+}

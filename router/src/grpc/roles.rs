@@ -1,0 +1,33 @@
+//! The role that each gRPC method requires. One that is missing here is never served. Pure.
+
+use meridian_types::Access;
+
+use crate::auth::Requirement::{self, Admin, AnyRole, Nothing, Role, Unserved};
+
+/// Returns the requirement of a gRPC method.
+pub(super) fn of_method(path: &str) -> Option<Requirement> {
+    Some(match path.rsplit_once('/')? {
+        ("/grpc.health.v1.Health", _) => Nothing,
+        ("/grpc.reflection.v1.ServerReflection" | "/grpc.reflection.v1alpha.ServerReflection", _) => AnyRole,
+        ("/opentelemetry.proto.collector.metrics.v1.MetricsService", "Export") => Role(Access::Write),
+        ("/meridian.v1.Data", "Write" | "WriteFrames") => Role(Access::Write),
+        ("/meridian.v1.Data", "Query" | "Schema" | "Changes") => Role(Access::Read),
+        ("/meridian.v1.Data", "Delete") => Role(Access::Delete),
+        ("/meridian.v1.Data", "Ask" | "Count") | ("/meridian.v1.Admin", "ListDatabases") => AnyRole,
+        ("/meridian.v1.Backups", "StepRecovery") => Unserved,
+        ("/meridian.v1.Backups", _) => Admin,
+        ("/meridian.v1.Admin", method) => match method {
+            "CreateDatabase" | "AlterDatabase" | "DropDatabase" | "ChangePolicy" | "SetLimits" => Admin,
+            "CreateToken" | "RevokeToken" | "ListTokens" | "SetAuthentication" | "AuthenticationStatus" => Admin,
+            "ClusterStatus" | "RaiseVersion" | "TransferLeader" | "DrainNode" | "RemoveNodes" | "ConfirmTime" => Admin,
+            "MoveReplica" | "StepMove" | "PlanMoves" | "ListMoves" | "ExplainShard" => Admin,
+            "ApplyPlacement" | "DropPlacement" | "ListPlacements" | "WithdrawBorder" => Admin,
+            // Only nodes serve these.
+            "NodeStatus" | "InitCluster" | "InitWithToken" | "Join" | "Checksum" | "CountSeries" => Unserved,
+            "CatalogueVersion" | "RegisterFields" | "DropMeasurement" | "ReplaceReplica" => Unserved,
+            "ConfirmFence" | "ConfirmDropped" | "ConfirmFormed" => Unserved,
+            _ => return None,
+        },
+        _ => return None,
+    })
+}

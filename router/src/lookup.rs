@@ -1,0 +1,47 @@
+//! Look-ups in the map of the cluster that several services share. They check no role: `auth` does that first.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use meridian_client::{Cluster, Database, Map};
+use meridian_env::{Clock, Context};
+use meridian_types::{Code, DatabaseId, EpochId, Failure, PolicyError, identifier_is_valid, split_policy};
+
+use crate::config::Config;
+
+/// Key of a database in caches. A full restore brings back ids that this cluster may have used for other databases, but
+/// it always comes with new epochs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct DatabaseKey(pub(crate) DatabaseId, pub(crate) Option<EpochId>);
+
+impl DatabaseKey {
+    pub(crate) fn of(database: &Database) -> Self {
+        Self(database.id, database.epochs.first().map(|epoch| epoch.id))
+    }
+}
+
+/// Waits for the first map.
+pub(crate) async fn first_map(cluster: &Cluster, config: &Config, wait: Duration) -> Result<Arc<Map>, Failure> {
+    let context = Context::own(cluster.clock().now() + wait);
+    cluster.map_at(&context, 1).await.map_err(|_| {
+        let nodes = config.nodes.join(", ");
+        let text = format!("the router has found no cluster at {nodes}: these nodes are down, or not initialized");
+        Failure::new(Code::NotReady, text)
+    })
+}
+
+/// Returns the stored database that a client means by `database`, `database/policy` or `database.policy`.
+pub(crate) fn database_in(map: &Map, name: &str) -> Result<Arc<Database>, Failure> {
+    let missing = match map.policies().find(name).map(|stored| map.databases.get(stored)) {
+        Ok(Some(database)) => return Ok(Arc::clone(database)),
+        Ok(None) | Err(PolicyError::NoDatabase(_)) => split_policy(name).0,
+        Err(error) => return Err(error.into()),
+    };
+    let argument = if identifier_is_valid(missing) { missing.to_owned() } else { format!("{missing:?}") };
+    Err(Failure::new(Code::NoDatabase, format!("database {missing:?} does not exist: meridian db create {argument}")))
+}
+
+/// Refuses something that the formats before 0.3 cannot express.
+pub(crate) fn needs_upgrade(what: &str) -> Failure {
+    Failure::new(Code::WrongVersion, format!("{what} needs the formats of 0.3: run `meridian cluster upgrade`"))
+}

@@ -1,0 +1,48 @@
+//! Builds the services of a router, each on those that it uses. Only the front ends see all of them.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use crate::auth::Authorizer;
+use crate::catalogue::CatalogueService;
+use crate::changes::ChangeFeed;
+use crate::delete::DeletePath;
+use crate::process::Process;
+use crate::query::QueryService;
+use crate::ready::Readiness;
+use crate::tags::TagChecker;
+use crate::write::WritePath;
+
+/// The services that HTTP and gRPC offer. They have all state and behaviour, and none of them knows this struct.
+#[derive(Debug)]
+pub(crate) struct Services {
+    process: Process,
+    pub(crate) auth: Arc<Authorizer>,
+    pub(crate) catalogue: Arc<CatalogueService>,
+    pub(crate) writes: Arc<WritePath>,
+    pub(crate) deletes: Arc<DeletePath>,
+    pub(crate) queries: Arc<QueryService>,
+    pub(crate) feed: Arc<ChangeFeed>,
+    pub(crate) readiness: Readiness,
+}
+
+impl Services {
+    pub(crate) fn new(process: Process) -> Self {
+        let auth = Arc::new(Authorizer::new(&process));
+        let catalogue = Arc::new(CatalogueService::new(&process, &auth));
+        let tags = Arc::new(TagChecker::new(process.cluster.clone()));
+        let writes = Arc::new(WritePath::new(&process, &auth, &catalogue));
+        let deletes = Arc::new(DeletePath::new(&process, &auth, &tags, &writes));
+        let queries = Arc::new(QueryService::new(&process, &auth, tags, &catalogue, &writes, &deletes));
+        let feed = Arc::new(ChangeFeed::new(&process, &auth));
+        Self { readiness: Readiness::new(&process), process, auth, catalogue, writes, deletes, queries, feed }
+    }
+}
+
+impl Deref for Services {
+    type Target = Process;
+
+    fn deref(&self) -> &Process {
+        &self.process
+    }
+}
