@@ -6,6 +6,7 @@ mod dependencies;
 mod docs;
 mod edges;
 mod features;
+mod imports;
 mod source;
 mod supply;
 mod text;
