@@ -6,7 +6,6 @@
 
 mod archive; // opens, lists, reads and verifies
 mod export; // the same stores, for the files of an export
-mod http_pool; // the HTTP client
 mod id;
 mod index; // the format of an index
 mod keys; // the names in a store
@@ -21,9 +20,9 @@ mod writer; // adds one backup
 
 pub use archive::{Archive, BackupList, BackupSummary};
 pub use export::ExportStore;
-pub use http_pool::{HttpBody, HttpPool, ProxySettings, TransportError, is_base_url};
 pub use id::BackupId;
 pub use index::{BackupContent, BackupIndex, SavedFile, SavedShard, fuzz_index};
+pub use meridian_env::{HttpBody, HttpPool, ProxySettings, TransportError, is_base_url};
 pub use newest::{CLOCK_DIFFERENCE_NANOS_MAX, NewestBackup, is_from_future};
 pub use prune::{KeepRule, PruneReport};
 pub use writer::BackupWriter;

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use http::header::RETRY_AFTER;
 use http::{Method, Request, StatusCode};
-use meridian_archive::{HttpPool, ProxySettings, TransportError};
 use meridian_client::{RowJsonWriter, WrittenRow};
 use meridian_env::real::HttpsDialer;
-use meridian_env::{Class, run};
+use meridian_env::{Class, HttpPool, ProxySettings, TransportError, run};
 use meridian_types::{Code, Failure};
 
 pub(crate) use self::settings::HttpTargetSettings;

@@ -9,7 +9,7 @@ use futures::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use meridian_env::real::HttpsDialer;
-use meridian_env::{Clock, Env, Instant};
+use meridian_env::{Clock, Env, HttpBody, HttpPool, Instant, ProxySettings};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpResponseBody,
@@ -18,7 +18,6 @@ use object_store::client::{
 use parking_lot::Mutex;
 
 use super::errors::S3Error;
-use crate::http_pool::{HttpBody, HttpPool, ProxySettings};
 
 /// Longest wait for an answer, and for each further piece of it.
 const SILENCE_MAX: Duration = Duration::from_secs(30);

@@ -3,9 +3,8 @@
 
 use http::StatusCode;
 use http::response::Parts;
+use meridian_env::{TransportError, causes};
 use meridian_types::Code;
-
-use crate::http_pool::{TransportError, causes};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum S3Error {

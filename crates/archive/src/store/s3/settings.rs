@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use http::Uri;
 use meridian_env::real::HttpsDialer;
-use meridian_env::{Class, Env};
+use meridian_env::{Class, Env, ProxySettings, is_base_url};
 use meridian_types::{Code, Failure};
 use object_store::aws::AmazonS3Builder;
 use object_store::path::Path;
@@ -16,7 +16,6 @@ use object_store::{BackoffConfig, RetryConfig};
 
 use super::checksums::S3Clients;
 use super::connector::EnvConnector;
-use crate::http_pool::{ProxySettings, is_base_url};
 
 const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";

@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
-use meridian_archive::is_base_url;
 use meridian_client::JsonStyle;
+use meridian_env::is_base_url;
 
 use crate::section::Section;
 use crate::to::json_style;

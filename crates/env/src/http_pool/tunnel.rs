@@ -7,11 +7,11 @@ use http::{Request, StatusCode};
 use http_body_util::Empty;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use meridian_env::real::HttpsDialer;
-use meridian_env::{Class, Env, Io, run};
 
 use super::proxies::Proxy;
 use super::{TransportError, address_of, start_tls};
+use crate::real::HttpsDialer;
+use crate::{Class, Env, Io, run};
 
 impl Proxy {
     /// Opens a connection to the proxy itself.

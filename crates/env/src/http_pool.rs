@@ -17,12 +17,12 @@ use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
-use meridian_env::real::HttpsDialer;
-use meridian_env::{Clock, Env, Instant, Io, deadline};
 use parking_lot::Mutex;
 
 use self::proxies::Proxy;
 pub use self::proxies::ProxySettings;
+use crate::real::HttpsDialer;
+use crate::{Clock, Env, Instant, Io, deadline};
 
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// Slowest upload that is waited for.
@@ -176,7 +176,8 @@ pub fn is_base_url(url: &str) -> bool {
         && (authority.port().is_some() || authority.as_str() == authority.host())
 }
 
-pub(crate) fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+/// Returns an error, and then each of its sources.
+pub fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     std::iter::successors(Some(error), |&error| error.source())
 }
 

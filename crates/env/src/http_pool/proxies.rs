@@ -38,8 +38,8 @@ impl ProxySettings {
         VARIABLES.iter().any(|known| known.eq_ignore_ascii_case(name))
     }
 
-    /// An empty variable counts as unset.
-    pub(crate) fn of(variables: &BTreeMap<String, String>) -> Self {
+    /// Picks the settings from these variables. An empty one counts as unset.
+    pub fn of(variables: &BTreeMap<String, String>) -> Self {
         let set = variables.iter().filter(|(name, value)| Self::reads(name) && !value.trim().is_empty());
         Self(set.map(|(name, value)| (name.clone(), value.trim().to_owned())).collect())
     }
