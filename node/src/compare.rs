@@ -9,10 +9,10 @@ use futures::future::join_all;
 use meridian_env::{Context, Instant};
 use meridian_proto::v1;
 use meridian_raft::Group;
+use meridian_shard::Shard;
 use meridian_types::{LogIndex, NodeId, ReplicaId, ShardId};
 
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Time between two checks of the clock, and between two requests for hashes.
 const POLL_EVERY: Duration = Duration::from_secs(2);

@@ -49,7 +49,7 @@ impl Default for StorageSettings {
             log_bytes: 1 << 30,
             log_keep_bytes: 16 << 20,
             flush_after: Duration::from_secs(600),
-            partition_max: Duration::from_secs(86_400),
+            partition_max: meridian_shard::PARTITION_MAX_DEFAULT,
             snapshot_bytes_per_second: 64 << 20,
             compare_every: Duration::from_secs(86_400),
         }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use meridian_env::{Class, Instant, run as run_job};
 use meridian_meta::{CUTOFF_TOLERANCE_NANOS, Command};
 use meridian_proto::v1;
+use meridian_shard::ShardCommand;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, GroupId, ShardId, Timestamp};
 
 use crate::node::Node;
 use crate::service::RequiredVersion;
-use crate::shard::ShardCommand;
 
 /// Time between two updates of the metric.
 const COUNT_EVERY: Duration = Duration::from_secs(10);

@@ -8,10 +8,10 @@ use futures::future::join_all;
 use meridian_engine::SearchScope;
 use meridian_env::{Class, Instant};
 use meridian_raft::Group;
+use meridian_shard::{Reply, Shard, ShardCommand};
 use meridian_types::{ClusterVersion, DatabaseId, LogIndex, SeriesNumber, ShardId};
 
 use crate::node::Node;
-use crate::shard::{Reply, Shard, ShardCommand};
 use crate::storage::shards;
 
 const PASS_EVERY: Duration = Duration::from_secs(1);

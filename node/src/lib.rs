@@ -4,7 +4,6 @@
 //! `Env`.
 
 mod backup; // this node's part in backups, restores and recoveries
-mod change_buffers; // applied writes, for the change feed
 mod clock; // the time of the cluster, which no single clock decides
 mod compare; // compares the replicas of a shard
 mod config;
@@ -32,7 +31,6 @@ mod run;
 mod scan_memory;
 mod serve;
 mod service;
-mod shard;
 mod storage; // flushes, log purges and compactions
 
 pub use config::{Addresses, Config, StorageSettings};
@@ -42,7 +40,7 @@ pub use inspect::{
     ShardReport, Usage, inspect,
 };
 pub use meridian_raft::{LogSettings, Timing};
+pub use meridian_shard::{OfflineShard, written_time_spans};
 pub use probe::ReplicaProbe;
 pub use run::{RunError, run, run_with_probe};
 pub use service::Updates;
-pub use shard::offline::{OfflineShard, written_time_spans};

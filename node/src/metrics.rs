@@ -1,12 +1,11 @@
 //! Metrics of a node. Names: `docs/reference/metrics.md`.
 
 use meridian_metrics::{Page, ProcessFigures};
+use meridian_shard::Reply;
 use meridian_types::Kind;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-
-use crate::shard::Reply;
 
 mod collector; // figures that are read at each scrape
 mod scans;

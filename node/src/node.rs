@@ -9,6 +9,7 @@ use meridian_engine::{Engine, StoreError};
 use meridian_env::{Context, Env, Halt, Instant, Trace};
 use meridian_meta::Catalogue;
 use meridian_raft::{Group, Groups, Header, JobError, ProposeError};
+use meridian_shard::{ChangeBuffers, Reply, Shard, ShardCommand, ShardVersions};
 use meridian_types::{
     ClusterVersion, Code, DatabaseId, Failure, Incarnation, Mutant, NodeId, ReplicaId, RequestId, SessionId, ShardId,
     Stamp, Timestamp, limits,
@@ -19,7 +20,6 @@ use tokio::sync::watch::{Receiver, Sender};
 
 use crate::StorageSettings;
 use crate::backup::BackupState;
-use crate::change_buffers::ChangeBuffers;
 use crate::clock::{ClusterClock, StoredTime};
 use crate::control::reports::{Silence, UsageReports};
 use crate::damage::Damage;
@@ -29,7 +29,6 @@ use crate::meta::Meta;
 use crate::metrics::{Metrics, NodeCollector, ScanMetrics};
 use crate::scan_memory::ScanMemory;
 use crate::service::{Batcher, ContinuousLease};
-use crate::shard::{Reply, Shard, ShardCommand, ShardVersions};
 
 /// Handle that the services share once the node belongs to a cluster. Clones are the same node.
 #[derive(Clone)]
@@ -183,7 +182,7 @@ impl Node {
         error: StoreError,
         are_used_by: impl FnOnce(&Engine) -> bool,
     ) -> Failure {
-        let error = crate::shard::failed(error);
+        let error = meridian_shard::failed(error);
         let message = format!("{} cannot read its replica of {shard}: {error}", self.id);
         let group = self.shards.read().get(&shard).cloned();
         let are_in_use = group.is_some_and(|group| are_used_by(group.machine().read().engine()));

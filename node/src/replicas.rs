@@ -10,13 +10,13 @@ use std::time::Duration;
 use meridian_env::{Class, Context, Halt};
 use meridian_meta::MovePhase;
 use meridian_raft::{Group, GroupSpec, Groups, JobError};
+use meridian_shard::{Shard, ShardFiles};
 use meridian_types::{Mutant, ReplicaId, ShardId};
 
 use crate::backup::recovery;
 use crate::damage::{self, Damage};
 use crate::node::Node;
 use crate::retired;
-use crate::shard::{Shard, ShardFiles};
 
 /// Directory of the replicas' files, below the node's directory.
 pub(crate) const SHARDS: &str = "shards";

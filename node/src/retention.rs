@@ -7,10 +7,10 @@ use std::time::Duration as Wait;
 
 use futures::future::join_all;
 use meridian_raft::Group;
+use meridian_shard::{Reply, Shard, ShardCommand};
 use meridian_types::{DatabaseId, Duration, ShardId, Timestamp};
 
 use crate::node::Node;
-use crate::shard::{Reply, Shard, ShardCommand};
 
 /// Time between two checks of the clock, which is also the shortest step of a cutoff.
 const PASS_EVERY: Wait = Wait::from_secs(1);

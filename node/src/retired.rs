@@ -13,12 +13,12 @@ use std::time::Duration;
 use meridian_env::{Class, Context, Disk, Halt, Open};
 use meridian_meta::Catalogue;
 use meridian_raft::{Groups, JobError};
+use meridian_shard::Shard;
 use meridian_types::{ReplicaId, ShardId};
 
 use crate::damage;
 use crate::node::Node;
 use crate::replicas::{INCOMING, SHARDS, files_of};
-use crate::shard::Shard;
 
 /// Longest wait for the newest catalogue.
 const STEP_MAX: Duration = Duration::from_secs(5);

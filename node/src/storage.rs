@@ -14,13 +14,13 @@ use futures::{StreamExt, stream};
 use meridian_engine::Stats;
 use meridian_env::{Class, Halt, TaskSet};
 use meridian_raft::Group;
+use meridian_shard::Shard;
 use meridian_types::ShardId;
 
 use self::compaction::RunningCompactions;
 use crate::config::StorageSettings;
 use crate::memory;
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Time between two checks while there is nothing to do.
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(100);

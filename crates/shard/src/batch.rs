@@ -5,7 +5,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use meridian_raft::Header;
 use meridian_types::{DatabaseId, RequestId, SessionId, Timestamp};
 
-use super::KIND_WRITE;
+use crate::KIND_WRITE;
 
 /// Bytes before the frame of each write.
 const HEAD_BYTES: usize = 8 + 8 + 8 + 8 + 4 + 4;

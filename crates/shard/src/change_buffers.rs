@@ -20,11 +20,11 @@ const PERIOD: Duration = Duration::from_secs(30);
 const CHANGE_OVERHEAD_BYTES: usize = 128;
 
 /// A database in one shard.
-pub(crate) type BufferKey = (ShardId, DatabaseId);
+pub type BufferKey = (ShardId, DatabaseId);
 
 /// The buffers of a node. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ChangeBuffers(Arc<SharedBuffers>);
+pub struct ChangeBuffers(Arc<SharedBuffers>);
 
 #[derive(Debug, Default)]
 struct SharedBuffers {
@@ -101,7 +101,7 @@ impl ChangeBuffers {
 
     /// Returns the changes after an entry: those of whole entries, about `bytes_max` of them. Returns `None` if the
     /// buffer lacks some.
-    pub(crate) fn read(&self, key: BufferKey, after: LogIndex, bytes_max: usize) -> Option<v1::PollChangesReply> {
+    pub fn read(&self, key: BufferKey, after: LogIndex, bytes_max: usize) -> Option<v1::PollChangesReply> {
         let mut set = self.0.set.lock();
         let buffer = set.buffers.get_mut(&key)?;
         if after < buffer.complete_after {
@@ -123,12 +123,12 @@ impl ChangeBuffers {
     }
 
     /// Keeps the changes after an entry for a reader that is busy catching up.
-    pub(crate) fn keep(&self, key: BufferKey, after: LogIndex) {
+    pub fn keep(&self, key: BufferKey, after: LogIndex) {
         self.0.set.lock().buffers.get_mut(&key).into_iter().for_each(|buffer| buffer.want(after));
     }
 
     /// Returns a receiver that wakes when the buffer grows or ends, if there is one.
-    pub(crate) fn subscribe(&self, key: BufferKey) -> Option<watch::Receiver<()>> {
+    pub fn subscribe(&self, key: BufferKey) -> Option<watch::Receiver<()>> {
         Some(self.0.set.lock().buffers.get(&key)?.grown.subscribe())
     }
 
@@ -138,7 +138,7 @@ impl ChangeBuffers {
     }
 
     /// Drops what no reader needs any more. To be called often.
-    pub(crate) fn expire(&self, now: Instant) {
+    pub fn expire(&self, now: Instant) {
         let set = &mut *self.0.set.lock();
         if set.period_end.is_some_and(|end| now < end) {
             return;
@@ -148,7 +148,7 @@ impl ChangeBuffers {
     }
 
     /// Returns the memory of all buffers.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.0.set.lock().bytes
     }
 

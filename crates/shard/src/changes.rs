@@ -9,8 +9,8 @@ use meridian_query::Selection;
 use meridian_raft::Header;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Mutant, RequestId, Timestamp, limits};
 
-use super::requests::{Outcome, RequestState};
-use super::{KIND_WRITE, Reply, Shard, refused};
+use crate::requests::{Outcome, RequestState};
+use crate::{KIND_WRITE, LOG_TARGET, Reply, Shard, refused};
 
 impl Shard {
     /// Decides the outcome of a write, and adds its rows to `unstored` if they must be stored.
@@ -119,7 +119,7 @@ impl Shard {
         };
         let newest = frame.newest_time();
         if let Err(sealed) = self.check_seal(database, newest) {
-            tracing::debug!(shard = %self.id, %newest, "a sealed shard refuses a frame");
+            tracing::debug!(target: LOG_TARGET, shard = %self.id, %newest, "a sealed shard refuses a frame");
             return Ok((Reply::Refused(sealed), None));
         }
         if self.version >= ClusterVersion::V0_4

@@ -3,31 +3,31 @@
 use meridian_engine::Content;
 use meridian_types::LogIndex;
 
-use super::{Reply, Shard};
+use crate::{Reply, Shard};
 
 impl Shard {
     /// True if a checksum entry waits for its hash.
-    pub(crate) fn is_hash_due(&self) -> bool {
+    pub fn is_hash_due(&self) -> bool {
         self.to_hash.is_some()
     }
 
     /// Returns the content to hash, once.
-    pub(crate) fn take_to_hash(&mut self) -> Option<(LogIndex, Content)> {
+    pub fn take_to_hash(&mut self) -> Option<(LogIndex, Content)> {
         self.to_hash.take()
     }
 
     /// Stores the hash of the content as of an entry.
-    pub(crate) fn hashed(&mut self, index: LogIndex, hash: u64) {
+    pub fn hashed(&mut self, index: LogIndex, hash: u64) {
         self.checksum = self.checksum.max(Some((index, hash)));
     }
 
     /// Returns the index and the hash of the newest checksum entry whose hash is known.
-    pub(crate) fn checksum(&self) -> Option<(LogIndex, u64)> {
+    pub fn checksum(&self) -> Option<(LogIndex, u64)> {
         self.checksum
     }
 
     /// Returns the newest checksum entry that was applied since the files were opened, hashed or not.
-    pub(crate) fn checksum_due(&self) -> LogIndex {
+    pub fn checksum_due(&self) -> LogIndex {
         self.checksum_due
     }
 

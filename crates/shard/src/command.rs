@@ -7,11 +7,12 @@ use meridian_frame::Frame;
 use meridian_raft::{Entry, Header, KIND_MACHINE_MIN};
 use meridian_types::{ClusterVersion, DatabaseId, LogIndex, SeriesNumber, Timestamp};
 
-use super::batch;
-use super::seal::{HighWaterMarks, Seal};
+use crate::batch;
+use crate::seal::{HighWaterMarks, Seal};
 
 // Kinds are stored: never renumber.
-pub(crate) const KIND_WRITE: u8 = KIND_MACHINE_MIN;
+/// Kind of an entry with one frame.
+pub const KIND_WRITE: u8 = KIND_MACHINE_MIN;
 const KIND_DROP: u8 = KIND_MACHINE_MIN + 1;
 pub(super) const KIND_DELETE: u8 = KIND_MACHINE_MIN + 2;
 const KIND_CUTOFF: u8 = KIND_MACHINE_MIN + 3;
@@ -29,7 +30,8 @@ const KIND_TAKE_BACK_REQUEST_FLOOR: u8 = KIND_MACHINE_MIN + 14;
 
 /// A replicated change of a shard. The entry's header names the database and the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum ShardCommand {
+#[expect(missing_docs, reason = "each variant explains its fields")]
+pub enum ShardCommand {
     /// Stores a frame.
     Write(Bytes),
     /// Stores several frames, of which each is applied and answered by itself.
@@ -74,7 +76,7 @@ pub(crate) enum CommandError {
 
 impl ShardCommand {
     /// Returns header and payload of the entry. `header` has all that the command does not say.
-    pub(crate) fn encode(self, mut header: Header) -> (Header, Bytes) {
+    pub fn encode(self, mut header: Header) -> (Header, Bytes) {
         let (kind, payload) = match self {
             Self::Write(frame) => (KIND_WRITE, frame),
             Self::Batch(writes) => (KIND_BATCH, batch::encode(writes.iter().map(|(header, frame)| (header, frame)))),
@@ -140,7 +142,7 @@ impl ShardCommand {
 }
 
 /// Returns kind and payload of a delete.
-pub(crate) fn encode_delete(selection: Bytes, newest_border: Option<Timestamp>) -> (u8, Bytes) {
+pub fn encode_delete(selection: Bytes, newest_border: Option<Timestamp>) -> (u8, Bytes) {
     match newest_border {
         None => (KIND_DELETE, selection),
         Some(border) => (KIND_DELETE_WITH_BORDER, [&border.nanos().to_le_bytes(), &selection[..]].concat().into()),
@@ -196,7 +198,7 @@ fn decode_series(bytes: &[u8]) -> Result<Vec<SeriesNumber>, CommandError> {
 }
 
 /// Returns the frames that an entry writes, each with its database.
-pub(crate) fn frames(entry: &Entry) -> impl Iterator<Item = (DatabaseId, Frame)> + use<> {
+pub fn frames(entry: &Entry) -> impl Iterator<Item = (DatabaseId, Frame)> + use<> {
     let writes = match ShardCommand::decode(entry) {
         Ok(ShardCommand::Write(frame)) => vec![(entry.header, frame)],
         Ok(ShardCommand::Batch(writes)) => writes,
@@ -207,8 +209,8 @@ pub(crate) fn frames(entry: &Entry) -> impl Iterator<Item = (DatabaseId, Frame)>
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::entry;
     use super::*;
+    use crate::tests::entry;
 
     #[test]
     fn each_command_keeps_its_kind_and_is_read_again() {

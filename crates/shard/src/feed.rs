@@ -7,7 +7,7 @@ use meridian_proto::v1;
 use meridian_proto::v1::shard_change::Change;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, LogIndex, SeriesNumber, TimeRange, limits};
 
-use super::Shard;
+use crate::Shard;
 use crate::change_buffers::BufferedChange;
 
 impl Shard {
@@ -40,13 +40,13 @@ impl Shard {
     }
 
     /// Returns ascending ranges that cover all rows of a database from the entries after `after`.
-    pub(crate) fn written_after(&self, database: DatabaseId, after: LogIndex) -> Vec<TimeRange> {
+    pub fn written_after(&self, database: DatabaseId, after: LogIndex) -> Vec<TimeRange> {
         self.change_index.written_after(database, after)
     }
 
     /// Returns the changes after an entry, or after the last one, and buffers those that follow. The shard must have
     /// applied every committed entry that a reader can know of.
-    pub(crate) fn poll_changes(
+    pub fn poll_changes(
         &self,
         database: DatabaseId,
         after: Option<LogIndex>,
@@ -89,9 +89,9 @@ mod tests {
     use meridian_query::Selection;
     use meridian_raft::{Entry, Header};
 
-    use super::super::command::{KIND_DELETE, KIND_FENCE};
-    use super::super::tests::{apply, entry, frame, shard};
     use super::*;
+    use crate::command::{KIND_DELETE, KIND_FENCE};
+    use crate::tests::{apply, entry, frame, shard};
 
     const D1: DatabaseId = DatabaseId(1);
 

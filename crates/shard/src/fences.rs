@@ -5,21 +5,21 @@ use std::collections::BTreeMap;
 use meridian_query::Selection;
 use meridian_types::{Code, DatabaseId, Failure, TimeRange};
 
-use super::{Reply, Shard};
+use crate::{Reply, Shard};
 
 /// The newest fence of each database that has one. Replicated state.
 pub(crate) type ShardFences = BTreeMap<DatabaseId, u64>;
 
 impl Shard {
     /// Refuses a request that a router has planned by an older catalogue than the fence of its database.
-    pub(crate) fn check_fence(&self, database: DatabaseId, map_version: u64) -> Result<(), Failure> {
+    pub fn check_fence(&self, database: DatabaseId, map_version: u64) -> Result<(), Failure> {
         let Some(fence) = self.fences.get(&database).filter(|fence| map_version < **fence) else { return Ok(()) };
         let text = format!("the router has version {map_version} of the catalogue, and {database} changed in {fence}");
         Err(Failure::new(Code::StaleCatalogue, text))
     }
 
     /// Returns the version of the catalogue that has set the newest fence; 0 if there is none.
-    pub(crate) fn newest_fence(&self) -> u64 {
+    pub fn newest_fence(&self) -> u64 {
         self.fences.values().copied().max().unwrap_or(0)
     }
 
@@ -41,9 +41,9 @@ impl Shard {
 mod tests {
     use meridian_raft::{Entry, Header};
 
-    use super::super::command::{KIND_FENCE, KIND_WRITE};
-    use super::super::tests::{apply, code, entry, frame, shard};
     use super::*;
+    use crate::command::{KIND_FENCE, KIND_WRITE};
+    use crate::tests::{apply, code, entry, frame, shard};
 
     fn by_map(kind: u8, map_version: u64, entry: Entry) -> Entry {
         Entry { header: Header { kind, map_version, ..entry.header }, ..entry }

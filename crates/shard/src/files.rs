@@ -8,32 +8,36 @@ use meridian_meta::Catalogue;
 use meridian_types::{ClusterVersion, DatabaseId, Incarnation, ReplicaId, ShardId};
 use tokio::sync::watch;
 
-use super::ShardVersions;
+use crate::ShardVersions;
 use crate::change_buffers::ChangeBuffers;
 
+/// Longest time partition, unless a setting names another.
+pub const PARTITION_MAX_DEFAULT: Duration = Duration::from_secs(86_400);
 /// Shortest time partition. Shorter ones would make too many small files.
 const PARTITION_NANOS_MIN: i64 = 1_000_000_000;
 
 /// Directory of a shard's files, with all that is needed to write them.
 #[derive(Clone, Debug)]
-pub(crate) struct ShardFiles {
-    pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) dir: std::path::PathBuf,
+pub struct ShardFiles {
+    /// Disk that has the directory.
+    pub disk: Arc<dyn Disk>,
+    /// Directory of this shard alone.
+    pub dir: std::path::PathBuf,
     /// Longest time partition, in nanoseconds.
-    pub(crate) partition_max: i64,
+    pub partition_max: i64,
     /// Catalogue, for the retention of databases.
-    pub(crate) catalogue: watch::Receiver<Arc<Catalogue>>,
+    pub catalogue: watch::Receiver<Arc<Catalogue>>,
     /// Cluster versions of this node's shards.
-    pub(crate) versions: ShardVersions,
+    pub versions: ShardVersions,
     /// Changes that this node keeps for readers.
-    pub(crate) buffers: ChangeBuffers,
+    pub buffers: ChangeBuffers,
     /// Newest version that this program can follow.
-    pub(crate) newest: ClusterVersion,
+    pub newest: ClusterVersion,
 }
 
 impl ShardFiles {
     /// Describes the files of a shard that does not run, and so tells no node of its version.
-    pub(crate) fn offline(
+    pub fn offline(
         disk: Arc<dyn Disk>,
         dir: std::path::PathBuf,
         partition_max: Duration,

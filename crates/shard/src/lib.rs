@@ -3,22 +3,23 @@
 //! their manifest.
 
 mod batch; // writes that share an entry
+mod change_buffers; // applied writes, for the change feed
 mod change_index; // the minutes and deletes of recent entries
 mod changes; // writes and deletes, each applied once
 mod checksum; // the hash by which replicas are compared
-pub(crate) mod command; // entries as values
+mod command; // entries as values
 mod feed; // changes for readers
 mod fences; // refuses routers whose catalogue is too old
 mod files; // directory of the shard, and its time partitions
 mod forgotten; // births of the sessions that the request table has evicted
-pub(crate) mod offline; // a shard outside of its group, for restores and recoveries
+mod offline; // a shard outside of its group, for restores and recoveries
 mod quick; // entries that are not worth a thread
 mod reply; // the outcome of an entry
-pub(crate) mod requests;
+mod requests;
 mod rules; // the version whose rules apply
 mod seal; // the border of a resize, and high-water marks
 mod series; // marks and forgets series
-pub(crate) mod state; // shard state that the manifest stores
+mod state; // shard state that the manifest stores
 mod write_rate; // points in a second
 
 use std::path::Path;
@@ -37,20 +38,24 @@ use meridian_types::{
     Witness, limits,
 };
 
+use self::change_buffers::BufferedChange;
+pub use self::change_buffers::{BufferKey, ChangeBuffers};
 use self::change_index::ChangeIndex;
 use self::command::{CommandError, KIND_BATCH};
-pub(crate) use self::command::{KIND_WRITE, ShardCommand};
+pub use self::command::{KIND_WRITE, ShardCommand, encode_delete, frames};
 use self::fences::ShardFences;
-pub(crate) use self::files::ShardFiles;
 use self::files::{FileOwner, is_replaced, partition, partition_of_old};
-pub(crate) use self::reply::Reply;
+pub use self::files::{PARTITION_MAX_DEFAULT, ShardFiles};
+pub use self::offline::{OfflineShard, written_time_spans};
+pub use self::reply::Reply;
 use self::requests::{RequestTable, TableLimits};
-pub(crate) use self::rules::ShardVersions;
-use self::seal::{HighWaterMarks, SealState};
-pub(crate) use self::seal::{Seal, old_router_refusal};
+pub use self::rules::ShardVersions;
+pub use self::seal::{HighWaterMarks, Seal, SealState, old_router_refusal};
 use self::state::ShardState;
-use self::write_rate::WriteRate;
-use crate::change_buffers::{BufferedChange, ChangeBuffers};
+pub use self::write_rate::WriteRate;
+
+/// Target of all events. A shard is a part of its node, so a filter such as `meridian_node=debug` must cover it.
+const LOG_TARGET: &str = "meridian_node::shard";
 
 /// Limits of the request table. It is replicated state, so changing them changes the format of the log.
 pub(crate) const REQUEST_TABLE_LIMITS: TableLimits =
@@ -62,7 +67,7 @@ const UNSTORED_POINTS_MAX: u64 = 1 << 20;
 
 /// State of one shard. Wide because it holds everything that an entry can change.
 #[derive(Debug)]
-pub(crate) struct Shard {
+pub struct Shard {
     id: ShardId,
     incarnation: Incarnation,
     engine: Engine,
@@ -87,7 +92,8 @@ pub(crate) struct Shard {
     checksum: Option<(LogIndex, u64)>,
     /// Index of the newest checksum entry since the files were opened.
     checksum_due: LogIndex,
-    pub(crate) write_rate: WriteRate,
+    /// Points that were written in a second, lately.
+    pub write_rate: WriteRate,
 }
 
 impl Shard {
@@ -124,7 +130,7 @@ impl Shard {
 
     /// Opens the shard from its files. Returns `None` if the files belong to a replica that this one replaces. The
     /// caller must then remove that replica's log and files first.
-    pub(crate) fn open(
+    pub fn open(
         id: ShardId,
         incarnation: Incarnation,
         replica: ReplicaId,
@@ -148,7 +154,7 @@ impl Shard {
     }
 
     /// Removes the files of a replica that was replaced.
-    pub(crate) fn wipe(disk: Arc<dyn Disk>, dir: &Path) -> Result<(), JobError> {
+    pub fn wipe(disk: Arc<dyn Disk>, dir: &Path) -> Result<(), JobError> {
         Engine::wipe(disk, dir).map_err(failed)
     }
 
@@ -179,32 +185,33 @@ impl Shard {
         Ok(())
     }
 
-    pub(crate) fn engine(&self) -> &Engine {
+    /// Returns the rows.
+    pub fn engine(&self) -> &Engine {
         &self.engine
     }
 
     /// Returns the engine for changes that no answer depends on. All others come through the log.
-    pub(crate) fn engine_mut(&mut self) -> &mut Engine {
+    pub fn engine_mut(&mut self) -> &mut Engine {
         &mut self.engine
     }
 
     /// Returns the position in the log that a read sees now.
-    pub(crate) fn witness(&self) -> Witness {
+    pub fn witness(&self) -> Witness {
         Witness { shard: self.id, incarnation: self.incarnation, index: self.index, stamp: self.stamp }
     }
 
     /// Returns the time up to which unknown sessions are refused, whenever they were born.
-    pub(crate) fn request_floor(&self) -> Option<Timestamp> {
+    pub fn request_floor(&self) -> Option<Timestamp> {
         self.requests.forgotten().floor
     }
 
     /// Returns the first entry that is not applied.
-    pub(crate) fn next_index(&self) -> LogIndex {
+    pub fn next_index(&self) -> LogIndex {
         self.mark.next_index()
     }
 
     /// True if entries were applied that the files do not contain.
-    pub(crate) fn is_dirty(&self) -> bool {
+    pub fn is_dirty(&self) -> bool {
         self.index.0 > self.engine.durable_index()
     }
 
@@ -227,7 +234,7 @@ impl Shard {
         self.index = entry.index;
         self.stamp = self.stamp.next(entry.header.stamp);
         let header = &entry.header;
-        tracing::debug!(index = %entry.index, request = %header.request, kind = header.kind, "applies");
+        tracing::debug!(target: LOG_TARGET, index = %entry.index, request = %header.request, kind = header.kind, "applies");
         if !matches!(header.kind, KIND_WRITE | KIND_BATCH) {
             self.store(unstored);
         }
@@ -315,7 +322,7 @@ fn refused(code: Code, mut message: String) -> Reply {
 }
 
 /// Converts an error of the files for the callers that run jobs on them.
-pub(crate) fn failed(error: StoreError) -> JobError {
+pub fn failed(error: StoreError) -> JobError {
     match error {
         StoreError::Full(what) => JobError::Full(what),
         StoreError::Damaged(what) => JobError::Damaged(what),

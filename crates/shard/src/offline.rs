@@ -12,9 +12,8 @@ use meridian_meta::{Catalogue, FieldTypes, is_readable_as};
 use meridian_raft::{AppliedMark, JobError, LogTail, Machine};
 use meridian_types::{ClusterVersion, DatabaseId, Incarnation, LogIndex, Mutant, ReplicaId, ShardId};
 
-use super::files::FileOwner;
-use super::{Seal, Shard, ShardFiles, command, failed};
-use crate::StorageSettings;
+use crate::files::FileOwner;
+use crate::{PARTITION_MAX_DEFAULT, Seal, Shard, ShardFiles, command, failed};
 
 /// Memory of replayed rows above which they are flushed.
 const ROW_BYTES_MAX: u64 = 32 << 20;
@@ -31,12 +30,12 @@ impl OfflineShard {
         snapshot: Vec<(String, PathBuf)>,
         seed: u64,
     ) -> Result<Self, JobError> {
-        let files = ShardFiles::offline(disk, dir, StorageSettings::default().partition_max, Arc::default());
+        let files = ShardFiles::offline(disk, dir, PARTITION_MAX_DEFAULT, Arc::default());
         Self::from_snapshot(files, ShardId(0), snapshot, seed)
     }
 
     /// Replaces whatever files there are by a snapshot.
-    pub(crate) fn from_snapshot(
+    pub fn from_snapshot(
         files: ShardFiles,
         id: ShardId,
         snapshot: Vec<(String, PathBuf)>,
@@ -53,7 +52,7 @@ impl OfflineShard {
     }
 
     /// Opens the files of any replica of this incarnation or a later one.
-    pub(crate) fn open(files: ShardFiles, id: ShardId, incarnation: Incarnation, seed: u64) -> Result<Self, JobError> {
+    pub fn open(files: ShardFiles, id: ShardId, incarnation: Incarnation, seed: u64) -> Result<Self, JobError> {
         let found = Engine::owner(Arc::clone(&files.disk), &files.dir).map_err(failed)?;
         let owner = found.as_deref().and_then(FileOwner::parse).filter(|owner| owner.incarnation >= incarnation);
         let owner = owner.unwrap_or(FileOwner { shard: id, incarnation, replica: ReplicaId(0) });
@@ -66,7 +65,8 @@ impl OfflineShard {
         &self.0.engine
     }
 
-    pub(crate) fn machine(&self) -> &Shard {
+    /// Returns the state of the shard.
+    pub fn machine(&self) -> &Shard {
         &self.0
     }
 
@@ -89,7 +89,7 @@ impl OfflineShard {
 
     /// Makes the files those of the preferred replica of `group`, whose log then starts above all entries so far.
     /// Until the last commit, the files keep their owner.
-    pub(crate) fn seed(mut self, group: &meridian_meta::Shard, catalogue: &Catalogue) -> Result<(), JobError> {
+    pub fn seed(mut self, group: &meridian_meta::Shard, catalogue: &Catalogue) -> Result<(), JobError> {
         let fields = catalogue.all_fields();
         self.0.index = self.0.index.max(self.0.next_index());
         self.repeat_drops(catalogue.next_database(), &fields);

@@ -3,7 +3,7 @@
 use meridian_frame::Frame;
 use meridian_raft::Entry;
 
-use super::{KIND_BATCH, KIND_WRITE, batch};
+use crate::{KIND_BATCH, KIND_WRITE, batch};
 
 const BYTES_MAX: usize = 4 << 10;
 /// A few bytes may stand for many equal values, and each of them must be stored.
@@ -34,9 +34,9 @@ mod tests {
     use meridian_raft::Header;
     use meridian_types::{SeriesKey, Timestamp, ValueRef};
 
-    use super::super::command::KIND_DELETE;
-    use super::super::tests::entry;
     use super::*;
+    use crate::command::KIND_DELETE;
+    use crate::tests::entry;
 
     /// Makes a write of the same value once a second.
     fn write(rows: u64, value: ValueRef<'_>) -> Entry {

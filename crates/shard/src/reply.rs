@@ -2,14 +2,15 @@
 
 use meridian_types::{Code, Failure, LogIndex, SeriesNumber, Timestamp, Witness};
 
-use crate::shard::requests::Weight;
+use crate::requests::Weight;
 
 /// Largest size of an outcome in the manifest, without its text.
 const OUTCOME_WEIGHT: usize = 64;
 
 /// Reply of a shard to an entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Reply {
+#[expect(missing_docs, reason = "each variant explains its fields")]
+pub enum Reply {
     /// The frame was stored as this many field values. `series` has the numbers of the series that the frame names by
     /// key, in the frame's order. The request table does not keep them.
     Written { witness: Witness, points: u64, series: Vec<SeriesNumber> },

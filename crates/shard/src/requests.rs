@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use meridian_types::{Mutant, RequestId, SessionId, Stamp, Timestamp, limits};
 
-use super::forgotten::ForgottenBirths;
+use crate::forgotten::ForgottenBirths;
 
 /// Outcome of a request, with a checksum by which a repetition is recognised as the same request.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -8,14 +8,15 @@ use meridian_env::Halt;
 use meridian_types::{ClusterVersion, ShardId};
 use parking_lot::RwLock;
 
-use super::{ChangeIndex, Reply, Shard};
+use crate::{ChangeIndex, Reply, Shard};
 
 /// Cluster versions of a node's shards. Clones share one list.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ShardVersions(Arc<RwLock<BTreeMap<ShardId, ClusterVersion>>>);
+pub struct ShardVersions(Arc<RwLock<BTreeMap<ShardId, ClusterVersion>>>);
 
 impl ShardVersions {
-    pub(crate) fn of(&self, shard: ShardId) -> ClusterVersion {
+    /// Returns the version by whose rules a shard applies entries.
+    pub fn of(&self, shard: ShardId) -> ClusterVersion {
         self.0.read().get(&shard).copied().unwrap_or(ClusterVersion::V0_1)
     }
 }

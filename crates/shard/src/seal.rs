@@ -7,31 +7,34 @@ use meridian_query::Selection;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, ShardId, TimeRange, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::{Reply, Shard};
+use crate::{LOG_TARGET, Reply, Shard};
 
 /// One attempt of the catalogue to end the epoch of a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-pub(crate) struct Seal {
+pub struct Seal {
     /// The highest attempt wins.
-    pub(crate) attempt: u64,
+    pub attempt: u64,
     /// Time from which points are refused. `None` lifts the seal.
-    pub(crate) border: Option<Timestamp>,
+    pub border: Option<Timestamp>,
 }
 
 /// For each database, the newest time that was ever stored or reserved. Deletes and retention never lower it, because a
 /// request may be repeated after its rows are gone, and must then come to the same shard.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-pub(crate) struct HighWaterMarks(BTreeMap<DatabaseId, Timestamp>);
+pub struct HighWaterMarks(BTreeMap<DatabaseId, Timestamp>);
 
 /// Seal and marks of a shard. Replicated state, and empty by the rules before 0.3.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-pub(crate) struct SealState {
-    pub(crate) seal: Seal,
-    pub(crate) marks: HighWaterMarks,
+pub struct SealState {
+    /// The seal of the highest attempt.
+    pub seal: Seal,
+    /// Newest time of each database.
+    pub marks: HighWaterMarks,
 }
 
 impl HighWaterMarks {
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (DatabaseId, Timestamp)> {
+    /// Returns each database with its mark.
+    pub fn iter(&self) -> impl Iterator<Item = (DatabaseId, Timestamp)> {
         self.0.iter().map(|(database, time)| (*database, *time))
     }
 
@@ -51,22 +54,23 @@ impl FromIterator<(DatabaseId, Timestamp)> for HighWaterMarks {
 
 impl Shard {
     /// Returns the time from which this shard refuses points. Until it is published, it may move or be lifted.
-    pub(crate) fn border(&self) -> Option<Timestamp> {
+    pub fn border(&self) -> Option<Timestamp> {
         self.sealing.seal.border
     }
 
-    pub(crate) fn seal_state(&self) -> &SealState {
+    /// Returns the seal and the marks.
+    pub fn seal_state(&self) -> &SealState {
         &self.sealing
     }
 
     /// Refuses a router of a release before 0.3 while the shard is sealed.
-    pub(crate) fn check_router(&self, knows_seals: bool) -> Result<(), Failure> {
+    pub fn check_router(&self, knows_seals: bool) -> Result<(), Failure> {
         if knows_seals || self.border().is_none() { Ok(()) } else { Err(old_router_refusal(self.id)) }
     }
 
     /// Returns upper bounds for the rows that were stored before 0.3, and are newer than the marks. Each replica has
     /// blocks of its own, and so other bounds. Those of the leader become marks by way of the log.
-    pub(crate) fn unmarked_times(&self) -> HighWaterMarks {
+    pub fn unmarked_times(&self) -> HighWaterMarks {
         let stored = self.engine.block_ends().chain(self.unmarked.iter());
         stored.filter(|(database, time)| self.raises_mark(*database, *time)).collect()
     }
@@ -104,8 +108,12 @@ impl Shard {
         }
         if is_new {
             match (self.border(), seal.border) {
-                (_, Some(border)) => tracing::info!(shard = %self.id, attempt = seal.attempt, %border, "sealed"),
-                (Some(_), None) => tracing::info!(shard = %self.id, attempt = seal.attempt, "seal lifted"),
+                (_, Some(border)) => {
+                    tracing::info!(target: LOG_TARGET, shard = %self.id, attempt = seal.attempt, %border, "sealed")
+                }
+                (Some(_), None) => {
+                    tracing::info!(target: LOG_TARGET, shard = %self.id, attempt = seal.attempt, "seal lifted")
+                }
                 (None, None) => {}
             }
             self.sealing.seal = seal;
@@ -144,7 +152,7 @@ impl Shard {
 }
 
 /// Returns the refusal of a router that could miss the shards after a border.
-pub(crate) fn old_router_refusal(shard: ShardId) -> Failure {
+pub fn old_router_refusal(shard: ShardId) -> Failure {
     let text = format!("{shard} is sealed by a resize, so it serves only routers of 0.3 or later: upgrade the router");
     Failure::new(Code::WrongVersion, text)
 }

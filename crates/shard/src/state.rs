@@ -7,11 +7,11 @@ use meridian_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::shard::fences::ShardFences;
-use crate::shard::forgotten::ForgottenBirths;
-use crate::shard::requests::{Outcome, RequestTable, SessionParts};
-use crate::shard::seal::SealState;
-use crate::shard::{ChangeIndex, REQUEST_TABLE_LIMITS, Reply, Shard};
+use crate::fences::ShardFences;
+use crate::forgotten::ForgottenBirths;
+use crate::requests::{Outcome, RequestTable, SessionParts};
+use crate::seal::SealState;
+use crate::{ChangeIndex, REQUEST_TABLE_LIMITS, Reply, Shard};
 
 /// First layout: the state alone. Written while the shard follows the rules of the first cluster version.
 const PLAIN: u8 = 1;
@@ -208,7 +208,7 @@ mod tests {
     }
 
     fn shard_at(version: ClusterVersion, stamp: i64, requests: RequestTable<Reply>) -> Shard {
-        Shard { version, stamp: Stamp(stamp), requests, ..crate::shard::tests::shard() }
+        Shard { version, stamp: Stamp(stamp), requests, ..crate::tests::shard() }
     }
 
     #[test]
@@ -240,13 +240,13 @@ mod tests {
         let mut shard = empty(ClusterVersion::V0_3);
         shard.fences.insert(database, 9);
         shard.sealing = SealState {
-            seal: crate::shard::Seal { attempt: 7, border: Timestamp::new(10).ok() },
+            seal: crate::Seal { attempt: 7, border: Timestamp::new(10).ok() },
             marks: [(database, Timestamp::new(8).expect("in range"))].into_iter().collect(),
         };
         assert_eq!(decode(&[3, 3, 6, 0, 0, 1, 4, 9]).expect("the third layout").fences, shard.fences);
         let marked = decode(&[4, 3, 6, 0, 0, 1, 4, 9, 7, 1, 20, 1, 4, 16]).expect("the fourth layout");
         assert_eq!((&marked.sealing, marked.change_index), (&shard.sealing, None));
-        let frame = meridian_frame::Frame::check(crate::shard::tests::frame(1)).expect("a frame");
+        let frame = meridian_frame::Frame::check(crate::tests::frame(1)).expect("a frame");
         shard.change_index.note_write(database, LogIndex(5), &frame);
         shard.change_index.note_delete(database, LogIndex(6), &[8]);
         let indexed = encode(&shard);

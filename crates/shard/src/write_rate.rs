@@ -8,7 +8,7 @@ const SPAN_SECONDS: f64 = 3_600.0;
 
 /// Exponentially weighted write rate. It is not replicated state.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct WriteRate {
+pub struct WriteRate {
     per_second: f64,
     as_of: Stamp,
 }
@@ -18,7 +18,8 @@ impl WriteRate {
         *self = Self { per_second: self.per_second(at) + points as f64 / SPAN_SECONDS, as_of: at };
     }
 
-    pub(crate) fn per_second(&self, now: Stamp) -> f64 {
+    /// Returns the points in a second, as of `now`.
+    pub fn per_second(&self, now: Stamp) -> f64 {
         let seconds = now.0.saturating_sub(self.as_of.0).max(0) as f64 / 1e9;
         self.per_second * (-seconds / SPAN_SECONDS).exp()
     }

@@ -7,12 +7,12 @@ use std::time::Duration;
 use meridian_env::{Clock, Instant, deadline};
 use meridian_proto::v1;
 use meridian_raft::Group;
+use meridian_shard::Shard;
 use meridian_types::{Failure, LogPosition, Mutant};
 use tokio::sync::watch;
 
 use super::not_ready;
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Longest delay of replies for one cut, and longest wait for its confirmation.
 const CUT_MAX: Duration = Duration::from_secs(2);

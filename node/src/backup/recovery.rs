@@ -8,12 +8,12 @@ use meridian_env::{Class, Context, Halt, run};
 use meridian_meta::{Catalogue, RecoveryStep, ShardRecovery};
 use meridian_proto::v1;
 use meridian_raft::{JobError, LogReader, Machine, TailError};
+use meridian_shard::OfflineShard;
 use meridian_types::{Incarnation, LogPosition, ReplicaId, ShardId};
 
 use super::survivor::last_entry;
 use crate::node::Node;
 use crate::replicas::{SHARDS, offline_files, remove_files};
-use crate::shard::offline::OfflineShard;
 use crate::{damage, retired};
 
 /// Longest wait for the catalogue to record a step.

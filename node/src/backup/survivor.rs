@@ -8,13 +8,12 @@ use meridian_env::{Class, run};
 use meridian_meta::Command;
 use meridian_proto::v1;
 use meridian_raft::{AppliedMark, JobError, LogReader, LogTail, Machine, MachineSnapshot, TailError};
+use meridian_shard::{OfflineShard, Shard, frames};
 use meridian_types::{Code, DatabaseId, Failure, FieldType, Incarnation, LogIndex, LogPosition, ShardId};
 
 use super::{not_ready, recovery};
 use crate::node::Node;
 use crate::replicas::offline_files;
-use crate::shard::offline::OfflineShard;
-use crate::shard::{Shard, command};
 
 /// Returns the last entry of a replica. Its files are ahead of its log just after a snapshot.
 pub(super) async fn last_entry(log: &LogReader, files: &AppliedMark) -> Result<Option<LogPosition>, TailError> {
@@ -105,7 +104,7 @@ impl ShardSurvey {
     }
 
     fn with_fields_of(mut self, tail: &LogTail) -> Self {
-        for (database, frame) in tail.entries.iter().flat_map(command::frames) {
+        for (database, frame) in tail.entries.iter().flat_map(frames) {
             // A shared table adds no field.
             for table in frame.tables().iter().filter(|table| !table.is_shared()) {
                 let fields = table.fields().iter();

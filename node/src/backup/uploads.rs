@@ -10,6 +10,7 @@ use meridian_env::{Class, Disk, Open, run};
 use meridian_meta::Catalogue;
 use meridian_proto::v1;
 use meridian_raft::{DiskLevel, JobError, decode_tail, is_file_name};
+use meridian_shard::{OfflineShard, ShardFiles};
 use meridian_types::{Code, Failure, ShardId, limits};
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::Xxh3;
@@ -18,8 +19,6 @@ use super::not_ready;
 use crate::node::Node;
 use crate::replicas::{INCOMING, offline_files};
 use crate::retired::newest_catalogue;
-use crate::shard::ShardFiles;
-use crate::shard::offline::OfflineShard;
 
 /// The shards that this node has got files for.
 #[derive(Default)]

@@ -7,11 +7,11 @@ use futures::future::join_all;
 use meridian_env::{Context, deadline};
 use meridian_meta::{Catalogue, Fence};
 use meridian_raft::Group;
+use meridian_shard::{Shard, ShardCommand};
 use meridian_types::{ClusterVersion, Code, Failure, ShardId};
 
 use crate::node::Node;
 use crate::service::RequiredVersion;
-use crate::shard::{Shard, ShardCommand};
 
 /// Time between two passes while a fence is under way.
 const PASS_EVERY: Duration = Duration::from_millis(200);

@@ -10,13 +10,13 @@ use std::time::Duration;
 use meridian_env::{Context, Instant};
 use meridian_meta::{Catalogue, Move, MovePhase, MoveStep};
 use meridian_raft::{Group, Groups, Members, MembershipId, Others};
+use meridian_shard::Shard;
 use meridian_types::{ClusterVersion, LogIndex, Mutant, NodeId, ReplicaId, ShardId};
 
 use crate::control::readers;
 use crate::node::Node;
 use crate::retired::newest_catalogue;
 use crate::service::step_request;
-use crate::shard::Shard;
 
 /// Longest time for one step.
 const STEP_MAX: Duration = Duration::from_secs(5);

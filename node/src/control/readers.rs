@@ -6,10 +6,10 @@ use std::time::Duration;
 use meridian_env::Context;
 use meridian_meta::Reader;
 use meridian_raft::Group;
+use meridian_shard::Shard;
 use meridian_types::{ReplicaId, ShardId};
 
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Longest time for one step.
 const STEP_MAX: Duration = Duration::from_secs(5);

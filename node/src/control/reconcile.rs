@@ -9,6 +9,7 @@ use futures::FutureExt;
 use meridian_env::{Context, Halt, deadline};
 use meridian_meta::NodeSpec;
 use meridian_raft::{Group, Groups};
+use meridian_shard::{Shard, ShardCommand};
 use meridian_types::{DatabaseId, NodeId, ShardId};
 
 use crate::control::members::MemberKeeper;
@@ -16,10 +17,8 @@ use crate::control::voters::VoterKeeper;
 use crate::identity::DataDir;
 use crate::join::formation;
 use crate::node::Node;
-use crate::replicas;
-use crate::retired;
 use crate::service::{RequiredVersion, node_list};
-use crate::shard::{Shard, ShardCommand};
+use crate::{replicas, retired};
 
 /// Time between two passes when nothing changes.
 const PASS_EVERY: Duration = Duration::from_millis(500);

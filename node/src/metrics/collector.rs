@@ -10,6 +10,7 @@ use meridian_env::Clock;
 use meridian_meta::Catalogue;
 use meridian_proto::v1;
 use meridian_raft::{Group, GroupStatus, Groups, LogFigures, Machine};
+use meridian_shard::{ChangeBuffers, Shard};
 use meridian_types::{LogIndex, NodeId, ReplicaId, ShardId, Timestamp, limits};
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::collector::Collector;
@@ -18,12 +19,10 @@ use prometheus_client::metrics::MetricType;
 use tokio::sync::{Semaphore, watch};
 
 use super::ScanMetrics;
-use crate::change_buffers::ChangeBuffers;
 use crate::clock::ClusterClock;
 use crate::damage::Damage;
 use crate::meta::Meta;
 use crate::scan_memory::ScanMemory;
-use crate::shard::Shard;
 
 /// Sources of the figures.
 #[derive(Debug)]

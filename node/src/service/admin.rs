@@ -5,6 +5,7 @@ use meridian_meta::{Command, Refused, Reply};
 use meridian_proto::v1::admin_server::Admin;
 use meridian_proto::{token_hash, v1};
 use meridian_raft::{Header, ProposeError, ReadError};
+use meridian_shard::ShardCommand;
 use meridian_types::{
     ClusterVersion, Code, DatabaseId, Failure, GroupId, LogIndex, ReplicaId, RequestId, SessionId, ShardId, Stamp,
     limits,
@@ -20,7 +21,6 @@ use super::{
 use crate::cutoffs;
 use crate::meta::KIND_COMMAND;
 use crate::node::Node;
-use crate::shard::{self, ShardCommand};
 
 impl Node {
     /// Proposes a command to the catalogue's group and waits for its reply.
@@ -79,7 +79,7 @@ impl Node {
         let group = group
             .ok_or_else(|| (Failure::new(Code::NoGroup, format!("{} has no replica of {shard}", self.id)), None))?;
         match self.propose_own(&group, ShardCommand::Checksum, DatabaseId(0), at).await {
-            Ok(shard::Reply::Marked { index }) => Ok(index),
+            Ok(meridian_shard::Reply::Marked { index }) => Ok(index),
             Ok(other) => Err((Failure::new(Code::Internal, format!("a checksum was answered with {other:?}")), None)),
             Err(ProposeError::Moved(leader)) => Err(not_leader(&shard, leader)),
             Err(ProposeError::Unknown(why)) => Err((Failure::new(Code::Unknown, why), None)),

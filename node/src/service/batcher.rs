@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use meridian_env::deadline;
 use meridian_raft::{Group, Header, ProposeError};
+use meridian_shard::{KIND_WRITE, Reply, Shard, ShardCommand};
 use meridian_types::{ClusterVersion, Code, Failure, LogIndex, ReplicaId, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -17,7 +18,6 @@ use tracing::Span;
 use super::proposal::FailureWithLeader;
 use super::{DEADLINE_MAX, not_leader};
 use crate::node::Node;
-use crate::shard::{KIND_WRITE, Reply, Shard, ShardCommand};
 
 /// Larger frames have an entry of their own, and wait for no other.
 const SMALL_BYTES_MAX: usize = 32 << 10;

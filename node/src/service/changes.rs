@@ -8,13 +8,13 @@ use meridian_env::{Class, Instant, deadline, run};
 use meridian_proto::{status_of, v1};
 use meridian_query::Selection;
 use meridian_raft::Group;
+use meridian_shard::Shard;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, LogIndex, SeriesNumber, ShardId, TimeRange, limits};
 use tonic::Status;
 
 use super::read_rules::{ReadRules, check_still_leader, groups_of};
 use super::{RequiredVersion, deadline_in, status};
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Bytes of a reply, about. The last entry or series may take it over that.
 const REPLY_BYTES_MAX: usize = limits::PROPOSAL_BYTES_MAX;

@@ -7,13 +7,13 @@ use meridian_engine::{CountResult, PendingCount};
 use meridian_env::{Class, Instant, run};
 use meridian_proto::{attach, status_of, v1};
 use meridian_query::{MATCHERS_MAX, MatchOp, Matcher};
+use meridian_shard::Shard;
 use meridian_types::{Code, DatabaseId, Failure, ShardId, TimeRange};
 use tonic::{Response, Status};
 
 use super::deadline_in;
 use super::read_rules::{ReadRules, ViewPosition, report};
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Longest turn of one count while others wait, in time and in steps.
 const TURN_MAX: Duration = Duration::from_millis(5);

@@ -3,13 +3,12 @@
 
 use meridian_proto::v1;
 use meridian_query::{SELECTION_BYTES_MAX, Selection};
+use meridian_shard::{Reply, encode_delete};
 use meridian_types::{ClusterVersion, Code, Failure, Timestamp};
 
 use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
 use super::seal::checked_time;
 use crate::node::Node;
-use crate::shard::Reply;
-use crate::shard::command::encode_delete;
 
 /// Proposes a delete and answers when it is applied.
 pub(super) async fn serve(node: &Node, request: v1::ShardDelete) -> Result<v1::ShardDeleteReply, FailureWithLeader> {

@@ -14,6 +14,7 @@ use meridian_env::{Class, Instant, deadline, run};
 use meridian_proto::v1;
 use meridian_query::Plan;
 use meridian_raft::{Group, GroupSpec};
+use meridian_shard::Shard;
 use meridian_types::{Code, DatabaseId, Failure, ShardId};
 use tonic::Status;
 
@@ -22,7 +23,6 @@ use super::scan_turns::{TURN_MAX, check_time};
 use super::{deadline_in, status};
 use crate::node::Node;
 use crate::scan_memory::SliceMemory;
-use crate::shard::Shard;
 
 /// Memory of names from which they are sent as a part.
 const PART_BYTES: usize = 1 << 20;

@@ -9,6 +9,7 @@ use meridian_client::health::list;
 use meridian_env::{Class, Context, deadline, run};
 use meridian_proto::{request_id, v1};
 use meridian_raft::{DiskLevel, Group, Header, Machine};
+use meridian_shard::{KIND_WRITE, Reply, Shard};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, Mutant, NodeId, RequestId, ShardId, Stamp, limits};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tracing::Span;
@@ -18,7 +19,6 @@ use super::{RequiredVersion, deadline_in, not_leader};
 use crate::control::leaders::DISK_HANGS;
 use crate::disk::REMEDY;
 use crate::node::Node;
-use crate::shard::{KIND_WRITE, Reply, Shard};
 
 /// If proposals have waited for this long and none has ended, no more are accepted.
 const STALL_MAX: Duration = Duration::from_secs(3);

@@ -8,13 +8,13 @@ use meridian_env::Class;
 use meridian_frame::Frame;
 use meridian_proto::v1;
 use meridian_proto::v1::shard_reply::Outcome;
+use meridian_shard::{KIND_WRITE, Reply, old_router_refusal};
 use meridian_types::{ClusterVersion, Code, Failure, ShardId};
 use tonic::{Status, Streaming};
 
 use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
 use super::series_limit;
 use crate::node::Node;
-use crate::shard::{KIND_WRITE, Reply, old_router_refusal};
 
 /// Number of frames from one stream that are processed at once. Further frames wait in the connection.
 const UNDER_WAY_MAX: usize = 256;

@@ -5,13 +5,13 @@
 use meridian_env::{Instant, deadline};
 use meridian_meta::{Command, Reply};
 use meridian_raft::{Group, ProposeError};
+use meridian_shard::{Shard, ShardCommand};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, GroupId, Mutant, NodeId, ShardId};
 
 use super::not_leader;
 use super::proposal::FailureWithLeader;
 use crate::join::bootstrap::node_statuses;
 use crate::node::Node;
-use crate::shard::{Shard, ShardCommand};
 
 /// Version that an entry of a shard requires.
 #[derive(Clone, Copy, Debug)]

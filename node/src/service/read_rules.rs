@@ -7,13 +7,13 @@ use std::time::Duration;
 use meridian_env::Instant;
 use meridian_proto::{attach, status_of, v1};
 use meridian_raft::{FailedRead, Group, ReadError, UnconfirmedReads};
+use meridian_shard::Shard;
 use meridian_types::{Code, Failure, GroupId, Incarnation, LogIndex, ShardId, Timestamp, Witness};
 use tonic::Status;
 
 use super::proposal::FailureWithLeader;
 use super::{deadline_in, not_leader, status};
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Most replicas that a refusal names, because it travels in a header. The caller learns of others when it asks again.
 const STALE_REPLICAS_MAX: usize = 64;

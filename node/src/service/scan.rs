@@ -13,6 +13,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use meridian_env::{Clock, Instant, Trace, deadline};
 use meridian_proto::{status_of, v1};
 use meridian_raft::{Group, UnconfirmedReads};
+use meridian_shard::Shard;
 use meridian_types::{DatabaseId, Failure, Witness};
 use tonic::{Status, Streaming};
 use tracing::Instrument;
@@ -23,7 +24,6 @@ use super::scan_shard::{ScannedDatabase, ShardReader};
 use super::scan_stream::stream;
 use super::scan_turns::ShardScan;
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Limit on the bytes of the tags that a scan lists.
 const TAGS_BYTES_MAX: usize = 64 << 10;

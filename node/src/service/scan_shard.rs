@@ -9,6 +9,7 @@ use meridian_engine::View;
 use meridian_env::{Class, Instant, run};
 use meridian_query::Plan;
 use meridian_raft::Group;
+use meridian_shard::Shard;
 use meridian_types::{Code, DatabaseId, Failure, ShardId};
 
 use super::read_rules::{ViewPosition, ViewRules};
@@ -17,7 +18,6 @@ use super::scan_split::{parts_max, split};
 use super::scan_turns::{ScanTurn, ShardScan, check_time};
 use crate::node::Node;
 use crate::scan_memory::SliceMemory;
-use crate::shard::Shard;
 
 /// Looking up so many series and tag values in place costs no more than passing the work to the threads for scans.
 const INLINE_LOOKUPS_MAX: usize = 256;

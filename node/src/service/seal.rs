@@ -4,12 +4,12 @@
 use meridian_env::Instant;
 use meridian_proto::v1;
 use meridian_raft::{Group, ProposeError};
+use meridian_shard::{Reply, Seal, Shard, ShardCommand};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, ShardId, Timestamp};
 
 use super::proposal::{FailureWithLeader, check_log_space, check_log_writes, check_not_stalled, read_machine};
 use super::{RequiredVersion, deadline_in, not_leader};
 use crate::node::Node;
-use crate::shard::{Reply, Seal, Shard, ShardCommand};
 
 /// Proposes a seal. Answers with the seal and the marks as of its entry or a later one.
 pub(super) async fn serve(node: &Node, request: v1::SealRequest) -> Result<v1::SealReply, FailureWithLeader> {

@@ -6,6 +6,7 @@ use meridian_env::{Class, run};
 use meridian_frame::Frame;
 use meridian_proto::v1;
 use meridian_raft::Group;
+use meridian_shard::Shard;
 use meridian_types::{Code, DatabaseId, Failure, ShardId};
 
 use super::deadline_in;
@@ -13,7 +14,6 @@ use super::proposal::FailureWithLeader;
 use super::read_rules::refused;
 use crate::memory::describe_shortage;
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Refuses a frame with a new series, if its shard takes none.
 pub(super) async fn check(node: &Node, frame: &v1::ShardFrame) -> Result<(), FailureWithLeader> {

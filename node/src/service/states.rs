@@ -2,11 +2,11 @@
 
 use meridian_proto::v1;
 use meridian_raft::{Group, GroupStatus, Members};
+use meridian_shard::Shard;
 use meridian_types::{ShardId, Stamp};
 
 use crate::damage::Damage;
 use crate::node::Node;
-use crate::shard::Shard;
 
 impl Node {
     /// Returns the state of all replicas on this node.

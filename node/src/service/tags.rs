@@ -4,13 +4,13 @@
 use meridian_engine::Tags;
 use meridian_env::{Class, run};
 use meridian_proto::{status_of, v1};
+use meridian_shard::Shard;
 use meridian_types::{Code, DatabaseId, Failure};
 use tonic::Status;
 
 use super::deadline_in;
 use super::read_rules::{ReadRules, ViewPosition, report};
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Longest list of tag names for people to read, in bytes.
 const SOME_BYTES_MAX: usize = 1 << 10;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use meridian_env::Instant;
 use meridian_proto::v1;
 use meridian_raft::Group;
+use meridian_shard::Shard;
 use meridian_types::{Code, Failure, NodeId, ReplicaId, ShardId};
 
 use super::not_leader;
 use super::proposal::FailureWithLeader;
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Longest wait for the other replica before the transfer begins.
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);

@@ -2,10 +2,10 @@
 
 use meridian_env::{Class, Halt};
 use meridian_raft::{Group, JobError};
+use meridian_shard::Shard;
 
 use super::{UPKEEP_EVERY, shards};
 use crate::node::Node;
-use crate::shard::Shard;
 
 pub(super) async fn run(node: &Node) -> Halt {
     loop {
@@ -28,7 +28,7 @@ fn hash(group: &Group<Shard>) -> Result<(), JobError> {
         return Ok(());
     }
     let Some((index, content)) = group.machine().write().take_to_hash() else { return Ok(()) };
-    let hash = content.hash().map_err(crate::shard::failed)?;
+    let hash = content.hash().map_err(meridian_shard::failed)?;
     group.machine().write().hashed(index, hash);
     Ok(())
 }

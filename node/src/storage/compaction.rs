@@ -8,13 +8,13 @@ use std::convert::Infallible;
 
 use meridian_env::{Class, Halt, Instant, TaskSet, deadline};
 use meridian_raft::{Group, JobError};
+use meridian_shard::Shard;
 use meridian_types::ShardId;
 use parking_lot::Mutex;
 
 use super::{FULL_WAIT, UPKEEP_EVERY, next_ended, shards, stats};
 use crate::looks::Looks;
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// The compactions that are under way.
 #[derive(Debug, Default)]

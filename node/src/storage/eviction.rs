@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use meridian_env::{Class, Work};
 use meridian_raft::Group;
+use meridian_shard::Shard;
 use meridian_types::ShardId;
 
 use super::shards;
 use crate::config::StorageSettings;
 use crate::node::Node;
-use crate::shard::Shard;
 
 const PASS_EVERY: Duration = Duration::from_secs(1);
 /// Longest round of aging while memory is short.

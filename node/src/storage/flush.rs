@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use meridian_env::{Class, Halt, Instant, TaskSet, deadline};
 use meridian_raft::{DiskLevel, Group, JobError};
+use meridian_shard::Shard;
 use meridian_types::ShardId;
 
 use super::compaction::RunningCompactions;
@@ -15,7 +16,6 @@ use crate::config::StorageSettings;
 use crate::looks::Looks;
 use crate::metrics::StorageLevels;
 use crate::node::Node;
-use crate::shard::Shard;
 
 /// Longest time until a flush while the disk is full, while its space is low, and while a follower has none. Only a
 /// flush frees the space of rows that are dropped, deleted or expired.

@@ -1,7 +1,7 @@
 //! A node that runs a newer replica of a group never runs an older one again, because the replaced one has forgotten
 //! its votes.
 //!
-//! Source: `node/src/replicas.rs` ("ids only rise") and `node/src/shard.rs`: files name their replica from the
+//! Source: `node/src/replicas.rs` ("ids only rise") and `crates/shard/src/lib.rs`: files name their replica from the
 //! beginning.
 //!
 //! Sound: the files are durably marked as those of the new replica before it runs. A catalogue that is being rebuilt

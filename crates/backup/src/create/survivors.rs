@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_client::health::{group_names, list};
 use meridian_engine::{MANIFEST, SavedManifest};
 use meridian_meta::Catalogue;
-use meridian_node::written_time_spans;
 use meridian_proto::v1;
 use meridian_raft::decode_tail;
+use meridian_shard::written_time_spans;
 use meridian_types::{Code, DatabaseId, Failure, FieldType, LogPosition, NodeId, ShardId, Timestamp};
 
 use super::attempt::{BackupAttempt, PinnedShard, SOURCE_PATIENCE};

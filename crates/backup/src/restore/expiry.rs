@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use meridian_meta::{Catalogue, SavedDatabase};
-use meridian_node::written_time_spans;
+use meridian_shard::written_time_spans;
 use meridian_types::{Code, DatabaseId, Failure, Timestamp};
 
 use super::stored::StoredBackup;

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use meridian_engine::{Reading, Step};
 use meridian_frame::{FrameBuilder, Place, PushError};
 use meridian_meta::{Database, FieldTypes};
-use meridian_node::OfflineShard;
 use meridian_query::{Column, NeededRange, Plan, SeriesRows};
+use meridian_shard::OfflineShard;
 use meridian_types::{DatabaseId, Epoch, Failure, SeriesKey, ShardId, TimeRange, Timestamp, ValueRef, limits, slot_of};
 
 use super::stored::damaged;

@@ -14,9 +14,9 @@ use meridian_client::Sessions;
 use meridian_engine::MANIFEST;
 use meridian_env::{Class, Disk, Env, File, Open};
 use meridian_meta::{Catalogue, Refused, RestoreStage};
-use meridian_node::OfflineShard;
 use meridian_proto::v1;
 use meridian_raft::JobError;
+use meridian_shard::OfflineShard;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, ShardId, Timestamp};
 
 use super::frames::FrameReader;

@@ -10,9 +10,9 @@ use meridian_frame::FrameBuilder;
 use meridian_raft::{Entry, Machine};
 use meridian_types::{Incarnation, ReplicaId, SeriesKey, SeriesNumber, ValueRef};
 
-use super::super::tests::{apply, entry, shard};
-use super::super::{ShardCommand, ShardFiles};
 use super::*;
+use crate::tests::{apply, entry, shard};
+use crate::{ShardCommand, ShardFiles};
 
 const SEALED: Option<Code> = Some(Code::Sealed);
 
