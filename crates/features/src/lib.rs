@@ -2,4 +2,4 @@
 //!
 //! Cargo turns on the features that the selected packages ask for, so `cargo test -p` would compile most libraries
 //! again for each package. All tests depend on this crate, and it depends on each library that turns on a feature of a
-//! shared one. `crates/tidy` fails if one is missing.
+//! shared one, or turns that feature on itself. `crates/tidy` fails if one is missing.
