@@ -18,11 +18,11 @@ mod http;
 mod identity; // data directory and the node's identity in it
 mod inspect; // report on the directory of a stopped node
 mod join; // forms or joins a cluster
-mod looks; // which groups the background tasks look at
 mod memory; // memory in use, and its limits
 mod meta;
 mod metrics;
 mod node; // state that services and background tasks share
+mod poll_backoff; // which groups the background tasks look at
 mod probe; // lets the simulation read the replicas
 mod replicas; // replicas of shards on this node
 mod retention;

@@ -237,7 +237,7 @@ impl Node {
             Failure::new(Code::Moved, format!("{} has no replica of {}", self.id, ShardId(shard)))
         })?;
         if group.spec().incarnation != Incarnation(incarnation) {
-            let message = format!("{} is in its life {}", ShardId(shard), group.spec().incarnation.0);
+            let message = format!("{} is in incarnation {}", ShardId(shard), group.spec().incarnation.0);
             return Err(Failure::new(Code::Moved, message));
         }
         Ok(group)

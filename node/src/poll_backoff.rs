@@ -13,9 +13,9 @@ use meridian_types::{GroupId, LogIndex};
 const QUIET_EVERY: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
 const QUIET_SHARE: u32 = 8;
 
-/// The last look at each group.
+/// Spaces the polls of idle groups, by the last look at each.
 #[derive(Debug, Default)]
-pub(crate) struct Looks(BTreeMap<GroupId, Look>);
+pub(crate) struct PollBackoff(BTreeMap<GroupId, Look>);
 
 #[derive(Clone, Copy, Debug)]
 struct Look {
@@ -25,7 +25,7 @@ struct Look {
     since: Instant,
 }
 
-impl Looks {
+impl PollBackoff {
     /// True if the group has applied entries since the last look, or if that was long ago. Counts as a look then.
     pub(crate) fn is_due<M: Machine>(&mut self, group: &Group<M>, now: Instant) -> bool {
         self.is_due_at(group.spec().group, group.reached(), now)
@@ -57,19 +57,19 @@ mod tests {
 
     #[test]
     fn idle_groups_are_looked_at_now_and_then() {
-        let (mut looks, group) = (Looks::default(), GroupId(1));
+        let (mut backoff, group) = (PollBackoff::default(), GroupId(1));
         let start = SimHost::new("n1", &Rng::from_seed(1)).env_inline().clock.now();
         let at = |ms| start + Duration::from_millis(ms);
-        assert!(looks.is_due_at(group, None, at(0)) && !looks.is_due_at(group, None, at(100)));
-        assert!(looks.is_due_at(group, Some(LogIndex(1)), at(200)), "it has applied an entry");
-        assert!(looks.is_due_at(GroupId(2), None, at(200)), "another one");
-        assert!(!looks.is_due_at(group, Some(LogIndex(1)), at(1_100)));
-        assert!(looks.is_due_at(group, Some(LogIndex(1)), at(1_200)));
-        assert!(looks.is_due_at(group, Some(LogIndex(1)), at(80_200)));
-        assert!(!looks.is_due_at(group, Some(LogIndex(1)), at(90_100)), "it was quiet for 80 s");
-        assert!(looks.is_due_at(group, Some(LogIndex(1)), at(90_200)));
-        assert!(looks.is_due_at(group, Some(LogIndex(2)), at(90_201)), "it has applied another one");
-        looks.again(group);
-        assert!(looks.is_due_at(group, Some(LogIndex(2)), at(90_202)));
+        assert!(backoff.is_due_at(group, None, at(0)) && !backoff.is_due_at(group, None, at(100)));
+        assert!(backoff.is_due_at(group, Some(LogIndex(1)), at(200)), "it has applied an entry");
+        assert!(backoff.is_due_at(GroupId(2), None, at(200)), "another one");
+        assert!(!backoff.is_due_at(group, Some(LogIndex(1)), at(1_100)));
+        assert!(backoff.is_due_at(group, Some(LogIndex(1)), at(1_200)));
+        assert!(backoff.is_due_at(group, Some(LogIndex(1)), at(80_200)));
+        assert!(!backoff.is_due_at(group, Some(LogIndex(1)), at(90_100)), "it was quiet for 80 s");
+        assert!(backoff.is_due_at(group, Some(LogIndex(1)), at(90_200)));
+        assert!(backoff.is_due_at(group, Some(LogIndex(2)), at(90_201)), "it has applied another one");
+        backoff.again(group);
+        assert!(backoff.is_due_at(group, Some(LogIndex(2)), at(90_202)));
     }
 }

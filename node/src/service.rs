@@ -1,42 +1,14 @@
 //! gRPC services for routers and operators.
 
-mod access; // tokens and limits
 mod admin;
 mod affiliation; // keeps clusters apart
-mod backups;
-mod batcher;
-mod changes; // the change feed, and changed ranges
-mod commands; // requests as commands of the catalogue
-mod continuous; // continuous queries, and their lease
 mod convert;
-mod count;
-mod delete;
-mod departures;
 mod guard; // who may call what
 mod join;
-mod moves;
-mod names;
 mod node_service;
-mod placements;
-mod policies;
-mod proposal;
-mod propose;
-mod raise;
-mod read_rules; // which replicas may answer a read
-mod resizes; // resizes and epochs on the wire
-mod scan;
-mod scan_plan;
-mod scan_shard;
-mod scan_split;
-mod scan_steps;
-mod scan_stream;
-mod scan_turns;
-mod seal; // seals and high-water marks
-mod series_limit; // refuses new series
-mod states; // state of the replicas
-mod tags;
-mod transfer;
+mod read;
 mod watch;
+mod write;
 
 use std::time::Duration;
 
@@ -46,17 +18,19 @@ use meridian_proto::{status_naming_leader, status_of, v1};
 use meridian_types::{Code, Failure, NodeId};
 use tonic::{Request, Response, Status, Streaming};
 
-use self::proposal::FailureWithLeader;
+use self::read::{changes, count, names, rules, scan, tags};
+use self::write::proposal::FailureWithLeader;
+use self::write::{delete, propose, seal, series_limit};
 
-pub(crate) use batcher::Batcher;
-pub(crate) use continuous::ContinuousLease;
+pub(crate) use admin::continuous::ContinuousLease;
+pub(crate) use admin::moves::request as step_request;
+pub(crate) use admin::upgrade::RequiredVersion;
 pub(crate) use convert::nodes as node_list;
 pub(crate) use guard::{PeerGuard, check_role};
 pub(crate) use join::JOIN_MAX;
-pub(crate) use moves::request as step_request;
 pub(crate) use node_service::{InitRequest, NodeService, Phase};
-pub(crate) use raise::RequiredVersion;
 pub use watch::Updates;
+pub(crate) use write::batcher::Batcher;
 
 /// Longest deadline of a proposal or another short call; queries have their own. The caller of an older request has
 /// certainly given up.
@@ -124,7 +98,7 @@ impl Shards for NodeService {
         &self,
         request: Request<v1::RecentVersionRequest>,
     ) -> Result<Response<v1::RecentVersionReply>, Status> {
-        read_rules::recent_version(&self.node()?, request.into_inner()).await.map(Response::new)
+        rules::recent_version(&self.node()?, request.into_inner()).await.map(Response::new)
     }
 
     async fn refused_series(

@@ -1,5 +1,18 @@
 //! Administration: changes of the catalogue, and the status of this node.
 
+mod access; // tokens and limits
+mod backups; // the service `Backups`
+mod commands; // requests as commands of the catalogue
+pub(super) mod continuous; // continuous queries, and their lease
+pub(super) mod departures; // nodes that leave
+pub(super) mod moves; // moves of replicas on the wire
+pub(super) mod placements; // placements on the wire
+mod policies; // retention policies and drops
+mod resizes; // resizes and epochs on the wire
+mod states; // state of the replicas
+mod transfer; // hands over the leadership
+pub(super) mod upgrade; // raises the cluster version
+
 use meridian_env::{AuditEvent, Class, Identity, Instant};
 use meridian_meta::{Command, Refused, Reply};
 use meridian_proto::v1::admin_server::Admin;
@@ -12,12 +25,10 @@ use meridian_types::{
 };
 use tonic::{Request, Response, Status};
 
-use super::commands::{alter, create, drain, fields};
-use super::proposal::{FailureWithLeader, check_log_space, check_log_writes, check_not_stalled};
-use super::seal::checked_time;
-use super::{
-    NodeService, access, convert, deadline_in, departures, internal, moves, not_leader, placements, policies, status,
-};
+use self::commands::{alter, create, drain, fields};
+use super::write::proposal::{FailureWithLeader, check_log_space, check_log_writes, check_not_stalled};
+use super::write::seal::checked_time;
+use super::{NodeService, convert, deadline_in, internal, not_leader, status};
 use crate::cutoffs;
 use crate::meta::KIND_COMMAND;
 use crate::node::Node;
@@ -92,7 +103,7 @@ fn peer_of<T>(request: &Request<T>) -> &Identity {
 }
 
 /// Refuses a call that only routers serve.
-pub(super) fn refuse_router_call<T>(what: &str) -> Result<Response<T>, Status> {
+fn refuse_router_call<T>(what: &str) -> Result<Response<T>, Status> {
     let message = format!("this is a storage node: only a router has {what}");
     Err(status((Failure::new(Code::NoSuchPath, message), None)))
 }

@@ -3,7 +3,7 @@
 use meridian_meta::{Catalogue, Database, FieldRecord};
 use meridian_proto::{limits_to_wire, policies_to_wire, v1};
 
-use super::{departures, placements};
+use super::admin::{departures, placements};
 
 pub(crate) fn nodes(catalogue: &Catalogue) -> Vec<v1::Node> {
     let node = |node: &meridian_meta::NodeSpec| v1::Node {

@@ -13,8 +13,8 @@ use meridian_types::ShardId;
 use parking_lot::Mutex;
 
 use super::{FULL_WAIT, UPKEEP_EVERY, next_ended, shards, stats};
-use crate::looks::Looks;
 use crate::node::Node;
+use crate::poll_backoff::PollBackoff;
 
 /// The compactions that are under way.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ struct Compactor<'a> {
     node: &'a Node,
     running: &'a RunningCompactions,
     tasks: TaskSet<(ShardId, Result<bool, JobError>)>,
-    looks: Looks,
+    backoff: PollBackoff,
     /// True if a merge has ended in this pass, after which there may be more to do.
     has_worked: bool,
 }
@@ -52,13 +52,13 @@ struct Compactor<'a> {
 pub(super) async fn run(node: &Node, running: &RunningCompactions) -> Result<Infallible, Halt> {
     let clock = &*node.env.clock;
     let tasks = TaskSet::new(&node.env);
-    let mut compactor = Compactor { node, running, tasks, looks: Looks::default(), has_worked: false };
+    let mut compactor = Compactor { node, running, tasks, backoff: PollBackoff::default(), has_worked: false };
     loop {
-        compactor.has_worked = compactor.looks.is_due(&node.meta, clock.now()) && compact_catalogue(node).await?;
+        compactor.has_worked = compactor.backoff.is_due(&node.meta, clock.now()) && compact_catalogue(node).await?;
         for (shard, group) in shards(node) {
             if let Some(why) = group.take_suspicion() {
                 node.report_damage(shard, &why);
-            } else if !running.has_run_since(shard, clock.now()) && compactor.looks.is_due(&group, clock.now()) {
+            } else if !running.has_run_since(shard, clock.now()) && compactor.backoff.is_due(&group, clock.now()) {
                 compactor.start(shard, group).await?;
             }
         }
@@ -101,7 +101,7 @@ impl Compactor<'_> {
         match outcome {
             Ok(true) => {
                 self.has_worked = true;
-                self.looks.again(shard.into());
+                self.backoff.again(shard.into());
                 self.node.metrics.storage.compacted();
                 tracing::debug!(%shard, "compacted");
             }

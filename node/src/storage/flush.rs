@@ -13,9 +13,9 @@ use super::compaction::RunningCompactions;
 use super::flush_choice::{FlushLimits, FlushState, ShardLoad, choose};
 use super::{FULL_WAIT, POLL_EVERY, next_ended, shards, stats};
 use crate::config::StorageSettings;
-use crate::looks::Looks;
 use crate::metrics::StorageLevels;
 use crate::node::Node;
+use crate::poll_backoff::PollBackoff;
 
 /// Longest time until a flush while the disk is full, while its space is low, and while a follower has none. Only a
 /// flush frees the space of rows that are dropped, deleted or expired.
@@ -39,7 +39,7 @@ struct Flusher<'a> {
     segment_bytes: u64,
     /// Time until which flushes are early, because space was short.
     hurry_until: Option<Instant>,
-    looks: Looks,
+    backoff: PollBackoff,
 }
 
 pub(super) async fn run(
@@ -59,7 +59,7 @@ pub(super) async fn run(
         postponed: BTreeMap::new(),
         segment_bytes,
         hurry_until: None,
-        looks: Looks::default(),
+        backoff: PollBackoff::default(),
     };
     loop {
         if flusher.is_look_due() {
@@ -80,8 +80,8 @@ impl Flusher<'_> {
     fn is_look_due(&mut self) -> bool {
         let now = self.node.env.clock.now();
         // All are asked, so that each is due again only after it has applied something.
-        let due = shards(self.node).iter().filter(|(_, group)| self.looks.is_due(group, now)).count();
-        self.looks.is_due(&self.node.meta, now) || due > 0 || self.node.disk.level() > DiskLevel::Enough
+        let due = shards(self.node).iter().filter(|(_, group)| self.backoff.is_due(group, now)).count();
+        self.backoff.is_due(&self.node.meta, now) || due > 0 || self.node.disk.level() > DiskLevel::Enough
     }
 
     async fn start_flushes(&mut self) {
@@ -167,7 +167,7 @@ impl Flusher<'_> {
     fn record(&mut self, shard: ShardId, outcome: Result<(), JobError>) -> Result<(), Halt> {
         let now = self.node.env.clock.now();
         self.running.remove(&shard);
-        self.looks.again(shard.into());
+        self.backoff.again(shard.into());
         match outcome {
             Ok(()) => {
                 self.since.remove(&shard);

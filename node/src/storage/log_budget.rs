@@ -8,8 +8,8 @@ use meridian_types::{GroupId, ShardId};
 
 use super::{FULL_WAIT, POLL_EVERY};
 use crate::config::StorageSettings;
-use crate::looks::Looks;
 use crate::node::Node;
+use crate::poll_backoff::PollBackoff;
 
 /// Segments by which the log may exceed its budget for the sake of slow followers.
 const OVER_BUDGET_SEGMENTS: u64 = 2;
@@ -17,11 +17,11 @@ const OVER_BUDGET_SEGMENTS: u64 = 2;
 pub(super) async fn run(node: &Node, settings: &StorageSettings, segment_bytes: u64) -> Halt {
     let clock = &*node.env.clock;
     let hard_limit = settings.log_bytes.saturating_add(OVER_BUDGET_SEGMENTS * segment_bytes);
-    let mut looks = Looks::default();
+    let mut backoff = PollBackoff::default();
     let mut postponed = BTreeMap::new();
     loop {
         clock.sleep(POLL_EVERY).await;
-        if looks.is_due(&node.meta, clock.now())
+        if backoff.is_due(&node.meta, clock.now())
             && let Err(halt) = purge_meta(node, settings.log_keep_bytes).await
         {
             return halt;

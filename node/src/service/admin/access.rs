@@ -4,10 +4,10 @@ use meridian_meta::{Command, LimitsChange, Reply};
 use meridian_proto::{ConvertError, limits_to_wire, token_hash, v1};
 use meridian_types::Token;
 
-use super::deadline_in;
-use super::proposal::{FailureWithLeader, unexpected_reply};
 use crate::control::series;
 use crate::node::Node;
+use crate::service::deadline_in;
+use crate::service::write::proposal::{FailureWithLeader, unexpected_reply};
 
 pub(super) async fn create_token(
     node: &Node,

@@ -9,11 +9,11 @@ use meridian_proto::{status_of, v1};
 use meridian_types::{Code, Failure, NodeId, RestoreId, ShardId, Timestamp};
 use tonic::{Request, Response, Status};
 
-use super::admin::refuse_router_call;
-use super::seal::checked_time;
-use super::{NodeService, deadline_in, status};
+use super::refuse_router_call;
 use crate::backup::{cut, pins, survivor, uploads};
 use crate::node::Node;
+use crate::service::write::seal::checked_time;
+use crate::service::{NodeService, deadline_in, status};
 
 type Served<T> = Result<Response<T>, Status>;
 

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use tonic::{Request, Response, Status};
 
-use super::{NodeService, deadline_in, status};
+use crate::service::{NodeService, deadline_in, status};
 
 /// Time for which a lease holds. The queries pause for about as long when their router dies.
 const LEASE_MS: u32 = 6_000;

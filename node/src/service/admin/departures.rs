@@ -8,8 +8,9 @@ use meridian_proto::v1;
 use meridian_types::limits::NODES_MAX;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, NodeId, ShardId, Timestamp};
 
-use super::{FailureWithLeader, deadline_in, placements, resizes};
+use super::{placements, resizes};
 use crate::node::Node;
+use crate::service::{FailureWithLeader, deadline_in};
 
 /// Serves `RemoveNodes`.
 pub(super) async fn remove(
@@ -140,7 +141,7 @@ pub(super) fn reason(reason: MoveReason) -> v1::MoveReason {
 }
 
 /// Returns how a node leaves, as the catalogue knows it.
-pub(super) fn departure(catalogue: &Catalogue, node: NodeId) -> v1::Departure {
+pub(crate) fn departure(catalogue: &Catalogue, node: NodeId) -> v1::Departure {
     match catalogue.departure(node) {
         None => v1::Departure::Unspecified,
         Some(Departure::Leaves) => v1::Departure::Leaves,

@@ -12,10 +12,11 @@ use meridian_types::{
     ClusterVersion, Code, DatabaseId, EpochId, Failure, IDENTIFIERS, NodeId, Timestamp, identifier_is_valid,
 };
 
-use super::{FailureWithLeader, deadline_in, resizes};
+use super::resizes;
 use crate::control::resize::newest_point;
 use crate::join::address::check_region;
 use crate::node::Node;
+use crate::service::{FailureWithLeader, deadline_in};
 
 /// Length above which a name is not quoted in a message.
 const QUOTED_BYTES_MAX: usize = 64;
@@ -199,7 +200,7 @@ pub(super) fn list(catalogue: &Catalogue) -> Vec<v1::Placement> {
 }
 
 /// Returns the name of a placement as it is sent: empty for the default one, as programs of 0.1 expect it.
-pub(super) fn name(placement: &str) -> String {
+pub(crate) fn name(placement: &str) -> String {
     if placement == PLACEMENT_DEFAULT { String::new() } else { placement.to_owned() }
 }
 

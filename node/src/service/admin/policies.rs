@@ -6,9 +6,9 @@ use meridian_meta::{Command, Reply};
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, PolicyChange, PolicyStep, limits};
 
-use super::deadline_in;
-use super::proposal::{FailureWithLeader, unexpected_reply};
 use crate::node::Node;
+use crate::service::deadline_in;
+use crate::service::write::proposal::{FailureWithLeader, unexpected_reply};
 
 /// Changes a retention policy. Returns the version of the catalogue that has the change.
 pub(super) async fn change(node: &Node, request: v1::ChangePolicyRequest) -> Result<u64, FailureWithLeader> {

@@ -10,9 +10,9 @@ use meridian_raft::Group;
 use meridian_shard::Shard;
 use meridian_types::{Code, Failure, NodeId, ReplicaId, ShardId};
 
-use super::not_leader;
-use super::proposal::FailureWithLeader;
 use crate::node::Node;
+use crate::service::not_leader;
+use crate::service::write::proposal::FailureWithLeader;
 
 /// Longest wait for the other replica before the transfer begins.
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);

@@ -8,10 +8,10 @@ use meridian_raft::{Group, ProposeError};
 use meridian_shard::{Shard, ShardCommand};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, GroupId, Mutant, NodeId, ShardId};
 
-use super::not_leader;
-use super::proposal::FailureWithLeader;
 use crate::join::bootstrap::node_statuses;
 use crate::node::Node;
+use crate::service::not_leader;
+use crate::service::write::proposal::FailureWithLeader;
 
 /// Version that an entry of a shard requires.
 #[derive(Clone, Copy, Debug)]

@@ -12,9 +12,9 @@ use meridian_shard::Shard;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, LogIndex, SeriesNumber, ShardId, TimeRange, limits};
 use tonic::Status;
 
-use super::read_rules::{ReadRules, check_still_leader, groups_of};
-use super::{RequiredVersion, deadline_in, status};
+use super::rules::{ReadRules, check_still_leader, groups_of};
 use crate::node::Node;
+use crate::service::{RequiredVersion, deadline_in, status};
 
 /// Bytes of a reply, about. The last entry or series may take it over that.
 const REPLY_BYTES_MAX: usize = limits::PROPOSAL_BYTES_MAX;
@@ -30,7 +30,7 @@ struct ChangeSource {
     until: Instant,
 }
 
-pub(super) async fn changed_ranges(
+pub(crate) async fn changed_ranges(
     node: &Node,
     request: v1::ChangedRangesRequest,
 ) -> Result<v1::ChangedRangesReply, Status> {
@@ -45,7 +45,7 @@ pub(super) async fn changed_ranges(
 
 /// Buffered changes are committed, so they need no confirmation. A reply without changes does: a leader that is cut off
 /// would otherwise give such replies for ever.
-pub(super) async fn poll(node: &Node, request: v1::PollChangesRequest) -> Result<v1::PollChangesReply, Status> {
+pub(crate) async fn poll(node: &Node, request: v1::PollChangesRequest) -> Result<v1::PollChangesReply, Status> {
     let source = ChangeSource::find(node, request.source, request.deadline_ms)?;
     let after = request.after.map(LogIndex);
     let bytes_max = REPLY_BYTES_MAX.min(request.bytes_max as usize);
@@ -62,7 +62,7 @@ pub(super) async fn poll(node: &Node, request: v1::PollChangesRequest) -> Result
     source.read(node, move |machine, database| machine.poll_changes(database, after, bytes_max)).await
 }
 
-pub(super) async fn read_page(node: &Node, request: v1::ReadPageRequest) -> Result<v1::ReadPageReply, Status> {
+pub(crate) async fn read_page(node: &Node, request: v1::ReadPageRequest) -> Result<v1::ReadPageReply, Status> {
     let source = ChangeSource::find(node, request.source, request.deadline_ms)?;
     let selection = Selection::decode(&request.selection)
         .map_err(|error| status_of(&Failure::new(error.code(), error.to_string())))?;
@@ -89,7 +89,7 @@ pub(super) async fn read_page(node: &Node, request: v1::ReadPageRequest) -> Resu
     Ok(v1::ReadPageReply { frame: page.frame.unwrap_or_default(), next })
 }
 
-pub(super) async fn series_keys(node: &Node, request: v1::SeriesKeysRequest) -> Result<v1::SeriesKeysReply, Status> {
+pub(crate) async fn series_keys(node: &Node, request: v1::SeriesKeysRequest) -> Result<v1::SeriesKeysReply, Status> {
     let source = ChangeSource::find(node, request.source, request.deadline_ms)?;
     let named = source.read(node, move |machine, database| {
         let numbers = request.series.iter().take(NAMED_SERIES_MAX).map(|number| SeriesNumber(*number));

@@ -11,9 +11,9 @@ use meridian_shard::Shard;
 use meridian_types::{Code, DatabaseId, Failure, ShardId, TimeRange};
 use tonic::{Response, Status};
 
-use super::deadline_in;
-use super::read_rules::{ReadRules, ViewPosition, report};
+use super::rules::{ReadRules, ViewPosition, report};
 use crate::node::Node;
+use crate::service::deadline_in;
 
 /// Longest turn of one count while others wait, in time and in steps.
 const TURN_MAX: Duration = Duration::from_millis(5);
@@ -29,7 +29,7 @@ struct CountQuery {
 }
 
 /// Counts all rows that the rules of the request demand, until the caller's deadline.
-pub(super) async fn serve(node: &Node, request: v1::ShardCount) -> Result<Response<v1::CountReply>, Status> {
+pub(crate) async fn serve(node: &Node, request: v1::ShardCount) -> Result<Response<v1::CountReply>, Status> {
     let rules = ReadRules::new(request.rules.as_ref());
     let shard = v1::ShardRef { shard: request.shard, incarnation: request.incarnation };
     let until = deadline_in(&node.env, request.deadline_ms);

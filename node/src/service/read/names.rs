@@ -18,11 +18,11 @@ use meridian_shard::Shard;
 use meridian_types::{Code, DatabaseId, Failure, ShardId};
 use tonic::Status;
 
-use super::read_rules::{ReadRules, ViewPosition, groups_of, report};
-use super::scan_turns::{TURN_MAX, check_time};
-use super::{deadline_in, status};
+use super::rules::{ReadRules, ViewPosition, groups_of, report};
+use super::scan::turns::{TURN_MAX, check_time};
 use crate::node::Node;
 use crate::scan_memory::SliceMemory;
+use crate::service::{deadline_in, status};
 
 /// Memory of names from which they are sent as a part.
 const PART_BYTES: usize = 1 << 20;
@@ -33,7 +33,7 @@ const NAME_BYTES: usize = 32;
 type ListedPart = Result<(v1::NamesReply, Option<Box<Listing>>), Failure>;
 
 /// Answers from everything that the rules of the request demand.
-pub(super) async fn serve(
+pub(crate) async fn serve(
     node: &Node,
     request: v1::NamesRequest,
 ) -> Result<BoxStream<'static, Result<v1::NamesReply, Status>>, Status> {

@@ -11,9 +11,9 @@ use meridian_shard::Shard;
 use meridian_types::{Code, Failure, GroupId, Incarnation, LogIndex, ShardId, Timestamp, Witness};
 use tonic::Status;
 
-use super::proposal::FailureWithLeader;
-use super::{deadline_in, not_leader, status};
 use crate::node::Node;
+use crate::service::write::proposal::FailureWithLeader;
+use crate::service::{deadline_in, not_leader, status};
 
 /// Most replicas that a refusal names, because it travels in a header. The caller learns of others when it asks again.
 const STALE_REPLICAS_MAX: usize = 64;
@@ -35,7 +35,7 @@ pub(super) struct ViewRules {
 
 /// Replicas that may be read.
 pub(super) struct PreparedRead {
-    pub(super) groups: Vec<Group<Shard>>,
+    pub(crate) groups: Vec<Group<Shard>>,
     pub(super) staleness: Duration,
     /// Leaderships that a majority must confirm before anything is answered.
     pub(super) unconfirmed: Option<UnconfirmedReads>,
@@ -44,12 +44,12 @@ pub(super) struct PreparedRead {
 /// State of a shard when it was read. It is taken under the same lock as the view.
 #[derive(Clone, Copy)]
 pub(super) struct ViewPosition {
-    pub(super) witness: Witness,
+    pub(crate) witness: Witness,
     border: Option<Timestamp>,
 }
 
 impl ReadRules {
-    pub(super) fn new(rules: Option<&v1::ReadRules>) -> Self {
+    pub(crate) fn new(rules: Option<&v1::ReadRules>) -> Self {
         let min_indexes = rules.iter().flat_map(|rules| &rules.min_indexes);
         Self {
             max_staleness: rules.and_then(|rules| rules.max_staleness_nanos).map(Duration::from_nanos),
@@ -59,7 +59,7 @@ impl ReadRules {
     }
 
     /// Returns the replicas of some shards and their staleness, once nothing is left to confirm.
-    pub(super) async fn confirm(
+    pub(crate) async fn confirm(
         &self,
         node: &Node,
         shards: &[v1::ShardRef],
@@ -109,7 +109,7 @@ impl ReadRules {
 impl ViewPosition {
     /// Takes a replica and its locked machine. Fails if the replica has lost a leadership that the read needs, or if
     /// the shard is sealed and the router would ignore that.
-    pub(super) fn of(group: &Group<Shard>, machine: &Shard, rules: ViewRules) -> Result<Self, Failure> {
+    pub(crate) fn of(group: &Group<Shard>, machine: &Shard, rules: ViewRules) -> Result<Self, Failure> {
         if rules.needs_leader {
             check_still_leader(group).map_err(|(failure, _)| failure)?;
         }
@@ -119,7 +119,7 @@ impl ViewPosition {
 }
 
 /// Returns the version of this node's catalogue, if that is within the bound.
-pub(super) async fn recent_version(
+pub(crate) async fn recent_version(
     node: &Node,
     request: v1::RecentVersionRequest,
 ) -> Result<v1::RecentVersionReply, Status> {
@@ -176,7 +176,7 @@ pub(super) fn report(staleness: Duration, positions: impl IntoIterator<Item = Vi
 }
 
 /// Returns the failure of a linearizable read that this node may not answer.
-pub(super) fn refused((spec, error): FailedRead) -> FailureWithLeader {
+pub(crate) fn refused((spec, error): FailedRead) -> FailureWithLeader {
     let shard = ShardId(spec.group.0);
     match error {
         ReadError::Moved(leader) => not_leader(&shard, leader),

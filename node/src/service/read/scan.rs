@@ -2,6 +2,13 @@
 //! views at the same time. The results are merged here, so the caller gets one answer for each node. A caller that asks
 //! several leaders confirms them itself, by the votes in their answers.
 
+mod plan; // both kinds of plans
+mod shard; // views and first slices
+mod split; // one shard on several threads
+mod steps; // plans with steps
+mod stream; // sends the answer
+pub(super) mod turns; // one slice at a time
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,11 +25,11 @@ use meridian_types::{DatabaseId, Failure, Witness};
 use tonic::{Status, Streaming};
 use tracing::Instrument;
 
-use super::read_rules::{PreparedRead, ReadRules, ViewPosition, confirm_leaders, report};
-use super::scan_plan::ScanPlan;
-use super::scan_shard::{ScannedDatabase, ShardReader};
-use super::scan_stream::stream;
-use super::scan_turns::ShardScan;
+use self::plan::ScanPlan;
+use self::shard::{ScannedDatabase, ShardReader};
+use self::stream::stream;
+use self::turns::ShardScan;
+use super::rules::{PreparedRead, ReadRules, ViewPosition, confirm_leaders, report};
 use crate::node::Node;
 
 /// Limit on the bytes of the tags that a scan lists.
@@ -32,13 +39,13 @@ const TAGS_BYTES_MAX: usize = 64 << 10;
 pub(super) type ReplyStream = BoxStream<'static, Result<v1::ScanReply, Status>>;
 
 /// Answers one scan after the other, until one fails, the caller leaves, or the node ends.
-pub(super) fn serve_each(node: Node, requests: Streaming<v1::ScanRequest>) -> ReplyStream {
+pub(crate) fn serve_each(node: Node, requests: Streaming<v1::ScanRequest>) -> ReplyStream {
     requests.take_until(node.closed()).and_then(move |request| serve(node.clone(), request)).try_flatten().boxed()
 }
 
 /// Answers a scan: first the witnesses, then batches as the caller takes them. If the first part takes long, sends
 /// progress messages before it. Dropping the answer, or the wait for it, ends the work.
-pub(super) async fn serve(node: Node, request: v1::ScanRequest) -> Result<ReplyStream, Status> {
+pub(crate) async fn serve(node: Node, request: v1::ScanRequest) -> Result<ReplyStream, Status> {
     let trace = || Trace::named(&request.traceparent).map(tracing::field::display);
     let span = tracing::debug_span!("scan", node = %node.id, shards = request.shards.len(), trace = trace());
     let every = Duration::from_millis(request.sign_every_ms.into());

@@ -8,15 +8,15 @@ use meridian_shard::Shard;
 use meridian_types::{Code, DatabaseId, Failure};
 use tonic::Status;
 
-use super::deadline_in;
-use super::read_rules::{ReadRules, ViewPosition, report};
+use super::rules::{ReadRules, ViewPosition, report};
 use crate::node::Node;
+use crate::service::deadline_in;
 
 /// Longest list of tag names for people to read, in bytes.
 const SOME_BYTES_MAX: usize = 1 << 10;
 
 /// Answers from everything that the rules of the request demand.
-pub(super) async fn serve(node: &Node, request: v1::TagsRequest) -> Result<v1::TagsReply, Status> {
+pub(crate) async fn serve(node: &Node, request: v1::TagsRequest) -> Result<v1::TagsReply, Status> {
     let rules = ReadRules::new(request.rules.as_ref());
     let shard = v1::ShardRef { shard: request.shard, incarnation: request.incarnation };
     let (groups, staleness) = rules.confirm(node, &[shard], deadline_in(&node.env, request.deadline_ms)).await?;

@@ -16,8 +16,8 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tracing::Span;
 
 use super::proposal::FailureWithLeader;
-use super::{DEADLINE_MAX, not_leader};
 use crate::node::Node;
+use crate::service::{DEADLINE_MAX, not_leader};
 
 /// Larger frames have an entry of their own, and wait for no other.
 const SMALL_BYTES_MAX: usize = 32 << 10;
@@ -30,10 +30,10 @@ const WAIT_MAX: Duration = Duration::from_millis(5);
 pub(super) struct Waiting {
     pub(super) header: Header,
     pub(super) payload: Bytes,
-    pub(super) span: Span,
+    pub(crate) span: Span,
     /// Permit for the payload's bytes, held until the proposal has ended.
     pub(super) budget: OwnedSemaphorePermit,
-    pub(super) outcome: oneshot::Sender<Result<Reply, FailureWithLeader>>,
+    pub(crate) outcome: oneshot::Sender<Result<Reply, FailureWithLeader>>,
 }
 
 /// Small writes that wait for those before them.

@@ -11,7 +11,7 @@ use super::seal::checked_time;
 use crate::node::Node;
 
 /// Proposes a delete and answers when it is applied.
-pub(super) async fn serve(node: &Node, request: v1::ShardDelete) -> Result<v1::ShardDeleteReply, FailureWithLeader> {
+pub(crate) async fn serve(node: &Node, request: v1::ShardDelete) -> Result<v1::ShardDeleteReply, FailureWithLeader> {
     let entry = EntryRequest {
         shard: request.shard,
         incarnation: request.incarnation,

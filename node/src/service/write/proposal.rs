@@ -15,34 +15,34 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tracing::Span;
 
 use super::batcher::Waiting;
-use super::{RequiredVersion, deadline_in, not_leader};
 use crate::control::leaders::DISK_HANGS;
 use crate::disk::REMEDY;
 use crate::node::Node;
+use crate::service::{RequiredVersion, deadline_in, not_leader};
 
 /// If proposals have waited for this long and none has ended, no more are accepted.
 const STALL_MAX: Duration = Duration::from_secs(3);
 
 /// A failure, and the leader to ask instead, if it is known.
-pub(super) type FailureWithLeader = (Failure, Option<NodeId>);
+pub(crate) type FailureWithLeader = (Failure, Option<NodeId>);
 
 /// A router's request for one entry.
 #[derive(Debug)]
 pub(super) struct EntryRequest<'a> {
-    pub(super) shard: u32,
-    pub(super) incarnation: u32,
-    pub(super) map_version: u64,
-    pub(super) database: u32,
-    pub(super) request: Option<&'a v1::RequestId>,
+    pub(crate) shard: u32,
+    pub(crate) incarnation: u32,
+    pub(crate) map_version: u64,
+    pub(crate) database: u32,
+    pub(crate) request: Option<&'a v1::RequestId>,
     pub(super) pending_from: u64,
     /// Size of the payload.
-    pub(super) bytes: usize,
-    pub(super) deadline_ms: u32,
-    pub(super) traceparent: &'a str,
+    pub(crate) bytes: usize,
+    pub(crate) deadline_ms: u32,
+    pub(crate) traceparent: &'a str,
     /// Version that the cluster writes, as far as the router knows; 0 from routers of 0.1, which do not send it.
-    pub(super) cluster_version: u32,
+    pub(crate) cluster_version: u32,
     /// False for routers before 0.3.
-    pub(super) knows_seals: bool,
+    pub(crate) knows_seals: bool,
 }
 
 /// An admitted entry, which may be proposed once its payload is checked.
@@ -58,7 +58,7 @@ pub(super) struct PreparedProposal {
 }
 
 /// Refuses any entry once even the reserve is used up.
-pub(super) fn check_log_space(node: &Node) -> Result<(), Failure> {
+pub(crate) fn check_log_space(node: &Node) -> Result<(), Failure> {
     if !node.meta.is_log_blocked() {
         return Ok(());
     }
@@ -85,7 +85,7 @@ fn check_point_space(node: &Node, group: &Group<Shard>) -> Result<(), Failure> {
 }
 
 /// Refuses a proposal while the disk of this node hangs. The node may have handed over, and cannot even store that.
-pub(super) fn check_log_writes(node: &Node) -> Result<(), Failure> {
+pub(crate) fn check_log_writes(node: &Node) -> Result<(), Failure> {
     if node.meta.log_stalled() < DISK_HANGS {
         return Ok(());
     }
@@ -94,7 +94,7 @@ pub(super) fn check_log_writes(node: &Node) -> Result<(), Failure> {
 }
 
 /// Refuses a proposal that would have to wait, because earlier ones are stuck.
-pub(super) fn check_not_stalled<M: Machine>(group: &Group<M>) -> Result<(), Failure> {
+pub(crate) fn check_not_stalled<M: Machine>(group: &Group<M>) -> Result<(), Failure> {
     let refused = |message| Err(Failure::new(Code::Overloaded, message).retry_after_ms(1_000));
     let stalled = group.stalled();
     if stalled > STALL_MAX {
@@ -182,7 +182,7 @@ fn stamp(node: &Node, shard: ShardId, request: RequestId) -> Stamp {
 impl PreparedProposal {
     /// Proposes a checked payload. Waits until it is applied or its deadline passes. A refusal by the shard is an
     /// error.
-    pub(super) async fn propose(self, payload: Bytes) -> Result<Reply, FailureWithLeader> {
+    pub(crate) async fn propose(self, payload: Bytes) -> Result<Reply, FailureWithLeader> {
         let plain = |failure: Failure| (failure, None);
         let (clock, at) = (Arc::clone(&self.node.env.clock), self.context.deadline);
         self.node.ensure_version(&self.group, self.rules, at).await?;
@@ -213,6 +213,6 @@ pub(super) async fn read_machine<T: Send + 'static>(node: &Node, group: &Group<S
 }
 
 /// Returns the failure for a reply of the wrong kind, which only a broken machine gives.
-pub(super) fn unexpected_reply(what: &'static str) -> FailureWithLeader {
+pub(crate) fn unexpected_reply(what: &'static str) -> FailureWithLeader {
     (Failure::new(Code::Internal, format!("{what} was answered as something else")), None)
 }

@@ -23,7 +23,7 @@ const INLINE_BYTES_MAX: usize = 4 << 10;
 
 /// Proposes frames as they arrive, and answers each when it is applied, in any order. A node that is about to end takes
 /// no more frames, answers those that it has, and ends the stream. The sender repeats the others elsewhere.
-pub(super) fn serve(
+pub(crate) fn serve(
     node: Node,
     frames: Streaming<v1::ShardFrame>,
 ) -> BoxStream<'static, Result<v1::ShardReply, Status>> {

@@ -8,11 +8,11 @@ use meridian_shard::{Reply, Seal, Shard, ShardCommand};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, ShardId, Timestamp};
 
 use super::proposal::{FailureWithLeader, check_log_space, check_log_writes, check_not_stalled, read_machine};
-use super::{RequiredVersion, deadline_in, not_leader};
 use crate::node::Node;
+use crate::service::{RequiredVersion, deadline_in, not_leader};
 
 /// Proposes a seal. Answers with the seal and the marks as of its entry or a later one.
-pub(super) async fn serve(node: &Node, request: v1::SealRequest) -> Result<v1::SealReply, FailureWithLeader> {
+pub(crate) async fn serve(node: &Node, request: v1::SealRequest) -> Result<v1::SealReply, FailureWithLeader> {
     let seal = Seal { attempt: request.attempt, border: request.border.map(checked_time).transpose()? };
     let at = deadline_in(&node.env, request.deadline_ms);
     let group = led_group(node, request.shard, request.incarnation, at).await?;
@@ -30,7 +30,7 @@ pub(super) async fn serve(node: &Node, request: v1::SealRequest) -> Result<v1::S
 }
 
 /// Raises a high-water mark, unless the seal refuses the time.
-pub(super) async fn reserve_time(
+pub(crate) async fn reserve_time(
     node: &Node,
     request: v1::ReserveTimeRequest,
 ) -> Result<v1::ReserveTimeReply, FailureWithLeader> {
@@ -41,7 +41,7 @@ pub(super) async fn reserve_time(
     Ok(v1::ReserveTimeReply {})
 }
 
-pub(super) fn checked_time(nanos: i64) -> Result<Timestamp, FailureWithLeader> {
+pub(crate) fn checked_time(nanos: i64) -> Result<Timestamp, FailureWithLeader> {
     Timestamp::new(nanos).map_err(|error| (Failure::new(Code::BadRequest, error.to_string()), None))
 }
 

@@ -9,11 +9,11 @@ use meridian_raft::Group;
 use meridian_shard::Shard;
 use meridian_types::{Code, DatabaseId, Failure, ShardId};
 
-use super::deadline_in;
 use super::proposal::FailureWithLeader;
-use super::read_rules::refused;
 use crate::memory::describe_shortage;
 use crate::node::Node;
+use crate::service::deadline_in;
+use crate::service::read::rules::refused;
 
 /// Refuses a frame with a new series, if its shard takes none.
 pub(super) async fn check(node: &Node, frame: &v1::ShardFrame) -> Result<(), FailureWithLeader> {
@@ -27,7 +27,7 @@ pub(super) async fn check(node: &Node, frame: &v1::ShardFrame) -> Result<(), Fai
 }
 
 /// Returns the series of a frame that [`check`] refuses.
-pub(super) async fn serve(
+pub(crate) async fn serve(
     node: &Node,
     request: v1::RefusedSeriesRequest,
 ) -> Result<v1::RefusedSeriesReply, FailureWithLeader> {

@@ -8,8 +8,8 @@ use meridian_env::{Class, Work, run};
 use meridian_query::{Batches, Plan, StepAnswer, StepPlan};
 use meridian_types::{Failure, ShardId};
 
-use super::scan_steps::StepRun;
-use super::scan_turns::ShardScan;
+use super::steps::StepRun;
+use super::turns::ShardScan;
 use crate::scan_memory::SliceMemory;
 
 /// A plan of either kind.

@@ -12,12 +12,12 @@ use meridian_raft::Group;
 use meridian_shard::Shard;
 use meridian_types::{Code, DatabaseId, Failure, ShardId};
 
-use super::read_rules::{ViewPosition, ViewRules};
-use super::scan_plan::{ScanPlan, ScanRun};
-use super::scan_split::{parts_max, split};
-use super::scan_turns::{ScanTurn, ShardScan, check_time};
+use super::plan::{ScanPlan, ScanRun};
+use super::split::{parts_max, split};
+use super::turns::{ScanTurn, ShardScan, check_time};
 use crate::node::Node;
 use crate::scan_memory::SliceMemory;
+use crate::service::read::rules::{ViewPosition, ViewRules};
 
 /// Looking up so many series and tag values in place costs no more than passing the work to the threads for scans.
 const INLINE_LOOKUPS_MAX: usize = 256;

@@ -4,7 +4,7 @@
 use meridian_engine::View;
 use meridian_env::{Class, Work};
 
-use super::scan_plan::ScanPlan;
+use super::plan::ScanPlan;
 
 /// Returns the number of threads that each of a scan's `shards` may take now.
 pub(super) fn parts_max(work: &dyn Work, plan: &ScanPlan, shards: usize) -> usize {

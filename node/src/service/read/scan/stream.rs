@@ -15,11 +15,11 @@ use meridian_types::Failure;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::scan::ReplyStream;
-use super::scan_plan::ScanAnswer;
-use super::scan_turns::ShardScan;
-use super::status;
+use super::ReplyStream;
+use super::plan::ScanAnswer;
+use super::turns::ShardScan;
 use crate::node::Node;
+use crate::service::status;
 
 /// Batches of up to so many rows are encoded in place, because passing them to the threads for scans would cost more.
 const INLINE_ROWS_MAX: usize = 1_024;

@@ -7,21 +7,21 @@ use meridian_engine::SliceError;
 use meridian_env::{Class, Instant, run};
 use meridian_types::{Code, Failure, ShardId};
 
-use super::scan_plan::ScanRun;
+use super::plan::ScanRun;
 use crate::node::Node;
 use crate::scan_memory::SliceMemory;
 
 /// Longest turn of one query on a shard while others wait.
-pub(super) const TURN_MAX: Duration = Duration::from_millis(5);
+pub(crate) const TURN_MAX: Duration = Duration::from_millis(5);
 /// Longest turn while no other query waits. After it, the query counts as long, and ends if its caller has gone.
 const ALONE_MAX: Duration = Duration::from_millis(25);
 
 /// The share of one shard in a scan, or of one part of its series.
 #[derive(Debug)]
 pub(super) struct ShardScan {
-    pub(super) shard: ShardId,
-    pub(super) memory: SliceMemory,
-    pub(super) run: ScanRun,
+    pub(crate) shard: ShardId,
+    pub(crate) memory: SliceMemory,
+    pub(crate) run: ScanRun,
 }
 
 /// Result of one turn.
@@ -52,7 +52,7 @@ impl ShardScan {
     }
 
     /// Has one turn, in a job of `class`.
-    pub(super) fn run_turn(mut self, node: &Node, class: Class) -> Result<ScanTurn, Failure> {
+    pub(crate) fn run_turn(mut self, node: &Node, class: Class) -> Result<ScanTurn, Failure> {
         let outcome = self.steps(node, class);
         self.memory.hold(self.run.bytes());
         match outcome {
@@ -92,7 +92,7 @@ impl ShardScan {
 }
 
 /// Fails once the deadline of a query has passed.
-pub(super) fn check_time(node: &Node, deadline: Instant) -> Result<(), Failure> {
+pub(crate) fn check_time(node: &Node, deadline: Instant) -> Result<(), Failure> {
     if node.env.clock.now() < deadline {
         return Ok(());
     }
