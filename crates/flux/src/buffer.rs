@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::stream::{BUFFER_BYTES_MAX, Chunk, ChunkQueue, HeldBytes};
-use crate::fault::Result;
-use crate::scalar::Scalar;
+use meridian_language_core::{Result, Scalar};
+
+use crate::stream::{BUFFER_BYTES_MAX, Chunk, ChunkQueue, HeldBytes};
 use crate::table::Table;
 
 /// Chunks of fewer rows are copied together, because their columns would take more room than their values.

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::evaluate::{not_in, unknown};
-use super::library;
-use super::syntax::{Arguments, Expression, Form, Function, Statement, Step};
-use crate::fault::{Fault, Result};
+use meridian_language_core::{Fault, Result};
+
+use crate::evaluate::{not_in, unknown};
+use crate::library;
+use crate::syntax::{Arguments, Expression, Form, Function, Statement, Step};
 
 /// Names that an expression sees.
 #[derive(Default, Debug)]

@@ -3,15 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use meridian_language_core::{Name, Result, Scalar};
 use meridian_query::{CompareOp, Condition, MatchOp, Matcher, PREDICATE_NODES_MAX, Predicate};
 use meridian_types::{FieldType, Value as Stored};
 
-use super::evaluate::Machine;
-use super::syntax::{Expression, Form, Operator, Statement, Step};
-use super::value::{Closure, Scope, Value};
-use crate::fault::Result;
-use crate::scalar::Scalar;
-use crate::table::Name;
+use crate::evaluate::Machine;
+use crate::syntax::{Expression, Form, Operator, Statement, Step};
+use crate::value::{Closure, Scope, Value};
 
 /// A condition on stored rows, of which each has one field.
 #[derive(Clone, Debug)]
@@ -205,7 +203,7 @@ fn with_lists(tests: Vec<Test>, op: MatchOp) -> Vec<Test> {
 }
 
 pub(crate) fn matcher(column: &str, op: MatchOp, text: &str) -> Result<Matcher> {
-    Matcher::new(column, op, text).map_err(|error| crate::fault::Fault::new(error.to_string()))
+    Matcher::new(column, op, text).map_err(|error| meridian_language_core::Fault::new(error.to_string()))
 }
 
 fn stored(literal: &Scalar) -> Option<Stored> {

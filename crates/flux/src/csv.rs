@@ -2,12 +2,11 @@
 
 use std::io::Write;
 
+use meridian_language_core::{Kind, Name, PART_BYTES_MAX, Scalar};
 use meridian_types::{Timestamp, UtcWriter};
 
-use super::stream::Chunk;
-use crate::query_run::PART_BYTES_MAX;
-use crate::scalar::{Kind, Scalar};
-use crate::table::{Cells, Column, Name, Table};
+use crate::stream::Chunk;
+use crate::table::{Cells, Column, Table};
 
 /// Form of the CSV that a client asks for.
 #[derive(Clone, Debug)]

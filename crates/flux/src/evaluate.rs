@@ -3,16 +3,13 @@
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use meridian_language_core::{Budget, Fault, Name, QueryHandle, Result, Scalar};
 
-use super::graph::Graph;
-use super::library::{self, Builtin};
-use super::operators;
-use super::syntax::{Arguments, Expression, Form, Operator, Statement, Step};
-use super::value::{Closure, Record, Scope, Value, check_string};
-use crate::budget::{Budget, QueryHandle};
-use crate::fault::{Fault, Result};
-use crate::scalar::Scalar;
-use crate::table::Name;
+use crate::graph::Graph;
+use crate::library::{self, Builtin};
+use crate::operators;
+use crate::syntax::{Arguments, Expression, Form, Operator, Statement, Step};
+use crate::value::{Closure, Record, Scope, Value, check_string};
 
 /// Limit on the expressions that one run of a program, or one call for a row, evaluates.
 const STEPS_MAX: usize = 1_000_000;

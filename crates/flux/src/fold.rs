@@ -5,15 +5,13 @@ mod accumulator; // the state of one table or window
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use accumulator::Accumulator;
+use meridian_language_core::{Fault, Kind, Name, Result, Scalar, Windows};
 use meridian_query::ExecError;
 
-use super::steps::{TableProgress, TableStep};
-use super::stream::HeldBytes;
-use crate::fault::{Fault, Result};
-use crate::scalar::{Kind, Scalar};
-use crate::span::Windows;
-use crate::table::{Column, Name, Table};
-use accumulator::Accumulator;
+use crate::steps::{TableProgress, TableStep};
+use crate::stream::HeldBytes;
+use crate::table::{Column, Table};
 
 /// A function over the values of a column.
 #[derive(Clone, Copy, PartialEq, Debug)]

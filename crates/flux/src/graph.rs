@@ -4,15 +4,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::join::JoinSpec;
-use super::names::Names;
-use super::source::{Shape, Source};
-use super::steps::TableStep;
-use super::value::{Origin, TableFacts, Tables};
-use crate::budget::{Budget, QueryHandle};
-use crate::catalogue::Catalogue;
-use crate::fault::{Fault, Result};
-use crate::table::{Name, Table};
+use meridian_language_core::{Budget, Catalogue, Fault, Name, QueryHandle, Result};
+
+use crate::join::JoinSpec;
+use crate::names::Names;
+use crate::source::{Shape, Source};
+use crate::steps::TableStep;
+use crate::table::Table;
+use crate::value::{Origin, TableFacts, Tables};
 
 /// Limit on the nodes of a program.
 const NODES_MAX: usize = 10_000;
@@ -141,7 +140,7 @@ impl Graph {
             return self.add(Node::Source(Arc::clone(source)));
         };
         let series = self.add(Node::Source(Arc::new(Source { group: None, ..(**source).clone() })))?;
-        self.add(Node::Step(series, super::library::group_stored(columns.clone())?))
+        self.add(Node::Step(series, crate::library::group_stored(columns.clone())?))
     }
 
     /// Passes tables through a step.

@@ -6,15 +6,15 @@ mod pairs; // matching rows
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::buffer::append;
-use super::pipeline::{Pipeline, PipelineSetup};
-use super::steps::ColumnTest;
-use super::stream::{
+use meridian_language_core::{Fault, Kind, Name, Result, Scalar};
+
+use crate::buffer::append;
+use crate::pipeline::{Pipeline, PipelineSetup};
+use crate::steps::ColumnTest;
+use crate::stream::{
     BUFFER_BYTES_MAX, Chunk, ChunkQueue, HeldBytes, Interrupt, Partition, Pulled, RunContext, StreamEvent, TableStream,
 };
-use crate::fault::{Fault, Result};
-use crate::scalar::{Kind, Scalar};
-use crate::table::{Name, Table};
+use crate::table::Table;
 
 pub(crate) use pairs::sides_of;
 

@@ -25,9 +25,10 @@ mod source_stream; // stored tables in the order that later steps need
 mod steps; // kinds of steps
 mod stream; // chunks, partitions and held bytes
 mod syntax; // the tree
+mod table; // rows of named columns
 mod token; // text to tokens
-mod value;
-mod vector; // functions for rows, on whole columns // values of a running program
+mod value; // values of a running program
+mod vector; // functions for rows, on whole columns
 
 pub use csv::Dialect;
 pub use row_expression::RowExpression;

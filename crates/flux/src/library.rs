@@ -22,13 +22,11 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::evaluate::{CallArguments, Machine};
-use super::steps::{ColumnTest, TableStep};
-use super::value::{Tables, Value};
-use crate::fault::{Fault, Result};
-use crate::scalar::Scalar;
-use crate::span::Span;
-use crate::table::Name;
+use meridian_language_core::{Fault, Name, Result, Scalar, Span};
+
+use crate::evaluate::{CallArguments, Machine};
+use crate::steps::{ColumnTest, TableStep};
+use crate::value::{Tables, Value};
 
 pub(crate) use convert::{conversion_of, text_of, to as convert_to};
 pub(crate) use dates::zone;
@@ -369,7 +367,7 @@ mod tests {
 
     use super::*;
 
-    const MANUAL: &str = include_str!("../../../../../docs/reference/flux.md");
+    const MANUAL: &str = include_str!("../../../docs/reference/flux.md");
 
     #[test]
     fn the_manual_has_each_function_with_its_parameters() {

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::pipeline::PipelineSetup;
-use super::source::{Source, SourceLeaf};
-use super::stream::{ChunkQueue, Interrupt, Pulled, RunContext, StreamEvent, TableStream};
-use crate::catalogue::metric_view::MetricView;
-use crate::catalogue::{NamesLeaf, NamesOf};
-use crate::fault::Result;
-use crate::query_run::RunRequest;
-use crate::scalar::{Kind as Type, Scalar};
-use crate::table::{Column, Name, Table};
+use meridian_influxql::RunRequest;
+use meridian_language_core::{Kind as Type, MetricView, Name, NamesLeaf, NamesOf, Result, Scalar};
+
+use crate::pipeline::PipelineSetup;
+use crate::source::{Source, SourceLeaf};
+use crate::stream::{ChunkQueue, Interrupt, Pulled, RunContext, StreamEvent, TableStream};
+use crate::table::{Column, Table};
 
 /// Names that a program lists.
 #[derive(Clone, Debug)]

@@ -3,10 +3,10 @@
 
 use std::cmp::Ordering;
 
-use super::syntax::Operator;
-use super::value::Value;
-use crate::fault::{Fault, Result};
-use crate::scalar::Scalar;
+use meridian_language_core::{Fault, Result, Scalar};
+
+use crate::syntax::Operator;
+use crate::value::Value;
 
 /// Applies an operator to two values.
 pub(crate) fn apply(operator: Operator, left: &Value, right: &Value) -> Result<Value> {

@@ -1,11 +1,9 @@
 //! Options that a client sends beside a program: `extern`, a syntax tree as JSON, and `params`, plain values.
 
+use meridian_language_core::{Fault, Result, Scalar, Span};
 use serde_json::Value as Json;
 
-use super::syntax::{Expression, Form, Operator, Statement, Step};
-use crate::fault::{Fault, Result};
-use crate::scalar::Scalar;
-use crate::span::Span;
+use crate::syntax::{Expression, Form, Operator, Statement, Step};
 
 /// Limit on nested values.
 const DEPTH_MAX: usize = 32;

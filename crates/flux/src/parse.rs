@@ -2,13 +2,10 @@
 
 use std::sync::Arc;
 
-use super::syntax::{Arguments, Expression, Form, Function, Operator, Parameter, Program, Statement, Step};
-use super::token::{Piece, Token, tokens};
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
-use crate::pattern::Pattern;
-use crate::scalar::Scalar;
-use crate::table::Name;
+use meridian_language_core::{Budget, Fault, Name, Pattern, Result, Scalar};
+
+use crate::syntax::{Arguments, Expression, Form, Function, Operator, Parameter, Program, Statement, Step};
+use crate::token::{Piece, Token, tokens};
 
 /// Limit on the bytes of a program.
 pub(crate) const TEXT_BYTES_MAX: usize = 1 << 20;

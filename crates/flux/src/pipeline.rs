@@ -7,17 +7,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::buffer::append;
-use super::graph::{Graph, Node};
-use super::join::JoinStream;
-use super::names::NamesStream;
-use super::source_stream::SourceStream;
-use super::steps::{ColumnTest, TableStep};
-use super::stream::{
+use meridian_language_core::{Fault, MetricView, Result};
+
+use crate::buffer::append;
+use crate::graph::{Graph, Node};
+use crate::join::JoinStream;
+use crate::names::NamesStream;
+use crate::source_stream::SourceStream;
+use crate::steps::{ColumnTest, TableStep};
+use crate::stream::{
     Chunk, ChunkQueue, HeldBytes, Interrupt, Partition, Pulled, RunContext, StreamEvent, StreamOperator, TableStream,
 };
-use crate::catalogue::metric_view::MetricView;
-use crate::fault::{Fault, Result};
 use crate::table::{Table, check_width};
 
 /// Limit on unions, joins and looks into tables inside of each other. It bounds the stack.

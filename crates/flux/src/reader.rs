@@ -5,15 +5,13 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
+use meridian_influxql::RunRequest;
+use meridian_language_core::{Kind, Leaf, Name, Result, Scalar};
 use meridian_query::{Aggregate, Column as BatchColumn, RowBatch, Tags, Values};
 
-use super::source::{Shape, Source, SourceLeaf, is_selector};
-use super::stream::{BUFFER_BYTES_MAX, Chunk, HeldBytes, Interrupt, Pulled, RunContext};
-use crate::catalogue::Leaf;
-use crate::fault::Result;
-use crate::query_run::RunRequest;
-use crate::scalar::{Kind, Scalar};
-use crate::table::{Column, Name, Table, kind_of};
+use crate::source::{Shape, Source, SourceLeaf, is_selector};
+use crate::stream::{BUFFER_BYTES_MAX, Chunk, HeldBytes, Interrupt, Pulled, RunContext};
+use crate::table::{Column, Table, kind_of};
 
 /// Limit on the bytes of a series that wait.
 const SERIES_BYTES_MAX: usize = 2 * BUFFER_BYTES_MAX;

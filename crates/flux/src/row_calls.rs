@@ -3,17 +3,16 @@
 
 use std::sync::Arc;
 
-use super::evaluate::RowFunction;
-use super::graph::Graph;
-use super::pipeline::TableCollector;
-use super::steps::TableStep;
-use super::stream::{Chunk, HeldBytes, Pulled, RunContext, StreamOperator};
-use super::value::{Record, Value};
-use super::vector::{self, RowArguments};
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
-use crate::scalar::{Kind, Scalar};
-use crate::table::{Column, ColumnsBuilder, Name, Table};
+use meridian_language_core::{Budget, Fault, Kind, Name, Result, Scalar};
+
+use crate::evaluate::RowFunction;
+use crate::graph::Graph;
+use crate::pipeline::TableCollector;
+use crate::steps::TableStep;
+use crate::stream::{Chunk, HeldBytes, Pulled, RunContext, StreamOperator};
+use crate::table::{Column, ColumnsBuilder, Table};
+use crate::value::{Record, Value};
+use crate::vector::{self, RowArguments};
 
 /// Makes a chunk of the first argument of the calls and of their results.
 type Finish = Box<dyn Fn(Table, Vec<Column>) -> Result<Table> + Send + Sync>;

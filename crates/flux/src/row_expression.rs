@@ -4,17 +4,14 @@
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use meridian_language_core::{Fault, Name, QueryHandle, Result, Scalar};
 use meridian_types::{Failure, FieldType, Timestamp, ValueRef};
 
-use super::evaluate::Machine;
-use super::parse::parse;
-use super::syntax::{Expression, Form, Statement, Step};
-use super::value::{Scope, Value};
-use super::{check, library, operators};
-use crate::budget::QueryHandle;
-use crate::fault::{Fault, Result};
-use crate::scalar::Scalar;
-use crate::table::Name;
+use crate::evaluate::Machine;
+use crate::parse::parse;
+use crate::syntax::{Expression, Form, Statement, Step};
+use crate::value::{Scope, Value};
+use crate::{check, library, operators};
 
 /// Packages that need no import here.
 const PACKAGES: [&str; 8] = ["array", "date", "dict", "math", "regexp", "strings", "timezone", "types"];

@@ -1,7 +1,8 @@
 //! Orders the rows of several tables by some columns, without copying them.
 
-use crate::scalar::Scalar;
-use crate::table::{Column, Name, Table};
+use meridian_language_core::{Name, Scalar};
+
+use crate::table::{Column, Table};
 
 /// A row of one of several tables.
 #[derive(Clone, Copy, Debug)]

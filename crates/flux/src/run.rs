@@ -3,25 +3,22 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use meridian_influxql::{QueryRun, RunRequest};
+use meridian_language_core::{ANSWER_BYTES_MAX, Catalogue, Fault, Name, QueryHandle, Result};
 use meridian_query::RowBatch;
 use meridian_types::{Code, Failure, Timestamp};
 use serde_json::Value as Json;
 
-use super::buffer::TableSequencer;
-use super::csv::{Dialect, Writer};
-use super::evaluate::Machine;
-use super::graph::Graph;
-use super::parse::parse;
-use super::pipeline::{ResultStream, TableCollector};
-use super::stream::{HeldBytes, Interrupt, Pulled, RunContext};
-use super::syntax::{Program, Statement};
-use super::value::Scope;
-use super::{check, options};
-use crate::budget::QueryHandle;
-use crate::catalogue::Catalogue;
-use crate::fault::{Fault, Result};
-use crate::query_run::{ANSWER_BYTES_MAX, QueryRun, RunRequest};
-use crate::table::Name;
+use crate::buffer::TableSequencer;
+use crate::csv::{Dialect, Writer};
+use crate::evaluate::Machine;
+use crate::graph::Graph;
+use crate::parse::parse;
+use crate::pipeline::{ResultStream, TableCollector};
+use crate::stream::{HeldBytes, Interrupt, Pulled, RunContext};
+use crate::syntax::{Program, Statement};
+use crate::value::Scope;
+use crate::{check, options};
 
 /// A Flux query, as a client sends it.
 #[derive(Clone, Default, Debug)]

@@ -5,6 +5,9 @@ mod metrics; // metrics among the measurements
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meridian_language_core::{
+    Budget, COLUMNS_MAX, Catalogue, Fault, Kind, Leaf, MetricView, Name, NamesLeaf, NamesOf, Result, Windows,
+};
 use meridian_query::{
     Aggregate, BORDERS_MAX, Borders, CandidateRule, MATCHERS_MAX, MatchOp, Plan, PlanBuilder, PlanHints, Predicate,
     Window,
@@ -12,14 +15,7 @@ use meridian_query::{
 use meridian_types::metrics::VALUE_FIELD;
 use meridian_types::{Duration, FieldType, TimeRange, Timestamp};
 
-use super::condition::{Test, matcher, predicate_bytes};
-use crate::budget::{Budget, COLUMNS_MAX};
-use crate::catalogue::metric_view::MetricView;
-use crate::catalogue::{Catalogue, Leaf, NamesLeaf, NamesOf};
-use crate::fault::{Fault, Result};
-use crate::scalar::Kind;
-use crate::span::Windows;
-use crate::table::Name;
+use crate::condition::{Test, matcher, predicate_bytes};
 
 /// Stored data.
 #[derive(Clone, Debug)]

@@ -4,19 +4,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use meridian_influxql::RunRequest;
+use meridian_language_core::{Fault, MetricView, Name, NamesLeaf, NamesOf, Result, Scalar};
 use meridian_types::{Code, limits};
 
-use super::pipeline::PipelineSetup;
-use super::reader::LeafReader;
-use super::source::{Shape, Source, SourceLeaf, check_field_count, is_tag};
-use super::steps::ColumnTest;
-use super::stream::{Chunk, HeldBytes, Interrupt, Partition, Pulled, RunContext, StreamEvent, TableStream};
-use crate::catalogue::metric_view::MetricView;
-use crate::catalogue::{NamesLeaf, NamesOf};
-use crate::fault::{Fault, Result};
-use crate::query_run::RunRequest;
-use crate::scalar::Scalar;
-use crate::table::{Name, Table};
+use crate::pipeline::PipelineSetup;
+use crate::reader::LeafReader;
+use crate::source::{Shape, Source, SourceLeaf, check_field_count, is_tag};
+use crate::steps::ColumnTest;
+use crate::stream::{Chunk, HeldBytes, Interrupt, Partition, Pulled, RunContext, StreamEvent, TableStream};
+use crate::table::Table;
 
 /// Limit on the scans that one source merges. More are read one after the other.
 const MERGED_SCANS_MAX: usize = 8;

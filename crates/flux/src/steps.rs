@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use super::buffer::{TableBuffer, append};
-use super::pipeline::PipelineSetup;
-use super::stream::{BUFFER_BYTES_MAX, Chunk, ChunkQueue, HeldBytes, Interrupt, Pulled, RunContext, StreamOperator};
-use crate::budget::Budget;
-use crate::fault::Result;
+use meridian_language_core::{Budget, Result};
+
+use crate::buffer::{TableBuffer, append};
+use crate::pipeline::PipelineSetup;
+use crate::stream::{BUFFER_BYTES_MAX, Chunk, ChunkQueue, HeldBytes, Interrupt, Pulled, RunContext, StreamOperator};
 use crate::table::{GroupKey, Table};
 
 /// A test of the names of columns.

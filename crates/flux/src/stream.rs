@@ -6,13 +6,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use meridian_influxql::RunRequest;
+use meridian_language_core::{Budget, Fault, Name, QueryHandle, Result, Scalar, check_held};
 use meridian_query::{BATCH_ROWS_MAX, RowBatch};
 
-use crate::budget::{Budget, QueryHandle, check_held};
-use crate::fault::{Fault, Result};
-use crate::query_run::RunRequest;
-use crate::scalar::Scalar;
-use crate::table::{Name, Table};
+use crate::table::Table;
 
 /// Bytes that a step collects before it passes on tables that are not complete.
 pub(crate) const BUFFER_BYTES_MAX: usize = 4 << 20;

@@ -3,9 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::pattern::Pattern;
-use crate::scalar::Scalar;
-use crate::table::Name;
+use meridian_language_core::{Name, Pattern, Scalar};
 
 /// A whole program.
 #[derive(Clone, Debug, Default)]

@@ -4,15 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::budget::{Budget, COLUMNS_MAX};
-use crate::fault::{Fault, Result};
-use crate::scalar::{Kind, Scalar};
+use meridian_language_core::{Budget, COLUMNS_MAX, Fault, Kind, Name, Result, Scalar};
 
 /// Limit on the columns of a table. It leaves room for the tags beside all fields that a query may read.
 const TABLE_COLUMNS_MAX: usize = 2 * COLUMNS_MAX;
-
-/// Name of a column.
-pub(crate) type Name = Arc<str>;
 
 /// Values of the key columns, in the order of their names.
 pub(crate) type GroupKey = Vec<(Name, Scalar)>;

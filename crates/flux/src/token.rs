@@ -1,9 +1,7 @@
 //! Splits the text of a Flux program into tokens.
 
+use meridian_language_core::{Fault, Result, Span};
 use meridian_types::Timestamp;
-
-use crate::fault::{Fault, Result};
-use crate::span::Span;
 
 /// One token.
 #[derive(Clone, PartialEq, Debug)]

@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::fold::FoldCall;
-use super::library::{Builtin, SortOrder};
-use super::source::{Shape, Source};
-use super::syntax::Function;
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
-use crate::pattern::Pattern;
-use crate::scalar::Scalar;
-use crate::table::{Name, Table};
+use meridian_language_core::{Budget, Fault, Name, Pattern, Result, Scalar};
+
+use crate::fold::FoldCall;
+use crate::library::{Builtin, SortOrder};
+use crate::source::{Shape, Source};
+use crate::syntax::Function;
+use crate::table::Table;
 
 /// Limit on the bytes of a string.
 const STRING_BYTES_MAX: usize = 1 << 20;

@@ -5,13 +5,14 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::condition::mentions;
-use super::evaluate::{CallArguments, Machine, RowFunction};
-use super::syntax::{Arguments, Expression, Form, Operator, Statement, Step};
-use super::value::{Scope, Value, check_string};
-use super::{library, operators};
-use crate::scalar::{Kind, Scalar};
-use crate::table::{Cells, Column, Name, Table, kind_of};
+use meridian_language_core::{Kind, Name, Scalar};
+
+use crate::condition::mentions;
+use crate::evaluate::{CallArguments, Machine, RowFunction};
+use crate::syntax::{Arguments, Expression, Form, Operator, Statement, Step};
+use crate::table::{Cells, Column, Table, kind_of};
+use crate::value::{Scope, Value, check_string};
+use crate::{library, operators};
 
 /// Tables of equal length, whose rows are passed by these names.
 pub(crate) type RowArguments = Vec<(Name, Arc<Table>)>;

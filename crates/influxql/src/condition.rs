@@ -4,15 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Fields, Result, Scalar};
 use meridian_query::{CompareOp, Condition, MATCHERS_MAX, MatchOp, Matcher, Predicate};
 use meridian_types::{FieldType, Value as Stored};
 
-use super::math::{self, MathFunction};
-use super::row_test::RowFilter;
-use super::syntax::{ColumnKind, Expression, Operator};
-use crate::catalogue::Fields;
-use crate::fault::{Fault, Result};
-use crate::scalar::Scalar;
+use crate::math::{self, MathFunction};
+use crate::row_test::RowFilter;
+use crate::syntax::{ColumnKind, Expression, Operator};
 
 /// Stands for the name of the measurement in conditions of listings and deletes.
 pub(crate) const MEASUREMENT_NAME: &str = "_name";

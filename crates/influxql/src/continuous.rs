@@ -7,23 +7,18 @@ mod overlap; // refuses cycles, and two queries for one point
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meridian_language_core::{Catalogue, Fault, Name, QueryHandle, Result, Scalar, Windows};
 use meridian_types::limits::CONTINUOUS_QUERY_BYTES_MAX;
 use meridian_types::{Access, ContinuousDefinition, Failure, TimeRange, Timestamp};
 
 use self::overlap::FieldNames;
-use super::frame::nominal_nanos;
-use super::parse::parse;
-use super::policies::locate;
-use super::run::start_statement;
-use super::select::Context;
-use super::syntax::{ColumnKind, ContinuousStatement, Expression, Field, Fill, Operator, Select, Source, Statement};
-use crate::budget::QueryHandle;
-use crate::catalogue::Catalogue;
-use crate::fault::{Fault, Result};
+use crate::frame::nominal_nanos;
+use crate::parse::parse;
+use crate::policies::locate;
 use crate::query_run::QueryRun;
-use crate::scalar::Scalar;
-use crate::span::Windows;
-use crate::table::Name;
+use crate::run::start_statement;
+use crate::select::Context;
+use crate::syntax::{ColumnKind, ContinuousStatement, Expression, Field, Fill, Operator, Select, Source, Statement};
 
 /// A continuous query that is valid by itself.
 #[derive(Clone, Debug)]
@@ -56,7 +51,7 @@ impl ContinuousQuery {
         let own = Arc::clone(&statement.database);
         context.catalogue.authorize(Access::Read, &own, "")?;
         if !context.catalogue.policies().0.contains_key(&*own) {
-            return Err(super::select::no_database(&own));
+            return Err(crate::select::no_database(&own));
         }
         let target = &mut statement.target;
         qualify(context, &own, &mut target.database, &mut target.policy)?;

@@ -8,23 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use meridian_language_core::{Budget, Fault, Name, NamesLeaf, NamesOf, Result};
 use meridian_query::{MatchOp, Matcher, Selection};
 use meridian_types::metrics::NAME_TAG;
 use meridian_types::{TimeRange, limits};
 
 use self::clauses::{Clause, TagTest, clauses};
 use self::metric_group::MetricGroup;
-use super::condition::{self, MEASUREMENT_NAME};
-use super::policies::{PolicyScope, measurements_in};
-use super::select::Context;
-use super::source::{Measurement, failed};
-use super::syntax::{ColumnKind, Expression, MeasurementSource};
-use super::times;
-use crate::budget::Budget;
-use crate::catalogue::{NamesLeaf, NamesOf};
-use crate::fault::{Fault, Result};
+use crate::condition::{self, MEASUREMENT_NAME};
+use crate::policies::{PolicyScope, measurements_in};
 use crate::query_run::Change;
-use crate::table::Name;
+use crate::select::Context;
+use crate::source::{Measurement, failed};
+use crate::syntax::{ColumnKind, Expression, MeasurementSource};
+use crate::times;
 
 /// Bytes of the lists of values in one selection. More values are deleted by several.
 const LISTS_BYTES_MAX: usize = meridian_query::SELECTION_BYTES_MAX / 2;

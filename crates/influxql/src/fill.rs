@@ -3,15 +3,14 @@
 
 use std::collections::VecDeque;
 
-use super::frame::{TimeFrame, nominal_nanos};
-use super::functions::{Function, Point};
-use super::math::converted;
-use super::prepare::Call;
-use super::syntax::Fill;
-use super::times::Times;
-use crate::fault::{Fault, Result};
-use crate::scalar::{self, Kind, Scalar};
-use crate::span::Windows;
+use meridian_language_core::{Fault, Kind, Result, Scalar, Windows, format_time};
+
+use crate::frame::{TimeFrame, nominal_nanos};
+use crate::functions::{Function, Point};
+use crate::math::converted;
+use crate::prepare::Call;
+use crate::syntax::Fill;
+use crate::times::Times;
 
 /// Limit on the windows of one group that are filled.
 const WINDOWS_MAX: u64 = 1_000_000;
@@ -135,7 +134,7 @@ fn check_window_count(windows: &Windows, start: i64, end: i64) -> Result<()> {
     Err(Fault::limit(format!(
         "windows of {} make more than {WINDOWS_MAX} between {} and {}: use longer windows, or a shorter range",
         windows.every,
-        scalar::time(start),
-        scalar::time(end)
+        format_time(start),
+        format_time(end)
     )))
 }

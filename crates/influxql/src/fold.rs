@@ -9,19 +9,19 @@ mod selectors; // functions that take some of the rows
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use meridian_language_core::{Result, Scalar};
+
 use self::aggregates::{DistinctCount, Spread, Sums, ValueCount, ValueTally};
 use self::integral::Integral;
 use self::quantiles::{NumberQuantile, RowPercentile};
 use self::selectors::{BestRow, BestRows, Reservoir};
-use super::fill::CallResults;
-use super::functions::{Function, Point};
-use super::held::HeldBytes;
-use super::math::{is_nan, is_number};
-use super::prepare::Call;
-use super::rows::SeriesPart;
-use super::select::SelectPlan;
-use crate::fault::Result;
-use crate::scalar::Scalar;
+use crate::fill::CallResults;
+use crate::functions::{Function, Point};
+use crate::held::HeldBytes;
+use crate::math::{is_nan, is_number};
+use crate::prepare::Call;
+use crate::rows::SeriesPart;
+use crate::select::SelectPlan;
 
 /// Bytes of an accumulator before it grows, with its share of the map of windows.
 const ACCUMULATOR_BYTES: usize = 256;

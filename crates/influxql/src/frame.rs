@@ -1,9 +1,9 @@
 //! The range, the windows and the order of time of a `SELECT`.
 
-use super::syntax::{Fill, Select};
-use super::times::Times;
-use crate::fault::Result;
-use crate::span::{Span, Windows};
+use meridian_language_core::{Result, Span, Windows};
+
+use crate::syntax::{Fill, Select};
+use crate::times::Times;
 
 const MONTH_NANOS: i64 = 30 * 86_400 * 1_000_000_000;
 

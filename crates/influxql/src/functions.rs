@@ -1,8 +1,8 @@
 //! The functions of InfluxQL over the rows of a group, and their properties. `fold.rs` computes them.
 
-use super::rows::bytes_of;
-use crate::fault::{Fault, Result};
-use crate::scalar::{Kind, Scalar};
+use meridian_language_core::{Fault, Kind, Result, Scalar};
+
+use crate::rows::bytes_of;
 
 /// A function that makes one value, or a few, of many.
 #[derive(Clone, Copy, PartialEq, Debug)]

@@ -3,10 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use meridian_language_core::{Budget, Fault, Result};
 use meridian_types::Code;
-
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
 
 /// The bytes that one step holds, until it is dropped.
 #[derive(Debug)]

@@ -6,20 +6,18 @@ mod stored; // the rows that the target has already
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Kind, Name, Result, Scalar};
 use meridian_types::{Access, TimeRange, Value};
 
 use self::stored::StoredRows;
-use super::functions::Function;
-use super::node::{Node, Operand};
-use super::policies::locate;
-use super::prepare::Prepared;
-use super::rows::{Pulled, RowSource, ScannedBatch, SeriesPart};
-use super::select::{Context, SelectStream};
-use super::syntax::IntoTarget;
-use crate::fault::{Fault, Result};
+use crate::functions::Function;
+use crate::node::{Node, Operand};
+use crate::policies::locate;
+use crate::prepare::Prepared;
 use crate::query_run::{Change, OutputRow, RunRequest};
-use crate::scalar::{Kind, Scalar};
-use crate::table::Name;
+use crate::rows::{Pulled, RowSource, ScannedBatch, SeriesPart};
+use crate::select::{Context, SelectStream};
+use crate::syntax::IntoTarget;
 
 /// Field values from which a batch is written.
 const BATCH_VALUES_MAX: usize = 10_000;

@@ -19,6 +19,7 @@ mod parse_other; // the other statements
 mod policies; // the retention policies that a statement covers
 mod prepare; // columns of an answer
 mod print; // tree to text
+mod query_run; // requests to the driver, for all languages
 mod row_test; // conditions that shards cannot test
 mod rows; // rows between the steps
 mod run; // statements, one after the other
@@ -36,5 +37,6 @@ mod wildcards; // * and patterns among the columns
 mod write; // JSON, CSV and MessagePack
 
 pub use continuous::{ContinuousQuery, ContinuousTask};
+pub use query_run::{Change, OutputRow, QueryRun, RunRequest, StepLeaf};
 pub use run::InfluxqlQuery;
 pub use write::Format;

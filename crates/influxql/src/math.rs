@@ -3,11 +3,10 @@
 
 use std::cmp::Ordering;
 
+use meridian_language_core::{Fault, Kind, Scalar};
 use meridian_types::Code;
 
-use super::syntax::Operator;
-use crate::fault::Fault;
-use crate::scalar::{Kind, Scalar};
+use crate::syntax::Operator;
 
 /// Computes a number of two.
 pub(crate) fn apply(operator: Operator, left: &Scalar, right: &Scalar) -> Scalar {

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::held::HeldBytes;
-use super::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
-use super::select::SelectPlan;
-use crate::fault::Result;
-use crate::table::Name;
+use meridian_language_core::{Name, Result};
+
+use crate::held::HeldBytes;
+use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
+use crate::select::SelectPlan;
 
 const MERGING: &str = "merging the sources";
 const SORTING: &str = "sorting the rows of a subquery";

@@ -1,10 +1,10 @@
 //! Finds the metrics that a statement may cover, before it is planned.
 
-use super::policies::{PolicyScope, stored_databases};
-use super::select::Context;
-use super::syntax::{Names, ShowKind, Statement};
-use crate::catalogue::metric_view::{MetricLookup, has_metrics};
-use crate::fault::Result;
+use meridian_language_core::{MetricLookup, Result, has_metrics};
+
+use crate::policies::{PolicyScope, stored_databases};
+use crate::select::Context;
+use crate::syntax::{Names, ShowKind, Statement};
 
 /// Returns the lookup for a statement. It is empty for databases without metrics.
 pub(super) fn lookup(context: &Context, statement: &Statement) -> Result<MetricLookup> {

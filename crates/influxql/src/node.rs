@@ -1,9 +1,9 @@
 //! Expressions whose names are resolved to numbers, so that nothing is looked up for a row.
 
-use super::math::{self, MathFunction};
-use super::syntax::{ColumnKind, Operator};
-use crate::scalar::Scalar;
-use crate::table::Name;
+use meridian_language_core::{Name, Scalar};
+
+use crate::math::{self, MathFunction};
+use crate::syntax::{ColumnKind, Operator};
 
 /// A column of a source, as a query names it.
 pub(super) type ColumnName = (Name, Option<ColumnKind>);

@@ -9,18 +9,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use meridian_language_core::{Budget, Fault, Name, Pattern, Result, Scalar, Span};
 use serde_json::Value as Json;
 
-use super::syntax::{
+use crate::syntax::{
     ColumnKind, Dimension, Expression, Field, Fill, IntoTarget, MeasurementSource, Names, Select, Source, Statement,
 };
-use super::token::{Token, tokens};
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
-use crate::pattern::Pattern;
-use crate::scalar::Scalar;
-use crate::span::Span;
-use crate::table::Name;
+use crate::token::{Token, tokens};
 
 /// Limit on the bytes of a query.
 const TEXT_BYTES_MAX: usize = 1 << 20;

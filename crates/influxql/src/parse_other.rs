@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Name, Pattern, Result};
 use meridian_types::PolicyAction;
 
-use super::parse::Parser;
-use super::syntax::{Cardinality, MeasurementSource, Names, Show, ShowKind, Source, Statement};
-use super::token::Token;
-use crate::fault::{Fault, Result};
-use crate::pattern::Pattern;
-use crate::table::Name;
+use crate::parse::Parser;
+use crate::syntax::{Cardinality, MeasurementSource, Names, Show, ShowKind, Source, Statement};
+use crate::token::Token;
 
 const NO_USERS: &str = "users and grants are not supported: create tokens with `meridian token create`";
 const NO_SUBSCRIPTIONS: &str = "subscriptions are not supported: read the change feed, as with `meridian changes`";

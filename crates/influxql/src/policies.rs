@@ -3,15 +3,13 @@
 
 use std::sync::Arc;
 
+use meridian_language_core::{Budget, Fault, Name, Result};
 use meridian_types::{Access, Policy};
 
-use super::parse_other::all_names;
-use super::select::{Context, no_database};
-use super::source::Measurement;
-use super::syntax::MeasurementSource;
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
-use crate::table::Name;
+use crate::parse_other::all_names;
+use crate::select::{Context, no_database};
+use crate::source::Measurement;
+use crate::syntax::MeasurementSource;
 
 /// The policies that a statement covers if none is named.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

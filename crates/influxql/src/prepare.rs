@@ -3,17 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::frame::nominal_nanos;
-use super::functions::Function;
-use super::math::{self, MathFunction};
-use super::node::{ColumnName, Node, Operand};
-use super::syntax::{ColumnKind, Expression, Field, Select};
-use super::transformation::Transformation;
-use super::wildcards::{expand, is_wildcard};
-use crate::budget::{Budget, COLUMNS_MAX};
-use crate::fault::{Fault, Result};
-use crate::scalar::{Kind, Scalar};
-use crate::table::Name;
+use meridian_language_core::{Budget, COLUMNS_MAX, Fault, Kind, Name, Result, Scalar};
+
+use crate::frame::nominal_nanos;
+use crate::functions::Function;
+use crate::math::{self, MathFunction};
+use crate::node::{ColumnName, Node, Operand};
+use crate::syntax::{ColumnKind, Expression, Field, Select};
+use crate::transformation::Transformation;
+use crate::wildcards::{expand, is_wildcard};
 
 const SECOND: i64 = 1_000_000_000;
 /// Values of the rows that one step passes to the next at a time.

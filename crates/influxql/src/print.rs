@@ -4,15 +4,12 @@
 use std::fmt::{self, Display, Formatter};
 
 use jiff::tz::TimeZone;
+use meridian_language_core::{Kind, Name, Pattern, Scalar, Span};
 use meridian_types::Duration;
 
-use super::syntax::{
+use crate::syntax::{
     ColumnKind, ContinuousStatement, Dimension, Expression, Field, Fill, IntoTarget, Names, Operator, Select, Source,
 };
-use crate::pattern::Pattern;
-use crate::scalar::{Kind, Scalar};
-use crate::span::Span;
-use crate::table::Name;
 
 /// Words that are names only in quotes, here or in InfluxDB.
 const RESERVED: &str = "all alter analyze and any as asc begin by cardinality continuous create database databases \

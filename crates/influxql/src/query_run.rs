@@ -3,16 +3,11 @@
 
 use std::sync::Arc;
 
+use meridian_language_core::{Leaf, NamesLeaf};
 use meridian_query::{RowBatch, Selection, StepQuery, StepSeries};
 use meridian_types::{Failure, PolicyChange, Value};
 
-use crate::catalogue::{Leaf, NamesLeaf};
-use crate::influxql::ContinuousQuery;
-
-/// Size from which a part of an answer is sent.
-pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// Size at which a part is complete even if rows are left. Few rows can make a large answer, as with empty windows.
-pub(crate) const PART_BYTES_MAX: usize = 1 << 20;
+use crate::ContinuousQuery;
 
 /// The next thing that a query asks of its driver.
 #[derive(Debug)]

@@ -3,14 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::math::{self, MathFunction};
-use super::node::{ColumnName, Node, Operand};
-use super::prepare::number_in;
-use super::syntax::{Expression, Operator};
-use crate::fault::Result;
-use crate::pattern::Pattern;
-use crate::scalar::Scalar;
-use crate::table::Name;
+use meridian_language_core::{Name, Pattern, Result, Scalar};
+
+use crate::math::{self, MathFunction};
+use crate::node::{ColumnName, Node, Operand};
+use crate::prepare::number_in;
+use crate::syntax::{Expression, Operator};
 
 /// Compiled conditions, of which all must hold.
 #[derive(Debug)]

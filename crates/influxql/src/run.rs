@@ -6,28 +6,27 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use meridian_language_core::{
+    ANSWER_BYTES_MAX, Budget, Catalogue, Fault, Leaf, MetricLookup, MetricView, NamesLeaf, PART_BYTES_MAX, QueryHandle,
+    Result, Scalar,
+};
 use meridian_query::RowBatch;
 use meridian_types::{Code, Duration, Failure, Kind, PolicyAction, TimeRange, Timestamp, split_policy};
 use serde_json::Value as Json;
 
-use super::continuous::ContinuousQuery;
-use super::delete::DeletePlanner;
-use super::held::HeldBytes;
-use super::into::{Destination, IntoRun};
-use super::metrics;
-use super::parse::parse;
-use super::policies::{PolicyScope, stored_databases};
-use super::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
-use super::select::{Context, SelectStream, SelectTree};
-use super::show::ShowRun;
-use super::syntax::{Fill, Select, Source, Statement};
-use super::write::{AnswerWriter, Format, ResultEnd, SeriesLayout};
-use crate::budget::{Budget, QueryHandle};
-use crate::catalogue::metric_view::{MetricLookup, MetricView};
-use crate::catalogue::{Catalogue, Leaf, NamesLeaf};
-use crate::fault::{Fault, Result};
-use crate::query_run::{ANSWER_BYTES_MAX, Change, PART_BYTES_MAX, QueryRun, RunRequest};
-use crate::scalar::Scalar;
+use crate::continuous::ContinuousQuery;
+use crate::delete::DeletePlanner;
+use crate::held::HeldBytes;
+use crate::into::{Destination, IntoRun};
+use crate::metrics;
+use crate::parse::parse;
+use crate::policies::{PolicyScope, stored_databases};
+use crate::query_run::{Change, QueryRun, RunRequest};
+use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
+use crate::select::{Context, SelectStream, SelectTree};
+use crate::show::ShowRun;
+use crate::syntax::{Fill, Select, Source, Statement};
+use crate::write::{AnswerWriter, Format, ResultEnd, SeriesLayout};
 
 /// Shortest retention of a policy, as in InfluxDB. It keeps `6m`, meant as months, from deleting nearly everything.
 const RETENTION_NANOS_MIN: i64 = 3_600 * 1_000_000_000;

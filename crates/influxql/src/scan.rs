@@ -4,18 +4,15 @@ mod push_down; // the plan for the shards
 
 use std::sync::Arc;
 
+use meridian_language_core::{Leaf, Name, Result, Scalar};
 use meridian_query::{Column, RowBatch, Tags};
 use meridian_types::Timestamp;
 
 use self::push_down::{BatchColumn, ScanLayout};
-use super::math::{converted, difference};
-use super::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
-use super::select::SelectPlan;
-use super::source::Measurement;
-use crate::catalogue::Leaf;
-use crate::fault::Result;
-use crate::scalar::Scalar;
-use crate::table::Name;
+use crate::math::{converted, difference};
+use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
+use crate::select::SelectPlan;
+use crate::source::Measurement;
 
 /// Limit on the tag values that are kept ready. Rows come in the order of time, so their series take turns.
 const TAG_VALUES_MAX: usize = 1 << 16;

@@ -10,25 +10,22 @@ use std::sync::Arc;
 use meridian_types::limits;
 
 pub(super) use self::stream::SelectStream;
-use super::condition;
-use super::frame::TimeFrame;
-use super::held::HeldBytes;
-use super::merge::{MergedSources, SortScope, SortedSource};
-use super::parse::SUBQUERIES_MAX;
-use super::policies::{PolicyScope, measurements_in};
-use super::prepare::{Prepared, Schema};
-use super::row_test::RowFilter;
-use super::rows::RowSource;
-use super::scan::MeasurementScan;
-use super::source::Measurement;
-use super::subquery::SubquerySource;
-use super::syntax::{Dimension, Expression, Fill, Names, Select, Source};
-use super::times::{self, Times};
-use crate::budget::Budget;
-use crate::catalogue::metric_view::MetricView;
-use crate::catalogue::{Catalogue, NamesLeaf};
-use crate::fault::{Fault, Result};
-use crate::table::Name;
+use meridian_language_core::{Budget, Catalogue, Fault, MetricView, Name, NamesLeaf, Result};
+
+use crate::condition;
+use crate::frame::TimeFrame;
+use crate::held::HeldBytes;
+use crate::merge::{MergedSources, SortScope, SortedSource};
+use crate::parse::SUBQUERIES_MAX;
+use crate::policies::{PolicyScope, measurements_in};
+use crate::prepare::{Prepared, Schema};
+use crate::row_test::RowFilter;
+use crate::rows::RowSource;
+use crate::scan::MeasurementScan;
+use crate::source::Measurement;
+use crate::subquery::SubquerySource;
+use crate::syntax::{Dimension, Expression, Fill, Names, Select, Source};
+use crate::times::{self, Times};
 
 /// Settings and data that all statements of a query share.
 #[derive(Debug)]
@@ -188,7 +185,7 @@ impl SelectTree {
                 Dimension::Tags(names) => dimensions.extend(schema.tags.iter().filter(|tag| names.has(tag))),
             }
         }
-        super::prepare::check_columns(dimensions.len())?;
+        crate::prepare::check_columns(dimensions.len())?;
         self.dimensions = dimensions.into_iter().cloned().collect();
         self.prepared = Prepared::new(&self.select, &schema, &self.dimensions, budget)?.into();
         budget.hold(size_of_val(&self.prepared.columns[..]) + size_of_val(&self.prepared.calls[..]))

@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
-use super::fill::CallResults;
-use super::fold::GroupFold;
-use super::functions::{Function, Point};
-use super::held::HeldBytes;
-use super::math::{converted, is_nan};
-use super::node::Operand;
-use super::rows::{GroupKey, SeriesPart};
-use super::select::SelectPlan;
-use super::syntax::Fill;
-use super::transformation::TransformationState;
-use crate::fault::Result;
-use crate::scalar::{Kind, Scalar};
+use meridian_language_core::{Kind, Result, Scalar};
+
+use crate::fill::CallResults;
+use crate::fold::GroupFold;
+use crate::functions::{Function, Point};
+use crate::held::HeldBytes;
+use crate::math::{converted, is_nan};
+use crate::node::Operand;
+use crate::rows::{GroupKey, SeriesPart};
+use crate::select::SelectPlan;
+use crate::syntax::Fill;
+use crate::transformation::TransformationState;
 
 /// See the module.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(super) struct SeriesBuilder {
     /// One for each call.
     results: Vec<CallResults>,
     transformations: Vec<TransformationState>,
-    /// The operands of the current row, by [`Prepared::slot`](super::prepare::Prepared::slot). `None` where one has no
+    /// The operands of the current row, by [`Prepared::slot`](crate::prepare::Prepared::slot). `None` where one has no
     /// value at its time.
     operands: Vec<Option<Scalar>>,
     /// The last value of each operand, for `fill(previous)`.

@@ -8,22 +8,19 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use meridian_language_core::{Fault, Fields, Name, NamesLeaf, NamesOf, Result, Scalar};
 use meridian_query::Predicate;
 use meridian_types::TimeRange;
 
 use self::measurement_test::{MeasurementTest, only_with_tags};
-use super::condition::{self, Conditions, LISTED_VALUE, MEASUREMENT_NAME};
-use super::held::HeldBytes;
-use super::policies::{PolicyScope, measurements_in};
-use super::rows::{GroupKey, SeriesPart, bytes_of};
-use super::select::{Context, taken};
-use super::source::Measurement;
-use super::syntax::{Cardinality, ColumnKind, Expression, Names, Show, ShowKind};
-use super::times;
-use crate::catalogue::{Fields, NamesLeaf, NamesOf};
-use crate::fault::{Fault, Result};
-use crate::scalar::Scalar;
-use crate::table::Name;
+use crate::condition::{self, Conditions, LISTED_VALUE, MEASUREMENT_NAME};
+use crate::held::HeldBytes;
+use crate::policies::{PolicyScope, measurements_in};
+use crate::rows::{GroupKey, SeriesPart, bytes_of};
+use crate::select::{Context, taken};
+use crate::source::Measurement;
+use crate::syntax::{Cardinality, ColumnKind, Expression, Names, Show, ShowKind};
+use crate::times;
 
 /// Terms of conditions in one request. Each list has a copy of them, so very long ones take several requests.
 const REQUEST_TERMS_MAX: usize = 1 << 20;

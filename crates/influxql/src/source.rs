@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 
+use meridian_language_core::{Budget, Fault, Fields, Name, NamesLeaf, NamesOf, Result};
 use meridian_query::{MATCHERS_MAX, Matcher, Plan, Predicate};
 use meridian_types::TimeRange;
 
-use super::select::{Context, no_database};
-use super::syntax::Names;
-use crate::budget::Budget;
-use crate::catalogue::{Fields, NamesLeaf, NamesOf};
-use crate::fault::{Fault, Result};
-use crate::table::Name;
+use crate::select::{Context, no_database};
+use crate::syntax::Names;
 
 /// A measurement of a database.
 #[derive(Clone, Debug)]

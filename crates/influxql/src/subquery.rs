@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::math::{converted, is_number};
-use super::node::ColumnName;
-use super::row_test::RowFilter;
-use super::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
-use super::select::{SelectPlan, SelectStream};
-use super::syntax::ColumnKind;
-use crate::fault::Result;
-use crate::scalar::{Kind, Scalar};
-use crate::table::Name;
+use meridian_language_core::{Kind, Name, Result, Scalar};
+
+use crate::math::{converted, is_number};
+use crate::node::ColumnName;
+use crate::row_test::RowFilter;
+use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
+use crate::select::{SelectPlan, SelectStream};
+use crate::syntax::ColumnKind;
 
 /// A subquery as a source.
 #[derive(Debug)]

@@ -3,12 +3,8 @@
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use meridian_language_core::{Kind, Name, Pattern, Scalar, Span};
 use meridian_types::{PolicyChange, TimeRange};
-
-use crate::pattern::Pattern;
-use crate::scalar::{Kind, Scalar};
-use crate::span::Span;
-use crate::table::Name;
 
 /// A statement.
 #[derive(Clone, Debug)]

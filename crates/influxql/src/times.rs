@@ -3,12 +3,10 @@
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+use meridian_language_core::{Fault, Result, Scalar, Span};
 use meridian_types::{TimeError, TimeRange, Timestamp};
 
-use super::syntax::{Expression, Operator};
-use crate::fault::{Fault, Result};
-use crate::scalar::Scalar;
-use crate::span::Span;
+use crate::syntax::{Expression, Operator};
 
 /// Range of time in nanoseconds since 1970. A missing bound is none.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

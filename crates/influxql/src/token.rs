@@ -2,11 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use meridian_language_core::{Budget, Fault, Result, Span};
 use serde_json::Value as Json;
-
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
-use crate::span::Span;
 
 /// One token.
 #[derive(Clone, PartialEq, Debug)]

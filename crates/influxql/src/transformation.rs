@@ -1,11 +1,9 @@
 //! Functions that make one series of another, value by value.
 
-use super::math::{apply, difference, sum_out_of_range};
-use super::syntax::Operator;
-use crate::fault::Result;
-use crate::moving::MovingMean;
-use crate::scalar::{Kind, Scalar};
-use crate::span::nanos_between;
+use meridian_language_core::{Kind, MovingMean, Result, Scalar, nanos_between};
+
+use crate::math::{apply, difference, sum_out_of_range};
+use crate::syntax::Operator;
 
 /// A function over a series. Units are in nanoseconds.
 #[derive(Clone, Copy, PartialEq, Debug)]

@@ -2,12 +2,10 @@
 
 use std::sync::Arc;
 
-use super::prepare::{Schema, check_columns};
-use super::syntax::{ColumnKind, Expression, Field, Names, Select};
-use crate::budget::Budget;
-use crate::fault::Result;
-use crate::scalar::Kind;
-use crate::table::Name;
+use meridian_language_core::{Budget, Kind, Name, Result};
+
+use crate::prepare::{Schema, check_columns};
+use crate::syntax::{ColumnKind, Expression, Field, Names, Select};
 
 /// True for a wildcard, alone or inside of functions.
 pub(super) fn is_wildcard(expression: &Expression) -> bool {

@@ -9,13 +9,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use meridian_language_core::{Name, PART_BYTES_MAX, Result, Scalar};
 
-use super::held::HeldBytes;
-use super::rows::{GroupKey, SeriesPart};
-use crate::fault::Result;
-use crate::query_run::PART_BYTES_MAX;
-use crate::scalar::Scalar;
-use crate::table::Name;
+use crate::held::HeldBytes;
+use crate::rows::{GroupKey, SeriesPart};
 
 /// Rows of a chunk, if the client names no other number.
 const CHUNK_ROWS: usize = 10_000;
@@ -236,8 +233,9 @@ impl AnswerWriter {
 
 #[cfg(test)]
 mod tests {
+    use meridian_language_core::Budget;
+
     use super::*;
-    use crate::budget::Budget;
 
     /// Returns an answer with three rows.
     fn written(format: Format, end: ResultEnd<'_>) -> Vec<u8> {

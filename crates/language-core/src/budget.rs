@@ -13,7 +13,11 @@ use crate::scalar::Scalar;
 /// Limit on the memory that one step of a query may hold.
 const HELD_BYTES_MAX: usize = 256 << 20;
 /// Limit on the columns of an answer, and on those that one query reads.
-pub(crate) const COLUMNS_MAX: usize = 10_000;
+pub const COLUMNS_MAX: usize = 10_000;
+/// Size from which a part of an answer is sent.
+pub const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// Size at which a part is complete even if rows are left. Few rows can make a large answer, as with empty windows.
+pub const PART_BYTES_MAX: usize = 1 << 20;
 
 /// State that all steps of a query share: whether it should stop, and its part of a [`MemoryPool`], if it has one.
 #[derive(Clone, Default, Debug)]
@@ -68,45 +72,50 @@ impl QueryHandle {
 
 /// A count of held bytes. A clone counts on by itself, which suits memory that is soon freed again.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Budget {
+pub struct Budget {
     handle: QueryHandle,
     bytes: usize,
 }
 
 impl Budget {
-    pub(crate) fn new(handle: &QueryHandle) -> Self {
+    /// Begins a count for the query of this handle.
+    pub fn new(handle: &QueryHandle) -> Self {
         Self { handle: handle.clone(), bytes: 0 }
     }
 
     /// Counts some bytes. Fails if they exceed the limit or the pool, or if the query should stop.
-    pub(crate) fn hold(&mut self, bytes: usize) -> Result<()> {
+    #[inline]
+    pub fn hold(&mut self, bytes: usize) -> Result<()> {
         self.bytes = self.bytes.saturating_add(bytes);
         self.check()
     }
 
     /// Returns the bytes counted so far.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Counts a number of values, without their texts.
-    pub(crate) fn hold_values(&mut self, count: usize) -> Result<()> {
+    #[inline]
+    pub fn hold_values(&mut self, count: usize) -> Result<()> {
         self.hold(count.saturating_mul(size_of::<Scalar>()))
     }
 
     /// Fails if too much is held, or if the query should stop.
-    pub(crate) fn check(&self) -> Result<()> {
+    #[inline]
+    pub fn check(&self) -> Result<()> {
         self.check_with(0)
     }
 
     /// Same, with further bytes that the caller counts itself.
-    pub(crate) fn check_with(&self, bytes: usize) -> Result<()> {
+    #[inline]
+    pub fn check_with(&self, bytes: usize) -> Result<()> {
         self.handle.allow(self.bytes.saturating_add(bytes))
     }
 }
 
 /// Refuses a query that would hold so many bytes. Reserves nothing, so it suits only what is freed or counted at once.
-pub(crate) fn check_held(bytes: usize) -> Result<()> {
+pub fn check_held(bytes: usize) -> Result<()> {
     match bytes <= HELD_BYTES_MAX {
         true => Ok(()),
         false => Err(Fault::limit(format!(

@@ -4,49 +4,52 @@ use meridian_types::{Code, Failure};
 
 /// Error in a query, before its place is turned into a line and a column.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Fault {
-    pub(crate) code: Code,
+pub struct Fault {
+    /// Code of the failure that the client gets.
+    pub code: Code,
     /// Byte in the text, if the error has a place there.
-    pub(crate) at: Option<usize>,
-    pub(crate) message: String,
+    pub at: Option<usize>,
+    /// The error in words, without its place.
+    pub message: String,
 }
 
-pub(crate) type Result<T, E = Fault> = std::result::Result<T, E>;
+/// Result of a step of a query.
+pub type Result<T, E = Fault> = std::result::Result<T, E>;
 
 impl Fault {
     /// An error that the writer of the query must correct.
-    pub(crate) fn new(message: impl Into<String>) -> Self {
+    pub fn new(message: impl Into<String>) -> Self {
         Self { code: Code::BadQuery, at: None, message: message.into() }
     }
 
     /// Same, at a byte of the text.
-    pub(crate) fn at(at: usize, message: impl Into<String>) -> Self {
+    pub fn at(at: usize, message: impl Into<String>) -> Self {
         Self { at: Some(at), ..Self::new(message) }
     }
 
     /// A limit that the query exceeds.
-    pub(crate) fn limit(message: impl Into<String>) -> Self {
+    pub fn limit(message: impl Into<String>) -> Self {
         Self { code: Code::OverLimit, ..Self::new(message) }
     }
 
     /// An error of another crate.
-    pub(crate) fn with_code(code: Code, error: &dyn std::fmt::Display) -> Self {
+    pub fn with_code(code: Code, error: &dyn std::fmt::Display) -> Self {
         Self { code, ..Self::new(error.to_string()) }
     }
 
     /// Sets the place, unless the error has one.
-    pub(crate) fn or_at(mut self, at: usize) -> Self {
+    pub fn or_at(mut self, at: usize) -> Self {
         self.at.get_or_insert(at);
         self
     }
 
     /// Returns the byte of the text that is to blame. None is for overload.
-    pub(crate) fn place(&self) -> Option<usize> {
+    pub fn place(&self) -> Option<usize> {
         self.at.filter(|_| self.code != Code::Overloaded)
     }
 
     /// Returns the failure for the client, with line and column.
-    pub(crate) fn in_text(self, text: &str) -> Failure {
+    pub fn in_text(self, text: &str) -> Failure {
         let Some(at) = self.place() else { return Failure::new(self.code, self.message) };
         let (line, column) = line_and_column(text, at);
         Failure::new(self.code, format!("line {line}, column {column}: {}", self.message))
@@ -54,7 +57,7 @@ impl Fault {
 }
 
 /// Returns the place of a byte. Both count from 1, and columns count characters.
-pub(crate) fn line_and_column(text: &str, at: usize) -> (usize, usize) {
+pub fn line_and_column(text: &str, at: usize) -> (usize, usize) {
     let before = &text[..text.floor_char_boundary(at)];
     (before.matches('\n').count() + 1, before.rsplit('\n').next().unwrap_or_default().chars().count() + 1)
 }

@@ -2,7 +2,7 @@
 
 /// Returns the mean of each `count` values that follow each other, or one mean of all if there are fewer. `None` stands
 /// for a value that is no number; it does not count.
-pub(crate) fn moving_means(values: &[Option<f64>], count: usize) -> Vec<Option<f64>> {
+pub fn moving_means(values: &[Option<f64>], count: usize) -> Vec<Option<f64>> {
     let mut moving = MovingMean::new(count.min(values.len()));
     let mut means = Vec::new();
     for value in values {
@@ -18,7 +18,7 @@ pub(crate) fn moving_means(values: &[Option<f64>], count: usize) -> Vec<Option<f
 /// The values are cut into blocks of `count`. Each window is the end of one block and the beginning of the next, whose
 /// sums are known. Nothing is subtracted, so an infinite value leaves no trace behind its last window.
 #[derive(Debug)]
-pub(crate) struct MovingMean {
+pub struct MovingMean {
     count: usize,
     block: Vec<Option<f64>>,
     /// Sum and count of the numbers in `block`.
@@ -28,12 +28,13 @@ pub(crate) struct MovingMean {
 }
 
 impl MovingMean {
-    pub(crate) fn new(count: usize) -> Self {
+    /// Begins with an empty window.
+    pub fn new(count: usize) -> Self {
         Self { count: count.max(1), block: Vec::new(), from_start: (0.0, 0), to_end: Vec::new() }
     }
 
     /// Adds a value. True if the window is full.
-    pub(crate) fn push(&mut self, value: Option<f64>) -> bool {
+    pub fn push(&mut self, value: Option<f64>) -> bool {
         if self.block.len() == self.count {
             let mut sum = (0.0, 0);
             for value in self.block.drain(..).rev() {
@@ -49,13 +50,15 @@ impl MovingMean {
     }
 
     /// Returns the mean of the numbers in the window, if it has any.
-    pub(crate) fn mean(&self) -> Option<f64> {
+    #[inline]
+    pub fn mean(&self) -> Option<f64> {
         let before = self.to_end.last().copied().unwrap_or_default();
         let numbers = self.from_start.1 + before.1;
         (numbers > 0).then(|| (self.from_start.0 + before.0) / numbers as f64)
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    /// Returns about how many bytes it holds.
+    pub fn bytes(&self) -> usize {
         (self.block.capacity() + self.to_end.capacity()) * size_of::<(f64, usize)>()
     }
 }

@@ -20,7 +20,7 @@ const LARGE_COST: usize = 8 << 20;
 
 /// A pattern that matches any part of a text.
 #[derive(Clone, Debug)]
-pub(crate) struct Pattern {
+pub struct Pattern {
     /// As it was written.
     source: String,
     /// In the syntax of the `regex` crate.
@@ -34,7 +34,8 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    pub(crate) fn new(source: &str) -> Result<Self> {
+    /// Compiles a pattern, or refuses one that is over the limits.
+    pub fn new(source: &str) -> Result<Self> {
         let text = go_syntax::translate(source);
         if let Some(list) = anchored_list(&text) {
             return Ok(Self {
@@ -62,32 +63,36 @@ impl Pattern {
     }
 
     /// Compiles a pattern, and counts it against a budget.
-    pub(crate) fn held(text: &str, budget: &mut Budget) -> Result<Arc<Self>> {
+    pub fn held(text: &str, budget: &mut Budget) -> Result<Arc<Self>> {
         let pattern = Self::new(text)?;
         pattern.hold(budget).map(|()| Arc::new(pattern))
     }
 
     /// Counts the pattern against a budget.
-    pub(crate) fn hold(&self, budget: &mut Budget) -> Result<()> {
+    pub fn hold(&self, budget: &mut Budget) -> Result<()> {
         hold_pattern(self.cost, budget)
     }
 
-    pub(crate) fn source(&self) -> &str {
+    /// Returns the pattern as it was written.
+    pub fn source(&self) -> &str {
         &self.source
     }
 
-    pub(crate) fn is_match(&self, text: &str) -> bool {
+    /// True if it matches a part of the text.
+    #[inline]
+    pub fn is_match(&self, text: &str) -> bool {
         self.list.as_ref().map_or_else(|| self.regex().is_match(text), |list| list.matches_value(text))
     }
 
-    pub(crate) fn regex(&self) -> &Regex {
+    /// Returns the compiled pattern.
+    pub fn regex(&self) -> &Regex {
         self.regex.get_or_init(|| {
             RegexBuilder::new(&self.text).size_limit(usize::MAX).build().expect("a list of texts is a pattern")
         })
     }
 
     /// Returns the condition that a tag matches, or does not.
-    pub(crate) fn matcher(&self, tag: &str, matches: bool) -> Result<Matcher, PlanError> {
+    pub fn matcher(&self, tag: &str, matches: bool) -> Result<Matcher, PlanError> {
         // A matcher takes the whole text.
         let whole = self
             .list
@@ -105,7 +110,7 @@ impl PartialEq for Pattern {
 
 /// Rewrites a pattern of PromQL for a [`Matcher`], and counts it against a budget. A list stays one, also in the
 /// parentheses and anchors that dashboards put around it.
-pub(crate) fn whole_pattern(text: &str, budget: &mut Budget) -> Result<String> {
+pub fn whole_pattern(text: &str, budget: &mut Budget) -> Result<String> {
     let pattern = go_syntax::translate(text);
     let inner = pattern.trim_start_matches('^').trim_end_matches('$');
     if let Some(list) = Some(ungrouped(inner).unwrap_or(inner)).filter(|list| Matcher::is_list(list)) {

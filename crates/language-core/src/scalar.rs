@@ -7,9 +7,13 @@ use meridian_types::{FieldType, Timestamp, Value};
 
 use crate::span::Span;
 
+/// Name of a column, a measurement or a variable.
+pub type Name = Arc<str>;
+
 /// A value, or none.
 #[derive(Clone, Debug)]
-pub(crate) enum Scalar {
+#[expect(missing_docs, reason = "the variants are named after their types")]
+pub enum Scalar {
     Null,
     Bool(bool),
     Int(i64),
@@ -23,7 +27,8 @@ pub(crate) enum Scalar {
 
 /// Type of a value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Kind {
+#[expect(missing_docs, reason = "the variants are those of `Scalar`")]
+pub enum Kind {
     Null,
     Bool,
     Int,
@@ -35,11 +40,14 @@ pub(crate) enum Kind {
 }
 
 impl Scalar {
-    pub(crate) fn text(text: &str) -> Self {
+    /// Copies a text into a value.
+    pub fn text(text: &str) -> Self {
         Self::Text(text.into())
     }
 
-    pub(crate) fn kind(&self) -> Kind {
+    /// Returns the type.
+    #[inline]
+    pub fn kind(&self) -> Kind {
         match self {
             Self::Null => Kind::Null,
             Self::Bool(_) => Kind::Bool,
@@ -52,19 +60,24 @@ impl Scalar {
         }
     }
 
-    pub(crate) fn is_null(&self) -> bool {
+    /// True for an absent value.
+    pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
 
-    pub(crate) fn is_true(&self) -> bool {
+    /// True for the boolean `true` alone.
+    pub fn is_true(&self) -> bool {
         matches!(self, Self::Bool(true))
     }
 
-    pub(crate) fn as_time(&self) -> Option<i64> {
+    /// Returns the nanoseconds of a time.
+    pub fn as_time(&self) -> Option<i64> {
         if let Self::Time(time) = self { Some(*time) } else { None }
     }
 
-    pub(crate) fn as_integer(&self) -> Option<i128> {
+    /// Returns a whole number, with or without a sign.
+    #[inline]
+    pub fn as_integer(&self) -> Option<i128> {
         match self {
             Self::Int(v) => Some((*v).into()),
             Self::UInt(v) => Some((*v).into()),
@@ -73,7 +86,8 @@ impl Scalar {
     }
 
     /// Returns a number as a float.
-    pub(crate) fn as_float(&self) -> Option<f64> {
+    #[inline]
+    pub fn as_float(&self) -> Option<f64> {
         match self {
             Self::Int(v) => Some(*v as f64),
             Self::UInt(v) => Some(*v as f64),
@@ -83,7 +97,8 @@ impl Scalar {
     }
 
     /// Compares two values that can be ordered. `None` for NaN, for absent values and for types that do not fit.
-    pub(crate) fn compare(&self, other: &Self) -> Option<Ordering> {
+    #[inline]
+    pub fn compare(&self, other: &Self) -> Option<Ordering> {
         match (self, other) {
             (Self::Bool(a), Self::Bool(b)) => Some(a.cmp(b)),
             (Self::Text(a), Self::Text(b)) => Some(a.cmp(b)),
@@ -98,7 +113,8 @@ impl Scalar {
     }
 
     /// Orders all values, so that they can be sorted and grouped: absent ones first, then by type, then by value.
-    pub(crate) fn total_cmp(&self, other: &Self) -> Ordering {
+    #[inline]
+    pub fn total_cmp(&self, other: &Self) -> Ordering {
         match (self, other) {
             (Self::Float(a), Self::Float(b)) => a.total_cmp(b),
             (Self::Time(a), Self::Time(b)) => a.cmp(b),
@@ -109,17 +125,19 @@ impl Scalar {
     }
 
     /// Returns about how many bytes the value takes.
-    pub(crate) fn bytes(&self) -> usize {
+    #[inline]
+    pub fn bytes(&self) -> usize {
         size_of::<Self>() + self.text_bytes()
     }
 
     /// Returns the length of a text, and 0 for other values.
-    pub(crate) fn text_bytes(&self) -> usize {
+    pub fn text_bytes(&self) -> usize {
         if let Self::Text(text) = self { text.len() } else { 0 }
     }
 }
 
 impl PartialEq for Scalar {
+    #[inline]
     fn eq(&self, other: &Self) -> bool {
         self.total_cmp(other) == Ordering::Equal
     }
@@ -128,18 +146,21 @@ impl PartialEq for Scalar {
 impl Eq for Scalar {}
 
 impl PartialOrd for Scalar {
+    #[inline]
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
 impl Ord for Scalar {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         self.total_cmp(other)
     }
 }
 
 impl From<Value> for Scalar {
+    #[inline]
     fn from(value: Value) -> Self {
         match value {
             Value::F64(v) => Self::Float(v),
@@ -152,6 +173,7 @@ impl From<Value> for Scalar {
 }
 
 impl From<Option<Value>> for Scalar {
+    #[inline]
     fn from(value: Option<Value>) -> Self {
         value.map_or(Self::Null, Self::from)
     }
@@ -191,16 +213,16 @@ impl std::fmt::Display for Scalar {
             Self::Bool(v) => write!(f, "{v}"),
             Self::Int(v) => write!(f, "{v}"),
             Self::UInt(v) => write!(f, "{v}"),
-            Self::Float(v) => f.write_str(&float(*v)),
+            Self::Float(v) => f.write_str(&format_float(*v)),
             Self::Text(v) => f.write_str(v),
-            Self::Time(v) => f.write_str(&time(*v)),
+            Self::Time(v) => f.write_str(&format_time(*v)),
             Self::Span(v) => write!(f, "{v}"),
         }
     }
 }
 
 /// Prints a float without an exponent, and infinities as Go does.
-pub(crate) fn float(value: f64) -> String {
+pub fn format_float(value: f64) -> String {
     match value {
         f64::INFINITY => "+Inf".into(),
         f64::NEG_INFINITY => "-Inf".into(),
@@ -209,7 +231,7 @@ pub(crate) fn float(value: f64) -> String {
 }
 
 /// Prints a time as RFC 3339 in UTC, with as many decimals as it needs.
-pub(crate) fn time(nanos: i64) -> String {
+pub fn format_time(nanos: i64) -> String {
     Timestamp::default().saturating_add(nanos).to_string()
 }
 

@@ -5,18 +5,17 @@ mod windows;
 use jiff::tz::TimeZone;
 use jiff::{Span as Civil, Timestamp as Instant};
 
-pub(crate) use windows::Windows;
-pub use windows::calendar_windows;
+pub use windows::{Windows, calendar_windows};
 
 const DAY_NANOS: i64 = 86_400_000_000_000;
 
 /// A duration in whole months and nanoseconds. Both have the same sign.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
-pub(crate) struct Span {
+pub struct Span {
     /// Whole months.
-    pub(crate) months: i64,
+    pub months: i64,
     /// The rest, in nanoseconds.
-    pub(crate) nanos: i64,
+    pub nanos: i64,
 }
 
 /// Units as people write them. Longer ones that begin alike come first.
@@ -36,29 +35,29 @@ const UNITS: [(&str, Span); 11] = [
 
 impl Span {
     /// A duration without months.
-    pub(crate) const fn nanos(nanos: i64) -> Self {
+    pub const fn nanos(nanos: i64) -> Self {
         Self { months: 0, nanos }
     }
 
     /// True for the empty duration.
-    pub(crate) fn is_zero(self) -> bool {
+    pub fn is_zero(self) -> bool {
         self == Self::default()
     }
 
     /// True if it leads to earlier times.
-    pub(crate) fn is_negative(self) -> bool {
+    pub fn is_negative(self) -> bool {
         self.months < 0 || self.nanos < 0
     }
 
     /// Returns the duration with the other sign.
     #[must_use]
-    pub(crate) fn negated(self) -> Self {
+    pub fn negated(self) -> Self {
         Self { months: self.months.saturating_neg(), nanos: self.nanos.saturating_neg() }
     }
 
     /// Reads units one after the other, such as `1h30m`. Returns the duration and the bytes read; `None` if the text
     /// does not begin with a number and a unit, or the sum does not fit.
-    pub(crate) fn parse(text: &str) -> Option<(Self, usize)> {
+    pub fn parse(text: &str) -> Option<(Self, usize)> {
         let (mut sum, mut rest) = (Self::default(), text);
         while rest.starts_with(|c: char| c.is_ascii_digit()) {
             let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
@@ -73,7 +72,7 @@ impl Span {
     }
 
     /// Returns the time that is this much later.
-    pub(crate) fn after(self, time: i64) -> i64 {
+    pub fn after(self, time: i64) -> i64 {
         if self.months == 0 {
             time.saturating_add(self.nanos)
         } else {
@@ -119,7 +118,7 @@ fn add_months(time: i64, months: i64) -> i64 {
 }
 
 /// Returns the nanoseconds between two times, which need not fit an `i64`.
-pub(crate) fn nanos_between(from: i64, to: i64) -> i128 {
+pub fn nanos_between(from: i64, to: i64) -> i128 {
     i128::from(to) - i128::from(from)
 }
 

@@ -1,29 +1,17 @@
 //! Query languages. A text becomes a [`QueryRun`]: a state machine that says what it needs of the stored data, and
 //! makes the answer of it in the form that the language's clients expect.
 //!
-//! Pure: waits for nothing, reads no clock, and holds no more memory than its limit.
+//! Pure: waits for nothing, reads no clock, and holds no more memory than its limit. Each language is a crate of its
+//! own, and this one names all that a driver needs of them.
 
-mod budget;
-mod catalogue;
-mod fault;
-mod flux;
-mod influxql;
-mod memory_pool;
-mod moving;
-mod pattern;
-mod promql;
-mod query_run;
-mod scalar;
-mod span;
-mod table;
-
-pub use budget::QueryHandle;
-pub use catalogue::metric_view::{fields_with_metric, may_be_metric, metric_plan};
-pub use catalogue::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, RunningQuery};
-pub use flux::{Dialect, FluxQuery, RowExpression};
-pub use influxql::{ContinuousQuery, ContinuousTask, Format, InfluxqlQuery};
-pub use memory_pool::MemoryPool;
-pub use promql::api::*;
-pub use promql::{PromqlQuery, PromqlTimes, format_promql, parse_promql_duration};
-pub use query_run::{Change, OutputRow, QueryRun, RunRequest, StepLeaf};
-pub use span::calendar_windows;
+pub use meridian_flux::{Dialect, FluxQuery, RowExpression};
+pub use meridian_influxql::{Change, OutputRow, QueryRun, RunRequest, StepLeaf};
+pub use meridian_influxql::{ContinuousQuery, ContinuousTask, Format, InfluxqlQuery};
+pub use meridian_language_core::{
+    Catalogue, DatabaseEntry, Fields, Leaf, MemoryPool, NamesLeaf, NamesOf, QueryHandle, RunningQuery,
+    calendar_windows, fields_with_metric, may_be_metric, metric_plan,
+};
+pub use meridian_promql::{
+    PrometheusList, PrometheusLookup, PrometheusRequest, PromqlQuery, PromqlTimes, SampleQuery, format_promql,
+    parse_promql_duration,
+};

@@ -4,7 +4,7 @@
 #![expect(clippy::print_stderr, reason = "a developer reads how many queries passed")]
 #![expect(clippy::disallowed_methods, reason = "reads files of a developer, which are not part of the repository")]
 
-#[path = "promql/foreign.rs"]
+#[path = "../../promql/tests/promql/foreign.rs"]
 mod foreign;
 #[path = "language/script.rs"]
 #[expect(dead_code, reason = "the other tests of the languages use the rest")]

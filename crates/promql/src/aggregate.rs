@@ -1,13 +1,11 @@
 //! Aggregations over the series of a group, where shards have not computed them.
 
+use meridian_language_core::{Budget, Fault, Result, format_float};
 use meridian_query::Across;
 use meridian_types::metrics::NAME_TAG;
 
-use super::labels::Grouping;
-use super::series::{VectorBuilder, VectorSeries, groups, sort_by_value, value_order};
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
-use crate::scalar;
+use crate::labels::Grouping;
+use crate::series::{VectorBuilder, VectorSeries, groups, sort_by_value, value_order};
 
 /// Makes one series of each group, by the aggregate that `across` gives for each step.
 pub(super) fn reduce(
@@ -42,7 +40,7 @@ pub(super) fn select(
     budget: &Budget,
 ) -> Result<Vec<VectorSeries>> {
     if let Some(count) = counts.iter().find(|count| count.is_nan() || **count >= i64::MAX as f64) {
-        let count = scalar::float(*count);
+        let count = format_float(*count);
         return Err(Fault::new(format!("Parameter value is {count}, but topk and bottomk need a number of series")));
     }
     let mut selected = Vec::new();
@@ -81,7 +79,7 @@ pub(super) fn count_values(
         let shared = series.labels.filter(|name| grouping.includes(name));
         let present: Vec<_> = series.present().collect();
         for run in present.chunk_by(|a, b| a.1.to_bits() == b.1.to_bits()) {
-            let labels = if shows_value { shared.with(label, &scalar::float(run[0].1)) } else { shared.clone() };
+            let labels = if shows_value { shared.with(label, &format_float(run[0].1)) } else { shared.clone() };
             let drops_name = series.drops_name && grouping.includes(NAME_TAG) && label != NAME_TAG;
             let counts = counted.values(labels, drops_name, budget)?;
             run.iter().for_each(|(step, _)| *counts[*step].get_or_insert(0.0) += 1.0);

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::json::{close, put_text};
-use crate::fault::line_and_column;
+use meridian_language_core::line_and_column;
+
+use crate::json::{close, put_text};
 
 /// Further notes of a kind would add nothing.
 const NOTES_MAX: usize = 10;

@@ -1,18 +1,16 @@
 //! Writes the result of a query in the envelope of Prometheus' API, part by part.
 
+use meridian_language_core::{PART_BYTES_MAX, Result, format_float};
 use meridian_types::metrics::NAME_TAG;
 
-use super::annotations::Annotations;
-use super::evaluate::Operand;
-use super::json::{close, put_labels, put_sample, put_text, put_time};
-use super::labels::Labels;
-use super::run::PromqlQuery;
-use super::samples::SampledSeries;
-use super::series::{VectorSeries, duplicate, merge_equal};
-use super::steps::{EvaluationSteps, NANOS_PER_MS};
-use crate::fault::Result;
-use crate::query_run::PART_BYTES_MAX;
-use crate::scalar;
+use crate::annotations::Annotations;
+use crate::evaluate::Operand;
+use crate::json::{close, put_labels, put_sample, put_text, put_time};
+use crate::labels::Labels;
+use crate::run::PromqlQuery;
+use crate::samples::SampledSeries;
+use crate::series::{VectorSeries, duplicate, merge_equal};
+use crate::steps::{EvaluationSteps, NANOS_PER_MS};
 
 /// The value of a whole query.
 #[derive(Debug)]
@@ -47,7 +45,7 @@ impl PromqlResult {
     /// Drops the metric names that are due. A matrix is ordered by labels, and a vector stays as it was computed.
     pub(super) fn of(operand: Operand, steps: EvaluationSteps, is_matrix: bool) -> Result<Self> {
         if let (Operand::Scalar(values), false) = (&operand, is_matrix) {
-            return Ok(Self::Single { result_type: "scalar", time: steps.last(), text: scalar::float(values[0]) });
+            return Ok(Self::Single { result_type: "scalar", time: steps.last(), text: format_float(values[0]) });
         }
         let mut vector = operand.into_vector();
         for series in vector.iter_mut().filter(|series| series.drops_name) {

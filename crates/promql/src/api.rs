@@ -7,17 +7,15 @@ mod read; // remote read
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use meridian_influxql::QueryRun;
+use meridian_language_core::{Budget, Catalogue, Fault, QueryHandle, Result};
 use meridian_query::MatchOp;
 use meridian_types::{Code, Failure, TimeRange, Timestamp};
 
 use self::list::ListRun;
 use self::metadata::MetadataRun;
 use self::read::ReadRun;
-use super::selector::stored_database;
-use crate::budget::{Budget, QueryHandle};
-use crate::catalogue::Catalogue;
-use crate::fault::{Fault, Result};
-use crate::query_run::QueryRun;
+use crate::selector::stored_database;
 
 /// Limit on the selectors of one request.
 const SELECTORS_MAX: usize = 256;

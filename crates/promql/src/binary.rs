@@ -1,15 +1,14 @@
 //! Binary operators on vectors. Labels are matched once for each series, and values step by step: two series may have
 //! the same matching labels as long as they take turns.
 
+use meridian_language_core::{Budget, Fault, Result};
 use meridian_types::Map;
 use meridian_types::metrics::NAME_TAG;
 
-use super::labels::{Labels, number_groups};
-use super::operator::Operator;
-use super::series::{VectorBuilder, VectorSeries, presence};
-use super::syntax::{BinaryOperation, OperandSide};
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
+use crate::labels::{Labels, number_groups};
+use crate::operator::Operator;
+use crate::series::{VectorBuilder, VectorSeries, presence};
+use crate::syntax::{BinaryOperation, OperandSide};
 
 /// One side of an operation, with the match group of each series.
 struct MatchedSide<'a> {

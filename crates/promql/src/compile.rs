@@ -4,26 +4,24 @@
 use std::collections::BTreeMap;
 use std::f64::consts::PI;
 
+use meridian_language_core::{Budget, Catalogue, Fault, Result};
 use meridian_query::{Across, MatchOp, SeriesFunction};
 use meridian_types::{Code, limits};
 
-use super::annotations::Annotations;
-use super::evaluate::Computation;
-use super::functions::Function;
-use super::labels::{Grouping, Labels};
-use super::operator::Operator;
-use super::range::{RangeCall, RangeFunction};
-use super::relabel::{Relabelling, label_name};
-use super::run::PromqlQuery;
-use super::samples::SampleReader;
-use super::scanner::DURATION_MS_MAX;
-use super::selector::{MetricSource, NAMING_LABELS, Selector, stored_database};
-use super::step_scan::StepScan;
-use super::steps::{EvaluationSteps, SampleWindows};
-use super::syntax::{Aggregator, BinaryOperation, Expression, ExpressionKind, FixedTime, TimeShift, ValueType};
-use crate::budget::Budget;
-use crate::catalogue::Catalogue;
-use crate::fault::{Fault, Result};
+use crate::annotations::Annotations;
+use crate::evaluate::Computation;
+use crate::functions::Function;
+use crate::labels::{Grouping, Labels};
+use crate::operator::Operator;
+use crate::range::{RangeCall, RangeFunction};
+use crate::relabel::{Relabelling, label_name};
+use crate::run::PromqlQuery;
+use crate::samples::SampleReader;
+use crate::scanner::DURATION_MS_MAX;
+use crate::selector::{MetricSource, NAMING_LABELS, Selector, stored_database};
+use crate::step_scan::StepScan;
+use crate::steps::{EvaluationSteps, SampleWindows};
+use crate::syntax::{Aggregator, BinaryOperation, Expression, ExpressionKind, FixedTime, TimeShift, ValueType};
 
 /// Limit on the selectors of a query. One in a long subquery counts once for each plan that it takes.
 const SCANS_MAX: usize = 1_024;

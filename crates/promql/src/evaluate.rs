@@ -1,19 +1,17 @@
 //! The operations that the router computes from the results of others.
 
+use meridian_language_core::{Budget, Result, format_float};
 use meridian_query::Across;
 
-use super::annotations::Annotations;
-use super::functions::{clamp, round};
-use super::labels::{Grouping, Labels};
-use super::range::RangeCall;
-use super::relabel::Relabelling;
-use super::series::{VectorSeries, presence, sort_by_value};
-use super::steps::EvaluationSteps;
-use super::syntax::{BinaryOperation, OperandSide};
-use super::{aggregate, histogram};
-use crate::budget::Budget;
-use crate::fault::Result;
-use crate::scalar;
+use crate::annotations::Annotations;
+use crate::functions::{clamp, round};
+use crate::labels::{Grouping, Labels};
+use crate::range::RangeCall;
+use crate::relabel::Relabelling;
+use crate::series::{VectorSeries, presence, sort_by_value};
+use crate::steps::EvaluationSteps;
+use crate::syntax::{BinaryOperation, OperandSide};
+use crate::{aggregate, histogram};
 
 /// The result of an expression at all steps.
 #[derive(Debug)]
@@ -193,7 +191,7 @@ fn only_value(vector: &[VectorSeries], step: usize) -> f64 {
 
 fn check_quantile(shares: Vec<f64>, at: usize, notes: &mut Annotations) -> Vec<f64> {
     if let Some(share) = shares.iter().find(|share| !(0.0..=1.0).contains(*share)) {
-        notes.warn(at, format!("quantile value should be between 0 and 1, got {}", scalar::float(*share)));
+        notes.warn(at, format!("quantile value should be between 0 and 1, got {}", format_float(*share)));
     }
     shares
 }

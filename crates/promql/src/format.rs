@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use meridian_language_core::{Budget, format_float};
 use meridian_query::MatchOp;
 use meridian_types::Failure;
 use meridian_types::metrics::NAME_TAG;
 
-use super::parse;
-use super::scanner::{UNITS, is_plain_name};
-use super::selector::Selector;
-use super::syntax::{BinaryOperation, Expression, ExpressionKind, FixedTime, OperandSide, TimeShift};
-use crate::budget::Budget;
-use crate::scalar;
+use crate::parse;
+use crate::scanner::{UNITS, is_plain_name};
+use crate::selector::Selector;
+use crate::syntax::{BinaryOperation, Expression, ExpressionKind, FixedTime, OperandSide, TimeShift};
 
 const LINE_BYTES_MAX: usize = 100;
 /// Metrics with these names are only understood between braces.
@@ -25,7 +24,7 @@ pub fn format_promql(text: &str) -> Result<String, Failure> {
 fn layout(expression: &Expression) -> String {
     match &expression.kind {
         ExpressionKind::Number(f64::INFINITY) => "Inf".into(),
-        ExpressionKind::Number(number) => scalar::float(*number),
+        ExpressionKind::Number(number) => format_float(*number),
         ExpressionKind::Text(text) => quoted(text),
         ExpressionKind::Selector { selector, range, shift } => {
             let range = range.map(|range| format!("[{}]", duration(range))).unwrap_or_default();

@@ -7,8 +7,8 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use meridian_query::SeriesFunction;
 
-use super::range::RangeFunction;
-use super::syntax::ValueType::{self, InstantVector, RangeVector, Scalar, Text};
+use crate::range::RangeFunction;
+use crate::syntax::ValueType::{self, InstantVector, RangeVector, Scalar, Text};
 
 /// The calendar repeats after 400 years, with its weekdays.
 const CALENDAR_CYCLE_SECONDS: i64 = 146_097 * 86_400;

@@ -2,8 +2,8 @@
 
 use meridian_types::metrics::NAME_TAG;
 
-use super::annotations::Annotations;
-use super::series::{VectorSeries, groups};
+use crate::annotations::Annotations;
+use crate::series::{VectorSeries, groups};
 
 const BOUND_LABEL: &str = "le";
 /// Counts whose relative difference is below this are equal but for rounding.

@@ -2,8 +2,9 @@
 
 use std::io::Write as _;
 
-use super::labels::Labels;
-use crate::scalar;
+use meridian_language_core::format_float;
+
+use crate::labels::Labels;
 
 const INFALLIBLE: &str = "a Vec takes everything";
 
@@ -60,7 +61,7 @@ fn put_value(out: &mut Vec<u8>, value: f64) {
         // In this range the fast printer uses no exponent.
         1e-4..1e15 => serde_json::to_writer(out, &value).expect(INFALLIBLE),
         size if size == 0.0 || !size.is_finite() || (1e-6..1e21).contains(&size) => {
-            out.extend(scalar::float(value).as_bytes());
+            out.extend(format_float(value).as_bytes());
         }
         size => {
             let text = format!("{value:e}");

@@ -4,7 +4,7 @@
 mod aggregate; // aggregations in the router
 mod annotations; // warnings and infos
 mod answer; // the result as JSON
-pub(crate) mod api; // listings, metadata and remote read
+mod api; // listings, metadata and remote read
 mod binary; // operators on vectors
 mod compile; // the tree as instructions, and push-down
 mod evaluate; // instructions that read nothing
@@ -26,6 +26,7 @@ mod step_scan; // a selector with what shards compute of it
 mod steps; // times of evaluation
 mod syntax; // the tree
 
+pub use api::{PrometheusList, PrometheusLookup, PrometheusRequest, SampleQuery};
 pub use format::format_promql;
 pub use run::{PromqlQuery, PromqlTimes};
 pub use scanner::parse_promql_duration;

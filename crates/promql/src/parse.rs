@@ -5,16 +5,15 @@ mod selectors; // matchers, ranges, `offset` and `@`
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use meridian_language_core::{Budget, Fault, Result, line_and_column};
 use meridian_types::Failure;
 
-use super::functions::{Function, experimental, unknown};
-use super::labels::Grouping;
-use super::operator::{OPERATORS, Operator};
-use super::scanner::Scanner;
-use super::selector::Selector;
-use super::syntax::{Aggregator, BinaryOperation, Expression, ExpressionKind, OperandSide, TimeShift, ValueType};
-use crate::budget::Budget;
-use crate::fault::{Fault, Result, line_and_column};
+use crate::functions::{Function, experimental, unknown};
+use crate::labels::Grouping;
+use crate::operator::{OPERATORS, Operator};
+use crate::scanner::Scanner;
+use crate::selector::Selector;
+use crate::syntax::{Aggregator, BinaryOperation, Expression, ExpressionKind, OperandSide, TimeShift, ValueType};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
 /// Limit on the parentheses, calls and operators around an operand.

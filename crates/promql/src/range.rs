@@ -1,12 +1,11 @@
 //! Functions of range vectors, as the router computes them: over subqueries, and over raw samples where shards cannot.
 
+use meridian_language_core::{Budget, Fault, Result};
 use meridian_query::{Across, SeriesFunction};
 
-use super::samples::SampledSeries;
-use super::series::{VectorSeries, merge_equal};
-use super::steps::{EvaluationSteps, NANOS_PER_MS, SampleWindows};
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
+use crate::samples::SampledSeries;
+use crate::series::{VectorSeries, merge_equal};
+use crate::steps::{EvaluationSteps, NANOS_PER_MS, SampleWindows};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RangeFunction {

@@ -2,14 +2,12 @@
 
 use std::sync::Arc;
 
+use meridian_language_core::{Budget, Fault, Pattern, Result};
 use meridian_types::metrics::NAME_TAG;
 
-use super::labels::Labels;
-use super::series::{VectorSeries, duplicate, merge_equal};
-use super::syntax::Expression;
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
-use crate::pattern::Pattern;
+use crate::labels::Labels;
+use crate::series::{VectorSeries, duplicate, merge_equal};
+use crate::syntax::Expression;
 
 /// A rule for the value of one label.
 #[derive(Debug)]

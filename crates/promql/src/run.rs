@@ -2,24 +2,22 @@
 
 use std::sync::Arc;
 
+use meridian_influxql::{QueryRun, RunRequest};
+use meridian_language_core::{Budget, Catalogue, Fault, QueryHandle, Result};
 use meridian_query::{RowBatch, StepSeries};
 use meridian_types::{Failure, Timestamp, limits};
 
-use super::annotations::Annotations;
-use super::answer::{PromqlAnswer, PromqlResult};
-use super::compile::{Instruction, InstructionKind, PromqlCompiler};
-use super::evaluate::{Computation, Operand, by_type};
-use super::parse;
-use super::range::RangeCall;
-use super::samples::{SampleReader, SampledSeries};
-use super::series::VectorSeries;
-use super::step_scan::StepReader;
-use super::steps::{EvaluationSteps, NANOS_PER_MS};
-use super::syntax::{Expression, ValueType};
-use crate::budget::{Budget, QueryHandle};
-use crate::catalogue::Catalogue;
-use crate::fault::{Fault, Result};
-use crate::query_run::{QueryRun, RunRequest};
+use crate::annotations::Annotations;
+use crate::answer::{PromqlAnswer, PromqlResult};
+use crate::compile::{Instruction, InstructionKind, PromqlCompiler};
+use crate::evaluate::{Computation, Operand, by_type};
+use crate::parse;
+use crate::range::RangeCall;
+use crate::samples::{SampleReader, SampledSeries};
+use crate::series::VectorSeries;
+use crate::step_scan::StepReader;
+use crate::steps::{EvaluationSteps, NANOS_PER_MS};
+use crate::syntax::{Expression, ValueType};
 
 /// Longest text that is parsed in no time.
 const SHORT_BYTES_MAX: usize = 4 << 10;

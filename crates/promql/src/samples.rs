@@ -3,15 +3,13 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use meridian_influxql::RunRequest;
+use meridian_language_core::{Budget, Leaf, NamesLeaf, NamesOf, Result};
 use meridian_query::{Plan, RowBatch, Tags};
 use meridian_types::Value;
 
-use super::labels::Labels;
-use super::selector::{MetricSource, collision, may_collide, refused};
-use crate::budget::Budget;
-use crate::catalogue::{Leaf, NamesLeaf, NamesOf};
-use crate::fault::Result;
-use crate::query_run::RunRequest;
+use crate::labels::Labels;
+use crate::selector::{MetricSource, collision, may_collide, refused};
 
 /// Of more sources, one call first finds those that have a matching series.
 const BLIND_SCANS_MAX: usize = 2;

@@ -4,15 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meridian_language_core::{Budget, Catalogue, Fault, Fields, Result, whole_pattern};
 use meridian_query::{MatchOp, Matcher, Plan, PlanError};
 use meridian_types::metrics::{MEASUREMENT, NAME_TAG, VALUE_FIELD};
 use meridian_types::{Access, Code, FieldType, PolicyError, TimeRange, limits, split_policy};
 
-use super::labels::Labels;
-use crate::budget::Budget;
-use crate::catalogue::{Catalogue, Fields};
-use crate::fault::{Fault, Result};
-use crate::pattern::whole_pattern;
+use crate::labels::Labels;
 
 /// Matchers on these names choose among fields with the same metric name. Neither is ever shown as a label.
 const MEASUREMENT_LABEL: &str = "__measurement__";

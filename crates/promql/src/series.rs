@@ -2,12 +2,11 @@
 
 use std::cmp::Ordering;
 
+use meridian_language_core::{Budget, Fault, Result};
 use meridian_types::Map;
 use meridian_types::metrics::NAME_TAG;
 
-use super::labels::{Labels, number_groups};
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
+use crate::labels::{Labels, number_groups};
 
 /// One series of an instant vector.
 #[derive(Clone, Debug)]

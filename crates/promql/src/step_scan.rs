@@ -3,18 +3,17 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use meridian_influxql::{RunRequest, StepLeaf};
+use meridian_language_core::{Budget, Result};
 use meridian_query::{Across, SeriesFunction, StepQuery, StepSeries};
 use meridian_types::metrics::NAME_TAG;
 use meridian_types::{limits, name_is_valid};
 
-use super::labels::{Grouping, Labels};
-use super::range::RangeFunction;
-use super::selector::{MetricSource, collision, may_collide};
-use super::series::{VectorBuilder, VectorSeries};
-use super::steps::SampleWindows;
-use crate::budget::Budget;
-use crate::fault::Result;
-use crate::query_run::{RunRequest, StepLeaf};
+use crate::labels::{Grouping, Labels};
+use crate::range::RangeFunction;
+use crate::selector::{MetricSource, collision, may_collide};
+use crate::series::{VectorBuilder, VectorSeries};
+use crate::steps::SampleWindows;
 
 /// See the module.
 #[derive(Debug)]

@@ -1,10 +1,10 @@
 //! The times at which an expression is evaluated, and the windows of samples that they see. All in milliseconds.
 
+use meridian_language_core::{Fault, Result};
 use meridian_query::Grid;
 use meridian_types::Timestamp;
 
-use super::scanner::DURATION_MS_MAX;
-use crate::fault::{Fault, Result};
+use crate::scanner::DURATION_MS_MAX;
 
 pub(super) const NANOS_PER_MS: i64 = 1_000_000;
 /// Limit on the steps of a subquery, over all steps of the query around it.

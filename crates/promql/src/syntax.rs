@@ -5,10 +5,10 @@ use std::fmt;
 
 use meridian_query::Across;
 
-use super::functions::Function;
-use super::labels::Grouping;
-use super::operator::Operator;
-use super::selector::Selector;
+use crate::functions::Function;
+use crate::labels::Grouping;
+use crate::operator::Operator;
+use crate::selector::Selector;
 
 /// An expression with its type, and the byte of the text at which it begins.
 #[derive(Debug)]

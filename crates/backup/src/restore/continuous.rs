@@ -2,7 +2,7 @@
 //! windows anew from restored rows, and so would overwrite newer results.
 
 use meridian_client::health::list;
-use meridian_language::ContinuousQuery;
+use meridian_influxql::ContinuousQuery;
 use meridian_meta::{Catalogue, SavedDatabase};
 use meridian_types::{ClusterVersion, Code, ContinuousDefinition, Failure, Timestamp};
 

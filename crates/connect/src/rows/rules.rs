@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_language::RowExpression;
+use meridian_flux::RowExpression;
 use meridian_types::{FieldType, Timestamp, Value, ValueRef, name_is_valid};
 
 use super::{ColumnTypes, Row};

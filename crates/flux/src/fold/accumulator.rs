@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use meridian_language_core::{Kind, Name, Scalar};
 use meridian_query::kernels::{Moments, quantile, whole_mean};
 
 use super::{Fold, exact_difference};
-use crate::flux::row_order::RowOrder;
-use crate::scalar::{Kind, Scalar};
-use crate::table::{Column, Name, Table};
+use crate::row_order::RowOrder;
+use crate::table::{Column, Table};
 
 /// See the module.
 #[derive(Debug)]

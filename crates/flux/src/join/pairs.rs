@@ -3,13 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use meridian_language_core::{Budget, Name, Result, Scalar};
+
 use super::{JoinKind, JoinSide, JoinSpec};
-use crate::budget::Budget;
-use crate::fault::Result;
-use crate::flux::fold::no_column;
-use crate::flux::row_order::{RowOrder, RowPlace};
-use crate::scalar::Scalar;
-use crate::table::{Column, GroupKey, Name, Table};
+use crate::fold::no_column;
+use crate::row_order::{RowOrder, RowPlace};
+use crate::table::{Column, GroupKey, Table};
 
 /// Parameters of the function `as`. Until it is called, the columns of each input begin with one of them.
 const SIDES: [&str; 2] = ["l", "r"];

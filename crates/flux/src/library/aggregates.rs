@@ -2,19 +2,17 @@
 
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Kind, Result, Scalar, Windows, nanos_between};
 use meridian_query::{Aggregate, CandidateRule};
 
 use super::running::check_ascending;
 use super::{Arguments, Builtin, group_stored, piped};
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
-use crate::flux::fold::{Fold, FoldCall, floats, keys_beside, times};
-use crate::flux::source::{Shape, Source};
-use crate::flux::steps::TableStep;
-use crate::flux::value::{Origin, Tables, TablesCall, Value};
-use crate::scalar::{Kind, Scalar};
-use crate::span::{Windows, nanos_between};
+use crate::evaluate::Machine;
+use crate::fold::{Fold, FoldCall, floats, keys_beside, times};
+use crate::source::{Shape, Source};
+use crate::steps::TableStep;
 use crate::table::{Column, Table};
+use crate::value::{Origin, Tables, TablesCall, Value};
 
 /// A function that only names a column.
 macro_rules! simple {

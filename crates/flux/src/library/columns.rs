@@ -3,21 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Kind, Name, Result, Scalar, Span, Windows, check_held};
 use meridian_query::CandidateRule;
 
 use super::rows::with_candidates;
 use super::{Arguments, Builtin, all_but, convert, piped};
-use crate::budget::check_held;
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
-use crate::flux::fold::no_column;
-use crate::flux::row_calls::{RowCalls, row_argument, truth};
-use crate::flux::steps::{ColumnTest, TableStep};
-use crate::flux::value::{Record, Value};
-use crate::flux::vector::passes_through;
-use crate::scalar::{Kind, Scalar};
-use crate::span::{Span, Windows};
-use crate::table::{Cells, Column, Name, Table};
+use crate::evaluate::Machine;
+use crate::fold::no_column;
+use crate::row_calls::{RowCalls, row_argument, truth};
+use crate::steps::{ColumnTest, TableStep};
+use crate::table::{Cells, Column, Table};
+use crate::value::{Record, Value};
+use crate::vector::passes_through;
 
 /// A conversion of the column `_value`.
 macro_rules! conversion {

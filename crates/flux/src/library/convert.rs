@@ -1,14 +1,13 @@
 //! Conversions between types, and other functions of single values that need no import.
 
+use meridian_language_core::{Fault, Kind, Result, Scalar, Span};
+
 use super::dates::mean_nanos;
 use super::{Arguments, Builtin};
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
-use crate::flux::operators;
-use crate::flux::syntax::Operator;
-use crate::flux::value::{Value, check_string};
-use crate::scalar::{Kind, Scalar};
-use crate::span::Span;
+use crate::evaluate::Machine;
+use crate::operators;
+use crate::syntax::Operator;
+use crate::value::{Value, check_string};
 
 /// A conversion of one value.
 macro_rules! conversion {

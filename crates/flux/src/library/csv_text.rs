@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meridian_language_core::{Budget, Fault, Kind, Result, Scalar};
+
 use super::{Arguments, Builtin, convert};
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
-use crate::flux::graph::Node;
-use crate::flux::value::Value;
-use crate::scalar::{Kind, Scalar};
+use crate::evaluate::Machine;
+use crate::graph::Node;
 use crate::table::{Column, Table, check_width};
+use crate::value::Value;
 
 pub(super) const FUNCTIONS: &[Builtin] =
     &[Builtin { name: "from", parameters: &["csv?", "mode?", "file?", "url?"], run: from }];

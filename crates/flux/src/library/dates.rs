@@ -2,13 +2,11 @@
 
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
+use meridian_language_core::{Fault, Result, Scalar, Span, Windows};
 
 use super::{Arguments, Builtin};
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
-use crate::flux::value::Value;
-use crate::scalar::Scalar;
-use crate::span::{Span, Windows};
+use crate::evaluate::Machine;
+use crate::value::Value;
 
 const DAY: Span = Span::nanos(86_400_000_000_000);
 const WEEK: Span = Span::nanos(7 * DAY.nanos);

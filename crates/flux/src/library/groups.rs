@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Name, Result, Scalar};
+
 use super::{Arguments, Builtin, all_but};
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
-use crate::flux::graph::{Graph, Node};
-use crate::flux::source::{Source, is_bound};
-use crate::flux::steps::{ColumnTest, TableStep};
-use crate::flux::stream::Chunk;
-use crate::flux::value::{Tables, Value};
-use crate::scalar::Scalar;
-use crate::table::{Column, Name, Table, check_width};
+use crate::evaluate::Machine;
+use crate::graph::{Graph, Node};
+use crate::source::{Source, is_bound};
+use crate::steps::{ColumnTest, TableStep};
+use crate::stream::Chunk;
+use crate::table::{Column, Table, check_width};
+use crate::value::{Tables, Value};
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     Builtin { name: "group", parameters: &["<tables", "columns?", "mode?"], run: |m, a| group(m, a, true) },

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Kind, Result, Scalar};
+
 use super::{Arguments, Builtin, piped};
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
-use crate::flux::fold::{floats, keys_beside};
-use crate::flux::steps::TableStep;
-use crate::flux::value::Value;
-use crate::scalar::{Kind, Scalar};
+use crate::evaluate::Machine;
+use crate::fold::{floats, keys_beside};
+use crate::steps::TableStep;
 use crate::table::{Column, Table};
+use crate::value::Value;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     Builtin {

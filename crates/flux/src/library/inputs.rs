@@ -2,21 +2,20 @@
 
 use std::sync::Arc;
 
-use super::{Arguments, Builtin};
-use crate::fault::{Fault, Result};
-use crate::flux::condition::Test;
-use crate::flux::evaluate::Machine;
-use crate::flux::fold::values;
-use crate::flux::graph::Node;
-use crate::flux::names::{Kind as NamesKind, Names};
-use crate::flux::row_calls::{RowCalls, row_argument};
-use crate::flux::source::Source;
-use crate::flux::steps::TableStep;
-use crate::flux::value::{Origin, Tables, Value};
-use crate::scalar::{Kind, Scalar};
-use crate::span::Span;
-use crate::table::{Column, Name, Table};
+use meridian_language_core::{Fault, Kind, Name, Result, Scalar, Span, format_time};
 use meridian_types::{Access, Code, PolicyError, split_policy};
+
+use super::{Arguments, Builtin};
+use crate::condition::Test;
+use crate::evaluate::Machine;
+use crate::fold::values;
+use crate::graph::Node;
+use crate::names::{Kind as NamesKind, Names};
+use crate::row_calls::{RowCalls, row_argument};
+use crate::source::Source;
+use crate::steps::TableStep;
+use crate::table::{Column, Table};
+use crate::value::{Origin, Tables, Value};
 
 const DAY_NANOS: i64 = 86_400_000_000_000;
 
@@ -119,14 +118,14 @@ fn range(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     if start > stop {
         return Err(Fault::new(format!(
             "the range is empty: its start, {}, is after its end, {}",
-            crate::scalar::time(start),
-            crate::scalar::time(stop)
+            format_time(start),
+            format_time(stop)
         )));
     }
     let tables = arguments.tables()?;
     if let Origin::Source(source) = &tables.from
         && source.rows_max.is_none()
-        && matches!(source.shape, crate::flux::source::Shape::Rows)
+        && matches!(source.shape, crate::source::Shape::Rows)
     {
         let (first, last) = source.range.unwrap_or((start, stop));
         let range = Some((start.max(first), stop.min(last).max(start.max(first))));
@@ -219,7 +218,7 @@ fn buckets(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     arguments.accept(&["org", "orgID", "token"]);
     let graph = machine.graph()?;
     let databases = graph.catalogue.databases();
-    let texts = |of: &dyn Fn(&crate::DatabaseEntry) -> String| {
+    let texts = |of: &dyn Fn(&meridian_language_core::DatabaseEntry) -> String| {
         databases.iter().map(|database| Scalar::text(&of(database))).collect::<Vec<_>>()
     };
     let columns = vec![

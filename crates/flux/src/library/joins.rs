@@ -4,21 +4,20 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
+use meridian_language_core::{Budget, Fault, Kind, Name, Result, Scalar};
+
 use super::{Arguments, Builtin, all_but, piped, text_of};
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
-use crate::flux::fold::no_column;
-use crate::flux::graph::Node;
-use crate::flux::join::{JoinKind, JoinSpec, sides_of};
-use crate::flux::row_calls::RowCalls;
-use crate::flux::row_order::RowOrder;
-use crate::flux::source::{Shape, Source};
-use crate::flux::steps::TableStep;
-use crate::flux::syntax::{Expression, Form, Operator, Statement};
-use crate::flux::value::{Tables, Value, check_string};
-use crate::scalar::{Kind, Scalar};
-use crate::table::{Cells, Column, GroupKey, Name, Table, check_width};
+use crate::evaluate::Machine;
+use crate::fold::no_column;
+use crate::graph::Node;
+use crate::join::{JoinKind, JoinSpec, sides_of};
+use crate::row_calls::RowCalls;
+use crate::row_order::RowOrder;
+use crate::source::{Shape, Source};
+use crate::steps::TableStep;
+use crate::syntax::{Expression, Form, Operator, Statement};
+use crate::table::{Cells, Column, GroupKey, Table, check_width};
+use crate::value::{Tables, Value, check_string};
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     Builtin { name: "join", parameters: &["<tables", "on", "method?"], run: join },

@@ -1,12 +1,11 @@
 //! Package `experimental/json`: values of a text in JSON.
 
+use meridian_language_core::{Fault, Result, Scalar};
 use serde_json::Value as Json;
 
 use super::{Arguments, Builtin};
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
-use crate::flux::value::Value;
-use crate::scalar::Scalar;
+use crate::evaluate::Machine;
+use crate::value::Value;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[Builtin { name: "parse", parameters: &["data"], run: parse }];
 

@@ -1,9 +1,9 @@
 //! Package `math`.
 
+use meridian_language_core::{Result, Scalar};
+
 use super::{Arguments, Builtin};
-use crate::fault::Result;
-use crate::flux::value::Value;
-use crate::scalar::Scalar;
+use crate::value::Value;
 
 /// A function of one float.
 macro_rules! of_one {

@@ -1,12 +1,12 @@
 //! Functions that are written in Flux.
 
+use meridian_language_core::{Fault, Name, Result};
+
 use super::Builtin;
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::{CallArguments, Machine};
-use crate::flux::parse::parse;
-use crate::flux::syntax::Statement;
-use crate::flux::value::{Scope, Value};
-use crate::table::Name;
+use crate::evaluate::{CallArguments, Machine};
+use crate::parse::parse;
+use crate::syntax::Statement;
+use crate::value::{Scope, Value};
 
 /// A function whose text is in Flux.
 macro_rules! in_flux {

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Kind, Name, Result, Scalar};
+
 use super::{Arguments, Builtin, convert};
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::{CallArguments, Machine};
-use crate::flux::fold::no_column;
-use crate::flux::graph::Node;
-use crate::flux::row_calls::truth;
-use crate::flux::value::{Record, Value};
-use crate::scalar::{Kind, Scalar};
-use crate::table::{ColumnsBuilder, Name, Table};
+use crate::evaluate::{CallArguments, Machine};
+use crate::fold::no_column;
+use crate::graph::Node;
+use crate::row_calls::truth;
+use crate::table::{ColumnsBuilder, Table};
+use crate::value::{Record, Value};
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     Builtin { name: "findRecord", parameters: &["<tables", "fn", "idx"], run: find_record },

@@ -4,19 +4,18 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Kind, Name, Result, Scalar};
 use meridian_query::CandidateRule;
 
 use super::{Arguments, Builtin, dates, piped};
-use crate::fault::{Fault, Result};
-use crate::flux::buffer::append;
-use crate::flux::evaluate::Machine;
-use crate::flux::fold::{no_column, values};
-use crate::flux::source::{Shape, Source};
-use crate::flux::steps::TableStep;
-use crate::flux::stream::HeldBytes;
-use crate::flux::value::{Origin, Tables, TablesCall, Value};
-use crate::scalar::{Kind, Scalar};
-use crate::table::{Cells, Column, Name, Table};
+use crate::buffer::append;
+use crate::evaluate::Machine;
+use crate::fold::{no_column, values};
+use crate::source::{Shape, Source};
+use crate::steps::TableStep;
+use crate::stream::HeldBytes;
+use crate::table::{Cells, Column, Table};
+use crate::value::{Origin, Tables, TablesCall, Value};
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     Builtin { name: "limit", parameters: &["<tables", "n", "offset?"], run: limit },

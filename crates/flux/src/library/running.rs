@@ -3,19 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Kind, Name, Result, Scalar, Span, Windows, moving_means, nanos_between};
 use meridian_query::kernels::Moments;
 
 use super::{Arguments, Builtin, all_but, piped};
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::Machine;
-use crate::flux::fold::{ErrorContext, exact_difference, floats, keys_beside, times};
-use crate::flux::row_calls::{RowCalls, row_argument};
-use crate::flux::steps::{TableProgress, TableStep};
-use crate::flux::value::Value;
-use crate::moving::moving_means;
-use crate::scalar::{Kind, Scalar};
-use crate::span::{Span, Windows, nanos_between};
-use crate::table::{Column, Name, Table};
+use crate::evaluate::Machine;
+use crate::fold::{ErrorContext, exact_difference, floats, keys_beside, times};
+use crate::row_calls::{RowCalls, row_argument};
+use crate::steps::{TableProgress, TableStep};
+use crate::table::{Column, Table};
+use crate::value::Value;
 
 pub(super) const FUNCTIONS: &[Builtin] = &[
     Builtin {

@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Pattern, Result, Scalar, check_held};
+
 use super::{Arguments, Builtin};
-use crate::budget::check_held;
-use crate::fault::{Fault, Result};
-use crate::flux::value::{Value, check_string};
-use crate::pattern::Pattern;
-use crate::scalar::Scalar;
+use crate::value::{Value, check_string};
 
 /// A function that makes a text of the texts of its parameters.
 macro_rules! text {

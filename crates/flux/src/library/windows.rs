@@ -2,20 +2,18 @@
 
 use std::sync::Arc;
 
+use meridian_language_core::{Budget, Fault, Kind, Name, Result, Scalar, Span, Windows};
+
 use super::{Arguments, Builtin, aggregates, all_but, columns, dates, piped};
-use crate::budget::Budget;
-use crate::fault::{Fault, Result};
-use crate::flux::evaluate::{CallArguments, Machine};
-use crate::flux::fold::{Fold, FoldCall, times};
-use crate::flux::graph::Node;
-use crate::flux::source::is_bound;
-use crate::flux::steps::{TableProgress, TableStep};
-use crate::flux::stream::Chunk;
-use crate::flux::syntax::{Expression, Form, Statement, Step};
-use crate::flux::value::{Origin, Tables, TablesCall, Value};
-use crate::scalar::{Kind, Scalar};
-use crate::span::{Span, Windows};
-use crate::table::{Cells, Column, Name, Table};
+use crate::evaluate::{CallArguments, Machine};
+use crate::fold::{Fold, FoldCall, times};
+use crate::graph::Node;
+use crate::source::is_bound;
+use crate::steps::{TableProgress, TableStep};
+use crate::stream::Chunk;
+use crate::syntax::{Expression, Form, Statement, Step};
+use crate::table::{Cells, Column, Table};
+use crate::value::{Origin, Tables, TablesCall, Value};
 
 /// Limit on the windows that `aggregateWindow` fills at once.
 const EMPTY_ROWS_MAX: usize = 1_000_000;

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use meridian_influxql::RunRequest;
+use meridian_language_core::{Catalogue, MetricLookup, MetricView, has_metrics};
 use meridian_types::metrics::VALUE_FIELD;
 
 use super::Source;
-use crate::catalogue::Catalogue;
-use crate::catalogue::metric_view::{MetricLookup, MetricView, has_metrics};
-use crate::flux::condition::Test;
-use crate::flux::stream::{Interrupt, Pulled, RunContext};
-use crate::query_run::RunRequest;
+use crate::condition::Test;
+use crate::stream::{Interrupt, Pulled, RunContext};
 
 impl Source {
     /// Returns the metrics to read. May ask the shards first.

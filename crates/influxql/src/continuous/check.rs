@@ -3,17 +3,14 @@
 use std::collections::BTreeSet;
 
 use jiff::tz::TimeZone;
+use meridian_language_core::{Budget, Fault, Fields, Result, Span, Windows};
 
-use crate::budget::Budget;
-use crate::catalogue::Fields;
-use crate::fault::{Fault, Result};
-use crate::influxql::condition::{Conditions, check_calls};
-use crate::influxql::functions::Function;
-use crate::influxql::prepare::{Prepared, Schema};
-use crate::influxql::syntax::{ContinuousStatement, Fill, Names, Select, Source};
-use crate::influxql::times::{self, Times};
-use crate::influxql::wildcards::{is_wildcard, with_column};
-use crate::span::{Span, Windows};
+use crate::condition::{Conditions, check_calls};
+use crate::functions::Function;
+use crate::prepare::{Prepared, Schema};
+use crate::syntax::{ContinuousStatement, Fill, Names, Select, Source};
+use crate::times::{self, Times};
+use crate::wildcards::{is_wildcard, with_column};
 
 const DAY_NANOS: i64 = 86_400 * 1_000_000_000;
 /// The offset of every time zone of today is a multiple of this.

@@ -3,14 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use meridian_language_core::{Name, Pattern, Result};
 use meridian_types::{Code, Failure, metrics};
 
 use super::{ContinuousQuery, check, policy_of};
-use crate::fault::Result;
-use crate::influxql::syntax::{Expression, Names, Select};
-use crate::influxql::wildcards::{is_wildcard, wildcard_of};
-use crate::pattern::Pattern;
-use crate::table::Name;
+use crate::syntax::{Expression, Names, Select};
+use crate::wildcards::{is_wildcard, wildcard_of};
 
 /// Names of fields that a query may write.
 #[derive(Clone, Debug)]

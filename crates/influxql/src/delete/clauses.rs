@@ -4,13 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meridian_language_core::{Fault, Name, Pattern, Result, Scalar};
 use meridian_query::MATCHERS_MAX;
 
-use crate::fault::{Fault, Result};
-use crate::influxql::syntax::{ColumnKind, Expression, Operator};
-use crate::pattern::Pattern;
-use crate::scalar::Scalar;
-use crate::table::Name;
+use crate::syntax::{ColumnKind, Expression, Operator};
 
 /// Limit on the clauses of a condition. Alternatives for one tag count as one.
 const CLAUSES_MAX: usize = 256;

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use meridian_language_core::Name;
 use meridian_types::metrics::{MEASUREMENT, NAME_TAG};
 
 use super::DeleteTarget;
 use super::clauses::{Clause, TagTest};
-use crate::influxql::condition::MEASUREMENT_NAME;
-use crate::influxql::source::Measurement;
-use crate::table::Name;
+use crate::condition::MEASUREMENT_NAME;
+use crate::source::Measurement;
 
 /// Metrics of one stored database.
 pub(super) struct MetricGroup {

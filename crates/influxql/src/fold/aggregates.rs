@@ -3,14 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use meridian_language_core::{Result, Scalar};
 use meridian_query::kernels::{Moments, whole_mean};
 use meridian_types::{MapHasher, Set};
 
 use super::{Accumulator, InputRow, untimed};
-use crate::fault::Result;
-use crate::influxql::functions::{Function, Point};
-use crate::influxql::math::{difference, order, sum_out_of_range};
-use crate::scalar::Scalar;
+use crate::functions::{Function, Point};
+use crate::math::{difference, order, sum_out_of_range};
 
 /// Bytes of an entry in a tree of values, without its text.
 const TREE_ENTRY_BYTES: usize = 64;

@@ -1,12 +1,12 @@
 //! The area under a curve, window by window. A line between two windows is cut at the end of the earlier one. The areas
 //! are the same for both orders of time.
 
+use meridian_language_core::Scalar;
 use meridian_query::kernels::Moments;
 
 use super::InputRow;
-use crate::influxql::frame::TimeFrame;
-use crate::influxql::functions::Point;
-use crate::scalar::Scalar;
+use crate::frame::TimeFrame;
+use crate::functions::Point;
 
 /// See the module.
 #[derive(Debug)]

@@ -2,13 +2,12 @@
 
 use std::cmp::Ordering;
 
+use meridian_language_core::{Kind, Result, Scalar};
 use meridian_query::kernels::{float_order, quantile, quantile_neighbours};
 
 use super::{Accumulator, InputRow, untimed};
-use crate::fault::Result;
-use crate::influxql::functions::Point;
-use crate::influxql::math::order;
-use crate::scalar::{Kind, Scalar};
+use crate::functions::Point;
+use crate::math::order;
 
 /// A quantile of numbers, at 8 bytes a value, or 16 if the result has the time of its row.
 #[derive(Debug)]

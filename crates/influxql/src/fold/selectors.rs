@@ -5,15 +5,14 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 
+use meridian_language_core::{Result, Scalar};
 use meridian_types::MapHasher;
 
 use super::{Accumulator, InputRow};
-use crate::fault::Result;
-use crate::influxql::functions::{Function, Point};
-use crate::influxql::math::order;
-use crate::influxql::prepare::Call;
-use crate::influxql::rows::bytes_of;
-use crate::scalar::Scalar;
+use crate::functions::{Function, Point};
+use crate::math::order;
+use crate::prepare::Call;
+use crate::rows::bytes_of;
 
 /// Orders a row before another if a selector prefers it.
 fn preference(function: Function, time: i64, value: &Scalar, other: &Point) -> Ordering {

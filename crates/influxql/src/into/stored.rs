@@ -4,15 +4,13 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
+use meridian_language_core::{Leaf, Name, Result};
 use meridian_query::{Plan, RowBatch, Tags};
 use meridian_types::{TimeRange, Value};
 
-use crate::catalogue::Leaf;
-use crate::fault::Result;
-use crate::influxql::rows::{GroupKey, ScannedBatch};
-use crate::influxql::select::SelectPlan;
-use crate::influxql::source::failed;
-use crate::table::Name;
+use crate::rows::{GroupKey, ScannedBatch};
+use crate::select::SelectPlan;
+use crate::source::failed;
 
 /// The rows of one measurement of the target.
 #[derive(Debug)]

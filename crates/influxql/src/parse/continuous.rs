@@ -1,10 +1,10 @@
 //! Parses the target of `INTO`, and the statements that create and drop continuous queries.
 
+use meridian_language_core::{Fault, Result, Span};
+
 use super::Parser;
-use crate::fault::{Fault, Result};
-use crate::influxql::syntax::{ContinuousStatement, IntoTarget, Statement};
-use crate::influxql::token::Token;
-use crate::span::Span;
+use crate::syntax::{ContinuousStatement, IntoTarget, Statement};
+use crate::token::Token;
 
 impl Parser {
     /// Parses what follows `CREATE CONTINUOUS`.

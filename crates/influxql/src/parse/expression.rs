@@ -1,12 +1,11 @@
 //! Parses the expressions of InfluxQL, by precedence climbing.
 
+use meridian_language_core::{Fault, Kind, Result, Scalar, Span};
+
 use super::{DEPTH_MAX, Parser};
-use crate::fault::{Fault, Result};
-use crate::influxql::math;
-use crate::influxql::syntax::{ColumnKind, Expression, Operator};
-use crate::influxql::token::Token;
-use crate::scalar::{Kind, Scalar};
-use crate::span::Span;
+use crate::math;
+use crate::syntax::{ColumnKind, Expression, Operator};
+use crate::token::Token;
 
 impl Parser {
     /// Parses `::tag`, `::field` or a type.

@@ -1,11 +1,11 @@
 //! Parses the statements that create databases, and that create, alter and drop retention policies.
 
+use meridian_language_core::{Fault, Result};
 use meridian_types::{Duration, PolicyAction, PolicyChange};
 
 use super::Parser;
-use crate::fault::{Fault, Result};
-use crate::influxql::syntax::Statement;
-use crate::influxql::token::Token;
+use crate::syntax::Statement;
+use crate::token::Token;
 
 impl Parser {
     /// Parses what follows `CREATE DATABASE`.

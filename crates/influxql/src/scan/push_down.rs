@@ -3,22 +3,19 @@
 
 use std::sync::Arc;
 
+use meridian_language_core::{Kind, Leaf, Name, Result, Scalar};
 use meridian_query::{Aggregate, BORDERS_MAX, Borders, CandidateRule, Plan, PlanHints, Window};
 use meridian_types::{Duration, FieldType};
 
-use crate::catalogue::Leaf;
-use crate::fault::Result;
-use crate::influxql::condition::Conditions;
-use crate::influxql::frame::nominal_nanos;
-use crate::influxql::functions::Function;
-use crate::influxql::math::is_number;
-use crate::influxql::node::ColumnName;
-use crate::influxql::row_test::RowFilter;
-use crate::influxql::select::SelectPlan;
-use crate::influxql::source::{Measurement, failed, split};
-use crate::influxql::syntax::ColumnKind;
-use crate::scalar::{Kind, Scalar};
-use crate::table::Name;
+use crate::condition::Conditions;
+use crate::frame::nominal_nanos;
+use crate::functions::Function;
+use crate::math::is_number;
+use crate::node::ColumnName;
+use crate::row_test::RowFilter;
+use crate::select::SelectPlan;
+use crate::source::{Measurement, failed, split};
+use crate::syntax::ColumnKind;
 
 /// Origin of a value in a batch.
 #[derive(Clone, Copy, PartialEq, Debug)]

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use meridian_language_core::{Name, Result};
+
 use super::SelectPlan;
-use crate::fault::Result;
-use crate::influxql::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
-use crate::influxql::series::SeriesBuilder;
-use crate::table::Name;
+use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
+use crate::series::SeriesBuilder;
 
 /// A `SELECT` that is being answered.
 #[derive(Debug)]
 pub(crate) struct SelectStream {
-    pub(in crate::influxql) plan: Arc<SelectPlan>,
+    pub(crate) plan: Arc<SelectPlan>,
     source: Box<dyn RowSource>,
     /// True if the rows of each group come in the order of the answer.
     is_by_time: bool,

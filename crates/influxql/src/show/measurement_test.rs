@@ -1,10 +1,10 @@
 //! Decides which measurements a condition lists. As in InfluxDB, each comparison is about the whole measurement: `=`
 //! holds if some series has the value, and `!=` if the measurement has the tag and no series has the value.
 
+use meridian_language_core::Result;
 use meridian_query::{MatchOp, Matcher, Predicate};
 
-use crate::fault::Result;
-use crate::influxql::source::failed;
+use crate::source::failed;
 
 /// Conditions of which it is asked if any series fulfils them all.
 type SeriesSearch = Vec<Predicate>;

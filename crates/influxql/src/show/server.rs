@@ -2,14 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use meridian_language_core::{Name, Result, RunningQuery, Scalar};
 use meridian_types::{Access, DatabasePolicies, split_policy};
 
-use crate::catalogue::RunningQuery;
-use crate::fault::Result;
-use crate::influxql::select::{Context, no_database};
-use crate::influxql::syntax::{Show, ShowKind};
-use crate::scalar::Scalar;
-use crate::table::Name;
+use crate::select::{Context, no_database};
+use crate::syntax::{Show, ShowKind};
 
 /// Returns the rows of a statement, unless it has a series for each measurement or database.
 pub(super) fn rows(show: &Show, context: &Context) -> Result<Option<Vec<Vec<Scalar>>>> {

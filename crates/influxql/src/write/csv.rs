@@ -4,11 +4,10 @@ use std::borrow::Cow;
 use std::io::Write;
 
 use jiff::tz::TimeZone;
+use meridian_language_core::{Name, Scalar};
 
 use super::{AnswerEncoder, ResultEnd, SeriesLayout};
-use crate::influxql::rows::GroupKey;
-use crate::scalar::Scalar;
-use crate::table::Name;
+use crate::rows::GroupKey;
 
 const INFALLIBLE: &str = "a vector takes all that is written";
 

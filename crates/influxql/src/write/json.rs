@@ -3,11 +3,11 @@
 use std::io::Write;
 
 use jiff::tz::TimeZone;
+use meridian_language_core::Scalar;
 use meridian_types::{Timestamp, UtcWriter};
 
 use super::{AnswerEncoder, ResultEnd, SeriesLayout};
-use crate::influxql::rows::GroupKey;
-use crate::scalar::Scalar;
+use crate::rows::GroupKey;
 
 const INFALLIBLE: &str = "a vector takes all that is written, and texts and numbers are valid JSON";
 

@@ -2,10 +2,10 @@
 //! 5. Lists begin with their length, so a document is held until it ends.
 
 use jiff::tz::TimeZone;
+use meridian_language_core::Scalar;
 
 use super::{AnswerEncoder, ResultEnd, SeriesLayout};
-use crate::influxql::rows::GroupKey;
-use crate::scalar::Scalar;
+use crate::rows::GroupKey;
 
 const SECOND: i64 = 1_000_000_000;
 /// Markers of a length of up to 15, and of 16 bits. That of 32 bits follows the latter.

@@ -12,11 +12,11 @@ use super::{Catalogue, Fields, NamesLeaf, NamesOf};
 
 /// The metrics that a query knows of, by stored database.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct MetricView(BTreeMap<String, BTreeSet<String>>);
+pub struct MetricView(BTreeMap<String, BTreeSet<String>>);
 
 /// A [`MetricView`] that may wait for the shards.
 #[derive(Default, Debug)]
-pub(crate) struct MetricLookup {
+pub struct MetricLookup {
     assumed: MetricView,
     /// Databases, each with the name of a metric, or `None` for all.
     sought: BTreeSet<(String, Option<String>)>,
@@ -24,13 +24,13 @@ pub(crate) struct MetricLookup {
 
 impl MetricLookup {
     /// Asks for one metric or for all, in a database that [has metrics](has_metrics).
-    pub(crate) fn seek(&mut self, database: &str, name: Option<&str>) {
+    pub fn seek(&mut self, database: &str, name: Option<&str>) {
         self.sought.insert((database.to_owned(), name.map(str::to_owned)));
     }
 
     /// Like [`MetricLookup::seek`], for a query to which a metric without rows is the same as none. That needs no
     /// question, unless the metric would change the fields of a measurement.
-    pub(crate) fn seek_rows(&mut self, catalogue: &dyn Catalogue, database: &str, name: &str) {
+    pub fn seek_rows(&mut self, catalogue: &dyn Catalogue, database: &str, name: &str) {
         if catalogue.fields(database, name).is_none_or(|fields| fields.get(VALUE_FIELD) == Some(&FieldType::F64)) {
             self.assumed.add(database, [name.to_owned()]);
         } else {
@@ -39,7 +39,7 @@ impl MetricLookup {
     }
 
     /// Returns the questions for the metrics with samples in a range.
-    pub(crate) fn leaves(&self, range: TimeRange) -> Vec<NamesLeaf> {
+    pub fn leaves(&self, range: TimeRange) -> Vec<NamesLeaf> {
         let leaves = self.sought.iter().map(|(database, name)| NamesLeaf {
             database: database.clone(),
             of: if name.is_some() { NamesOf::AnySeries } else { NamesOf::Values(NAME_TAG.to_owned()) },
@@ -50,7 +50,7 @@ impl MetricLookup {
     }
 
     /// Takes the answers to these questions.
-    pub(crate) fn finish(self, lists: Vec<Vec<String>>) -> MetricView {
+    pub fn finish(self, lists: Vec<Vec<String>>) -> MetricView {
         let mut view = self.assumed;
         for ((database, name), list) in self.sought.into_iter().zip(lists).filter(|(_, list)| !list.is_empty()) {
             view.add(&database, name.map_or(list, |name| vec![name]));
@@ -60,22 +60,24 @@ impl MetricLookup {
 }
 
 impl MetricView {
-    pub(crate) fn add(&mut self, database: &str, names: impl IntoIterator<Item = String>) {
+    /// Adds those of the names that may be metrics.
+    pub fn add(&mut self, database: &str, names: impl IntoIterator<Item = String>) {
         self.0.entry(database.to_owned()).or_default().extend(names.into_iter().filter(|name| may_be_metric(name)));
     }
 
-    pub(crate) fn is_metric(&self, database: &str, name: &str) -> bool {
+    /// True if a name is known to be a metric.
+    pub fn is_metric(&self, database: &str, name: &str) -> bool {
         self.0.get(database).is_some_and(|names| names.contains(name))
     }
 
     /// Like [`Catalogue::fields`], with the metric of that name.
-    pub(crate) fn fields(&self, catalogue: &dyn Catalogue, database: &str, name: &str) -> Option<Fields> {
+    pub fn fields(&self, catalogue: &dyn Catalogue, database: &str, name: &str) -> Option<Fields> {
         let stored = catalogue.fields(database, name);
         if self.is_metric(database, name) { Some(fields_with_metric(stored)) } else { stored }
     }
 
     /// Like [`Catalogue::measurements`], with the metrics. The measurements that store these come only if `is_named`.
-    pub(crate) fn measurements(
+    pub fn measurements(
         &self,
         catalogue: &dyn Catalogue,
         database: &str,
@@ -96,7 +98,7 @@ impl MetricView {
 }
 
 /// True if names in a stored database may stand for metrics.
-pub(crate) fn has_metrics(catalogue: &dyn Catalogue, database: &str) -> bool {
+pub fn has_metrics(catalogue: &dyn Catalogue, database: &str) -> bool {
     catalogue.fields(database, MEASUREMENT).is_some() && catalogue.serves_promql()
 }
 

@@ -9,21 +9,25 @@ use meridian_types::{Failure, TimeRange};
 
 use super::{Span, add_months};
 use crate::fault::{Fault, Result};
+use crate::scalar::format_time;
 
 const SECOND_NANOS: i64 = 1_000_000_000;
 
 /// Windows of equal duration, one after the other, in a time zone.
 #[derive(Clone, Debug)]
-pub(crate) struct Windows {
-    pub(crate) every: Span,
-    pub(crate) offset: Span,
-    pub(crate) zone: TimeZone,
+pub struct Windows {
+    /// Duration of each window.
+    pub every: Span,
+    /// Shift of their starts.
+    pub offset: Span,
+    /// Zone whose clock they follow.
+    pub zone: TimeZone,
     is_flux: bool,
 }
 
 impl Windows {
     /// Checks the duration of the windows.
-    pub(crate) fn new(every: Span, offset: Span, zone: TimeZone) -> Result<Self> {
+    pub fn new(every: Span, offset: Span, zone: TimeZone) -> Result<Self> {
         match every {
             _ if every.is_zero() || every.is_negative() => Err(Fault::new("windows must be longer than nothing")),
             Span { months: 1.., nanos: 1.. } => {
@@ -35,20 +39,21 @@ impl Windows {
 
     /// Takes Flux's rules. Months count from the offset's day, so `-2d` is each 30th. An hourly window in the middle of
     /// which the clock changes by an hour grows or shrinks, as a day does.
-    pub(crate) fn with_flux_rules(self) -> Self {
+    pub fn with_flux_rules(self) -> Self {
         Self { is_flux: true, ..self }
     }
 
     /// Returns the length and the offset in nanoseconds if all windows have the same length, and begin at multiples of
     /// it.
-    pub(crate) fn fixed(&self) -> Option<(i64, i64)> {
+    #[inline]
+    pub fn fixed(&self) -> Option<(i64, i64)> {
         let is_utc = self.zone == TimeZone::UTC;
         (is_utc && self.every.months == 0 && self.offset.months == 0)
             .then(|| (self.every.nanos, self.offset.nanos.rem_euclid(self.every.nanos)))
     }
 
     /// Returns the start of the window that holds a time.
-    pub(crate) fn start_of(&self, time: i64) -> i64 {
+    pub fn start_of(&self, time: i64) -> i64 {
         if let Some((every, offset)) = self.fixed() {
             return (time.saturating_sub(offset)).div_euclid(every).saturating_mul(every).saturating_add(offset);
         }
@@ -65,7 +70,7 @@ impl Windows {
     }
 
     /// Returns the start of the next window.
-    pub(crate) fn next(&self, start: i64) -> i64 {
+    pub fn next(&self, start: i64) -> i64 {
         if let Some((every, _)) = self.fixed() {
             return start.saturating_add(every);
         }
@@ -81,13 +86,13 @@ impl Windows {
     }
 
     /// Returns the borders of all windows that touch `[start, end)`, or an error if there are more than `limit`.
-    pub(crate) fn borders(&self, start: i64, end: i64, limit: usize) -> Result<Vec<i64>> {
+    pub fn borders(&self, start: i64, end: i64, limit: usize) -> Result<Vec<i64>> {
         let too_many = || {
             Fault::limit(format!(
                 "windows of {} make more than {limit} between {} and {}: use longer windows, or a shorter range",
                 self.every,
-                crate::scalar::time(start),
-                crate::scalar::time(end)
+                format_time(start),
+                format_time(end)
             ))
         };
         if let Some((every, _)) = self.fixed()

@@ -3,18 +3,16 @@
 
 use std::collections::BTreeSet;
 
+use meridian_influxql::{QueryRun, RunRequest};
+use meridian_language_core::{ANSWER_BYTES_MAX, Budget, Catalogue, Fault, NamesLeaf, NamesOf, Result};
 use meridian_query::{Aggregate, Plan, RowBatch};
 use meridian_types::metrics::NAME_TAG;
 use meridian_types::{Code, Failure, FieldType, TimeRange};
 
 use super::{PrometheusList, SUCCESS, failure, unasked};
-use crate::budget::Budget;
-use crate::catalogue::{Catalogue, NamesLeaf, NamesOf};
-use crate::fault::{Fault, Result};
-use crate::promql::labels::Labels;
-use crate::promql::selector::{Selector, metric_name, refused};
-use crate::promql::{json, parse};
-use crate::query_run::{ANSWER_BYTES_MAX, QueryRun, RunRequest};
+use crate::labels::Labels;
+use crate::selector::{Selector, metric_name, refused};
+use crate::{json, parse};
 
 /// Clients look for these words.
 const TRUNCATED: &[u8] = br#","warnings":["results truncated due to limit"]"#;

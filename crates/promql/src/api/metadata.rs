@@ -2,17 +2,15 @@
 
 use std::sync::Arc;
 
+use meridian_influxql::{QueryRun, RunRequest};
+use meridian_language_core::{ANSWER_BYTES_MAX, Budget, Catalogue, Leaf, Result};
 use meridian_query::{MatchOp, Matcher, Plan, RowBatch};
 use meridian_types::metrics::{METADATA_FIELDS, METADATA_MEASUREMENT, METADATA_TAG};
 use meridian_types::{Failure, FieldType, TimeRange, Value};
 
 use super::{SUCCESS, failure, unasked};
-use crate::budget::Budget;
-use crate::catalogue::{Catalogue, Leaf};
-use crate::fault::Result;
-use crate::promql::json;
-use crate::promql::selector::refused;
-use crate::query_run::{ANSWER_BYTES_MAX, QueryRun, RunRequest};
+use crate::json;
+use crate::selector::refused;
 
 /// Metadata that is being answered.
 pub(super) struct MetadataRun {

@@ -2,16 +2,14 @@
 
 use std::collections::VecDeque;
 
+use meridian_influxql::{QueryRun, RunRequest};
+use meridian_language_core::{Budget, Catalogue, Fault, Result};
 use meridian_query::RowBatch;
 use meridian_types::{Code, Failure};
 
 use super::{AnswerParts, RawSeries, SampleQuery, failure, millis, stored_range, unasked};
-use crate::budget::Budget;
-use crate::catalogue::Catalogue;
-use crate::fault::{Fault, Result};
-use crate::promql::samples::{SampleReader, SampledSeries};
-use crate::promql::selector::{LabelMatcher, Selector};
-use crate::query_run::{QueryRun, RunRequest};
+use crate::samples::{SampleReader, SampledSeries};
+use crate::selector::{LabelMatcher, Selector};
 
 /// A remote read that is being answered.
 pub(super) struct ReadRun {

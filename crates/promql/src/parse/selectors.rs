@@ -1,14 +1,14 @@
 //! Parses selectors, and what may follow an operand: a range, a subquery, `offset` and `@`.
 
+use meridian_language_core::{Fault, Result};
 use meridian_query::MatchOp;
 use meridian_types::metrics::NAME_TAG;
 
 use super::PromqlParser;
-use crate::fault::{Fault, Result};
-use crate::promql::functions::experimental;
-use crate::promql::scanner::DURATION_MS_MAX;
-use crate::promql::selector::{LabelMatcher, Selector};
-use crate::promql::syntax::{Expression, ExpressionKind, FixedTime, TimeShift, ValueType};
+use crate::functions::experimental;
+use crate::scanner::DURATION_MS_MAX;
+use crate::selector::{LabelMatcher, Selector};
+use crate::syntax::{Expression, ExpressionKind, FixedTime, TimeShift, ValueType};
 
 impl PromqlParser<'_> {
     /// Reads the matchers behind the name of a selector that begins `at` a byte.

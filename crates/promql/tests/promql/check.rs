@@ -1,6 +1,6 @@
 //! Asks a case of a script in all ways, and compares the answers with what it expects.
 
-use meridian_language::{PromqlTimes, format_promql};
+use meridian_promql::{PromqlTimes, format_promql};
 use meridian_types::Failure;
 use serde_json::Value as Json;
 

@@ -1,7 +1,7 @@
 //! Costs and limits: what shards return, queries that ask for too much, and texts that nobody would write.
 
 use libtest_mimic::Trial;
-use meridian_language::{PromqlTimes, format_promql};
+use meridian_promql::{PromqlTimes, format_promql};
 use meridian_types::Code;
 use proptest::collection::vec;
 use proptest::prelude::*;

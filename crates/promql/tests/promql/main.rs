@@ -1,4 +1,4 @@
-//! PromQL by scripts: ours in `testdata/promql`, and Prometheus' own. Those are not part of this repository, and count
+//! PromQL by scripts: ours in `testdata`, and Prometheus' own. Those are not part of this repository, and count
 //! as ignored without it. `docs/internals/testing.md` says where they are looked for.
 
 #![expect(clippy::print_stderr, reason = "a developer reads how many cases passed")]
@@ -35,7 +35,7 @@ const REQUIRED: [&str; 9] = [
 const OPTIONAL: [&str; 4] = ["at_modifier", "collision", "selectors", "subquery"];
 
 fn main() -> ExitCode {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/promql");
+    let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
     let foreign =
         std::env::var_os("MERIDIAN_PROMQL_TESTS").map(PathBuf::from).or_else(|| foreign::folder("prometheus"));
     let mut tests = limits::tests();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_language::{PromqlTimes, parse_promql_duration};
+use meridian_promql::{PromqlTimes, parse_promql_duration};
 use meridian_types::metrics::{NAME_TAG, STALE_MARKER};
 use regex::Regex;
 

@@ -4,7 +4,9 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use meridian_language::{Catalogue, DatabaseEntry, Fields, PromqlQuery, PromqlTimes, QueryHandle, RunRequest};
+use meridian_influxql::RunRequest;
+use meridian_language_core::{Catalogue, DatabaseEntry, Fields, QueryHandle};
+use meridian_promql::{PromqlQuery, PromqlTimes};
 use meridian_query::{
     Column, ExecError, Merge, NeededRange, Plan, RowBatch, SeriesRows, StepBatch, StepExecution, StepMerge, StepPlan,
     StepQuery, StepSeries, Values, execute,

@@ -1,0 +1,23 @@
+//! The parts that the query languages share: values, errors, limits, patterns, calendar windows, and the view of the
+//! catalogue. Pure, and knows no language's syntax.
+
+mod budget;
+mod catalogue;
+mod fault;
+mod memory_pool;
+mod moving;
+mod pattern;
+mod scalar;
+mod span;
+
+pub use budget::{ANSWER_BYTES_MAX, Budget, COLUMNS_MAX, PART_BYTES_MAX, QueryHandle, check_held};
+pub use catalogue::metric_view::{
+    MetricLookup, MetricView, fields_with_metric, has_metrics, may_be_metric, metric_plan,
+};
+pub use catalogue::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, RunningQuery};
+pub use fault::{Fault, Result, line_and_column};
+pub use memory_pool::MemoryPool;
+pub use moving::{MovingMean, moving_means};
+pub use pattern::{Pattern, whole_pattern};
+pub use scalar::{Kind, Name, Scalar, format_float, format_time};
+pub use span::{Span, Windows, calendar_windows, nanos_between};
