@@ -143,7 +143,7 @@ impl Test {
                 (None, "_value") => None,
                 (None, _) => Some(Predicate::Tag(matcher.clone())),
             },
-            Self::Compare(column, op, literal) => match (&**column, stored(literal)) {
+            Self::Compare(column, op, literal) => match (&**column, literal.to_stored()) {
                 ("_value", Some(value)) => {
                     let condition = Condition { field: field.to_owned(), op: *op, value };
                     condition.suits(field_type).then_some(Predicate::Field(condition, field_type))
@@ -204,17 +204,6 @@ fn with_lists(tests: Vec<Test>, op: MatchOp) -> Vec<Test> {
 
 pub(crate) fn matcher(column: &str, op: MatchOp, text: &str) -> Result<Matcher> {
     Matcher::new(column, op, text).map_err(|error| meridian_language_core::Fault::new(error.to_string()))
-}
-
-fn stored(literal: &Scalar) -> Option<Stored> {
-    Some(match literal {
-        Scalar::Bool(value) => Stored::Bool(*value),
-        Scalar::Int(value) => Stored::I64(*value),
-        Scalar::UInt(value) => Stored::U64(*value),
-        Scalar::Float(value) => Stored::F64(*value),
-        Scalar::Text(value) => Stored::Str(value.to_string()),
-        Scalar::Null | Scalar::Time(_) | Scalar::Span(_) => return None,
-    })
 }
 
 /// Reads the conditions of a function. Parts that do not mention the row are evaluated at once.

@@ -1,6 +1,6 @@
 //! Splits the text of a Flux program into tokens.
 
-use meridian_language_core::{Fault, Result, Span};
+use meridian_language_core::{Fault, Result, Span, up_to_slash};
 use meridian_types::Timestamp;
 
 /// One token.
@@ -171,24 +171,9 @@ impl Lexer<'_> {
     }
 
     fn pattern(&mut self) -> Result<Token> {
-        let rest = &self.text[self.at + 1..];
-        let (mut text, mut characters) = (String::new(), rest.char_indices());
-        while let Some((at, character)) = characters.next() {
-            match character {
-                '/' => {
-                    self.at += at + 2;
-                    return Ok(Token::Pattern(text));
-                }
-                '\\' => match characters.next() {
-                    Some((_, '/')) => text.push('/'),
-                    Some((_, other)) => text.extend(['\\', other]),
-                    None => break,
-                },
-                '\n' => break,
-                other => text.push(other),
-            }
-        }
-        Err(Fault::new("this pattern has no end: close it with a slash"))
+        let (text, bytes) = up_to_slash(&self.text[self.at + 1..], false)?;
+        self.at += 1 + bytes;
+        Ok(Token::Pattern(text))
     }
 }
 

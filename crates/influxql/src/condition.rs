@@ -145,7 +145,7 @@ fn compared(
             }
         }
         (Expression::Literal(literal), _) => {
-            let (Some(op), Some(value)) = (compare_op(operator), stored(literal)) else { return never };
+            let (Some(op), Some(value)) = (compare_op(operator), literal.to_stored()) else { return never };
             let Some(field_type) = field_type else {
                 let (Stored::Str(text), CompareOp::Eq | CompareOp::NotEq) = (value, op) else { return never };
                 let op = if op == CompareOp::Eq { MatchOp::Eq } else { MatchOp::NotEq };
@@ -167,17 +167,6 @@ fn compare_op(operator: Operator) -> Option<CompareOp> {
         Operator::Gt => CompareOp::Gt,
         Operator::Ge => CompareOp::Ge,
         _ => return None,
-    })
-}
-
-fn stored(literal: &Scalar) -> Option<Stored> {
-    Some(match literal {
-        Scalar::Bool(value) => Stored::Bool(*value),
-        Scalar::Int(value) => Stored::I64(*value),
-        Scalar::UInt(value) => Stored::U64(*value),
-        Scalar::Float(value) => Stored::F64(*value),
-        Scalar::Text(value) => Stored::Str(value.to_string()),
-        Scalar::Null | Scalar::Time(_) | Scalar::Span(_) => return None,
     })
 }
 

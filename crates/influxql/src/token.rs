@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_language_core::{Budget, Fault, Result, Span};
+use meridian_language_core::{Budget, Fault, Result, Span, up_to_slash};
 use serde_json::Value as Json;
 
 /// One token.
@@ -208,21 +208,8 @@ impl<'a> Lexer<'a> {
     }
 
     fn pattern(&mut self) -> Result<Token> {
-        let (mut text, mut characters) = (String::new(), self.rest()[1..].char_indices());
-        while let Some((at, character)) = characters.next() {
-            match character {
-                '/' => {
-                    self.at += at + 2;
-                    return Ok(Token::Pattern(text));
-                }
-                '\\' => match characters.next() {
-                    Some((_, '/')) => text.push('/'),
-                    Some((_, other)) => text.extend(['\\', other]),
-                    None => break,
-                },
-                other => text.push(other),
-            }
-        }
-        Err(Fault::new("this pattern has no end: close it with a slash"))
+        let (text, bytes) = up_to_slash(&self.rest()[1..], true)?;
+        self.at += 1 + bytes;
+        Ok(Token::Pattern(text))
     }
 }

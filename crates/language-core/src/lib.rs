@@ -1,5 +1,5 @@
 //! The parts that the query languages share: values, errors, limits, patterns, calendar windows, and the view of the
-//! catalogue. Pure, and knows no language's syntax.
+//! catalogue. Pure, and depends on no language.
 
 mod budget;
 mod catalogue;
@@ -18,6 +18,6 @@ pub use catalogue::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, 
 pub use fault::{Fault, Result, line_and_column};
 pub use memory_pool::MemoryPool;
 pub use moving::{MovingMean, moving_means};
-pub use pattern::{Pattern, whole_pattern};
+pub use pattern::{Pattern, up_to_slash, whole_pattern};
 pub use scalar::{Kind, Name, Scalar, format_float, format_time};
 pub use span::{Span, Windows, calendar_windows, nanos_between};

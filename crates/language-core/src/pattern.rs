@@ -108,6 +108,24 @@ impl PartialEq for Pattern {
     }
 }
 
+/// Reads a pattern from behind its first slash. Returns its text, and the bytes read, with the last slash.
+pub fn up_to_slash(rest: &str, may_span_lines: bool) -> Result<(String, usize)> {
+    let (mut text, mut characters) = (String::new(), rest.char_indices());
+    while let Some((at, character)) = characters.next() {
+        match character {
+            '/' => return Ok((text, at + 1)),
+            '\\' => match characters.next() {
+                Some((_, '/')) => text.push('/'),
+                Some((_, other)) => text.extend(['\\', other]),
+                None => break,
+            },
+            '\n' if !may_span_lines => break,
+            other => text.push(other),
+        }
+    }
+    Err(Fault::new("this pattern has no end: close it with a slash"))
+}
+
 /// Rewrites a pattern of PromQL for a [`Matcher`], and counts it against a budget. A list stays one, also in the
 /// parentheses and anchors that dashboards put around it.
 pub fn whole_pattern(text: &str, budget: &mut Budget) -> Result<String> {

@@ -96,6 +96,18 @@ impl Scalar {
         }
     }
 
+    /// Returns the value as a field would store it, if a field can.
+    pub fn to_stored(&self) -> Option<Value> {
+        Some(match self {
+            Self::Bool(v) => Value::Bool(*v),
+            Self::Int(v) => Value::I64(*v),
+            Self::UInt(v) => Value::U64(*v),
+            Self::Float(v) => Value::F64(*v),
+            Self::Text(v) => Value::Str(v.to_string()),
+            Self::Null | Self::Time(_) | Self::Span(_) => return None,
+        })
+    }
+
     /// Compares two values that can be ordered. `None` for NaN, for absent values and for types that do not fit.
     #[inline]
     pub fn compare(&self, other: &Self) -> Option<Ordering> {

@@ -24,6 +24,8 @@ use serde_json::Value as Json;
 use crate::script::{Question, Script, WAYS, flux, influxql, now, tables};
 use crate::world::{Way, World};
 
+type Answer = Result<String, meridian_types::Failure>;
+
 fn main() -> ExitCode {
     let tests = vec![
         test("flux_answers_as_influxdb_2_does", "flux.answers", flux_answers_as_influxdb_2_does),
@@ -45,22 +47,29 @@ fn test(name: &str, file: &str, check: fn(&str)) -> Trial {
     trial.with_ignored_flag(is_ignored)
 }
 
-fn recorded(text: &str) -> (World, Vec<Question>) {
-    let script = Script::parse(text);
-    (World::load(&script.lines), script.questions)
+fn flux_answers_as_influxdb_2_does(text: &str) {
+    compare(text, flux, |answer, expected| match answer {
+        Ok(answer) => tables(answer) == tables(expected),
+        Err(_) => expected == "400",
+    });
 }
 
-fn flux_answers_as_influxdb_2_does(text: &str) {
-    let (world, questions) = recorded(text);
+fn influxql_answers_as_influxdb_1_does(text: &str) {
+    compare(text, influxql, |answer, expected| {
+        let json = |text: &str| serde_json::from_str::<Json>(text).map(|json| plain(&json)).ok();
+        answer.as_ref().ok().and_then(|answer| json(answer)) == json(expected)
+    });
+}
+
+/// Asks all recorded questions on one shard and on three.
+fn compare(text: &str, ask: fn(&World, &str, Way) -> Answer, is_same: fn(&Answer, &str) -> bool) {
+    let Script { lines, questions, .. } = Script::parse(text);
+    let world = World::load(&lines);
     let mut failed = Vec::new();
     for Question { name, text: question, answer: expected } in &questions {
         for shards in [1, 3] {
-            let answer = flux(&world, question, Way { shards, batch_rows: 7, is_plain: false });
-            let is_same = match &answer {
-                Ok(answer) => tables(answer) == tables(expected),
-                Err(_) => expected == "400",
-            };
-            if !is_same {
+            let answer = ask(&world, question, Way { shards, batch_rows: 7, is_plain: false });
+            if !is_same(&answer, expected) {
                 let answer = answer.unwrap_or_else(|failure| format!("{}: {}", failure.code, failure.message));
                 failed.push(format!(
                     "? {name} ({shards} shards)\n{question}\n--- expected\n{expected}\n--- found\n{answer}"
@@ -87,26 +96,6 @@ fn plain(json: &Json) -> Json {
         Json::Number(number) => number.as_f64().map_or_else(|| json.clone(), |value| format!("{value:.9e}").into()),
         _ => json.clone(),
     }
-}
-
-fn influxql_answers_as_influxdb_1_does(text: &str) {
-    let (world, questions) = recorded(text);
-    let mut failed = Vec::new();
-    for Question { name, text: question, answer: expected } in &questions {
-        for shards in [1, 3] {
-            let answer = influxql(&world, question, Way { shards, batch_rows: 7, is_plain: false });
-            let json = |text: &str| serde_json::from_str::<Json>(text).map(|json| plain(&json)).ok();
-            if answer.as_ref().ok().and_then(|answer| json(answer)) != json(expected) {
-                let answer = answer.unwrap_or_else(|failure| format!("{}: {}", failure.code, failure.message));
-                failed.push(format!(
-                    "? {name} ({shards} shards)\n{question}\n--- expected\n{expected}\n--- found\n{answer}"
-                ));
-                break;
-            }
-        }
-    }
-    eprintln!("{} passed, {} failed", questions.len() - failed.len(), failed.len());
-    assert!(failed.is_empty(), "{}", failed.join("\n\n"));
 }
 
 /// Returns rows that a public query would find, made of the names that it compares columns with.
