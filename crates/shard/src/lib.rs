@@ -234,7 +234,10 @@ impl Shard {
         self.index = entry.index;
         self.stamp = self.stamp.next(entry.header.stamp);
         let header = &entry.header;
-        tracing::debug!(target: LOG_TARGET, index = %entry.index, request = %header.request, kind = header.kind, "applies");
+        tracing::debug!(
+            target: LOG_TARGET, index = %entry.index, request = %header.request, kind = header.kind,
+            "applies"
+        );
         if !matches!(header.kind, KIND_WRITE | KIND_BATCH) {
             self.store(unstored);
         }
