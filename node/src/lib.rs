@@ -4,7 +4,6 @@
 //! `Env`.
 
 mod backup; // this node's part in backups, restores and recoveries
-mod change_buffers; // applied writes, for the change feed
 mod clock; // the time of the cluster, which no single clock decides
 mod compare; // compares the replicas of a shard
 mod config;
@@ -19,11 +18,11 @@ mod http;
 mod identity; // data directory and the node's identity in it
 mod inspect; // report on the directory of a stopped node
 mod join; // forms or joins a cluster
-mod looks; // which groups the background tasks look at
 mod memory; // memory in use, and its limits
 mod meta;
 mod metrics;
 mod node; // state that services and background tasks share
+mod poll_backoff; // which groups the background tasks look at
 mod probe; // lets the simulation read the replicas
 mod replicas; // replicas of shards on this node
 mod retention;
@@ -32,7 +31,6 @@ mod run;
 mod scan_memory;
 mod serve;
 mod service;
-mod shard;
 mod storage; // flushes, log purges and compactions
 
 pub use config::{Addresses, Config, StorageSettings};
@@ -42,7 +40,7 @@ pub use inspect::{
     ShardReport, Usage, inspect,
 };
 pub use meridian_raft::{LogSettings, Timing};
+pub use meridian_shard::{OfflineShard, written_time_spans};
 pub use probe::ReplicaProbe;
 pub use run::{RunError, run, run_with_probe};
 pub use service::Updates;
-pub use shard::offline::{OfflineShard, written_time_spans};

@@ -1,26 +1,37 @@
 //! Administration: changes of the catalogue, and the status of this node.
 
+mod access; // tokens and limits
+mod backups; // the service `Backups`
+mod commands; // requests as commands of the catalogue
+pub(super) mod continuous; // continuous queries, and their lease
+pub(super) mod departures; // nodes that leave
+pub(super) mod moves; // moves of replicas on the wire
+pub(super) mod placements; // placements on the wire
+mod policies; // retention policies and drops
+mod resizes; // resizes and epochs on the wire
+mod states; // state of the replicas
+mod transfer; // hands over the leadership
+pub(super) mod upgrade; // raises the cluster version
+
 use meridian_env::{AuditEvent, Class, Identity, Instant};
 use meridian_meta::{Command, Refused, Reply};
 use meridian_proto::v1::admin_server::Admin;
 use meridian_proto::{token_hash, v1};
 use meridian_raft::{Header, ProposeError, ReadError};
+use meridian_shard::ShardCommand;
 use meridian_types::{
     ClusterVersion, Code, DatabaseId, Failure, GroupId, LogIndex, ReplicaId, RequestId, SessionId, ShardId, Stamp,
     limits,
 };
 use tonic::{Request, Response, Status};
 
-use super::commands::{alter, create, drain, fields};
-use super::proposal::{FailureWithLeader, check_log_space, check_log_writes, check_not_stalled};
-use super::seal::checked_time;
-use super::{
-    NodeService, access, convert, deadline_in, departures, internal, moves, not_leader, placements, policies, status,
-};
+use self::commands::{alter, create, drain, fields};
+use super::write::proposal::{FailureWithLeader, check_log_space, check_log_writes, check_not_stalled};
+use super::write::seal::checked_time;
+use super::{NodeService, convert, deadline_in, internal, not_leader, status};
 use crate::cutoffs;
 use crate::meta::KIND_COMMAND;
 use crate::node::Node;
-use crate::shard::{self, ShardCommand};
 
 impl Node {
     /// Proposes a command to the catalogue's group and waits for its reply.
@@ -79,7 +90,7 @@ impl Node {
         let group = group
             .ok_or_else(|| (Failure::new(Code::NoGroup, format!("{} has no replica of {shard}", self.id)), None))?;
         match self.propose_own(&group, ShardCommand::Checksum, DatabaseId(0), at).await {
-            Ok(shard::Reply::Marked { index }) => Ok(index),
+            Ok(meridian_shard::Reply::Marked { index }) => Ok(index),
             Ok(other) => Err((Failure::new(Code::Internal, format!("a checksum was answered with {other:?}")), None)),
             Err(ProposeError::Moved(leader)) => Err(not_leader(&shard, leader)),
             Err(ProposeError::Unknown(why)) => Err((Failure::new(Code::Unknown, why), None)),
@@ -92,7 +103,7 @@ fn peer_of<T>(request: &Request<T>) -> &Identity {
 }
 
 /// Refuses a call that only routers serve.
-pub(super) fn refuse_router_call<T>(what: &str) -> Result<Response<T>, Status> {
+fn refuse_router_call<T>(what: &str) -> Result<Response<T>, Status> {
     let message = format!("this is a storage node: only a router has {what}");
     Err(status((Failure::new(Code::NoSuchPath, message), None)))
 }

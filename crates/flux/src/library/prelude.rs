@@ -1,0 +1,164 @@
+//! Functions that are written in Flux.
+
+use meridian_language_core::{Fault, Name, Result};
+
+use super::Builtin;
+use crate::evaluate::{CallArguments, Machine};
+use crate::parse::parse;
+use crate::syntax::Statement;
+use crate::value::{Scope, Value};
+
+/// A function whose text is in Flux.
+macro_rules! in_flux {
+    ($name:literal, [$($parameter:literal),+], $text:expr) => {
+        Builtin {
+            name: $name,
+            parameters: &[$($parameter),+],
+            run: |machine, arguments| call(machine, $name, arguments.all(), $text),
+        }
+    };
+}
+
+/// A function that keeps the groups whose aggregate or selector is greatest, or least.
+macro_rules! ranking {
+    ($name:literal, $fold:literal, $end:literal) => {
+        in_flux!(
+            $name,
+            ["<tables", "n", "column?", "groupColumns?"],
+            concat!(
+                r#"(tables=<-, n, column="_value", groupColumns=[]) => tables |> group(columns: groupColumns) |> "#,
+                $fold,
+                "(column) |> group() |> ",
+                $end,
+                "(n, columns: [column])"
+            )
+        )
+    };
+}
+
+pub(super) const FUNCTIONS: &[Builtin] = &[
+    ranking!("highestMax", "max", "top"),
+    ranking!("highestAverage", "mean", "top"),
+    ranking!("highestCurrent", "last", "top"),
+    ranking!("lowestMin", "min", "bottom"),
+    ranking!("lowestAverage", "mean", "bottom"),
+    ranking!("lowestCurrent", "last", "bottom"),
+    in_flux!(
+        "stateCount",
+        ["<tables", "fn", "column?"],
+        r#"(tables=<-, fn, column="stateCount") => stateTracking(tables, fn, countColumn: column)"#
+    ),
+    in_flux!(
+        "stateDuration",
+        ["<tables", "fn", "column?", "timeColumn?", "unit?"],
+        r#"
+    (tables=<-, fn, column="stateDuration", timeColumn="_time", unit=1s) =>
+        stateTracking(tables, fn, timeColumn, durationColumn: column, durationUnit: unit)
+    "#
+    ),
+    in_flux!(
+        "timedMovingAverage",
+        ["<tables", "every", "period", "column?"],
+        r#"
+        (tables=<-, every, period, column="_value") => tables
+            |> window(every: every, period: period)
+            |> mean(column: column)
+            |> duplicate(column: "_stop", as: "_time")
+            |> window(every: inf)
+    "#
+    ),
+];
+
+pub(super) const SCHEMA: &[Builtin] = &[in_flux!(
+    "fieldsAsCols",
+    ["<tables"],
+    r#"
+    (tables=<-) => tables |> pivot(rowKey: ["_time"], columnKey: ["_field"], valueColumn: "_value")
+"#
+)];
+
+pub(super) const INFLUXDB: &[Builtin] = &[in_flux!(
+    "cardinality",
+    ["bucket", "start", "stop?", "predicate?", "org?", "orgID?", "token?"],
+    r#"
+    (bucket, start, stop=now(), predicate=(r) => true, org="", orgID="", token="") => from(bucket: bucket)
+        |> range(start: start, stop: stop)
+        |> filter(fn: predicate)
+        |> count()
+        |> group()
+        |> count()
+        |> keep(columns: ["_value"])
+"#
+)];
+
+/// Functions that begin a query, and that choose rows by names.
+pub(super) const QUERY: &[Builtin] = &[
+    in_flux!(
+        "fromRange",
+        ["bucket", "start", "stop?"],
+        "(bucket, start, stop=now()) => from(bucket: bucket) |> range(start: start, stop: stop)"
+    ),
+    in_flux!(
+        "filterMeasurement",
+        ["<table", "measurement"],
+        "(table=<-, measurement) => table |> filter(fn: (r) => r._measurement == measurement)"
+    ),
+    in_flux!("filterFields", ["<table", "fields?"], FILTER_FIELDS),
+    in_flux!(
+        "inBucket",
+        ["bucket", "measurement", "start", "stop?", "fields?", "predicate?"],
+        r#"
+        (bucket, measurement, start, stop=now(), fields=[], predicate=(r) => true) => from(bucket: bucket)
+            |> range(start: start, stop: stop)
+            |> filter(fn: (r) => r._measurement == measurement)
+            |> filter(fn: (r) => length(arr: fields) == 0 or contains(value: r._field, set: fields))
+            |> filter(fn: predicate)
+    "#
+    ),
+];
+
+/// Without any fields all are kept.
+const FILTER_FIELDS: &str = r#"
+    (table=<-, fields=[]) => table
+        |> filter(fn: (r) => length(arr: fields) == 0 or contains(value: r._field, set: fields))
+"#;
+
+pub(super) const RATE: &[Builtin] = &[in_flux!(
+    "rate",
+    ["<tables", "every", "groupColumns?", "unit?"],
+    r#"
+    (tables=<-, every, groupColumns=[], unit=1s) => tables
+        |> derivative(nonNegative: true, unit: unit)
+        |> aggregateWindow(
+            every: every,
+            fn: (tables=<-, column) => tables
+                |> mean(column: column)
+                |> group(columns: array.concat(arr: groupColumns, v: ["_start", "_stop"]))
+                |> sum(column: column)
+        )
+"#
+)];
+
+pub(super) const PROMETHEUS: &[Builtin] = &[in_flux!(
+    "histogramQuantile",
+    ["<tables", "quantile", "metricVersion?"],
+    r#"
+    (tables=<-, quantile, metricVersion=2) =>
+        (if metricVersion == 2 then tables else die(msg: "histogramQuantile() reads metrics of version 2 only"))
+        |> map(fn: (r) => ({r with le: float(v: r.le)}))
+        |> group(mode: "except", columns: ["le", "_value"])
+        |> histogramQuantile(quantile: quantile)
+        |> map(fn: (r) => ({r with quantile: string(v: quantile)}))
+        |> group(mode: "except", columns: ["le", "_value", "_time"])
+"#
+)];
+
+fn call(machine: &mut Machine<'_>, name: &str, values: Vec<(Name, Value)>, text: &str) -> Result<Value> {
+    let broken = |fault: Fault| Fault::new(format!("{name}() is broken, report it: {}", fault.in_text(text)));
+    let program = parse(text).map_err(broken)?;
+    let [Statement::Value(function)] = &program.statements[..] else { return Ok(Value::NULL) };
+    let function = machine.value(function, &Scope::default().with(&"array".into(), Value::Package("array")))?;
+    let called = CallArguments { values, piped: None };
+    // Places in this text mean nothing to the user.
+    machine.call(&function, called).map_err(|fault| Fault { at: None, ..fault })
+}

@@ -1,0 +1,144 @@
+//! The way in which every language answers: it asks its driver for one thing at a time, and makes parts of the answer
+//! of what it gets. Nothing is read before it is asked for, which is the back pressure from socket to block.
+
+use std::sync::Arc;
+
+use meridian_language_core::{Leaf, NamesLeaf};
+use meridian_query::{RowBatch, Selection, StepQuery, StepSeries};
+use meridian_types::{Failure, PolicyChange, Timestamp, Value};
+
+use crate::ContinuousQuery;
+
+/// The next thing that a query asks of its driver.
+#[derive(Debug)]
+pub enum RunRequest {
+    /// The next batch of a scan. The first request with an `Arc` starts its scan, and dropping the last clone of it
+    /// cancels the rest. Several scans may be open at once.
+    Rows(Arc<Leaf>),
+    /// The next series of a scan at steps. It is read to its end before another one begins.
+    Steps(Arc<StepLeaf>),
+    /// Lists of names. Those of one database take one call to each node.
+    Names(Vec<NamesLeaf>),
+    /// A change, which must be made before the next request.
+    Change(Change),
+    /// A part of the answer is to be sent.
+    Part(Vec<u8>),
+    /// Nothing: the answer is complete.
+    End,
+}
+
+/// A scan at steps that an answer needs.
+#[derive(Clone, Debug)]
+pub struct StepLeaf {
+    /// Name of the database.
+    pub database: String,
+    /// The query that the shards run. The driver fills in its epochs.
+    pub query: StepQuery,
+}
+
+/// All that one statement changes.
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// Creates a database, or changes its retention policies.
+    Policy(PolicyChange),
+    /// Drops a database with all its policies, if it exists.
+    DropDatabase(String),
+    /// Drops a measurement with its field types.
+    DropMeasurement {
+        /// Names of the stored databases.
+        databases: Vec<String>,
+        /// Name of the measurement.
+        measurement: String,
+    },
+    /// Cancels the running query with this id.
+    KillQuery(u64),
+    /// Deletes rows. Each selection is checked, and comes with the name of its stored database.
+    Delete(Vec<(String, Selection)>),
+    /// Stores a batch of the rows of `SELECT … INTO`. A statement may ask for many.
+    Write {
+        /// The retention policy, as `database/policy`.
+        database: String,
+        /// The rows, of which there is at least one.
+        rows: Vec<OutputRow>,
+    },
+    /// Creates a continuous query, unless it exists just so. It is not compared with the others yet.
+    CreateContinuous(Box<ContinuousQuery>),
+    /// Drops a continuous query, if it exists.
+    DropContinuous {
+        /// Name of its database.
+        database: String,
+        /// Name of the query.
+        name: String,
+    },
+}
+
+/// A row that a query writes.
+#[derive(Clone, PartialEq, Debug)]
+pub struct OutputRow {
+    /// Name of the measurement.
+    pub measurement: Arc<str>,
+    /// Names and values of the tags, of which none is empty.
+    pub tags: Vec<(Arc<str>, Arc<str>)>,
+    /// Nanoseconds since 1970.
+    pub time: i64,
+    /// Names and values of the fields, of which there is at least one.
+    pub fields: Vec<(Arc<str>, Value)>,
+}
+
+impl OutputRow {
+    /// Returns about how many bytes the row takes in a request.
+    pub fn bytes(&self) -> usize {
+        let tags = self.tags.iter().map(|(name, value)| name.len() + value.len());
+        let fields = self.fields.iter().map(|(name, value)| match value {
+            Value::Str(text) => name.len() + text.len(),
+            _ => name.len() + size_of::<f64>(),
+        });
+        size_of_val(&self.time) + self.measurement.len() + tags.chain(fields).sum::<usize>()
+    }
+}
+
+/// A query that is being answered. Pure: reads no clock and waits for nothing.
+pub trait QueryRun: Send {
+    /// Computes until there is something to ask for.
+    fn next(&mut self) -> Result<RunRequest, Failure>;
+
+    /// Takes the batch that was asked for. Only the last one of a scan may be empty.
+    fn rows(&mut self, rows: RowBatch, is_last: bool) -> Result<(), Failure>;
+
+    /// Takes the series that were asked for. Only PromQL asks for any.
+    fn series(&mut self, _series: Vec<StepSeries>, _is_last: bool) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Takes the lists that were asked for, in that order. Each is sorted, and has no name twice.
+    fn names(&mut self, names: Vec<Vec<String>>) -> Result<(), Failure>;
+
+    /// Takes the number of rows that the last [`Change::Write`] has not stored, and the reason for the first of them.
+    fn rows_refused(&mut self, _rows: u64, _reason: String) {}
+
+    /// Takes the failure of the last request. Returns it if the whole query has failed.
+    fn failed(&mut self, failure: Failure) -> Result<(), Failure> {
+        Err(failure)
+    }
+
+    /// True if any of its statements changes something. Such a query must not read stale data.
+    fn has_changes(&self) -> bool {
+        false
+    }
+
+    /// Returns the time that a complete run has found, if its task was to find the last row.
+    fn last_time(&self) -> Option<Timestamp> {
+        None
+    }
+
+    /// Returns the number of rows that the complete statements with `INTO` have written.
+    fn rows_written(&self) -> u64 {
+        0
+    }
+
+    /// Estimates the work, in rows, of taking so many rows or names and of the call of [`QueryRun::next`] after it.
+    /// `None` if that cannot be told.
+    fn work_for(&self, _rows: usize) -> Option<usize> {
+        None
+    }
+}

@@ -1,0 +1,251 @@
+//! The entries of a shard's log as values. Layout: `docs/internals/formats/entry.md`. Pure.
+//!
+//! A command says what was proposed, and not what became of it: the log also holds refused and repeated writes.
+
+use bytes::{Buf, BufMut, Bytes};
+use meridian_frame::Frame;
+use meridian_raft::{Entry, Header, KIND_MACHINE_MIN};
+use meridian_types::{ClusterVersion, DatabaseId, LogIndex, SeriesNumber, Timestamp};
+
+use crate::batch;
+use crate::seal::{HighWaterMarks, Seal};
+
+// Kinds are stored: never renumber.
+/// Kind of an entry with one frame.
+pub const KIND_WRITE: u8 = KIND_MACHINE_MIN;
+const KIND_DROP: u8 = KIND_MACHINE_MIN + 1;
+pub(super) const KIND_DELETE: u8 = KIND_MACHINE_MIN + 2;
+const KIND_CUTOFF: u8 = KIND_MACHINE_MIN + 3;
+const KIND_CHECKSUM: u8 = KIND_MACHINE_MIN + 4;
+const KIND_VERSION: u8 = KIND_MACHINE_MIN + 5;
+pub(super) const KIND_BATCH: u8 = KIND_MACHINE_MIN + 6;
+pub(super) const KIND_FENCE: u8 = KIND_MACHINE_MIN + 7;
+const KIND_MARK: u8 = KIND_MACHINE_MIN + 8;
+const KIND_FORGET: u8 = KIND_MACHINE_MIN + 9;
+const KIND_SEAL: u8 = KIND_MACHINE_MIN + 10;
+const KIND_RESERVE_TIME: u8 = KIND_MACHINE_MIN + 11;
+const KIND_DELETE_WITH_BORDER: u8 = KIND_MACHINE_MIN + 12;
+const KIND_TAKE_BACK_CUTOFF: u8 = KIND_MACHINE_MIN + 13;
+const KIND_TAKE_BACK_REQUEST_FLOOR: u8 = KIND_MACHINE_MIN + 14;
+
+/// A replicated change of a shard. The entry's header names the database and the request.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "each variant explains its fields")]
+pub enum ShardCommand {
+    /// Stores a frame.
+    Write(Bytes),
+    /// Stores several frames, of which each is applied and answered by itself.
+    Batch(Vec<(Header, Bytes)>),
+    /// Drops the database.
+    Drop,
+    /// Deletes the rows of an encoded selection. `newest_border` is the last border that the router knew.
+    Delete { selection: Bytes, newest_border: Option<Timestamp> },
+    /// Removes the rows before a time.
+    Cutoff(Timestamp),
+    /// Makes every replica hash its content as of this entry.
+    Checksum,
+    /// Raises the version by whose rules entries are applied from here on.
+    Version(ClusterVersion),
+    /// Refuses routers whose catalogue is older than `version`, and drops the measurement, unless its name is empty.
+    Fence { version: u64, measurement: String },
+    /// Marks series that seem to have no rows, until they are written.
+    Mark(Vec<SeriesNumber>),
+    /// Forgets those of the series that still have the mark of the entry `mark`.
+    Forget { mark: LogIndex, series: Vec<SeriesNumber> },
+    /// Sets, moves or lifts the seal. `stored` raises the high-water marks for rows from before these were kept.
+    Seal { seal: Seal, stored: HighWaterMarks },
+    /// Raises the high-water mark of the database, unless the seal refuses this time.
+    ReserveTime(Timestamp),
+    /// Lowers the cutoff of the database to a time. Expired rows stay gone.
+    TakeBackCutoff(Timestamp),
+    /// Lowers the floor of the request table to a time.
+    TakeBackRequestFloor(Timestamp),
+}
+
+/// Reason why an entry is no command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum CommandError {
+    /// Every replica refuses the entry, and goes on.
+    #[error("{0}")]
+    Refused(&'static str),
+    #[error("the batch of entry {0} is malformed")]
+    Batch(LogIndex),
+    #[error("entry {0} has the unknown kind {1}")]
+    Kind(LogIndex, u8),
+}
+
+impl ShardCommand {
+    /// Returns header and payload of the entry. `header` has all that the command does not say.
+    pub fn encode(self, mut header: Header) -> (Header, Bytes) {
+        let (kind, payload) = match self {
+            Self::Write(frame) => (KIND_WRITE, frame),
+            Self::Batch(writes) => (KIND_BATCH, batch::encode(writes.iter().map(|(header, frame)| (header, frame)))),
+            Self::Drop => (KIND_DROP, Bytes::new()),
+            Self::Delete { selection, newest_border } => encode_delete(selection, newest_border),
+            Self::Cutoff(time) => (KIND_CUTOFF, encode_time(time)),
+            Self::Checksum => (KIND_CHECKSUM, Bytes::new()),
+            Self::Version(version) => (KIND_VERSION, version.number().to_le_bytes().to_vec().into()),
+            Self::Fence { version, measurement } => {
+                header.map_version = version;
+                (KIND_FENCE, measurement.into())
+            }
+            Self::Mark(series) => (KIND_MARK, encode_series(series).collect()),
+            Self::Forget { mark, series } => {
+                (KIND_FORGET, mark.0.to_le_bytes().into_iter().chain(encode_series(series)).collect())
+            }
+            Self::Seal { seal, stored } => (KIND_SEAL, encode_seal(seal, &stored)),
+            Self::ReserveTime(time) => (KIND_RESERVE_TIME, encode_time(time)),
+            Self::TakeBackCutoff(time) => (KIND_TAKE_BACK_CUTOFF, encode_time(time)),
+            Self::TakeBackRequestFloor(time) => (KIND_TAKE_BACK_REQUEST_FLOOR, encode_time(time)),
+        };
+        (Header { kind, ..header }, payload)
+    }
+
+    /// Decodes an entry. Frames and selections stay encoded, since their bytes identify a repeated request.
+    pub(crate) fn decode(Entry { index, header, payload }: &Entry) -> Result<Self, CommandError> {
+        let time = || decode_time(payload).ok_or(CommandError::Refused("the time is not in range"));
+        Ok(match header.kind {
+            KIND_WRITE => Self::Write(payload.clone()),
+            KIND_BATCH => Self::Batch(batch::decode(header, payload.clone()).ok_or(CommandError::Batch(*index))?),
+            KIND_DROP => Self::Drop,
+            KIND_DELETE => Self::Delete { selection: payload.clone(), newest_border: None },
+            KIND_CUTOFF => {
+                Self::Cutoff(decode_time(payload).ok_or(CommandError::Refused("the cutoff is no time in range"))?)
+            }
+            KIND_CHECKSUM => Self::Checksum,
+            KIND_VERSION => {
+                let number = payload[..].try_into().map(u32::from_le_bytes);
+                let number = number.map_err(|_| CommandError::Refused("the version is no number of four bytes"))?;
+                Self::Version(ClusterVersion::from_number(number))
+            }
+            KIND_FENCE => {
+                Self::Fence { version: header.map_version, measurement: String::from_utf8_lossy(payload).into() }
+            }
+            KIND_MARK => Self::Mark(decode_series(payload)?),
+            KIND_FORGET => {
+                let (mark, series) = payload.split_first_chunk().ok_or(CommandError::Refused("the mark is missing"))?;
+                Self::Forget { mark: LogIndex(u64::from_le_bytes(*mark)), series: decode_series(series)? }
+            }
+            KIND_SEAL => decode_seal(payload).ok_or(CommandError::Refused("the seal is malformed"))?,
+            KIND_RESERVE_TIME => Self::ReserveTime(time()?),
+            KIND_TAKE_BACK_CUTOFF => Self::TakeBackCutoff(time()?),
+            KIND_TAKE_BACK_REQUEST_FLOOR => Self::TakeBackRequestFloor(time()?),
+            KIND_DELETE_WITH_BORDER => {
+                let mut selection = payload.clone();
+                let border =
+                    take_time(&mut selection).ok_or(CommandError::Refused("the border is no time in range"))?;
+                Self::Delete { selection, newest_border: Some(border) }
+            }
+            kind => return Err(CommandError::Kind(*index, kind)),
+        })
+    }
+}
+
+/// Returns kind and payload of a delete.
+pub fn encode_delete(selection: Bytes, newest_border: Option<Timestamp>) -> (u8, Bytes) {
+    match newest_border {
+        None => (KIND_DELETE, selection),
+        Some(border) => (KIND_DELETE_WITH_BORDER, [&border.nanos().to_le_bytes(), &selection[..]].concat().into()),
+    }
+}
+
+fn encode_seal(seal: Seal, stored: &HighWaterMarks) -> Bytes {
+    let mut payload = seal.attempt.to_le_bytes().to_vec();
+    payload.put_u8(seal.border.is_some().into());
+    if let Some(border) = seal.border {
+        payload.put_i64_le(border.nanos());
+    }
+    for (database, time) in stored.iter() {
+        payload.put_u32_le(database.0);
+        payload.put_i64_le(time.nanos());
+    }
+    payload.into()
+}
+
+fn decode_seal(mut payload: &[u8]) -> Option<ShardCommand> {
+    let attempt = payload.try_get_u64_le().ok()?;
+    let border = match payload.try_get_u8().ok()? {
+        0 => None,
+        1 => Some(take_time(&mut payload)?),
+        _ => return None,
+    };
+    let stored =
+        payload.chunks(4 + 8).map(|mut mark| Some((DatabaseId(mark.try_get_u32_le().ok()?), decode_time(mark)?)));
+    Some(ShardCommand::Seal { seal: Seal { attempt, border }, stored: stored.collect::<Option<_>>()? })
+}
+
+fn encode_time(time: Timestamp) -> Bytes {
+    time.nanos().to_le_bytes().to_vec().into()
+}
+
+fn decode_time(mut bytes: &[u8]) -> Option<Timestamp> {
+    take_time(&mut bytes).filter(|_| bytes.is_empty())
+}
+
+fn take_time(bytes: &mut impl Buf) -> Option<Timestamp> {
+    Timestamp::new(bytes.try_get_i64_le().ok()?).ok()
+}
+
+fn encode_series(series: Vec<SeriesNumber>) -> impl Iterator<Item = u8> {
+    series.into_iter().flat_map(|number| number.0.to_le_bytes())
+}
+
+fn decode_series(bytes: &[u8]) -> Result<Vec<SeriesNumber>, CommandError> {
+    match bytes.as_chunks() {
+        (numbers, []) => Ok(numbers.iter().map(|number| SeriesNumber(u32::from_le_bytes(*number))).collect()),
+        _ => Err(CommandError::Refused("the series are no numbers of four bytes")),
+    }
+}
+
+/// Returns the frames that an entry writes, each with its database.
+pub fn frames(entry: &Entry) -> impl Iterator<Item = (DatabaseId, Frame)> + use<> {
+    let writes = match ShardCommand::decode(entry) {
+        Ok(ShardCommand::Write(frame)) => vec![(entry.header, frame)],
+        Ok(ShardCommand::Batch(writes)) => writes,
+        _ => Vec::new(),
+    };
+    writes.into_iter().filter_map(|(header, frame)| Some((header.database, Frame::check_shared(frame).ok()?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::entry;
+
+    #[test]
+    fn each_command_keeps_its_kind_and_is_read_again() {
+        let plain = entry(1, 1, 1, Bytes::new());
+        let commands = [
+            ShardCommand::Write("frame".into()),
+            ShardCommand::Drop,
+            ShardCommand::Delete { selection: "selection".into(), newest_border: None },
+            ShardCommand::Cutoff(Timestamp::MIN),
+            ShardCommand::Checksum,
+            ShardCommand::Version(ClusterVersion::V0_3),
+            ShardCommand::Batch(vec![(plain.header, "frame".into()); 2]),
+            ShardCommand::Fence { version: 77, measurement: "cpu".into() },
+            ShardCommand::Mark(vec![SeriesNumber(3), SeriesNumber(70_000)]),
+            ShardCommand::Forget { mark: LogIndex(9), series: vec![SeriesNumber(3)] },
+            ShardCommand::Seal { seal: Seal { attempt: 4, border: None }, stored: HighWaterMarks::default() },
+            ShardCommand::ReserveTime(Timestamp::MIN),
+            ShardCommand::Delete { selection: "selection".into(), newest_border: Some(Timestamp::default()) },
+            ShardCommand::TakeBackCutoff(Timestamp::MIN),
+            ShardCommand::TakeBackRequestFloor(Timestamp::default()),
+        ];
+        for (kind, command) in (16..).zip(commands) {
+            let (header, payload) = command.clone().encode(plain.header);
+            assert_eq!(header.kind, kind);
+            assert_eq!(ShardCommand::decode(&Entry { header, payload, ..plain }), Ok(command));
+        }
+    }
+
+    #[test]
+    fn a_seal_keeps_its_bytes_and_ends_only_after_a_whole_mark() {
+        let seal = Seal { attempt: 4, border: Timestamp::new(9).ok() };
+        let stored = [(DatabaseId(2), Timestamp::new(7).unwrap())].into_iter().collect();
+        let bytes = encode_seal(seal, &stored);
+        assert_eq!(bytes[..], [4, 0, 0, 0, 0, 0, 0, 0, 1, 9, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(decode_seal(&bytes), Some(ShardCommand::Seal { seal, stored }));
+        assert!((0..bytes.len()).filter(|end| decode_seal(&bytes[..*end]).is_some()).eq([17]));
+    }
+}

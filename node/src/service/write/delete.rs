@@ -1,0 +1,82 @@
+//! Proposes deletes from routers to the log of their shard. Each is checked fully before, so that every entry in a log
+//! can be applied.
+
+use meridian_proto::v1;
+use meridian_query::{SELECTION_BYTES_MAX, Selection};
+use meridian_shard::{Reply, encode_delete};
+use meridian_types::{ClusterVersion, Code, Failure, Timestamp};
+
+use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
+use super::seal::checked_time;
+use crate::node::Node;
+
+/// Proposes a delete and answers when it is applied.
+pub(crate) async fn serve(node: &Node, request: v1::ShardDelete) -> Result<v1::ShardDeleteReply, FailureWithLeader> {
+    let entry = EntryRequest {
+        shard: request.shard,
+        incarnation: request.incarnation,
+        map_version: request.map_version,
+        database: request.database,
+        request: request.request.as_ref(),
+        pending_from: request.pending_from,
+        bytes: request.selection.len(),
+        deadline_ms: request.deadline_ms,
+        traceparent: &request.traceparent,
+        cluster_version: request.cluster_version,
+        knows_seals: request.knows_seals,
+    };
+    let version = ClusterVersion::from_number(request.cluster_version);
+    let newest_border = request.newest_border.map(checked_time).transpose()?;
+    if newest_border.is_some() && version < ClusterVersion::V0_3 {
+        return Err((Failure::new(Code::WrongVersion, format!("the formats of {version} have no borders")), None));
+    }
+    let (kind, payload) = encode_delete(request.selection.clone(), newest_border);
+    let proposal = prepare_proposal(node, kind, entry).await?;
+    check(&request.selection, version).map_err(|failure| (failure, None))?;
+    match proposal.propose(payload).await? {
+        Reply::Deleted { witness, newest_border } => Ok(v1::ShardDeleteReply {
+            witness: Some(witness.into()),
+            newest_border: newest_border.map(Timestamp::nanos),
+        }),
+        _ => Err(unexpected_reply("a delete")),
+    }
+}
+
+/// Checks that `apply` can read the selection. It is proposed only once the shard has the router's cluster version.
+fn check(bytes: &[u8], version: ClusterVersion) -> Result<(), Failure> {
+    if bytes.len() > SELECTION_BYTES_MAX {
+        let message = format!("the selection has {} bytes, over the limit of {SELECTION_BYTES_MAX}", bytes.len());
+        return Err(Failure::new(Code::OverLimit, message));
+    }
+    let selection = Selection::decode(bytes).map_err(|error| Failure::new(error.code(), error.to_string()))?;
+    if selection.has_lists() && version < ClusterVersion::V0_3 {
+        return Err(Failure::new(Code::WrongVersion, format!("the formats of {version} have no lists of tag values")));
+    }
+    if selection.includes_metric && version < ClusterVersion::V0_3 {
+        return Err(Failure::new(Code::WrongVersion, format!("the formats of {version} have no metrics")));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_query::{MatchOp, Matcher};
+    use meridian_types::TimeRange;
+
+    use super::*;
+
+    #[test]
+    fn only_what_apply_can_read_enters_a_log() {
+        let matcher = Matcher::new("host", MatchOp::Eq, "a").expect("valid");
+        let selection = Selection::builder(TimeRange::ALL).matchers([matcher]).build().expect("valid");
+        assert_eq!(check(&selection.encode(), ClusterVersion::V0_2), Ok(()));
+        let code = |bytes: &[u8]| check(bytes, ClusterVersion::V0_2).map_err(|failure| failure.code);
+        let list = Selection::builder(TimeRange::ALL).matchers(Matcher::among("host", &["a", "b"])).build();
+        assert_eq!(code(&list.expect("valid").encode()), Err(Code::WrongVersion));
+        let metric = Selection::builder(TimeRange::ALL).measurement(Some("up".to_owned())).include_metric(true).build();
+        assert_eq!(code(&metric.expect("valid").encode()), Err(Code::WrongVersion));
+        assert_eq!(code(b"poison"), Err(Code::WrongVersion));
+        assert_eq!(code(&selection.encode()[..9]), Err(Code::Internal));
+        assert_eq!(code(&vec![1; SELECTION_BYTES_MAX + 1]), Err(Code::OverLimit));
+    }
+}
