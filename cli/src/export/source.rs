@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use meridian_env::Instant;
+use meridian_env::{Backoff, Instant};
 use meridian_proto::v1::data_client::DataClient;
 use meridian_proto::{policies_from_wire, v1};
 use meridian_tabular::TableSchema;
@@ -23,7 +23,7 @@ use crate::server::{RouterChannel, Server, about_database};
 const DAY_NANOS: i64 = 86_400 * 1_000_000_000;
 /// The longest time that a router gives a query. `--timeout` bounds the wait for each message.
 const QUERY_TIME_MAX: Duration = Duration::from_secs(86_400);
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+const BACKOFF: Backoff = Backoff::from_millis(250, 500);
 
 /// The rows of one retention policy in a range of time.
 pub(super) struct ExportSource<'a> {
@@ -134,6 +134,7 @@ impl<'a> ExportSource<'a> {
     async fn retried<T>(&self, mut attempt: impl AsyncFnMut() -> Result<T, Failure>) -> Result<T, CliError> {
         let clock = &self.server.env.clock;
         let mut deadline: Option<Instant> = None;
+        let mut failures = 0;
         loop {
             let failure = match attempt().await {
                 Ok(value) => return Ok(value),
@@ -144,7 +145,8 @@ impl<'a> ExportSource<'a> {
                 return Err(about_database(failure, self.database));
             }
             tracing::info!(%failure, "asking again");
-            clock.sleep(RETRY_PAUSE).await;
+            clock.sleep(BACKOFF.pause_after(&self.server.env.rng, failures, &failure)).await;
+            failures += 1;
         }
     }
 }

@@ -1,15 +1,11 @@
 //! Sends one request until its outcome is certain. The request keeps its id, so it is applied once however often it is
 //! sent.
 
-use std::time::Duration;
-
-use meridian_env::{Env, Instant};
+use meridian_env::{Backoff, Env, Instant};
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, Kind};
 
-/// Pauses between tries if the server names none. They double from the first to the last, and are shortened at random.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::from_millis(50, 2_000);
 
 /// Repeats `call`, which sends the same request each time, until it succeeds, fails for good, or the next try would be
 /// past `deadline`. Once a try may have been applied, no later failure can rule that out: the outcome is then unknown.
@@ -19,14 +15,13 @@ pub(crate) async fn until_settled<T>(
     mut call: impl AsyncFnMut() -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     let mut unknown: Option<Failure> = None;
-    let mut pause = PAUSE_MIN;
+    let mut failures = 0;
     loop {
         let failure = match call().await {
             Ok(reply) => return Ok(reply),
             Err(failure) => failure,
         };
-        let asked = failure.retry_after_ms.map(|ms| Duration::from_millis(ms.into()));
-        let wait = asked.unwrap_or_else(|| pause.mul_f64(0.5 + env.rng.below(500) as f64 / 1_000.0));
+        let wait = BACKOFF.pause_after(&env.rng, failures, &failure);
         if !may_be_repeated(&failure) || env.clock.now() + wait >= deadline {
             return Err(match unknown {
                 Some(before) if failure.kind() != Kind::Unknown => {
@@ -40,7 +35,7 @@ pub(crate) async fn until_settled<T>(
         }
         tracing::debug!(?wait, "sending again");
         env.clock.sleep(wait).await;
-        pause = PAUSE_MAX.min(pause * 2);
+        failures += 1;
     }
 }
 
@@ -64,6 +59,8 @@ pub(super) fn refused_whole(mut reply: v1::FrameReply) -> Result<v1::FrameReply,
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use meridian_env::Rng;
     use meridian_env::sim::SimHost;
 

@@ -105,7 +105,7 @@ async fn copy_cluster(
         if clock.now() >= *until.get_or_insert(clock.now() + session.timeout) || copies == COPIES_MAX {
             return Err(failure);
         }
-        session.pause(failures).await;
+        session.pause_after(failures, &failure).await;
         failures += 1;
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use meridian_client::BearerToken;
-use meridian_env::{Env, deadline};
+use meridian_env::{Backoff, Env, deadline};
 use meridian_meta::Catalogue;
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::backups_client::BackupsClient;
@@ -23,9 +23,7 @@ pub(crate) const CLEAN_UP_MAX: Duration = Duration::from_secs(3);
 /// Number of shards whose files are copied at a time.
 pub(crate) const SHARDS_AT_ONCE: usize = 4;
 
-/// Pauses between attempts, doubled from the first to the last.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::from_millis(20, 500);
 
 type RouterChannel = InterceptedService<Channel, BearerToken>;
 pub(crate) type Router = BackupsClient<RouterChannel>;
@@ -184,9 +182,14 @@ impl AdminSession {
         answered.unwrap_or_else(|_| Err(Failure::new(Code::Unknown, format!("there was no answer within {span:?}"))))
     }
 
-    /// Pauses after the attempt of this number, counted from 0.
+    /// Pauses after the attempt of this number, counted from 0, which has found the cluster still at work.
     pub(crate) async fn pause(&self, attempt: u32) {
-        self.env.clock.sleep(PAUSE_MIN.saturating_mul(2_u32.saturating_pow(attempt)).min(PAUSE_MAX)).await;
+        self.env.clock.sleep(BACKOFF.pause(&self.env.rng, attempt)).await;
+    }
+
+    /// Pauses after the failed attempt of this number, for as long as the server has asked if it has.
+    pub(crate) async fn pause_after(&self, attempt: u32, failure: &Failure) {
+        self.env.clock.sleep(BACKOFF.pause_after(&self.env.rng, attempt, failure)).await;
     }
 
     async fn repeat<T>(
@@ -199,16 +202,17 @@ impl AdminSession {
         let mut attempt = 0;
         loop {
             let called = call().map(|reply| reply.map_err(|status| failure_of(&status, true)));
-            let failure = match self.within(self.timeout + PAUSE_MAX, called).await {
+            let failure = match self.within(self.timeout + BACKOFF.longest, called).await {
                 Err(failure) if may_pass(&failure) => failure,
                 outcome => return outcome.map(Response::into_inner),
             };
-            if self.env.clock.now() + PAUSE_MAX >= until {
+            let pause = BACKOFF.pause_after(&self.env.rng, attempt, &failure);
+            if self.env.clock.now() + pause.max(BACKOFF.longest) >= until {
                 // A later refusal says nothing about an earlier attempt.
                 return Err(Failure { code: unknown.unwrap_or(failure.code), ..failure });
             }
             unknown = unknown.or((failure.kind() == Kind::Unknown).then_some(failure.code));
-            self.pause(attempt).await;
+            self.env.clock.sleep(pause).await;
             attempt += 1;
         }
     }
@@ -243,4 +247,30 @@ pub(crate) fn live_nodes(status: &v1::ClusterStatusReply) -> impl Iterator<Item 
 pub(crate) fn silent_nodes(catalogue: &Catalogue, status: &v1::ClusterStatusReply) -> BTreeSet<NodeId> {
     let live: BTreeSet<NodeId> = live_nodes(status).map(|(node, _)| node).collect();
     catalogue.nodes().keys().copied().filter(|node| !live.contains(node)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use meridian_env::Rng;
+    use meridian_env::sim::SimHost;
+    use meridian_proto::status_of;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_overload_is_repeated_when_the_server_says() {
+        let env = SimHost::new("admin", &Rng::from_seed(1)).env_inline();
+        let timeout = Duration::from_secs(10);
+        let channel = meridian_client::connect(&env, "router:7171");
+        let session = AdminSession::new(&env, channel, BearerToken::default(), timeout);
+        let (tries, start) = (Cell::new(0), env.clock.now());
+        let repeated = session.repeat::<()>(timeout, async || {
+            tries.set(tries.get() + 1);
+            Err(status_of(&Failure::new(Code::Overloaded, "full").retry_after_ms(3_000)))
+        });
+        assert_eq!(repeated.await.expect_err("it stays full").code, Code::Overloaded);
+        assert_eq!((tries.get(), (env.clock.now() - start).as_secs()), (4, 9));
+    }
 }

@@ -14,7 +14,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meridian_env::{Context, Distances, Elapsed, Env, Instant, deadline};
+use meridian_env::{Backoff, Context, Distances, Elapsed, Env, Instant, deadline};
 use meridian_proto::{CLUSTER_KEY, failure_of, leader_of};
 use meridian_types::{Code, Failure, GroupId, Kind, NodeId, ShardId};
 use parking_lot::Mutex;
@@ -34,9 +34,8 @@ pub(crate) use coverage::epochs_of;
 pub(crate) use proximity::{Liveness, Proximity};
 pub use scope::{ReadScope, SessionFloor};
 
-/// Pauses between attempts: doubled from the first to the last, and shortened at random, so that callers spread.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// Pauses between attempts. They are short, because each one may prolong a failover.
+pub(crate) const BACKOFF: Backoff = Backoff::from_millis(10, 200);
 /// Redirects that a call follows without a pause. Two nodes may name each other as the leader for a while.
 const MOVES_MAX: u32 = 3;
 /// Longest wait for a version of the catalogue before another node is watched, if that is within the region.
@@ -310,7 +309,7 @@ impl Cluster {
                 }
             }
             moves = 0;
-            let pause = pause(&self.inner.env, attempt);
+            let pause = BACKOFF.pause(&self.inner.env.rng, attempt);
             if self.inner.note_no_answer(group, began) || clock.now() + pause >= context.deadline {
                 break;
             }
@@ -471,12 +470,6 @@ fn late(node: NodeId, patience: AttemptLimit, is_over: bool) -> Failure {
     }
 }
 
-/// Returns the pause after attempt number `attempt`, counted from 0.
-pub(crate) fn pause(env: &Env, attempt: u32) -> Duration {
-    let pause = PAUSE_MAX.min(PAUSE_MIN * 2_u32.saturating_pow(attempt.min(8)));
-    pause.mul_f64(0.5 + env.rng.below(500) as f64 / 1_000.0)
-}
-
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
@@ -551,7 +544,7 @@ mod tests {
         let calls = calls.into_inner();
         assert_eq!(answered.ok(), *leader.lock());
         let [.., (_, named_at), (_, asked_at)] = calls[..] else { panic!("too few calls: {calls:?}") };
-        assert!(named_at == asked_at && asked_at < elected_after + PAUSE_MAX, "{calls:?}");
+        assert!(named_at == asked_at && asked_at < elected_after + BACKOFF.longest, "{calls:?}");
         assert!(calls.iter().filter(|(node, _)| *node == dead).count() <= 7, "{calls:?}");
     }
 }

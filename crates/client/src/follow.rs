@@ -11,7 +11,7 @@ use meridian_env::{Clock, deadline};
 use meridian_proto::v1;
 
 use self::nearby::NearbyWatch;
-use crate::cluster::{Inner, PAUSE_MAX};
+use crate::cluster::{BACKOFF, Inner};
 use crate::map::Map;
 
 /// Silence after which another node is watched. Nodes repeat the version at least once a second.
@@ -33,7 +33,7 @@ pub(crate) async fn follow(inner: Weak<Inner>, seeds: Vec<Arc<str>>) {
         if let Err(why) = watch_one(&inner, &address, &*clock, &nearby).await {
             tracing::debug!(%address, why, "the watch of the catalogue ended");
             nearby.note_failure(&address, clock.now());
-            clock.sleep(PAUSE_MAX).await;
+            clock.sleep(BACKOFF.longest).await;
         }
         last = Some(address);
     }
@@ -48,7 +48,7 @@ async fn bind(inner: &Weak<Inner>, seeds: &[Arc<str>]) {
             held.channels.bind(&cluster);
         }
         if !held.channels.is_bound() {
-            held.env.clock.sleep(PAUSE_MAX).await;
+            held.env.clock.sleep(BACKOFF.longest).await;
         }
     }
 }

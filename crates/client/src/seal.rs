@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
-use meridian_env::Context;
+use meridian_env::{Backoff, Context};
 use meridian_proto::v1;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, Kind, ShardId, TimeError, Timestamp};
 
@@ -16,10 +16,9 @@ use crate::propose::incarnation_of;
 
 /// Longest wait of a write at a seal. It holds memory meanwhile, which writes before the border need.
 const SEAL_WAIT_MAX: Duration = Duration::from_secs(5);
-/// First pause before a sealed shard is asked again. It doubles, since each question is an entry of the shard's log.
-const ASK_AGAIN_MIN: Duration = Duration::from_millis(100);
-/// Longest such pause, and that between two questions to the catalogue.
-const ASK_AGAIN_MAX: Duration = Duration::from_secs(1);
+/// Pauses before a sealed shard is asked again. They grow, since each question is an entry of the shard's log. The
+/// longest is also that between two questions to the catalogue.
+const ASK_AGAIN: Backoff = Backoff::from_millis(100, 1_000);
 
 /// The seal that is in force in a shard, and its high-water marks.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -131,13 +130,12 @@ impl Cluster {
     }
 
     async fn reserve_eventually(&self, context: &Context, newest: NewestTime) {
-        let mut pause = ASK_AGAIN_MIN;
-        loop {
-            self.inner.env.clock.sleep(pause).await;
+        let env = &self.inner.env;
+        for attempt in 0.. {
+            env.clock.sleep(ASK_AGAIN.pause(&env.rng, attempt)).await;
             if self.try_reserve(context, newest).await.is_ok() {
                 return;
             }
-            pause = ASK_AGAIN_MAX.min(2 * pause);
         }
     }
 
@@ -145,7 +143,7 @@ impl Cluster {
     async fn keep_refreshing(&self, context: &Context) -> Infallible {
         loop {
             let _may_have_no_majority = self.refresh(context).await;
-            self.inner.env.clock.sleep(ASK_AGAIN_MAX).await;
+            self.inner.env.clock.sleep(ASK_AGAIN.longest).await;
         }
     }
 

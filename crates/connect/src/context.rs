@@ -2,15 +2,13 @@
 
 use std::fmt::Display;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use meridian_env::Env;
+use meridian_env::{Backoff, Env};
 use tokio::sync::watch;
 
 use crate::metrics::PipelineMetrics;
 
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::from_millis(100, 5_000);
 
 /// Everything that a source or target gets besides its settings. Its log lines carry the pipeline's name by a span.
 #[derive(Clone, Debug)]
@@ -74,9 +72,9 @@ impl Outage {
         tracing::warn!(peer = self.peer, why = why.to_string(), "failed, and will be tried again");
     }
 
-    /// Notes a failure, and returns the pause before the next attempt. It grows from 100 ms to 5 s.
+    /// Notes a failure, and returns the pause before the next attempt.
     pub(crate) fn pause(&mut self, why: impl Display) -> impl Future<Output = ()> + 'static {
-        let pause = PAUSE_MIN.saturating_mul(1 << self.failures.min(16)).min(PAUSE_MAX);
+        let pause = BACKOFF.pause(&self.context.env.rng, self.failures);
         self.note(why);
         self.context.env.clock.sleep(pause)
     }

@@ -6,6 +6,7 @@
 //! and of tokio; `clippy.toml` bans them.
 
 mod audit;
+mod backoff;
 mod call_guard;
 mod clock;
 mod context;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 
 pub use self::http::{HttpConnection, serve_http};
 pub use audit::{AuditEvent, AuditLog, AuditSink};
+pub use backoff::Backoff;
 pub use call_guard::{CallGuard, GuardLayer, GuardedService};
 pub use clock::{Clock, Elapsed, Instant, deadline};
 pub use context::{Context, Trace};

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::answer::{AnswerDecoder, SeriesChunk};
-use super::error::{Backoff, SourceError};
+use super::error::{Retries, SourceError};
 use super::{InfluxArgs, credentials};
 use crate::failure::CliError;
 use crate::server::Server;
@@ -71,11 +71,11 @@ impl<'a> InfluxClient<'a> {
         database: &str,
         statement: &str,
     ) -> Result<Vec<SeriesChunk<R>>, SourceError> {
-        let mut backoff = Backoff::default();
+        let mut retries = Retries::default();
         loop {
             match self.list_once(database, statement).await {
                 Ok(chunks) => return Ok(chunks),
-                Err(error) => backoff.wait(self.server, error).await?,
+                Err(error) => retries.wait(self.server, error).await?,
             }
         }
     }

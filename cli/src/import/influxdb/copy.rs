@@ -9,7 +9,7 @@ use meridian_types::Timestamp;
 use tokio::sync::mpsc;
 
 use super::client::InfluxClient;
-use super::error::{Backoff, SourceError};
+use super::error::{Retries, SourceError};
 use super::measurement::SourceMeasurement;
 use super::reader::MeasurementReader;
 use super::report::{CopyProgress, CountComparison};
@@ -101,7 +101,7 @@ impl CopyRun<'_> {
         slicer: &mut TimeSlicer,
     ) -> Result<Option<CopiedSlice>, CliError> {
         let target = task.plan.target();
-        let mut backoff = Backoff::default();
+        let mut retries = Retries::default();
         loop {
             slicer.skip_to(cutoff(task.stored.retention, self.now()));
             let Some(slice) = task.reader.next_slice(slicer, self.now().nanos()).await? else { return Ok(None) };
@@ -122,7 +122,7 @@ impl CopyRun<'_> {
                     return Ok(Some(CopiedSlice { values, refusal }));
                 }
                 Err(SourceError::Incomplete(_)) if slicer.narrow() => {}
-                Err(error) => backoff.wait(self.server, error).await?,
+                Err(error) => retries.wait(self.server, error).await?,
             }
         }
     }

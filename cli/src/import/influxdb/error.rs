@@ -1,16 +1,13 @@
 //! Reasons why InfluxDB gives no answer, their remedies, and the pauses between tries.
 
-use std::time::Duration;
-
 use meridian_archive::TransportError;
-use meridian_env::Instant;
+use meridian_env::{Backoff, Instant};
 use meridian_types::{Code, Failure};
 
 use crate::failure::CliError;
 use crate::server::Server;
 
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::from_millis(100, 5_000);
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SourceError {
@@ -76,12 +73,12 @@ impl From<SourceError> for CliError {
 
 /// Pauses between the tries of one request, for as long as `--timeout` from its first failure.
 #[derive(Debug, Default)]
-pub(super) struct Backoff {
+pub(super) struct Retries {
     deadline: Option<Instant>,
-    pause: Duration,
+    failures: u32,
 }
 
-impl Backoff {
+impl Retries {
     /// Waits for the next try, or returns the error if there is none.
     pub(super) async fn wait(&mut self, server: &Server, error: SourceError) -> Result<(), SourceError> {
         let deadline = *self.deadline.get_or_insert_with(|| server.deadline());
@@ -89,8 +86,8 @@ impl Backoff {
             return Err(error);
         }
         tracing::debug!(%error, "asking again");
-        self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-        server.env.clock.sleep(self.pause).await;
+        server.env.clock.sleep(BACKOFF.pause(&server.env.rng, self.failures)).await;
+        self.failures += 1;
         Ok(())
     }
 }

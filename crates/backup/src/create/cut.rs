@@ -32,7 +32,9 @@ pub(super) async fn pin(attempt: &BackupAttempt<'_>) -> Result<PinnedCluster, Fa
     let mut cuts = 1;
     let (catalogue, ends) = loop {
         match take_cut(session).await {
-            Err(failure) if failure.code == Code::NotReady && cuts < CUTS_MAX => session.pause(cuts).await,
+            Err(failure) if failure.code == Code::NotReady && cuts < CUTS_MAX => {
+                session.pause_after(cuts, &failure).await
+            }
             outcome => break outcome?,
         }
         cuts += 1;

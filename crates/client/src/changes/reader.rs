@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
-use meridian_env::{Env, Instant, deadline};
+use meridian_env::{Backoff, Env, Instant, deadline};
 use meridian_proto::v1::data_client::DataClient;
 use meridian_proto::{failure_of, v1};
 use meridian_types::{Code, Failure, Kind, limits};
@@ -17,9 +17,8 @@ use crate::credentials::BearerToken;
 
 /// Silence after which a stream is given up. An idle one repeats its position every 10 seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(35);
-/// Pause before the first attempt to continue. It doubles with each failure.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Pauses between the attempts to continue.
+const BACKOFF: Backoff = Backoff::from_millis(50, 5_000);
 
 /// Reads the writes and deletes of one database, at least once.
 ///
@@ -57,7 +56,7 @@ impl std::fmt::Debug for ChangeStream {
 #[derive(Clone, Copy, Debug)]
 struct Outage {
     since: Instant,
-    pause: Duration,
+    failures: u32,
     retry_at: Instant,
 }
 
@@ -138,10 +137,12 @@ impl ChangeReader {
     /// Closes the stream, and sets the time of the next attempt. Returns the length of the outage so far.
     fn note_failure(&mut self, failure: &Failure) -> Duration {
         let now = self.env.clock.now();
-        let (since, pause) = self.outage.map_or((now, PAUSE_MIN), |last| (last.since, PAUSE_MAX.min(last.pause * 2)));
+        let (since, failures) = self.outage.map_or((now, 0), |last| (last.since, last.failures));
+        // An outage may last for hours, so the pauses grow even if the router asks for short ones.
+        let pause = BACKOFF.pause(&self.env.rng, failures);
         let asked = Duration::from_millis(failure.retry_after_ms.unwrap_or(0).into());
         self.stream = None;
-        self.outage = Some(Outage { since, pause, retry_at: now + pause.max(asked) });
+        self.outage = Some(Outage { since, failures: failures.saturating_add(1), retry_at: now + pause.max(asked) });
         now - since
     }
 }

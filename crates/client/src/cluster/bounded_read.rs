@@ -16,7 +16,7 @@ use tonic::Status;
 use super::proximity::Liveness;
 use super::replica_search::ReplicaSearch;
 use super::scope::nanos;
-use super::{AttemptLimit, Cluster, FailedAttempt, pause};
+use super::{AttemptLimit, BACKOFF, Cluster, FailedAttempt};
 
 /// A call that reads from one node.
 pub(crate) type ReadCall<'a, T> = BoxFuture<'a, Result<T, FailedRead>>;
@@ -157,7 +157,8 @@ impl Cluster {
     /// Waits before all replicas are asked again: a leader may be elected, or a replica may catch up.
     async fn end_pass<T>(&self, context: &Context, mut searches: Vec<ReplicaSearch>) -> Result<SearchStep<T>, Failure> {
         let env = &self.inner.env;
-        let until = env.clock.now() + pause(env, searches.iter().map(|search| search.passes).max().unwrap_or(0));
+        let passes = searches.iter().map(|search| search.passes).max().unwrap_or(0);
+        let until = env.clock.now() + BACKOFF.pause(&env.rng, passes);
         self.give_up_if(&searches, |search| until >= context.deadline || search.is_cut_off(self))?;
         env.clock.sleep_until(until).await;
         searches.iter_mut().for_each(ReplicaSearch::begin_pass);

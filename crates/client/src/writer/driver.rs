@@ -23,7 +23,7 @@ use super::fate::{Fate, fate};
 use super::flight::{Flight, Turn};
 use super::report::{Report, Unstored};
 use super::stream::FrameStream;
-use crate::cluster::pause;
+use crate::cluster::BACKOFF;
 use crate::conflicts::{Conflicts, Times};
 use crate::credentials::BearerToken;
 use crate::session::Sessions;
@@ -254,7 +254,7 @@ impl Driver {
     fn lost(&mut self, failure: &Failure) {
         tracing::debug!(why = failure.message, "no stream to the router");
         let now = self.env.clock.now();
-        self.line.stream = Stream::Closed(now + pause(&self.env, self.line.failures));
+        self.line.stream = Stream::Closed(now + BACKOFF.pause(&self.env.rng, self.line.failures));
         self.line.failures += 1;
         self.retried.send_replace(Some(failure.clone()));
         self.flights.values_mut().for_each(|flight| flight.lost_stream(failure, now));
@@ -291,8 +291,7 @@ impl Driver {
         }
         match fate(&failure, flight.is_by_number(), flight.made.rows.len(), flight.may_be_stored()) {
             Fate::Again => {
-                let asked = failure.retry_after_ms.map(|ms| Duration::from_millis(ms.into()));
-                let wait = asked.unwrap_or_else(|| pause(&self.env, flight.tries - 1));
+                let wait = BACKOFF.pause_after(&self.env.rng, flight.tries - 1, &failure);
                 self.retried.send_replace(Some(failure.clone()));
                 flight.again(failure, now, wait);
                 self.flights.insert(id, flight);
