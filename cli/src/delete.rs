@@ -12,8 +12,7 @@ use crate::failure::CliError;
 use crate::output;
 use crate::output::counted;
 use crate::query::{All, matchers, range, written};
-use crate::server::{Server, about_database};
-use crate::write::until_settled;
+use crate::server::{Server, about_database, until_settled};
 
 /// Rows of one measurement, with all of their fields.
 #[derive(Debug, clap::Args)]

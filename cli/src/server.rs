@@ -1,7 +1,8 @@
 //! Connection to the router that commands talk to: connects, bounds the wait for answers, and turns errors into
-//! failures. Never sends a request twice.
+//! failures. Only [`until_settled`] sends a request twice.
 
 mod diagnosis; // finds out what answers at a wrong address
+mod retry; // repeats a request until its outcome is certain
 
 use std::io;
 use std::sync::OnceLock;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use meridian_backup::AdminSession;
-use meridian_client::{BearerToken, ChangeReader, connect_any};
+use meridian_client::{BatchWriter, BearerToken, ChangeReader, connect_any};
 use meridian_env::{Env, Instant, TlsError, deadline};
 use meridian_proto::failure_of;
 use meridian_proto::v1::ChangesRequest;
@@ -23,6 +24,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 
 pub(crate) use self::diagnosis::ServerRole;
+pub(crate) use self::retry::until_settled;
 use crate::failure::CliError;
 use crate::settings;
 
@@ -82,6 +84,12 @@ impl Server {
     pub(crate) async fn changes(&self, request: ChangesRequest) -> Result<ChangeReader, CliError> {
         let reader = ChangeReader::open_with_token(&self.env, self.connect().await?, self.token.clone(), request);
         Ok(reader.with_patience(self.timeout))
+    }
+
+    /// Returns a writer with up to `parallel` requests under way, after a check that the router can be reached.
+    pub(crate) async fn writer<T>(&self, parallel: usize) -> Result<BatchWriter<T>, CliError> {
+        let router = (self.connect().await?, self.token.clone());
+        Ok(BatchWriter::new(&self.env, router, &self.address, parallel, self.timeout))
     }
 
     async fn channel(&self) -> Result<RouterChannel, CliError> {

@@ -12,8 +12,7 @@ use serde::Serialize;
 use crate::cluster::ask_status;
 use crate::failure::CliError;
 use crate::output::{self, counted};
-use crate::server::Server;
-use crate::write::until_settled;
+use crate::server::{Server, until_settled};
 use crate::{serve, table};
 
 const ROWS: i64 = 1_000;

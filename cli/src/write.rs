@@ -4,14 +4,11 @@
 
 mod batch;
 mod context;
-mod flow;
 mod ledger;
 mod lines;
 mod position;
 mod progress;
 mod reader;
-mod schedule;
-mod send;
 mod summary;
 mod upload;
 
@@ -29,15 +26,13 @@ use crate::server::{Server, about_database};
 
 pub(crate) use batch::{Batch, Batcher, MARGIN_BYTES};
 pub(crate) use context::{ContextRoutes, ExportContext};
-pub(crate) use flow::{Stop, WriteReporter};
 pub(crate) use ledger::{BatchOutcome, Ledger, REFUSED_NAMED_MAX};
 pub(crate) use lines::{LineReader, check_line_ends};
 pub(crate) use position::{FILES_MAX, FileLine, position};
 pub(crate) use progress::Progress;
 pub(crate) use reader::{PIECE_BYTES, PieceReader, Section, read_ahead};
-pub(crate) use send::until_settled;
 pub(crate) use summary::{RefusedLine, Summary, list_refused};
-pub(crate) use upload::Uploader;
+pub(crate) use upload::{Stop, Uploader, WriteReporter};
 
 /// Lines of one request by default.
 pub(crate) const BATCH_LINES_DEFAULT: u32 = 5_000;

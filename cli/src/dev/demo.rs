@@ -18,7 +18,7 @@ use meridian_types::{Code, Failure, Kind, Timestamp, ValueRef};
 use self::weather::{Device, SensorReading};
 use super::READY_MAX;
 use crate::output;
-use crate::write::until_settled;
+use crate::server::until_settled;
 
 const DATABASE: &str = "demo";
 const MEASUREMENT: &str = "sensors";

@@ -17,8 +17,7 @@ use crate::failure::CliError;
 use crate::input::Source;
 use crate::output;
 use crate::schema::table_schema;
-use crate::server::Server;
-use crate::write::until_settled;
+use crate::server::{Server, until_settled};
 
 /// Everything that is known before the first row is read.
 pub(super) struct ImportPlan {

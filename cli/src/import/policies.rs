@@ -10,8 +10,7 @@ use meridian_types::{
 };
 
 use crate::failure::CliError;
-use crate::server::Server;
-use crate::write::until_settled;
+use crate::server::{Server, until_settled};
 use crate::{db, output};
 
 /// A retention policy as the source of an import has it.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use meridian_client::{Fields, hash_series, row_points};
 use meridian_dialect::line_protocol::{Line, Lines, NoHeadCache, Precision, Series};
 use meridian_proto::v1;
 use meridian_types::{Timestamp, ValueRef, limits};
@@ -150,24 +149,11 @@ impl Batch {
         self.timeless
     }
 
-    /// Returns the points that its rows write. All rows must have a time by now.
-    pub(super) fn points(&self) -> Vec<(u64, Fields)> {
-        let points = |row: &v1::Row| {
-            let series = hash_series(&row.measurement, row.tags.iter().map(|tag| (&*tag.key, &*tag.value)));
-            row_points(series, row.time.unwrap_or_default(), row.fields.iter().map(|field| &*field.name))
-        };
-        self.rows.iter().map(points).collect()
-    }
-
-    /// Splits the rows into two halves. Refused lines stay with the rows around them.
-    pub(super) fn halves(mut self) -> (Self, Self) {
-        let middle = self.rows.len() / 2;
-        let (rows, numbers) = (self.rows.split_off(middle), self.numbers.split_off(middle));
-        let is_behind = |number: usize| numbers.first().is_some_and(|first| number > *first);
-        let (behind, before) = std::mem::take(&mut self.refused).into_iter().partition(|(n, _)| is_behind(*n));
-        let database = self.database.clone();
-        let second = Self { database, offset: self.offset + middle, rows, numbers, refused: behind, timeless: 0 };
-        (Self { refused: before, ..self }, second)
+    /// Splits the lines of a batch that was sent, behind so many rows. Refused lines stay with the rows before them.
+    pub(super) fn split_off(&mut self, rows: usize) -> Self {
+        let numbers = self.numbers.split_off(rows);
+        let before = self.refused.partition_point(|(number, _)| numbers.first().is_none_or(|first| number <= first));
+        Self { offset: self.offset + rows, numbers, refused: self.refused.split_off(before), ..Self::default() }
     }
 }
 

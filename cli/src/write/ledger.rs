@@ -1,10 +1,11 @@
-//! Keeps the exact outcome of every line: counts, the first refusals, and runs of lines that share an outcome. Pure. A
+//! Maps the writer's outcomes to lines: counts, the first refusals, and runs of lines that share an outcome. Pure. A
 //! line counts as stored only if a reply says so.
 
 use std::collections::BTreeMap;
 
+use meridian_client::{BatchParts, PartOutcome};
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, Kind};
+use meridian_types::{Code, Failure};
 
 use crate::output::counted;
 use crate::write::batch::Batch;
@@ -12,50 +13,13 @@ use crate::write::batch::Batch;
 /// Most refused lines that are named; the others are only counted.
 pub(crate) const REFUSED_NAMED_MAX: usize = 10;
 
-/// Lines that were sent together, and the outcome of their request.
-#[derive(Debug)]
-pub(super) struct Part {
-    /// The lines.
-    pub(super) batch: Batch,
-    /// Outcome of the request.
-    pub(super) end: End,
-}
-
-/// Outcome of a request.
-#[derive(Clone, PartialEq, Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly every request is answered")]
-pub(super) enum End {
-    /// Every row was stored or refused.
-    Answered(v1::FrameReply),
-    /// The request failed as a whole.
-    Failed(Failure),
-    /// The request was not sent, because one before it failed.
-    NotSent,
-}
-
-impl End {
-    fn fate(&self) -> Fate {
-        match self {
-            Self::Answered(_) => Fate::BatchOutcome,
-            Self::NotSent => Fate::NotStored,
-            Self::Failed(failure) if may_be_stored(failure) => Fate::Unknown,
-            Self::Failed(_) => Fate::NotStored,
-        }
-    }
-}
-
-/// True if a failed request may have been stored, whole or in part.
-fn may_be_stored(failure: &Failure) -> bool {
-    matches!(failure.kind(), Kind::Unknown | Kind::Broken) || failure.code == Code::PartlyRefused
-}
-
 /// Known outcome of a run of lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
     /// A request with them is under way.
     UnderWay,
     /// Good lines are stored, bad ones refused.
-    BatchOutcome,
+    Settled,
     /// Good lines may or may not be stored.
     Unknown,
     /// None of them is stored.
@@ -115,27 +79,32 @@ impl Ledger {
     }
 
     /// Notes the outcome of a batch, given by its parts in their order.
-    pub(super) fn settle(&mut self, parts: Vec<Part>) -> BatchOutcome {
+    pub(super) fn settle(&mut self, mut batch: Batch, parts: BatchParts) -> BatchOutcome {
         let mut settled = BatchOutcome::default();
         // The run of the whole batch begins with the same line as its first part, which therefore replaces it.
-        for Part { mut batch, end } in parts {
-            let ((first, last), rows, fate) = (batch.span(), batch.rows() as u64, end.fate());
-            self.runs.insert((first, batch.offset), (last, rows, fate));
+        for (rows, outcome) in parts {
+            let rest = batch.split_off(rows);
+            let ((first, last), rows) = (batch.span(), rows as u64);
             settled.refused.extend(batch.take_refused());
-            match end {
-                End::Answered(reply) => self.answered(&batch, reply, &mut settled),
-                End::NotSent => self.not_stored += rows,
-                End::Failed(failure) => {
-                    match fate {
-                        Fate::Unknown => {
-                            self.unknown += rows;
-                            self.doubt.get_or_insert(failure.clone());
-                        }
-                        _ => self.not_stored += rows,
-                    }
-                    settled.failure.get_or_insert(failure);
+            let (fate, failure) = match outcome {
+                PartOutcome::Answered(reply) => {
+                    self.answered(&batch, *reply, &mut settled);
+                    (Fate::Settled, None)
                 }
+                PartOutcome::Unknown(failure) => {
+                    self.unknown += rows;
+                    self.doubt.get_or_insert(failure.clone());
+                    (Fate::Unknown, Some(failure))
+                }
+                PartOutcome::NotStored(failure) => (Fate::NotStored, Some(failure)),
+                PartOutcome::NotSent => (Fate::NotStored, None),
+            };
+            if fate == Fate::NotStored {
+                self.not_stored += rows;
             }
+            settled.failure = settled.failure.or(failure);
+            self.runs.insert((first, batch.offset), (last, rows, fate));
+            batch = rest;
         }
         settled.refused.sort_by_key(|(number, _)| *number);
         self.refused += settled.refused.len() as u64 + settled.unnamed;
@@ -147,6 +116,12 @@ impl Ledger {
         }
         self.join_runs();
         settled
+    }
+
+    /// Notes the outcome of a batch that was sent in one part, or had nothing to send.
+    pub(super) fn settle_whole(&mut self, batch: Batch, outcome: PartOutcome) -> BatchOutcome {
+        let rows = batch.rows();
+        self.settle(batch, vec![(rows, outcome)])
     }
 
     fn answered(&mut self, batch: &Batch, reply: v1::FrameReply, settled: &mut BatchOutcome) {

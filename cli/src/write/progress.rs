@@ -5,8 +5,8 @@ use meridian_env::Instant;
 use crate::input::Meter;
 use crate::output::{self, counted};
 use crate::progress::ProgressLine;
-use crate::write::flow::WriteReporter;
 use crate::write::ledger::{BatchOutcome, Ledger};
+use crate::write::upload::WriteReporter;
 
 /// Shows an import's progress until it is dropped.
 #[derive(Debug)]

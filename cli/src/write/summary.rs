@@ -4,9 +4,9 @@
 use serde::Serialize;
 
 use crate::output::counted;
-use crate::write::flow::Stop;
 use crate::write::ledger::{Fate, Ledger};
 use crate::write::position::FileLine;
+use crate::write::upload::Stop;
 
 /// The object that `--json` prints. Wide because programs read it, which want one level.
 #[derive(Debug, Serialize)]
@@ -72,7 +72,7 @@ impl Summary {
             first_refused: ledger.first_refused.iter().map(refused).collect(),
             unknown: ledger.unknown,
             not_stored: ledger.not_stored,
-            settled_lines: line_runs(ledger, Fate::BatchOutcome, files),
+            settled_lines: line_runs(ledger, Fate::Settled, files),
             unknown_lines: line_runs(ledger, Fate::Unknown, files),
             not_stored_lines: line_runs(ledger, Fate::NotStored, files),
             seconds: (seconds * 1_000.0).round() / 1_000.0,

@@ -1,12 +1,12 @@
 //! Tests that the exit code of a run is that of its worst outcome.
 
+use meridian_client::PartOutcome;
 use meridian_proto::v1;
 
 use super::*;
-use crate::write::ledger::{End, Part};
 
 /// A ledger of ten lines, `bad` of them refused, whose one request ended like this.
-fn ledger(bad: usize, end: End) -> Ledger {
+fn ledger(bad: usize, end: PartOutcome) -> Ledger {
     let mut batcher = Batcher::new(usize::MAX);
     for line in 1..=10 {
         let verdict = if line <= bad { Err("bad".to_owned()) } else { Ok(v1::Row::default()) };
@@ -15,7 +15,7 @@ fn ledger(bad: usize, end: End) -> Ledger {
     let batch = batcher.finish().expect("ten lines");
     let mut ledger = Ledger::default();
     ledger.begin(&batch);
-    ledger.settle(vec![Part { batch, end }]);
+    ledger.settle_whole(batch, end);
     ledger
 }
 
@@ -28,9 +28,9 @@ fn exit(ledger: &Ledger, stop: Option<Stop>) -> (u8, String) {
 
 #[test]
 fn a_run_ends_with_the_code_of_the_worst() {
-    let stored = || End::Answered(v1::FrameReply::default());
+    let stored = || PartOutcome::Answered(Box::default());
     let (clean, refused, all) = (ledger(0, stored()), ledger(3, stored()), ledger(10, stored()));
-    let doubt = |code| ledger(3, End::Failed(Failure::new(code, "why")));
+    let doubt = |code| ledger(3, PartOutcome::Unknown(Failure::new(code, "why")));
     let failed = |code| Some(Stop::Failed(Failure::new(code, "database \"metrics\" does not exist")));
     assert_eq!(exit(&clean, None).0, 0);
     assert_eq!(exit(&refused, None).0, 9);

@@ -58,4 +58,6 @@ pub use shard_changes::{ChangedRanges, ShardPositions};
 pub use tags::Tags;
 #[doc(hidden)]
 pub use toml_error::describe_toml_error;
+#[doc(hidden)]
+pub use writer::{BatchParts, BatchWriter, PartOutcome, WriteTransport};
 pub use writer::{Bounds, Encoder, FrameStream, Made, Report, Series, Unstored, Writer, WriterSettings};

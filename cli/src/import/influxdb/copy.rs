@@ -17,8 +17,8 @@ use super::slices::{MINUTE_NANOS, SLICE_VALUES, TimeSlicer};
 use super::state::{CopyCheckpoint, StateFile};
 use super::target::{self, PolicyPlan, cutoff};
 use crate::failure::CliError;
-use crate::server::{RouterChannel, Server};
-use crate::write::{Batcher, Uploader, outcome, until_settled};
+use crate::server::{RouterChannel, Server, until_settled};
+use crate::write::{Batcher, Uploader, outcome};
 
 /// Rows that expire within this time are not compared: either side may drop them between the two counts.
 const EXPIRY_MARGIN_NANOS: i64 = 10 * MINUTE_NANOS;
@@ -28,7 +28,7 @@ pub(super) struct CopyRun<'a> {
     pub(super) server: &'a Server,
     pub(super) client: &'a InfluxClient<'a>,
     pub(super) data: DataClient<RouterChannel>,
-    pub(super) uploader: Uploader<'a>,
+    pub(super) uploader: Uploader,
     pub(super) batch_rows: usize,
     pub(super) range: Range<i64>,
     pub(super) state: &'a mut StateFile,

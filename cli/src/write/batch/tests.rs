@@ -95,11 +95,12 @@ fn halves_have_all_lines_in_order() {
     let row = || Ok(v1::Row::default());
     let bad = || Err("bad".to_owned());
     let verdicts = vec![(1, bad()), (2, row()), (3, bad()), (4, row()), (5, row()), (6, bad())];
-    let (first, second) = batches(verdicts, 100).remove(0).halves();
+    let mut first = batches(verdicts, 100).remove(0);
+    let second = first.split_off(1);
     let lines = |batch: &Batch| (batch.numbers.clone(), batch.refused.iter().map(|(n, _)| *n).collect::<Vec<_>>());
     assert_eq!(lines(&first), (vec![2], vec![1, 3]));
     assert_eq!(lines(&second), (vec![4, 5], vec![6]));
-    assert_eq!((first.rows.len(), second.rows.len()), (1, 2));
+    assert_eq!((first.rows(), second.rows()), (1, 2));
 }
 
 #[test]

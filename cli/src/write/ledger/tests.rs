@@ -15,14 +15,10 @@ fn batch(first: usize, good: &[bool]) -> Batch {
     batcher.finish().expect("some lines")
 }
 
-fn answered(points: u64, refused: &[(u64, &str)], total: u64) -> End {
+fn answered(points: u64, refused: &[(u64, &str)], total: u64) -> PartOutcome {
     let rejection = |(row, text): &(u64, &str)| v1::Rejection { row: *row, text: (*text).into(), ..<_>::default() };
     let rejected = refused.iter().map(rejection).collect();
-    End::Answered(v1::FrameReply { points, rejected, rejected_total: total, ..<_>::default() })
-}
-
-fn failed(code: Code) -> End {
-    End::Failed(Failure::new(code, "why"))
+    PartOutcome::Answered(Box::new(v1::FrameReply { points, rejected, rejected_total: total, ..<_>::default() }))
 }
 
 fn lines(runs: &[Lines]) -> Vec<(usize, usize)> {
@@ -30,10 +26,10 @@ fn lines(runs: &[Lines]) -> Vec<(usize, usize)> {
 }
 
 /// Makes a ledger with one batch. Also returns the outcome of the batch.
-fn settled(batch: Batch, end: End) -> (Ledger, BatchOutcome) {
+fn settled(batch: Batch, end: PartOutcome) -> (Ledger, BatchOutcome) {
     let mut ledger = Ledger::default();
     ledger.begin(&batch);
-    let settled = ledger.settle(vec![Part { batch, end }]);
+    let settled = ledger.settle_whole(batch, end);
     (ledger, settled)
 }
 
@@ -45,7 +41,7 @@ fn refusals_are_named_in_the_order_of_lines() {
     assert_eq!(refused, [(1, "too old"), (2, "bad"), (4, "a float")]);
     assert_eq!((ledger.lines, ledger.points, ledger.refused), (4, 1, 3));
     assert_eq!(ledger.refusal().expect("a refusal").code, Code::PartlyRefused);
-    assert_eq!(lines(&ledger.runs(Fate::BatchOutcome)), [(1, 4)]);
+    assert_eq!(lines(&ledger.runs(Fate::Settled)), [(1, 4)]);
 }
 
 #[test]
@@ -65,28 +61,11 @@ fn the_first_refusals_are_first_however_late_they_come() {
     let batches: Vec<_> = (0..4).map(|i| batch(10 * i + 1, &[false; 6])).collect();
     batches.iter().for_each(|batch| ledger.begin(batch));
     for batch in batches.into_iter().rev() {
-        ledger.settle(vec![Part { batch, end: answered(0, &[], 0) }]);
+        ledger.settle_whole(batch, answered(0, &[], 0));
     }
     let named: Vec<_> = ledger.first_refused.keys().copied().collect();
     assert_eq!(named, [1, 2, 3, 4, 5, 6, 11, 12, 13, 14]);
     assert_eq!(ledger.refused, 24);
-}
-
-#[test]
-fn each_failure_says_what_is_known_of_its_lines() {
-    let known = |code| {
-        let (ledger, settled) = settled(batch(1, &[true, false, true]), failed(code));
-        assert_eq!(settled.failure.expect("the failure").code, code);
-        assert_eq!((ledger.refused, ledger.points), (1, 0), "a bad line is refused whatever came of the others");
-        assert_eq!(ledger.doubt.is_some(), ledger.unknown > 0);
-        (ledger.unknown, ledger.not_stored)
-    };
-    for code in [Code::Unknown, Code::SessionExpired, Code::Internal, Code::PartlyRefused] {
-        assert_eq!(known(code), (2, 0), "{code:?}");
-    }
-    for code in [Code::NoLeader, Code::Overloaded, Code::NoDatabase, Code::BadRequest] {
-        assert_eq!(known(code), (0, 2), "{code:?}");
-    }
 }
 
 #[test]
@@ -95,10 +74,9 @@ fn parts_of_a_batch_have_each_their_fate() {
     let mut ledger = Ledger::default();
     ledger.begin(&whole);
     ledger.begin(&batch(7, &[true; 2]));
-    let parts = [(1, 2, answered(2, &[], 0)), (3, 2, failed(Code::Unknown)), (5, 2, End::NotSent)];
-    let part = |(first, len, end)| Part { batch: batch(first, &vec![true; len]), end };
-    ledger.settle(parts.into_iter().map(part).collect());
-    assert_eq!(lines(&ledger.runs(Fate::BatchOutcome)), [(1, 2)]);
+    let unknown = PartOutcome::Unknown(Failure::new(Code::Unknown, "why"));
+    ledger.settle(whole, vec![(2, answered(2, &[], 0)), (2, unknown), (2, PartOutcome::NotSent)]);
+    assert_eq!(lines(&ledger.runs(Fate::Settled)), [(1, 2)]);
     assert_eq!(lines(&ledger.runs(Fate::Unknown)), [(3, 4)]);
     assert_eq!(lines(&ledger.runs(Fate::NotStored)), [(5, 6)]);
     assert_eq!(lines(&ledger.runs(Fate::UnderWay)), [(7, 8)]);
@@ -116,15 +94,15 @@ proptest! {
         let mut batches: Vec<_> = batches.into_iter().map(Some).collect();
         for i in &order[..settled] {
             let batch = batches[*i].take().expect("each is answered once");
-            ledger.settle(vec![Part { batch, end: answered(3, &[], 0) }]);
+            ledger.settle_whole(batch, answered(3, &[], 0));
         }
         ledger.abandon();
         let runs = |fate| ledger.runs(fate).iter().map(|run| run.last - run.first + 1).sum::<usize>();
-        prop_assert_eq!(runs(Fate::BatchOutcome), 3 * settled);
+        prop_assert_eq!(runs(Fate::Settled), 3 * settled);
         prop_assert_eq!(runs(Fate::Unknown), 3 * (30 - settled));
         prop_assert_eq!(ledger.points + ledger.unknown, ledger.lines);
         if settled == 30 {
-            prop_assert_eq!(lines(&ledger.runs(Fate::BatchOutcome)), [(1, 90)]);
+            prop_assert_eq!(lines(&ledger.runs(Fate::Settled)), [(1, 90)]);
         }
     }
 }

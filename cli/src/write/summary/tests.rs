@@ -1,12 +1,12 @@
 //! Summaries as text and JSON, one of each way to end.
 
+use meridian_client::PartOutcome;
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, Timestamp};
 
 use super::*;
 use crate::output::json_line;
 use crate::write::batch::{Batch, Batcher};
-use crate::write::ledger::{End, Part};
 
 /// `len` lines from `first` on, the ones in `bad` refused.
 fn batch(first: usize, len: usize, bad: &[usize]) -> Batch {
@@ -28,16 +28,16 @@ fn timeless(len: usize) -> Batch {
     batch
 }
 
-fn stored(points: u64) -> End {
-    End::Answered(v1::FrameReply { points, ..Default::default() })
+fn stored(points: u64) -> PartOutcome {
+    PartOutcome::Answered(Box::new(v1::FrameReply { points, ..Default::default() }))
 }
 
-fn ledger(ends: Vec<(Batch, Option<End>)>) -> Ledger {
+fn ledger(ends: Vec<(Batch, Option<PartOutcome>)>) -> Ledger {
     let mut ledger = Ledger::default();
     ends.iter().for_each(|(batch, _)| ledger.begin(batch));
     for (batch, end) in ends {
         if let Some(end) = end {
-            ledger.settle(vec![Part { batch, end }]);
+            ledger.settle_whole(batch, end);
         }
     }
     ledger.abandon();
@@ -47,7 +47,7 @@ fn ledger(ends: Vec<(Batch, Option<End>)>) -> Ledger {
 #[test]
 fn summaries_of_every_end() {
     let bad: Vec<usize> = (3..15).collect();
-    let replaced = End::Answered(v1::FrameReply { points: 3, replaced: 2, ..Default::default() });
+    let replaced = PartOutcome::Answered(Box::new(v1::FrameReply { points: 3, replaced: 2, ..Default::default() }));
     let unknown = || Failure::new(Code::Unknown, "127.0.0.1:7171 did not answer within 30s");
     let runs = [
         ("whole", ledger(vec![(batch(1, 5_000, &[]), Some(stored(10_000)))]), None),
@@ -58,9 +58,9 @@ fn summaries_of_every_end() {
             "failed",
             ledger(vec![
                 (batch(1, 10, &[2]), Some(stored(9))),
-                (batch(11, 10, &[]), Some(End::Failed(unknown()))),
+                (batch(11, 10, &[]), Some(PartOutcome::Unknown(unknown()))),
                 (batch(21, 10, &[]), Some(stored(10))),
-                (batch(31, 10, &[]), Some(End::Failed(Failure::new(Code::NoLeader, "s1 has no leader")))),
+                (batch(31, 10, &[]), Some(PartOutcome::NotStored(Failure::new(Code::NoLeader, "s1 has no leader")))),
             ]),
             Some(Stop::Failed(unknown())),
         ),

@@ -1,174 +1,121 @@
-//! The task of a writer. It keeps a stream to the router and a window of pending frames, and retries where that makes
-//! sense, always under the same request id.
+//! The task of a [`super::Writer`]. It takes encoded frames while the window has room, retries and splits them as
+//! [`fate`] says, and enters each row into the report once.
 //!
-//! It never sends more frames at a time than the window has, and accepts none while as many are not settled. Two
-//! pending frames never write to the same point: the later one waits.
+//! Two frames in flight never write to the same point: the later one waits.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
-use futures::future::BoxFuture;
 use meridian_env::{Env, Instant};
-use meridian_proto::{request_id, v1};
-use meridian_types::{Code, Failure, RequestId};
+use meridian_proto::v1;
+use meridian_types::{Code, Failure};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
-use tonic::transport::Channel;
 
 use super::WriterSettings;
+use super::connection::WriteTransport;
 use super::encode::{Made, Misfit};
 use super::fate::{Fate, fate};
-use super::flight::{Flight, Turn};
+use super::pending::{Body, Content, Order, PendingRequest};
 use super::report::{Report, Unstored};
-use super::stream::FrameStream;
+use super::window::{Event, Window};
 use crate::cluster::BACKOFF;
 use crate::conflicts::{Conflicts, Times};
-use crate::credentials::BearerToken;
-use crate::session::Sessions;
-
-/// Longest wait for a stream to open.
-const OPEN_MAX: Duration = Duration::from_secs(3);
 
 /// Message from a writer to its task.
 #[derive(Debug)]
 pub(super) enum Job {
     Frame(Made),
     /// Asks for a signal when all frames before this are settled.
-    Settle(oneshot::Sender<()>),
+    Flush(oneshot::Sender<()>),
 }
 
-/// Connection to the router.
-struct Line {
-    stream: Stream,
-    /// Number of failures in a row.
-    failures: u32,
+struct PendingFrame {
+    encoded: Made,
+    /// The same rows by key, if the first of these frames is sent in place of `encoded`.
+    by_key: Vec<Result<Made, Misfit>>,
 }
 
-enum Stream {
-    /// Not to be opened before this time.
-    Closed(Instant),
-    Opening(BoxFuture<'static, Result<FrameStream, Failure>>),
-    Open(Box<FrameStream>),
-}
-
-enum Event {
-    Opened(Result<FrameStream, Failure>),
-    Reply(Result<v1::FrameReply, Failure>),
-}
-
-impl Line {
-    async fn event(&mut self) -> Event {
-        match &mut self.stream {
-            Stream::Closed(_) => std::future::pending().await,
-            Stream::Opening(opening) => Event::Opened(opening.await),
-            Stream::Open(stream) => Event::Reply(stream.next().await),
-        }
+impl Content for PendingFrame {
+    fn body(&self) -> Body<'_> {
+        let sent = self.by_key.iter().flatten().next().unwrap_or(&self.encoded);
+        Body::Frame(self.encoded.shard, &sent.bytes)
     }
 }
 
-/// State of the task. Wide because everything that decides when a frame is sent is in one place.
 pub(super) struct Driver {
     env: Env,
-    router: Channel,
-    token: BearerToken,
-    database: String,
-    window: usize,
-    patience: Duration,
-    sessions: Sessions,
-    jobs: mpsc::Receiver<Job>,
-    report: Arc<Mutex<Report>>,
-    line: Line,
-    flights: BTreeMap<RequestId, Flight>,
+    database: Arc<str>,
+    timeout: Duration,
+    window: Window<PendingFrame>,
     /// Number of frames so far.
     frames: u64,
     conflicts: Conflicts<Times>,
-    settling: Option<oneshot::Sender<()>>,
+    pub(super) report: Arc<Mutex<Report>>,
     /// The latest failure after which a frame is sent again.
     pub(super) retried: watch::Sender<Option<Failure>>,
 }
 
 impl Driver {
-    pub(super) fn new(
-        env: &Env,
-        (router, token): (Channel, BearerToken),
-        database: &str,
-        settings: &WriterSettings,
-        jobs: mpsc::Receiver<Job>,
-        report: Arc<Mutex<Report>>,
-    ) -> Self {
+    pub(super) fn new(env: &Env, router: impl WriteTransport, database: &str, settings: &WriterSettings) -> Self {
         Self {
             env: env.clone(),
-            router,
-            token,
-            database: database.to_owned(),
-            window: settings.window.max(1),
-            patience: settings.patience,
-            sessions: Sessions::new(env),
-            jobs,
-            report,
-            line: Line { stream: Stream::Closed(env.clock.now()), failures: 0 },
-            flights: BTreeMap::new(),
+            database: database.into(),
+            timeout: settings.patience,
+            window: Window::new(env, router, settings.window),
             frames: 0,
             conflicts: Conflicts::default(),
-            settling: None,
+            report: Arc::default(),
             retried: watch::Sender::default(),
         }
     }
 
     /// Runs until the writer is dropped.
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
+        let mut flush: Option<oneshot::Sender<()>> = None;
         loop {
-            let now = self.env.clock.now();
-            self.give_up(now);
-            self.depart(now);
-            if self.flights.is_empty()
-                && let Some(settled) = self.settling.take()
-            {
+            if let Some(flushed) = flush.take_if(|_| self.window.len() == 0) {
                 // If the flush was cancelled, no one receives this: the next flush asks again.
-                settled.send(()).unwrap_or_default();
+                flushed.send(()).unwrap_or_default();
             }
-            let has_room = self.flights.len() < self.window && self.settling.is_none();
-            let wake = self.wake().map_or_else(|| std::future::pending().boxed(), |at| self.env.clock.sleep_until(at));
-            let event = tokio::select! {
+            let takes_jobs = self.window.has_room() && flush.is_none();
+            tokio::select! {
                 biased;
-                event = self.line.event() => event,
-                job = self.jobs.recv(), if has_room => {
-                    match job {
-                        None => return,
-                        Some(Job::Frame(made)) => self.take(made),
-                        Some(Job::Settle(settled)) => self.settling = Some(settled),
-                    }
-                    continue;
-                }
-                () = wake => continue,
-            };
-            self.heard(event);
+                event = self.window.next() => match event {
+                    Event::Answered(request, reply) => self.on_answer(request, *reply),
+                    Event::Failed(request, failure) => self.on_failure(request, failure),
+                    Event::Expired(request) => self.on_deadline(request),
+                    Event::StreamLost(failure) => self.on_lost_stream(failure),
+                },
+                job = jobs.recv(), if takes_jobs => match job {
+                    Some(Job::Frame(encoded)) => self.enqueue(encoded),
+                    Some(Job::Flush(flushed)) => flush = Some(flushed),
+                    None => return,
+                },
+            }
         }
     }
 
-    fn take(&mut self, made: Made) {
+    fn enqueue(&mut self, encoded: Made) {
         let number = self.frames;
         self.frames += 1;
-        let oldest = self.flights.values().map(|flight| flight.turn[0]).min().unwrap_or(number);
-        let after = self.conflicts.admit(number, oldest, &made.writes());
-        self.board(made, [vec![number], vec![after]], self.env.clock.now() + self.patience);
-    }
-
-    fn board(&mut self, made: Made, turns: [Turn; 2], deadline: Instant) {
-        let pending = self.sessions.request();
-        self.flights.insert(pending.id, Flight::new(made, turns, pending, self.env.clock.now(), deadline));
+        let oldest = self.window.oldest().map_or(number, |turn| turn[0]);
+        let after = self.conflicts.admit(number, oldest, &encoded.writes());
+        let order = Order { turn: vec![number], after: vec![after] };
+        let frame = PendingFrame { encoded, by_key: Vec::new() };
+        self.window.enqueue(Arc::clone(&self.database), frame, order, self.env.clock.now() + self.timeout);
     }
 
     /// Gives the turn of a frame to its parts, which are certainly not stored.
-    fn board_parts(&mut self, parts: Vec<Result<Made, Misfit>>, turn: &[u64], deadline: Instant) {
+    fn enqueue_parts(&mut self, parts: Vec<Result<Made, Misfit>>, turn: &[u64], deadline: Instant) {
         let mut conflicts = Conflicts::default();
         for (number, part) in (0..).zip(parts) {
             match part {
-                Ok(made) => {
-                    let after = conflicts.admit(number, 0, &made.writes());
-                    self.board(made, [number, after].map(|part| [turn, &[part]].concat()), deadline);
+                Ok(encoded) => {
+                    let after = conflicts.admit(number, 0, &encoded.writes());
+                    let order = Order { turn: [turn, &[number]].concat(), after: [turn, &[after]].concat() };
+                    let frame = PendingFrame { encoded, by_key: Vec::new() };
+                    self.window.enqueue(Arc::clone(&self.database), frame, order, deadline);
                 }
                 Err((row, error)) => {
                     let failure = Failure::new(error.code(), error.to_string());
@@ -178,134 +125,55 @@ impl Driver {
         }
     }
 
-    /// Returns the first turn that is not settled.
-    fn oldest(&self) -> Option<Turn> {
-        self.flights.values().map(|flight| &flight.turn).min().cloned()
+    fn on_answer(&mut self, request: PendingRequest<PendingFrame>, reply: v1::FrameReply) {
+        let PendingFrame { encoded, mut by_key } = request.content;
+        let first_by_key = by_key.extract_if(.., |part| part.is_ok()).flatten().next();
+        let (sent, rest) = first_by_key.map_or((encoded, Vec::new()), |first| (first, by_key));
+        sent.learn(&reply);
+        self.report.lock().answered(sent.rows, reply);
+        // If a frame by key is stored, no earlier attempt is, and the others can follow.
+        self.enqueue_parts(rest, &request.order.turn, request.attempts.deadline);
     }
 
-    fn away(&self) -> usize {
-        self.flights.values().filter(|flight| flight.is_away()).count()
-    }
-
-    /// Sends the frames that may leave, in order. Opens the stream if there is something to send.
-    fn depart(&mut self, now: Instant) {
-        let (mut room, oldest) = (self.window.saturating_sub(self.away()), self.oldest());
-        match &self.line.stream {
-            Stream::Closed(until) if *until <= now && !self.flights.is_empty() => {
-                let (router, database) = (self.router.clone(), self.database.clone());
-                let token = self.token.clone();
-                let opening = FrameStream::open_with_token(self.env.clone(), router, token, database, now + OPEN_MAX);
-                self.line.stream = Stream::Opening(opening.boxed());
-            }
-            Stream::Closed(_) | Stream::Opening(_) => {}
-            Stream::Open(stream) => {
-                let may_leave = |flight: &&mut Flight| {
-                    flight.due.is_some_and(|due| due <= now) && oldest.as_ref() >= Some(&flight.after)
-                };
-                for flight in self.flights.values_mut().filter(may_leave) {
-                    // A stream that takes no more will end, and the rest is sent on the next one.
-                    if room == 0 || stream.send(&flight.pending, flight.made.shard, flight.bytes()).is_err() {
-                        break;
-                    }
-                    (flight.due, flight.tries, room) = (None, flight.tries + 1, room - 1);
-                }
-            }
-        }
-    }
-
-    /// Returns the next time at which there is something to do without an event.
-    fn wake(&self) -> Option<Instant> {
-        let deadline = self.flights.values().map(|flight| flight.deadline).min()?;
-        let departure = match &self.line.stream {
-            Stream::Closed(until) => Some(*until),
-            Stream::Open(_) if self.away() < self.window => {
-                // Frames that wait for others are sent when these are settled.
-                let oldest = self.oldest();
-                let free = self.flights.values().filter(|flight| oldest.as_ref() >= Some(&flight.after));
-                free.filter_map(|flight| flight.due).min()
-            }
-            Stream::Opening(_) | Stream::Open(_) => None,
-        };
-        Some(departure.map_or(deadline, |departure| departure.min(deadline)))
-    }
-
-    fn give_up(&mut self, now: Instant) {
-        let late: Vec<_> = self.flights.extract_if(.., |_, flight| flight.deadline <= now).collect();
-        for (_, flight) in late {
-            let (may_be_stored, Made { rows, .. }, failure) = flight.given_up();
-            let mut report = self.report.lock();
-            let list = if may_be_stored { &mut report.unknown } else { &mut report.refused };
-            list.push(Unstored { rows, failure });
-        }
-    }
-
-    fn heard(&mut self, event: Event) {
-        match event {
-            Event::Opened(Ok(stream)) => self.line.stream = Stream::Open(Box::new(stream)),
-            Event::Reply(Ok(reply)) => {
-                self.line.failures = 0;
-                self.answered(reply);
-            }
-            Event::Opened(Err(failure)) | Event::Reply(Err(failure)) => self.lost(&failure),
-        }
-    }
-
-    /// Handles a stream that broke or could not be opened.
-    fn lost(&mut self, failure: &Failure) {
-        tracing::debug!(why = failure.message, "no stream to the router");
-        let now = self.env.clock.now();
-        self.line.stream = Stream::Closed(now + BACKOFF.pause(&self.env.rng, self.line.failures));
-        self.line.failures += 1;
-        self.retried.send_replace(Some(failure.clone()));
-        self.flights.values_mut().for_each(|flight| flight.lost_stream(failure, now));
-        if matches!(failure.code, Code::Unauthenticated | Code::Forbidden | Code::Tls) {
-            // Another stream would be refused as well.
-            self.flights.values_mut().for_each(|flight| flight.deadline = now);
-        }
-    }
-
-    fn answered(&mut self, mut reply: v1::FrameReply) {
-        // A frame that was given up has been counted already.
-        let flight = request_id(reply.request.as_ref()).ok().and_then(|id| self.flights.remove(&id));
-        let Some(mut flight) = flight else { return };
-        match reply.error.take() {
-            Some(error) => self.failed(flight, error.into()),
-            None => {
-                let turn = std::mem::take(&mut flight.turn);
-                let deadline = flight.deadline;
-                let (made, rest) = flight.stored();
-                made.learn(&reply);
-                self.report.lock().answered(made.rows, reply);
-                self.board_parts(rest, &turn, deadline);
-            }
-        }
-    }
-
-    fn failed(&mut self, mut flight: Flight, failure: Failure) {
-        let (now, id) = (self.env.clock.now(), flight.pending.id);
-        if failure.code == Code::SessionExpired {
-            self.sessions.renew(id.session);
-        }
+    fn on_failure(&mut self, mut request: PendingRequest<PendingFrame>, failure: Failure) {
+        let PendingRequest { content: PendingFrame { encoded, by_key }, attempts, order, .. } = &mut request;
         if failure.code == Code::SendKeys {
-            flight.made.forget();
+            encoded.forget();
         }
-        match fate(&failure, flight.is_by_number(), flight.made.rows.len(), flight.may_be_stored()) {
+        let is_by_number = encoded.shard.is_some() && by_key.is_empty();
+        match fate(&failure, is_by_number, encoded.rows.len(), attempts.may_be_stored()) {
             Fate::Again => {
-                let wait = BACKOFF.pause_after(&self.env.rng, flight.tries - 1, &failure);
+                let pause = BACKOFF.pause_after(&self.env.rng, attempts.count.saturating_sub(1), &failure);
                 self.retried.send_replace(Some(failure.clone()));
-                flight.again(failure, now, wait);
-                self.flights.insert(id, flight);
+                attempts.note_failure(failure, self.env.clock.now() + pause);
+                self.window.resend(request);
             }
             Fate::KeysUnderSameId => {
-                flight.switch_to_keys(now);
-                self.flights.insert(id, flight);
+                *by_key = encoded.by_keys(usize::MAX);
+                self.window.resend(request);
             }
-            Fate::Apart { rows_max } => self.board_parts(flight.made.by_keys(rows_max), &flight.turn, flight.deadline),
-            Fate::Refused => self.report.lock().refused.push(Unstored { rows: flight.made.rows, failure }),
+            Fate::Apart { rows_max } => self.enqueue_parts(encoded.by_keys(rows_max), &order.turn, attempts.deadline),
+            Fate::Refused => self.report.lock().refused.push(Unstored { rows: request.content.encoded.rows, failure }),
             Fate::Unknown => {
-                let (Made { rows, .. }, failure) = flight.unknown(failure);
-                self.report.lock().unknown.push(Unstored { rows, failure });
+                let failure = attempts.final_failure(failure);
+                self.report.lock().unknown.push(Unstored { rows: request.content.encoded.rows, failure });
             }
         }
+    }
+
+    fn on_deadline(&self, request: PendingRequest<PendingFrame>) {
+        let failure = request.attempts.failure_at_deadline("the router did not answer in time");
+        let mut report = self.report.lock();
+        let list = if request.attempts.may_be_stored() { &mut report.unknown } else { &mut report.refused };
+        list.push(Unstored { rows: request.content.encoded.rows, failure });
+    }
+
+    fn on_lost_stream(&mut self, failure: Failure) {
+        if matches!(failure.code, Code::Unauthenticated | Code::Forbidden | Code::Tls) {
+            // Another stream would be refused as well.
+            let now = self.env.clock.now();
+            self.window.frames_mut().for_each(|frame| frame.attempts.deadline = now);
+        }
+        self.retried.send_replace(Some(failure));
     }
 }

@@ -45,8 +45,19 @@ impl FrameStream {
 
     /// Sends a frame. After a failure, it certainly was not sent.
     pub fn send(&self, pending: &Pending, shard: Option<ShardId>, frame: Bytes) -> Result<(), Failure> {
+        self.send_to(&self.database, pending, shard, frame)
+    }
+
+    /// Like [`FrameStream::send`], for any database.
+    pub(super) fn send_to(
+        &self,
+        database: &str,
+        pending: &Pending,
+        shard: Option<ShardId>,
+        frame: Bytes,
+    ) -> Result<(), Failure> {
         let request = v1::FrameRequest {
-            database: self.database.clone(),
+            database: database.to_owned(),
             request: Some(pending.id.into()),
             pending_from: pending.pending_from(),
             frame,

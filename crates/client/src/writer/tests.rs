@@ -12,6 +12,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::*;
 
+mod batches;
 mod stale_numbers;
 
 /// Longest wait for anything.
@@ -20,9 +21,11 @@ const PATIENCE: Duration = Duration::from_secs(30);
 type Replies<T> = futures::stream::BoxStream<'static, Result<T, Status>>;
 type Answer = futures::channel::mpsc::UnboundedSender<Result<v1::FrameReply, Status>>;
 
-/// A frame that has arrived, with the channel for its reply.
+/// A frame or a list of rows that has arrived, with the channel for its reply.
 struct Arrived {
     request: v1::FrameRequest,
+    /// Length of the list. The request then has no frame.
+    rows: usize,
     answer: Answer,
 }
 
@@ -41,8 +44,12 @@ impl v1::data_server::Data for Script {
         Err(Status::unimplemented("not here"))
     }
 
-    async fn write(&self, _: Request<v1::WriteRequest>) -> Result<Response<v1::FrameReply>, Status> {
-        Err(Status::unimplemented("not here"))
+    async fn write(&self, request: Request<v1::WriteRequest>) -> Result<Response<v1::FrameReply>, Status> {
+        let v1::WriteRequest { database, request, rows, .. } = request.into_inner();
+        let request = v1::FrameRequest { database, request, ..Default::default() };
+        let (answer, mut replies) = futures::channel::mpsc::unbounded();
+        drop(self.0.send(Arrived { request, rows: rows.len(), answer }));
+        replies.next().await.expect("the test answers").map(Response::new)
     }
 
     async fn delete(&self, _: Request<v1::DeleteRequest>) -> Result<Response<v1::DeleteReply>, Status> {
@@ -74,7 +81,7 @@ impl v1::data_server::Data for Script {
         #[expect(clippy::disallowed_methods, reason = "a server calls it, within its runtime")]
         tokio::spawn(async move {
             while let Some(Ok(request)) = frames.next().await {
-                drop(arrivals.send(Arrived { request, answer: answer.clone() }));
+                drop(arrivals.send(Arrived { request, rows: 0, answer: answer.clone() }));
             }
         });
         // An error ends the stream.
@@ -150,6 +157,11 @@ impl Arrived {
 
 /// Runs a test with a writer with these settings, and its router.
 fn on_a_router(settings: WriterSettings, test: impl AsyncFnOnce(&mut Writer, &mut Router)) {
+    with_router(async |channel, router| test(&mut Writer::open(&router.env, channel, "db", settings), router).await);
+}
+
+/// Runs a test with a channel to a router.
+fn with_router(test: impl AsyncFnOnce(Channel, &mut Router)) {
     let env = real::env().expect("threads start");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
@@ -159,8 +171,7 @@ fn on_a_router(settings: WriterSettings, test: impl AsyncFnOnce(&mut Writer, &mu
         let service = v1::data_server::DataServer::new(Script(sender));
         let server = tonic::transport::Server::builder().add_service(service);
         env.spawn(server.serve_with_incoming(meridian_env::incoming(listener)));
-        let mut writer = Writer::open(&env, channel, "db", settings);
-        test(&mut writer, &mut Router { env, arrivals }).await;
+        test(channel, &mut Router { env, arrivals }).await;
     });
 }
 

@@ -2,7 +2,6 @@
 //! sent.
 
 use meridian_env::{Backoff, Env, Instant};
-use meridian_proto::v1;
 use meridian_types::{Code, Failure, Kind};
 
 const BACKOFF: Backoff = Backoff::from_millis(50, 2_000);
@@ -45,15 +44,6 @@ fn may_be_repeated(failure: &Failure) -> bool {
         Kind::Unknown => failure.code != Code::SessionExpired,
         Kind::Retry | Kind::Overloaded => true,
         _ => false,
-    }
-}
-
-/// Turns a reply that carries a failure of the whole request into an error. A reply that only names refused rows
-/// passes.
-pub(super) fn refused_whole(mut reply: v1::FrameReply) -> Result<v1::FrameReply, Failure> {
-    match reply.error.take() {
-        Some(error) => Err(error.into()),
-        None => Ok(reply),
     }
 }
 

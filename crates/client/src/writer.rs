@@ -13,13 +13,19 @@ mod encode; // rows into frames
 
 mod stream; // frames to a router
 
-mod fate; // next step after a failure
+mod pending; // a request and its attempts
 
-mod flight; // a pending frame
+mod connection; // the stream, and calls with rows
+
+mod window; // requests in flight, and their order
+
+mod fate; // next step after a failure
 
 mod report; // outcome of the rows
 
 mod driver; // the task that sends
+
+mod batches; // the writer of the command line
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +36,8 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::transport::Channel;
 
+pub use batches::{BatchParts, BatchWriter, PartOutcome};
+pub use connection::WriteTransport;
 pub use encode::{Bounds, Encoder, Made};
 pub use report::{Report, Unstored};
 pub use series::Series;
@@ -80,7 +88,7 @@ pub struct Writer {
     known: Arc<Mutex<SeriesCache>>,
     encoder: Encoder,
     /// A full frame for which the task has no room yet.
-    leaving: Option<Made>,
+    queued: Option<Made>,
     jobs: mpsc::Sender<Job>,
     report: Arc<Mutex<Report>>,
     retried: watch::Receiver<Option<Failure>>,
@@ -104,18 +112,18 @@ impl Writer {
     ) -> Self {
         let known = Arc::new(Mutex::new(SeriesCache::new(&env.rng, settings.series)));
         let (jobs, receiver) = mpsc::channel(1);
-        let report = Arc::<Mutex<Report>>::default();
-        let driver = Driver::new(env, (router, token), database, &settings, receiver, Arc::clone(&report));
+        let driver = Driver::new(env, (router, token), database, &settings);
+        let report = Arc::clone(&driver.report);
         let retried = driver.retried.subscribe();
         let evicting = evict_idle_forever(Arc::clone(&known), Arc::clone(&env.clock));
         env.spawn(async move {
             tokio::select! {
                 biased;
                 never = evicting => match never {},
-                () = driver.run() => {}
+                () = driver.run(receiver) => {}
             }
         });
-        Self { known, encoder: Encoder::new(settings.frame), leaving: None, jobs, report, retried }
+        Self { known, encoder: Encoder::new(settings.frame), queued: None, jobs, report, retried }
     }
 
     /// Returns a watch of the latest failure after which the writer has tried again. It tells why a push or a flush
@@ -150,30 +158,30 @@ impl Writer {
         time: Timestamp,
         fields: &[(&str, ValueRef<'_>)],
     ) -> Result<u64, Failure> {
-        self.leave().await?;
+        self.enqueue().await?;
         let row = self.encoder.rows();
         let full = self.encoder.push(series, time, fields);
         if let Some(made) = full.map_err(|error| Failure::new(error.code(), error.to_string()))? {
             match self.jobs.try_reserve() {
                 Ok(room) => room.send(Job::Frame(made)),
-                Err(_) => self.leaving = Some(made),
+                Err(_) => self.queued = Some(made),
             }
         }
         Ok(row)
     }
 
     /// Passes on the frame that waits for room. Fails if too many rows were refused already.
-    async fn leave(&mut self) -> Result<(), Failure> {
+    async fn enqueue(&mut self) -> Result<(), Failure> {
         let unstored = self.report.lock().unstored();
         if unstored >= UNSTORED_MAX {
             let text = format!("{unstored} rows are refused or not known to be stored: flush tells which, and why");
             return Err(Failure::new(Code::PartlyRefused, text));
         }
-        if self.leaving.is_none() {
+        if self.queued.is_none() {
             return Ok(());
         }
         let room = self.jobs.reserve().await.map_err(|_| ended())?;
-        if let Some(made) = self.leaving.take() {
+        if let Some(made) = self.queued.take() {
             room.send(Job::Frame(made));
         }
         Ok(())
@@ -184,11 +192,11 @@ impl Writer {
     pub async fn flush(&mut self) -> Result<Report, Failure> {
         loop {
             let room = self.jobs.reserve().await.map_err(|_| ended())?;
-            match self.leaving.take().or_else(|| self.encoder.close()) {
+            match self.queued.take().or_else(|| self.encoder.close()) {
                 Some(made) => room.send(Job::Frame(made)),
                 None => {
                     let (settled, all) = oneshot::channel();
-                    room.send(Job::Settle(settled));
+                    room.send(Job::Flush(settled));
                     all.await.map_err(|_| ended())?;
                     return Ok(std::mem::take(&mut *self.report.lock()));
                 }
