@@ -3,8 +3,8 @@
 mod limits; // series, points and queries
 mod loss; // rows that a command discards
 
+use meridian_client::report::DatabaseRecord;
 use meridian_proto::{policies_from_wire, v1};
-use meridian_router::report::DatabaseRecord;
 use meridian_types::{
     Code, DATABASE_NAMES, DatabaseId, DatabasePolicies, Duration, Failure, Policies, PolicyAction, PolicyChange,
     TimeRange, Timestamp, database_name_is_valid, parse_duration, split_policy,

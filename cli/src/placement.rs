@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use meridian_client::read_placement;
+use meridian_client::report::ResizeRecord;
 use meridian_env::Class;
 use meridian_proto::v1;
-use meridian_router::report::ResizeRecord;
 use meridian_types::limits::{START_IN_DEFAULT_NANOS, START_IN_NANOS_MAX, START_IN_NANOS_MIN};
 use meridian_types::{Code, Duration, Failure, parse_duration};
 use serde::Serialize;

@@ -2,8 +2,8 @@
 
 mod list;
 
+use meridian_client::report::MoveRecord;
 use meridian_proto::v1;
-use meridian_router::report::MoveRecord;
 use meridian_types::{NodeId, ShardId};
 use serde::Serialize;
 

@@ -5,7 +5,7 @@
 //! restart would lose. Uses network, clock and threads only through `Env`, so that [`run`] is the same in production
 //! and in simulation.
 
-pub mod report; // records for operators
+pub use meridian_client::report; // records for operators
 
 mod auth; // who may do what
 mod buffers; // buffers of large request bodies

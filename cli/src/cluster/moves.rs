@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use meridian_client::report::MoveRecord;
 use meridian_proto::v1;
-use meridian_router::report::MoveRecord;
 use meridian_types::{Code, Failure, MoveId};
 
 use crate::cluster::plan;

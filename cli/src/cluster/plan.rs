@@ -1,8 +1,8 @@
 //! `meridian cluster plan` and `explain`: the moves that the cluster will make by itself, and why copies are where they
 //! are.
 
+use meridian_client::report::move_reason;
 use meridian_proto::v1;
-use meridian_router::report::move_reason;
 use meridian_types::{NodeId, ShardId};
 use serde::Serialize;
 

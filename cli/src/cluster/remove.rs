@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use meridian_client::health::{group_names, list};
+use meridian_client::report::MoveRecord;
 use meridian_env::Instant;
 use meridian_proto::v1;
-use meridian_router::report::MoveRecord;
 use meridian_types::{Code, Failure, GroupId, Kind, NodeId};
 use serde::Serialize;
 

@@ -6,8 +6,8 @@ pub(crate) mod without; // the cluster without some of its nodes
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::health::{ClusterHealth, group_names, similar_locations};
+use meridian_client::report::{ClusterRecord, GroupRecord, NodeRecord, ReplicaRecord};
 use meridian_proto::v1;
-use meridian_router::report::{ClusterRecord, GroupRecord, NodeRecord, ReplicaRecord};
 use meridian_types::{Code, Failure, GroupId, NodeId, ShardId};
 
 use crate::output::counted;

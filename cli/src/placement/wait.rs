@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use meridian_client::report::ResizeRecord;
 use meridian_proto::v1;
-use meridian_router::report::ResizeRecord;
 use meridian_types::{Code, Failure};
 
 use super::about_placement;

@@ -1,7 +1,7 @@
 //! Shows the shards to operators, one row per shard. Pure. It shows only what nodes report, and never guesses the state
 //! of a node that does not answer.
 
-use meridian_router::report::{EpochRecord, GroupRecord, ReplicaRecord};
+use meridian_client::report::{EpochRecord, GroupRecord, ReplicaRecord};
 use serde::Serialize;
 
 use crate::cluster::status::Status;

@@ -1,12 +1,32 @@
 //! Handle to a cluster. Follows the catalogue, knows the leaders, and retries calls that certainly were not applied or
 //! are safe to repeat.
 
+mod access; // tokens and limits
+mod admin; // changes of the catalogue
+mod backups; // calls for backups
 mod bounded_read; // reads from any replica
+mod continuous; // continuous queries
+mod count; // counts of rows
 mod coverage; // reads by a map from before a resize
+pub(crate) mod delete; // deletes in one shard
+mod distance; // round trips to nodes
+mod follow; // the watch of the catalogue
+pub(crate) mod map; // the map of the cluster
+mod names; // lists of names
+mod nodes; // channels to nodes
 mod outage; // reasons why a shard does not serve
+pub(crate) mod propose; // writes to shards
 mod proximity; // rank of each node
 mod replica_search; // order in which replicas are asked
+mod rollback; // notices nodes with an older directory
+pub(crate) mod scan; // reads from shards
+mod scan_stream; // streams that scans reuse
 mod scope; // staleness bound and session of a request
+pub(crate) mod seal; // writes at the border of a resize
+pub(crate) mod shard_changes; // changes of shards
+pub(crate) mod tags; // tags of a measurement
+pub(crate) mod time; // the time of the cluster
+mod votes; // confirms leaders by a majority
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,12 +42,12 @@ use tokio::sync::{Notify, watch};
 use tonic::Status;
 
 use self::coverage::Coverage;
-use crate::cluster_time::CorrectedClock;
-use crate::distance::{self, ProbeResult};
-use crate::follow::follow;
-use crate::map::Map;
-use crate::nodes::Channels;
-use crate::propose::Pipes;
+use self::distance::ProbeResult;
+use self::follow::follow;
+use self::map::Map;
+use self::nodes::Channels;
+use self::propose::Pipes;
+use self::time::CorrectedClock;
 
 pub(crate) use bounded_read::FailedRead;
 pub(crate) use coverage::epochs_of;
@@ -476,7 +496,7 @@ mod tests {
     use meridian_env::{Rng, sim::SimHost};
 
     use super::*;
-    use crate::map::Node;
+    use crate::cluster::map::Node;
 
     #[tokio::test(start_paused = true)]
     async fn a_group_that_is_long_without_a_leader_is_not_waited_for() {

@@ -1,4 +1,5 @@
-//! A channel to any of several routers. It chooses a router for each connection, and never repeats a call.
+//! A channel to one server, or to any of several routers. It chooses a router for each connection, and never repeats a
+//! call.
 
 mod connection; // a connection that can be given up
 #[cfg(test)]
@@ -20,7 +21,6 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 use self::connection::AbortableIo;
-use crate::nodes::connect;
 
 /// Time that a router has to answer before the next one is asked as well.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -28,6 +28,11 @@ const HEAD_START: Duration = Duration::from_millis(250);
 const PROBE_MAX: Duration = Duration::from_secs(2);
 /// Pause between two health checks of the router in use.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Makes a channel to a server at `host:port`, for programs that call one server's services themselves.
+pub fn connect(env: &Env, address: &str) -> Channel {
+    channel(Arc::clone(&env.net), address, ChannelSettings::default())
+}
 
 /// Makes a channel to the first of these routers (`host:port`) that is ready. They must belong to one cluster.
 ///

@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use meridian_client::health::list;
-use meridian_router::report::{GroupRecord, NodeRecord, ReplicaRecord};
+use meridian_client::report::{GroupRecord, NodeRecord, ReplicaRecord};
 use meridian_types::GroupId;
 use serde::Serialize;
 

@@ -10,7 +10,7 @@ use meridian_proto::v1;
 use meridian_types::{Code, DatabaseId, Epoch, Failure, ShardId, TimeRange};
 
 use super::Cluster;
-use crate::map::{Database, Map};
+use crate::cluster::map::{Database, Map};
 
 /// The range of time that a read must cover, and the epochs by which its shards were chosen.
 #[derive(Debug)]

@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_types::{Code, Failure, GroupId, NodeId, ShardId};
 
 use super::Cluster;
-use crate::distance::ProbeResult;
+use crate::cluster::distance::ProbeResult;
+use crate::cluster::map::Shard;
 use crate::health::list;
-use crate::map::Shard;
 
 impl Cluster {
     /// Returns the shards that take no writes because of full disks, as of the last probes.

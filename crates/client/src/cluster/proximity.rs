@@ -5,8 +5,8 @@ use std::time::Duration;
 use meridian_types::NodeId;
 
 use super::{Cluster, Inner};
-use crate::distance::ProbeResult;
-use crate::map::Map;
+use crate::cluster::distance::ProbeResult;
+use crate::cluster::map::Map;
 
 /// Round trips are compared in steps of this length, so that jitter does not move reads between neighbours.
 const DISTANCE_STEP: Duration = Duration::from_millis(5);

@@ -11,7 +11,7 @@ use meridian_types::{Code, Failure, GroupId, NodeId, ShardId};
 use super::proximity::Liveness;
 use super::scope::LEADER_ONLY;
 use super::{Cluster, FailedAttempt};
-use crate::map::Map;
+use crate::cluster::map::Map;
 
 /// Number of replicas that are asked before the leader, if they are much nearer.
 const FOLLOWERS_MAX: usize = 2;

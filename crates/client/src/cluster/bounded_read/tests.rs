@@ -10,9 +10,9 @@ use meridian_types::LogIndex;
 use parking_lot::Mutex;
 
 use super::*;
+use crate::cluster::distance::ProbeResult;
+use crate::cluster::map::Map;
 use crate::cluster::{Inner, ReadScope, SessionFloor};
-use crate::distance::ProbeResult;
-use crate::map::Map;
 
 const NODES: [(u32, &str, u64); 4] = [(1, "seoul", 240), (2, "tokyo", 220), (3, "singapore", 170), (4, "london", 1)];
 

@@ -11,8 +11,8 @@ use meridian_env::{Clock, deadline};
 use meridian_proto::v1;
 
 use self::nearby::NearbyWatch;
+use crate::cluster::map::Map;
 use crate::cluster::{BACKOFF, Inner};
-use crate::map::Map;
 
 /// Silence after which another node is watched. Nodes repeat the version at least once a second.
 const WATCH_SILENCE_MAX: Duration = Duration::from_secs(3);

@@ -10,9 +10,9 @@ use meridian_proto::{failure_of, v1};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, FieldType, GroupId, NodeId, ReplicaId, ShardId};
 use tonic::{Response, Status};
 
+use crate::cluster::distance::ProbeResult;
+use crate::cluster::map::Map;
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
-use crate::distance::ProbeResult;
-use crate::map::Map;
 
 impl Cluster {
     pub(crate) async fn meta<T: Send + 'static>(

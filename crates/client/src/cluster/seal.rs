@@ -10,9 +10,9 @@ use meridian_env::{Backoff, Context};
 use meridian_proto::v1;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, Kind, ShardId, TimeError, Timestamp};
 
+use crate::cluster::map::Map;
+use crate::cluster::propose::incarnation_of;
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
-use crate::map::Map;
-use crate::propose::incarnation_of;
 
 /// Longest wait of a write at a seal. It holds memory meanwhile, which writes before the border need.
 const SEAL_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -8,8 +8,8 @@ use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_types::{Code, DatabaseId, Failure, RequestId, ShardId, Timestamp, Witness};
 
+use crate::cluster::propose::incarnation_of;
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
-use crate::propose::incarnation_of;
 
 /// A delete in one shard.
 #[derive(Clone, Debug)]

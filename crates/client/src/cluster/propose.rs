@@ -16,10 +16,10 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::cluster::map::Map;
+use crate::cluster::scan::shard_ref;
+use crate::cluster::seal::{NewestTime, sealed_as_answer};
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
-use crate::map::Map;
-use crate::scan::shard_ref;
-use crate::seal::{NewestTime, sealed_as_answer};
 
 /// Frames that may wait for the stream to a node. The callers of further ones wait.
 const PIPE_FRAMES_MAX: usize = 64;

@@ -7,9 +7,9 @@ use meridian_env::Context;
 use meridian_proto::{attached, v1};
 use meridian_types::{DatabaseId, Failure, ShardId, TimeRange};
 
+use crate::cluster::scan::shard_ref;
+use crate::cluster::tags::ASKED_MAX;
 use crate::cluster::{AttemptLimit, Cluster, FailedRead, epochs_of};
-use crate::scan::shard_ref;
-use crate::tags::ASKED_MAX;
 
 impl Cluster {
     /// Counts the rows in `range` of the series of a measurement that fulfil all matchers. Also returns the indexes of

@@ -14,7 +14,7 @@ use meridian_types::{Code, Failure};
 use tonic::Status;
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 
-use crate::rollback::RollbackDetector;
+use crate::cluster::rollback::RollbackDetector;
 
 /// Id of the caller's cluster, once it is known. It never changes.
 pub(crate) type OwnCluster = Arc<OnceLock<AsciiMetadataValue>>;

@@ -6,24 +6,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use meridian_env::{ChannelSettings, ConnectionCount, Env, NodeChannel, channel};
+use meridian_env::{ChannelSettings, ConnectionCount, Env, NodeChannel};
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::backups_client::BackupsClient;
 use meridian_proto::v1::continuous_queries_client::ContinuousQueriesClient;
 use meridian_proto::v1::shards_client::ShardsClient;
 use meridian_types::limits;
 use parking_lot::Mutex;
-use tonic::transport::Channel;
 use tonic_health::pb::health_client::HealthClient;
 
 use self::identity::{ClusterCheck, OwnCluster};
-use crate::rollback::RollbackDetector;
-use crate::scan_stream::IdleStreams;
-
-/// Makes a channel to a server at `host:port`, for programs that call one server's services themselves.
-pub fn connect(env: &Env, address: &str) -> Channel {
-    channel(Arc::clone(&env.net), address, ChannelSettings::default())
-}
+use crate::cluster::rollback::RollbackDetector;
+use crate::cluster::scan_stream::IdleStreams;
 
 /// Kind of traffic on a channel. The answers of scans may stay unread for as long as the reader's own client is slow.
 /// Unread data counts against the flow-control window of the whole connection, so proposals must not share one with

@@ -9,7 +9,7 @@ use meridian_proto::v1::continuous_queries_client::ContinuousQueriesClient as Cl
 use meridian_types::{Failure, GroupId};
 use tonic::{Response, Status};
 
-use crate::admin::done_but_not_seen;
+use crate::cluster::admin::done_but_not_seen;
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
 
 impl Cluster {

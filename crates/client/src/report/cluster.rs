@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use meridian_client::health::{ClusterHealth, GroupHealth, group_names};
 use meridian_proto::v1;
 use meridian_types::{ClusterVersion, GroupId, Incarnation, NodeId, ReplicaId, Timestamp};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{EpochRecord, ResizeRecord};
+use crate::health::{ClusterHealth, GroupHealth, group_names};
 
 /// The state of a cluster. Unknown numbers are null. Ids have the same form as everywhere, such as `n3`.
 #[derive(Debug, Serialize, ToSchema)]

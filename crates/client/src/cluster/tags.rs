@@ -9,8 +9,8 @@ use meridian_env::Context;
 use meridian_proto::v1;
 use meridian_types::{DatabaseId, Failure, ShardId};
 
+use crate::cluster::scan::shard_ref;
 use crate::cluster::{AttemptLimit, Cluster, FailedRead, epochs_of};
-use crate::scan::shard_ref;
 
 /// Number of shards that are asked at a time.
 pub(crate) const ASKED_MAX: usize = 64;

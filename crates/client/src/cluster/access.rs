@@ -10,7 +10,7 @@ use meridian_proto::{failure_of, v1};
 use meridian_types::{Code, Failure, NodeId, ShardId};
 use tonic::Response;
 
-use crate::admin::done_but_not_seen;
+use crate::cluster::admin::done_but_not_seen;
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
 
 impl Cluster {

@@ -15,10 +15,10 @@ use meridian_env::{Clock, Context, Instant, deadline};
 use meridian_proto::{failure_of, v1};
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, GroupId, Kind, NodeId, ReplicaId, ShardId, Witness};
 
+use crate::cluster::map::Map;
+use crate::cluster::scan_stream::ScanStream;
+use crate::cluster::votes::Votes;
 use crate::cluster::{AttemptLimit, Cluster, FailedRead, removed};
-use crate::map::Map;
-use crate::scan_stream::ScanStream;
-use crate::votes::Votes;
 
 /// Interval at which a node reports that it is at work on a scan. Several reports fit into the time after which it
 /// would count as silent.

@@ -10,9 +10,9 @@ use meridian_proto::v1;
 use meridian_types::{ClusterVersion, Code, DatabaseId, Failure, Kind, NodeId, ShardId};
 use parking_lot::Mutex;
 
+use crate::cluster::scan::{SIGN_EVERY_MS, shard_refs};
+use crate::cluster::tags::ASKED_MAX;
 use crate::cluster::{AttemptLimit, Cluster, FailedRead};
-use crate::scan::{SIGN_EVERY_MS, shard_refs};
-use crate::tags::ASKED_MAX;
 
 /// Memory of a name besides its text.
 const NAME_BYTES: usize = 48;

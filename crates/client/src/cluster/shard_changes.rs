@@ -10,9 +10,9 @@ use meridian_proto::v1;
 use meridian_types::{DatabaseId, Failure, Incarnation, LogIndex, ShardId, TimeRange};
 use tonic::{Response, Status};
 
+use crate::cluster::scan::shard_ref;
+use crate::cluster::tags::ASKED_MAX;
 use crate::cluster::{AttemptLimit, Cluster, FailedAttempt, epochs_of};
-use crate::scan::shard_ref;
-use crate::tags::ASKED_MAX;
 
 /// For each shard, the last entry that a reader of changes has seen. A shard that is missing is read from its start.
 pub type ShardPositions = BTreeMap<ShardId, (Incarnation, LogIndex)>;
