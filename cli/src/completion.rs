@@ -3,9 +3,8 @@
 
 use clap::CommandFactory as _;
 use clap_complete::Shell;
-
-use crate::failure::CliError;
-use crate::output;
+use meridian_commands::failure::CliError;
+use meridian_commands::terminal::output;
 
 /// Print the script by which a shell completes commands and options
 #[derive(Debug, clap::Args)]

@@ -2,13 +2,12 @@
 
 use std::path::PathBuf;
 
+use meridian_commands::failure::CliError;
+use meridian_commands::terminal::output::{self, counted};
+use meridian_commands::terminal::table::{self, number, text};
 use meridian_env::{Class, Env, run as run_job};
 use meridian_node::{CatalogueReport, FileReport, InspectError, Part, Report, SegmentReport, Usage};
 use meridian_types::{Code, Failure};
-
-use crate::failure::CliError;
-use crate::output::{self, counted};
-use crate::table::{self, number, text};
 
 /// Tell what lies in the directory of a node that is stopped
 #[derive(Debug, clap::Args)]

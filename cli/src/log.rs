@@ -6,6 +6,8 @@ use std::io::IsTerminal;
 use std::sync::Arc;
 
 use clap::ValueEnum;
+use meridian_commands::GLOBAL;
+use meridian_commands::failure::CliError;
 use meridian_env::{Clock, real};
 use parking_lot::Mutex;
 use serde_json::json;
@@ -13,8 +15,6 @@ use tracing::Subscriber;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::GLOBAL;
-use crate::failure::CliError;
 use crate::log::limit::{Limited, WriteNote};
 
 /// Log options of the command line.

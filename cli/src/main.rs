@@ -1,45 +1,14 @@
-//! The binary `meridian`: reads the command line, builds the real `Env`, and hands both to one module a subcommand.
+//! The binary `meridian`: reads the command line, builds the real `Env`, and hands both to a subcommand. Those that
+//! need the code of nodes or routers are here. All others are in `crates/commands`, which compiles beside that code.
 //!
 //! Data goes to stdout, talk to stderr, and the exit code tells the kind of a failure. Nothing is decided here that a
 //! library could decide.
 
 mod allocator;
-mod auth;
-mod backup;
-mod cert;
-mod changes;
-mod cluster;
 mod completion;
-mod confirm;
-mod connect;
-mod credentials;
-mod db;
-mod delete;
-mod dev;
-mod export;
-mod failure;
-mod import;
-mod influx;
-mod input;
 mod inspect;
 mod log;
-mod node;
-mod output;
-mod placement;
-mod progress;
-mod query;
-mod router;
-mod schema;
-mod security;
 mod serve;
-mod server;
-mod settings;
-mod shard;
-mod sizing;
-mod smoke;
-mod table;
-mod token;
-mod write;
 
 #[cfg(test)]
 mod manual; // tests that docs/reference/cli.md is current
@@ -51,14 +20,17 @@ use std::process::ExitCode;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser};
 use meridian_client::BearerToken;
+use meridian_commands::credentials::CredentialArgs;
+use meridian_commands::failure::CliError;
+use meridian_commands::server::{Server, ServerRole, about_join};
+use meridian_commands::terminal::output;
+use meridian_commands::{ClientCommand, GLOBAL, positive_duration, until_interrupt};
 use meridian_env::{Env, real};
-use meridian_types::{Duration, parse_duration};
+use meridian_types::Duration;
 
-use crate::credentials::CredentialArgs;
-use crate::failure::CliError;
 use crate::log::LogArgs;
-use crate::server::{Server, ServerRole, about_join};
-use crate::settings::Values;
+use crate::serve::settings::{self, Values};
+use crate::serve::{dev, node, router, sizing};
 
 /// Meridian, a time-series database cluster.
 #[derive(Debug, Parser)]
@@ -92,9 +64,6 @@ struct Cli {
     command: Command,
 }
 
-/// Heading of the options that every command has.
-const GLOBAL: &str = "Global options";
-
 const AFTER_HELP: &str = "\
 Examples:
   meridian db create metrics
@@ -109,31 +78,8 @@ enum Command {
     Dev(dev::Args),
     Node(settings::Args<node::Node>),
     Router(settings::Args<router::Router>),
-    /// Store line protocol from a file or stdin
-    Write(write::WriteArgs),
-    /// Load line protocol, CSV, JSON Lines or Parquet, or copy a running InfluxDB
-    Import(Box<import::ImportArgs>),
-    Export(export::Args),
-    /// Run a query, given by flags or in InfluxQL, Flux or PromQL
-    Query(Box<query::Args>),
-    Schema(schema::Args),
-    Changes(changes::Args),
-    Connect(connect::Args),
-    /// Delete rows of one measurement in a range of time
-    Delete(delete::Args),
-    /// Initialize a cluster; see nodes, shards and leaders
-    Cluster(cluster::Args),
-    /// List shards, and choose who leads them
-    Shard(shard::Args),
-    /// Create, list and drop databases
-    Db(db::Args),
-    /// Say where replicas go, and who leads
-    Placement(placement::Args),
-    Backup(backup::Args),
-    Cert(cert::Args),
-    Token(token::Args),
-    Auth(auth::Args),
-    Smoke(smoke::Args),
+    #[command(flatten)]
+    Client(ClientCommand),
     Inspect(inspect::Args),
     Completion(completion::Args),
 }
@@ -142,20 +88,8 @@ impl Command {
     /// Returns the kind of process that `--server` must name.
     fn server_role(&self) -> ServerRole {
         match self {
-            Self::Cluster(args) if args.asks_a_node() => ServerRole::Node,
+            Self::Client(command) => command.server_role(),
             _ => ServerRole::Router,
-        }
-    }
-
-    /// True if the command calls a server by gRPC, and so uses TLS and a token where they are given.
-    fn is_client(&self) -> bool {
-        match self {
-            Self::Dev(_) | Self::Node(_) | Self::Router(_) | Self::Cert(_) | Self::Inspect(_) | Self::Completion(_) => {
-                false
-            }
-            Self::Backup(args) => args.needs_cluster(),
-            Self::Smoke(args) => !args.is_quick(),
-            _ => true,
         }
     }
 
@@ -216,12 +150,15 @@ fn check_client_flags(matches: &ArgMatches) -> Result<(), CliError> {
 }
 
 fn start(cli: Cli) -> Result<(), CliError> {
-    if matches!(cli.command, Command::Node(_) | Command::Router(_) | Command::Dev(_) | Command::Connect(_)) {
+    if matches!(
+        cli.command,
+        Command::Node(_) | Command::Router(_) | Command::Dev(_) | Command::Client(ClientCommand::Connect(_))
+    ) {
         real::ignore_hangup();
     }
-    if let Command::Connect(args) = &cli.command {
+    if let Command::Client(ClientCommand::Connect(args)) = &cli.command {
         let server = cli.server.iter().map(|server| format!("--server={server}"));
-        return Err(connect::run(args, server.chain(cli.credentials.arguments()).chain(cli.log.arguments())));
+        return Err(args.exec(server.chain(cli.credentials.arguments()).chain(cli.log.arguments())));
     }
     let cli = Cli { log: cli.log.or(cli.command.log_default()), ..cli };
     cli.log.start()?;
@@ -249,7 +186,7 @@ async fn run(cli: Cli, env: Env, values: Values) -> Result<(), CliError> {
         let message = format!("--server {address:?} is a list, but this command is sent to one node");
         return Err(CliError::usage(message, "name the gRPC port of one storage node (7172 by default)"));
     }
-    let server = match cli.command.is_client() {
+    let server = match matches!(&cli.command, Command::Client(command) if command.calls_a_server()) {
         true => Server::new(
             cli.credentials.env(&env, role).await?,
             address,
@@ -262,46 +199,13 @@ async fn run(cli: Cli, env: Env, values: Values) -> Result<(), CliError> {
         Command::Dev(args) => dev::run(env, args, &cli.log).await,
         Command::Node(_) => node::run(env, values).await.map_err(about_join),
         Command::Router(_) => router::run(env, values).await,
-        Command::Write(args) => write::write(args, &server).await,
-        Command::Import(args) => Box::pin(import::run(*args, &server)).await,
-        Command::Export(args) => Box::pin(export::run(args, &server)).await,
-        Command::Query(args) => until_interrupt(query::run(*args, &server)).await,
-        Command::Schema(args) => until_interrupt(schema::run(args, &server)).await,
-        Command::Connect(_) => unreachable!("`start` has run the other binary"),
-        Command::Changes(args) => until_interrupt(changes::run(args, &server)).await,
-        Command::Delete(args) => until_interrupt(delete::run(args, &server)).await,
-        Command::Cluster(args) => until_interrupt(cluster::run(args, &server)).await,
-        Command::Shard(args) => until_interrupt(shard::run(args, &server)).await,
-        Command::Db(args) => until_interrupt(db::run(args, &server)).await,
-        Command::Placement(args) => until_interrupt(placement::run(args, &server)).await,
-        Command::Backup(args) => Box::pin(backup::run(env, args, &server)).await,
-        Command::Cert(args) => cert::run(env, args).await,
-        Command::Token(args) => until_interrupt(token::run(args, &server)).await,
-        Command::Auth(args) => until_interrupt(auth::run(args, &server)).await,
-        Command::Smoke(args) => until_interrupt(smoke::run(args, &server)).await,
+        Command::Client(command) => command.run(env, &server).await,
         Command::Inspect(args) => until_interrupt(inspect::run(env, args)).await,
         Command::Completion(args) => completion::run(&args),
     };
     match outcome {
         Err(error) => Err(server.diagnose(error, role).await),
         done => done,
-    }
-}
-
-/// Runs `command` until it ends or ctrl-C is pressed. Only for commands that have nothing to clean up.
-async fn until_interrupt<T>(command: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
-    tokio::select! {
-        outcome = command => outcome,
-        Ok(()) = tokio::signal::ctrl_c() => Err(CliError::Interrupted),
-    }
-}
-
-/// Parses an argument that is a duration above zero.
-fn positive_duration(text: &str) -> Result<Duration, String> {
-    match parse_duration(text) {
-        Ok(span) if span.nanos() > 0 => Ok(span),
-        Ok(_) => Err("must be above zero".into()),
-        Err(error) => Err(error.to_string()),
     }
 }
 

@@ -1,17 +1,25 @@
-//! Shared by the commands that serve: settings, checks of listen addresses, readiness, signals and shutdown.
+//! The commands that serve, and what they share: settings, checks of listen addresses, readiness, signals and shutdown.
+
+pub(crate) mod dev; // a whole cluster on one machine
+mod influx; // creates the database that InfluxDB's variables name
+pub(crate) mod node; // a storage node
+pub(crate) mod router; // a router
+mod security; // settings of TLS and the audit log
+pub(crate) mod settings; // settings from a file, variables and flags
+pub(crate) mod sizing; // threads and memory
 
 use std::time::Duration;
 
+use meridian_commands::address::ready;
+use meridian_commands::failure::CliError;
 use meridian_env::{Env, deadline, real};
 use meridian_node::RunError;
 use meridian_types::{Code, Failure};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinError;
 
-use crate::failure::CliError;
-use crate::settings::{self, Args, Program, Values};
+use self::settings::{Args, Program, Values};
 
 /// Longest wait for a clean stop of a whole cluster. After that the process just ends: acknowledged writes are on disk
 /// already.
@@ -80,20 +88,6 @@ pub(crate) async fn wait_ready(env: &Env, http: &str, within: Duration) -> Resul
         env.clock.sleep(Duration::from_millis(50)).await;
     }
     Err(Failure::new(Code::NotReady, format!("the cluster is not ready after {} s: {last}", within.as_secs())))
-}
-
-/// Asks the process at `http` once whether it is ready. The error is its reason.
-pub(crate) async fn ready(env: &Env, http: &str) -> Result<(), String> {
-    let mut conn = env.net.connect(http).await.map_err(|e| e.to_string())?;
-    let ask = format!("GET /ready HTTP/1.1\r\nhost: {http}\r\nconnection: close\r\n\r\n");
-    conn.write_all(ask.as_bytes()).await.map_err(|e| e.to_string())?;
-    let mut answer = Vec::new();
-    conn.read_to_end(&mut answer).await.map_err(|e| e.to_string())?;
-    let answer = String::from_utf8_lossy(&answer);
-    if answer.starts_with("HTTP/1.1 200") {
-        return Ok(());
-    }
-    Err(answer.split("\r\n\r\n").nth(1).unwrap_or(&answer).trim().to_owned())
 }
 
 /// Returns the failure of a node that ended by itself. If the node halted, aborts the process instead, before it can

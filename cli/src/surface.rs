@@ -9,11 +9,10 @@ mod rust; // the client for Rust programs
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use meridian_commands::failure::CliError;
 use meridian_env::real;
 use meridian_proto::{exit_code, http_status, status_of};
 use meridian_types::{Code, Failure};
-
-use crate::failure::CliError;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const LISTS: &str = "cli/testdata/surface";

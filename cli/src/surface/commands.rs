@@ -7,9 +7,9 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
 
 use super::Lines;
-use crate::node::Node;
-use crate::router::Router;
-use crate::settings::{Program, Shape};
+use crate::serve::node::Node;
+use crate::serve::router::Router;
+use crate::serve::settings::{Program, Shape};
 
 /// Builds the whole tree of commands, with the global options.
 fn root() -> Command {

@@ -1,0 +1,162 @@
+//! `meridian router`: runs a stateless router. Any number of routers can serve one cluster.
+
+use meridian_commands::failure::CliError;
+use meridian_commands::terminal::output;
+use meridian_env::Env;
+use meridian_router::{Config, parse_origin};
+use meridian_types::CertificateRole;
+use tokio::sync::oneshot;
+
+use crate::serve::influx;
+use crate::serve::security::{self, SecuritySettings};
+use crate::serve::settings::{self, Program, Setting, Shape, Values};
+use crate::serve::sizing::{self, AUTO};
+use crate::serve::{self, Signals};
+
+/// The settings of a router.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Router;
+
+impl Program for Router {
+    const NAME: &'static str = "router";
+    const ABOUT: &'static str = "Start a router in front of storage nodes";
+    const EXAMPLES: &'static str = "Example: meridian router --nodes 127.0.0.1:7172";
+    const SETTINGS: &'static [Setting] = &[
+        Setting {
+            key: "nodes",
+            shape: Shape::Many("HOST:PORT"),
+            default: None,
+            help: "gRPC addresses of some nodes; the others are learnt from them",
+        },
+        Setting {
+            key: "http",
+            shape: Shape::One("HOST:PORT"),
+            default: Some("127.0.0.1:8086"),
+            help: "Where to listen for HTTP",
+        },
+        Setting {
+            key: "grpc",
+            shape: Shape::One("HOST:PORT"),
+            default: Some("127.0.0.1:7171"),
+            help: "Where to listen for gRPC",
+        },
+        Setting {
+            key: "region",
+            shape: Shape::One("NAME"),
+            default: Some(""),
+            help: "Region whose replicas are asked first by queries that allow staleness; else the nearest ones",
+        },
+        Setting {
+            key: "auto_create_databases",
+            shape: Shape::Switch,
+            default: Some("false"),
+            help: "Create a database or retention policy at its first write",
+        },
+        Setting {
+            key: "prometheus_database",
+            shape: Shape::One("NAME"),
+            default: Some("prometheus"),
+            help: "Database of Prometheus and OpenTelemetry requests that name none",
+        },
+        Setting {
+            key: "request_timeout",
+            shape: Shape::One("SPAN"),
+            default: Some("10s"),
+            help: "How long a write may take",
+        },
+        Setting {
+            key: "query_timeout",
+            shape: Shape::One("SPAN"),
+            default: Some("60s"),
+            help: "How long a query may take, without the waits for a client that is reading",
+        },
+        sizing::THREADS,
+        Setting {
+            key: "memory_limit_bytes",
+            shape: Shape::One("SIZE"),
+            default: Some(AUTO),
+            help: "Memory of the process, by which budgets and caches are sized; auto is that of machine or container",
+        },
+        Setting {
+            key: "query_memory_bytes",
+            shape: Shape::One("SIZE"),
+            default: Some(AUTO),
+            help: "Memory of queries in all languages; beyond it large ones take turns; auto is 1/8 of the limit",
+        },
+        security::CERTS,
+        Setting {
+            key: "public_certs",
+            shape: Shape::One("DIR"),
+            default: Some(""),
+            help: "Folder with the tls.crt and tls.key that clients see, in place of those of --certs",
+        },
+        security::PLAINTEXT,
+        Setting {
+            key: "allowed_origins",
+            shape: Shape::Many("ORIGIN"),
+            default: Some(""),
+            help: "Sites whose pages may send changes without an Authorization header; * is all",
+        },
+        security::AUDIT_LOG,
+        security::INSECURE_LISTEN,
+    ];
+}
+
+pub(crate) async fn run(env: Env, mut values: Values) -> Result<(), CliError> {
+    serve::warn_of_few_files();
+    let security = SecuritySettings::take(&mut values, CertificateRole::Router);
+    let config = config(&mut values, &security);
+    values.finish()?;
+    let env = security.apply(env).await?;
+    let nodes = config.nodes.clone();
+    let setup = influx::setup(&env).await?;
+    let (listens, listening) = oneshot::channel();
+    let told = |at: meridian_router::RouterAddresses| {
+        output::say(&format!("router listens: http {}, grpc {}", at.http, at.grpc));
+        listens.send(()).unwrap_or_default();
+    };
+    let create = async {
+        let (Some(setup), Ok(())) = (setup, listening.await) else { return std::future::pending().await };
+        match setup.create(&env, nodes).await {
+            Ok(()) => std::future::pending().await,
+            Err(failure) => failure,
+        }
+    };
+    let signals = Signals::new(&env);
+    let ended = tokio::select! {
+        biased;
+        ended = meridian_router::run(env.clone(), config, told, signals.first()) => ended,
+        failure = create => return Err(failure.into()),
+        () = signals.second() => return Err(CliError::Interrupted),
+    };
+    env.audit.flush();
+    ended.map_err(|error| serve::router_ended(Ok(Err(error))).into())
+}
+
+/// Builds the configuration of a router. Mistakes are noted in `values`.
+fn config(values: &mut Values, security: &SecuritySettings) -> Config {
+    let mut listen = |key: &str| values.take_listen(key, security.allows_public());
+    let (http, grpc) = (listen("http"), listen("grpc"));
+    let defaults = sizing::router_defaults(values.take("memory_limit_bytes", sizing::memory_limit));
+    Config {
+        refuses_anonymous: [&http, &grpc]
+            .iter()
+            .any(|address| settings::listens(address, security.insecure_listen).is_err()),
+        allowed_origins: values.take("allowed_origins", origins),
+        http,
+        grpc,
+        nodes: values.take("nodes", settings::addresses),
+        region: values.take("region", |text| Ok((!text.is_empty()).then(|| text.to_owned()))),
+        auto_create_databases: values.take("auto_create_databases", settings::switch),
+        prometheus_database: values.take("prometheus_database", settings::database),
+        request_timeout: values.take("request_timeout", settings::span),
+        query_timeout: values.take("query_timeout", settings::span),
+        query_memory_bytes: values
+            .take("query_memory_bytes", |text| sizing::bytes_or(text, defaults.query_memory_bytes)),
+        ..defaults
+    }
+}
+
+fn origins(list: &str) -> Result<Vec<String>, String> {
+    list.split(',').filter(|origin| !origin.trim().is_empty()).map(parse_origin).collect()
+}

@@ -1,0 +1,223 @@
+//! `meridian backup`: creates and restores backups through a router. Only this process sees the folder or the bucket.
+
+mod archive; // the commands that need no cluster
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use meridian_archive::Archive;
+use meridian_backup::{AdminSession, BackupSource, DatabaseChoice, Progress, RestoreOptions, Step};
+use meridian_client::health::list;
+use meridian_env::{Env, real};
+use meridian_types::{Code, Duration, Failure, parse_duration};
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::failure::CliError;
+use crate::server::Server;
+use crate::terminal::output;
+use crate::until_interrupt;
+
+/// Create, check, restore and prune backups in a folder or on S3
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+For S3, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and perhaps AWS_ENDPOINT_URL.
+
+Example:
+  meridian backup create s3://backups/meridian")]
+pub struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    Create(CreateArgs),
+    List(archive::ListArgs),
+    Verify(archive::VerifyArgs),
+    Restore(RestoreArgs),
+    Prune(archive::PruneArgs),
+}
+
+impl Args {
+    /// True if the command talks to a router.
+    pub(crate) fn needs_cluster(&self) -> bool {
+        matches!(self.command, Command::Create(_) | Command::Restore(_))
+    }
+}
+
+#[derive(Debug, clap::Args)]
+struct ArchiveUrl {
+    /// A folder, or s3://BUCKET/PREFIX
+    url: String,
+}
+
+impl ArchiveUrl {
+    async fn open(&self, env: &Env) -> Result<Archive, Failure> {
+        let archive = Archive::open(env, &self.url, &aws_variables()).await?;
+        if let Some(folder) = archive.path() {
+            real::make_files_private_unless_shared(folder);
+        }
+        Ok(archive)
+    }
+}
+
+/// Returns the environment variables that configure S3, and the way to it.
+pub(crate) fn aws_variables() -> BTreeMap<String, String> {
+    let variables = std::env::vars_os()
+        .map(|(name, value)| (name.to_string_lossy().into_owned(), value.to_string_lossy().into_owned()));
+    variables.filter(|(name, _)| name.starts_with("AWS_") || meridian_archive::ProxySettings::reads(name)).collect()
+}
+
+/// Back up a running cluster, and print the id of the backup
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+The backup has everything that was acknowledged before it began. Only files are copied that earlier
+backups lack. The exit code is 6 if a shard has no majority.
+
+Examples:
+  meridian backup create /mnt/backups
+  meridian backup create /mnt/rescue --from-survivors")]
+struct CreateArgs {
+    #[command(flatten)]
+    archive: ArchiveUrl,
+    /// Save what is left of a cluster that has lost a majority for good; may be incomplete
+    #[arg(long)]
+    from_survivors: bool,
+}
+
+/// Restore everything into a cluster without databases, or one database into any cluster
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Nothing is overwritten, and databases appear only when they are complete. With --db, continuous
+queries that write into other databases are left out. An interrupted restore can be run again. The
+exit code is 4 for an existing database or an unknown backup, 1 for a damaged one, and 7 if a node
+lacks the space.
+
+Examples:
+  meridian backup restore /mnt/backups
+  meridian backup restore /mnt/backups --id 20261228T090000Z-4f1c --db metrics --as metrics_old")]
+struct RestoreArgs {
+    #[command(flatten)]
+    archive: ArchiveUrl,
+    /// The backup; required if the store has those of several clusters [default: the newest]
+    #[arg(long)]
+    id: Option<String>,
+    /// Restore only this database, or DATABASE/POLICY as a database of its own
+    #[arg(long, value_name = "NAME")]
+    db: Option<String>,
+    /// Give that database another name
+    #[arg(long = "as", requires = "db", value_name = "NAME")]
+    new_name: Option<String>,
+    /// Folder with room for that database's part of one shard [default: TMPDIR or /tmp]
+    #[arg(long, requires = "db", value_name = "DIR")]
+    scratch: Option<PathBuf>,
+    /// Retention of all restored databases and policies, in place of their own; 0 is for ever
+    #[arg(long, value_name = "SPAN", value_parser = parse_duration)]
+    retention: Option<Duration>,
+    /// Add the tokens of the backup to those of the cluster
+    #[arg(long, conflicts_with_all = ["db", "new_name", "scratch"])]
+    with_tokens: bool,
+    /// Place replicas by the rules of this cluster, and not by those of the backup
+    #[arg(long)]
+    ignore_placement: bool,
+    /// Say what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Runs the command. `env` has none of the cluster's TLS settings.
+pub(crate) async fn run(env: Env, args: Args, server: &Server) -> Result<(), CliError> {
+    match args.command {
+        Command::Create(args) => create(&env, args, server).await,
+        Command::Restore(args) => restore(&env, args, server).await,
+        Command::List(args) => until_interrupt(archive::list(&env, args)).await,
+        Command::Verify(args) => until_interrupt(archive::verify(&env, args)).await,
+        Command::Prune(args) => until_interrupt(archive::prune(&env, args)).await,
+    }
+}
+
+async fn create(env: &Env, args: CreateArgs, server: &Server) -> Result<(), CliError> {
+    let archive = args.archive.open(env).await?;
+    let session = interruptible(server).await?;
+    let source = if args.from_survivors { BackupSource::Survivors } else { BackupSource::Cut };
+    let index = meridian_backup::create(&session, &archive, source).await.map_err(|failure| match failure.code {
+        _ if session.is_interrupted() => CliError::Interrupted,
+        Code::NoLeader => CliError::with_help(
+            failure,
+            "start the nodes that `meridian cluster status` names; if they are lost for good, add --from-survivors",
+        ),
+        Code::NotReady => CliError::with_help(
+            failure,
+            "run it again, perhaps with a longer --timeout; `meridian cluster status` shows if nodes stay silent",
+        ),
+        _ => failure.into(),
+    })?;
+    output::print(format!("{}\n", index.id))?;
+    let databases = output::counted(index.content.databases.len() as u64, "database");
+    output::say(&format!(
+        "saved {databases}: {}, of which {} are new",
+        output::size(index.bytes()),
+        output::size(index.new_bytes)
+    ));
+    if args.from_survivors {
+        output::say("the backup is possibly incomplete: restore it into a new cluster, and keep the old nodes off");
+    }
+    Ok(())
+}
+
+async fn restore(env: &Env, args: RestoreArgs, server: &Server) -> Result<(), CliError> {
+    let RestoreArgs { archive, id, db, new_name, scratch, retention, with_tokens, ignore_placement, dry_run } = args;
+    let id = id.map(|id| id.parse()).transpose()?;
+    let database =
+        db.map(|name| DatabaseChoice { name, new_name, scratch: scratch.unwrap_or_else(std::env::temp_dir) });
+    let options = RestoreOptions { id, database, retention, with_tokens, ignore_placement, dry_run };
+    let archive = archive.open(env).await?;
+    let session = interruptible(server).await?;
+    // The scratch folder is mostly in one that all users share.
+    real::make_files_private();
+    let names = meridian_backup::restore(&session, &archive, &options).await.map_err(|failure| match failure.code {
+        _ if session.is_interrupted() => CliError::Interrupted,
+        Code::DatabaseExists => CliError::with_help(failure, "a restore never overwrites: use --db NAME --as OTHER"),
+        Code::NoDatabase => {
+            CliError::with_help(failure, "`meridian backup list URL` shows the databases of each backup")
+        }
+        Code::BadRequest => CliError::with_help(failure, "see `meridian backup restore --help`"),
+        Code::Overloaded => CliError::with_help(failure, "`meridian cluster nodes` shows the free space of each node"),
+        Code::Unknown => CliError::with_help(failure, "run it again, unless `meridian db list` shows the databases"),
+        _ => failure.into(),
+    })?;
+    let names = if names.is_empty() {
+        "no database".to_owned()
+    } else {
+        list(names.iter().map(|name| format!("{name:?}")), "and")
+    };
+    output::say(&match dry_run {
+        true => format!("would restore {names}\ndry run: nothing was changed"),
+        false => format!("restored {names}"),
+    });
+    Ok(())
+}
+
+/// Returns a session that releases what it holds after ctrl-C or SIGTERM.
+async fn interruptible(server: &Server) -> Result<AdminSession, CliError> {
+    let session = server.session().await?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Start)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Start)?;
+    Ok(session.interrupted_by(async move {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+    }))
+}
+
+/// Says notices, and the steps that may take long.
+pub(crate) fn say_progress(progress: Progress) {
+    output::say(match &progress {
+        Progress::Notice(text) => text,
+        Progress::Step(Step::CopyFiles) => "copying files",
+        Progress::Step(Step::Load) => "loading shards",
+        Progress::Step(Step::Replicate | Step::AwaitShards) => "waiting for the replicas",
+        Progress::Step(_) => "",
+    });
+}

@@ -1,0 +1,148 @@
+//! `meridian backup list`, `verify` and `prune`, which need no cluster.
+
+use std::num::NonZeroUsize;
+
+use meridian_archive::{BackupSummary, KeepRule, is_from_future};
+use meridian_env::Env;
+use meridian_types::{Code, Duration, Failure};
+use serde_json::json;
+
+use super::ArchiveUrl;
+use crate::failure::CliError;
+use crate::terminal::{output, table};
+
+/// List the backups, oldest first
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "`new` is what a backup has added to those before it.\n\nExample:\n  meridian backup list /mnt/backups"
+)]
+pub(super) struct ListArgs {
+    #[command(flatten)]
+    archive: ArchiveUrl,
+    /// One JSON object a line
+    #[arg(long)]
+    json: bool,
+}
+
+/// Read every byte of a backup, and name each file that is damaged or missing
+#[derive(Debug, clap::Args)]
+#[command(after_help = "The exit code is 1 if there is one.\n\nExample:\n  meridian backup verify /mnt/backups")]
+pub(super) struct VerifyArgs {
+    #[command(flatten)]
+    archive: ArchiveUrl,
+    /// The backup [default: the newest]
+    #[arg(long)]
+    id: Option<String>,
+}
+
+/// Remove old backups, and the files that no other one needs
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("rules").required(true).multiple(true), after_help = "\
+A backup stays if either rule keeps it. The newest of each cluster always stays, and so does one
+that is dated in the future. The ids of those that are removed go to stdout.
+
+Examples:
+  meridian backup prune /mnt/backups --keep 30d
+  meridian backup prune /mnt/backups --keep-last 7 --dry-run")]
+pub(super) struct PruneArgs {
+    #[command(flatten)]
+    archive: ArchiveUrl,
+    /// Keep the backups that were at most this old when the last one was stored
+    #[arg(long, group = "rules", value_name = "SPAN", value_parser = crate::positive_duration)]
+    keep: Option<Duration>,
+    /// Keep so many of the newest backups
+    #[arg(long, group = "rules", value_name = "N")]
+    keep_last: Option<NonZeroUsize>,
+    /// Say what would happen, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(super) async fn list(env: &Env, args: ListArgs) -> Result<(), CliError> {
+    let mut list = args.archive.open(env).await?.list().await?;
+    if args.json {
+        output::print(list.backups.iter().map(json_line).collect::<String>())?;
+    } else {
+        let headings = [
+            table::text("id"),
+            table::text("time"),
+            table::number("size"),
+            table::number("new"),
+            table::text("cluster"),
+            table::text("databases"),
+        ];
+        output::print(table::render(&headings, list.backups.iter().map(row)))?;
+    }
+    for backup in list.backups.iter().filter(|backup| is_from_future(backup.time, env.clock.wall())) {
+        output::say(&format!("warning: backup {} is dated in the future, so a clock is or was wrong", backup.id));
+    }
+    let last = list.unreadable.pop();
+    list.unreadable.iter().for_each(|failure| output::say(&failure.message));
+    last.map_or(Ok(()), |failure| Err(failure.into()))
+}
+
+fn row(backup: &BackupSummary) -> Vec<String> {
+    let caveat = if backup.is_from_survivors { " (possibly incomplete)" } else { "" };
+    vec![
+        backup.id.to_string(),
+        output::whole_seconds(backup.time).to_string(),
+        output::size(backup.bytes),
+        output::size(backup.new_bytes),
+        backup.cluster.clone(),
+        backup.databases.join(", ") + caveat,
+    ]
+}
+
+fn json_line(backup: &BackupSummary) -> String {
+    let line = json!({
+        "id": backup.id.to_string(),
+        "time": backup.time.to_string(),
+        "databases": backup.databases,
+        "bytes": backup.bytes,
+        "new_bytes": backup.new_bytes,
+        "cluster": backup.cluster,
+        "possibly_incomplete": backup.is_from_survivors,
+    });
+    format!("{line}\n")
+}
+
+pub(super) async fn verify(env: &Env, args: VerifyArgs) -> Result<(), CliError> {
+    let archive = args.archive.open(env).await?;
+    let index = match args.id {
+        Some(id) => archive.index(Some(&id.parse()?)).await?,
+        None => {
+            let newest = archive.newest(env.clock.wall()).await?;
+            newest.warnings().for_each(|warning| output::say(&warning));
+            newest.index
+        }
+    };
+    let bad = archive.verify(&index).await?;
+    if bad.is_empty() {
+        output::say(&format!("backup {} is intact: {}", index.id, output::size(index.bytes())));
+        return Ok(());
+    }
+    bad.iter().for_each(|failure| output::say(&failure.message));
+    let text = format!("backup {} has {}", index.id, output::counted(bad.len() as u64, "bad file"));
+    let help = "delete these files and create a backup, which copies again those that the cluster still has";
+    Err(CliError::with_help(Failure::new(Code::DamagedBackup, text), help))
+}
+
+pub(super) async fn prune(env: &Env, args: PruneArgs) -> Result<(), CliError> {
+    let keep = KeepRule { within: args.keep, last: args.keep_last.map(NonZeroUsize::get) };
+    let report = args.archive.open(env).await?.prune(keep, args.dry_run).await?;
+    output::print(report.removed.iter().map(|id| format!("{id}\n")).collect::<String>())?;
+    for id in &report.from_future {
+        output::say(&format!(
+            "warning: backup {id} is dated in the future, by this machine's clock or the store's: it stays, and counts \
+             for no rule"
+        ));
+    }
+    let backups = output::counted(report.removed.len() as u64, "backup");
+    let removed =
+        format!("{backups} and {} with {}", output::counted(report.files, "file"), output::size(report.bytes));
+    output::say(&match args.dry_run {
+        true => format!("would remove {removed}, and keep {}\ndry run: nothing was changed", report.kept),
+        false => format!("removed {removed}, and kept {}", report.kept),
+    });
+    Ok(())
+}

@@ -1,0 +1,395 @@
+//! `meridian db`: creates, alters, lists and drops databases. Drops nothing without a confirmation or `--yes`.
+
+mod limits; // series, points and queries
+mod loss; // rows that a command discards
+
+use meridian_client::report::DatabaseRecord;
+use meridian_proto::{policies_from_wire, v1};
+use meridian_types::{
+    Code, DATABASE_NAMES, DatabaseId, DatabasePolicies, Duration, Failure, Policies, PolicyAction, PolicyChange,
+    TimeRange, Timestamp, database_name_is_valid, parse_duration, split_policy,
+};
+
+use self::limits::LimitArgs;
+use crate::failure::CliError;
+use crate::server::Server;
+use crate::terminal::confirm::Confirmation;
+use crate::terminal::{output, table};
+use crate::token;
+
+/// A shorter retention is often a slip: `12m` is minutes, not months.
+const HOUR_NANOS: i64 = 3_600_000_000_000;
+const EXISTS_HELP: &str = "use it, choose another name, or add --if-absent";
+
+/// Databases: each has its own measurements, retention and placement.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  meridian db list")]
+pub struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    Create(Create),
+    Alter(Alter),
+    List(List),
+    Drop(Drop),
+}
+
+/// Create a database
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  meridian db create metrics --retention 30d")]
+struct Create {
+    /// Name: a letter of any script, a digit or _, then also inner spaces and . - + : @ # & ( ) (64 at most)
+    name: String,
+    /// Age at which points are removed; 0 is never
+    #[arg(long, value_name = "SPAN", default_value = "0", value_parser = parse_duration)]
+    retention: Duration,
+    /// Tags that decide where a series is stored; all tags where none is named
+    #[arg(long, value_name = "TAG,…", value_delimiter = ',')]
+    shard_by: Vec<String>,
+    /// Largest lead of a point's time over the clock
+    #[arg(long, value_name = "SPAN", default_value = "1d", value_parser = crate::positive_duration)]
+    future: Duration,
+    /// Where its copies go, as `meridian placement list` names it; never changes
+    #[arg(long, value_name = "NAME", default_value = "default")]
+    placement: String,
+    /// Succeed if a database of this name exists already; it keeps its settings, and a warning names those that differ
+    #[arg(long)]
+    if_absent: bool,
+    /// Check the name and the placement, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Print the database as one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+/// Change the retention of a database, how far ahead its points may be, its limits, or integers to floats
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+A shorter retention takes what is older than it within a minute. A longer one brings nothing back,
+and points from before that are still refused.
+
+Integers that come for a field of floats are stored as floats. Floats that come for one of
+integers are refused until it is made one of floats.
+
+Examples:
+  meridian db alter metrics --retention 90d
+  meridian db alter metrics --max-series 1000000 --max-points-per-second 500000 --max-queries 16
+  meridian db alter metrics --float cpu usage")]
+struct Alter {
+    /// Name of the database, which means its default retention policy, or DATABASE/POLICY
+    name: String,
+    /// Age at which points are removed; 0 is never
+    #[arg(long, value_name = "SPAN", value_parser = parse_duration)]
+    retention: Option<Duration>,
+    /// Largest lead of a point's time over the clock
+    #[arg(long, value_name = "SPAN", value_parser = crate::positive_duration)]
+    future: Option<Duration>,
+    /// Turn an integer field into a float field, with all that is stored in it; there is no way back
+    #[arg(long, num_args = 2, value_names = ["MEASUREMENT", "FIELD"])]
+    float: Vec<String>,
+    /// Give this name to the default retention policy
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["retention", "future", "float", "detach"])]
+    policy_name: Option<String>,
+    /// Make the retention policy DATABASE.POLICY a database of its own
+    #[arg(long, conflicts_with_all = ["retention", "future", "float"])]
+    detach: bool,
+    #[command(flatten)]
+    limits: LimitArgs,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+/// List the databases
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  meridian db list --json")]
+struct List {
+    /// One JSON object a line
+    #[arg(long)]
+    json: bool,
+}
+
+/// Drop a database and all that is in it
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  meridian db drop metrics --yes")]
+struct Drop {
+    /// Name of the database, or DATABASE/POLICY for only one of its retention policies
+    name: String,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
+    match args.command {
+        Command::Create(args) => create(args, server).await,
+        Command::Alter(args) => alter(args, server).await,
+        Command::List(args) => list(&args, server).await,
+        Command::Drop(args) => drop_database(args, server).await,
+    }
+}
+
+async fn create(args: Create, server: &Server) -> Result<(), CliError> {
+    if args.dry_run {
+        return check_create(&args, server).await;
+    }
+    let request = v1::CreateDatabaseRequest {
+        name: args.name.clone(),
+        shard_by: args.shard_by.clone(),
+        retention: args.retention.nanos(),
+        future: args.future.nanos(),
+        if_absent: args.if_absent,
+        placement: args.placement.clone(),
+    };
+    let mut admin = server.admin().await?;
+    let reply =
+        server.change(admin.create_database(request), server.deadline()).await.map_err(|failure| {
+            match failure.code {
+                Code::DatabaseExists => CliError::with_help(failure, EXISTS_HELP),
+                Code::Unknown => CliError::with_help(failure, "see `meridian db list`"),
+                _ => failure.into(),
+            }
+        })?;
+    let made = reply.into_inner().database.unwrap_or_default();
+    warn_of_other_settings(&args, &made);
+    warn_of_earlier_roles(&args.name, server).await;
+    output::say(&format!("database {:?} is ready ({})", args.name, DatabaseId(made.id)));
+    if args.json { output::print(json(vec![made], &[])) } else { Ok(()) }
+}
+
+async fn warn_of_earlier_roles(name: &str, server: &Server) {
+    if let Some(warning) = token::warning_of_roles(name, &format!("already give access to {name:?}"), server).await {
+        output::say(&warning);
+    }
+}
+
+/// Names each setting in which an existing database differs from what was asked for.
+fn warn_of_other_settings(args: &Create, found: &v1::Database) {
+    let mut shard_by = args.shard_by.clone();
+    shard_by.sort();
+    shard_by.dedup();
+    let DatabaseRecord { name, retention, future, placement, .. } = found.clone().into();
+    let asked_retention = if args.retention.nanos() == 0 { "0".to_owned() } else { args.retention.to_string() };
+    for (flag, has, asked, can_change) in [
+        ("retention", retention.unwrap_or_else(|| "0".to_owned()), asked_retention, true),
+        ("future", future, args.future.to_string(), true),
+        ("shard-by", format!("{:?}", found.shard_by.join(",")), format!("{:?}", shard_by.join(",")), false),
+        ("placement", placement, args.placement.clone(), false),
+    ] {
+        let remedy = match can_change {
+            true => format!("change it by `meridian db alter {name} --{flag} {asked}`"),
+            false => "that cannot be changed".to_owned(),
+        };
+        if has != asked {
+            output::say(&format!("warning: database {name:?} exists with --{flag} {has}, not {asked}: {remedy}"));
+        }
+    }
+}
+
+/// Returns the stored databases, and the retention policies that they are.
+pub(crate) async fn policies(server: &Server) -> Result<(Vec<v1::Database>, Policies), CliError> {
+    let reply = server.ask(server.admin().await?.list_databases(v1::ListDatabasesRequest {})).await?.into_inner();
+    let policies = policies_from_wire(reply.policies, &reply.databases);
+    Ok((reply.databases, policies))
+}
+
+fn not_listed(failure: impl Into<Failure>) -> CliError {
+    CliError::with_help(failure.into(), "see `meridian db list`")
+}
+
+/// Says what `create` would do.
+async fn check_create(args: &Create, server: &Server) -> Result<(), CliError> {
+    let Create { name, placement, .. } = args;
+    if !database_name_is_valid(name) {
+        return Err(
+            Failure::new(Code::BadRequest, format!("{name:?} is no name of a database: {DATABASE_NAMES}")).into()
+        );
+    }
+    let mut admin = server.admin().await?;
+    let databases = server.ask(admin.list_databases(v1::ListDatabasesRequest {})).await?.into_inner().databases;
+    let exists = databases.iter().any(|database| database.name == *name);
+    if exists && !args.if_absent {
+        let failure = Failure::new(Code::DatabaseExists, format!("database {name:?} exists"));
+        return Err(CliError::with_help(failure, EXISTS_HELP));
+    }
+    let placements = server.ask(admin.list_placements(v1::ListPlacementsRequest {})).await?.into_inner().placements;
+    if !exists && !placements.iter().any(|known| known.name == *placement && known.shards > 0) {
+        let failure = Failure::new(Code::NoGroup, format!("there is no placement {placement:?} for databases"));
+        return Err(CliError::with_help(failure, "see `meridian placement list`"));
+    }
+    databases.iter().filter(|database| database.name == *name).for_each(|found| warn_of_other_settings(args, found));
+    warn_of_earlier_roles(name, server).await;
+    output::say(&match exists {
+        true => format!("database {name:?} exists, and would stay as it is"),
+        false => format!("database {name:?} would be made in placement {placement}"),
+    });
+    let outcome = serde_json::json!({ "name": name, "state": if exists { "exists" } else { "planned" } });
+    if args.json { output::print(format!("{outcome}\n")) } else { Ok(()) }
+}
+
+async fn alter(args: Alter, server: &Server) -> Result<(), CliError> {
+    let (databases, policies) = policies(server).await?;
+    let stored = policies.find(&args.name).map_err(not_listed)?;
+    let kept = databases.iter().find(|database| database.name == stored).map_or(0, |database| database.retention);
+    let goes_on = match expiring(&args, stored, kept, server).await {
+        Some(loss) => args.confirmation.confirm(&server.env, &loss, "yes").await?,
+        None if args.confirmation.dry_run => {
+            args.confirmation.confirm(&server.env, "This deletes no rows.", "").await?
+        }
+        None => true,
+    };
+    if !goes_on {
+        return Ok(());
+    }
+    if !args.limits.is_empty() {
+        args.limits.set(&args.name, server).await?;
+        if args.retention.is_none() && args.future.is_none() && args.float.is_empty() {
+            return Ok(());
+        }
+    }
+    let (change, done) = match &args.policy_name {
+        Some(name) => (
+            PolicyChange::new(PolicyAction::NameDefault, stored, name),
+            format!("the default retention policy of {stored:?} is named {name:?}"),
+        ),
+        None if args.detach => {
+            let (database, policy) = split_policy(stored);
+            let (database, policy) = match policies.ambiguous().find(|(_, policy)| policy.stored_as == stored) {
+                Some(found) => found,
+                None => policies.locate(database, policy).map_err(not_listed)?,
+            };
+            (
+                PolicyChange::new(PolicyAction::Detach, database, &policy.name),
+                format!("{stored:?} is a database of its own"),
+            )
+        }
+        None => return alter_settings(Alter { name: stored.to_owned(), ..args }, server).await,
+    };
+    server
+        .change(server.admin().await?.change_policy(v1::ChangePolicyRequest::from(change)), server.deadline())
+        .await?;
+    output::say(&done);
+    Ok(())
+}
+
+/// Describes the rows that a shorter retention than `kept_nanos` deletes, if there may be any.
+async fn expiring(args: &Alter, stored: &str, kept_nanos: i64, server: &Server) -> Option<String> {
+    let retention = args.retention.filter(|new| new.nanos() > 0 && (kept_nanos == 0 || new.nanos() < kept_nanos))?;
+    let cutoff = server.env.clock.wall().saturating_add(-retention.nanos());
+    let rows = loss::rows(server, args.confirmation, &[stored], TimeRange::new(Timestamp::MIN, cutoff).ok()?).await?;
+    let unit = if retention.nanos() < HOUR_NANOS { " (less than an hour)" } else { "" };
+    Some(format!("A retention of {retention}{unit} deletes {rows} of {stored:?} for good: all before {cutoff}."))
+}
+
+async fn alter_settings(args: Alter, server: &Server) -> Result<(), CliError> {
+    let (retention, future) = (args.retention.map(Duration::nanos), args.future.map(Duration::nanos));
+    let name = |names: &[String; 2]| {
+        let [measurement, field] = names.clone();
+        v1::FieldName { measurement, field }
+    };
+    let floats: Vec<v1::FieldName> = args.float.as_chunks().0.iter().map(name).collect();
+    let made: Vec<String> =
+        floats.iter().map(|one| format!("field {:?} of {:?} is one of floats", one.field, one.measurement)).collect();
+    let request = v1::AlterDatabaseRequest { name: args.name, retention, future, floats };
+    let mut admin = server.admin().await?;
+    let reply = server.change(admin.alter_database(request), server.deadline()).await;
+    let reply = reply.map_err(|failure| match failure.code {
+        Code::NoDatabase | Code::Unknown => CliError::with_help(failure, "see `meridian db list`"),
+        Code::NoMeasurement => CliError::with_help(failure, "see `meridian schema`"),
+        _ => failure.into(),
+    })?;
+    made.iter().for_each(|made| output::say(made));
+    let DatabaseRecord { name, retention, future, .. } = reply.into_inner().database.unwrap_or_default().into();
+    let retention = retention.unwrap_or_else(|| "for ever".into());
+    output::say(&format!(
+        "database {name:?} keeps points {retention}, and takes them up to {future} ahead of the clock"
+    ));
+    Ok(())
+}
+
+async fn list(args: &List, server: &Server) -> Result<(), CliError> {
+    let reply = server.ask(server.admin().await?.list_databases(v1::ListDatabasesRequest {})).await?.into_inner();
+    let policies = policies_from_wire(reply.policies, &reply.databases);
+    output::print(if args.json { json(reply.databases, &reply.limits) } else { plain(reply.databases) })?;
+    reply.limits.iter().for_each(|limits| output::say(&limits::describe(limits)));
+    for (database, known) in policies.0.iter().filter(|(name, known)| **known != DatabasePolicies::autogen(name)) {
+        let all: Vec<_> = known.all.iter().map(|policy| format!("{} in {:?}", policy.name, policy.stored_as)).collect();
+        output::say(&format!("retention policies of {database:?} (default {}): {}", known.default, all.join(", ")));
+    }
+    Ok(())
+}
+
+async fn drop_database(args: Drop, server: &Server) -> Result<(), CliError> {
+    let Drop { name, confirmation } = args;
+    confirmation.require_yes_in_scripts("dropping a database")?;
+    let (_, policies) = policies(server).await?;
+    let (stored, names): (Vec<&str>, Vec<&str>) = match policies.0.get(&name) {
+        Some(known) => {
+            let own = known.all.iter().filter(|policy| !policies.is_ambiguous(&name, policy));
+            own.map(|policy| (&*policy.stored_as, &*policy.name)).unzip()
+        }
+        None => (vec![policies.find(&name).map_err(not_listed)?], Vec::new()),
+    };
+    let rows = loss::rows(server, confirmation, &stored, TimeRange::ALL).await.unwrap_or_else(|| "no rows".to_owned());
+    let parts =
+        if names.len() > 1 { format!(" in its retention policies {}", names.join(", ")) } else { String::new() };
+    let effect = format!("outlive {name:?}, and hold for any database that gets this name");
+    if let Some(warning) = token::warning_of_roles(&name, &effect, server).await {
+        output::say(&warning);
+    }
+    if !confirmation.confirm(&server.env, &format!("This drops {name:?}, with {rows}{parts}."), &name).await? {
+        return Ok(());
+    }
+    let mut admin = server.admin().await?;
+    let request = v1::DropDatabaseRequest { name: name.clone() };
+    server.change(admin.drop_database(request), server.deadline()).await.map_err(|failure| match failure.code {
+        Code::NoDatabase | Code::Unknown => CliError::with_help(failure, "see `meridian db list`"),
+        _ => failure.into(),
+    })?;
+    output::say(&format!("database {name:?} is dropped"));
+    Ok(())
+}
+
+fn json(databases: Vec<v1::Database>, all_limits: &[v1::DatabaseLimits]) -> String {
+    DatabaseRecord::with_limits(databases, all_limits).iter().map(output::json_line).collect()
+}
+
+fn plain(databases: Vec<v1::Database>) -> String {
+    let headings = ["name", "id", "retention", "future", "shard by", "placement"].map(table::text);
+    let row = |database| {
+        let view = DatabaseRecord::from(database);
+        let retention = view.retention.unwrap_or_else(|| "for ever".into());
+        let shard_by = view.shard_by.map_or_else(|| "all tags".into(), |tags| tags.join(","));
+        vec![view.name, view.id, retention, view.future, shard_by, view.placement]
+    };
+    table::render(&headings, databases.into_iter().map(row))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn databases_are_listed() {
+        let day = 86_400_000_000_000;
+        let databases = || {
+            let metrics = v1::Database { id: 1, name: "metrics".into(), future: day, ..Default::default() };
+            let logs = v1::Database {
+                id: 12,
+                name: "logs".into(),
+                shard_by_some: true,
+                shard_by: vec!["host".into(), "region".into()],
+                retention: 30 * day,
+                future: 3_600_000_000_000,
+                placement: "asia".into(),
+                ..Default::default()
+            };
+            vec![metrics, logs]
+        };
+        let found = plain(databases()) + &json(databases(), &[]);
+        assert_eq!(found, include_str!("../testdata/databases.txt"));
+    }
+}

@@ -1,0 +1,266 @@
+//! `meridian export`: writes the rows of a database to files, by measurement and day. Memory does not grow with the
+//! rows: the cluster reads ahead and files are stored while this task encodes.
+
+mod destination; // a folder, a bucket or stdout
+mod format;
+mod position; // the order of rows, for resuming
+mod source; // the queries
+#[cfg(test)]
+mod tests;
+
+use std::cell::Cell;
+use std::io::IsTerminal as _;
+
+use meridian_tabular::{FolderNames, SCHEMA_FILE, TableSchema, TableWriter, partition_name};
+use meridian_types::{TimeRange, metrics};
+use serde::Serialize;
+
+use self::destination::{Destination, FileSink, STDOUT};
+use self::format::ExportFormat;
+use self::source::{DayScan, ExportSource};
+use crate::failure::CliError;
+use crate::server::Server;
+use crate::terminal::output::{self, counted};
+use crate::terminal::progress::ProgressLine;
+
+/// Rows and bytes at which the next file of a day begins. A Parquet writer holds the footer, which grows with them.
+const FILE_ROWS_MAX: u64 = 20_000_000;
+const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// Write the rows of a database to files: Parquet, CSV or line protocol
+#[derive(Debug, clap::Args)]
+#[command(after_help = AFTER_HELP)]
+pub struct Args {
+    /// The database, or DATABASE/POLICY for another retention policy than its default
+    #[arg(long)]
+    db: String,
+    /// An empty or missing folder, s3://BUCKET/PREFIX, or - for stdout
+    #[arg(long, value_name = "FOLDER")]
+    out: String,
+    /// Format of the files
+    #[arg(long, value_enum, default_value_t = ExportFormat::Parquet)]
+    format: ExportFormat,
+    /// Only this measurement or metric; may be repeated
+    #[arg(long = "measurement", value_name = "NAME")]
+    measurements: Vec<String>,
+    /// First instant: 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    start: Option<String>,
+    /// First instant that is left out
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    end: Option<String>,
+    /// Print the summary as one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+const AFTER_HELP: &str = "\
+Files are MEASUREMENT/date=YYYY-MM-DD/part-00000.parquet, by days in UTC. Their rows are ordered by
+tags, then by time. The folder has a file _INCOMPLETE until the export has ended, then _SUCCESS.
+`meridian import FOLDER` reads it back. S3 takes the same AWS_ variables as `meridian backup`.
+
+An export has everything that was acknowledged before it began, and may have later writes. A query
+that breaks off is resumed, for up to --timeout.
+
+Examples:
+  meridian export --db plant --out plant/
+  meridian export --db plant --format csv --measurement sensors --start -7d --out s3://lake/plant
+  meridian export --db plant --format lp --out - | gzip > plant.lp.gz";
+
+/// Runs the command.
+pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
+    let range = crate::query::range(args.start.as_deref(), args.end.as_deref(), server.env.clock.wall())?;
+    let source = ExportSource::connect(server, &args, range).await?;
+    let tables = source.tables().await?;
+    args.check_stdout(tables.len())?;
+    let mut export = ExportRun {
+        source: &source,
+        format: args.format,
+        summary: ExportSummary { other_policies: source.other_policies().await?, ..ExportSummary::default() },
+        destination: Destination::open(&server.env, &args.out).await?,
+        progress: ProgressLine::new(server.env.clock.now()),
+        total_rows: &Cell::new(None),
+    };
+    let counting = count_rows(&source, &tables, export.total_rows);
+    let outcome = tokio::select! {
+        biased;
+        Ok(()) = tokio::signal::ctrl_c() => Err(CliError::Interrupted),
+        outcome = export.write_tables(&tables) => outcome,
+        never = counting => match never {},
+    };
+    export.progress.clear();
+    if outcome.is_err() {
+        export.destination.abandon(&server.env).await;
+        return outcome;
+    }
+    if !source.keeps_stale_markers && tables.iter().any(|table| table.measurement == metrics::MEASUREMENT) {
+        output::say("note: the stale markers of metrics are left out; --format parquet keeps them");
+    }
+    export.summary.print(&args)
+}
+
+impl Args {
+    fn check_stdout(&self, tables: usize) -> Result<(), CliError> {
+        let (message, help) = match self.format {
+            _ if self.out != STDOUT => return Ok(()),
+            _ if self.json => ("--json and --out - would both write to stdout".to_owned(), "leave out --json"),
+            ExportFormat::Parquet => ("Parquet cannot go to stdout".to_owned(), "use --format lp or --format csv"),
+            ExportFormat::Csv | ExportFormat::ExcelCsv if tables > 1 => {
+                (format!("CSV on stdout holds one measurement, not {tables}"), "choose one with --measurement")
+            }
+            _ => return Ok(()),
+        };
+        Err(CliError::usage(message, format!("{help}, or name a folder with --out")))
+    }
+}
+
+/// Counts the rows for the progress bar, beside the export. If that fails, the progress has no total.
+async fn count_rows(
+    source: &ExportSource<'_>,
+    tables: &[TableSchema],
+    total: &Cell<Option<u64>>,
+) -> std::convert::Infallible {
+    if std::io::stderr().is_terminal() {
+        total.set(source.count(tables).await.ok());
+    }
+    std::future::pending().await
+}
+
+struct ExportRun<'a> {
+    source: &'a ExportSource<'a>,
+    format: ExportFormat,
+    destination: Destination,
+    summary: ExportSummary,
+    progress: ProgressLine,
+    total_rows: &'a Cell<Option<u64>>,
+}
+
+/// A file that is being written.
+struct PartFile {
+    writer: Box<dyn TableWriter>,
+    sink: FileSink,
+    rows: u64,
+    bytes: u64,
+}
+
+impl ExportRun<'_> {
+    async fn write_tables(&mut self, tables: &[TableSchema]) -> Result<(), CliError> {
+        let mut folders = FolderNames::default();
+        for table in tables {
+            self.write_table(table, &folders.assign(&table.measurement)).await?;
+        }
+        self.destination.complete().await
+    }
+
+    async fn write_table(&mut self, table: &TableSchema, folder: &str) -> Result<(), CliError> {
+        let mut day = self.source.next_day(table, None).await?;
+        self.summary.measurements += u64::from(day.is_some());
+        let mut file = None;
+        if self.destination.is_stdout() {
+            file = Some(self.open(table, String::new()).await?);
+        } else if let Some(schema) = self.format.csv_schema(table).filter(|_| day.is_some()) {
+            let sink = self.destination.create(format!("{folder}/{SCHEMA_FILE}")).await?;
+            self.destination.close(sink, output::json_line(&schema).into()).await?;
+        }
+        while let Some(range) = day {
+            self.write_day(table, folder, range, &mut file).await?;
+            if !self.destination.is_stdout() {
+                self.close(file.take()).await?;
+            }
+            day = self.source.next_day(table, day).await?;
+        }
+        self.close(file).await
+    }
+
+    /// Writes the rows of one day. Opens `file` as needed, and leaves the last one open.
+    async fn write_day(
+        &mut self,
+        table: &TableSchema,
+        folder: &str,
+        day: TimeRange,
+        file: &mut Option<PartFile>,
+    ) -> Result<(), CliError> {
+        let mut scan = DayScan::new(self.source, table, day);
+        let mut parts: u32 = 0;
+        while let Some(rows) = scan.next().await? {
+            let part = match file {
+                Some(part) => part,
+                None => {
+                    let path = format!("{folder}/{}/part-{parts:05}.", partition_name(day.start()));
+                    parts += 1;
+                    file.insert(self.open(table, path + self.format.extension()).await?)
+                }
+            };
+            let bytes = part.writer.write(&rows)?;
+            part.rows += rows.times.len() as u64;
+            part.bytes += bytes.len() as u64;
+            self.advance(rows.times.len(), bytes.len());
+            self.destination.write(&part.sink, bytes).await?;
+            if (part.rows >= FILE_ROWS_MAX || part.bytes >= FILE_BYTES_MAX) && !self.destination.is_stdout() {
+                self.close(file.take()).await?;
+            }
+        }
+        self.summary.late_rows += scan.late_rows;
+        Ok(())
+    }
+
+    async fn open(&mut self, table: &TableSchema, path: String) -> Result<PartFile, CliError> {
+        self.summary.files += 1;
+        let writer = self.format.writer(table)?;
+        Ok(PartFile { writer, sink: self.destination.create(path).await?, rows: 0, bytes: 0 })
+    }
+
+    async fn close(&mut self, file: Option<PartFile>) -> Result<(), CliError> {
+        let Some(file) = file else { return Ok(()) };
+        let rest = file.writer.finish()?;
+        self.advance(0, rest.len());
+        self.destination.close(file.sink, rest).await
+    }
+
+    fn advance(&mut self, rows: usize, bytes: usize) {
+        self.summary.rows += rows as u64;
+        self.summary.bytes += bytes as u64;
+        if self.destination.is_stdout() && std::io::stdout().is_terminal() {
+            return;
+        }
+        let ExportSummary { rows, bytes, .. } = self.summary;
+        let total = self.total_rows.get().map(|total| total.max(rows));
+        let now = self.source.server.env.clock.now();
+        self.progress.show(now, rows, total, |_| format!("{}, {}", counted(rows, "row"), output::size(bytes)));
+    }
+}
+
+#[derive(Default, Serialize)]
+struct ExportSummary {
+    rows: u64,
+    /// Measurements that have rows.
+    measurements: u64,
+    files: u64,
+    bytes: u64,
+    /// Rows that are left out, because one of their tags was first written during the export.
+    late_rows: u64,
+    /// The policies that are not exported, as `DATABASE/POLICY`.
+    other_policies: Vec<String>,
+}
+
+impl ExportSummary {
+    fn print(&self, args: &Args) -> Result<(), CliError> {
+        for policy in &self.other_policies {
+            output::say(&format!("warning: an export holds one retention policy: export --db {policy:?} separately"));
+        }
+        if self.late_rows > 0 {
+            let rows = counted(self.late_rows, "row");
+            output::say(&format!("warning: left out {rows} with tags that were first written during the export"));
+        }
+        let rows = format!("exported {} of {}", counted(self.rows, "row"), counted(self.measurements, "measurement"));
+        if args.json {
+            output::print(output::json_line(self))
+        } else if args.out == STDOUT {
+            output::say(&rows);
+            Ok(())
+        } else {
+            let size = output::size(self.bytes);
+            output::print(format!("{rows} to {}: {}, {size}\n", args.out, counted(self.files, "file")))
+        }
+    }
+}

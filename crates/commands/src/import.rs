@@ -1,0 +1,157 @@
+//! `meridian import`: loads files, folders and stdin in any format, or copies a running InfluxDB. Settles formats and
+//! destinations before it writes anything, sends several requests at a time, and ends with an exact summary.
+
+mod dry_run; // shows the mapping and the first rows
+mod file; // one input and its format
+mod flags; // options of tables
+mod folder; // finds the files
+mod influxdb; // copies a running server
+mod overwrites; // finds rows that replace each other
+mod plan; // everything that is settled before the first write
+mod policies; // creates databases and retention policies
+mod reader; // the rows of all files
+mod routes; // destinations of InfluxDB's export files
+mod survey; // first pass over InfluxDB's export files
+mod table; // the rows of one table
+
+use std::path::PathBuf;
+
+use meridian_dialect::line_protocol::Precision;
+use serde::Serialize;
+
+use self::flags::{ColumnArgs, ImportFormat, TextArgs, TimeArgs};
+use self::overwrites::OverwriteReport;
+use self::plan::ImportPlan;
+use self::reader::ImportReader;
+use crate::failure::CliError;
+use crate::server::Server;
+use crate::terminal::output;
+use crate::until_interrupt;
+use crate::write::{self, BATCH_LINES_DEFAULT, Progress, Summary, Uploader};
+
+/// Many rows: several requests at a time, and an exact summary.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Files may be gzip. A folder is read with its subfolders, in the order of the names, without those
+that begin with . or _. In CSV, JSON Lines and Parquet the time column and the types are inferred,
+and other columns are fields unless they are named as tags. An export file of InfluxDB goes to the
+databases and retention policies that it names; missing ones are created, and none are merged.
+
+Good lines are stored; bad ones are counted, and the first ten named. Of two values for one field
+and instant the later line wins. To import a file again is safe where lines have timestamps.
+
+At ctrl-C nothing new is sent, and the summary says which lines are certainly stored.
+
+Exit codes besides the usual: 9 part of the lines refused, 3 all of them, 8 some lines may or may
+not be stored, 130 interrupted.
+
+Examples:
+  meridian import points.lp.gz --db metrics
+  meridian import readings.csv --db plant --measurement sensors --tags city,device --dry-run
+  meridian import plant/ --db copy
+  meridian import influx-export.lp.gz
+  meridian import --from-influxdb http://127.0.0.1:18086 --db telegraf
+  zcat day-*.gz | meridian import - --db metrics --precision s --json")]
+pub struct ImportArgs {
+    /// Files and folders, or - for stdin
+    #[arg(value_name = "FILE", required_unless_present = "from_influxdb", conflicts_with = "from_influxdb")]
+    paths: Vec<PathBuf>,
+    /// The database, or DATABASE/POLICY [default: those that InfluxDB or its export file names]
+    #[arg(long)]
+    db: Option<String>,
+    /// Format of the files [default: by name and content]
+    #[arg(long, conflicts_with = "from_influxdb")]
+    format: Option<ImportFormat>,
+    /// Unit of timestamps: ns, us, ms or s [default: ns in line protocol, elsewhere by magnitude]
+    #[arg(long, value_parser = write::precision, conflicts_with = "from_influxdb")]
+    precision: Option<Precision>,
+    /// Check the whole input, show the mapping and five rows, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Lines of one request; fewer if they are long
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = BATCH_LINES_DEFAULT,
+        value_parser = clap::value_parser!(u32).range(1..=100_000)
+    )]
+    batch_lines: u32,
+    /// Requests under way at a time
+    #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=64))]
+    parallel: u32,
+    /// The summary as one JSON object
+    #[arg(long)]
+    json: bool,
+    #[command(flatten, next_help_heading = "Columns of CSV, JSON Lines and Parquet")]
+    columns: ColumnArgs,
+    #[command(flatten)]
+    times: TimeArgs,
+    #[command(flatten, next_help_heading = "CSV dialect")]
+    text: TextArgs,
+    #[command(flatten, next_help_heading = "A running InfluxDB")]
+    influx: influxdb::InfluxArgs,
+}
+
+/// The object that `--json` prints.
+#[derive(Serialize)]
+struct ImportSummary<'a> {
+    #[serde(flatten)]
+    summary: &'a Summary,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overwrites: Option<&'a OverwriteReport>,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: ImportArgs, server: &Server) -> Result<(), CliError> {
+    if args.influx.from_influxdb.is_some() {
+        args.refuse_table_flags("--from-influxdb")?;
+        return influxdb::run(&args, server).await;
+    }
+    if args.dry_run {
+        return until_interrupt(dry_run::run(&args, server)).await;
+    }
+    let clock = &server.env.clock;
+    let began = clock.now();
+    let database = args.db.as_deref().unwrap_or_default();
+    let plan = until_interrupt(prepare(&args, server)).await?;
+    let mut uploader = Uploader::connect(server, args.parallel as usize).await?;
+    let has_tables = plan.has_tables();
+    let names = plan.names.clone();
+    let reader = ImportReader::new(&server.env, plan);
+    let meter = reader.meter();
+    let findings = reader.findings();
+    let batches = write::read_ahead(&server.env, reader, args.batch_lines as usize);
+    let (ledger, stop) = uploader.run(database, batches, &mut Progress::new(meter, began)).await;
+
+    let summary = Summary::new(&ledger, stop.as_ref(), (clock.now() - began).as_secs_f64(), &names);
+    let findings = findings.lock();
+    let overwrites = findings.overwrites.report(&names);
+    findings.notes.iter().for_each(|note| output::say(&format!("note: {note}")));
+    output::print(match args.json {
+        true => output::json_line(&ImportSummary { summary: &summary, overwrites: overwrites.as_ref() }),
+        // A table that is refused as a whole needs only its error.
+        false if has_tables && ledger.lines == 0 && stop.is_some() => String::new(),
+        false => summary.text(),
+    })?;
+    match overwrites {
+        Some(report) => output::say(&report.warning()),
+        None if findings.overwrites.is_sampled() && ledger.replaced > 0 => output::say(overwrites::GENERAL_HELP),
+        None => {}
+    }
+    write::outcome(&ledger, stop, database)
+}
+
+/// Plans the import, and creates the databases and policies that export files name.
+async fn prepare(args: &ImportArgs, server: &Server) -> Result<ImportPlan, CliError> {
+    if args.db.is_some() && args.paths.iter().any(|path| path.as_os_str() == "-") {
+        // Stdin cannot be read again, so a wrong address is reported first.
+        server.data().await?;
+    }
+    let mut plan = ImportPlan::new(args, &server.env).await?;
+    if let Some(database) = args.db.as_ref().filter(|_| plan.has_tables()) {
+        plan.options.stored = plan::stored_tables(server, database).await?.unwrap_or_default();
+    }
+    output::say(&plan.routing.describe());
+    policies::create_missing(server, &plan.routing.policies).await?;
+    Ok(plan)
+}

@@ -1,0 +1,165 @@
+//! `import --dry-run`: reads the whole input as an import would, and reports its mapping, first rows and faults. Asks a
+//! server for existing types if there is one, and changes nothing.
+
+mod preview; // the mapping and first rows of a file
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use meridian_env::{Class, Env};
+use meridian_proto::v1;
+use meridian_tabular::TableSchema;
+use meridian_types::{Code, Failure, FieldType};
+use serde::Serialize;
+
+use self::preview::FilePreview;
+use super::overwrites::OverwriteReport;
+use super::plan::{self, ImportPlan};
+use super::reader::{ImportReader, OpenInput};
+use super::routes::RouteRecord;
+use super::{ImportArgs, policies};
+use crate::failure::CliError;
+use crate::server::Server;
+use crate::terminal::output::{self, counted};
+use crate::terminal::progress::ProgressLine;
+use crate::write::{FileLine, PieceReader as _, REFUSED_NAMED_MAX, RefusedLine, list_refused};
+
+/// Most mappings that are shown.
+const PREVIEWS_MAX: usize = 20;
+
+/// The measurements of each destination. `None` stands for `--db`.
+type StoredTables = BTreeMap<Option<Arc<str>>, Arc<[TableSchema]>>;
+
+/// The object that `--json` prints.
+#[derive(Default, Serialize)]
+struct DryRunReport {
+    /// One for each distinct mapping.
+    previews: Vec<FilePreview>,
+    files_not_shown: u64,
+    routes: Vec<RouteRecord>,
+    would_create: Vec<String>,
+    notes: Vec<String>,
+    types_checked: bool,
+    lines: u64,
+    refused: u64,
+    first_refused: Vec<RefusedLine>,
+    overwrites: Option<OverwriteReport>,
+}
+
+/// Runs the command. Bad lines give the exit code that the import would have.
+pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliError> {
+    let mut plan = ImportPlan::new(args, &server.env).await?;
+    let mut report = DryRunReport { routes: plan.routing.records.clone(), ..DryRunReport::default() };
+    let stored = report.ask(server, &plan, args.db.as_deref()).await?;
+    plan.options.stored = stored.get(&None).cloned().unwrap_or_default();
+    let routes = plan.routing.describe();
+    let env = server.env.clone();
+    let report = meridian_env::run(&*server.env.work, Class::Scan, move || report.read(&env, plan, &stored)).await?;
+    output::print(if args.json { output::json_line(&report) } else { report.text(&routes) })?;
+    output::say(&report.overwrites.as_ref().map(OverwriteReport::warning).unwrap_or_default());
+    if report.refused == 0 {
+        return Ok(());
+    }
+    let code = if report.refused < report.lines { Code::PartlyRefused } else { Code::BadRequest };
+    let message = format!("{} of {} would be refused", counted(report.refused, "line"), report.lines);
+    Err(CliError::with_help(Failure::new(code, message), "correct the lines that are named, or the flags"))
+}
+
+impl DryRunReport {
+    /// Asks the server for the policies and measurements that exist.
+    async fn ask(&mut self, server: &Server, plan: &ImportPlan, db: Option<&str>) -> Result<StoredTables, CliError> {
+        let mut stored = StoredTables::new();
+        let routed = plan.routing.routes.values().flatten().map(|name| (Some(Arc::clone(name)), &**name));
+        let destinations: BTreeSet<_> = routed.chain(db.map(|name| (None, name))).collect();
+        if destinations.is_empty() {
+            plan::warn_unchecked("--db is missing");
+            return Ok(stored);
+        }
+        server.check_address()?;
+        if let Err(error) = server.data().await {
+            plan::warn_unchecked(&error.to_string());
+            return Ok(stored);
+        }
+        let missing = policies::missing(server, &plan.routing.policies).await?;
+        self.would_create = missing.iter().map(policies::describe).collect();
+        for (key, name) in &destinations {
+            stored.extend(plan::stored_tables(server, name).await?.map(|tables| (key.clone(), tables)));
+        }
+        self.types_checked = stored.len() == destinations.len();
+        Ok(stored)
+    }
+
+    /// Reads all files. Blocks.
+    fn read(mut self, env: &Env, plan: ImportPlan, stored: &StoredTables) -> Result<Self, CliError> {
+        let names = plan.names.clone();
+        let mut reader = ImportReader::new(env, plan);
+        let meter = reader.meter();
+        let mut progress = ProgressLine::new(env.clock.now());
+        let mut file_index = None;
+        let mut preview = None;
+        while let Some(sections) = reader.next_piece()? {
+            if let Some(file) = reader.current().filter(|file| Some(file.index) != file_index) {
+                file_index = Some(file.index);
+                preview = self.preview_of(file);
+            }
+            for section in sections {
+                let tables = stored.get(&section.database).map_or(&[][..], |tables| tables);
+                for (position, row) in section.verdicts {
+                    self.lines += 1;
+                    match (row.and_then(|row| type_conflict(&row, tables).map_or(Ok(row), Err)), preview) {
+                        (Ok(row), Some(preview)) => self.previews[preview].offer(row),
+                        (Ok(_), None) => {}
+                        (Err(reason), _) => self.refuse(FileLine::at(position, &names), reason),
+                    }
+                }
+            }
+            progress.show(env.clock.now(), meter.read(), meter.total(), |_| counted(self.lines, "line"));
+        }
+        let findings = std::mem::take(&mut *reader.findings().lock());
+        Ok(Self { overwrites: findings.overwrites.report(&names), notes: findings.notes, ..self })
+    }
+
+    /// Counts a file, and returns the index of the preview with its mapping.
+    fn preview_of(&mut self, file: &OpenInput) -> Option<usize> {
+        let preview = FilePreview::new(file);
+        if let Some(index) = self.previews.iter_mut().position(|known| known.absorb(&preview)) {
+            return Some(index);
+        }
+        if self.previews.len() == PREVIEWS_MAX {
+            self.files_not_shown += 1;
+            return None;
+        }
+        self.previews.push(preview);
+        Some(self.previews.len() - 1)
+    }
+
+    fn refuse(&mut self, line: FileLine, reason: String) {
+        self.refused += 1;
+        if self.first_refused.len() < REFUSED_NAMED_MAX {
+            self.first_refused.push(RefusedLine { line, reason });
+        }
+    }
+
+    fn text(&self, routes: &str) -> String {
+        let mut text: String = self.previews.iter().map(FilePreview::text).collect();
+        if self.files_not_shown > 0 {
+            text += &format!("and {} with other mappings\n\n", counted(self.files_not_shown, "file"));
+        }
+        text.extend(self.notes.iter().map(|note| format!("note: {note}\n")));
+        text += routes;
+        text.extend(self.would_create.iter().map(|policy| format!("would create {policy}\n")));
+        text += &format!("{} read\n{} would be refused\n", counted(self.lines, "line"), counted(self.refused, "line"));
+        text + &list_refused(&self.first_refused, self.refused) + "dry run: nothing is stored\n"
+    }
+}
+
+/// Describes the first field of a row that the database has with another type. A field of floats takes integers.
+fn type_conflict(row: &v1::Row, tables: &[TableSchema]) -> Option<String> {
+    let fields = &tables[tables.binary_search_by(|table| table.measurement.cmp(&row.measurement)).ok()?].fields;
+    row.fields.iter().find_map(|field| {
+        let stored = fields[fields.binary_search_by(|(name, _)| name.cmp(&field.name)).ok()?].1;
+        let given = field.value_ref().ok()?.field_type();
+        let fits = given == stored || matches!((given, stored), (FieldType::I64 | FieldType::U64, FieldType::F64));
+        (!fits).then(|| format!("field {:?} has the type {stored} in the database, not {given}", field.name))
+    })
+}

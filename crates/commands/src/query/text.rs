@@ -1,0 +1,81 @@
+//! `meridian query --flux`, `--influxql` and `--promql`: sends the text of a query, and prints the answer. For people,
+//! CSV becomes tables.
+
+use meridian_proto::v1;
+use meridian_tabular::BYTE_ORDER_MARK;
+use meridian_types::{Code, Failure};
+
+use super::excel::FormulaFilter;
+use super::rows::Format;
+use super::{promql, say_staleness};
+use crate::failure::CliError;
+use crate::server::{Server, about_database};
+use crate::terminal::output;
+use crate::terminal::table;
+
+/// Runs a query. CSV and JSON may be printed as they arrive, so only the exit code says that they are complete.
+pub(super) async fn run(server: &Server, request: v1::AskRequest, format: Format) -> Result<(), CliError> {
+    let (database, explains) = (request.database.clone(), request.explain);
+    let has_samples = request.language() == v1::Language::Promql && !explains;
+    let mut data = server.data().await?;
+    let failed = |failure| about_database(failure, &database);
+    let mut parts = server.ask(data.ask(server.timed(request))).await.map_err(failed)?.into_inner();
+    let mut text = Vec::new();
+    let mut filter = (format == Format::ExcelCsv && !has_samples && !explains).then(FormulaFilter::default);
+    if filter.is_some() {
+        output::print(BYTE_ORDER_MARK)?;
+    }
+    loop {
+        let cut = || Failure::new(Code::Unreachable, "the answer broke off before its end");
+        let part = server.ask(parts.message()).await.map_err(failed)?.ok_or_else(|| failed(cut()))?;
+        if has_samples || format == Format::Table && !explains {
+            text.extend_from_slice(&part.part);
+        } else if let Some(filter) = &mut filter {
+            output::print(filter.push(&part.part, part.end))?;
+        } else {
+            output::print(&part.part)?;
+        }
+        if part.end {
+            match has_samples {
+                true => promql::print(&text, format)?,
+                false => output::print(tables(&text))?,
+            }
+            say_staleness(part.staleness);
+            return Ok(());
+        }
+    }
+}
+
+/// Turns CSV into tables, one for each header. An empty line stands between them.
+fn tables(text: &[u8]) -> Vec<u8> {
+    let text = String::from_utf8_lossy(text).replace("\r\n", "\n");
+    let table = |block: &str| {
+        let mut reader = csv::ReaderBuilder::new().flexible(true).from_reader(block.as_bytes());
+        let headings: Vec<String> =
+            reader.headers().map(|row| row.iter().map(str::to_owned).collect()).unwrap_or_default();
+        let rows: Vec<Vec<String>> =
+            reader.records().filter_map(Result::ok).map(|row| row.iter().map(str::to_owned).collect()).collect();
+        // Flux begins each line with an empty cell.
+        let first = usize::from(headings.first().is_some_and(String::is_empty));
+        let headings: Vec<_> = headings[first..].iter().map(|name| table::text(name)).collect();
+        table::render(&headings, rows.into_iter().map(|row| row[first.min(row.len())..].to_vec()))
+    };
+    let blocks = text.split("\n\n").map(str::trim).filter(|block| !block.is_empty());
+    blocks.map(table).collect::<Vec<_>>().join("\n").into_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn people_see_tables() {
+        let flux = "\r\n,result,table,_value,host\r\n,_result,0,1,a\r\n,_result,1,25,b\r\n\r\n\
+                    ,result,table,x\r\n,y,0,\"a\nb\"\r\n\r\n";
+        let text = String::from_utf8(tables(flux.as_bytes())).expect("text");
+        let expected = "result   table  _value  host\n_result  0      1       a\n_result  1      25      b\n\n\
+                        result  table  x\ny       0      a\\nb\n";
+        assert_eq!(text, expected);
+        assert!(tables(b"\r\n").is_empty());
+    }
+}

@@ -1,0 +1,50 @@
+//! `--dry-run`, `--yes` and the question of commands that discard rows or replicas. Only a terminal is asked.
+
+use std::io::IsTerminal as _;
+
+use meridian_env::{Class, Env};
+
+use crate::failure::CliError;
+use crate::terminal::{input, output};
+
+/// Flags of a command that discards something.
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
+pub(crate) struct Confirmation {
+    /// Say what would happen, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Do not ask on a terminal
+    #[arg(long)]
+    pub(crate) yes: bool,
+}
+
+impl Confirmation {
+    /// Refuses a script that gives neither flag. `action` is the subject of the message, such as "a delete".
+    pub(crate) fn require_yes_in_scripts(self, action: &str) -> Result<(), CliError> {
+        if self.yes || self.dry_run || std::io::stdin().is_terminal() {
+            return Ok(());
+        }
+        let message = format!("{action} needs --yes where nobody can be asked (stdin is no terminal)");
+        Err(CliError::usage(message, "type the same line with --yes"))
+    }
+
+    /// Prints `loss`, a sentence that says what is discarded, and on a terminal has `answer` typed. Returns false for
+    /// a dry run, true if the command may go on, and an error for another answer.
+    pub(crate) async fn confirm(self, env: &Env, loss: &str, answer: &str) -> Result<bool, CliError> {
+        output::say(loss);
+        if self.dry_run {
+            output::say("dry run: nothing was changed");
+            return Ok(false);
+        }
+        if self.yes || !std::io::stdin().is_terminal() {
+            return Ok(true);
+        }
+        output::say(&format!("Type {answer} to go on:"));
+        let typed = meridian_env::run(&*env.work, Class::Scan, input::line).await.map_err(CliError::Start)?;
+        if typed.trim() != answer {
+            let message = format!("what was typed is not {answer:?}: nothing was changed");
+            return Err(CliError::usage(message, format!("type {answer}, or add --yes")));
+        }
+        Ok(true)
+    }
+}
