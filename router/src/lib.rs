@@ -5,7 +5,7 @@
 //! restart would lose. Uses network, clock and threads only through `Env`, so that [`run`] is the same in production
 //! and in simulation.
 
-pub mod report; // records for operators
+pub use meridian_client::report; // records for operators
 
 // The front ends. Modules import each other in one direction, as ARCHITECTURE.md shows.
 mod grpc; // gRPC services

@@ -1,12 +1,32 @@
 //! Handle to a cluster. Follows the catalogue, knows the leaders, and retries calls that certainly were not applied or
 //! are safe to repeat.
 
+mod access; // tokens and limits
+mod admin; // changes of the catalogue
+mod backups; // calls for backups
 mod bounded_read; // reads from any replica
+mod continuous; // continuous queries
+mod count; // counts of rows
 mod coverage; // reads by a map from before a resize
+pub(crate) mod delete; // deletes in one shard
+mod distance; // round trips to nodes
+mod follow; // the watch of the catalogue
+pub(crate) mod map; // the map of the cluster
+mod names; // lists of names
+mod nodes; // channels to nodes
 mod outage; // reasons why a shard does not serve
+pub(crate) mod propose; // writes to shards
 mod proximity; // rank of each node
 mod replica_search; // order in which replicas are asked
+mod rollback; // notices nodes with an older directory
+pub(crate) mod scan; // reads from shards
+mod scan_stream; // streams that scans reuse
 mod scope; // staleness bound and session of a request
+pub(crate) mod seal; // writes at the border of a resize
+pub(crate) mod shard_changes; // changes of shards
+pub(crate) mod tags; // tags of a measurement
+pub(crate) mod time; // the time of the cluster
+mod votes; // confirms leaders by a majority
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +34,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meridian_env::{Context, Distances, Elapsed, Env, Instant, deadline};
+use meridian_env::{Backoff, Context, Distances, Elapsed, Env, Instant, deadline};
 use meridian_proto::{CLUSTER_KEY, failure_of, leader_of};
 use meridian_types::{Code, Failure, GroupId, Kind, NodeId, ShardId};
 use parking_lot::Mutex;
@@ -22,21 +42,20 @@ use tokio::sync::{Notify, watch};
 use tonic::Status;
 
 use self::coverage::Coverage;
-use crate::cluster_time::CorrectedClock;
-use crate::distance::{self, ProbeResult};
-use crate::follow::follow;
-use crate::map::Map;
-use crate::nodes::Channels;
-use crate::propose::Pipes;
+use self::distance::ProbeResult;
+use self::follow::follow;
+use self::map::Map;
+use self::nodes::Channels;
+use self::propose::Pipes;
+use self::time::CorrectedClock;
 
 pub(crate) use bounded_read::FailedRead;
 pub(crate) use coverage::epochs_of;
 pub(crate) use proximity::{Liveness, Proximity};
 pub use scope::{ReadScope, SessionFloor};
 
-/// Pauses between attempts: doubled from the first to the last, and shortened at random, so that callers spread.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// Pauses between attempts. They are short, because each one may prolong a failover.
+pub(crate) const BACKOFF: Backoff = Backoff::from_millis(10, 200);
 /// Redirects that a call follows without a pause. Two nodes may name each other as the leader for a while.
 const MOVES_MAX: u32 = 3;
 /// Longest wait for a version of the catalogue before another node is watched, if that is within the region.
@@ -310,7 +329,7 @@ impl Cluster {
                 }
             }
             moves = 0;
-            let pause = pause(&self.inner.env, attempt);
+            let pause = BACKOFF.pause(&self.inner.env.rng, attempt);
             if self.inner.note_no_answer(group, began) || clock.now() + pause >= context.deadline {
                 break;
             }
@@ -471,19 +490,13 @@ fn late(node: NodeId, patience: AttemptLimit, is_over: bool) -> Failure {
     }
 }
 
-/// Returns the pause after attempt number `attempt`, counted from 0.
-pub(crate) fn pause(env: &Env, attempt: u32) -> Duration {
-    let pause = PAUSE_MAX.min(PAUSE_MIN * 2_u32.saturating_pow(attempt.min(8)));
-    pause.mul_f64(0.5 + env.rng.below(500) as f64 / 1_000.0)
-}
-
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
     use meridian_env::{Rng, sim::SimHost};
 
     use super::*;
-    use crate::map::Node;
+    use crate::cluster::map::Node;
 
     #[tokio::test(start_paused = true)]
     async fn a_group_that_is_long_without_a_leader_is_not_waited_for() {
@@ -551,7 +564,7 @@ mod tests {
         let calls = calls.into_inner();
         assert_eq!(answered.ok(), *leader.lock());
         let [.., (_, named_at), (_, asked_at)] = calls[..] else { panic!("too few calls: {calls:?}") };
-        assert!(named_at == asked_at && asked_at < elected_after + PAUSE_MAX, "{calls:?}");
+        assert!(named_at == asked_at && asked_at < elected_after + BACKOFF.longest, "{calls:?}");
         assert!(calls.iter().filter(|(node, _)| *node == dead).count() <= 7, "{calls:?}");
     }
 }
