@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use meridian_env::Instant;
+use meridian_env::{Backoff, Instant, Rng};
 use meridian_types::{Code, TimeRange, Timestamp};
 
 use super::ranges::RangeSet;
@@ -21,9 +21,10 @@ const PIECE_WINDOWS_MAX: i64 = 8_192;
 const FAST_PIECE: Duration = Duration::from_secs(2);
 /// A piece that is slower is followed by a smaller one.
 const SLOW_PIECE: Duration = Duration::from_secs(6);
-/// Pauses after a failure, doubled from the first to the last.
-const PAUSE_MIN: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_mins(1);
+/// Pause before any next piece, after one has broken off.
+const RESUME_AFTER: Duration = Duration::from_secs(2);
+/// Pauses before windows that have failed are tried again.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(4_000, 60_000);
 
 /// See the module. All ranges consist of whole windows.
 #[derive(Debug)]
@@ -35,7 +36,8 @@ pub(super) struct Backlog {
     piece_windows: i64,
     /// Start of the last piece that has failed. The next retry is before it, if there is one.
     failed_at: Timestamp,
-    retry_pause: Duration,
+    /// Number of failures since the last retry that succeeded.
+    failures: u32,
     retry_at: Instant,
     /// True if the last piece was a retry. They take turns with the others.
     has_retried: bool,
@@ -62,7 +64,7 @@ impl Backlog {
             running: None,
             piece_windows: FIRST_PIECE_WINDOWS,
             failed_at: Timestamp::END,
-            retry_pause: PAUSE_MIN,
+            failures: 0,
             retry_at: now,
             has_retried: false,
             resume_at: now,
@@ -103,7 +105,7 @@ impl Backlog {
     }
 
     /// Ends the running piece, which has covered its range `from` a time on, or has failed there with a code.
-    pub(super) fn finish(&mut self, from: Timestamp, failure: Option<Code>, took: Duration, now: Instant) {
+    pub(super) fn finish(&mut self, from: Timestamp, failure: Option<Code>, took: Duration, now: Instant, rng: &Rng) {
         let Some(Piece { range, is_retry, is_among_many, .. }) = self.running.take() else { return };
         let rest = TimeRange::new(range.start(), from).ok();
         if is_retry { &mut self.failed } else { &mut self.changed }.add(rest);
@@ -117,19 +119,19 @@ impl Backlog {
         }
         .clamp(1, PIECE_WINDOWS_MAX);
         if has_broken_off {
-            self.resume_at = now + PAUSE_MIN;
+            self.resume_at = now + RESUME_AFTER;
         }
         if failure.is_none() {
             self.failed.remove(from, range.end());
             if is_retry || !self.is_failing() {
-                self.retry_pause = PAUSE_MIN;
+                self.failures = 0;
             }
             return;
         }
         if is_retry || !self.is_failing() {
             self.failed_at = from;
-            self.retry_pause = PAUSE_MAX.min(2 * self.retry_pause);
-            self.retry_at = now + self.retry_pause;
+            self.retry_at = now + RETRY_BACKOFF.pause(rng, self.failures);
+            self.failures = self.failures.saturating_add(1);
         }
         self.failed.add(TimeRange::new(from, range.end()));
         self.failed.coarsen(RANGES_MAX);
@@ -171,13 +173,13 @@ mod tests {
 
     /// Works for so many seconds on windows of 1 ns, of which those in `bad` fail. Returns the ranges that were tried.
     fn work(backlog: &mut Backlog, start: Instant, seconds: std::ops::Range<u64>, bad: &[i64]) -> Vec<TimeRange> {
-        let mut tried = Vec::new();
+        let (mut tried, rng) = (Vec::new(), Rng::from_seed(1));
         for now in seconds.map(|second| start + Duration::from_secs(second)) {
             while let Some(piece) = backlog.start(at(1_000_000), 1, now) {
                 let from = piece.range.end().saturating_add(-piece.windows).max(piece.range.start());
                 tried.push(TimeRange::new(from, piece.range.end()).unwrap());
                 let fails = bad.iter().any(|window| tried[tried.len() - 1].contains(at(*window)));
-                backlog.finish(from, fails.then_some(Code::SumOverflow), Duration::ZERO, now);
+                backlog.finish(from, fails.then_some(Code::SumOverflow), Duration::ZERO, now, &rng);
             }
         }
         tried
@@ -213,7 +215,7 @@ mod tests {
         backlog.start(at(9), 1, start).unwrap();
         assert_eq!(backlog.left().ranges(), [range(3, 5)], "saved progress has the running piece");
         backlog.add([range(4, 5)]);
-        backlog.finish(at(3), None, Duration::ZERO, start);
+        backlog.finish(at(3), None, Duration::ZERO, start, &Rng::from_seed(1));
         assert_eq!(backlog.left().ranges(), [range(4, 5)]);
     }
 
@@ -224,10 +226,11 @@ mod tests {
         backlog.add([range(0, 1_000)]);
         work(&mut backlog, start, 0..3_000, &[500, 998]);
         assert_eq!(backlog.left().ranges(), [range(500, 501), range(998, 999)]);
-        assert_eq!(work(&mut backlog, start, 3_000..3_600, &[500, 998]).len(), 10);
+        let tries = work(&mut backlog, start, 3_000..3_600, &[500, 998]).len();
+        assert!((10..=20).contains(&tries), "{tries} tries, with pauses of 30 to 60 s");
         backlog.add([range(7, 8)]);
         assert!(work(&mut backlog, start, 3_600..3_603, &[500, 998]).contains(&range(7, 8)));
-        work(&mut backlog, start, 3_603..3_664, &[]);
+        work(&mut backlog, start, 3_603..3_666, &[]);
         assert!(!backlog.is_failing() && backlog.left().ranges().is_empty());
     }
 }

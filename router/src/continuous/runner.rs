@@ -235,7 +235,7 @@ impl<'a> Runner<'a> {
             JobOutcome::Polled(database, began, changed) => self.take_changes(database, began, changed),
             JobOutcome::Computed(id, began, outcome) => {
                 if let Some(query) = self.queries.get_mut(&id) {
-                    query.finish(outcome, now - began, now, metrics);
+                    query.finish(outcome, began, &self.service.env, metrics);
                     self.unsaved_since.get_or_insert(now);
                 }
             }

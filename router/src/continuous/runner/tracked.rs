@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_client::Map;
-use meridian_env::Instant;
+use meridian_env::{Env, Instant};
 use meridian_language::ContinuousQuery;
 use meridian_types::{DatabaseId, Failure, Mutant, TimeRange, Timestamp};
 
@@ -114,9 +114,9 @@ impl TrackedQuery {
         Some((Arc::clone(query), piece))
     }
 
-    pub(super) fn finish(&mut self, outcome: PieceOutcome, took: Duration, now: Instant, metrics: &ContinuousMetrics) {
-        let PieceOutcome { from, written } = outcome;
-        self.backlog.finish(from, written.as_ref().err().map(|failure| failure.code), took, now);
+    pub(super) fn finish(&mut self, outcome: PieceOutcome, began: Instant, env: &Env, metrics: &ContinuousMetrics) {
+        let (PieceOutcome { from, written }, now) = (outcome, env.clock.now());
+        self.backlog.finish(from, written.as_ref().err().map(|failure| failure.code), now - began, now, &env.rng);
         metrics.runs.inc();
         match written {
             Ok(0) => {}
