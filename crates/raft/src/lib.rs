@@ -9,8 +9,8 @@
 //! - **Reads see the applied state of a confirmed leader.** openraft's ReadIndex is used only right after an election.
 //!   After a restart, the machine is behind the commit index. So a replica answers a read only
 //!   if it became leader after this process started, has applied an entry of its own term, and is confirmed by a
-//!   majority. `read::confirm` asks the majority, for all groups that are read together at once. No read relies on a lease,
-//!   because clocks drift. A read with a staleness bound relies on such a confirmation from a while ago.
+//!   majority. `read::confirm` asks the majority, for all groups that are read together at once. No read relies on a
+//!   lease, because clocks drift. A read with a staleness bound relies on such a confirmation from a while ago.
 //! - **Entries are applied only after the local sync.** openraft applies an entry once a majority has synced it, even
 //!   if this replica has not. The adapter waits for the local sync. Otherwise, a machine's files could be ahead of its
 //!   log after a crash.

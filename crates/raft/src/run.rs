@@ -71,7 +71,7 @@ fn config(cluster: &str, timing: Timing) -> Result<Config, Halt> {
         // openraft does not purge by itself, either. Only `Group::purge` and received snapshots remove entries.
         max_in_snapshot_log_to_keep: u64::MAX,
         enable_pre_vote: Some(true),
-        // A restarted leader would stand for election without a pre-vote, and so depose the leader that has followed it.
+        // A restarted leader would stand for election without a pre-vote, and so depose its successor.
         enable_leader_restore: Some(false),
         // A replica whose disk lied about its syncs comes back without entries that it has acknowledged. With this
         // setting, the leader sends them again. Otherwise, one such disk would end the leaders of all its groups.

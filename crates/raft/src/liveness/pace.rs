@@ -1,5 +1,5 @@
-//! One timer for all replicas of a node. It sends the heartbeats of all quiet leaders together, and notices leaders that
-//! have fallen silent. openraft's own timers are off meanwhile, so an idle replica is woken by its heartbeats alone.
+//! One timer for all replicas of a node. It sends the heartbeats of all quiet leaders together, and notices leaders
+//! that have fallen silent. openraft's own timers are off meanwhile, so only its heartbeats wake an idle replica.
 //!
 //! A quiet leader sends only a few heartbeats itself. In between, its node vouches for it: see `nodes`.
 
