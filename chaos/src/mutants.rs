@@ -50,7 +50,7 @@ fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result
         Mutant::StaleRead => command.args(story("old-leader-serves-stale-reads")),
         Mutant::StaleMap => command.args(story("followers-know-a-field-first")),
         Mutant::RaiseTooEarly => command.args(story("upgrade")),
-        Mutant::FormTwice => command.args(story("a-copy-moves")),
+        Mutant::FormTwice => command.args(story("a-move-loses-its-leader")),
         Mutant::StartTheMovedAgain => command.args(story("a-moved-copy-wakes-up")),
         Mutant::ReuseNodeId => command.args(story("wiped-disk")),
         Mutant::CheckStreamOnce | Mutant::TrustWatch => command.arg("secured"),
