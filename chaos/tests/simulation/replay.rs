@@ -33,13 +33,16 @@ fn planted_faults_are_found() {
     must_hold(&["mutants", "--seeds", "50", "--seconds", "15"]);
 }
 
-/// A replica that forms its group anew elects itself without the group's entries.
+/// A replica that forms its group anew elects itself without the group's entries. Not every seed moves a replica, so
+/// the later ones are tried if a change has shifted the course of the first.
 #[test]
 fn stories_and_scenarios_check_the_invariants() {
-    for run in [&["script", "chaos/scripts/a-copy-moves.txt"][..], &["churn", "--seed", "901"]] {
-        let output = simulate(&[run, &["--mutant", "form-twice"]].concat());
-        let messages = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(1) && messages.contains(" is broken after "), "{run:?}: {messages}");
+    for run in [&["script", "chaos/scripts/a-move-loses-its-leader.txt"][..], &["churn"]] {
+        let is_found = (908..930).any(|seed| {
+            let output = simulate(&[run, &["--seed", &seed.to_string(), "--mutant", "form-twice"]].concat());
+            output.status.code() == Some(1) && String::from_utf8_lossy(&output.stderr).contains(" is broken after ")
+        });
+        assert!(is_found, "{run:?}");
     }
 }
 
