@@ -1,6 +1,8 @@
 //! Encoding of log entries: Raft's log id, a fixed header, and the payload. The log and the network carry the same
 //! bytes. Layout: `docs/internals/formats/entry.md`. Entry kinds are stored: never renumber them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use meridian_types::{DatabaseId, RequestId, SessionId, Stamp, Timestamp, limits};
 use openraft::entry::RaftEntry;
@@ -211,13 +213,13 @@ pub(crate) fn decode_membership(mut bytes: Bytes) -> Result<Membership, EntryErr
     let short = |_| EntryError::Malformed("its membership is cut short");
     let mut configs = Vec::new();
     for _ in 0..bytes.try_get_u8().map_err(short)? {
-        let mut config = std::collections::BTreeSet::new();
+        let mut config = BTreeSet::new();
         for _ in 0..bytes.try_get_u16_le().map_err(short)? {
             config.insert(bytes.try_get_u64_le().map_err(short)?);
         }
         configs.push(config);
     }
-    let mut nodes = std::collections::BTreeMap::new();
+    let mut nodes = BTreeMap::new();
     for _ in 0..bytes.try_get_u16_le().map_err(short)? {
         let replica = bytes.try_get_u64_le().map_err(short)?;
         nodes.insert(replica, Member { node: meridian_types::NodeId(bytes.try_get_u32_le().map_err(short)?) });
@@ -225,6 +227,11 @@ pub(crate) fn decode_membership(mut bytes: Bytes) -> Result<Membership, EntryErr
     if !bytes.is_empty() {
         return Err(EntryError::Malformed("its membership has bytes left over"));
     }
+    membership(configs, nodes)
+}
+
+/// Makes a membership that can decide. openraft also takes an empty set of voters, which no replica could read back.
+pub(crate) fn membership(configs: Vec<BTreeSet<u64>>, nodes: BTreeMap<u64, Member>) -> Result<Membership, EntryError> {
     let has_voters = configs.iter().all(|voters| !voters.is_empty());
     let membership = Membership::new(configs, nodes).ok().filter(|_| has_voters);
     membership.ok_or(EntryError::Malformed("its membership lacks voters or their nodes"))

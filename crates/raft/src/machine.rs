@@ -12,7 +12,7 @@ use meridian_types::{LogIndex, LogPosition, NodeId, ReplicaId};
 use crate::entry::{self, Header};
 use crate::group::members_out;
 use crate::tail;
-use crate::types::{LogId, Membership, StoredMembership};
+use crate::types::{LogId, StoredMembership};
 
 /// A log entry, as a machine sees it.
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ impl AppliedMark {
     pub fn founding(index: LogIndex, voters: &BTreeMap<ReplicaId, NodeId>) -> Self {
         let id = entry::log_id(0, 0, index.0);
         let config = voters.keys().map(|replica| replica.0).collect();
-        let membership = Membership::new(vec![config], members_out(voters)).unwrap_or_default();
+        let membership = entry::membership(vec![config], members_out(voters)).unwrap_or_default();
         encode_mark(Some(&id), &StoredMembership::new(Some(id), membership))
     }
 }

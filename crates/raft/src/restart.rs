@@ -20,7 +20,7 @@ use crate::liveness::timing::Timing;
 use crate::machine::Machine;
 use crate::run::Run;
 use crate::storage::Storage;
-use crate::types::{Entry, Membership, Payload};
+use crate::types::{Entry, Payload};
 
 /// Longest wait for another replica to take over the lead. After that, this one restarts without a successor.
 const HAND_OVER_MAX: Duration = Duration::from_secs(3);
@@ -58,7 +58,7 @@ impl<M: Machine> Group<M> {
         if log.last.is_none() && log.purged.is_none() && log.committed.is_none() {
             let id = entry::log_id(0, self.spec().replica.0, 0);
             let voters: BTreeSet<u64> = members.keys().map(|replica| replica.0).collect();
-            let formed = Membership::new(vec![voters], members_out(members))
+            let formed = entry::membership(vec![voters], members_out(members))
                 .map_err(|error| Halt::new(format!("forming {}: {error}", self.spec().group)))?;
             let first = Entry::new(id, Payload::Membership(formed));
             let appended = Storage::new(self.log().clone()).blocking_append([first]).await;

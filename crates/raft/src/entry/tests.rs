@@ -106,6 +106,12 @@ fn a_membership_that_cannot_decide_is_refused() {
     assert_eq!(decode_membership(Bytes::from_static(&[1, 1, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0])), Err(lacking));
 }
 
+#[test]
+fn a_mark_without_members_keeps_its_index() {
+    let index = meridian_types::LogIndex(10);
+    assert_eq!(crate::AppliedMark::founding(index, &BTreeMap::new()).index(), Some(index));
+}
+
 fn any_id() -> impl Strategy<Value = LogId> {
     any::<(u64, u64, u64)>().prop_map(|(term, replica, index)| log_id(term, replica, index))
 }
