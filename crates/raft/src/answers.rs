@@ -19,6 +19,7 @@ use tonic::{Status, Streaming};
 
 use crate::entry;
 use crate::group::Group;
+use crate::liveness::failover::LeaderLoss;
 use crate::liveness::pace::Beat;
 use crate::liveness::timing::Timing;
 use crate::machine::Machine;
@@ -147,7 +148,7 @@ impl<M: Machine> Replica for Group<M> {
     }
 
     fn replace_leader(&self, gone: NodeId) -> BoxFuture<'_, ()> {
-        self.stand_for_election(gone).boxed()
+        self.stand_for_election(gone, LeaderLoss::Ended).boxed()
     }
 
     fn voters(&self) -> Vec<NodeId> {

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use crate::group::Group;
 use crate::machine::Machine;
 use crate::peers::Peers;
-use crate::service::ReplicaMap;
+use crate::service::{Replica, ReplicaMap};
 
 /// A process that ends closes its connections first and its listener up to this much later.
 const ENDS_WITHIN: Duration = Duration::from_millis(300);
@@ -29,6 +29,15 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 /// Each follower asks for votes so many times, in turn with the others. A follower that lacks entries gets none, so
 /// another one has to ask.
 const ROUNDS: u32 = 2;
+
+/// The way in which a leader was lost.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum LeaderLoss {
+    /// Its process has ended.
+    Ended,
+    /// It is silent, and may come back.
+    Silent,
+}
 
 /// Reports the node at the other end of a stream once the stream has ended, for whatever reason.
 pub(crate) struct StreamEnd {
@@ -93,7 +102,7 @@ impl<M: Machine> Group<M> {
         }
         match self.successors().into_iter().find(|other| other.replica != successor) {
             Some(other) => drop(self.raft().trigger().transfer_leader(other.replica.0).await),
-            None => self.stand_for_election(node).await,
+            None => self.stand_for_election(node, LeaderLoss::Ended).await,
         }
     }
 
@@ -103,19 +112,22 @@ impl<M: Machine> Group<M> {
     }
 
     /// Asks for votes at once, if the leader or candidate that has this replica's vote is on `gone`.
-    pub(crate) async fn stand_for_election(&self, gone: NodeId) {
+    pub(crate) async fn stand_for_election(&self, gone: NodeId, loss: LeaderLoss) {
         let (raft, metrics) = (self.raft(), self.raft().metrics());
         let vote = metrics.borrow_watched().vote;
         let (leader, members) = (vote.leader_id.node_id, self.members());
         if members.voters.get(&ReplicaId(leader)) != Some(&gone) {
             return;
         }
-        self.pace().give_up_leader(self.env().clock.now());
-        // openraft ends the lease when a leader hands over, and does no more than that if the successor is another
-        // replica.
-        if raft.handle_transfer_leader(TransferLeaderRequest::new(vote, leader, None)).await.is_err() {
-            return;
-        }
+        let end_lease = async || {
+            self.pace().give_up_leader(self.env().clock.now());
+            // openraft ends the lease when a leader hands over, and does no more than that if the successor is another
+            // replica. It fails only if this replica has ended.
+            drop(raft.handle_transfer_leader(TransferLeaderRequest::new(vote, leader, None)).await);
+        };
+        end_lease().await;
+        // An end is noticed once for each stream and caller. Each further request would only disturb the election.
+        let Ok(_turns) = self.pace().election_turns.try_lock() else { return };
         let others: Vec<u64> = members.voters.keys().map(|replica| replica.0).filter(|r| *r != leader).collect();
         let Some(turn) = others.iter().position(|replica| *replica == self.spec().replica.0) else { return };
         let (turn, turns) = (u32::try_from(turn).unwrap_or(u32::MAX), u32::try_from(others.len()).unwrap_or(u32::MAX));
@@ -124,7 +136,15 @@ impl<M: Machine> Group<M> {
         let clock = &*self.env().clock;
         clock.sleep(step * (turn + 1) / 2).await;
         for _ in 0..ROUNDS {
-            if metrics.borrow_watched().vote != vote || raft.trigger().elect(true).await.is_err() {
+            // The metrics show a new vote only once it is synced. A request meanwhile would begin yet another term.
+            if !self.holds(&vote) || metrics.borrow_watched().vote != vote {
+                return;
+            }
+            // Entries that an ended process had sent may have been appended meanwhile, and have renewed the lease.
+            if loss == LeaderLoss::Ended {
+                end_lease().await;
+            }
+            if raft.trigger().elect(true).await.is_err() {
                 return;
             }
             clock.sleep(step * turns).await;

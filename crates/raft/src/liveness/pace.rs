@@ -16,6 +16,7 @@ use openraft::{Instant as _, RaftMetrics, ServerState};
 use parking_lot::{Mutex, RwLock};
 
 use crate::group::Group;
+use crate::liveness::failover::LeaderLoss;
 use crate::liveness::timing::Timing;
 use crate::machine::Machine;
 use crate::peers::Peers;
@@ -30,7 +31,11 @@ const SPARSE_MS: u64 = 850;
 
 /// Recent activity of one replica.
 #[derive(Debug, Default)]
-pub(crate) struct Pace(Mutex<State>);
+pub(crate) struct Pace {
+    state: Mutex<State>,
+    /// Held while the replica takes its turns to ask for votes.
+    pub(super) election_turns: tokio::sync::Mutex<()>,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -44,7 +49,7 @@ struct State {
     beats_at: Option<Instant>,
     /// Number of heartbeats that were left out since the last one.
     left_out: u64,
-    /// Last change of leader for which a caller has waited: the term, whether this replica led in it, and the time.
+    /// Last change of leader for which a caller has waited: the term, whether it was ending, and the time.
     leaderless: Option<((u64, bool), Instant)>,
     /// Last term in which this replica began to hand over.
     handed_over: Option<u64>,
@@ -92,17 +97,17 @@ fn left_out_max(timing: Timing) -> u64 {
 impl Pace {
     /// Stops waiting for the leader, because its process has ended or it is silent.
     pub(crate) fn give_up_leader(&self, now: Instant) {
-        self.0.lock().given_up_at = Some(now);
+        self.state.lock().given_up_at = Some(now);
     }
 
     /// True if this is a leader that has had no new entry for a while.
     pub(crate) fn is_quiet(&self) -> bool {
-        self.0.lock().beats_at.is_some()
+        self.state.lock().beats_at.is_some()
     }
 
     /// Returns the time at which a caller first waited for the end of this change of leader.
     pub(crate) fn leaderless_since(&self, change: (u64, bool), now: Instant) -> Instant {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let since = state.leaderless.filter(|(known, _)| *known == change).map_or(now, |(_, since)| since);
         state.leaderless = Some((change, since));
         since
@@ -110,7 +115,7 @@ impl Pace {
 
     /// True if a follower hears its leader, or the leader's node.
     fn is_led(&self, now: Instant, timing: Timing, contact: LeaderContact) -> bool {
-        let Some(at) = contact.replica.filter(|at| Some(*at) > self.0.lock().given_up_at) else { return false };
+        let Some(at) = contact.replica.filter(|at| Some(*at) > self.state.lock().given_up_at) else { return false };
         let node_heard = contact.node.map_or(at, |pulse| pulse.max(at));
         // The node goes on, and the leader should have sent another heartbeat.
         let sparse = Duration::from_millis(timing.heartbeat_ms) * (left_out_max(timing) as u32 + 1);
@@ -121,7 +126,7 @@ impl Pace {
     /// Returns what a replica needs that does not lead. There is no `contact` if it knows no leader.
     fn need_of_follower(&self, now: Instant, timing: Timing, contact: Option<LeaderContact>) -> Need {
         let is_led = contact.is_some_and(|contact| self.is_led(now, timing, contact));
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.beats_at = None;
         let silent_since = state.silent_since.take().unwrap_or(now);
         let Some(contact) = contact.filter(|contact| state.given_up_at.is_none_or(|at| contact.replica > Some(at)))
@@ -151,7 +156,7 @@ impl Pace {
         last: Option<u64>,
         is_vouched: impl FnOnce() -> bool,
     ) -> Need {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let since = match state.last {
             Some((known, since)) if known == last => since,
             _ => now,
@@ -232,14 +237,14 @@ impl<M: Machine> Group<M> {
     /// Records that this leader hands over, and so must not stand in the way of an election.
     pub(crate) fn note_hand_over(&self) {
         let term = self.raft().metrics().borrow_watched().current_term;
-        self.pace().0.lock().handed_over = Some(term);
+        self.pace().state.lock().handed_over = Some(term);
     }
 
     /// True if this is a quiet leader that is not handing over, and a majority has answered its last heartbeat.
     pub(crate) fn leads_quietly(&self) -> bool {
         let status = self.status();
         let patience = Duration::from_millis(SPARSE_MS + self.run().timing.heartbeat_ms);
-        let is_handing_over = self.pace().0.lock().handed_over == Some(status.term);
+        let is_handing_over = self.pace().state.lock().handed_over == Some(status.term);
         self.pace().is_quiet() && !is_handing_over && status.majority.is_some_and(|since| since < patience)
     }
 
@@ -280,7 +285,7 @@ impl<M: Machine> Group<M> {
             (Need::Pulse, _) => Some(Beat::Pulse(followers)),
             (Need::Election, Some(silent)) => {
                 let group = self.clone();
-                self.env().spawn(async move { group.stand_for_election(silent).await });
+                self.env().spawn(async move { group.stand_for_election(silent, LeaderLoss::Silent).await });
                 None
             }
             _ => None,

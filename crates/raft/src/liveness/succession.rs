@@ -34,8 +34,8 @@ impl<M: Machine> Group<M> {
         self.raft().trigger().transfer_leader(to.0).await.map_err(|error| TransferError::Stopped(error.to_string()))
     }
 
-    /// Returns the leader's node. If the group is changing its leader, waits for the next one, but not longer than an
-    /// election takes.
+    /// Returns the leader's node. If the group is changing its leader, or that has fallen silent, waits for the next
+    /// one, but not longer than an election takes.
     pub async fn next_leader(&self, at: Instant) -> Option<NodeId> {
         let (run, clock) = (self.run(), &*self.env().clock);
         let mut metrics = run.raft.server_metrics();
@@ -46,12 +46,15 @@ impl<M: Machine> Group<M> {
         // The caller may have come here because the leader refuses connections. A follower that has no stream from the
         // leader at the moment would not notice that.
         self.leader().into_iter().for_each(|leader| self.peers().suspect(leader));
+        let has_heard = run.raft.metrics().borrow_watched().last_leader_contact.is_some();
+        let is_silent = has_heard && !self.hears_leader(clock.now());
+        // A leader that is handing over still names itself, and its followers name a silent one.
+        let is_ending = led || is_silent;
         let next = async {
             loop {
                 {
                     let metrics = metrics.borrow_watched();
-                    // A leader that is handing over still names itself.
-                    let is_next = !led || metrics.vote.leader_id.term != term;
+                    let is_next = !is_ending || metrics.vote.leader_id.term != term;
                     if let Some(leader) = metrics.current_leader.filter(|_| is_next) {
                         return metrics.membership_config.membership().get_node(&leader).map(|member| member.node);
                     }
@@ -61,8 +64,8 @@ impl<M: Machine> Group<M> {
                 }
             }
         };
-        let since = self.pace().leaderless_since((term, led), clock.now());
+        let since = self.pace().leaderless_since((term, is_ending), clock.now());
         let patience = Duration::from_millis(run.timing.election_ms_min);
-        deadline(clock, at.min(since + patience), next).await.ok().flatten()
+        deadline(clock, at.min(since + patience), next).await.unwrap_or_else(|_| self.leader().filter(|_| is_silent))
     }
 }
