@@ -33,9 +33,9 @@ const ROUNDS: u32 = 2;
 /// The way in which a leader was lost.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum LeaderLoss {
-    /// Its process has ended.
+    /// The leader's process has ended.
     Ended,
-    /// It is silent, and may come back.
+    /// The leader is silent, and may come back.
     Silent,
 }
 
