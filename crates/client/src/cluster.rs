@@ -3,6 +3,7 @@
 
 mod access; // tokens and limits
 mod admin; // changes of the catalogue
+mod attempt; // one call to one node
 mod backups; // calls for backups
 mod bounded_read; // reads from any replica
 mod continuous; // continuous queries
@@ -34,7 +35,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use meridian_env::{Backoff, Context, Distances, Elapsed, Env, Instant, deadline};
+use meridian_env::{Backoff, Context, Distances, Env, Instant, deadline};
 use meridian_proto::{CLUSTER_KEY, failure_of, leader_of};
 use meridian_types::{Code, Failure, GroupId, Kind, NodeId, ShardId};
 use parking_lot::Mutex;
@@ -60,22 +61,9 @@ pub(crate) const BACKOFF: Backoff = Backoff::from_millis(10, 200);
 const MOVES_MAX: u32 = 3;
 /// Longest wait for a version of the catalogue before another node is watched, if that is within the region.
 const WATCH_LAG_MAX: Duration = Duration::from_millis(700);
-/// Longest wait for one attempt of a call that may be repeated. A slow disk takes less. It is shorter than a caller
-/// would wait for a node that is cut off and does not know it.
-const TRY_MAX: Duration = Duration::from_secs(3);
-/// Longest wait for a node within the region that answers no call at all. A node that has lost its power or its network
-/// sends no message, and another one may lead by then. A node that answers other calls is only slow, and must not get
-/// the same work once more.
-const SILENCE_MAX: Duration = Duration::from_millis(400);
-/// Same for a node that has reported that it is at work. On a busy machine, the next report may be late.
-const WORK_SILENCE_MAX: Duration = Duration::from_secs(1);
 /// Additional time for a distant node, in round trips. Its connection is opened first, and it asks other nodes that are
 /// as far away.
 const ROUND_TRIPS: u32 = 4;
-/// Time for which redirects to a node that did not answer are ignored. Followers name a dead leader until they have
-/// elected another one.
-const DOUBT_MIN: Duration = Duration::from_millis(100);
-const DOUBT_MAX: Duration = Duration::from_secs(1);
 /// A group that has answered before, and then answers no call for this long, has probably lost its majority. Calls wait
 /// no longer than `LOST_WAIT_MAX` for it. A group that has never answered may be starting.
 const LOST_AFTER: Duration = Duration::from_secs(8);
@@ -339,88 +327,6 @@ impl Cluster {
         Err(conflict.unwrap_or_else(|| self.explain(group, maybe_applied.unwrap_or(last))))
     }
 
-    /// Makes one attempt of a call to a node.
-    pub(crate) async fn try_on<T>(
-        &self,
-        context: &Context,
-        node: NodeId,
-        patience: AttemptLimit,
-        call: BoxFuture<'_, Result<T, FailedAttempt>>,
-    ) -> Result<T, FailedAttempt> {
-        let now = self.inner.env.clock.now();
-        let is_short = matches!(patience, AttemptLimit::Repeatable | AttemptLimit::ShortRead);
-        let end = if is_short { context.deadline.min(now + TRY_MAX) } else { context.deadline };
-        let mut tried = match self.patiently(node, patience, end, call).await {
-            Ok(tried) => tried,
-            Err(_) => {
-                let ended = self.inner.env.clock.now();
-                let is_over = ended >= context.deadline;
-                // If the caller gave the node less time than that, its silence proves nothing.
-                let was_awaited = ended >= now + self.silence_max(node);
-                if was_awaited && (patience != AttemptLimit::WhileAtWork || !self.is_alive(node, now)) {
-                    self.note_silence(node, now);
-                }
-                return Err(FailedAttempt { failure: late(node, patience, is_over), leader: None });
-            }
-        };
-        match &mut tried {
-            Err(tried) if tried.failure.code == Code::Unreachable => {
-                tried.failure.message = format!("{node} cannot be reached: {}", tried.failure.message);
-                self.note_silence(node, now);
-            }
-            _ => {
-                self.inner.note_answer(node);
-                self.inner.heard.lock().insert(node, self.inner.env.clock.now());
-            }
-        }
-        tried
-    }
-
-    /// Waits for a call until `end`. If the call may be repeated, stops as soon as the node has answered no call for
-    /// too long.
-    async fn patiently<T>(
-        &self,
-        node: NodeId,
-        patience: AttemptLimit,
-        end: Instant,
-        mut call: BoxFuture<'_, T>,
-    ) -> Result<T, Elapsed> {
-        let clock = &*self.inner.env.clock;
-        loop {
-            let since = clock.now();
-            let is_reachable = patience == AttemptLimit::WhileReachable && self.inner.liveness(node) != Liveness::Down;
-            let step = match patience {
-                AttemptLimit::UntilDeadline => end,
-                _ if is_reachable => end.min(since + SILENCE_MAX),
-                _ => end.min(since + self.silence_max(node)),
-            };
-            match deadline(clock, step, &mut call).await {
-                Err(_) if step < end && is_reachable && self.inner.liveness(node) != Liveness::Down => {}
-                Err(_) if step < end && self.is_alive(node, since) => {}
-                ended => return ended,
-            }
-        }
-    }
-
-    fn silence_max(&self, node: NodeId) -> Duration {
-        SILENCE_MAX + ROUND_TRIPS * self.inner.distances.to(node).unwrap_or_default()
-    }
-
-    /// True if a node has answered any call since then, or is at work.
-    fn is_alive(&self, node: NodeId, since: Instant) -> bool {
-        let is_at_work = || {
-            let now = self.inner.env.clock.now();
-            self.inner.at_work.lock().get(&node).is_some_and(|until| *until > now)
-        };
-        self.inner.heard.lock().get(&node).is_some_and(|heard| *heard >= since) || is_at_work()
-    }
-
-    /// Records that a node has shown that it is at work.
-    pub(crate) fn note_work(&self, node: NodeId) {
-        let until = self.inner.env.clock.now() + WORK_SILENCE_MAX;
-        self.inner.at_work.lock().insert(node, until);
-    }
-
     /// Chooses the node for this attempt: the last known leader, otherwise the replicas in turn, the preferred one
     /// first. Nodes that were silent are asked only if all were, or if they had refused at once and may be back.
     fn target(&self, group: GroupId, attempt: u32) -> Option<(NodeId, Arc<str>)> {
@@ -447,14 +353,6 @@ impl Cluster {
         self.map().nodes.get(&node).map(|known| (node, Arc::clone(&known.data_address)))
     }
 
-    /// Marks a node as silent that was asked at `asked` and has not answered. Redirects to it are ignored for as long
-    /// as the call has waited.
-    fn note_silence(&self, node: NodeId, asked: Instant) {
-        let now = self.inner.env.clock.now();
-        let doubt = now.saturating_duration_since(asked).clamp(DOUBT_MIN, DOUBT_MAX);
-        self.inner.silent.lock().insert(node, (now + doubt, doubt == DOUBT_MIN));
-    }
-
     /// Records the leader of a group that the node `asked` has named, or that it named none.
     pub(crate) fn note_leader(&self, group: GroupId, asked: NodeId, leader: Option<NodeId>) {
         let now = self.inner.env.clock.now();
@@ -470,24 +368,6 @@ impl Cluster {
 /// Makes the failure for a call to a shard that no longer exists. The caller plans again by the map at hand.
 pub(crate) fn removed(shard: ShardId) -> Failure {
     Failure::new(Code::StaleCatalogue, format!("{shard} was removed"))
-}
-
-/// Makes the failure for a call that was not answered in time.
-fn late(node: NodeId, patience: AttemptLimit, is_over: bool) -> Failure {
-    match (patience, is_over) {
-        (AttemptLimit::WhileAtWork, true) => Failure::new(
-            Code::Unreachable,
-            format!(
-                "the query took longer than its timeout, and {node} was still at work: ask for less, or allow it more \
-                 time"
-            ),
-        ),
-        (AttemptLimit::WhileAtWork, false) => Failure::new(Code::Unreachable, format!("{node} fell silent")),
-        (AttemptLimit::ShortRead | AttemptLimit::WhileReachable, _) => {
-            Failure::new(Code::Unreachable, format!("{node} did not answer in time"))
-        }
-        _ => Failure::new(Code::Unknown, format!("{node} did not answer in time")),
-    }
 }
 
 #[cfg(test)]
