@@ -95,6 +95,8 @@ pub(crate) struct Inner {
     unanswered: Mutex<BTreeMap<GroupId, Option<(Instant, Instant)>>>,
     /// Time of each node's last answer.
     heard: Mutex<BTreeMap<NodeId, Instant>>,
+    /// Time of each node's last answer other than that it does not lead.
+    served: Mutex<BTreeMap<NodeId, Instant>>,
     /// Time until which a node counts as working after its last report.
     at_work: Mutex<BTreeMap<NodeId, Instant>>,
     pub(crate) distances: Distances<NodeId>,
@@ -125,6 +127,7 @@ impl Inner {
             leaders: Mutex::default(),
             unanswered: Mutex::default(),
             heard: Mutex::default(),
+            served: Mutex::default(),
             at_work: Mutex::default(),
             distances: Distances::default(),
             version_apart: Mutex::default(),

@@ -51,15 +51,20 @@ impl Cluster {
                 tried.failure.message = format!("{node} cannot be reached: {}", tried.failure.message);
                 self.note_silence(node, now);
             }
-            _ => {
+            answer => {
+                let answered = self.inner.env.clock.now();
                 self.inner.note_answer(node);
-                self.inner.heard.lock().insert(node, self.inner.env.clock.now());
+                self.inner.heard.lock().insert(node, answered);
+                // A leader that is cut off from its peers refuses new calls, and never answers those that it has taken.
+                if !matches!(answer, Err(tried) if matches!(tried.failure.code, Code::Moved | Code::NoLeader)) {
+                    self.inner.served.lock().insert(node, answered);
+                }
             }
         }
         tried
     }
 
-    /// Waits for a call until `end`. If the call may be repeated, stops as soon as the node has answered no call for
+    /// Waits for a call until `end`. If the call may be repeated, stops as soon as the node has served no call for
     /// too long.
     async fn patiently<T>(
         &self,
@@ -83,7 +88,7 @@ impl Cluster {
             };
             let is_busy = self.is_at_work(node) || is_reachable && self.inner.liveness(node) != Liveness::Down;
             // The silence counts from the last answer. Counted from here, a failover would wait for it twice.
-            since = match self.last_answer(node) {
+            since = match self.last_service(node) {
                 _ if is_busy => clock.now(),
                 Some(answered) if answered > since => answered,
                 _ => return Err(elapsed),
@@ -95,13 +100,13 @@ impl Cluster {
         SILENCE_MAX + ROUND_TRIPS * self.inner.distances.to(node).unwrap_or_default()
     }
 
-    /// True if a node has answered any call since then, or is at work.
+    /// True if a node has served any call since then, or is at work.
     fn is_alive(&self, node: NodeId, since: Instant) -> bool {
-        self.last_answer(node).is_some_and(|answered| answered >= since) || self.is_at_work(node)
+        self.last_service(node).is_some_and(|answered| answered >= since) || self.is_at_work(node)
     }
 
-    fn last_answer(&self, node: NodeId) -> Option<Instant> {
-        self.inner.heard.lock().get(&node).copied()
+    fn last_service(&self, node: NodeId) -> Option<Instant> {
+        self.inner.served.lock().get(&node).copied()
     }
 
     fn is_at_work(&self, node: NodeId) -> bool {
@@ -150,18 +155,25 @@ mod tests {
     use super::*;
     use crate::cluster::Inner;
 
-    #[tokio::test(start_paused = true)]
-    async fn silence_counts_from_the_last_answer_to_any_call() {
+    /// Returns the time for which a call is waited for, while another one gets this answer after 50 ms.
+    async fn wait_beside(answer: Result<(), Code>) -> Duration {
         let env = SimHost::new("client", &Rng::from_seed(1)).env();
         let cluster = Cluster::new(Inner::new(&env));
-        let (start, answered_after) = (env.clock.now(), Duration::from_millis(50));
+        let start = env.clock.now();
         let context = Context::own(start + Duration::from_secs(30));
+        let answer = answer.map_err(|code| FailedAttempt { failure: Failure::new(code, "as told"), leader: None });
         let attempt = |call| cluster.try_on(&context, NodeId(1), AttemptLimit::Repeatable, call);
-        let (unanswered, answered) = tokio::join!(
+        let (unanswered, _) = tokio::join!(
             attempt(std::future::pending().boxed()),
-            attempt(env.clock.sleep(answered_after).map(Ok).boxed())
+            attempt(env.clock.sleep(Duration::from_millis(50)).map(|()| answer).boxed())
         );
-        assert!(unanswered.is_err() && answered.is_ok());
-        assert_eq!(env.clock.now() - start, answered_after + SILENCE_MAX);
+        assert!(unanswered.is_err());
+        env.clock.now() - start
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silence_counts_from_the_last_call_that_was_served() {
+        assert_eq!(wait_beside(Ok(())).await, SILENCE_MAX + Duration::from_millis(50));
+        assert_eq!(wait_beside(Err(Code::NoLeader)).await, SILENCE_MAX);
     }
 }
