@@ -95,12 +95,13 @@ class Import(unittest.TestCase):
         times = self.values(self.db, "time")
         self.assertEqual((len(times), len(set(times))), (2_000, 1))
 
-    def test_overwrites_across_batches_suggest_a_tag(self) -> None:
+    def test_overwrites_across_batches_are_counted_or_avoided_by_a_tag(self) -> None:
         rows = [f"2024-01-{day:02},{device},1\n" for device in "ab" for day in range(1, 21)]
         self.save("m.csv", "time,device,v\n" + "".join(rows))
-        warning = self.load("m.csv --batch-lines 10").stderr
-        self.assertRegex(warning, "20 rows overwrite .* line 22 overwrites line 2\n.*--tags device")
-        self.assertNotIn("overwrite", self.load("m.csv --tags device").stderr)
+        warning = self.load("m.csv --batch-lines 10 --allow-overwrites --measurement last").stderr
+        self.assertRegex(warning, "20 rows overwrite .* line 22 overwrites line 2\n")
+        self.assertNotIn("overwrite", self.load("m.csv --batch-lines 10").stderr)
+        self.assertEqual(len(self.values(self.db)), 40)
 
     def test_a_dry_run_changes_nothing_and_needs_no_server(self) -> None:
         self.save("m.csv", "time,device,v\n" + "".join(f"2024-01-0{day},a,{day}\n" for day in range(1, 10)))

@@ -41,5 +41,5 @@ pub use session::{Pending, Session, Sessions};
 #[doc(hidden)]
 pub use toml_error::describe_toml_error;
 #[doc(hidden)]
-pub use writer::{BatchParts, BatchWriter, PartOutcome, WriteTransport};
+pub use writer::{BatchParts, BatchWriter, PackedRow, PartOutcome, RowPacker, RowSeries, WriteTransport};
 pub use writer::{Bounds, Encoder, FrameStream, Made, Report, Series, Unstored, Writer, WriterSettings};

@@ -13,6 +13,7 @@ mod encode; // rows into frames
 
 mod stream; // frames to a router
 
+mod packed; // rows of a batch
 mod pending; // a request and its attempts
 
 mod connection; // the stream, and calls with rows
@@ -39,6 +40,7 @@ use tonic::transport::Channel;
 pub use batches::{BatchParts, BatchWriter, PartOutcome};
 pub use connection::WriteTransport;
 pub use encode::{Bounds, Encoder, Made};
+pub use packed::{PackedRow, RowPacker, RowSeries};
 pub use report::{Report, Unstored};
 pub use series::Series;
 pub use stream::FrameStream;

@@ -4,6 +4,7 @@
 mod destination; // a folder, a bucket or stdout
 mod format;
 mod position; // the order of rows, for resuming
+mod single_file; // formats by the name of a file
 mod source; // the queries
 #[cfg(test)]
 mod tests;
@@ -11,7 +12,7 @@ mod tests;
 use std::cell::Cell;
 use std::io::IsTerminal as _;
 
-use meridian_tabular::{FolderNames, SCHEMA_FILE, TableSchema, TableWriter, partition_name};
+use meridian_tabular::{FolderNames, OutputZone, SCHEMA_FILE, TableSchema, TableWriter, partition_name};
 use meridian_types::{TimeRange, metrics};
 use serde::Serialize;
 
@@ -35,11 +36,17 @@ pub struct Args {
     #[arg(long)]
     db: String,
     /// An empty or missing folder, s3://BUCKET/PREFIX, or - for stdout
-    #[arg(long, value_name = "FOLDER")]
-    out: String,
-    /// Format of the files
-    #[arg(long, value_enum, default_value_t = ExportFormat::Parquet)]
-    format: ExportFormat,
+    #[arg(long, value_name = "FOLDER", required_unless_present = "file")]
+    out: Option<String>,
+    /// One file in place of a folder: NAME.csv, NAME.parquet or NAME.lp, also with .gz or .zst
+    #[arg(long, value_name = "NAME", conflicts_with = "out")]
+    file: Option<String>,
+    /// Format of the files [default: parquet, or the one that the name of --file has]
+    #[arg(long, value_enum)]
+    format: Option<ExportFormat>,
+    /// Zone in which CSV spells times, with their offset: Europe/Berlin or -05:00 [default: UTC]
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+    time_zone: Option<OutputZone>,
     /// Only this measurement or metric; may be repeated
     #[arg(long = "measurement", value_name = "NAME")]
     measurements: Vec<String>,
@@ -58,26 +65,34 @@ const AFTER_HELP: &str = "\
 Files are MEASUREMENT/date=YYYY-MM-DD/part-00000.parquet, by days in UTC. Their rows are ordered by
 tags, then by time. The folder has a file _INCOMPLETE until the export has ended, then _SUCCESS.
 `meridian import FOLDER` reads it back. S3 takes the same AWS_ variables as `meridian backup`.
+--file replaces a file of that name once the export is complete. CSV and Parquet then hold one
+measurement.
 
 An export has everything that was acknowledged before it began, and may have later writes. A query
 that breaks off is resumed, for up to --timeout.
 
 Examples:
   meridian export --db plant --out plant/
+  meridian export --db plant --measurement sensors --file sensors.csv --time-zone Europe/Oslo
   meridian export --db plant --format csv --measurement sensors --start -7d --out s3://lake/plant
   meridian export --db plant --format lp --out - | gzip > plant.lp.gz";
 
 /// Runs the command.
 pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     let range = crate::query::range(args.start.as_deref(), args.end.as_deref(), server.env.clock.wall())?;
-    let source = ExportSource::connect(server, &args, range).await?;
+    let format = args.chosen_format()?;
+    let source = ExportSource::connect(server, &args, format, range).await?;
     let tables = source.tables().await?;
-    args.check_stdout(tables.len())?;
+    args.check_single(format, tables.len())?;
     let mut export = ExportRun {
         source: &source,
-        format: args.format,
+        args: &args,
+        format,
         summary: ExportSummary { other_policies: source.other_policies().await?, ..ExportSummary::default() },
-        destination: Destination::open(&server.env, &args.out).await?,
+        destination: match &args.file {
+            Some(name) => Destination::open_file(&server.env, name).await?,
+            None => Destination::open(&server.env, args.target()).await?,
+        },
         progress: ProgressLine::new(server.env.clock.now()),
         total_rows: &Cell::new(None),
     };
@@ -96,13 +111,38 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     if !source.keeps_stale_markers && tables.iter().any(|table| table.measurement == metrics::MEASUREMENT) {
         output::say("note: the stale markers of metrics are left out; --format parquet keeps them");
     }
+    if args.out.as_deref().is_some_and(single_file::has_data_extension) {
+        output::say(&format!("note: {} is a folder; --file writes a single file", args.target()));
+    }
     export.summary.print(&args)
 }
 
 impl Args {
-    fn check_stdout(&self, tables: usize) -> Result<(), CliError> {
-        let (message, help) = match self.format {
-            _ if self.out != STDOUT => return Ok(()),
+    /// Returns the value of `--out` or `--file`.
+    fn target(&self) -> &str {
+        self.out.as_deref().or(self.file.as_deref()).unwrap_or_default()
+    }
+
+    fn chosen_format(&self) -> Result<ExportFormat, CliError> {
+        let format = match &self.file {
+            Some(name) => single_file::format_of(name, self.format)?,
+            None => self.format.unwrap_or(ExportFormat::Parquet),
+        };
+        if self.time_zone.is_some() && matches!(format, ExportFormat::Parquet | ExportFormat::Lp) {
+            let message = "--time-zone applies only to CSV: Parquet and line protocol count time from 1970";
+            return Err(CliError::usage(message, "leave it out, or use --format csv"));
+        }
+        Ok(format)
+    }
+
+    /// Refuses what a single file or stdout cannot hold.
+    fn check_single(&self, format: ExportFormat, tables: usize) -> Result<(), CliError> {
+        let (message, help) = match format {
+            ExportFormat::Lp if self.file.is_some() => return Ok(()),
+            _ if self.file.is_some() && tables != 1 => {
+                (format!("{} can hold one measurement, not {tables}", self.target()), "choose one with --measurement")
+            }
+            _ if self.target() != STDOUT => return Ok(()),
             _ if self.json => ("--json and --out - would both write to stdout".to_owned(), "leave out --json"),
             ExportFormat::Parquet => ("Parquet cannot go to stdout".to_owned(), "use --format lp or --format csv"),
             ExportFormat::Csv | ExportFormat::ExcelCsv if tables > 1 => {
@@ -128,6 +168,7 @@ async fn count_rows(
 
 struct ExportRun<'a> {
     source: &'a ExportSource<'a>,
+    args: &'a Args,
     format: ExportFormat,
     destination: Destination,
     summary: ExportSummary,
@@ -156,7 +197,7 @@ impl ExportRun<'_> {
         let mut day = self.source.next_day(table, None).await?;
         self.summary.measurements += u64::from(day.is_some());
         let mut file = None;
-        if self.destination.is_stdout() {
+        if self.destination.is_single() {
             file = Some(self.open(table, String::new()).await?);
         } else if let Some(schema) = self.format.csv_schema(table).filter(|_| day.is_some()) {
             let sink = self.destination.create(format!("{folder}/{SCHEMA_FILE}")).await?;
@@ -164,7 +205,7 @@ impl ExportRun<'_> {
         }
         while let Some(range) = day {
             self.write_day(table, folder, range, &mut file).await?;
-            if !self.destination.is_stdout() {
+            if !self.destination.is_single() {
                 self.close(file.take()).await?;
             }
             day = self.source.next_day(table, day).await?;
@@ -196,7 +237,7 @@ impl ExportRun<'_> {
             part.bytes += bytes.len() as u64;
             self.advance(rows.times.len(), bytes.len());
             self.destination.write(&part.sink, bytes).await?;
-            if (part.rows >= FILE_ROWS_MAX || part.bytes >= FILE_BYTES_MAX) && !self.destination.is_stdout() {
+            if (part.rows >= FILE_ROWS_MAX || part.bytes >= FILE_BYTES_MAX) && !self.destination.is_single() {
                 self.close(file.take()).await?;
             }
         }
@@ -205,8 +246,11 @@ impl ExportRun<'_> {
     }
 
     async fn open(&mut self, table: &TableSchema, path: String) -> Result<PartFile, CliError> {
-        self.summary.files += 1;
-        let writer = self.format.writer(table)?;
+        let name = self.args.file.as_deref();
+        self.summary.files = if name.is_some() { 1 } else { self.summary.files + 1 };
+        let writer =
+            self.format.writer(table, self.args.time_zone.as_ref().unwrap_or(&OutputZone::UTC), name.is_some())?;
+        let writer = single_file::packed_for(name.unwrap_or_default(), writer)?;
         Ok(PartFile { writer, sink: self.destination.create(path).await?, rows: 0, bytes: 0 })
     }
 
@@ -255,12 +299,12 @@ impl ExportSummary {
         let rows = format!("exported {} of {}", counted(self.rows, "row"), counted(self.measurements, "measurement"));
         if args.json {
             output::print(output::json_line(self))
-        } else if args.out == STDOUT {
+        } else if args.target() == STDOUT {
             output::say(&rows);
             Ok(())
         } else {
             let size = output::size(self.bytes);
-            output::print(format!("{rows} to {}: {}, {size}\n", args.out, counted(self.files, "file")))
+            output::print(format!("{rows} to {}: {}, {size}\n", args.target(), counted(self.files, "file")))
         }
     }
 }

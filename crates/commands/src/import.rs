@@ -1,8 +1,11 @@
 //! `meridian import`: loads files, folders and stdin in any format, or copies a running InfluxDB. Settles formats and
 //! destinations before it writes anything, sends several requests at a time, and ends with an exact summary.
 
+mod advice; // commands that would work
+mod check; // reads all tables before the first write
 mod dry_run; // shows the mapping and the first rows
 mod file; // one input and its format
+mod findings; // bad cells, gaps and notes
 mod flags; // options of tables
 mod folder; // finds the files
 mod influxdb; // copies a running server
@@ -11,14 +14,17 @@ mod plan; // everything that is settled before the first write
 mod policies; // creates databases and retention policies
 mod reader; // the rows of all files
 mod routes; // destinations of InfluxDB's export files
+mod spool; // temporary files
 mod survey; // first pass over InfluxDB's export files
 mod table; // the rows of one table
 
 use std::path::PathBuf;
 
 use meridian_dialect::line_protocol::Precision;
+use meridian_env::Class;
 use serde::Serialize;
 
+use self::findings::TableFindings;
 use self::flags::{ColumnArgs, ImportFormat, TextArgs, TimeArgs};
 use self::overwrites::OverwriteReport;
 use self::plan::ImportPlan;
@@ -32,22 +38,29 @@ use crate::write::{self, BATCH_LINES_DEFAULT, Progress, Summary, Uploader};
 /// Many rows: several requests at a time, and an exact summary.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Files may be gzip. A folder is read with its subfolders, in the order of the names, without those
-that begin with . or _. In CSV, JSON Lines and Parquet the time column and the types are inferred,
-and other columns are fields unless they are named as tags. An export file of InfluxDB goes to the
-databases and retention policies that it names; missing ones are created, and none are merged.
+Files may be gzip or zstd. A folder or a ZIP archive is read with its subfolders, in the order of
+the names, without those that begin with . or _. In CSV, JSON, Parquet and workbooks the time and
+the types are inferred from the values, and other columns are fields unless they are tags. An export
+file of InfluxDB goes to the databases and retention policies that it names; missing ones are
+created, and none are merged.
 
-Good lines are stored; bad ones are counted, and the first ten named. Of two values for one field
-and instant the later line wins. To import a file again is safe where lines have timestamps.
+Tables are read whole before anything is stored. If their rows would overwrite each other, a text
+column that tells them apart becomes a tag. Where something is in doubt, nothing is stored, and the
+error has the commands that would work.
+
+Good lines and cells are stored; bad ones are counted, and the first ten named. In line protocol,
+of two values for one field and instant the later line wins. To import a file again is safe where
+lines have timestamps.
 
 At ctrl-C nothing new is sent, and the summary says which lines are certainly stored.
 
-Exit codes besides the usual: 9 part of the lines refused, 3 all of them, 8 some lines may or may
+Exit codes besides the usual: 9 some lines or cells refused, 3 all of them, 8 some lines may or may
 not be stored, 130 interrupted.
 
 Examples:
   meridian import points.lp.gz --db metrics
   meridian import readings.csv --db plant --measurement sensors --tags city,device --dry-run
+  meridian import meter.xlsx --db home --sheet 2026 --time-zone Europe/Berlin
   meridian import plant/ --db copy
   meridian import influx-export.lp.gz
   meridian import --from-influxdb http://127.0.0.1:18086 --db telegraf
@@ -82,7 +95,7 @@ pub struct ImportArgs {
     /// The summary as one JSON object
     #[arg(long)]
     json: bool,
-    #[command(flatten, next_help_heading = "Columns of CSV, JSON Lines and Parquet")]
+    #[command(flatten, next_help_heading = "Columns of CSV, JSON, Parquet and workbooks")]
     columns: ColumnArgs,
     #[command(flatten)]
     times: TimeArgs,
@@ -97,6 +110,8 @@ pub struct ImportArgs {
 struct ImportSummary<'a> {
     #[serde(flatten)]
     summary: &'a Summary,
+    #[serde(flatten)]
+    findings: Option<&'a TableFindings>,
     #[serde(skip_serializing_if = "Option::is_none")]
     overwrites: Option<&'a OverwriteReport>,
 }
@@ -117,31 +132,31 @@ pub(crate) async fn run(args: ImportArgs, server: &Server) -> Result<(), CliErro
     let mut uploader = Uploader::connect(server, args.parallel as usize).await?;
     let has_tables = plan.has_tables();
     let names = plan.names.clone();
+    let (overwrites, replaced) = (plan.tables.overwrites.report(&names), plan.tables.overwrites.points);
     let reader = ImportReader::new(&server.env, plan);
     let meter = reader.meter();
     let findings = reader.findings();
     let batches = write::read_ahead(&server.env, reader, args.batch_lines as usize);
     let (ledger, stop) = uploader.run(database, batches, &mut Progress::new(meter, began)).await;
 
-    let summary = Summary::new(&ledger, stop.as_ref(), (clock.now() - began).as_secs_f64(), &names);
+    let mut summary = Summary::new(&ledger, stop.as_ref(), (clock.now() - began).as_secs_f64(), &names);
     let findings = findings.lock();
-    let overwrites = findings.overwrites.report(&names);
+    summary.count_tables(findings.empty, (stop.is_none() && ledger.rejected == 0).then_some(replaced));
     findings.notes.iter().for_each(|note| output::say(&format!("note: {note}")));
     output::print(match args.json {
-        true => output::json_line(&ImportSummary { summary: &summary, overwrites: overwrites.as_ref() }),
+        true => {
+            let findings = has_tables.then_some(&*findings);
+            output::json_line(&ImportSummary { summary: &summary, findings, overwrites: overwrites.as_ref() })
+        }
         // A table that is refused as a whole needs only its error.
         false if has_tables && ledger.lines == 0 && stop.is_some() => String::new(),
-        false => summary.text(),
+        false => summary.text(&findings.text("refused")),
     })?;
-    match overwrites {
-        Some(report) => output::say(&report.warning()),
-        None if findings.overwrites.is_sampled() && ledger.replaced > 0 => output::say(overwrites::GENERAL_HELP),
-        None => {}
-    }
-    write::outcome(&ledger, stop, database)
+    output::say(&overwrites.as_ref().map(OverwriteReport::warning).unwrap_or_default());
+    findings.outcome(write::outcome(&ledger, stop, database), "refused")
 }
 
-/// Plans the import, and creates the databases and policies that export files name.
+/// Plans the import, checks its tables, and creates the databases and policies that export files name.
 async fn prepare(args: &ImportArgs, server: &Server) -> Result<ImportPlan, CliError> {
     if args.db.is_some() && args.paths.iter().any(|path| path.as_os_str() == "-") {
         // Stdin cannot be read again, so a wrong address is reported first.
@@ -149,7 +164,10 @@ async fn prepare(args: &ImportArgs, server: &Server) -> Result<ImportPlan, CliEr
     }
     let mut plan = ImportPlan::new(args, &server.env).await?;
     if let Some(database) = args.db.as_ref().filter(|_| plan.has_tables()) {
-        plan.options.stored = plan::stored_tables(server, database).await?.unwrap_or_default();
+        let stored = plan::stored_tables(server, database).await?.unwrap_or_default();
+        let env = server.env.clone();
+        let check = move || plan.check_tables(&env, stored).map(|()| plan).map_err(|(refusal, _)| refusal);
+        plan = meridian_env::run(&*server.env.work, Class::Scan, check).await?;
     }
     output::say(&plan.routing.describe());
     policies::create_missing(server, &plan.routing.policies).await?;

@@ -44,7 +44,7 @@ pub const GLOBAL: &str = "Global options";
 pub enum ClientCommand {
     /// Store line protocol from a file or stdin
     Write(write::WriteArgs),
-    /// Load line protocol, CSV, JSON Lines or Parquet, or copy a running InfluxDB
+    /// Load line protocol, CSV, JSON, Parquet or workbooks, or copy a running InfluxDB
     Import(Box<import::ImportArgs>),
     Export(export::Args),
     /// Run a query, given by flags or in InfluxQL, Flux or PromQL

@@ -12,6 +12,7 @@ mod text;
 mod unfulfilled;
 
 use meridian_proto::{ResultRow, v1};
+use meridian_tabular::OutputZone;
 use meridian_types::{Code, Duration, Failure, TimeError, TimeRange, Timestamp, parse_duration, parse_time};
 use tonic::Streaming;
 
@@ -70,12 +71,11 @@ pub struct Args {
 }
 
 /// Arguments that a query as text has no use for.
-const SELECT_ARGUMENTS: [&str; 18] = [
+const SELECT_ARGUMENTS: [&str; 17] = [
     "measurement",
     "fields",
     "conditions",
     "aggregates",
-    "time_zone",
     "with_empty",
     "offset",
     "group_by",
@@ -91,7 +91,7 @@ const SELECT_ARGUMENTS: [&str; 18] = [
     "limit",
 ];
 /// Arguments that Flux and InfluxQL have in their text.
-const TIME_ARGUMENTS: [&str; 3] = ["start", "end", "every"];
+const TIME_ARGUMENTS: [&str; 4] = ["start", "end", "every", "time_zone"];
 
 /// A query as text, in place of the other arguments.
 #[derive(Debug, clap::Args)]
@@ -132,8 +132,8 @@ struct Windows {
     /// Length of a window, such as 10m, 1d or 1mo; one window over all where it is not given
     #[arg(long, value_name = "SPAN", requires = "computed", value_parser = parse_every)]
     every: Option<WindowLength>,
-    /// Time zone in which windows begin, such as Europe/Berlin; UTC where it is not given
-    #[arg(long, value_name = "NAME", requires = "every")]
+    /// Time zone in which times are shown and windows begin, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "NAME", allow_hyphen_values = true)]
     time_zone: Option<String>,
     /// Show windows without rows, too; needs --start
     #[arg(long, requires = "every", requires = "start")]
@@ -239,11 +239,13 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
     args.check_combinations()?;
     let format = args.format;
     let db = args.db.clone().unwrap_or_default();
+    let zone = args.windows.time_zone.as_deref().map_or(Ok(OutputZone::UTC), str::parse);
+    let zone = zone.map_err(|message| Failure::new(Code::BadQuery, message))?;
     if let Some(request) = args.ask_request(server.env.clock.wall())? {
-        return text::run(server, request, format).await;
+        return text::run(server, request, format, &zone).await;
     }
     let select = args.select(server.env.clock.wall())?;
-    let layout = Layout::of(&select);
+    let layout = Layout::of(&select).in_zone(zone);
     let mut data = server.data().await?;
     let conditions = v1::CountRequest {
         database: select.database.clone(),
@@ -416,7 +418,7 @@ impl Args {
             matchers,
             every,
             every_months,
-            time_zone: self.windows.time_zone.unwrap_or_default(),
+            time_zone: self.windows.time_zone.filter(|_| self.windows.every.is_some()).unwrap_or_default(),
             with_empty: self.windows.with_empty,
             // Moving windows by a multiple of their length changes nothing, so the offset is reduced to less than one
             // window.

@@ -43,7 +43,8 @@ pub(crate) const BATCH_LINES_DEFAULT: u32 = 5_000;
 Good lines are stored, bad ones are named on stderr with their number and reason; the exit code is
 9 if part was refused and 3 if all was. Lines without a timestamp get the time at which they are
 sent, one instant a request. What may not have arrived is sent again, and stored once. Of two
-values for one field and instant the later line wins. Gzip is unpacked.
+values for one field and instant the later line wins. Gzip and zstd are unpacked. Lines from a pipe
+are sent within half a second.
 
 Examples:
   echo 'cpu,host=a usage=0.5' | meridian write --db metrics

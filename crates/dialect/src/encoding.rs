@@ -71,13 +71,10 @@ impl<R: Read> Read for Utf16<R> {
 pub fn mistaken(body: &[u8]) -> Option<&'static str> {
     let start = &body[..body.len().min(START_BYTES)];
     const FORMS: [(&[u8], &str); 6] = [
-        (b"\x28\xb5\x2f\xfd", "this is zstd: unpack it first, as in `zstd -dc FILE | meridian import - --db DB`"),
+        (b"\x28\xb5\x2f\xfd", "this is zstd: load it with `meridian import FILE --db NAME`"),
         (b"\xfd7zXZ\0", "this is xz: unpack it first, as in `xz -dc FILE | meridian import - --db DB`"),
         (b"BZh", "this is bzip2: unpack it first, as in `bzip2 -dc FILE | meridian import - --db DB`"),
-        (
-            b"PK\x03\x04",
-            "this is a zip archive or a spreadsheet: unpack it, as in `unzip -p FILE | meridian import - --db DB`",
-        ),
+        (b"PK\x03\x04", "this is a zip archive or a spreadsheet: load it with `meridian import FILE --db NAME`"),
         (b"PAR1", "this is Parquet: load it with `meridian import FILE --db NAME`"),
         (b"SQLite format 3\0", "this is a database of SQLite: turn its rows into line protocol first"),
     ];

@@ -47,6 +47,7 @@ use meridian_types::{SeriesKey, Timestamp, ValueRef, limits};
 pub use directive::{Directive, RawLine, raw_lines};
 pub(crate) use error::clip;
 pub use error::{BadLine, LineError, ValueError};
+pub use split::settled_bytes;
 
 /// Unit of the timestamps of one request.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,8 @@
-//! Reads and writes rows as files: CSV, annotated CSV, JSON Lines and Parquet. Also reads the JSON messages of
+//! Reads and writes rows as files: CSV, annotated CSV, JSON, Parquet and workbooks. Also reads the JSON messages of
 //! pipelines. Opens no file and knows no cluster: the caller hands in the bytes.
 
+mod archive; // ZIP
+mod choice; // flags that a refusal suggests
 mod format;
 mod json_message; // rows of one message of a broker
 mod layout; // the folders and columns of an export
@@ -8,13 +10,18 @@ mod mapping; // the role of each column of an import
 mod options;
 mod parquet;
 mod reader;
-mod text; // reads CSV and JSON Lines
+mod series_times; // proves that no row overwrites another
+mod source; // files that are read at any position
+mod text; // reads CSV, JSON and the text of a sheet
 mod text_writer;
 mod time;
 mod value;
+mod workbook;
 
-pub use self::parquet::{ParquetReader, ParquetWriter, ReadAt};
-pub use format::FileFormat;
+pub use self::parquet::{ParquetReader, ParquetWriter};
+pub use archive::{ZipMember, ZipReader, check_unpacked_size};
+pub use choice::FlagChoice;
+pub use format::{FileFormat, ForeignFormat, without_packing};
 pub use json_message::{DecodedElement, JsonDecoder, JsonMapping, JsonPath, MessageRow};
 pub use layout::{
     CsvSchema, FolderNames, INCOMPLETE_FILE, SCHEMA_FILE, SUCCESS_FILE, TIME_LABEL, TableSchema, TableWriteError,
@@ -22,6 +29,12 @@ pub use layout::{
 };
 pub use mapping::{ColumnMapping, ColumnRole, MappedColumn};
 pub use options::{AmbiguousTime, DateOrder, DecimalMark, ImportOptions, TextOptions, TimeOptions};
-pub use reader::{NumberedRow, RowReader, TableReadError};
+pub use reader::{BadCell, NumberedRow, RowReader, RowVerdict, TableReadError, TableRow};
+pub use series_times::SeriesTimes;
+pub use source::ReadAt;
 pub use text::TextReader;
-pub use text_writer::{BYTE_ORDER_MARK, CsvWriter, LineProtocolWriter, escape_formulas, unescape_formulas};
+pub use text_writer::{
+    BYTE_ORDER_MARK, CsvWriter, LineProtocolWriter, OutputZone, escape_formulas, needs_quotes, unescape_formulas,
+};
+pub use time::is_time_text;
+pub use workbook::SheetText;

@@ -1,6 +1,8 @@
 //! Gives each column of a file its role. Flags win over what the file declares, and that wins over the names that the
 //! database has. All other columns are fields.
 
+mod sample; // the first cells of a column
+mod split_time; // times in several columns
 pub(crate) mod time_column;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,8 +10,10 @@ use std::fmt;
 
 use meridian_types::FieldType;
 
+pub(crate) use self::sample::{ColumnSample, SAMPLE_ROWS};
+pub(crate) use self::time_column::TimeLayout;
 use crate::reader::excerpt;
-use crate::{ImportOptions, TableReadError, TableSchema};
+use crate::{FlagChoice, ImportOptions, TableReadError, TableSchema};
 
 /// The use of all columns of a file.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -20,8 +24,11 @@ pub struct ColumnMapping {
     pub columns: Vec<MappedColumn>,
     /// Assumptions that the user should see.
     pub notes: Vec<String>,
-    /// Indexes of the columns whose cells, joined by spaces, spell the time.
+    /// Indexes of the columns whose cells together spell the time.
     pub time_columns: Vec<usize>,
+    /// Other columns that could spell the time, and may tell apart rows which these do not.
+    pub time_choices: Vec<FlagChoice>,
+    pub(crate) time_layout: TimeLayout,
 }
 
 /// The use of one column.
@@ -63,6 +70,7 @@ pub(crate) struct SourceColumn {
     /// True if the type or the first values of the column are dates.
     pub(crate) looks_like_time: bool,
     pub(crate) declared: Option<ColumnRole>,
+    pub(crate) sample: ColumnSample,
 }
 
 impl ColumnMapping {
@@ -87,7 +95,8 @@ impl ColumnMapping {
         let (mut names, mut roles): (Vec<&str>, Vec<Option<ColumnRole>>) =
             sources.iter().map(|source| exported.get(&source.label).copied().unwrap_or(source.own_role())).unzip();
         let mut flagged = BTreeMap::new();
-        for (flag, name, role) in flagged_columns(options) {
+        let flags = flagged_columns(&labels, options);
+        for (flag, name, role) in flags.iter().map(|(flag, name, role)| (*flag, &**name, *role)) {
             for at in find_columns(&labels, name) {
                 if let Some((other, _)) = flagged.insert(at, (flag, role)).filter(|other| other.1 != role) {
                     let message = format!("column {} is named by {other} and by {flag}", excerpt(labels[at]));
@@ -100,16 +109,34 @@ impl ColumnMapping {
                 };
             }
         }
-        let mut mapping = Self { time_columns: time_column::find(sources, &roles, &options.time)?, ..Self::default() };
+        let mut mapping = Self::default();
         mapping.choose_measurement(&labels, &mut roles, schema, options)?;
         let stored = mapping.measurement.as_ref().and_then(|measurement| options.stored_table(measurement));
         let stored = stored.map(|table| stored_roles(table, &names)).unwrap_or_default();
+        let known = Vec::from_iter(names.iter().map(|name| {
+            let known = stored.get(*name).or_else(|| stored.get(&name.to_lowercase()));
+            known.copied().filter(|known| known.0 == *name || !names.contains(&known.0))
+        }));
+        for (measurement, name) in &options.inferred_tags {
+            let is_own = mapping.measurement.as_ref().is_none_or(|own| own == measurement);
+            let is_named = |at: &usize| known[*at].map_or(names[*at], |known| known.0) == name;
+            let is_open =
+                |at: &usize| matches!(roles[*at], None | Some(ColumnRole::Field(_))) && !flagged.contains_key(at);
+            if let Some(at) = (0..labels.len()).filter(is_named).find(is_open).filter(|_| is_own) {
+                (names[at], roles[at]) = (name, Some(ColumnRole::Tag));
+                let label = excerpt(labels[at]);
+                mapping.notes.push(format!(
+                    "column {label} is a tag, because it tells apart rows of the same time; --tags changes that"
+                ));
+            }
+        }
+        let is_tag = |at: usize| roles[at].or(known[at].map(|known| known.1)) == Some(ColumnRole::Tag);
+        let tags = Vec::from_iter((0..labels.len()).filter(|at| is_tag(*at)));
+        time_column::find(sources, &roles, &tags, &options.time, &mut mapping)?;
         for (at, label) in labels.iter().enumerate() {
-            let known = stored.get(names[at]).or_else(|| stored.get(&names[at].to_lowercase()));
-            let known = known.filter(|known| known.0 == names[at] || !names.contains(&known.0));
             let (name, role) = match roles[at] {
                 _ if mapping.time_columns.contains(&at) => (names[at], ColumnRole::Time),
-                None | Some(ColumnRole::Time) => known.copied().unwrap_or((names[at], ColumnRole::Field(None))),
+                None | Some(ColumnRole::Time) => known[at].unwrap_or((names[at], ColumnRole::Field(None))),
                 Some(role) => (names[at], role),
             };
             mapping.columns.push(MappedColumn { label: (*label).to_owned(), name: name.to_owned(), role });
@@ -194,8 +221,9 @@ impl fmt::Display for ColumnRole {
 
 /// Refuses a flag that names none of the columns.
 pub(crate) fn check_flags(labels: &[&str], options: &ImportOptions) -> Result<(), TableReadError> {
-    let unknown = flagged_columns(options).find(|(_, name, _)| find_columns(labels, name).is_empty());
-    unknown.map_or(Ok(()), |(flag, name, _)| Err(unknown_column(flag, name, labels)))
+    let unknown =
+        flagged_columns(labels, options).into_iter().find(|(_, name, _)| find_columns(labels, name).is_empty());
+    unknown.map_or(Ok(()), |(flag, name, _)| Err(unknown_column(flag, &name, labels)))
 }
 
 fn unknown_column(flag: &str, name: &str, labels: &[&str]) -> TableReadError {
@@ -203,12 +231,25 @@ fn unknown_column(flag: &str, name: &str, labels: &[&str]) -> TableReadError {
     TableReadError::refused(message, format!("the columns are {}", list(labels)))
 }
 
-fn flagged_columns(options: &ImportOptions) -> impl Iterator<Item = (&'static str, &str, ColumnRole)> {
-    let times = options.time.columns.iter().map(|name| ("--time-column", &**name, ColumnRole::Time));
-    let tags = options.tags.iter().map(|name| ("--tags", &**name, ColumnRole::Tag));
-    let fields = options.types.iter().map(|(name, given)| ("--types", &**name, ColumnRole::Field(Some(*given))));
-    let ignored = options.ignore.iter().map(|name| ("--ignore", &**name, ColumnRole::Ignored));
-    times.chain(tags).chain(fields).chain(ignored)
+fn flagged_columns(labels: &[&str], options: &ImportOptions) -> Vec<(&'static str, String, ColumnRole)> {
+    let listed = |flag, names, role| rejoin(labels, names).into_iter().map(move |name| (flag, name, role));
+    let times = listed("--time-column", &options.time.columns, ColumnRole::Time);
+    let tags = listed("--tags", &options.tags, ColumnRole::Tag);
+    let fields = options.types.iter().map(|(name, given)| ("--types", name.clone(), ColumnRole::Field(Some(*given))));
+    times.chain(tags).chain(fields).chain(listed("--ignore", &options.ignore, ColumnRole::Ignored)).collect()
+}
+
+/// Joins the items of a list that are pieces of one label with commas, such as `Temp, °C`.
+fn rejoin(labels: &[&str], mut items: &[String]) -> Vec<String> {
+    const PIECES_MAX: usize = 8;
+    let mut names = Vec::new();
+    while !items.is_empty() {
+        let is_label = |count: &usize| !find_columns(labels, &items[..*count].join(",")).is_empty();
+        let (pieces, rest) = items.split_at((1..=items.len().min(PIECES_MAX)).find(is_label).unwrap_or(1));
+        names.push(pieces.join(","));
+        items = rest;
+    }
+    names
 }
 
 /// Returns the columns with this label, or else those with this name in any letter case.

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use meridian_types::FieldType;
+use meridian_types::{FieldType, Timestamp};
 
 use crate::{CsvSchema, TableSchema};
 
-/// Everything that is known about a file before it is read. Names of columns match in any letter case.
+/// Everything that is known about a file before it is read. Names of columns match in any letter case. Wide because each
+/// flag has a field.
 #[derive(Clone, Default, Debug)]
 pub struct ImportOptions {
     /// `--measurement`: the measurement of all rows, also if the file names another.
@@ -15,10 +16,20 @@ pub struct ImportOptions {
     pub default_measurement: Option<String>,
     /// `--tags`: columns that become tags.
     pub tags: Vec<String>,
+    /// Further columns that become tags where a table has them, each with its measurement.
+    pub inferred_tags: Vec<(String, String)>,
     /// `--ignore`: columns that are left out.
     pub ignore: Vec<String>,
     /// `--types`: columns that become fields of a given type.
     pub types: Vec<(String, FieldType)>,
+    /// `--null`: further spellings of a missing value.
+    pub null: Vec<String>,
+    /// `--sheet`: the name of a workbook's sheet, or its number from 1.
+    pub sheet: Option<String>,
+    /// `--member`: the only file of a ZIP archive that is read.
+    pub member: Option<String>,
+    /// `--allow-overwrites`: true if rows may replace each other.
+    pub allows_overwrites: bool,
     /// The measurements that the database has. Their tags, field types and letter case win over inferred ones.
     pub stored: Arc<[TableSchema]>,
     /// The description of an exported CSV file, with which nothing is inferred.
@@ -42,8 +53,10 @@ pub struct TimeOptions {
     pub unit_nanos: Option<i64>,
     /// `--date-order`: the reading of dates such as `03/04/2026`.
     pub date_order: Option<DateOrder>,
-    /// `--ambiguous-time`: the reading of local times that occur twice or never.
+    /// `--ambiguous-time`: the reading of local times that occur twice or never, if the order does not tell.
     pub ambiguous: Option<AmbiguousTime>,
+    /// The present. It speaks against readings of a date that are in the future.
+    pub now: Option<Timestamp>,
 }
 
 /// Options that only text formats have.
@@ -79,6 +92,8 @@ pub enum AmbiguousTime {
     Earlier,
     /// `later`
     Later,
+    /// `skip`: neither, so that the row is left out.
+    Skip,
 }
 
 /// Character in front of the fraction of a number. The other one may separate thousands.
@@ -97,7 +112,7 @@ impl ImportOptions {
     }
 
     /// Returns the type that the database has for a field.
-    pub(crate) fn stored_type(&self, measurement: &str, field: &str) -> Option<FieldType> {
+    pub fn stored_type(&self, measurement: &str, field: &str) -> Option<FieldType> {
         self.stored_table(measurement)?.fields.iter().find(|stored| stored.0 == field).map(|stored| stored.1)
     }
 }
@@ -116,11 +131,29 @@ impl TextOptions {
     }
 }
 
+impl DateOrder {
+    pub(crate) fn name(self) -> &'static str {
+        ["dmy", "mdy", "ymd"][self as usize]
+    }
+}
+
+impl AmbiguousTime {
+    pub(crate) fn name(self) -> &'static str {
+        ["earlier", "later", "skip"][self as usize]
+    }
+}
+
+impl DecimalMark {
+    pub(crate) fn name(self) -> &'static str {
+        ["point", "comma"][self as usize]
+    }
+}
+
 impl std::str::FromStr for DateOrder {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        choose(text, &[("dmy", Self::DayFirst), ("mdy", Self::MonthFirst), ("ymd", Self::YearFirst)])
+        choose(text, &[Self::DayFirst, Self::MonthFirst, Self::YearFirst], Self::name)
     }
 }
 
@@ -128,7 +161,7 @@ impl std::str::FromStr for AmbiguousTime {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        choose(text, &[("earlier", Self::Earlier), ("later", Self::Later)])
+        choose(text, &[Self::Earlier, Self::Later, Self::Skip], Self::name)
     }
 }
 
@@ -139,12 +172,12 @@ impl std::str::FromStr for DecimalMark {
         match text {
             "." => Ok(Self::Point),
             "," => Ok(Self::Comma),
-            _ => choose(text, &[("point", Self::Point), ("comma", Self::Comma)]),
+            _ => choose(text, &[Self::Point, Self::Comma], Self::name),
         }
     }
 }
 
-fn choose<T: Copy>(text: &str, choices: &[(&str, T)]) -> Result<T, String> {
-    let chosen = choices.iter().find(|choice| choice.0.eq_ignore_ascii_case(text)).map(|choice| choice.1);
-    chosen.ok_or_else(|| format!("expected {}", Vec::from_iter(choices.iter().map(|choice| choice.0)).join(" or ")))
+fn choose<T: Copy>(text: &str, choices: &[T], name: fn(T) -> &'static str) -> Result<T, String> {
+    let chosen = choices.iter().copied().find(|choice| name(*choice).eq_ignore_ascii_case(text));
+    chosen.ok_or_else(|| format!("expected {}", Vec::from_iter(choices.iter().copied().map(name)).join(" or ")))
 }

@@ -18,5 +18,4 @@ mod times;
 mod tests;
 
 pub use reader::ParquetReader;
-pub use source::ReadAt;
 pub use writer::ParquetWriter;

@@ -1,18 +1,21 @@
-//! Reads rows from CSV and JSON Lines, in memory that does not grow with the rows.
+//! Reads rows from CSV, JSON and the text of a sheet, in memory that does not grow with the rows.
 //!
 //! A source splits the text into records under headers. The first pass over them infers types and the spelling of
-//! times, and refuses an ambiguous file before any row is out. The second pass converts. The files in `testdata` pin
-//! the rules case by case.
+//! times. A further one follows only for changes of the clocks, or for a column of numbers and words. An ambiguous file
+//! is refused before any row is out. The last pass converts. The files in `testdata` pin the rules case by case.
 
 mod census;
 mod csv;
 mod fields;
 mod input;
 mod json;
+mod margins;
+mod mixed;
 mod record;
 mod table;
 #[cfg(test)]
 mod tests;
+mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -22,18 +25,20 @@ use self::csv::{CsvDialect, CsvSource};
 use self::fields::FieldTable;
 use self::input::TextInput;
 use self::json::JsonSource;
+use self::margins::TableMargins;
 use self::record::{Record, RecordSource, SourceEvent, TableHeader};
 use self::table::TablePlan;
 use crate::mapping::check_flags;
-use crate::{ColumnMapping, FileFormat, ImportOptions, NumberedRow, RowReader, TableReadError};
+use crate::{ColumnMapping, FileFormat, ImportOptions, RowReader, RowVerdict, SheetText, TableReadError, TableRow};
 
 /// Limit on the columns of one table.
 const COLUMNS_MAX: usize = 4_096;
 /// Limit on the columns of all distinct headers of a file, and on its distinct fields.
 const FILE_COLUMNS_MAX: usize = 100_000;
 
-/// Reader of CSV or JSON Lines.
+/// Reader of CSV, JSON or a sheet.
 pub struct TextReader {
+    open: Box<dyn FnMut() -> Result<TextInput, TableReadError> + Send>,
     source: Box<dyn RecordSource>,
     record: Record,
     /// Index in `tables` of each distinct header. An answer of Flux repeats few headers many times.
@@ -41,35 +46,95 @@ pub struct TextReader {
     tables: Vec<TablePlan>,
     current: usize,
     fields: FieldTable,
+    margins: TableMargins,
     mapping: ColumnMapping,
+    has_distinct_times: bool,
 }
+
+/// Opens a text for one pass.
+type PassOpener<'a> = dyn FnMut() -> Result<TextInput, TableReadError> + 'a;
 
 impl TextReader {
     /// Reads the whole text to infer its mapping. Each call of `open` must give the same bytes from their start.
+    pub fn new(
+        format: FileFormat,
+        mut open: impl FnMut() -> io::Result<Box<dyn Read + Send>> + Send + 'static,
+        options: &ImportOptions,
+    ) -> Result<Self, TableReadError> {
+        let encoding = options.text.encoding.clone();
+        let mut open = move || TextInput::new(open()?, encoding.as_deref());
+        let mut reader = Self::infer_text(format, &mut open, options)?;
+        reader.open = Box::new(open);
+        Ok(reader)
+    }
+
+    /// As [`TextReader::new`], for a reader that is never rewound.
     pub fn open(
         format: FileFormat,
         open: &mut dyn FnMut() -> io::Result<Box<dyn Read + Send>>,
         options: &ImportOptions,
     ) -> Result<Self, TableReadError> {
-        let encoding = options.text.encoding.as_deref();
-        let mut input = TextInput::new(open()?, encoding)?;
-        let source: Box<dyn RecordSource> = match format {
-            FileFormat::Csv => Box::new(CsvSource::new(CsvDialect::sniff(&mut input, options)?, input)),
-            FileFormat::JsonLines => JsonSource::find_keys(input, options)?.restart(TextInput::new(open()?, encoding)?),
+        Self::infer_text(format, &mut || TextInput::new(open()?, options.text.encoding.as_deref()), options)
+    }
+
+    /// Reads the whole sheet to infer its mapping. The number of a row is the one that a spreadsheet shows.
+    pub fn open_sheet(sheet: &SheetText, options: &ImportOptions) -> Result<Self, TableReadError> {
+        if let Some(flag) = options.text.flags().find(|flag| matches!(*flag, "--delimiter" | "--encoding")) {
+            return Err(TableReadError::refused(format!("{flag} does not apply to a workbook"), "leave it out"));
+        }
+        let text = sheet.text.clone();
+        let mut open = move || {
+            let mut input = TextInput::new(Box::new(io::Cursor::new(text.clone())), Some("utf-8"))?;
+            input.counts_records = true;
+            Ok(input)
+        };
+        let reader = open_csv(open()?, options).and_then(|source| Self::infer(source, &mut open, options));
+        let mut reader = reader.map_err(|error| sheet.offer_others(error))?;
+        reader.mapping.notes.splice(..0, sheet.note());
+        reader.open = Box::new(open);
+        Ok(reader)
+    }
+
+    fn infer_text(
+        format: FileFormat,
+        open: &mut PassOpener<'_>,
+        options: &ImportOptions,
+    ) -> Result<Self, TableReadError> {
+        let source = match format {
+            FileFormat::Csv => open_csv(open()?, options)?,
+            FileFormat::JsonLines => JsonSource::find_keys(open, options)?.restart(open()?),
             other => return Err(TableReadError::refused(format!("{other} is no text table"), "check --format")),
         };
+        Self::infer(source, open, options)
+    }
+
+    fn infer(
+        source: Box<dyn RecordSource>,
+        open: &mut PassOpener<'_>,
+        options: &ImportOptions,
+    ) -> Result<Self, TableReadError> {
         let mut reader = Self {
+            open: Box::new(|| Err(io::Error::from(io::ErrorKind::NotSeekable).into())),
             source,
             record: Record::default(),
             headers: BTreeMap::new(),
             tables: Vec::new(),
             current: 0,
             fields: FieldTable::default(),
+            margins: TableMargins::default(),
             mapping: ColumnMapping::default(),
+            has_distinct_times: false,
         };
         reader.observe(options)?;
-        reader.settle(options)?;
-        reader.source = reader.source.restart(TextInput::new(open()?, encoding)?);
+        let mut notes = reader.source.notes();
+        notes.extend(reader.margins.notes());
+        if reader.choose_types(options)? {
+            reader.source = reader.source.restart(open()?);
+            reader.review()?;
+        }
+        reader.fields.settle(options, reader.source.usual_mark(), &mut notes)?;
+        reader.merge_mappings(notes);
+        reader.source = reader.source.restart(open()?);
         Ok(reader)
     }
 
@@ -78,6 +143,7 @@ impl TextReader {
         while let Some(event) = self.source.next(&mut self.record)? {
             match event {
                 SourceEvent::Header(header) => {
+                    self.margins.observe_header();
                     self.current = self.headers.get(&header).copied().unwrap_or(self.tables.len());
                     if self.current == self.tables.len() {
                         columns += header.columns.len();
@@ -87,36 +153,73 @@ impl TextReader {
                         self.headers.insert(header, self.current);
                     }
                 }
-                SourceEvent::Row => self.tables[self.current].observe(&self.record, &mut self.fields)?,
-                SourceEvent::BadRow(_) => {}
+                SourceEvent::Row => {
+                    let table = &mut self.tables[self.current];
+                    if table.observe(&self.record, &mut self.fields)? {
+                        self.margins.observe_row(self.record.line);
+                    } else if table.has_margins {
+                        self.margins.observe_other(&self.record, Some(table.time_column()));
+                    }
+                }
+                SourceEvent::WrongWidth(_) if self.tables[self.current].has_margins => {
+                    self.margins.observe_other(&self.record, None);
+                }
+                SourceEvent::WrongWidth(_) | SourceEvent::BadRow(_) => {}
             }
         }
         Ok(())
     }
 
-    /// Ends the inference, and merges the mappings of all tables into one for the user.
-    fn settle(&mut self, options: &ImportOptions) -> Result<(), TableReadError> {
+    /// Decides the types and the spelling of times. Returns true if a table needs a review.
+    fn choose_types(&mut self, options: &ImportOptions) -> Result<bool, TableReadError> {
         if !self.tables.is_empty() {
             let labels = self.headers.keys().flat_map(|header| &header.columns).map(|column| &*column.label);
             let fields = self.fields.names().filter(|name| options.types.iter().any(|typed| typed.0 == *name));
             check_flags(&Vec::from_iter(BTreeSet::from_iter(labels.chain(fields))), options)?;
         }
-        let mut notes = self.source.notes();
-        self.fields.settle(options, self.source.usual_mark(), &mut notes)?;
+        self.fields.choose_types(options, self.source.has_integers());
+        self.tables.iter_mut().try_fold(false, |is_due, table| Ok(table.settle_times(&self.fields)? || is_due))
+    }
+
+    fn review(&mut self) -> Result<(), TableReadError> {
+        while let Some(event) = self.next_record()? {
+            if let SourceEvent::Row = event {
+                self.tables[self.current].review(&self.record);
+            }
+        }
+        self.tables.iter_mut().try_for_each(|table| table.settle_review(&mut self.fields))
+    }
+
+    /// Merges the mappings of all tables into one for the user.
+    fn merge_mappings(&mut self, mut notes: Vec<String>) {
         let mut columns = Vec::new();
         for (at, table) in self.tables.iter_mut().enumerate() {
-            let mapping = table.settle(&self.fields)?;
+            let mapping = table.mapping(&self.fields);
             let is_shared = at == 0 || self.mapping.measurement == mapping.measurement;
             self.mapping.measurement = mapping.measurement.filter(|_| is_shared);
+            self.has_distinct_times = table.take_proof() && at == 0;
             if at == 0 {
                 self.mapping.time_columns = mapping.time_columns;
+                self.mapping.time_choices = mapping.time_choices;
             }
             columns.extend(mapping.columns);
             notes.extend(mapping.notes);
         }
         self.mapping.columns = distinct(columns);
         self.mapping.notes = distinct(notes);
-        Ok(())
+    }
+
+    /// Reads the next record that is no header, in a pass after the first.
+    fn next_record(&mut self) -> Result<Option<SourceEvent>, TableReadError> {
+        loop {
+            match self.source.next(&mut self.record)? {
+                Some(SourceEvent::Header(header)) => {
+                    let known = self.headers.get(&header);
+                    self.current = *known.ok_or_else(|| TableReadError::refused(CHANGED, "import it again"))?;
+                }
+                other => return Ok(other),
+            }
+        }
     }
 }
 
@@ -125,21 +228,37 @@ impl RowReader for TextReader {
         &self.mapping
     }
 
-    fn next_row(&mut self) -> Result<Option<NumberedRow>, TableReadError> {
-        while let Some(event) = self.source.next(&mut self.record)? {
-            let row = match event {
-                SourceEvent::Header(header) => {
-                    let known = self.headers.get(&header);
-                    self.current = *known.ok_or_else(|| TableReadError::refused(CHANGED, "import it again"))?;
-                    continue;
-                }
-                SourceEvent::Row => self.tables[self.current].convert(&self.record, &self.fields),
-                SourceEvent::BadRow(reason) => Err(reason),
+    fn read_row(&mut self, row: &mut TableRow) -> Result<Option<RowVerdict>, TableReadError> {
+        while let Some(event) = self.next_record()? {
+            row.begin(self.record.line);
+            let (verdict, has_width) = match event {
+                SourceEvent::BadRow(reason) => return Ok(Some(RowVerdict::Bad(reason))),
+                SourceEvent::WrongWidth(reason) => (Some(RowVerdict::Bad(reason)), false),
+                _ => (self.tables[self.current].convert(&self.record, &self.fields, row), true),
             };
-            return Ok(Some((self.record.line, row)));
+            let table = &self.tables[self.current];
+            let is_margin =
+                || table.has_margins && self.margins.skips(&self.record, has_width.then(|| table.time_column()));
+            if verdict == Some(RowVerdict::Good) || verdict.is_some() && !is_margin() {
+                return Ok(verdict);
+            }
         }
         Ok(None)
     }
+
+    fn rewind(&mut self) -> Result<(), TableReadError> {
+        self.source = self.source.restart((self.open)()?);
+        self.tables.iter_mut().for_each(TablePlan::rewind);
+        Ok(())
+    }
+
+    fn has_distinct_times(&self) -> bool {
+        self.has_distinct_times
+    }
+}
+
+fn open_csv(mut input: TextInput, options: &ImportOptions) -> Result<Box<dyn RecordSource>, TableReadError> {
+    Ok(Box::new(CsvSource::new(CsvDialect::sniff(&mut input, options)?, input)))
 }
 
 impl fmt::Debug for TextReader {

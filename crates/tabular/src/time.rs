@@ -1,20 +1,26 @@
 //! Reads a column of times. The whole column decides the order of day and month and the unit of numbers, so it is
 //! observed before it is parsed. Never asks for the time zone of the machine.
 
+mod clock_changes;
+mod date_order;
 mod epoch;
+pub(crate) mod parts;
 mod spelling;
+pub(crate) mod zone;
 
-use jiff::civil::DateTime;
+use jiff::civil::{Date, DateTime};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use meridian_types::Timestamp;
 
+use self::clock_changes::ChangedTime;
+pub(crate) use self::clock_changes::{ClockChanges, ParsedTime};
+use self::date_order::{DATE_ORDERS, DateCensus, ShortYears};
+pub(crate) use self::epoch::compact_date;
 use self::epoch::{EpochCensus, EpochNumber, NumberReading};
+pub(crate) use self::spelling::is_clock;
 use self::spelling::{SpelledDate, SpelledTime, SpelledZone};
 use crate::reader::excerpt;
-use crate::{AmbiguousTime, DateOrder, TableReadError, TimeOptions};
-
-const DATE_ORDERS: [DateOrder; 3] = [DateOrder::DayFirst, DateOrder::MonthFirst, DateOrder::YearFirst];
-const CLOCK_CHANGE_REMEDY: &str = "choose with --ambiguous-time earlier or --ambiguous-time later";
+use crate::{DateOrder, FlagChoice, TableReadError, TimeOptions};
 
 /// Parser of one column: [`observe`](Self::observe) all cells, [`settle`](Self::settle), then [`parse`](Self::parse).
 #[derive(Debug)]
@@ -23,25 +29,34 @@ pub(crate) struct TimeParser {
     zone: TimeZone,
     numbers: NumberReading,
     epochs: EpochCensus,
-    dates: DateCensus,
+    orders: DateCensus,
+    dates: DateFindings,
+    /// Years with two digits from this one on belong to the last century.
+    last_century_from: Option<i16>,
     first_unreadable: Option<String>,
 }
 
-/// Findings about the cells that are dates. Each text describes the first cell of its kind, with its line.
+/// Findings about all cells that are dates.
 #[derive(Default, Debug)]
-struct DateCensus {
+struct DateFindings {
     count: u64,
     has_local_times: bool,
-    /// True if a date whose order is open has other separators than dots, with which the day always comes first.
-    has_undotted: bool,
-    /// A date that has several readings.
-    ambiguous: Option<String>,
-    /// For each order, a date that only other orders can read.
-    misfits: [Option<String>; 3],
-    /// For each order, a date that the other two read differently.
-    others_differ: [Option<String>; 3],
-    /// For each order, a local time that occurs twice or never.
-    clock_changes: [Option<String>; 3],
+    has_offsets: bool,
+    /// True if a time may occur twice or never in some order of its date.
+    has_clock_changes: bool,
+    /// For each order.
+    short_years: [ShortYears; 3],
+    /// The first abbreviation that has no known offset, and a description of its cell.
+    unknown_zone: Option<(String, String)>,
+}
+
+/// The first impression of a cell.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ObservedTime {
+    /// No time in any reading.
+    Invalid,
+    /// A time, with a number that orders it if the reading does not change that. See [`TimeParser::keeps_order`].
+    Valid(Option<i64>),
 }
 
 /// True if `text` is a date, with or without a time of day. Numbers are not.
@@ -66,8 +81,26 @@ pub(crate) fn parse_single_time(text: &str, format: Option<&str>) -> Result<i64,
         _ => {}
     }
     let civil = spelled.civil(DateOrder::DayFirst).ok_or_else(|| parser.unreadable(text))?;
-    let nanos = parser.resolve(civil, &spelled.zone).map_err(|_| format!("{} is no single instant", excerpt(text)))?;
-    storable(nanos).ok_or_else(|| out_of_range(text))
+    match parser.resolve(civil, &spelled.zone, text)? {
+        ParsedTime::Exact(nanos) => Ok(nanos),
+        ParsedTime::Ambiguous(_) => Err(format!("{} is no single instant", excerpt(text))),
+    }
+}
+
+/// True for a date or a time of day.
+pub fn is_time_text(text: &str) -> bool {
+    looks_like_time(text) || is_clock(text.trim())
+}
+
+/// True for a time or a time of day that has an offset or a zone.
+pub(crate) fn has_zone(text: &str) -> bool {
+    let is_zoned = |text: &str| SpelledTime::parse(text).map(|spelled| !matches!(spelled.zone, SpelledZone::Local));
+    is_zoned(text).or_else(|| is_zoned(&format!("2000/01/01 {text}")).filter(|_| !text.contains('-'))) == Some(true)
+}
+
+/// True if `text` fits a pattern of `strptime`.
+pub(crate) fn fits_format(text: &str, format: &str) -> bool {
+    SpelledTime::parse_as(format, text).is_ok()
 }
 
 impl TimeParser {
@@ -78,10 +111,12 @@ impl TimeParser {
         }
         Ok(Self {
             options: options.clone(),
-            zone: options.zone.as_deref().map_or(Ok(TimeZone::UTC), find_zone)?,
+            zone: options.zone.as_deref().map_or(Ok(TimeZone::UTC), zone::find_zone)?,
             numbers: options.unit_nanos.map_or(NumberReading::Unknown, NumberReading::Given),
             epochs: EpochCensus::default(),
-            dates: DateCensus::default(),
+            orders: DateCensus::default(),
+            dates: DateFindings::default(),
+            last_century_from: None,
             first_unreadable: None,
         })
     }
@@ -91,39 +126,62 @@ impl TimeParser {
         self.epochs.prefers_nanos = true;
     }
 
-    /// Takes note of a cell. Returns false if it is no time in any reading.
-    pub(crate) fn observe(&mut self, line: u64, text: &str) -> bool {
+    /// Takes the order that a header names for dates whose values leave it open.
+    pub(crate) fn prefer_order(&mut self, order: Option<DateOrder>) {
+        self.orders.preferred = order;
+    }
+
+    /// Takes note of a cell.
+    pub(crate) fn observe(&mut self, line: u64, text: &str) -> ObservedTime {
         let text = text.trim();
         if let Some(number) = self.number(text) {
             self.epochs.observe(line, text, number);
-            return true;
+            return ObservedTime::Valid(number.rank());
         }
-        let is_time = self.spelled(text).is_some_and(|spelled| self.observe_date(line, text, &spelled));
-        if !is_time && self.first_unreadable.is_none() {
+        let seen = self.spelled(text).map_or(ObservedTime::Invalid, |spelled| self.observe_date(line, text, &spelled));
+        if seen == ObservedTime::Invalid && self.first_unreadable.is_none() {
             self.first_unreadable = Some(format!("line {line}: {}", self.unreadable(text)));
         }
-        is_time
+        seen
     }
 
-    fn observe_date(&mut self, line: u64, text: &str, spelled: &SpelledTime<'_>) -> bool {
-        let readings = DATE_ORDERS.map(|order| spelled.civil(order));
-        if readings.iter().all(Option::is_none) {
-            return false;
-        }
+    fn observe_date(&mut self, line: u64, text: &str, spelled: &SpelledTime<'_>) -> ObservedTime {
+        let is_known = matches!(spelled.date, SpelledDate::Known(_));
+        let readings =
+            if is_known { [spelled.civil(self.order()); 3] } else { DATE_ORDERS.map(|at| spelled.civil(at)) };
+        let Some(civil) = readings.into_iter().flatten().next() else { return ObservedTime::Invalid };
         self.dates.count += 1;
         if let SpelledDate::Unordered { is_dotted, .. } = spelled.date {
-            self.dates.has_undotted |= !is_dotted;
-            self.dates.observe_orders(line, text, readings);
+            self.orders.observe(line, text, is_dotted, readings);
         }
-        self.dates.has_local_times |= matches!(spelled.zone, SpelledZone::Local | SpelledZone::Abbreviation(_));
-        if matches!(spelled.zone, SpelledZone::Local) && self.options.zone.is_some() {
-            for (at, reading) in readings.into_iter().enumerate() {
-                if let Some(Err(fault)) = reading.map(|civil| self.offset_in(&self.zone, civil)) {
-                    self.dates.clock_changes[at].get_or_insert_with(|| format!("line {line}: {fault}"));
-                }
+        if spelled.has_short_year {
+            let years = self.dates.short_years.iter_mut().zip(readings);
+            years.for_each(|(years, reading)| reading.iter().for_each(|civil| years.insert(civil.year())));
+        }
+        let offset = match spelled.zone {
+            SpelledZone::Offset(offset) => Some(offset),
+            SpelledZone::Local => {
+                self.dates.has_local_times = true;
+                let mut civils = readings[..if is_known { 1 } else { 3 }].iter().flatten();
+                self.dates.has_clock_changes |= self.options.zone.is_some()
+                    && (spelled.has_short_year
+                        || civils.any(|at| self.zone.to_ambiguous_timestamp(*at).is_ambiguous()));
+                return ObservedTime::Valid(instant(civil, Offset::UTC).filter(|_| is_known));
             }
-        }
-        true
+            SpelledZone::Named(_) => {
+                self.dates.has_clock_changes = true;
+                None
+            }
+            SpelledZone::Abbreviation(name) => {
+                self.dates.has_local_times |= self.options.zone.is_some();
+                if self.options.zone.is_none() && zone::offset_of(name).is_none() {
+                    self.dates.unknown_zone.get_or_insert_with(|| (name.to_owned(), cite(line, text)));
+                }
+                None
+            }
+        };
+        self.dates.has_offsets = true;
+        ObservedTime::Valid(offset.filter(|_| is_known).and_then(|offset| instant(civil, offset)))
     }
 
     /// Decides what the options leave open, and returns notes on that. Refuses a column that is ambiguous.
@@ -132,15 +190,23 @@ impl TimeParser {
             let remedy = "describe the times with --time-format, such as '%d.%m.%Y %H:%M', or use --time-column";
             return Err(TableReadError::refused(message, remedy));
         }
-        let mut notes = Vec::new();
-        if self.options.date_order.is_none() {
-            self.options.date_order = Some(self.dates.order(&mut notes)?);
+        if let Some((name, cell)) = self.dates.unknown_zone.take().filter(|zone| !zone::zones_of(&zone.0).is_empty()) {
+            let choices = zone::zones_of(&name).iter().copied().map(FlagChoice::TimeZone);
+            let message = format!("the zone of {cell} is ambiguous");
+            return Err(TableReadError::ambiguous(message, "name the zone with --time-zone", choices));
         }
-        if let Some(message) = self.dates.clock_changes[self.order() as usize].take() {
-            return Err(TableReadError::refused(message, CLOCK_CHANGE_REMEDY));
+        let mut notes = Vec::new();
+        let today = self.today();
+        if self.options.date_order.is_none() {
+            self.options.date_order = Some(self.orders.order(today, &mut notes)?);
+        }
+        let short_years = self.dates.short_years[self.order() as usize];
+        self.last_century_from = today.and_then(|today| short_years.first_of_last_century(today));
+        if let Some(year) = self.last_century_from {
+            notes.push(format!("the year {:02} is read as {}, and later ones follow it", year % 100, year - 100));
         }
         if self.options.unit_nanos.is_none() {
-            self.numbers = self.epochs.reading(self.dates.count, &mut notes)?;
+            self.numbers = self.epochs.reading(self.dates.count, today, &mut notes)?;
         } else if self.epochs.count == 0 && self.dates.count > 0 {
             notes.push("--precision has no effect: no time is a number".into());
         }
@@ -154,29 +220,56 @@ impl TimeParser {
         Ok(notes)
     }
 
-    /// Returns the nanoseconds since 1970 that a cell spells.
-    pub(crate) fn parse(&self, text: &str) -> Result<i64, String> {
-        let text = text.trim();
-        let nanos = match self.number(text) {
-            Some(_) if self.numbers == NumberReading::CompactDate => {
-                self.resolve(epoch::compact_date(text).ok_or_else(|| self.unreadable(text))?, &SpelledZone::Local)?
-            }
-            Some(number) => number.nanos(self.numbers).ok_or_else(|| {
-                format!("time {} has another magnitude than the others: give the unit with --precision", excerpt(text))
-            })?,
-            None => {
-                let spelled = self.spelled(text).ok_or_else(|| self.unreadable(text))?;
-                self.resolve(spelled.civil(self.order()).ok_or_else(|| self.unreadable(text))?, &spelled.zone)?
-            }
-        };
-        storable(nanos).ok_or_else(|| out_of_range(text))
+    /// True if a time that was observed may occur twice or never.
+    pub(crate) fn may_meet_clock_changes(&self) -> bool {
+        self.dates.has_clock_changes || self.numbers == NumberReading::CompactDate && self.options.zone.is_some()
     }
 
-    /// Converts a local time, counted as if it were UTC, to nanoseconds since 1970.
-    pub(crate) fn local_nanos(&self, nanos: i64) -> Result<i64, String> {
+    /// True if cells for which [`observe`](Self::observe) has returned different numbers are different instants.
+    pub(crate) fn keeps_order(&self) -> bool {
+        let kinds = [self.epochs.count > 0, self.dates.has_local_times, self.dates.has_offsets];
+        kinds.iter().filter(|is_present| **is_present).count() <= 1
+            && self.numbers != NumberReading::CompactDate
+            && !self.may_meet_clock_changes()
+    }
+
+    /// Returns the time that a cell spells.
+    pub(crate) fn parse(&self, text: &str) -> Result<ParsedTime, String> {
+        let text = text.trim();
+        match self.number(text) {
+            Some(_) if self.numbers == NumberReading::CompactDate => {
+                self.resolve(compact_date(text).ok_or_else(|| self.unreadable(text))?, &SpelledZone::Local, text)
+            }
+            Some(number) => {
+                let nanos = number.nanos(self.numbers).ok_or_else(|| {
+                    let time = excerpt(text);
+                    format!("time {time} has another magnitude than the others: give the unit with --precision")
+                })?;
+                storable(nanos).map(ParsedTime::Exact).ok_or_else(|| out_of_range(text))
+            }
+            None => {
+                let spelled = self.spelled(text).ok_or_else(|| self.unreadable(text))?;
+                let mut civil = spelled.civil(self.order()).ok_or_else(|| self.unreadable(text))?;
+                if spelled.has_short_year && self.last_century_from.is_some_and(|year| civil.year() >= year) {
+                    civil = civil.with().year(civil.year() - 100).build().map_err(|_| self.unreadable(text))?;
+                }
+                self.resolve(civil, &spelled.zone, text)
+            }
+        }
+    }
+
+    /// Converts a local time that is counted as if it were UTC.
+    pub(crate) fn parse_local(&self, nanos: i64) -> Result<ParsedTime, String> {
+        if self.options.zone.is_none() {
+            return Ok(ParsedTime::Exact(nanos));
+        }
         let as_utc = jiff::Timestamp::from_nanosecond(nanos.into()).map_err(|error| error.to_string())?;
-        let civil = Offset::UTC.to_datetime(as_utc);
-        storable(self.resolve(civil, &SpelledZone::Local)?).ok_or_else(|| out_of_range(&civil.to_string()))
+        self.resolve(Offset::UTC.to_datetime(as_utc), &SpelledZone::Local, "with its offset")
+    }
+
+    fn today(&self) -> Option<Date> {
+        let now = jiff::Timestamp::from_nanosecond(self.options.now?.nanos().into()).ok()?;
+        Some(Offset::UTC.to_datetime(now).date())
     }
 
     fn order(&self) -> DateOrder {
@@ -203,78 +296,36 @@ impl TimeParser {
         }
     }
 
-    fn resolve(&self, civil: DateTime, zone: &SpelledZone<'_>) -> Result<i128, String> {
-        let offset = match zone {
-            SpelledZone::Offset(offset) => Ok(*offset),
-            SpelledZone::Local => self.offset_in(&self.zone, civil),
-            SpelledZone::Named(zone) => self.offset_in(zone, civil),
-            SpelledZone::Abbreviation(name) => return self.resolve_abbreviation(civil, name),
+    /// Converts the date and time of day that `text` spells.
+    fn resolve(&self, civil: DateTime, zone: &SpelledZone<'_>, text: &str) -> Result<ParsedTime, String> {
+        let at = |offset| instant(civil, offset).ok_or_else(|| out_of_range(text));
+        let zone = match zone {
+            SpelledZone::Offset(offset) => return at(*offset).map(ParsedTime::Exact),
+            SpelledZone::Abbreviation(name) => return at(self.offset_named(civil, name)?).map(ParsedTime::Exact),
+            SpelledZone::Local => &self.zone,
+            SpelledZone::Named(zone) => zone,
         };
-        let instant = offset.map_err(|fault| format!("{fault}: {CLOCK_CHANGE_REMEDY}"))?.to_timestamp(civil);
-        instant.map(jiff::Timestamp::as_nanosecond).map_err(|_| out_of_range(&civil.to_string()))
+        let (before, after) = match zone.to_ambiguous_timestamp(civil).offset() {
+            AmbiguousOffset::Unambiguous { offset } => return at(offset).map(ParsedTime::Exact),
+            AmbiguousOffset::Fold { before, after } | AmbiguousOffset::Gap { before, after } => (before, after),
+        };
+        let first_pass = before.to_timestamp(civil).ok().filter(|_| before > after);
+        let repeated_at = first_pass.and_then(|time| zone.following(time).next());
+        let repeated_at = repeated_at.map(|change| change.timestamp().as_second());
+        let fault = if before > after { "occurs twice" } else { "never occurs" };
+        let description = format!("{civil} {fault} in {}", zone.iana_name().unwrap_or("its time zone"));
+        let (earlier, later) = (at(before.max(after))?, at(before.min(after))?);
+        Ok(ParsedTime::Ambiguous(Box::new(ChangedTime { earlier, later, repeated_at, description })))
     }
 
-    /// Accepts an abbreviation only if the zone uses it at that time. `CST` alone has three meanings.
-    fn resolve_abbreviation(&self, civil: DateTime, name: &str) -> Result<i128, String> {
+    /// Accepts an abbreviation that has one meaning, or else if the zone uses it at that time. `CST` has three.
+    fn offset_named(&self, civil: DateTime, name: &str) -> Result<Offset, String> {
         let ambiguous = self.zone.to_ambiguous_timestamp(civil);
         let instant = [ambiguous.earlier(), ambiguous.later()].into_iter().flatten().find(|instant| {
             self.zone.to_offset_info(*instant).abbreviation() == name && self.zone.to_datetime(*instant) == civil
         });
-        let nanos = instant.map(jiff::Timestamp::as_nanosecond);
-        nanos.ok_or_else(|| format!("{civil} {name} needs a --time-zone that is on {name} at that time"))
-    }
-
-    fn offset_in(&self, zone: &TimeZone, civil: DateTime) -> Result<Offset, String> {
-        let (before, after, fault) = match zone.to_ambiguous_timestamp(civil).offset() {
-            AmbiguousOffset::Unambiguous { offset } => return Ok(offset),
-            AmbiguousOffset::Fold { before, after } => (before, after, "occurs twice"),
-            AmbiguousOffset::Gap { before, after } => (before, after, "never occurs"),
-        };
-        match self.options.ambiguous {
-            Some(AmbiguousTime::Earlier) => Ok(before.max(after)),
-            Some(AmbiguousTime::Later) => Ok(before.min(after)),
-            None => Err(format!("{civil} {fault} in {}", zone.iana_name().unwrap_or("its time zone"))),
-        }
-    }
-}
-
-impl DateCensus {
-    fn observe_orders(&mut self, line: u64, text: &str, readings: [Option<DateTime>; 3]) {
-        for (at, reading) in readings.iter().enumerate() {
-            if reading.is_none() {
-                self.misfits[at].get_or_insert_with(|| cite(line, text));
-            }
-            if readings[(at + 1) % 3].zip(readings[(at + 2) % 3]).is_some_and(|(one, other)| one != other) {
-                self.others_differ[at].get_or_insert_with(|| cite(line, text));
-                self.ambiguous.get_or_insert_with(|| cite(line, text));
-            }
-        }
-    }
-
-    /// Returns the order that reads all dates, if no other one reads them differently.
-    fn order(&self, notes: &mut Vec<String>) -> Result<DateOrder, TableReadError> {
-        const REMEDY: &str = "give the order of day, month and year with --date-order dmy, mdy or ymd";
-        let fitting = Vec::from_iter((0..3).filter(|at| self.misfits[*at].is_none()));
-        let doubt = match fitting[..] {
-            [] => {
-                let mut misfits = Vec::from_iter(self.misfits.iter().flatten().map(String::as_str));
-                misfits.sort_unstable();
-                misfits.dedup();
-                return Err(TableReadError::refused(format!("no date order fits {}", misfits.join(" and ")), REMEDY));
-            }
-            [0, ..] if !self.has_undotted => None,
-            [_] => None,
-            [one, other] => self.others_differ[3 - one - other].as_ref(),
-            _ => self.ambiguous.as_ref(),
-        };
-        if let Some(date) = doubt {
-            return Err(TableReadError::refused(format!("the date {date} is ambiguous"), REMEDY));
-        }
-        if self.ambiguous.is_some() {
-            let first = ["day", "month", "year"][fitting[0]];
-            notes.push(format!("dates are read with the {first} first; --date-order changes that"));
-        }
-        Ok(DATE_ORDERS[fitting[0]])
+        let offset = instant.map(|instant| self.zone.to_offset(instant)).or_else(|| zone::offset_of(name));
+        offset.ok_or_else(|| format!("{civil} {name} needs a --time-zone that is on {name} at that time"))
     }
 }
 
@@ -283,13 +334,9 @@ pub(crate) fn cite(line: u64, text: &str) -> String {
     format!("{} in line {line}", excerpt(text))
 }
 
-fn find_zone(name: &str) -> Result<TimeZone, TableReadError> {
-    let zone = match spelling::split_offset(name.strip_prefix("UTC").unwrap_or(name)) {
-        Some((offset, "")) => Some(TimeZone::fixed(offset)),
-        _ => TimeZone::get(name).ok().filter(|zone| !zone.is_unknown()),
-    };
-    let remedy = "give --time-zone a name such as Europe/Berlin, or an offset such as +09:00";
-    zone.ok_or_else(|| TableReadError::refused(format!("unknown time zone {}", excerpt(name)), remedy))
+/// Returns the nanoseconds since 1970, if they can be stored.
+fn instant(civil: DateTime, offset: Offset) -> Option<i64> {
+    storable(offset.to_timestamp(civil).ok()?.as_nanosecond())
 }
 
 fn storable(nanos: i128) -> Option<i64> {

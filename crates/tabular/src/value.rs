@@ -9,11 +9,38 @@ use crate::reader::excerpt;
 /// All integers up to this one are exact as floats.
 pub(crate) const EXACT_FLOAT_MAX: u64 = 1 << 53;
 
-/// Converts a cell. Returns `None` for a spelling of "no value", unless the type is text.
+/// The spellings of a missing value that `--null` names. A number matches however it is written.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct NullWords {
+    words: Vec<String>,
+    numbers: Vec<f64>,
+}
+
+impl NullWords {
+    pub(crate) fn new(words: &[String]) -> Self {
+        let words = Vec::from_iter(words.iter().map(|word| word.trim().to_owned()));
+        Self { numbers: words.iter().filter_map(|word| word.parse().ok()).collect(), words }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.words.is_empty()
+    }
+
+    pub(crate) fn contains(&self, text: &str) -> bool {
+        let is_listed_number = || {
+            let number = text.parse().ok().or_else(|| parse_float(text, DecimalMark::Comma));
+            number.is_some_and(|number| self.numbers.contains(&number))
+        };
+        self.words.iter().any(|word| word.eq_ignore_ascii_case(text.trim()))
+            || !self.numbers.is_empty() && is_listed_number()
+    }
+}
+
+/// Converts a cell. Returns `None` for a spelling of "no value", unless the type is text. NaN is one of them.
 pub(crate) fn parse_value(text: &str, field_type: FieldType, mark: DecimalMark) -> Result<Option<Value>, String> {
     let value = match field_type {
         FieldType::Str => Some(Value::Text(text.to_owned())),
-        FieldType::F64 => parse_float(text, mark).map(Value::F64),
+        FieldType::F64 => parse_float(text, mark).filter(|float| !float.is_nan()).map(Value::F64),
         FieldType::I64 => text.parse().ok().or_else(|| parse_whole(text, mark)?.try_into().ok()).map(Value::I64),
         FieldType::U64 => text.parse().ok().or_else(|| parse_whole(text, mark)?.try_into().ok()).map(Value::U64),
         FieldType::Bool => parse_boolean(text.trim()).map(Value::Boolean),
@@ -31,9 +58,15 @@ pub(crate) fn parse_value(text: &str, field_type: FieldType, mark: DecimalMark) 
     Err(format!("{} is not {expected}", excerpt(text)))
 }
 
-/// True for the spellings of "no value" of spreadsheets, R, pandas and SQL.
+/// True for the spellings of "no value" of spreadsheets, R, pandas and SQL, and for the dashes and dots of loggers.
 pub(crate) fn is_missing(text: &str) -> bool {
-    is_any_of(text, &["", "na", "n/a", "#n/a", "<na>", "nan", "null", "none", "nil", "\\n", "-", "--", "–", "—"])
+    text.chars().all(|character| matches!(character, '-' | '.' | '–' | '—'))
+        || is_nan(text)
+        || is_any_of(text, &["na", "n/a", "#n/a", "<na>", "null", "none", "nil", "\\n"])
+}
+
+pub(crate) fn is_nan(text: &str) -> bool {
+    text.strip_prefix(['+', '-']).unwrap_or(text).eq_ignore_ascii_case("nan")
 }
 
 /// True if `text` is one of the words, in any ASCII letter case.
@@ -41,9 +74,14 @@ pub(crate) fn is_any_of(text: &str, words: &[&str]) -> bool {
     words.iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
+/// True for letters, digits and underscores.
+pub(crate) fn is_word(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|character| character.is_alphanumeric() || character == '_')
+}
+
 /// True for NaN and the infinities.
 pub(crate) fn is_non_finite(text: &str) -> bool {
-    is_any_of(text.strip_prefix(['+', '-']).unwrap_or(text), &["nan", "inf", "infinity"])
+    is_nan(text) || is_any_of(text.strip_prefix(['+', '-']).unwrap_or(text), &["inf", "infinity"])
 }
 
 /// Rewrites a number with a decimal point and without thousands separators. Returns `None` if it is malformed.

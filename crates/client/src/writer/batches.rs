@@ -2,7 +2,8 @@
 //! outcome of each. It shares window, retries and the rules for unknown outcomes with [`super::Writer`].
 //!
 //! A batch is one frame with series by key. If that is refused, its rows are sent as a list: the router then stores the
-//! good ones and names the others, in one round trip however many they are.
+//! good ones and names the others, in one round trip however many they are. Once a limit on series is met,
+//! lists go without an id, and are never repeated after an unknown outcome.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,15 +11,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_env::{Backoff, Env};
-use meridian_frame::FrameBuilder;
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, Kind, SeriesKey, Timestamp, limits};
+use meridian_types::{Code, Failure, Kind};
 
 use super::connection::WriteTransport;
 use super::fate::{Fate, fate};
+use super::packed::{PackedRow, encode};
 use super::pending::{Body, Content, Order, PendingRequest};
 use super::window::{Event, Window};
-use crate::conflicts::{Conflicts, Fields, hash_series, row_points};
+use crate::conflicts::{Conflicts, Fields};
 
 const BACKOFF: Backoff = Backoff::from_millis(50, 2_000);
 
@@ -56,6 +57,8 @@ pub struct BatchWriter<T> {
     expects_refusals: bool,
     /// True once a stream could not be opened. A call may still pass, and its failure says more.
     has_no_stream: bool,
+    /// True once a shard has refused its whole part of a request, as it does for one new series over a limit.
+    has_met_limit: bool,
 }
 
 impl<T> fmt::Debug for BatchWriter<T> {
@@ -67,17 +70,24 @@ impl<T> fmt::Debug for BatchWriter<T> {
 struct PendingBatch<T> {
     tag: T,
     /// The part that is being sent.
-    rows: Vec<v1::Row>,
+    rows: Vec<PackedRow>,
     /// The same rows as a frame, while they are sent as one.
     frame: Option<Bytes>,
     /// Parts that are still to be sent, the next one last. They go one by one, so that later rows win.
-    later: Vec<Vec<v1::Row>>,
+    later: Vec<Vec<PackedRow>>,
     settled: BatchParts,
+    has_id: bool,
+    /// True if some shards have stored their part of an earlier request with these rows.
+    is_partly_stored: bool,
 }
 
 impl<T> Content for PendingBatch<T> {
     fn body(&self) -> Body<'_> {
-        self.frame.as_ref().map_or(Body::Rows(&self.rows), |frame| Body::Frame(None, frame))
+        match &self.frame {
+            Some(frame) => Body::Frame(None, frame),
+            None if self.has_id => Body::Rows(&self.rows),
+            None => Body::RowsWithoutId(&self.rows),
+        }
     }
 }
 
@@ -97,6 +107,7 @@ impl<T> BatchWriter<T> {
             waiting: None,
             expects_refusals: false,
             has_no_stream: false,
+            has_met_limit: false,
         }
     }
 
@@ -111,14 +122,16 @@ impl<T> BatchWriter<T> {
     }
 
     /// Takes the next batch: at least one row, each with a time. It is not sent before [`BatchWriter::start`] says so.
-    pub fn push(&mut self, database: Arc<str>, rows: Vec<v1::Row>, tag: T) {
+    pub fn push(&mut self, database: Arc<str>, rows: Vec<PackedRow>, tag: T) {
         assert!(self.has_room(), "a batch is pushed while {} are under way, or another waits", self.under_way());
         let number = self.batches;
         self.batches += 1;
         let oldest = self.window.oldest().map_or(number, |turn| turn[0]);
-        let after = self.conflicts.admit(number, oldest, &rows.iter().map(points).collect::<Vec<_>>());
+        let after = self.conflicts.admit(number, oldest, &rows.iter().map(PackedRow::points).collect::<Vec<_>>());
         let frame = if self.expects_refusals || self.has_no_stream { None } else { encode(&rows) };
-        let batch = PendingBatch { tag, rows, frame, later: Vec::new(), settled: Vec::new() };
+        let has_id = !(self.has_met_limit && self.expects_refusals);
+        let batch =
+            PendingBatch { tag, rows, frame, later: Vec::new(), settled: Vec::new(), has_id, is_partly_stored: false };
         self.waiting = Some((database, batch, Order { turn: vec![number], after: vec![after] }));
     }
 
@@ -141,7 +154,7 @@ impl<T> BatchWriter<T> {
                 Event::Failed(request, failure) => self.on_failure(request, failure),
                 Event::Expired(request) => {
                     let failure = request.attempts.failure_at_deadline(&self.silence);
-                    let may_be_stored = request.attempts.may_be_stored();
+                    let may_be_stored = request.attempts.may_be_stored() || request.content.is_partly_stored;
                     Some((request, unstored(failure, may_be_stored)))
                 }
                 Event::StreamLost(failure) => {
@@ -161,7 +174,13 @@ impl<T> BatchWriter<T> {
         // Earlier attempts are left out here, because a list of rows may follow even a frame that may be stored.
         let fate = fate(&failure, false, 1, false);
         let may_be_stored = attempts.may_be_stored();
-        if fate == Fate::Again {
+        if matches!(failure.code, Code::SeriesLimit | Code::PartlyRefused) && batch.has_id && !may_be_stored {
+            // Each shard has answered, so nothing of this request can arrive late. Stored rows get the same values again.
+            (batch.frame, batch.has_id, self.has_met_limit) = (None, false, true);
+            batch.is_partly_stored = failure.code == Code::PartlyRefused;
+            self.send_under_new_id(request);
+            return None;
+        } else if fate == Fate::Again && (batch.has_id || failure.kind() != Kind::Unknown) {
             let pause = BACKOFF.pause_after(&self.env.rng, attempts.count.saturating_sub(1), &failure);
             let due = self.env.clock.now() + pause;
             if due < attempts.deadline {
@@ -185,7 +204,8 @@ impl<T> BatchWriter<T> {
             self.send_under_new_id(request);
             return None;
         }
-        let may_be_stored = may_be_stored || fate == Fate::Unknown || failure.kind() == Kind::Unknown;
+        let may_be_stored =
+            may_be_stored || batch.is_partly_stored || fate == Fate::Unknown || failure.kind() == Kind::Unknown;
         let outcome = unstored(attempts.final_failure(failure), may_be_stored);
         Some((request, outcome))
     }
@@ -221,28 +241,6 @@ impl<T> BatchWriter<T> {
     fn send_under_new_id(&mut self, request: Request<T>) {
         self.window.enqueue(request.database, request.content, request.order, self.env.clock.now() + self.timeout);
     }
-}
-
-fn points(row: &v1::Row) -> (u64, Fields) {
-    let series = hash_series(&row.measurement, row.tags.iter().map(|tag| (&*tag.key, &*tag.value)));
-    row_points(series, row.time.unwrap_or_default(), row.fields.iter().map(|field| &*field.name))
-}
-
-/// Encodes rows as one frame. Returns `None` if they are too many, if one is not valid, or if they disagree on a type.
-fn encode(rows: &[v1::Row]) -> Option<Bytes> {
-    let mut frame = FrameBuilder::bounded(limits::FRAME_BYTES_MAX);
-    let (mut tags, mut fields) = (Vec::new(), Vec::new());
-    for row in rows {
-        tags.clear();
-        tags.extend(row.tags.iter().map(|tag| (&*tag.key, &*tag.value)));
-        fields.clear();
-        for field in &row.fields {
-            fields.push((&*field.name, field.value_ref().ok()?));
-        }
-        let (key, time) = (SeriesKey::from_tags(&mut tags).ok()?, Timestamp::new(row.time?).ok()?);
-        frame.push(&row.measurement, &key, time, &fields).ok()?;
-    }
-    Some(frame.finish())
 }
 
 fn unstored(failure: Failure, may_be_stored: bool) -> PartOutcome {

@@ -12,6 +12,7 @@ use meridian_proto::{failure_of, v1};
 use meridian_types::Failure;
 use tonic::transport::Channel;
 
+use super::packed::PackedRow;
 use super::pending::{Body, Content, PendingRequest};
 use super::stream::FrameStream;
 use crate::cluster::BACKOFF;
@@ -88,13 +89,14 @@ impl Connection {
                 stream.send_to(database, pending, shard, frame.clone()).is_ok()
             }
             (Body::Frame(..), _) => false,
-            (Body::Rows(rows), _) => {
+            (body @ (Body::Rows(rows) | Body::RowsWithoutId(rows)), _) => {
                 let request = Some(pending.id.into());
+                let has_id = matches!(body, Body::Rows(_));
                 let call = self.transport.write_rows(v1::WriteRequest {
                     database: database.to_string(),
-                    request,
-                    pending_from: pending.pending_from(),
-                    rows: rows.to_vec(),
+                    request: request.filter(|_| has_id),
+                    pending_from: if has_id { pending.pending_from() } else { Default::default() },
+                    rows: rows.iter().map(PackedRow::to_wire).collect(),
                     ..Default::default()
                 });
                 let failed = |failure: Failure| v1::FrameReply { error: Some(failure.into()), ..Default::default() };

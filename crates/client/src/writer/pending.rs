@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use meridian_env::Instant;
-use meridian_proto::v1;
 use meridian_types::{Code, Failure, Kind, ShardId};
 
+use super::packed::PackedRow;
 use crate::session::Pending;
 
 /// The rows of a request, with all that its owner needs to report them.
@@ -20,7 +20,9 @@ pub(super) enum Body<'a> {
     /// An encoded frame for `Data.WriteFrames`, with its only shard if it has one. It is stored or refused whole.
     Frame(Option<ShardId>, &'a Bytes),
     /// Rows for `Data.Write`, which stores the good ones and names the others.
-    Rows(&'a [v1::Row]),
+    Rows(&'a [PackedRow]),
+    /// The same without an id. Only then can the router send rows again without the series that a limit refuses.
+    RowsWithoutId(&'a [PackedRow]),
 }
 
 /// Position of a request in the order in which requests were made. If it was split, the number of the part follows,

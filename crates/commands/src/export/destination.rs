@@ -1,6 +1,7 @@
-//! The target of an export: a folder or a bucket that it has to itself, or stdout. Files are stored by tasks of their
-//! own, so that the next one is encoded meanwhile.
+//! The target of an export: a folder or a bucket that it has to itself, a single file, or stdout. Files are stored by
+//! tasks of their own, so that the next one is encoded meanwhile.
 
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use tokio::sync::mpsc;
 
 use crate::backup::aws_variables;
 use crate::failure::CliError;
-use crate::terminal::output;
+use crate::terminal::{input, output};
 
 /// Value of `--out` for stdout.
 pub(super) const STDOUT: &str = "-";
@@ -27,10 +28,13 @@ pub(super) struct Destination {
     url: String,
     /// `None` for stdout.
     store: Option<ExportStore>,
+    /// The upload of `--file`, which takes all rows.
+    single: Option<FileSink>,
     uploads: TaskSet<Result<(), Failure>>,
 }
 
 /// An open file. One that is dropped without [`Destination::close`] never gets its name.
+#[derive(Clone)]
 pub(super) enum FileSink {
     Stdout,
     /// Takes the parts of the file, and then `None`.
@@ -43,7 +47,28 @@ impl Destination {
             STDOUT => None,
             _ => Some(claim(env, url).await.map_err(about_folder)?),
         };
-        Ok(Self { url: url.to_owned(), store, uploads: TaskSet::new(env) })
+        Ok(Self { url: url.to_owned(), store, single: None, uploads: TaskSet::new(env) })
+    }
+
+    /// Begins a single file, which replaces one of its name once it is complete.
+    pub(super) async fn open_file(env: &Env, url: &str) -> Result<Self, CliError> {
+        let (folder, name) = url.rsplit_once('/').unwrap_or((".", url));
+        if name.is_empty() || input::is_stream(Path::new(url)) || Path::new(url).is_dir() {
+            return Err(CliError::usage(
+                format!("{url} is not a plain file"),
+                "use --out for a folder, and --out - for stdout",
+            ));
+        }
+        let store = ExportStore::open(env, if folder.is_empty() { "/" } else { folder }, &aws_variables()).await?;
+        let mut destination =
+            Self { url: url.to_owned(), store: Some(store), single: None, uploads: TaskSet::new(env) };
+        destination.single = Some(destination.create(name.to_owned()).await?);
+        Ok(destination)
+    }
+
+    /// True if all rows go to one file, or to stdout.
+    pub(super) fn is_single(&self) -> bool {
+        self.is_stdout() || self.single.is_some()
     }
 
     pub(super) fn is_stdout(&self) -> bool {
@@ -52,7 +77,9 @@ impl Destination {
 
     /// Begins a file. The one before must be closed.
     pub(super) async fn create(&mut self, path: String) -> Result<FileSink, CliError> {
-        let Some(store) = self.store.clone() else { return Ok(FileSink::Stdout) };
+        let Some(store) = self.store.clone().filter(|_| self.single.is_none()) else {
+            return Ok(self.single.clone().unwrap_or(FileSink::Stdout));
+        };
         self.await_uploads(UPLOADS_MAX - 1).await?;
         let (sender, receiver) = mpsc::channel::<Option<Bytes>>(1);
         let parts = stream::try_unfold(receiver, |mut receiver| async move {
@@ -70,13 +97,16 @@ impl Destination {
     /// Ends a file with `rest`. A later call reports it if the file cannot be stored.
     pub(super) async fn close(&mut self, file: FileSink, rest: Vec<u8>) -> Result<(), CliError> {
         self.write(&file, rest).await?;
-        self.send(&file, None).await
+        if self.single.is_some() { Ok(()) } else { self.send(&file, None).await }
     }
 
     /// Marks the export as complete, once all files are durable.
     pub(super) async fn complete(&mut self) -> Result<(), CliError> {
+        if let Some(file) = self.single.clone() {
+            self.send(&file, None).await?;
+        }
         self.await_uploads(0).await?;
-        if let Some(store) = &self.store {
+        if let (Some(store), None) = (&self.store, &self.single) {
             store.create_marker(SUCCESS_FILE).await?;
             store.delete_marker(INCOMPLETE_FILE).await?;
         }
@@ -86,12 +116,16 @@ impl Destination {
     /// Gives the uploads time to remove their partial files.
     pub(super) async fn abandon(mut self, env: &Env) {
         let Some(store) = &self.store else { return };
+        let was_single = self.single.take().is_some();
         let cleanup = async {
             while self.uploads.join_next().await.is_some() {}
             store.sync().await
         };
         drop(deadline(&*env.clock, env.clock.now() + CLEANUP_MAX, cleanup).await);
-        output::say(&format!("the export in {} is incomplete: remove it before the next attempt", self.url));
+        output::say(&match was_single {
+            true => format!("{} was not written", self.url),
+            false => format!("the export in {} is incomplete: remove it before the next attempt", self.url),
+        });
     }
 
     async fn send(&mut self, file: &FileSink, part: Option<Bytes>) -> Result<(), CliError> {

@@ -1,7 +1,7 @@
 //! The formats of an export, and their writers.
 
 use meridian_tabular::{
-    CsvSchema, CsvWriter, LineProtocolWriter, ParquetWriter, TableSchema, TableWriteError, TableWriter,
+    CsvSchema, CsvWriter, LineProtocolWriter, OutputZone, ParquetWriter, TableSchema, TableWriteError, TableWriter,
 };
 use meridian_types::{Code, Failure};
 
@@ -34,9 +34,15 @@ impl ExportFormat {
             .then(|| CsvSchema { table: table.clone(), escapes_formulas: self == Self::ExcelCsv })
     }
 
-    pub(super) fn writer(self, table: &TableSchema) -> Result<Box<dyn TableWriter>, TableWriteError> {
-        Ok(match self.csv_schema(table) {
-            Some(schema) => Box::new(CsvWriter::new(schema)),
+    /// Begins a file. With `marks_tags`, the header of CSV tells tags from fields.
+    pub(super) fn writer(
+        self,
+        table: &TableSchema,
+        zone: &OutputZone,
+        marks_tags: bool,
+    ) -> Result<Box<dyn TableWriter>, TableWriteError> {
+        Ok(match self.csv_schema(table).map(|schema| CsvWriter::new(schema).in_zone(zone.clone())) {
+            Some(writer) => Box::new(if marks_tags { writer.marking_tags() } else { writer }),
             None if self == Self::Lp => Box::new(LineProtocolWriter::new(table)),
             None => Box::new(ParquetWriter::new(table)?),
         })

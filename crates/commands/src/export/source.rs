@@ -38,14 +38,19 @@ pub(super) struct ExportSource<'a> {
 }
 
 impl<'a> ExportSource<'a> {
-    pub(super) async fn connect(server: &'a Server, args: &'a Args, range: TimeRange) -> Result<Self, CliError> {
+    pub(super) async fn connect(
+        server: &'a Server,
+        args: &'a Args,
+        format: ExportFormat,
+        range: TimeRange,
+    ) -> Result<Self, CliError> {
         Ok(Self {
             server,
             data: server.data().await?,
             database: &args.db,
             range,
             names: &args.measurements,
-            keeps_stale_markers: matches!(args.format, ExportFormat::Parquet),
+            keeps_stale_markers: format == ExportFormat::Parquet,
         })
     }
 

@@ -36,7 +36,7 @@ fn tables() -> impl Strategy<Value = (TableSchema, Vec<ResultRow>)> {
 }
 
 fn encode(format: ExportFormat, table: &TableSchema, rows: &[ResultRow]) -> Result<Vec<u8>, TableWriteError> {
-    let mut writer = format.writer(table)?;
+    let mut writer = format.writer(table, &meridian_tabular::OutputZone::UTC, false)?;
     let mut file = Vec::new();
     for batch in rows.chunks(3) {
         file.extend(writer.write(&batch.iter().cloned().collect())?);

@@ -6,13 +6,14 @@ mod preview; // the mapping and first rows of a file
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use meridian_client::PackedRow;
 use meridian_env::{Class, Env};
-use meridian_proto::v1;
 use meridian_tabular::TableSchema;
 use meridian_types::{Code, Failure, FieldType};
 use serde::Serialize;
 
 use self::preview::FilePreview;
+use super::findings::TableFindings;
 use super::overwrites::OverwriteReport;
 use super::plan::{self, ImportPlan};
 use super::reader::{ImportReader, OpenInput};
@@ -38,31 +39,35 @@ struct DryRunReport {
     files_not_shown: u64,
     routes: Vec<RouteRecord>,
     would_create: Vec<String>,
-    notes: Vec<String>,
+    #[serde(flatten)]
+    findings: TableFindings,
     types_checked: bool,
     lines: u64,
     refused: u64,
     first_refused: Vec<RefusedLine>,
     overwrites: Option<OverwriteReport>,
+    /// The refusal of an import whose rows would overwrite each other. The report shows them all the same.
+    #[serde(skip)]
+    refusal: Option<CliError>,
 }
 
 /// Runs the command. Bad lines give the exit code that the import would have.
 pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliError> {
-    let mut plan = ImportPlan::new(args, &server.env).await?;
+    let plan = ImportPlan::new(args, &server.env).await?;
     let mut report = DryRunReport { routes: plan.routing.records.clone(), ..DryRunReport::default() };
     let stored = report.ask(server, &plan, args.db.as_deref()).await?;
-    plan.options.stored = stored.get(&None).cloned().unwrap_or_default();
     let routes = plan.routing.describe();
     let env = server.env.clone();
     let report = meridian_env::run(&*server.env.work, Class::Scan, move || report.read(&env, plan, &stored)).await?;
     output::print(if args.json { output::json_line(&report) } else { report.text(&routes) })?;
-    output::say(&report.overwrites.as_ref().map(OverwriteReport::warning).unwrap_or_default());
-    if report.refused == 0 {
-        return Ok(());
+    if let Some(refusal) = report.refusal {
+        return Err(refusal);
     }
+    output::say(&report.overwrites.as_ref().map(OverwriteReport::warning).unwrap_or_default());
     let code = if report.refused < report.lines { Code::PartlyRefused } else { Code::BadRequest };
     let message = format!("{} of {} would be refused", counted(report.refused, "line"), report.lines);
-    Err(CliError::with_help(Failure::new(code, message), "correct the lines that are named, or the flags"))
+    let error = CliError::with_help(Failure::new(code, message), "correct the lines that are named, or the flags");
+    report.findings.outcome(if report.refused == 0 { Ok(()) } else { Err(error) }, "would be refused")
 }
 
 impl DryRunReport {
@@ -90,7 +95,12 @@ impl DryRunReport {
     }
 
     /// Reads all files. Blocks.
-    fn read(mut self, env: &Env, plan: ImportPlan, stored: &StoredTables) -> Result<Self, CliError> {
+    fn read(mut self, env: &Env, mut plan: ImportPlan, stored: &StoredTables) -> Result<Self, CliError> {
+        match plan.check_tables(env, stored.get(&None).cloned().unwrap_or_default()) {
+            Ok(()) => self.overwrites = plan.tables.overwrites.report(&plan.names),
+            Err((refusal, Some(overwrites))) => (self.refusal, self.overwrites) = (Some(refusal), Some(*overwrites)),
+            Err((refusal, None)) => return Err(refusal),
+        }
         let names = plan.names.clone();
         let mut reader = ImportReader::new(env, plan);
         let meter = reader.meter();
@@ -107,7 +117,7 @@ impl DryRunReport {
                 for (position, row) in section.verdicts {
                     self.lines += 1;
                     match (row.and_then(|row| type_conflict(&row, tables).map_or(Ok(row), Err)), preview) {
-                        (Ok(row), Some(preview)) => self.previews[preview].offer(row),
+                        (Ok(row), Some(preview)) => self.previews[preview].offer(&row),
                         (Ok(_), None) => {}
                         (Err(reason), _) => self.refuse(FileLine::at(position, &names), reason),
                     }
@@ -116,7 +126,7 @@ impl DryRunReport {
             progress.show(env.clock.now(), meter.read(), meter.total(), |_| counted(self.lines, "line"));
         }
         let findings = std::mem::take(&mut *reader.findings().lock());
-        Ok(Self { overwrites: findings.overwrites.report(&names), notes: findings.notes, ..self })
+        Ok(Self { lines: self.lines + findings.empty, findings, ..self })
     }
 
     /// Counts a file, and returns the index of the preview with its mapping.
@@ -145,21 +155,23 @@ impl DryRunReport {
         if self.files_not_shown > 0 {
             text += &format!("and {} with other mappings\n\n", counted(self.files_not_shown, "file"));
         }
-        text.extend(self.notes.iter().map(|note| format!("note: {note}\n")));
+        text.extend(self.findings.notes.iter().map(|note| format!("note: {note}\n")));
         text += routes;
         text.extend(self.would_create.iter().map(|policy| format!("would create {policy}\n")));
         text += &format!("{} read\n{} would be refused\n", counted(self.lines, "line"), counted(self.refused, "line"));
-        text + &list_refused(&self.first_refused, self.refused) + "dry run: nothing is stored\n"
+        text + &list_refused(&self.first_refused, self.refused)
+            + &self.findings.text("would be refused")
+            + "dry run: nothing is stored\n"
     }
 }
 
 /// Describes the first field of a row that the database has with another type. A field of floats takes integers.
-fn type_conflict(row: &v1::Row, tables: &[TableSchema]) -> Option<String> {
-    let fields = &tables[tables.binary_search_by(|table| table.measurement.cmp(&row.measurement)).ok()?].fields;
-    row.fields.iter().find_map(|field| {
-        let stored = fields[fields.binary_search_by(|(name, _)| name.cmp(&field.name)).ok()?].1;
-        let given = field.value_ref().ok()?.field_type();
+fn type_conflict(row: &PackedRow, tables: &[TableSchema]) -> Option<String> {
+    let fields = &tables[tables.binary_search_by(|table| (*table.measurement).cmp(row.measurement())).ok()?].fields;
+    row.fields().find_map(|(name, value)| {
+        let stored = fields[fields.binary_search_by(|field| (*field.0).cmp(name)).ok()?].1;
+        let given = value.field_type();
         let fits = given == stored || matches!((given, stored), (FieldType::I64 | FieldType::U64, FieldType::F64));
-        (!fits).then(|| format!("field {:?} has the type {stored} in the database, not {given}", field.name))
+        (!fits).then(|| format!("field {name:?} has the type {stored} in the database, not {given}"))
     })
 }

@@ -1,16 +1,20 @@
 //! One input of an import: its format, and a way to read it again. Plain line protocol is streamed. Any other stream is
-//! spooled to a temporary file, because it is read twice or from its end. Calls block.
+//! spooled to a temporary file, because it is read twice or from its end. So are the files of a ZIP archive. Calls block.
 
-use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use meridian_dialect::line_protocol::{Directive, Lines, NoHeadCache, Precision, raw_lines};
-use meridian_env::{Disk, Env, File, Open, real};
-use meridian_tabular::{FileFormat, SUCCESS_FILE};
+use meridian_env::{Disk, Env, Open};
+use meridian_tabular::{
+    FileFormat, ForeignFormat, ImportOptions, ReadAt as _, SUCCESS_FILE, ZipReader, without_packing,
+};
+use meridian_types::{Code, Failure};
 
+use super::spool::Spool;
+use super::table::about_file;
 use crate::failure::CliError;
-use crate::terminal::input::{self, Source, unreadable};
+use crate::terminal::input::{self, FileRange, Source, unreadable};
 use crate::write::PIECE_BYTES;
 
 /// Bytes at the start of a file by which its format is recognised.
@@ -18,9 +22,10 @@ const HEAD_BYTES: usize = 64 << 10;
 /// Most lines of those bytes that are tried as line protocol.
 const HEAD_LINES: usize = 32;
 /// Extensions of the files that are taken from a folder whatever their content.
-const DATA_EXTENSIONS: [&str; 11] = ["", "lp", "line", "txt", "csv", "tsv", "json", "jsonl", "ndjson", "parquet", "pq"];
+const DATA_EXTENSIONS: &str = " lp line txt csv tsv json jsonl ndjson parquet pq xlsx xlsm xls ods zip";
 
-/// A file, a pipe or stdin. A file holds no descriptor until it is read.
+/// A file, a pipe or stdin. A file holds no descriptor until it is read. Wide because each finding about its start has a
+/// field.
 pub(super) struct InputFile {
     pub(super) path: PathBuf,
     /// The name in messages.
@@ -35,13 +40,18 @@ pub(super) struct InputFile {
     pub(super) has_directives: bool,
     /// True if a database has written the file, so that even times in 1970 are nanoseconds.
     pub(super) is_exported: bool,
+    /// The path within its archive.
+    pub(super) member: Option<String>,
+    /// The format of a file that cannot be imported.
+    foreign: Option<ForeignFormat>,
+    is_zip: bool,
     content: FileContent,
 }
 
 /// The place from which an input is read.
 enum FileContent {
     AtPath,
-    Spooled(Arc<dyn File>),
+    Spooled(FileRange),
     Streamed(Box<Source>),
 }
 
@@ -49,32 +59,67 @@ impl InputFile {
     /// Reads the start of an input, and finds its format unless that is given.
     pub(super) fn inspect(env: &Env, path: &Path, given: Option<FileFormat>) -> Result<Self, CliError> {
         let name = input::name_of(path);
-        let mut source = Source::open(&*env.disk, path).map_err(|error| unreadable(&name, error))?;
+        let source = Source::open(&*env.disk, path).map_err(|error| unreadable(&name, error))?;
         if given.is_none_or(|format| format == FileFormat::LineProtocol) {
             source.prompt_on_terminal();
         }
-        let head = source.peek(HEAD_BYTES).map_err(|error| error.about(&name))?;
-        let is_line_protocol = begins_as_line_protocol(&head);
+        Self::of_source(env, (path, name), source, FileContent::AtPath, given)
+    }
+
+    /// Inspects a file that was unpacked from `archive`.
+    pub(super) fn of_member(
+        env: &Env,
+        archive: &Self,
+        member: &str,
+        content: FileRange,
+        given: Option<FileFormat>,
+    ) -> Result<Self, CliError> {
+        let place = (
+            &*archive.path.join(member.trim_start_matches('/')),
+            format!("{}/{}", archive.name, member.escape_debug()),
+        );
+        let file = Self::of_source(env, place, Source::of_file(content.clone()), FileContent::Spooled(content), given)?;
+        Ok(Self { member: Some(member.to_owned()), is_exported: file.is_exported && file.has_directives, ..file })
+    }
+
+    fn of_source(
+        env: &Env,
+        (path, name): (&Path, String),
+        mut source: Source,
+        content: FileContent,
+        given: Option<FileFormat>,
+    ) -> Result<Self, CliError> {
+        let is_line_protocol = |head: &[u8]| {
+            given.is_none_or(|format| format == FileFormat::LineProtocol) && begins_as_line_protocol(head)
+        };
+        let whole_lines = |head: &[u8]| memchr::memrchr(b'\n', head).unwrap_or(0);
+        let head = source
+            .peek(HEAD_BYTES, |head| is_line_protocol(&head[..whole_lines(head)]))
+            .map_err(|error| error.about(&name))?;
+        let is_line_protocol = is_line_protocol(&head) || is_line_protocol(&head[..whole_lines(&head)]);
         let format = match given {
             _ if head.is_empty() => FileFormat::LineProtocol,
+            _ if FileFormat::is_zip(&head) => FileFormat::Workbook,
             Some(format) => format,
             None if is_line_protocol => FileFormat::LineProtocol,
             None => FileFormat::detect(path, &head),
         };
+        let foreign = ForeignFormat::detect(&head).filter(|_| !is_line_protocol);
         let has_directives = format == FileFormat::LineProtocol
             && raw_lines(&head).any(|line| line.directive().is_some_and(|found| found != Directive::Unsupported));
         let mut bytes = source.meter().total();
-        let content = if bytes.is_none() && format == FileFormat::LineProtocol && !has_directives {
-            FileContent::Streamed(Box::new(source))
-        } else if bytes.is_none() || (format == FileFormat::Parquet && source.is_gzip()) {
+        let is_indexed = matches!(format, FileFormat::Parquet | FileFormat::Workbook);
+        let content = if foreign.is_some() || bytes.is_none() && format == FileFormat::LineProtocol && !has_directives {
+            if bytes.is_none() { FileContent::Streamed(Box::new(source)) } else { content }
+        } else if bytes.is_none() || is_indexed && source.is_packed() {
             let file = spool(env, source, &name)?;
-            bytes = file.len().ok();
+            bytes = Some(file.size());
             FileContent::Spooled(file)
         } else {
-            FileContent::AtPath
+            content
         };
-        let extension = without_gz(path).extension().unwrap_or_default().to_ascii_lowercase();
-        let has_data_name = DATA_EXTENSIONS.iter().any(|known| extension == *known);
+        let extension = without_packing(path).extension().unwrap_or_default().to_ascii_lowercase();
+        let has_data_name = DATA_EXTENSIONS.split(' ').any(|known| extension == *known);
         Ok(Self {
             path: path.to_owned(),
             name,
@@ -85,15 +130,50 @@ impl InputFile {
             has_directives,
             is_exported: head.starts_with(b"# INFLUXDB EXPORT")
                 || measurement_folder(path).is_some_and(|at| env.disk.status(&at.with_file_name(SUCCESS_FILE)).is_ok()),
+            member: None,
+            foreign,
+            is_zip: FileFormat::is_zip(&head),
             content,
         })
     }
 
+    /// Refuses a file of a format that is known and not read.
+    pub(super) fn check_format(&self) -> Result<(), CliError> {
+        let Some(ForeignFormat { description, remedy }) = self.foreign else { return Ok(()) };
+        let message = format!("{} is {description}, which cannot be imported", self.name);
+        Err(CliError::with_help(Failure::new(Code::BadRequest, message), remedy))
+    }
+
+    /// Opens a ZIP archive. Returns `None` for a workbook, and for all other files.
+    pub(super) fn open_archive(&self, disk: &dyn Disk) -> Result<Option<ZipReader>, CliError> {
+        if !self.is_zip {
+            return Ok(None);
+        }
+        let archive =
+            ZipReader::open(Arc::new(self.open(disk)?)).map_err(|error| about_file(&self.name, error).error)?;
+        Ok(Some(archive).filter(|archive| !archive.is_workbook()))
+    }
+
+    /// False for a file of an archive that `--member` does not name.
+    pub(super) fn is_selected(&self, options: &ImportOptions) -> bool {
+        self.member.as_ref().is_none_or(|member| is_wanted(member, options))
+    }
+
+    /// True if both are files of one archive.
+    pub(super) fn is_beside(&self, other: &Self) -> bool {
+        let archive =
+            |file: &Self| Some(file.path.ancestors().nth(Path::new(file.member.as_ref()?).iter().count())?.to_owned());
+        archive(self).is_some() && archive(self) == archive(other)
+    }
+
     /// Opens an input that is not streamed, for reads at any offset.
-    pub(super) fn open(&self, disk: &dyn Disk) -> Result<Arc<dyn File>, CliError> {
+    pub(super) fn open(&self, disk: &dyn Disk) -> Result<FileRange, CliError> {
         match &self.content {
-            FileContent::Spooled(file) => Ok(Arc::clone(file)),
-            _ => disk.open(&self.path, Open::Read).map(Arc::from).map_err(|error| unreadable(&self.name, error)),
+            FileContent::Spooled(file) => Ok(file.clone()),
+            _ => disk
+                .open(&self.path, Open::Read)
+                .map(|file| FileRange::whole(file.into()))
+                .map_err(|error| unreadable(&self.name, error)),
         }
     }
 
@@ -104,6 +184,11 @@ impl InputFile {
             _ => self.open(disk).map(Source::of_file),
         }
     }
+}
+
+/// True if `--member` is not given, or is the path or the name of this file of an archive.
+pub(super) fn is_wanted(member: &str, options: &ImportOptions) -> bool {
+    options.member.as_ref().is_none_or(|wanted| Path::new(member).ends_with(wanted))
 }
 
 /// Returns the folder `MEASUREMENT` of a file that lies in `MEASUREMENT/date=DAY`, as those of an export do.
@@ -119,18 +204,13 @@ pub(super) fn measurement_by_name(path: &Path) -> Option<String> {
     if input::is_stream(path) {
         return None;
     }
-    let path = without_gz(&std::path::absolute(path).ok()?);
+    let path = without_packing(&std::path::absolute(path).ok()?);
     let stem = path.file_stem()?.to_str()?;
     let mut folders = path.ancestors().skip(1).filter_map(|folder| folder.file_name()?.to_str()).peekable();
     let is_part = matches!(stem.as_bytes().strip_prefix(b"part"), Some([b'-' | b'.', b'0'..=b'9', ..]))
         || folders.peek().is_some_and(|folder| folder.contains('='));
     let data_set = folders.find(|folder| is_part && !folder.contains('='));
     Some(data_set.map_or(stem, |name| name.trim_end_matches(".parquet").trim_end_matches(".csv")).to_owned())
-}
-
-fn without_gz(path: &Path) -> PathBuf {
-    let is_gz = path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("gz"));
-    if is_gz { path.with_extension("") } else { path.to_owned() }
 }
 
 /// True if a file begins with a directive, or if at least half of its first lines are rows. Text in a table can read as
@@ -157,28 +237,18 @@ fn begins_as_line_protocol(head: &[u8]) -> bool {
     good >= bad.max(1)
 }
 
-/// Copies a source to a private temporary file. The file has no name, so it goes with the process.
-fn spool(env: &Env, mut source: Source, name: &str) -> Result<Arc<dyn File>, CliError> {
-    let path = std::env::temp_dir().join(format!("meridian-import-{:016x}", env.rng.u64()));
-    real::replace_text(&path, "", 0o600).map_err(not_spooled)?;
-    let opened = env.disk.open(&path, Open::Write);
-    let file = env.disk.remove(&path).and(opened).map_err(not_spooled)?;
+/// Copies a source to a temporary file.
+fn spool(env: &Env, mut source: Source, name: &str) -> Result<FileRange, CliError> {
+    let mut spool = Spool::create(env)?;
     let mut piece = Vec::new();
-    let mut offset = 0;
     loop {
         let is_end = source.fill(&mut piece, PIECE_BYTES).map_err(|error| error.about(name))?;
-        file.write_at(&piece, offset).map_err(not_spooled)?;
+        spool.append(&piece)?;
         if is_end {
-            return Ok(file.into());
+            return Ok(spool.since(0));
         }
-        offset += piece.len() as u64;
         piece.clear();
     }
-}
-
-fn not_spooled(error: impl Display) -> CliError {
-    let message = format!("cannot copy the input to a temporary file: {error}");
-    CliError::usage(message, "name a file instead of a pipe, or set TMPDIR to a folder with room for the input")
 }
 
 #[cfg(test)]

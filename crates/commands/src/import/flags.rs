@@ -2,7 +2,7 @@
 
 use meridian_dialect::line_protocol::Precision;
 use meridian_tabular::{AmbiguousTime, DateOrder, DecimalMark, FileFormat, ImportOptions, TextOptions, TimeOptions};
-use meridian_types::FieldType;
+use meridian_types::{FieldType, Timestamp};
 
 use super::ImportArgs;
 use crate::failure::CliError;
@@ -16,6 +16,8 @@ pub(super) enum ImportFormat {
     #[value(aliases = ["json", "ndjson"])]
     Jsonl,
     Parquet,
+    #[value(aliases = ["xls", "ods"])]
+    Xlsx,
 }
 
 impl From<ImportFormat> for FileFormat {
@@ -25,6 +27,7 @@ impl From<ImportFormat> for FileFormat {
             ImportFormat::Csv => Self::Csv,
             ImportFormat::Jsonl => Self::JsonLines,
             ImportFormat::Parquet => Self::Parquet,
+            ImportFormat::Xlsx => Self::Workbook,
         }
     }
 }
@@ -42,17 +45,33 @@ pub(super) struct ColumnArgs {
     #[arg(long, value_name = "COLUMN,…", value_delimiter = ',')]
     ignore: Vec<String>,
     /// Types of fields: float, integer, unsigned, boolean or string
-    #[arg(long, value_name = "COLUMN=TYPE,…", value_delimiter = ',', value_parser = typed_column)]
-    types: Vec<(String, FieldType)>,
+    #[arg(long, value_name = "COLUMN=TYPE,…", value_parser = typed_columns)]
+    types: Vec<TypedColumns>,
+    /// Further words for a missing value, such as -9999 or MM
+    #[arg(long, value_name = "WORD,…", value_delimiter = ',', allow_hyphen_values = true)]
+    null: Vec<String>,
+    /// Store rows that overwrite each other, of which the last one wins; infer no tags
+    #[arg(long)]
+    allow_overwrites: bool,
+    /// Sheet of a workbook, by name or number [default: the first one that has cells]
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+    /// Only this file of a ZIP archive
+    #[arg(long, value_name = "NAME", conflicts_with = "from_influxdb")]
+    member: Option<String>,
 }
+
+/// Value of `--types`.
+#[derive(Clone, Debug)]
+struct TypedColumns(Vec<(String, FieldType)>);
 
 /// Place and spelling of times.
 #[derive(Debug, clap::Args)]
 pub(super) struct TimeArgs {
-    /// Column of the time, or the columns of the date and the time of day
+    /// Column of the time, or several: date,hour or year,month,day
     #[arg(long, value_name = "COLUMN,…", value_delimiter = ',')]
     time_column: Vec<String>,
-    /// Spelling of times as for strptime, such as '%d.%m.%Y %H:%M'
+    /// Spelling of times as for strptime, such as '%d.%m.%Y %H:%M', or `excel` for the day numbers of a spreadsheet
     #[arg(long, value_name = "PATTERN")]
     time_format: Option<String>,
     /// Zone of times without an offset, such as Europe/Berlin or -05:00 [default: UTC]
@@ -61,7 +80,7 @@ pub(super) struct TimeArgs {
     /// Order of day, month and year in dates such as 03/04/2026: dmy, mdy or ymd
     #[arg(long, value_name = "ORDER")]
     date_order: Option<DateOrder>,
-    /// Instant of a local time that a change of the clocks repeats or skips: earlier or later
+    /// For local times that occur twice or never, where the order of rows does not tell: earlier, later or skip
     #[arg(long, value_name = "CHOICE")]
     ambiguous_time: Option<AmbiguousTime>,
 }
@@ -69,7 +88,7 @@ pub(super) struct TimeArgs {
 /// The dialect of a text file.
 #[derive(Debug, clap::Args)]
 pub(super) struct TextArgs {
-    /// Character between cells, or `tab`
+    /// Character between cells, `tab`, or `space` for columns that are aligned
     #[arg(long, value_name = "CHARACTER", value_parser = delimiter)]
     delimiter: Option<u8>,
     /// Decimal mark: point or comma
@@ -88,13 +107,17 @@ pub(super) struct TextArgs {
 
 impl ImportArgs {
     /// Returns the options that the flags give to every table.
-    pub(super) fn table_options(&self) -> ImportOptions {
+    pub(super) fn table_options(&self, now: Timestamp) -> ImportOptions {
         let Self { columns, times, text, .. } = self;
         ImportOptions {
             measurement: columns.measurement.clone(),
             tags: columns.tags.clone(),
             ignore: columns.ignore.clone(),
-            types: columns.types.clone(),
+            types: columns.types.iter().flat_map(|typed| typed.0.clone()).collect(),
+            null: columns.null.clone(),
+            sheet: columns.sheet.clone(),
+            member: columns.member.clone(),
+            allows_overwrites: columns.allow_overwrites,
             time: TimeOptions {
                 columns: times.time_column.clone(),
                 format: times.time_format.clone(),
@@ -102,6 +125,7 @@ impl ImportArgs {
                 unit_nanos: self.precision.map(Precision::nanos),
                 date_order: times.date_order,
                 ambiguous: times.ambiguous_time,
+                now: Some(now),
             },
             text: TextOptions {
                 delimiter: text.delimiter,
@@ -122,6 +146,8 @@ impl ImportArgs {
             ("--tags", !columns.tags.is_empty()),
             ("--ignore", !columns.ignore.is_empty()),
             ("--types", !columns.types.is_empty()),
+            ("--null", !columns.null.is_empty()),
+            ("--sheet", columns.sheet.is_some()),
             ("--time-column", !times.time_column.is_empty()),
             ("--time-format", times.time_format.is_some()),
             ("--time-zone", times.time_zone.is_some()),
@@ -142,6 +168,21 @@ impl ImportArgs {
     }
 }
 
+/// Parses a list. A comma that no type stands before belongs to the name of a column.
+fn typed_columns(text: &str) -> Result<TypedColumns, &'static str> {
+    let mut columns = Vec::new();
+    let mut start = 0;
+    for (comma, _) in text.match_indices(',') {
+        let item = &text[start..comma];
+        if item.contains('=') || typed_column(item).is_ok() {
+            columns.push(typed_column(item)?);
+            start = comma + 1;
+        }
+    }
+    columns.push(typed_column(&text[start..])?);
+    Ok(TypedColumns(columns))
+}
+
 fn typed_column(text: &str) -> Result<(String, FieldType), &'static str> {
     let (column, name) = text.rsplit_once(['=', ':']).ok_or("write COLUMN=TYPE, such as count=integer")?;
     let field_type = match &*name.to_ascii_lowercase() {
@@ -158,6 +199,7 @@ fn typed_column(text: &str) -> Result<(String, FieldType), &'static str> {
 fn delimiter(text: &str) -> Result<u8, &'static str> {
     match text.as_bytes() {
         b"tab" | b"\\t" => Ok(b'\t'),
+        b"space" => Ok(b' '),
         [byte] if !matches!(byte, b'"' | b'\r' | b'\n') => Ok(*byte),
         _ => Err("use `tab`, or one ASCII character other than a quote or a line end"),
     }

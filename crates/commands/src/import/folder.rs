@@ -1,13 +1,15 @@
-//! Finds the files of an import. Calls block.
+//! Finds the files of an import, also in folders and ZIP archives. Calls block.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use meridian_env::{Disk, Env};
-use meridian_tabular::{FileFormat, INCOMPLETE_FILE};
+use meridian_tabular::{FileFormat, INCOMPLETE_FILE, ImportOptions, TableReadError, ZipReader};
 use meridian_types::{Code, Failure};
 
-use super::file::InputFile;
+use super::file::{InputFile, is_wanted};
+use super::spool::{self, Spool};
+use super::table::about_file;
 use crate::failure::CliError;
 use crate::terminal::input::{self, unreadable};
 use crate::terminal::output;
@@ -16,51 +18,122 @@ use crate::write::FILES_MAX;
 /// Endings of files that are still being written or downloaded.
 const UNFINISHED: [&str; 5] = [".tmp", ".part", ".partial", ".crdownload", ".inprogress"];
 
-/// Returns the files that `paths` name, in that order. A folder stands for the data files below it, sorted by name.
-pub(super) fn find_files(env: &Env, paths: &[PathBuf], format: Option<FileFormat>) -> Result<Vec<InputFile>, CliError> {
+/// The search for the files of one import.
+struct FileSearch<'a> {
+    env: &'a Env,
+    format: Option<FileFormat>,
+    options: &'a ImportOptions,
+    /// Holds the files of all archives.
+    spool: Option<Spool>,
+    files: Vec<InputFile>,
+}
+
+/// Returns the files that `paths` name, in that order. A folder or an archive stands for the data files in it, sorted by
+/// name.
+pub(super) fn find_files(
+    env: &Env,
+    paths: &[PathBuf],
+    format: Option<FileFormat>,
+    options: &ImportOptions,
+) -> Result<Vec<InputFile>, CliError> {
     if paths.iter().filter(|path| path.as_os_str() == "-").count() > 1 {
         return Err(CliError::usage("stdin can be read only once", "name - once"));
     }
-    let mut files = Vec::new();
+    let mut search = FileSearch { env, format, options, spool: None, files: Vec::new() };
     for path in paths {
+        let before = search.files.len();
         if input::is_stream(path) || !is_folder(&*env.disk, path) {
-            files.push(InputFile::inspect(env, path, format)?);
-            continue;
+            search.add(InputFile::inspect(env, path, format)?)?;
+        } else {
+            search.walk(path)?;
         }
-        let before = files.len();
-        walk(env, path, format, &mut files)?;
-        if files.len() == before {
+        if search.files.len() == before {
             output::say(&format!("{} has no data files: was that meant?", path.display()));
         }
     }
-    if files.len() > FILES_MAX {
-        let message = format!("the input has {} files, over the limit of {FILES_MAX}", files.len());
+    if search.files.len() > FILES_MAX {
+        let message = format!("the input has {} files, over the limit of {FILES_MAX}", search.files.len());
         return Err(CliError::with_help(Failure::new(Code::OverLimit, message), "import its subfolders one by one"));
     }
-    Ok(files)
+    Ok(search.files)
 }
 
-fn walk(env: &Env, folder: &Path, format: Option<FileFormat>, files: &mut Vec<InputFile>) -> Result<(), CliError> {
-    let names = env.disk.list(folder).map_err(|error| unreadable(&input::name_of(folder), error))?;
-    if names.iter().any(|name| name == INCOMPLETE_FILE) {
-        let message = format!("{} is an export that has not ended, so rows are missing", folder.display());
-        let help = format!("export again, or remove {} to import a part", folder.join(INCOMPLETE_FILE).display());
-        return Err(CliError::with_help(Failure::new(Code::BadRequest, message), help));
-    }
-    for name in names.iter().filter(|name| !name.starts_with(['.', '_'])) {
-        let path = folder.join(name);
-        if is_folder(&*env.disk, &path) {
-            walk(env, &path, format, files)?;
-        } else if UNFINISHED.iter().any(|ending| name.ends_with(ending)) || input::is_stream(&path) {
-            output::say(&format!("warning: skipped {}, which is no complete file", path.display()));
-        } else {
-            match InputFile::inspect(env, &path, format)? {
-                file if file.is_data => files.push(file),
-                file => output::say(&format!("warning: skipped {}, which is of no known format", file.name)),
+impl FileSearch<'_> {
+    fn walk(&mut self, folder: &Path) -> Result<(), CliError> {
+        let names = self.env.disk.list(folder).map_err(|error| unreadable(&input::name_of(folder), error))?;
+        if names.iter().any(|name| name == INCOMPLETE_FILE) {
+            let message = format!("{} is an export that has not ended, so rows are missing", folder.display());
+            let help = format!("export again, or remove {} to import a part", folder.join(INCOMPLETE_FILE).display());
+            return Err(CliError::with_help(Failure::new(Code::BadRequest, message), help));
+        }
+        for name in names.iter().filter(|name| !is_hidden(name)) {
+            let path = folder.join(name);
+            if is_folder(&*self.env.disk, &path) {
+                self.walk(&path)?;
+            } else if UNFINISHED.iter().any(|ending| name.ends_with(ending)) || input::is_stream(&path) {
+                output::say(&format!("warning: skipped {}, which is no complete file", path.display()));
+            } else {
+                self.add_if_data(InputFile::inspect(self.env, &path, self.format)?)?;
             }
         }
+        Ok(())
     }
-    Ok(())
+
+    fn add_if_data(&mut self, file: InputFile) -> Result<(), CliError> {
+        if file.is_data {
+            return self.add(file);
+        }
+        output::say(&format!("warning: skipped {}, which is of no known format", file.name));
+        Ok(())
+    }
+
+    fn add(&mut self, file: InputFile) -> Result<(), CliError> {
+        file.check_format()?;
+        match file.open_archive(&*self.env.disk)? {
+            None => self.files.push(file),
+            Some(_) if file.member.is_some() => {
+                let message = format!("{} is an archive within an archive", file.name);
+                let help = "unpack the outer one, or choose another of its files with --member";
+                return Err(CliError::with_help(Failure::new(Code::BadRequest, message), help));
+            }
+            Some(archive) => self.unpack(&file, archive)?,
+        }
+        Ok(())
+    }
+
+    fn unpack(&mut self, file: &InputFile, mut archive: ZipReader) -> Result<(), CliError> {
+        let mut members = archive.members().to_vec();
+        members.retain(|member| is_wanted(&member.name, self.options));
+        members.retain(|member| {
+            self.options.member.is_some() || !member.name.split('/').any(|name| name != "." && is_hidden(name))
+        });
+        if let Some(wanted) = self.options.member.as_ref().filter(|_| members.is_empty()) {
+            let names = Vec::from_iter(archive.members().iter().take(20).map(|member| format!("{:?}", member.name)));
+            return Err(CliError::usage(
+                format!("{} has no file {wanted:?}", file.name),
+                format!("it has {}", names.join(", ")),
+            ));
+        }
+        for member in &members {
+            let spool = match &mut self.spool {
+                Some(spool) => spool,
+                none => none.insert(Spool::create(self.env)?),
+            };
+            let start = spool.bytes();
+            archive.unpack(member, spool).map_err(|error| match error {
+                TableReadError::Io(error) => spool::failed(error),
+                other => about_file(&file.name, other).error,
+            })?;
+            let unpacked = InputFile::of_member(self.env, file, &member.name, spool.since(start), self.format)?;
+            if members.len() == 1 { self.add(unpacked)? } else { self.add_if_data(unpacked)? }
+        }
+        Ok(())
+    }
+}
+
+/// True for the names that tools give their own files, such as `.DS_Store`, `_SUCCESS` and the lock files of Excel.
+fn is_hidden(name: &str) -> bool {
+    name.starts_with(['.', '_']) || name.starts_with("~$")
 }
 
 fn is_folder(disk: &dyn Disk, path: &Path) -> bool {

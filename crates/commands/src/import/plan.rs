@@ -9,10 +9,12 @@ use meridian_proto::v1;
 use meridian_tabular::{FileFormat, ImportOptions, TableSchema};
 use meridian_types::{Code, Kind};
 
+use super::check::{CheckedTables, ImportInputs};
 use super::file::InputFile;
+use super::overwrites::OverwriteReport;
 use super::routes::ExportRouting;
 use super::survey::ExportSurvey;
-use super::{ImportArgs, folder};
+use super::{ImportArgs, advice, folder};
 use crate::failure::CliError;
 use crate::schema::table_schema;
 use crate::server::{Server, until_settled};
@@ -27,17 +29,23 @@ pub(super) struct ImportPlan {
     pub(super) routing: ExportRouting,
     /// Unit of the timestamps of line protocol.
     pub(super) precision: Precision,
-    pub(super) options: ImportOptions,
+    /// Has only the options until the tables are checked.
+    pub(super) tables: CheckedTables,
 }
+
+/// The refusal of a check, and the rows that have caused it, if they overwrite others.
+pub(super) type FailedCheck = (CliError, Option<Box<OverwriteReport>>);
 
 impl ImportPlan {
     /// Inspects the input, and checks the flags against it. Needs no server.
     pub(super) async fn new(args: &ImportArgs, env: &Env) -> Result<Self, CliError> {
         let paths = args.paths.clone();
         let format = args.format.map(FileFormat::from);
-        let job_env = env.clone();
+        let tables = CheckedTables { options: args.table_options(env.clock.wall()), ..CheckedTables::default() };
+        let (job_env, options) = (env.clone(), tables.options.clone());
         let (files, survey) =
-            meridian_env::run(&*env.work, Class::Scan, move || inspect(&job_env, &paths, format)).await?;
+            meridian_env::run(&*env.work, Class::Scan, move || inspect(&job_env, &paths, format, &options)).await?;
+        check_containers(&files, &tables.options)?;
         if let Some(file) = files.iter().find(|file| file.format == FileFormat::LineProtocol && !file.is_empty) {
             args.refuse_table_flags(&format!("{}, which is read as line protocol", file.name))?;
         }
@@ -51,8 +59,20 @@ impl ImportPlan {
             files,
             routing: ExportRouting::new(&survey, args.db.as_deref())?,
             precision: args.precision.unwrap_or(Precision::Nanos),
-            options: args.table_options(),
+            tables,
         })
+    }
+
+    /// Reads all tables, and refuses them if something is in doubt. The database has the measurements `stored`. Blocks.
+    pub(super) fn check_tables(&mut self, env: &Env, stored: Arc<[TableSchema]>) -> Result<(), FailedCheck> {
+        self.tables.options.stored = stored;
+        let inputs = ImportInputs { env, files: &self.files, names: &self.names };
+        self.tables = inputs.check(&self.tables.options).map_err(|mut refusal| {
+            let arguments = Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
+            let overwrites = refusal.overwrites.take();
+            (advice::with_commands(inputs, &self.tables.options, refusal, &arguments), overwrites)
+        })?;
+        Ok(())
     }
 
     /// True if a file has columns, whose roles and types depend on those in the database.
@@ -65,13 +85,26 @@ fn inspect(
     env: &Env,
     paths: &[PathBuf],
     format: Option<FileFormat>,
+    options: &ImportOptions,
 ) -> Result<(Vec<InputFile>, ExportSurvey), CliError> {
-    let files = folder::find_files(env, paths, format)?;
+    let files = folder::find_files(env, paths, format, options)?;
     let mut survey = ExportSurvey::default();
     for file in files.iter().filter(|file| file.has_directives) {
         survey.read(Source::of_file(file.open(&*env.disk)?), &file.name)?;
     }
     Ok((files, survey))
+}
+
+/// Refuses `--sheet` without a workbook, and `--member` without an archive.
+fn check_containers(files: &[InputFile], options: &ImportOptions) -> Result<(), CliError> {
+    let message = if options.sheet.is_some() && files.iter().all(|file| file.format != FileFormat::Workbook) {
+        "--sheet is given, but no input is a workbook"
+    } else if options.member.is_some() && files.iter().all(|file| file.member.is_none()) {
+        "--member is given, but no input is a ZIP archive"
+    } else {
+        return Ok(());
+    };
+    Err(CliError::usage(message, "leave it out"))
 }
 
 /// Returns the measurements of a database and their fields, both sorted by name. A missing database has none. Warns and

@@ -8,15 +8,12 @@ use meridian_tabular::{ColumnMapping, FileFormat};
 use parking_lot::Mutex;
 
 use super::file::InputFile;
-use super::overwrites::OverwriteDetector;
+use super::findings::TableFindings;
 use super::plan::ImportPlan;
 use super::table::TableReader;
 use crate::failure::CliError;
 use crate::terminal::input::Meter;
-use crate::write::{LineReader, PieceReader, Section, position};
-
-/// Most notes of one import.
-const NOTES_MAX: usize = 20;
+use crate::write::{FileLine, LineReader, PieceReader, Section, position};
 
 /// Reader of all files. Its lines are numbered by [`position`].
 pub(super) struct ImportReader {
@@ -27,7 +24,7 @@ pub(super) struct ImportReader {
     /// Bytes of the files before the current one.
     bytes_done: u64,
     meter: Meter,
-    findings: Arc<Mutex<ImportFindings>>,
+    findings: Arc<Mutex<TableFindings>>,
 }
 
 /// The file that is being read.
@@ -35,18 +32,23 @@ pub(super) struct OpenInput {
     pub(super) index: usize,
     pub(super) name: String,
     pub(super) format: FileFormat,
-    /// The use of each column. Line protocol has none.
-    pub(super) mapping: Option<ColumnMapping>,
-    reader: Box<dyn PieceReader>,
+    reader: InputReader,
     meter: Meter,
 }
 
-/// Observations about the tables that were read.
-#[derive(Default)]
-pub(super) struct ImportFindings {
-    /// The distinct assumptions of the readers.
-    pub(super) notes: Vec<String>,
-    pub(super) overwrites: OverwriteDetector,
+enum InputReader {
+    Lines(Box<LineReader>),
+    Table(Box<TableReader>),
+}
+
+impl OpenInput {
+    /// Returns the use of each column. Line protocol has none.
+    pub(super) fn mapping(&self) -> Option<&ColumnMapping> {
+        match &self.reader {
+            InputReader::Lines(_) => None,
+            InputReader::Table(reader) => Some(reader.mapping()),
+        }
+    }
 }
 
 impl ImportReader {
@@ -63,7 +65,7 @@ impl ImportReader {
     }
 
     /// Returns the findings, which grow as the files are read.
-    pub(super) fn findings(&self) -> Arc<Mutex<ImportFindings>> {
+    pub(super) fn findings(&self) -> Arc<Mutex<TableFindings>> {
         Arc::clone(&self.findings)
     }
 
@@ -72,7 +74,7 @@ impl ImportReader {
         self.current.as_ref()
     }
 
-    fn open(&self, index: usize, file: InputFile) -> Result<OpenInput, CliError> {
+    fn open(&mut self, index: usize, file: InputFile) -> Result<OpenInput, CliError> {
         let name = file.name.clone();
         let format = file.format;
         if format == FileFormat::LineProtocol {
@@ -81,17 +83,16 @@ impl ImportReader {
             let source = file.into_source(&*self.env.disk)?;
             let meter = source.meter();
             let reader = LineReader::new(source, name.clone(), self.plan.precision, now).with_routes(routes);
-            return Ok(OpenInput { index, name, format, mapping: None, meter, reader: Box::new(reader) });
+            return Ok(OpenInput { index, name, format, meter, reader: InputReader::Lines(Box::new(reader)) });
         }
-        let reader = TableReader::open(&*self.env.disk, &file, &self.plan.options)?;
-        let mapping = reader.mapping().clone();
-        let notes = &mut self.findings.lock().notes;
-        for note in &mapping.notes {
-            if notes.len() < NOTES_MAX && !notes.contains(note) {
-                notes.push(note.clone());
+        let reader = match self.plan.tables.open.iter().position(|open| open.0 == index) {
+            Some(at) => self.plan.tables.open.swap_remove(at).1,
+            None => {
+                TableReader::open(&*self.env.disk, &file, &self.plan.tables.options).map_err(|refusal| refusal.error)?
             }
-        }
-        Ok(OpenInput { index, name, format, mapping: Some(mapping), meter: reader.meter(), reader: Box::new(reader) })
+        };
+        self.findings.lock().add_table(reader.mapping());
+        Ok(OpenInput { index, name, format, meter: reader.meter(), reader: InputReader::Table(Box::new(reader)) })
     }
 }
 
@@ -103,20 +104,34 @@ impl PieceReader for ImportReader {
                 self.current = Some(self.open(index, file)?);
                 continue;
             };
-            let Some(mut sections) = file.reader.next_piece()? else {
+            let piece = match &mut file.reader {
+                InputReader::Lines(reader) => reader.next_piece()?,
+                InputReader::Table(reader) => reader.next_piece()?.map(|piece| {
+                    let mut findings = self.findings.lock();
+                    findings.empty += piece.empty;
+                    for (line, cell) in piece.bad_cells {
+                        findings.add_bad_cell(
+                            cell,
+                            line.map(|line| FileLine::at(position(file.index, line), &self.plan.names)),
+                        );
+                    }
+                    vec![piece.section]
+                }),
+            };
+            let Some(mut sections) = piece else {
                 self.bytes_done += file.meter.total().unwrap_or(file.meter.read());
                 self.current = None;
                 continue;
             };
             self.meter.set(self.bytes_done + file.meter.read());
-            let overwrites = &mut self.findings.lock().overwrites;
-            for (line, row) in sections.iter_mut().flat_map(|section| &mut section.verdicts) {
+            for (line, _) in sections.iter_mut().flat_map(|section| &mut section.verdicts) {
                 *line = position(file.index, *line);
-                if let (Ok(row), Some(_)) = (row, &file.mapping) {
-                    overwrites.observe(*line, row);
-                }
             }
             return Ok(Some(sections));
         }
+    }
+
+    fn is_live(&self) -> bool {
+        matches!(&self.current, Some(OpenInput { reader: InputReader::Lines(reader), .. }) if reader.is_live())
     }
 }

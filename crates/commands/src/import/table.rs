@@ -1,21 +1,21 @@
-//! Reads one file of CSV, JSON Lines or Parquet piece by piece. Calls block.
+//! Reads one table piece by piece: CSV, JSON, Parquet or a sheet. Calls block.
 
 use std::sync::Arc;
 use std::{io, panic, thread};
 
-use meridian_env::{Disk, File};
+use meridian_client::{PackedRow, RowPacker};
+use meridian_env::Disk;
 use meridian_tabular::{
-    ColumnMapping, CsvSchema, FileFormat, ImportOptions, ParquetReader, ReadAt, RowReader, SCHEMA_FILE, TableReadError,
-    TextReader,
+    BadCell, ColumnMapping, CsvSchema, FileFormat, FlagChoice, ImportOptions, ParquetReader, ReadAt, RowReader,
+    RowVerdict, SCHEMA_FILE, SheetText, TableReadError, TableRow, TextReader,
 };
 use meridian_types::{Code, Failure};
-use prost::Message as _;
 
 use super::file::{InputFile, measurement_by_name, measurement_folder};
 use crate::failure::CliError;
-use crate::terminal::input::{self, Meter, Source, unreadable};
+use crate::terminal::input::{self, FileRange, Meter, Source, unreadable};
 use crate::terminal::output;
-use crate::write::{BATCH_LINES_DEFAULT, PIECE_BYTES, PieceReader, Section};
+use crate::write::{BATCH_LINES_DEFAULT, PIECE_BYTES, Section};
 
 /// Largest description of exported CSV files.
 const SCHEMA_BYTES_MAX: u64 = 16 << 20;
@@ -24,36 +24,62 @@ const SCHEMA_BYTES_MAX: u64 = 16 << 20;
 pub(super) struct TableReader {
     name: String,
     rows: Box<dyn RowReader>,
+    row: TableRow,
+    packer: RowPacker,
     meter: Meter,
     is_parquet: bool,
     /// Set once the rows have ended. An error waits here until the rows before it are returned.
     end: Option<Result<(), TableReadError>>,
 }
 
+/// Consecutive lines of a table.
+pub(super) struct TablePiece {
+    pub(super) section: Section,
+    /// The number of lines without values, which the section leaves out.
+    pub(super) empty: u64,
+    /// Each with its line, unless that is refused as a whole.
+    pub(super) bad_cells: Vec<(Option<usize>, BadCell)>,
+}
+
+/// The refusal of a table, with the flags that could lift it.
+pub(super) struct TableError {
+    pub(super) error: CliError,
+    pub(super) choices: Vec<FlagChoice>,
+}
+
 impl TableReader {
     /// Maps the columns of a file. That takes a whole pass over text.
-    pub(super) fn open(disk: &dyn Disk, input: &InputFile, options: &ImportOptions) -> Result<Self, CliError> {
+    pub(super) fn open(disk: &dyn Disk, input: &InputFile, options: &ImportOptions) -> Result<Self, TableError> {
         let file = input.open(disk)?;
         let options = ImportOptions {
             default_measurement: measurement_by_name(&input.path),
             schema: exported_schema(disk, input)?,
             ..options.clone()
         };
-        let is_parquet = input.format == FileFormat::Parquet;
-        let mut meter = Meter::new(input.bytes);
-        let rows = if is_parquet {
-            let file = Arc::new(MeteredFile { file, meter: meter.clone() });
-            exit_on_panic(&input.name, || ParquetReader::open(file, &input.path, &options)).map(boxed)
-        } else {
-            let reopen = &mut || {
-                let source = Source::of_file(Arc::clone(&file));
-                meter = source.meter();
-                Ok(Box::new(source) as Box<dyn io::Read + Send>)
-            };
-            TextReader::open(input.format, reopen, &options).map(boxed)
+        let meter = Meter::new(input.bytes);
+        let metered = Arc::new(MeteredFile { file: file.clone(), meter: meter.clone() });
+        let rows = match input.format {
+            FileFormat::Parquet => {
+                exit_on_panic(&input.name, || ParquetReader::open(metered, &input.path, &options)).map(boxed)
+            }
+            FileFormat::Workbook => exit_on_panic(&input.name, || SheetText::read(metered, &options))
+                .and_then(|sheet| TextReader::open_sheet(&sheet, &options))
+                .map(boxed),
+            text => {
+                let meter = meter.clone();
+                TextReader::new(text, move || Ok(Box::new(Source::of_metered_file(file.clone(), &meter))), &options)
+                    .map(boxed)
+            }
         };
-        let rows = rows.map_err(|error| about_file(&input.name, error))?;
-        Ok(Self { name: input.name.clone(), rows, meter, is_parquet, end: None })
+        Ok(Self {
+            name: input.name.clone(),
+            rows: rows.map_err(|error| about_file(&input.name, error))?,
+            row: TableRow::default(),
+            packer: RowPacker::default(),
+            meter,
+            is_parquet: input.format == FileFormat::Parquet,
+            end: None,
+        })
     }
 
     /// Returns the use of each column.
@@ -61,34 +87,77 @@ impl TableReader {
         self.rows.mapping()
     }
 
+    /// True if it is known that no two rows have the same series and time.
+    pub(super) fn has_distinct_times(&self) -> bool {
+        self.rows.has_distinct_times()
+    }
+
     /// Returns the counter of the bytes read.
     pub(super) fn meter(&self) -> Meter {
         self.meter.clone()
     }
 
-    fn read_section(&mut self) -> Section {
-        let mut verdicts = Vec::new();
-        let mut bytes = 0;
-        while self.end.is_none() && bytes < PIECE_BYTES && verdicts.len() < BATCH_LINES_DEFAULT as usize {
-            match self.rows.next_row() {
-                Ok(Some((line, row))) => {
-                    bytes += row.as_ref().map_or_else(String::len, |row| row.encoded_len());
-                    verdicts.push((line as usize, row));
+    /// Returns the next piece, or `None` at the end.
+    pub(super) fn next_piece(&mut self) -> Result<Option<TablePiece>, CliError> {
+        match self.end.take() {
+            Some(end) => end.map(|()| None).map_err(|error| about_file(&self.name, error).error),
+            None if self.is_parquet => Ok(Some(exit_on_panic(&self.name.clone(), || self.read_piece()))),
+            None => Ok(Some(self.read_piece())),
+        }
+    }
+
+    /// Shows each good row to `visit`, with its line. Returns false as soon as that does.
+    pub(super) fn visit_rows(
+        &mut self,
+        mut visit: impl FnMut(usize, &PackedRow) -> Result<bool, CliError>,
+    ) -> Result<bool, CliError> {
+        while let Some(piece) = self.next_piece()? {
+            for (line, row) in piece.section.verdicts.iter().filter_map(|(line, row)| Some((*line, row.as_ref().ok()?)))
+            {
+                if !visit(line, row)? {
+                    return Ok(false);
                 }
-                end => self.end = Some(end.map(drop)),
             }
         }
-        Section { database: None, verdicts }
+        Ok(true)
+    }
+
+    /// Goes back in front of the first row.
+    pub(super) fn rewind(&mut self) -> Result<(), CliError> {
+        self.end = None;
+        self.meter.set(0);
+        self.rows.rewind().map_err(|error| about_file(&self.name, error).error)
+    }
+
+    fn read_piece(&mut self) -> TablePiece {
+        let (mut verdicts, mut bad_cells) = (Vec::new(), Vec::new());
+        let (mut bytes, mut empty) = (0, 0);
+        while self.end.is_none() && bytes < PIECE_BYTES && verdicts.len() < BATCH_LINES_DEFAULT as usize {
+            let verdict = match self.rows.read_row(&mut self.row) {
+                Ok(Some(RowVerdict::Good)) => Ok(self.packer.pack(&self.row.row)),
+                Ok(Some(RowVerdict::Bad(reason))) => Err(reason),
+                Ok(Some(RowVerdict::Empty)) => {
+                    empty += 1;
+                    continue;
+                }
+                end => {
+                    self.end = Some(end.map(drop));
+                    break;
+                }
+            };
+            let line = self.row.line as usize;
+            bytes += verdict.as_ref().map_or_else(String::len, PackedRow::bytes);
+            bytes += self.row.bad_cells.iter().map(|cell| cell.text.len() + cell.reason.len()).sum::<usize>();
+            bad_cells.extend(self.row.bad_cells.drain(..).map(|cell| (verdict.is_ok().then_some(line), cell)));
+            verdicts.push((line, verdict));
+        }
+        TablePiece { section: Section { database: None, verdicts }, empty, bad_cells }
     }
 }
 
-impl PieceReader for TableReader {
-    fn next_piece(&mut self) -> Result<Option<Vec<Section>>, CliError> {
-        match self.end.take() {
-            Some(end) => end.map(|()| None).map_err(|error| about_file(&self.name, error)),
-            None if self.is_parquet => Ok(Some(vec![exit_on_panic(&self.name.clone(), || self.read_section())])),
-            None => Ok(Some(vec![self.read_section()])),
-        }
+impl From<CliError> for TableError {
+    fn from(error: CliError) -> Self {
+        Self { error, choices: Vec::new() }
     }
 }
 
@@ -98,7 +167,7 @@ fn boxed(reader: impl RowReader + 'static) -> Box<dyn RowReader> {
 
 /// Returns the description that an export has left for a CSV file.
 fn exported_schema(disk: &dyn Disk, input: &InputFile) -> Result<Option<CsvSchema>, CliError> {
-    let is_csv_file = input.format == FileFormat::Csv && !input::is_stream(&input.path);
+    let is_csv_file = input.format == FileFormat::Csv && input.member.is_none() && !input::is_stream(&input.path);
     let Some(folder) = measurement_folder(&input.path).filter(|_| is_csv_file) else { return Ok(None) };
     let path = folder.join(SCHEMA_FILE);
     match disk.read(&path, SCHEMA_BYTES_MAX) {
@@ -110,10 +179,13 @@ fn exported_schema(disk: &dyn Disk, input: &InputFile) -> Result<Option<CsvSchem
     }
 }
 
-fn about_file(name: &str, error: TableReadError) -> CliError {
+pub(super) fn about_file(name: &str, error: TableReadError) -> TableError {
     match error {
-        TableReadError::Io(error) => unreadable(name, error),
-        TableReadError::Refused { message, remedy } => refusal(name, &message, &remedy),
+        TableReadError::Io(error) => unreadable(name, error).into(),
+        TableReadError::Refused { message, remedy } => refusal(name, &message, &remedy).into(),
+        TableReadError::Ambiguous { message, remedy, choices } => {
+            TableError { error: refusal(name, &message, &remedy), choices }
+        }
     }
 }
 
@@ -121,7 +193,7 @@ fn refusal(name: &str, message: &str, remedy: &str) -> CliError {
     CliError::with_help(Failure::new(Code::BadRequest, format!("{name}: {message}")), remedy)
 }
 
-/// Runs a call of the `parquet` crate, whose decoders panic on some damaged pages. A panic is not our bug here,
+/// Runs a call of `parquet` or `calamine`, whose decoders panic on some damaged files. A panic is not our bug here,
 /// so a hook reports the file as bad input and ends the process.
 fn exit_on_panic<T>(name: &str, decode: impl FnOnce() -> T) -> T {
     let name = name.to_owned();
@@ -144,7 +216,7 @@ fn exit_on_panic<T>(name: &str, decode: impl FnOnce() -> T) -> T {
 
 /// A file that counts the bytes that are read from it.
 struct MeteredFile {
-    file: Arc<dyn File>,
+    file: FileRange,
     meter: Meter,
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_proto::{ResultRow, v1};
+use meridian_tabular::OutputZone;
 use meridian_types::Value;
 use serde::Deserialize;
 
@@ -45,10 +46,10 @@ struct PromqlSeries<'a> {
 type Sample<'a> = (f64, &'a str);
 
 /// Prints the rows to stdout, and the annotations to stderr.
-pub(super) fn print(json: &[u8], format: Format) -> Result<(), CliError> {
+pub(super) fn print(json: &[u8], format: Format, zone: &OutputZone) -> Result<(), CliError> {
     let answer: PromqlAnswer<'_> =
         serde_json::from_slice(json).map_err(|error| malformed(&format!("cannot be read: {error}")))?;
-    let rows = write_rows(&answer.data, format, output::print)?;
+    let rows = write_rows(&answer.data, format, zone, output::print)?;
     answer.warnings.iter().chain(&answer.infos).for_each(|annotation| output::say(annotation));
     output::say(&counted(rows, "row"));
     Ok(())
@@ -58,6 +59,7 @@ pub(super) fn print(json: &[u8], format: Format) -> Result<(), CliError> {
 fn write_rows(
     result: &PromqlResult<'_>,
     format: Format,
+    zone: &OutputZone,
     mut write: impl FnMut(Vec<u8>) -> Result<(), CliError>,
 ) -> Result<u64, CliError> {
     let (all, single) = match result {
@@ -69,7 +71,10 @@ fn write_rows(
     };
     let labels: BTreeSet<_> = all.iter().flat_map(|series| series.metric.keys()).collect();
     let is_number = !matches!(result, PromqlResult::String(_));
-    let mut printer = Printer::new(format, Layout::of_samples(labels.into_iter().cloned().collect(), is_number));
+    let mut printer = Printer::new(
+        format,
+        Layout::of_samples(labels.into_iter().cloned().collect(), is_number).in_zone(zone.clone()),
+    );
     let mut count = 0;
     for rows in all.iter().map(PromqlSeries::rows).chain(single.map(|row| Ok(vec![row]))) {
         let rows = rows?;
@@ -103,7 +108,7 @@ mod tests {
     fn csv(kind: &str, result: &str) -> String {
         let json = format!(r#"{{"resultType":"{kind}","result":{result}}}"#);
         let mut out = Vec::new();
-        write_rows(&serde_json::from_str(&json).unwrap(), Format::Csv, |part| {
+        write_rows(&serde_json::from_str(&json).unwrap(), Format::Csv, &OutputZone::UTC, |part| {
             out.extend(part);
             Ok(())
         })

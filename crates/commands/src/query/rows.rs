@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use meridian_proto::{ResultRow, v1};
-use meridian_tabular::{BYTE_ORDER_MARK, escape_formulas};
+use meridian_tabular::{BYTE_ORDER_MARK, OutputZone, escape_formulas, needs_quotes};
 use meridian_types::{Code, Failure, Timestamp, Value};
 
 use crate::failure::CliError;
@@ -45,6 +45,7 @@ pub(super) struct Layout {
     group_by: Vec<String>,
     /// Label of each value column, and true if it holds numbers.
     values: Vec<(String, bool)>,
+    zone: OutputZone,
 }
 
 impl Layout {
@@ -53,12 +54,23 @@ impl Layout {
         let is_aggregate = !select.aggregates.is_empty();
         let has_start = select.range.is_some_and(|range| range.start > Timestamp::MIN.nanos());
         let has_time = !is_aggregate || select.every > 0 || has_start;
-        Self { has_time, is_aggregate, group_by: select.group_by.clone(), values: Vec::new() }
+        Self { has_time, is_aggregate, group_by: select.group_by.clone(), values: Vec::new(), zone: OutputZone::UTC }
     }
 
     /// Makes the layout for rows with one value, whose tags are all known.
     pub(super) fn of_samples(tags: Vec<String>, is_number: bool) -> Self {
-        Self { has_time: true, is_aggregate: false, group_by: tags, values: vec![("value".into(), is_number)] }
+        Self {
+            has_time: true,
+            is_aggregate: false,
+            group_by: tags,
+            values: vec![("value".into(), is_number)],
+            zone: OutputZone::UTC,
+        }
+    }
+
+    /// Shows times with their offset in a zone.
+    pub(super) fn in_zone(self, zone: OutputZone) -> Self {
+        Self { zone, ..self }
     }
 
     /// Adds the value columns, which the header of the answer names.
@@ -71,6 +83,10 @@ impl Layout {
         };
         self.values = header.columns.into_iter().map(value).collect();
         self
+    }
+
+    fn time_text(&self, nanos: i64) -> String {
+        Timestamp::new(nanos).map_or_else(|_| format!("{nanos}ns"), |time| self.zone.display(time).to_string())
     }
 
     fn tag_label<'a>(&self, tag: &'a str) -> Cow<'a, str> {
@@ -87,7 +103,7 @@ impl Layout {
 
     /// Formats the cells of a row in the order time, `tags`, values. Missing ones are empty.
     fn cells(&self, tags: &[String], row: &ResultRow) -> Vec<String> {
-        let time = self.has_time.then(|| time_text(row.time));
+        let time = self.has_time.then(|| self.time_text(row.time));
         let tags = tags.iter().map(|tag| row.tags.iter().find(|t| t.key == *tag).map_or("", |t| &t.value).to_owned());
         let values = row.values.iter().map(|cell| cell.as_ref().map(text).unwrap_or_default());
         time.into_iter().chain(tags).chain(values).collect()
@@ -172,7 +188,7 @@ impl Printer {
             write!(line, "{comma}{}:{value}", quoted(label)).expect("a String takes everything");
         };
         if self.layout.has_time {
-            put(TIME, &quoted(&time_text(row.time)));
+            put(TIME, &quoted(&self.layout.time_text(row.time)));
         }
         for tag in &*row.tags {
             put(&self.layout.tag_label(&tag.key), &quoted(&tag.value));
@@ -190,7 +206,12 @@ impl Printer {
         let time = self.layout.has_time.then(|| TIME.to_owned());
         let labels = tags.iter().map(|tag| self.layout.tag_label(tag).into_owned());
         let values = self.layout.values.iter().map(|(label, _)| label.clone());
-        let header = time.into_iter().chain(labels).chain(values).map(|label| self.csv_cell(label)).collect();
+        let header = time
+            .into_iter()
+            .chain(labels)
+            .chain(values)
+            .map(|label| self.csv_cell(&label, label.trim() != label || label.contains([',', '"', '\r', '\n'])))
+            .collect();
         let records = rows.iter().map(|row| self.csv_record(&tags, row));
         let mut text = Vec::from(if self.format == Format::ExcelCsv { BYTE_ORDER_MARK } else { "" });
         text.extend(csv_text(std::iter::once(header).chain(records)));
@@ -217,32 +238,31 @@ impl Printer {
         Ok(csv_text(rows.iter().map(|row| self.csv_record(tags, row))))
     }
 
+    /// Quotes the values of fields as `export` does, and tags where they would not read back otherwise.
     fn csv_record(&self, tags: &[String], row: &ResultRow) -> Vec<String> {
         let cells = self.layout.cells(tags, row);
-        let values = std::iter::repeat_n(&None, cells.len() - row.values.len()).chain(&row.values);
-        let record = cells.into_iter().zip(values).map(|(cell, value)| match value {
-            Some(Value::F64(number)) if number.is_finite() => cell,
-            Some(Value::I64(_)) => cell,
-            _ => self.csv_cell(cell),
+        let (first_tag, first_value) = (usize::from(self.layout.has_time), cells.len() - row.values.len());
+        let record = cells.into_iter().enumerate().map(|(at, cell)| {
+            match at.checked_sub(first_value).map(|at| &row.values[at]) {
+                None if at >= first_tag && !cell.is_empty() => self.csv_cell(&cell, needs_quotes(&cell)),
+                Some(Some(Value::Str(_))) => self.csv_cell(&cell, true),
+                Some(Some(Value::F64(number))) if !number.is_finite() => self.csv_cell(&cell, true),
+                _ => cell,
+            }
         });
         record.collect()
     }
 
-    fn csv_cell(&self, text: String) -> String {
-        if self.format == Format::ExcelCsv { escape_formulas(&text).into_owned() } else { text }
+    fn csv_cell(&self, text: &str, has_quotes: bool) -> String {
+        let text = if self.format == Format::ExcelCsv { escape_formulas(text) } else { text.into() };
+        if has_quotes { format!("\"{}\"", text.replace('"', "\"\"")) } else { text.into_owned() }
     }
 }
 
 fn csv_text(records: impl Iterator<Item = Vec<String>>) -> Vec<u8> {
-    let mut writer = csv::WriterBuilder::new().flexible(true).from_writer(Vec::new());
-    for record in records {
-        writer.write_record(record).expect("a Vec takes every record");
-    }
-    writer.into_inner().expect("a Vec takes every record")
-}
-
-fn time_text(nanos: i64) -> String {
-    Timestamp::new(nanos).map_or_else(|_| format!("{nanos}ns"), |time| time.to_string())
+    // An empty line would be no record.
+    let lines = records.map(|record| if record == [""] { "\"\"\n".to_owned() } else { record.join(",") + "\n" });
+    String::from_iter(lines).into_bytes()
 }
 
 fn quoted(text: &str) -> String {

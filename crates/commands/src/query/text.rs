@@ -2,7 +2,7 @@
 //! CSV becomes tables.
 
 use meridian_proto::v1;
-use meridian_tabular::BYTE_ORDER_MARK;
+use meridian_tabular::{BYTE_ORDER_MARK, OutputZone};
 use meridian_types::{Code, Failure};
 
 use super::excel::FormulaFilter;
@@ -14,7 +14,12 @@ use crate::terminal::output;
 use crate::terminal::table;
 
 /// Runs a query. CSV and JSON may be printed as they arrive, so only the exit code says that they are complete.
-pub(super) async fn run(server: &Server, request: v1::AskRequest, format: Format) -> Result<(), CliError> {
+pub(super) async fn run(
+    server: &Server,
+    request: v1::AskRequest,
+    format: Format,
+    zone: &OutputZone,
+) -> Result<(), CliError> {
     let (database, explains) = (request.database.clone(), request.explain);
     let has_samples = request.language() == v1::Language::Promql && !explains;
     let mut data = server.data().await?;
@@ -37,7 +42,7 @@ pub(super) async fn run(server: &Server, request: v1::AskRequest, format: Format
         }
         if part.end {
             match has_samples {
-                true => promql::print(&text, format)?,
+                true => promql::print(&text, format, zone)?,
                 false => output::print(tables(&text))?,
             }
             say_staleness(part.staleness);

@@ -1,7 +1,8 @@
-//! Reads a file, a pipe or stdin piece by piece, plain or gzip. Every call may block on a disk or a person, so all of
+//! Reads a file, a pipe or stdin piece by piece, plain, gzip or zstd. Every call may block on a disk or a person, so all of
 //! them are made in jobs of `Work`. Buffers no more than the caller asked for.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read};
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use flate2::read::MultiGzDecoder;
 use meridian_dialect::encoding;
 use meridian_env::{Disk, File, Open};
+use meridian_tabular::{ReadAt, check_unpacked_size};
 use meridian_types::{Code, Failure};
 
 use crate::failure::CliError;
@@ -16,6 +18,10 @@ use crate::terminal::output;
 
 /// First bytes of gzip. No UTF-8 text begins with them, because there the second byte never follows the first.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+/// First bytes of a frame of zstd, and of the one that `pzstd` puts in front of it.
+const ZSTD_MAGICS: [[u8; 4]; 2] = [[0x28, 0xb5, 0x2f, 0xfd], [0x50, 0x2a, 0x4d, 0x18]];
+/// Most bytes that one read of a pipe returns.
+const PIPE_BYTES: usize = 64 << 10;
 
 /// Reason why the input cannot be read on.
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +32,12 @@ pub(crate) enum ReadError {
     /// The input begins as gzip, but is damaged or cut off.
     #[error("it is damaged or cut off gzip: {0}")]
     Gzip(io::Error),
+    /// The same for zstd.
+    #[error("the zstd file is truncated or corrupt: {0}")]
+    Zstd(io::Error),
+    /// The input unpacks to more than its limit.
+    #[error("{0}")]
+    TooLarge(String),
 }
 
 impl ReadError {
@@ -35,6 +47,10 @@ impl ReadError {
         match self {
             Self::Io(_) => CliError::usage(message, "name a file that can be read, or - for stdin"),
             Self::Gzip(_) => CliError::with_help(Failure::new(Code::BadRequest, message), format!("gzip -t {name}")),
+            Self::Zstd(_) => CliError::with_help(Failure::new(Code::BadRequest, message), format!("zstd -t {name}")),
+            Self::TooLarge(_) => {
+                CliError::with_help(Failure::new(Code::OverLimit, message), "unpack it first with zstd -d")
+            }
         }
     }
 }
@@ -84,19 +100,48 @@ impl Meter {
     }
 }
 
-/// Sequential reader of a file.
-struct FileCursor {
+/// A part of an open file, or all of it. Reads go on from its start.
+#[derive(Clone)]
+pub(crate) struct FileRange {
     file: Arc<dyn File>,
-    offset: u64,
+    /// Ends at `u64::MAX` for a whole file, which may grow.
+    range: Range<u64>,
 }
 
-impl Read for FileCursor {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.file.read_at(buffer, self.offset).inspect(|read| self.offset += *read as u64)
+impl FileRange {
+    pub(crate) fn new(file: Arc<dyn File>, range: Range<u64>) -> Self {
+        Self { file, range }
+    }
+
+    pub(crate) fn whole(file: Arc<dyn File>) -> Self {
+        Self::new(file, 0..u64::MAX)
     }
 }
 
-/// The bytes of an input, before gzip or UTF-16 is decoded.
+impl Read for FileRange {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = (self.range.end - self.range.start).min(buffer.len() as u64) as usize;
+        self.file.read_at(&mut buffer[..count], self.range.start).inspect(|read| self.range.start += *read as u64)
+    }
+}
+
+impl ReadAt for FileRange {
+    fn size(&self) -> u64 {
+        if self.range.end == u64::MAX { self.file.len().unwrap_or_default() } else { self.range.end - self.range.start }
+    }
+
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        self.file.read_exact_at(buffer, self.range.start.saturating_add(offset))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Packing {
+    Gzip,
+    Zstd,
+}
+
+/// The bytes of an input, before they are unpacked or decoded.
 struct Raw {
     bytes: Box<dyn Read + Send>,
     meter: Meter,
@@ -110,12 +155,13 @@ impl Read for Raw {
     }
 }
 
-/// An input file or stdin. Gzip is unpacked and UTF-16 decoded on the way. Both are recognised by the first bytes, not
-/// by the name of the file.
+/// An input file or stdin. Gzip and zstd are unpacked and UTF-16 decoded on the way. All are recognised by the first
+/// bytes, not by the name of the file.
 pub(crate) struct Source {
     meter: Meter,
     is_stdin: bool,
-    is_gzip: bool,
+    packing: Option<Packing>,
+    unpacked_bytes: u64,
     /// Set until the first bytes have been looked at.
     raw: Option<Raw>,
     unpacked: Box<dyn Read + Send>,
@@ -131,12 +177,23 @@ impl Source {
             #[expect(clippy::disallowed_methods, reason = "Disk reads at offsets, which a pipe does not have")]
             return std::fs::File::open(path).map(Self::of_stream);
         }
-        Ok(Self::of_file(disk.open(path, Open::Read)?.into()))
+        Ok(Self::of_file(FileRange::whole(disk.open(path, Open::Read)?.into())))
     }
 
     /// Reads an open file from its start.
-    pub(crate) fn of_file(file: Arc<dyn File>) -> Self {
-        Self::new(Meter::new(file.len().ok()), Box::new(FileCursor { file, offset: 0 }))
+    pub(crate) fn of_file(file: FileRange) -> Self {
+        Self::new(Meter::new(Some(file.size())), Box::new(file))
+    }
+
+    /// As [`Source::of_file`], and counts the bytes from zero on `meter`.
+    pub(crate) fn of_metered_file(file: FileRange, meter: &Meter) -> Self {
+        meter.set(0);
+        Self::new(meter.clone(), Box::new(file))
+    }
+
+    #[cfg(test)]
+    pub(crate) fn of_bytes(bytes: Vec<u8>) -> Self {
+        Self::new(Meter::new(Some(bytes.len() as u64)), Box::new(io::Cursor::new(bytes)))
     }
 
     /// Reads a stream of unknown size.
@@ -146,7 +203,7 @@ impl Source {
 
     fn new(meter: Meter, bytes: Box<dyn Read + Send>) -> Self {
         let raw = Some(Raw { bytes, meter: meter.clone() });
-        Self { meter, is_stdin: false, is_gzip: false, raw, unpacked: Box::new(io::empty()) }
+        Self { meter, is_stdin: false, packing: None, unpacked_bytes: 0, raw, unpacked: Box::new(io::empty()) }
     }
 
     /// Tells a person at a terminal that the command waits for input.
@@ -156,9 +213,14 @@ impl Source {
         }
     }
 
-    /// True if the bytes read so far were gzip.
-    pub(crate) fn is_gzip(&self) -> bool {
-        self.is_gzip
+    /// True if the bytes read so far were gzip or zstd.
+    pub(crate) fn is_packed(&self) -> bool {
+        self.packing.is_some()
+    }
+
+    /// True if another program may still be writing the input.
+    pub(crate) fn is_live(&self) -> bool {
+        self.meter.total().is_none()
     }
 
     /// Returns the counter of bytes read.
@@ -172,10 +234,32 @@ impl Source {
         Ok(read.map_err(|error| error.downcast().unwrap_or_else(ReadError::Io))? < more)
     }
 
-    /// Returns the next `bytes` bytes without consuming them, fewer only at the end of the input.
-    pub(crate) fn peek(&mut self, bytes: usize) -> Result<Vec<u8>, ReadError> {
+    /// As [`Source::fill`], but returns as soon as a pipe has given any bytes.
+    pub(crate) fn fill_some(&mut self, body: &mut Vec<u8>, more: usize) -> Result<bool, ReadError> {
+        if !self.is_live() {
+            return self.fill(body, more);
+        }
+        let before = body.len();
+        body.resize(before + more.min(PIPE_BYTES), 0);
+        let read = loop {
+            match self.read(&mut body[before..]) {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                read => break read,
+            }
+        };
+        body.truncate(before + read.as_ref().map_or(0, |read| *read));
+        Ok(read.map_err(|error| error.downcast().unwrap_or_else(ReadError::Io))? == 0)
+    }
+
+    /// Returns the next `bytes` bytes without consuming them. They are fewer at the end of the input, or if a pipe pauses
+    /// after a start that `is_enough`.
+    pub(crate) fn peek(&mut self, bytes: usize, is_enough: impl Fn(&[u8]) -> bool) -> Result<Vec<u8>, ReadError> {
         let mut head = Vec::new();
-        let is_end = self.fill(&mut head, bytes)?;
+        let mut is_end = false;
+        while !is_end && head.len() < bytes && !is_enough(&head) {
+            let more = bytes - head.len();
+            is_end = self.fill_some(&mut head, more)?;
+        }
         let rest = std::mem::replace(&mut self.unpacked, Box::new(io::empty()));
         // A terminal reports its end only once.
         self.unpacked = Box::new(io::Cursor::new(head.clone()).chain(rest.take(if is_end { 0 } else { u64::MAX })));
@@ -183,16 +267,26 @@ impl Source {
     }
 
     fn failed(&self, error: io::Error) -> io::Error {
-        if self.is_gzip && is_damage(error.kind()) { io::Error::other(ReadError::Gzip(error)) } else { error }
+        match self.packing {
+            Some(Packing::Gzip) if is_damage(error.kind()) => io::Error::other(ReadError::Gzip(error)),
+            Some(Packing::Zstd) if error.raw_os_error().is_none() => io::Error::other(ReadError::Zstd(error)),
+            _ => error,
+        }
     }
 
     fn look(&mut self, mut raw: Raw) -> io::Result<()> {
         let mut head = Vec::new();
-        raw.by_ref().take(GZIP_MAGIC.len() as u64).read_to_end(&mut head)?;
-        self.is_gzip = head == GZIP_MAGIC;
-        let whole = io::Cursor::new(head).chain(raw);
-        let mut unpacked: Box<dyn Read + Send> =
-            if self.is_gzip { Box::new(MultiGzDecoder::new(whole)) } else { Box::new(whole) };
+        raw.by_ref().take(ZSTD_MAGICS[0].len() as u64).read_to_end(&mut head)?;
+        let is_zstd = ZSTD_MAGICS.iter().any(|magic| head == magic);
+        self.packing = head.starts_with(&GZIP_MAGIC).then_some(Packing::Gzip).or(is_zstd.then_some(Packing::Zstd));
+        // A terminal reports its end only once.
+        let rest = raw.take(if head.len() < ZSTD_MAGICS[0].len() { 0 } else { u64::MAX });
+        let whole = io::Cursor::new(head).chain(rest);
+        let mut unpacked: Box<dyn Read + Send> = match self.packing {
+            Some(Packing::Gzip) => Box::new(MultiGzDecoder::new(whole)),
+            Some(Packing::Zstd) => Box::new(zstd::Decoder::new(whole)?),
+            None => Box::new(whole),
+        };
         let mut head = Vec::new();
         let read = unpacked.by_ref().take(2).read_to_end(&mut head);
         let is_utf16 = encoding::is_utf16(&head);
@@ -207,7 +301,15 @@ impl Read for Source {
         if let Some(raw) = self.raw.take() {
             self.look(raw).map_err(|error| self.failed(error))?;
         }
-        self.unpacked.read(buffer).map_err(|error| self.failed(error))
+        let read = self.unpacked.read(buffer).map_err(|error| self.failed(error))?;
+        // Gzip cannot pack much tighter than the limit.
+        if self.packing == Some(Packing::Zstd) {
+            self.unpacked_bytes += read as u64;
+            let packed_bytes = self.meter.total().unwrap_or(self.meter.read());
+            check_unpacked_size(packed_bytes, self.unpacked_bytes)
+                .map_err(|fault| io::Error::other(ReadError::TooLarge(fault)))?;
+        }
+        Ok(read)
     }
 }
 
@@ -277,6 +379,15 @@ mod tests {
             assert_eq!(all(source(&gzip(b"m f=1\n")), piece).expect("whole"), b"m f=1\n");
             let two = [gzip(b"m f=1\n"), gzip(b"m f=2\n")].concat();
             assert_eq!(all(source(&two), piece).expect("whole"), b"m f=1\nm f=2\n");
+        }
+    }
+
+    #[test]
+    fn zstd_is_unpacked_and_never_cut_off_silently() {
+        let whole = zstd::encode_all(&b"m f=1\n"[..], 1).unwrap();
+        assert_eq!(all(source(&whole.repeat(2)), 5).unwrap(), b"m f=1\nm f=1\n");
+        for len in 4..whole.len() {
+            assert!(matches!(all(source(&whole[..len]), 64), Err(ReadError::Zstd(_))), "cut at {len}");
         }
     }
 

@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_dialect::line_protocol::{Line, Lines, NoHeadCache, Precision, Series};
-use meridian_proto::v1;
-use meridian_types::{Timestamp, ValueRef, limits};
-use prost::Message as _;
+use meridian_client::{PackedRow, RowPacker, RowSeries};
+use meridian_dialect::line_protocol::{HeadCache, Lines, Precision, settled_bytes};
+use meridian_types::{Map, SeriesKey, Timestamp, limits};
 
 /// Size at which a batch is full, in bytes of its rows; only the last row may exceed it. Each shard gets one proposal
 /// per request, and a frame is nearly always smaller than the rows in it.
@@ -13,9 +12,11 @@ pub(super) const BATCH_BYTES_MAX: usize = limits::PROPOSAL_BYTES_MAX;
 /// Distance from the end of the bytes read so far at which a line can be judged before more is read. A string that is
 /// still open at the end would make such a line too long anyway.
 pub(crate) const MARGIN_BYTES: usize = 2 * limits::LINE_BYTES_MAX;
+/// Bytes of parsed heads at which they are all forgotten.
+const HEADS_BYTES_MAX: usize = 16 << 20;
 
 /// Number of a line, counted from 1, and its row or the reason why it is refused.
-pub(crate) type Verdict = (usize, Result<v1::Row, String>);
+pub(crate) type Verdict<Row = PackedRow> = (usize, Result<Row, String>);
 
 /// Lines from the start of a body that can be judged.
 #[derive(Debug)]
@@ -28,65 +29,71 @@ pub(super) struct JudgedLines {
     pub(super) lines_before: usize,
 }
 
-/// Judges the lines of `body`, before which `lines_before` lines came. A `margin` means that more input will follow.
-/// Then the last line waits, and so do lines that begin within that many bytes of the end. The rest of the body begins
-/// at the newline before its first line, so that it is not taken for the start of the whole input.
-pub(super) fn front(body: &[u8], precision: Precision, lines_before: usize, margin: Option<usize>) -> JudgedLines {
-    let mut judged: Vec<Verdict> = Vec::new();
-    let mut lines = Lines::new(body, precision);
-    while let Some(line) = lines.next(&mut NoHeadCache) {
-        judged.push(match line {
-            Ok(line) => (line.number, Ok(row(line))),
-            Err(bad) => (bad.number, Err(bad.reason.to_string())),
-        });
+/// Parser of line protocol that remembers the series of the lines before.
+#[derive(Default, Debug)]
+pub(super) struct LineJudge {
+    heads: KnownHeads,
+    packer: RowPacker,
+}
+
+#[derive(Default, Debug)]
+struct KnownHeads {
+    series: Map<Box<str>, Arc<RowSeries>>,
+    bytes: usize,
+}
+
+impl LineJudge {
+    /// Judges the lines of `body`, before which `lines_before` lines came. A `margin` means that more input will follow,
+    /// and lines wait that it could change. The rest of the body begins at the newline before its first line, so that it
+    /// is not taken for the start of the whole input.
+    pub(super) fn front(
+        &mut self,
+        body: &[u8],
+        precision: Precision,
+        lines_before: usize,
+        margin: Option<usize>,
+    ) -> JudgedLines {
+        let bytes = margin.map_or(body.len(), |margin| settled_bytes(body, margin));
+        let mut verdicts = Vec::new();
+        let mut lines = Lines::new(&body[..bytes], precision);
+        while let Some(line) = lines.next(&mut self.heads) {
+            verdicts.push(match line {
+                Ok(line) => {
+                    let row = self.packer.pack_fields(
+                        line.series,
+                        line.time.map(Timestamp::nanos),
+                        line.fields.iter().copied(),
+                    );
+                    (lines_before + line.number, Ok(row))
+                }
+                Err(bad) => (lines_before + bad.number, Err(bad.reason.to_string())),
+            });
+        }
+        JudgedLines { verdicts, bytes, lines_before: lines_before + memchr::memchr_iter(b'\n', &body[..bytes]).count() }
     }
-    let mut bytes = body.len();
-    let mut newlines = 0;
-    if let Some(margin) = margin {
-        let sure = &body[..body.len().saturating_sub(margin)];
-        let sure_lines = sure.iter().filter(|b| **b == b'\n').count();
-        let keep =
-            judged.iter().take_while(|(number, _)| *number <= sure_lines).count().min(judged.len().saturating_sub(1));
-        let next_line = judged.get(keep).map_or(sure_lines + 1, |(number, _)| *number);
-        judged.truncate(keep);
-        // Line N begins after newline N - 1.
-        newlines = next_line.saturating_sub(2);
-        let mut ends = body.iter().enumerate().filter(|(_, b)| **b == b'\n').map(|(at, _)| at);
-        bytes = if next_line > 1 { ends.nth(newlines).unwrap_or(0) } else { 0 };
+}
+
+impl HeadCache for KnownHeads {
+    type Series = Arc<RowSeries>;
+
+    fn known(&mut self, head: &str) -> Option<Self::Series> {
+        self.series.get(head).cloned()
     }
-    let verdicts = judged.into_iter().map(|(number, verdict)| (lines_before + number, verdict)).collect();
-    JudgedLines { verdicts, bytes, lines_before: lines_before + newlines }
+
+    fn learn(&mut self, head: &str, measurement: &str, key: SeriesKey) -> Self::Series {
+        self.bytes += 2 * head.len() + 2 * size_of::<RowSeries>();
+        if self.bytes > HEADS_BYTES_MAX {
+            *self = Self::default();
+        }
+        Arc::clone(self.series.entry(head.into()).or_insert(RowSeries::new(measurement, key)))
+    }
 }
 
 /// Refuses a row whose timestamp would be one of today in another unit: then `--precision` is probably wrong.
-pub(super) fn with_unit_checked((number, verdict): Verdict, precision: Precision, now: Timestamp) -> Verdict {
-    let check = |row: v1::Row| {
-        let time = row.time.and_then(|nanos| Timestamp::new(nanos).ok());
-        match time.and_then(|time| Some((time, precision.meant(time, now)?))) {
-            Some((time, unit)) => Err(format!("{time}: this looks like {}: use --precision {unit}", unit.name())),
-            None => Ok(row),
-        }
-    };
-    (number, verdict.and_then(check))
-}
-
-fn row(Line { series: Series { measurement, key }, time, fields, .. }: Line<'_, Series>) -> v1::Row {
-    use v1::field::Value;
-    let field = |(name, value): &(&str, ValueRef<'_>)| v1::Field {
-        name: (*name).to_owned(),
-        value: Some(match *value {
-            ValueRef::F64(v) => Value::F64(v),
-            ValueRef::I64(v) => Value::I64(v),
-            ValueRef::U64(v) => Value::U64(v),
-            ValueRef::Bool(v) => Value::Boolean(v),
-            ValueRef::Str(v) => Value::Text(v.to_owned()),
-        }),
-    };
-    v1::Row {
-        measurement,
-        tags: key.tags().map(|(k, v)| v1::Tag { key: k.to_owned(), value: v.to_owned() }).collect(),
-        time: time.map(Timestamp::nanos),
-        fields: fields.iter().map(field).collect(),
+pub(super) fn check_unit((_, verdict): &mut Verdict, precision: Precision, now: Timestamp) {
+    let time = verdict.as_ref().ok().and_then(|row| Timestamp::new(row.time?).ok());
+    if let Some((time, unit)) = time.and_then(|time| Some((time, precision.meant(time, now)?))) {
+        *verdict = Err(format!("{time}: this looks like {}: use --precision {unit}", unit.name()));
     }
 }
 
@@ -98,7 +105,7 @@ pub(crate) struct Batch {
     /// Rows in earlier batches. It orders batches that begin in the same line, as those of a JSON array do.
     pub(super) offset: usize,
     /// Rows to send.
-    pub(super) rows: Vec<v1::Row>,
+    pub(super) rows: Vec<PackedRow>,
     /// Line number of each row.
     numbers: Vec<usize>,
     /// Refused lines, each with the reason.
@@ -181,10 +188,10 @@ impl Batcher {
 
     /// Adds the next line, and returns the batch if it is full now. Refused lines count as rows do, because their
     /// reasons take memory.
-    pub(crate) fn push(&mut self, (number, verdict): Verdict) -> Option<Batch> {
-        match verdict {
+    pub(crate) fn push(&mut self, (number, verdict): Verdict<impl Into<PackedRow>>) -> Option<Batch> {
+        match verdict.map(Into::into) {
             Ok(row) => {
-                self.bytes += row.encoded_len();
+                self.bytes += row.bytes();
                 self.open.rows.push(row);
                 self.open.numbers.push(number);
             }
@@ -194,9 +201,13 @@ impl Batcher {
         is_full.then(|| self.take())
     }
 
-    /// Returns the last batch at the end of the input, if it has any lines.
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.lines() == 0
+    }
+
+    /// Returns the open batch before it is full, if it has any lines.
     pub(crate) fn finish(&mut self) -> Option<Batch> {
-        (self.open.lines() > 0).then(|| self.take())
+        (!self.is_empty()).then(|| self.take())
     }
 
     fn take(&mut self) -> Batch {

@@ -57,6 +57,8 @@ pub(crate) struct Ledger {
     pub(super) timeless: u64,
     /// Lines refused.
     pub(crate) refused: u64,
+    /// Those of them that the cluster has refused.
+    pub(crate) rejected: u64,
     /// Good lines that may or may not be stored.
     pub(crate) unknown: u64,
     /// Good lines that are not stored.
@@ -127,6 +129,7 @@ impl Ledger {
     fn answered(&mut self, batch: &Batch, reply: v1::FrameReply, settled: &mut BatchOutcome) {
         self.points += reply.points.saturating_sub(reply.replaced);
         self.replaced += reply.replaced;
+        self.rejected += reply.rejected_total;
         let named = reply.rejected.len() as u64;
         settled.unnamed += reply.rejected_total.saturating_sub(named);
         let line = |rejection: v1::Rejection| (batch.line_of(rejection.row).unwrap_or(0), rejection.text);

@@ -9,7 +9,7 @@ use meridian_types::{Code, Failure, Timestamp};
 use crate::failure::CliError;
 use crate::terminal::input::Source;
 use crate::terminal::output;
-use crate::write::batch;
+use crate::write::batch::{self, LineJudge};
 use crate::write::context::{ContextRoutes, ContextTracker};
 use crate::write::reader::{PIECE_BYTES, PieceReader, Section};
 
@@ -24,7 +24,9 @@ pub(crate) struct LineReader {
     precision: Precision,
     now: Option<Timestamp>,
     contexts: ContextTracker,
+    judge: LineJudge,
     lines_before: usize,
+    has_lines: bool,
     is_end: bool,
 }
 
@@ -32,7 +34,18 @@ impl LineReader {
     /// Makes a reader. With `now`, it refuses timestamps that would be of today in another unit.
     pub(crate) fn new(source: Source, name: String, precision: Precision, now: Option<Timestamp>) -> Self {
         let contexts = ContextTracker::default();
-        Self { source, name, body: Vec::new(), precision, now, contexts, lines_before: 0, is_end: false }
+        Self {
+            source,
+            name,
+            body: Vec::new(),
+            precision,
+            now,
+            contexts,
+            judge: LineJudge::default(),
+            lines_before: 0,
+            has_lines: false,
+            is_end: false,
+        }
     }
 
     /// Sends rows where the routes of their contexts lead.
@@ -46,14 +59,18 @@ impl PieceReader for LineReader {
         if self.is_end {
             return Ok(None);
         }
-        self.is_end = self.source.fill(&mut self.body, PIECE_BYTES).map_err(|error| error.about(&self.name))?;
+        self.is_end = self.source.fill_some(&mut self.body, PIECE_BYTES).map_err(|error| error.about(&self.name))?;
         if self.body.is_empty() && self.lines_before == 0 {
             output::say(&format!("{} is empty: was that meant?", self.name));
         }
         let margin = (!self.is_end).then_some(batch::MARGIN_BYTES);
-        let mistaken = if self.lines_before == 0 { encoding::mistaken(&self.body) } else { None };
-        let front = batch::front(&self.body, self.precision, self.lines_before, margin);
-        let directives = raw_lines(&self.body[..front.bytes])
+        let mistaken = if self.has_lines { None } else { encoding::mistaken(&self.body) };
+        let mut front = self.judge.front(&self.body, self.precision, self.lines_before, margin);
+        self.has_lines |= !front.verdicts.is_empty();
+        // A directive is a comment, or a line that is no row.
+        let judged = &self.body[..front.bytes];
+        let may_direct = memchr::memchr(b'#', judged).is_some() || front.verdicts.iter().any(|line| line.1.is_err());
+        let directives = raw_lines(if may_direct { judged } else { &[] })
             .filter_map(|line| Some((self.lines_before + line.number, line.directive()?)))
             .collect();
         self.body.drain(..front.bytes);
@@ -65,11 +82,14 @@ impl PieceReader for LineReader {
             return Err(CliError::with_help(Failure::new(Code::BadRequest, message), help));
         }
         self.lines_before = front.lines_before;
-        let mut verdicts = front.verdicts;
         if let Some(now) = self.now {
-            verdicts = verdicts.into_iter().map(|one| batch::with_unit_checked(one, self.precision, now)).collect();
+            front.verdicts.iter_mut().for_each(|verdict| batch::check_unit(verdict, self.precision, now));
         }
-        self.contexts.split(verdicts, directives).map(Some)
+        self.contexts.split(front.verdicts, directives).map(Some)
+    }
+
+    fn is_live(&self) -> bool {
+        self.source.is_live()
     }
 }
 
@@ -93,7 +113,7 @@ mod tests {
     const NOW_SECONDS: i64 = 1_700_000_000;
 
     fn reader(bytes: impl Into<Vec<u8>>, precision: Precision) -> LineReader {
-        let source = Source::of_stream(std::io::Cursor::new(bytes.into()));
+        let source = Source::of_bytes(bytes.into());
         LineReader::new(source, "points".into(), precision, Timestamp::new(NOW_SECONDS * 1_000_000_000).ok())
     }
 

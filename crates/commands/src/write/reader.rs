@@ -2,8 +2,9 @@
 //! piece and a few batches in memory, however long the input is.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use meridian_env::{Class, Env, run as run_job};
+use meridian_env::{Class, Env, deadline, run as run_job};
 use tokio::sync::mpsc;
 
 use crate::failure::CliError;
@@ -13,6 +14,8 @@ use crate::write::batch::{Batch, Batcher, Verdict};
 pub(crate) const PIECE_BYTES: usize = 2 << 20;
 /// Batches that wait to be sent.
 const BATCHES_WAITING: usize = 1;
+/// Longest time that lines of a pipe wait for more to fill their batch.
+const LINGER_MAX: Duration = Duration::from_millis(500);
 
 /// Consecutive lines with one destination.
 #[derive(Debug)]
@@ -26,6 +29,11 @@ pub(crate) struct Section {
 pub(crate) trait PieceReader: Send + 'static {
     /// Returns the next piece, or `None` at the end.
     fn next_piece(&mut self) -> Result<Option<Vec<Section>>, CliError>;
+
+    /// True if the next piece may be long in coming, because another program has yet to write it.
+    fn is_live(&self) -> bool {
+        false
+    }
 }
 
 /// Begins to read batches of at most `rows_max` lines. They end with the input, or after an error. Reading stops when
@@ -36,16 +44,30 @@ pub(crate) fn read_ahead(
     rows_max: usize,
 ) -> mpsc::Receiver<Result<Batch, CliError>> {
     let (sender, receiver) = mpsc::channel(BATCHES_WAITING);
-    let work = Arc::clone(&env.work);
+    let (work, clock) = (Arc::clone(&env.work), Arc::clone(&env.clock));
     env.spawn(async move {
         let mut batcher = Batcher::new(rows_max);
+        let mut send_by = None;
         let error = loop {
+            send_by = (reader.is_live() && !batcher.is_empty()).then(|| send_by.unwrap_or(clock.now() + LINGER_MAX));
+            let mut job = std::pin::pin!(run_job(&*work, Class::Scan, move || (reader.next_piece(), reader)));
+            let early = match send_by {
+                Some(at) => deadline(&*clock, at, &mut job).await.ok(),
+                None => Some((&mut job).await),
+            };
+            if early.is_none() {
+                sender.send(Ok(batcher.finish()?)).await.ok()?;
+                send_by = None;
+            }
             let read;
-            (read, reader, batcher) =
-                run_job(&*work, Class::Scan, move || (next_batches(&mut reader, &mut batcher), reader, batcher)).await;
-            let Ok(Some(batches)) = read else { break read.err() };
-            for batch in batches {
+            (read, reader) = match early {
+                Some(done) => done,
+                None => job.await,
+            };
+            let Ok(Some(sections)) = read else { break read.err() };
+            for batch in fill_batches(sections, &mut batcher) {
                 sender.send(Ok(batch)).await.ok()?;
+                send_by = None;
             }
         };
         for last in batcher.finish().map(Ok).into_iter().chain(error.map(Err)) {
@@ -56,13 +78,12 @@ pub(crate) fn read_ahead(
     receiver
 }
 
-/// Reads a piece, and returns the batches that it fills.
-fn next_batches(reader: &mut impl PieceReader, batcher: &mut Batcher) -> Result<Option<Vec<Batch>>, CliError> {
-    let Some(sections) = reader.next_piece()? else { return Ok(None) };
+/// Returns the batches that a piece fills.
+fn fill_batches(sections: Vec<Section>, batcher: &mut Batcher) -> Vec<Batch> {
     let mut batches = Vec::new();
     for Section { database, verdicts } in sections {
         batches.extend(batcher.direct_to(database));
         batches.extend(verdicts.into_iter().filter_map(|verdict| batcher.push(verdict)));
     }
-    Ok(Some(batches))
+    batches
 }

@@ -86,12 +86,21 @@ impl Summary {
         }
     }
 
-    /// Renders the whole summary for people.
-    pub(crate) fn text(&self) -> String {
+    /// Adds what the readers of tables know better than the replies: lines that were `empty` and not sent, and the values
+    /// that are `replaced` in any request, if all lines were stored.
+    pub(crate) fn count_tables(&mut self, empty: u64, replaced: Option<u64>) {
+        self.lines += empty;
+        let more = replaced.unwrap_or_default().saturating_sub(self.replaced).min(self.points);
+        (self.points, self.replaced) = (self.points - more, self.replaced + more);
+    }
+
+    /// Renders the whole summary for people, with further `findings` behind the refused lines.
+    pub(crate) fn text(&self, findings: &str) -> String {
         let mut text = format!("{} read\n{} stored\n", counted(self.lines, "line"), counted(self.points, "point"));
         text += &self.replacements();
         text += &format!("{} refused\n", counted(self.refused, "line"));
         text += &list_refused(&self.first_refused, self.refused);
+        text += findings;
         text += &self.fates();
         text + &format!("{:.3} s, {}/s\n", self.seconds, counted(self.points_per_second, "point"))
     }

@@ -1,12 +1,30 @@
 //! Splits a body into lines. This is the only module that knows that strings may contain newlines, and how an open
 //! string affects the lines behind it. It checks nothing else: a line that it returns may still be refused.
 
-use memchr::{memchr, memchr_iter, memchr2};
+use memchr::{memchr, memchr_iter, memchr2, memrchr};
+
+/// Returns the position of the newline behind the last line that no further input can change, or 0 if there is none. A
+/// string that is still open holds its line back, until `margin` bytes show that it would be too long anyway.
+pub fn settled_bytes(body: &[u8], margin: usize) -> usize {
+    if memchr(b'"', body).is_none() {
+        return memrchr(b'\n', body).unwrap_or(0);
+    }
+    let mut settled = 0;
+    let mut rest = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
+    loop {
+        let (end, is_open) = line_end(rest);
+        if end == rest.len() || is_open && rest.len() < margin {
+            return settled;
+        }
+        rest = &rest[end + 1..];
+        settled = body.len() - rest.len() - 1;
+    }
+}
 
 /// Splits the first line off `body`, which is not empty. Returns the line without its newline and `\r`, the number of
 /// newlines passed, and the rest of the body.
 pub(super) fn first_line(body: &[u8]) -> (&[u8], usize, &[u8]) {
-    let end = line_end(body);
+    let (end, _) = line_end(body);
     let line = &body[..end];
     let newlines = 1 + memchr_iter(b'\n', line).count();
     (line.strip_suffix(b"\r").unwrap_or(line), newlines, body.get(end + 1..).unwrap_or_default())
@@ -20,20 +38,20 @@ pub(super) fn without_blanks(line: &[u8]) -> &[u8] {
 
 /// Returns the position of the newline that ends the first line, or the end of `body`. Over all lines of a body, each
 /// byte is looked at a bounded number of times: the search for a closing quote stops at the next `="`, where the next
-/// search can begin.
-fn line_end(body: &[u8]) -> usize {
+/// search can begin. Also returns true if the line has a string that the body ends in.
+fn line_end(body: &[u8]) -> (usize, bool) {
     let newline_after = |at: usize| memchr(b'\n', &body[at..]).map_or(body.len(), |i| at + i);
     let mut end = newline_after(0);
     if memchr(b'"', &body[..end]).is_none() {
-        return end;
+        return (end, false);
     }
     let start = end - without_leading_blanks(&body[..end]).len();
     if body[start] == b'#' {
-        return end;
+        return (end, false);
     }
     // Only the value of a field can be a string: quotes before the first space belong to names.
     let Some(fields) = memchr_iter(b' ', &body[start..end]).map(|i| start + i).find(|&i| !is_escaped(body, i)) else {
-        return end;
+        return (end, false);
     };
     let mut at = fields + 1;
     while let Some(quote) = memchr(b'"', &body[at..end]).map(|i| at + i) {
@@ -48,10 +66,10 @@ fn line_end(body: &[u8]) -> usize {
                 end = newline_after(at);
             }
             // This string is never closed: the line ends at its first newline.
-            _ => return end,
+            close => return (end, close.is_none()),
         }
     }
-    end
+    (end, false)
 }
 
 fn without_leading_blanks(line: &[u8]) -> &[u8] {

@@ -55,6 +55,10 @@ impl ParquetCell {
     pub(super) fn from_bytes(stored: ByteArray, kind: ColumnKind) -> Self {
         match kind {
             ColumnKind::Decimal { .. } => Self::from_number(big_endian(stored.data()), kind),
+            ColumnKind::HalfFloat => match stored.data().first_chunk() {
+                Some(bytes) => Self::Float(half::f16::from_le_bytes(*bytes).into()),
+                None => Self::Text(stored),
+            },
             ColumnKind::Uuid => Self::Uuid(big_endian(stored.data()).cast_unsigned()),
             _ => Self::Text(stored),
         }

@@ -38,13 +38,22 @@ pub(super) enum ColumnKind {
     Signed,
     Unsigned,
     Float,
-    Decimal { scale: u8 },
+    /// A float of 16 bits.
+    HalfFloat,
+    Decimal {
+        scale: u8,
+    },
     Text,
     Binary,
     Uuid,
-    Timestamp { unit_nanos: i64, is_utc: bool },
+    Timestamp {
+        unit_nanos: i64,
+        is_utc: bool,
+    },
     Date,
-    TimeOfDay { unit_nanos: i64 },
+    TimeOfDay {
+        unit_nanos: i64,
+    },
     Unsupported(&'static str),
 }
 
@@ -83,7 +92,7 @@ impl ColumnKind {
             Self::Boolean => FieldType::Bool,
             Self::Signed | Self::Decimal { scale: 0 } => FieldType::I64,
             Self::Unsigned => FieldType::U64,
-            Self::Float | Self::Decimal { .. } => FieldType::F64,
+            Self::Float | Self::HalfFloat | Self::Decimal { .. } => FieldType::F64,
             _ => FieldType::Str,
         }
     }
@@ -99,7 +108,7 @@ impl ColumnKind {
             Some(LogicalType::Time(time)) => Self::TimeOfDay { unit_nanos: nanos_of(&time.unit) },
             Some(LogicalType::Uuid) => Self::Uuid,
             Some(LogicalType::Unknown) => Self::Null,
-            Some(LogicalType::Float16) => Self::Unsupported("floats of 16 bits"),
+            Some(LogicalType::Float16) => Self::HalfFloat,
             _ => Self::of_converted(column),
         }
     }

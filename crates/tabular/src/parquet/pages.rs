@@ -3,11 +3,16 @@
 //! The checks cover plain and dictionary pages, which are what programs write by default. Of other encodings they
 //! see only the counts that are allocated.
 
+use std::sync::Arc;
+
 use parquet::basic::{Encoding, Type as PhysicalType};
 use parquet::column::page::{Page, PageMetadata, PageReader};
 use parquet::errors::{ParquetError, Result};
-use parquet::file::reader::RowGroupReader;
+use parquet::file::metadata::RowGroupMetaData;
+use parquet::file::serialized_reader::SerializedPageReader;
 use parquet::schema::types::ColumnDescPtr;
+
+use super::source::ParquetFile;
 
 /// Bytes of the length in front of a string, or of the levels of a page.
 const LENGTH_BYTES: usize = size_of::<u32>();
@@ -19,14 +24,18 @@ pub(super) struct CheckedPages {
 }
 
 impl CheckedPages {
-    pub(super) fn open(group: &dyn RowGroupReader, leaf: usize) -> Result<Self> {
-        let chunk = group.metadata().column(leaf);
+    pub(super) fn open(file: &ParquetFile, group: &RowGroupMetaData, leaf: usize) -> Result<Self> {
+        let chunk = group.column(leaf);
         let column = chunk.column_descr_ptr();
-        let offset = chunk.dictionary_page_offset().unwrap_or(chunk.data_page_offset());
+        // Some writers say 0 for a dictionary that does not exist.
+        let dictionary = chunk.dictionary_page_offset().filter(|offset| *offset != 0);
+        let chunk = chunk.clone().into_builder().set_dictionary_page_offset(dictionary).build()?;
+        let offset = dictionary.unwrap_or(chunk.data_page_offset());
         if offset < 0 || chunk.compressed_size() < 0 {
             return Err(ParquetError::General(format!("column {:?} has a negative offset or size", column.name())));
         }
-        Ok(Self { pages: group.get_column_page_reader(leaf)?, column })
+        let pages = SerializedPageReader::new(Arc::clone(&file.bytes), &chunk, group.num_rows().try_into()?, None)?;
+        Ok(Self { pages: Box::new(pages), column })
     }
 
     fn check(&self, mut page: Page) -> Result<Page> {

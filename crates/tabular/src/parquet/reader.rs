@@ -1,6 +1,6 @@
 //! Reads a Parquet file as rows. The number of a row, from 1, stands for its line.
 //!
-//! A column that no field can hold refuses the file before its first row. A value that does not fit refuses its row.
+//! A column that no field can hold refuses the file before its first row. A value that does not fit is a bad cell.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,23 +8,22 @@ use std::iter::zip;
 use std::path::Path;
 use std::sync::Arc;
 
-use meridian_proto::v1;
 use meridian_types::FieldType;
 use parquet::basic::Compression;
-use parquet::errors::ParquetError;
-use parquet::file::metadata::ParquetStatisticsPolicy;
-use parquet::file::reader::{FileReader, SerializedFileReader};
-use parquet::file::serialized_reader::ReadOptionsBuilder;
 
 use super::cell::ParquetCell;
 use super::columns::{ColumnKind, ColumnOrigin, InputColumn};
 use super::metadata::ExportMetadata;
 use super::scan::RowScan;
-use super::source::{FileCursor, ReadAt};
-use super::times::{TimeScan, holds_times};
-use crate::mapping::SourceColumn;
+use super::source::ParquetFile;
+use super::times::{TimeScan, holds_times, sample_of};
 use crate::mapping::time_column::is_time_name;
-use crate::{ColumnMapping, ColumnRole, ImportOptions, MappedColumn, NumberedRow, RowReader, TableReadError};
+use crate::mapping::{ColumnSample, SourceColumn};
+use crate::value::NullWords;
+use crate::{
+    BadCell, ColumnMapping, ColumnRole, FlagChoice, ImportOptions, MappedColumn, ReadAt, RowReader, RowVerdict,
+    TableReadError, TableRow,
+};
 
 /// Reader of one Parquet file.
 ///
@@ -37,6 +36,9 @@ pub struct ParquetReader {
     values: RowScan,
     /// One for each column of `values`. Sorted by name, as the tags of a row are.
     targets: Vec<ColumnTarget>,
+    null: NullWords,
+    /// True if each row must have a value, because the file is an export of which nothing is left out.
+    is_dense: bool,
 }
 
 impl ParquetReader {
@@ -46,8 +48,9 @@ impl ParquetReader {
             let message = format!("{flag} does not apply to Parquet");
             return Err(TableReadError::refused(message, format!("leave out {flag}")));
         }
-        let file = read_footer(file)?;
-        let footer = file.metadata().file_metadata();
+        let file = Arc::new(ParquetFile::open(file)?);
+        check_codecs(&file)?;
+        let footer = file.footer.file_metadata();
         let export = ExportMetadata::decode(footer.key_value_metadata().map_or(&[], Vec::as_slice))?;
         let mut columns = InputColumn::of_file(footer.schema_descr());
         for folder in InputColumn::of_folders(path) {
@@ -58,9 +61,9 @@ impl ParquetReader {
             }
         }
         let mut mapping = map_columns(&file, &columns, export.as_ref(), options)?;
+        check_supported(&columns, &mapping)?;
         let mut used = Vec::new();
         for (column, mapped) in columns.iter().zip(&mut mapping.columns) {
-            check_supported(column, mapped.role)?;
             let may_round = options.types.iter().any(|(name, _)| name.to_lowercase() == mapped.label.to_lowercase());
             if mapped.role == ColumnRole::Field(None) && column.kind != ColumnKind::Null {
                 let stored = mapping.measurement.as_ref().and_then(|name| options.stored_type(name, &mapped.name));
@@ -72,10 +75,19 @@ impl ParquetReader {
         }
         used.sort_by(|a, b| a.0.mapped.name.cmp(&b.0.mapped.name));
         let (targets, value_columns) = used.into_iter().unzip();
-        let time_columns = mapping.time_columns.iter().map(|at| columns[*at].clone()).collect();
-        let times = TimeScan::open(&file, time_columns, &options.time, &mut mapping.notes)?;
+        let times = TimeScan::open(&file, &columns, options, &mut mapping)?;
+        let is_dense =
+            export.is_some() && options.ignore.is_empty() && options.tags.is_empty() && options.null.is_empty();
         let rows = footer.num_rows().cast_unsigned();
-        Ok(Self { mapping, rows, times, values: RowScan::new(&file, value_columns), targets })
+        Ok(Self {
+            mapping,
+            rows,
+            times,
+            values: RowScan::new(&file, value_columns),
+            targets,
+            is_dense,
+            null: NullWords::new(&options.null),
+        })
     }
 
     /// Returns the number of rows in the file.
@@ -83,18 +95,22 @@ impl ParquetReader {
         self.rows
     }
 
-    fn current_row(&self) -> Result<v1::Row, String> {
-        let measurement = self.mapping.measurement.clone().unwrap_or_default();
-        let mut row = v1::Row { measurement, time: Some(self.times.time()?), ..v1::Row::default() };
+    fn fill(&self, row: &mut TableRow) -> Result<(), String> {
+        self.mapping.measurement.as_deref().unwrap_or_default().clone_into(&mut row.row.measurement);
         for (target, cell) in self.targets.iter().zip(self.values.cells()) {
-            if let Some(cell) = cell {
-                target.put(cell, &mut row).map_err(|reason| format!("column {:?}: {reason}", target.mapped.label))?;
+            let Some(cell) = cell else { continue };
+            let is_field = matches!(target.mapped.role, ColumnRole::Field(_));
+            if is_field && !self.null.is_empty() && cell.text().is_ok_and(|text| self.null.contains(&text)) {
+                continue;
+            }
+            match target.put(cell, row).map_err(|reason| format!("column {:?}: {reason}", target.mapped.label)) {
+                Err(reason) if is_field => {
+                    row.bad_cells.push(BadCell { text: cell.text().unwrap_or_default().into_owned(), reason });
+                }
+                put => put?,
             }
         }
-        if row.fields.is_empty() {
-            return Err("no field has a value".to_owned());
-        }
-        Ok(row)
+        Ok(())
     }
 }
 
@@ -103,9 +119,26 @@ impl RowReader for ParquetReader {
         &self.mapping
     }
 
-    fn next_row(&mut self) -> Result<Option<NumberedRow>, TableReadError> {
-        self.times.rows.advance()?;
-        Ok(self.values.advance()?.map(|number| (number, self.current_row())))
+    fn rewind(&mut self) -> Result<(), TableReadError> {
+        self.times.rewind();
+        self.values.rewind();
+        Ok(())
+    }
+
+    fn read_row(&mut self, row: &mut TableRow) -> Result<Option<RowVerdict>, TableReadError> {
+        loop {
+            self.times.advance()?;
+            let Some(number) = self.values.advance()? else { return Ok(None) };
+            row.begin(number);
+            let Some(time) = self.times.time(number).transpose() else { continue };
+            return Ok(Some(match time.and_then(|time| self.fill(row).map(|()| time)) {
+                Ok(time) => match row.finish(time) {
+                    RowVerdict::Empty if self.is_dense => RowVerdict::Bad("no field has a value".to_owned()),
+                    verdict => verdict,
+                },
+                Err(reason) => RowVerdict::Bad(reason),
+            }));
+        }
     }
 }
 
@@ -123,7 +156,7 @@ struct ColumnTarget {
 }
 
 impl ColumnTarget {
-    fn put(&self, cell: &ParquetCell, row: &mut v1::Row) -> Result<(), String> {
+    fn put(&self, cell: &ParquetCell, row: &mut TableRow) -> Result<(), String> {
         let MappedColumn { label, name, role, .. } = &self.mapped;
         match *role {
             ColumnRole::Field(Some(FieldType::F64)) if !self.may_round && cell.loses_digits_as_float() => {
@@ -131,15 +164,15 @@ impl ColumnTarget {
                 return Err(format!("{} has more digits than a float; {remedy}", cell.text()?));
             }
             ColumnRole::Field(Some(field_type)) => {
-                if let value @ Some(_) = cell.value(field_type)? {
-                    row.fields.push(v1::Field { name: name.clone(), value });
+                if let Some(value) = cell.value(field_type)? {
+                    row.push_field(name, value);
                 }
             }
-            ColumnRole::Measurement => row.measurement = cell.text()?.into_owned(),
+            ColumnRole::Measurement => row.row.measurement = cell.text()?.into_owned(),
             _ => {
-                let value = cell.text()?.into_owned();
+                let value = cell.text()?;
                 if !value.is_empty() {
-                    row.tags.push(v1::Tag { key: name.clone(), value });
+                    row.push_tag(name, &value);
                 }
             }
         }
@@ -147,32 +180,21 @@ impl ColumnTarget {
     }
 }
 
-fn read_footer(file: Arc<dyn ReadAt>) -> Result<Arc<dyn FileReader>, TableReadError> {
-    let options = ReadOptionsBuilder::new()
-        .with_column_stats_policy(ParquetStatisticsPolicy::SkipAll)
-        .with_size_stats_policy(ParquetStatisticsPolicy::SkipAll);
-    let file = SerializedFileReader::new_with_options(FileCursor::new(file), options.build())?;
-    let groups = file.metadata().row_groups();
-    let rows: i128 = groups.iter().map(|group| i128::from(group.num_rows())).sum();
-    let promised = file.metadata().file_metadata().num_rows();
-    if rows < promised.into() {
-        return Err(ParquetError::General(format!("its row groups have {rows} of {promised} rows")).into());
-    }
-    for chunk in groups.iter().flat_map(|group| group.columns()) {
+fn check_codecs(file: &ParquetFile) -> Result<(), TableReadError> {
+    for chunk in file.footer.row_groups().iter().flat_map(|group| group.columns()) {
         let codec = match chunk.compression() {
-            Compression::UNCOMPRESSED | Compression::SNAPPY | Compression::ZSTD(_) | Compression::GZIP(_) => continue,
             Compression::BROTLI(_) => "brotli",
-            Compression::LZ4 | Compression::LZ4_RAW => "lz4",
             Compression::LZO => "lzo",
+            _ => continue,
         };
         let message = format!("column {:?} is compressed with {codec}", chunk.column_path().string());
-        return Err(TableReadError::refused(message, "write the file with snappy, zstd or gzip"));
+        return Err(TableReadError::refused(message, "write the file with snappy, zstd, lz4 or gzip"));
     }
-    Ok(Arc::new(file))
+    Ok(())
 }
 
 fn map_columns(
-    file: &Arc<dyn FileReader>,
+    file: &Arc<ParquetFile>,
     columns: &[InputColumn],
     export: Option<&ExportMetadata>,
     options: &ImportOptions,
@@ -192,21 +214,33 @@ fn map_columns(
             ColumnOrigin::Folder(_) => (may_be_time && file_has_time).then_some(ColumnRole::Field(None)),
         };
         let label = exported.get(&column.label).unwrap_or(&column.label).clone();
-        sources.push(SourceColumn { label, looks_like_time, declared });
+        let sample = if export.is_some() { ColumnSample::default() } else { sample_of(file, column) };
+        sources.push(SourceColumn { label, looks_like_time, declared, sample });
     }
     ColumnMapping::assign(&sources, export.map(|export| &export.table), options)
 }
 
-fn check_supported(column: &InputColumn, role: ColumnRole) -> Result<(), TableReadError> {
-    let label = &column.label;
-    let (content, remedy) = match (column.kind, role) {
-        (_, ColumnRole::Ignored) => return Ok(()),
-        (ColumnKind::Unsupported(content), _) => (content, "convert it to columns of numbers or text".to_owned()),
-        (ColumnKind::Binary, ColumnRole::Field(None)) => {
-            ("binary values", format!("read it as UTF-8 with --types {label}=string"))
-        }
-        _ => return Ok(()),
-    };
-    let message = format!("column {label:?} has {content}, which cannot be imported");
-    Err(TableReadError::refused(message, format!("leave it out with --ignore {label}, or {remedy}")))
+/// Refuses all columns at once that no field can hold.
+fn check_supported(columns: &[InputColumn], mapping: &ColumnMapping) -> Result<(), TableReadError> {
+    let (mut faults, mut labels) = (Vec::new(), Vec::new());
+    let mut remedy = "convert them to columns of numbers or text".to_owned();
+    for (InputColumn { label, kind, .. }, mapped) in columns.iter().zip(&mapping.columns) {
+        let content = match (*kind, mapped.role) {
+            (_, ColumnRole::Ignored) => continue,
+            (ColumnKind::Unsupported(content), _) => content,
+            (ColumnKind::Binary, ColumnRole::Field(None)) => {
+                remedy = format!("read binary values as UTF-8, as with --types {label}=string");
+                "binary values"
+            }
+            _ => continue,
+        };
+        faults.push(format!("column {label:?} has {content}"));
+        labels.push(label.clone());
+    }
+    if faults.is_empty() {
+        return Ok(());
+    }
+    let message = format!("{}, which cannot be imported", faults.join(", and "));
+    let remedy = format!("leave them out with --ignore {}, or {remedy}", labels.join(","));
+    Err(TableReadError::ambiguous(message, remedy, [FlagChoice::Ignore(labels)]))
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
 use parquet::data_type::DataType;
 use parquet::errors::{ParquetError, Result};
-use parquet::file::reader::{FileReader, RowGroupReader};
+use parquet::file::metadata::RowGroupMetaData;
 
 use super::cell::ParquetCell;
 use super::columns::{ColumnKind, ColumnOrigin, InputColumn};
 use super::pages::CheckedPages;
+use super::source::ParquetFile;
 
 /// Rows that are decoded at once.
 const BATCH_ROWS: usize = 256;
@@ -18,7 +19,7 @@ type CellBatch = Vec<Option<ParquetCell>>;
 
 /// A cursor over rows. It begins in front of the first.
 pub(super) struct RowScan {
-    file: Arc<dyn FileReader>,
+    file: Arc<ParquetFile>,
     columns: Vec<InputColumn>,
     next_group: usize,
     /// One for each column, in the open row group.
@@ -33,7 +34,7 @@ pub(super) struct RowScan {
 }
 
 impl RowScan {
-    pub(super) fn new(file: &Arc<dyn FileReader>, columns: Vec<InputColumn>) -> Self {
+    pub(super) fn new(file: &Arc<ParquetFile>, columns: Vec<InputColumn>) -> Self {
         Self {
             file: Arc::clone(file),
             columns,
@@ -47,12 +48,17 @@ impl RowScan {
         }
     }
 
+    /// Goes back in front of the first row.
+    pub(super) fn rewind(&mut self) {
+        *self = Self::new(&Arc::clone(&self.file), std::mem::take(&mut self.columns));
+    }
+
     /// Moves to the next row, and returns its number from 1.
     pub(super) fn advance(&mut self) -> Result<Option<u64>> {
         self.position += 1;
         if self.position >= self.batch_rows {
             while self.group_rows_left == 0 {
-                if self.next_group == self.file.num_row_groups() {
+                if self.next_group == self.file.footer.num_row_groups() {
                     return Ok(None);
                 }
                 self.open_group()?;
@@ -73,9 +79,10 @@ impl RowScan {
     }
 
     fn open_group(&mut self) -> Result<()> {
-        let group = self.file.get_row_group(self.next_group)?;
-        self.chunks = self.columns.iter().map(|column| ChunkDecoder::open(&*group, column)).collect::<Result<_>>()?;
-        self.group_rows_left = group.metadata().num_rows().try_into()?;
+        let group = self.file.footer.row_group(self.next_group);
+        self.chunks =
+            self.columns.iter().map(|column| ChunkDecoder::open(&self.file, group, column)).collect::<Result<_>>()?;
+        self.group_rows_left = group.num_rows().try_into()?;
         self.next_group += 1;
         Ok(())
     }
@@ -88,16 +95,16 @@ enum ChunkDecoder {
 }
 
 impl ChunkDecoder {
-    fn open(group: &dyn RowGroupReader, column: &InputColumn) -> Result<Self> {
+    fn open(file: &ParquetFile, group: &RowGroupMetaData, column: &InputColumn) -> Result<Self> {
         let leaf = match &column.origin {
             ColumnOrigin::Leaf(leaf) => *leaf,
             ColumnOrigin::Folder(value) => return Ok(Self::Constant(value.clone().map(ParquetCell::Text))),
         };
-        let chunk = group.metadata().column(leaf);
-        if chunk.num_values() != group.metadata().num_rows() {
+        let chunk = group.column(leaf);
+        if chunk.num_values() != group.num_rows() {
             return Err(ParquetError::General(format!("column {:?} does not have one value a row", column.label)));
         }
-        let reader = get_column_reader(chunk.column_descr_ptr(), Box::new(CheckedPages::open(group, leaf)?));
+        let reader = get_column_reader(chunk.column_descr_ptr(), Box::new(CheckedPages::open(file, group, leaf)?));
         Ok(Self::Stored(Box::new(reader), column.kind))
     }
 

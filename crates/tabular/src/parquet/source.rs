@@ -1,52 +1,36 @@
 //! Positional reads for the library, and the translation of its errors. No range is allocated unless the file has it.
 
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::errors::{ParquetError, Result};
-use parquet::file::reader::{ChunkReader, Length};
+use parquet::file::metadata::{ParquetMetaData, ParquetStatisticsPolicy};
+use parquet::file::reader::{ChunkReader, FileReader as _, Length, SerializedFileReader};
+use parquet::file::serialized_reader::ReadOptionsBuilder;
 
 use crate::TableReadError;
+use crate::source::{FileCursor, ReadAt};
 
-/// A file that can be read at any position. Parquet has its index at the end.
-pub trait ReadAt: Send + Sync {
-    /// Returns the length in bytes.
-    fn size(&self) -> u64;
-
-    /// Fills `buffer` with the bytes from `offset` on.
-    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
+/// A file with its footer.
+pub(super) struct ParquetFile {
+    pub(super) bytes: Arc<FileCursor>,
+    pub(super) footer: ParquetMetaData,
 }
 
-impl ReadAt for Bytes {
-    fn size(&self) -> u64 {
-        self.len() as u64
-    }
-
-    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        self.get(offset as usize..).unwrap_or_default().read_exact(buffer)
-    }
-}
-
-/// A [`ReadAt`] with a position.
-#[derive(Clone)]
-pub(super) struct FileCursor {
-    file: Arc<dyn ReadAt>,
-    offset: u64,
-}
-
-impl FileCursor {
-    pub(super) fn new(file: Arc<dyn ReadAt>) -> Self {
-        Self { file, offset: 0 }
-    }
-}
-
-impl Read for FileCursor {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.len().saturating_sub(self.offset).min(buffer.len() as u64);
-        self.file.read_exact_at(&mut buffer[..count as usize], self.offset)?;
-        self.offset += count;
-        Ok(count as usize)
+impl ParquetFile {
+    pub(super) fn open(file: Arc<dyn ReadAt>) -> Result<Self> {
+        let options = ReadOptionsBuilder::new()
+            .with_column_stats_policy(ParquetStatisticsPolicy::SkipAll)
+            .with_size_stats_policy(ParquetStatisticsPolicy::SkipAll);
+        let bytes = FileCursor::new(file);
+        let footer = SerializedFileReader::new_with_options(bytes.clone(), options.build())?.metadata().clone();
+        let rows: i128 = footer.row_groups().iter().map(|group| i128::from(group.num_rows())).sum();
+        let promised = footer.file_metadata().num_rows();
+        if rows < promised.into() {
+            return Err(ParquetError::General(format!("its row groups have {rows} of {promised} rows")));
+        }
+        Ok(Self { bytes: Arc::new(bytes), footer })
     }
 }
 

@@ -1,10 +1,11 @@
 //! Infers the type and the decimal mark of a field from counts of its values.
 //!
-//! - A field is numeric, or boolean, if at least half of its values are. So a stray word is a bad row, and does not
+//! - A field is numeric, or boolean, if at least half of its values are. So a stray word is a bad cell, and does not
 //!   turn the field into text. Spellings of "no value" do not count.
 //! - Numbers are floats, so that the next file may have fractions. They are integers only if all are whole and one is
 //!   too large for a float.
 //! - Whole numbers are text if one is a code, such as `007`, or if no type holds them all.
+//! - Numbers with a unit count as numbers if all have the same one. A zero needs none.
 //! - `1,234` and `1.234` have a fraction if other numbers show that decimal mark. They have thousands only if numbers
 //!   of the same field show the other mark.
 
@@ -13,17 +14,23 @@ use std::net::Ipv4Addr;
 use meridian_types::FieldType;
 
 use super::record::CellKind;
+use super::units::{split_unit, without_mark};
 use crate::DecimalMark::{self, Comma, Point};
+use crate::reader::excerpt;
 use crate::time::cite;
-use crate::value::{EXACT_FLOAT_MAX, is_any_of, is_missing, is_non_finite, normalize_number};
+use crate::value::{EXACT_FLOAT_MAX, is_any_of, is_missing, is_nan, is_non_finite, normalize_number};
 
-/// Counts of the values of one field.
+/// Counts of the values of one field. Wide because each rule has its own evidence.
 #[derive(Default, Debug)]
 pub(super) struct ValueCensus {
     pub(super) numbers: u64,
     booleans: u64,
     words: u64,
     pub(super) first_word: Option<String>,
+    /// The text of the words, as long as all are the same.
+    sole_word: Option<String>,
+    /// True if a number has a footnote mark.
+    pub(super) has_marks: bool,
     /// True if a string of JSON spells a number, a boolean or "no value".
     pub(super) has_quoted_literal: bool,
     has_non_finite: bool,
@@ -33,6 +40,20 @@ pub(super) struct ValueCensus {
     range: (i128, i128),
     /// Evidence for the point and for the comma.
     marks: [MarkEvidence; 2],
+    has_nonzero: bool,
+    /// The words that are numbers with a unit.
+    measured: Option<Box<MeasuredValues>>,
+}
+
+/// The numbers with the first unit that was seen.
+#[derive(Debug)]
+struct MeasuredValues {
+    unit: String,
+    numbers: ValueCensus,
+    /// True if they are strings of JSON, which stay text unless the field is known to be numeric.
+    are_strings: bool,
+    /// The number of values with other units, and the first such unit.
+    others: Option<(u64, String)>,
 }
 
 #[derive(Default, Debug)]
@@ -47,13 +68,14 @@ struct MarkEvidence {
 }
 
 impl ValueCensus {
-    pub(super) fn observe(&mut self, line: u64, text: &str, kind: CellKind) {
+    /// Counts a cell. With `keeps_nan`, NaN is a value.
+    pub(super) fn observe(&mut self, line: u64, text: &str, kind: CellKind, keeps_nan: bool) {
         if kind != CellKind::String && self.observe_plain(line, text, kind) {
             return;
         }
         let text = text.trim();
         let is_boolean = is_any_of(text, &["true", "false"]);
-        if is_non_finite(text) {
+        if is_non_finite(text) && (keeps_nan || !is_nan(text)) {
             self.has_non_finite = true;
         } else if is_missing(text) {
             self.has_quoted_literal |= kind == CellKind::String;
@@ -62,9 +84,67 @@ impl ValueCensus {
         } else if is_boolean {
             self.has_quoted_literal = true;
         } else if !self.observe_number(line, text, kind) {
+            if self.sole_word.as_deref() != Some(text) {
+                self.sole_word = (self.words == 0).then(|| text.to_owned());
+            }
             self.words += 1;
+            self.has_marks = self.has_marks || without_mark(text).is_some();
             self.first_word.get_or_insert_with(|| cite(line, text));
+            self.observe_unit(line, text, kind);
         }
+    }
+
+    fn observe_unit(&mut self, line: u64, text: &str, kind: CellKind) {
+        let is_number = |number: &str| [Point, Comma].into_iter().any(|mark| normalize_number(number, mark).is_some());
+        let Some((unit, number)) = split_unit(text).filter(|(_, number)| is_number(number)) else { return };
+        let measured = self.measured.get_or_insert_with(|| {
+            let are_strings = kind == CellKind::String;
+            Box::new(MeasuredValues { unit: unit.to_owned(), numbers: Self::default(), are_strings, others: None })
+        });
+        if measured.unit == unit {
+            measured.numbers.observe(line, &number, CellKind::Bare, false);
+        } else {
+            measured.others.get_or_insert_with(|| (0, unit.to_owned())).0 += 1;
+        }
+    }
+
+    /// Returns the unit that all numbers share, and from then on describes them without it. With `is_numeric`, the type
+    /// is given, so that other words do not count.
+    pub(super) fn take_off_unit(&mut self, is_numeric: bool) -> Option<String> {
+        let words = self.words + self.booleans;
+        let is_shared = |measured: &mut Box<MeasuredValues>| {
+            let are_most =
+                !measured.are_strings && 2 * measured.numbers.numbers >= words && !measured.numbers.is_code();
+            measured.others.is_none() && !self.has_nonzero && (is_numeric || are_most)
+        };
+        let MeasuredValues { unit, numbers, .. } = *self.measured.take_if(is_shared)?;
+        *self = numbers;
+        Some(unit)
+    }
+
+    /// Describes the units if most values are numbers, but with different ones.
+    pub(super) fn mixed_units(&self) -> Option<String> {
+        let MeasuredValues { unit, numbers, others, .. } = self.measured.as_deref()?;
+        let measured = numbers.numbers + others.as_ref().map_or(0, |others| others.0);
+        match others {
+            _ if 2 * measured < self.words => None,
+            Some((_, other)) => Some(format!("mixed units, such as {} and {}", excerpt(unit), excerpt(other))),
+            None => self.has_nonzero.then(|| format!("numbers with and without the unit {}", excerpt(unit))),
+        }
+    }
+
+    /// Returns the word of a field that has only this one beside its numbers, such as `MM`.
+    pub(super) fn sole_word(&self) -> Option<&str> {
+        self.sole_word.as_deref().filter(|_| self.booleans == 0 && !self.has_quoted_literal && !self.is_code())
+    }
+
+    /// True if there are numbers, and other values too.
+    pub(super) fn is_mixed(&self) -> bool {
+        self.numbers > 0 && self.words + self.booleans > 0 && !self.is_code()
+    }
+
+    fn is_code(&self) -> bool {
+        self.number_type() == FieldType::Str
     }
 
     /// Counts the usual numbers, such as `-12` and `1.5`, without parsing them. Returns false for all else.
@@ -85,6 +165,7 @@ impl ValueCensus {
             _ => return false,
         }
         self.numbers += 1;
+        self.has_nonzero = self.has_nonzero || has_nonzero_digit(text);
         true
     }
 
@@ -106,6 +187,7 @@ impl ValueCensus {
             }
         };
         self.has_quoted_literal |= kind == CellKind::String;
+        self.has_nonzero |= has_nonzero_digit(text);
         self.numbers += u64::from(kind != CellKind::String);
         match number.parse::<i128>() {
             Ok(whole) if (i64::MIN.into()..=u64::MAX.into()).contains(&whole) => {
@@ -121,18 +203,21 @@ impl ValueCensus {
         true
     }
 
-    /// Returns the type, or `None` for a field without values.
-    pub(super) fn field_type(&self) -> Option<FieldType> {
+    /// Returns the type, or `None` for a field without values. With `has_integers`, whole numbers are no floats.
+    pub(super) fn field_type(&self, has_integers: bool) -> Option<FieldType> {
         match self.numbers + self.booleans + self.words {
             0 if self.has_quoted_literal => Some(FieldType::Str),
             0 => self.has_non_finite.then_some(FieldType::F64),
             all if 2 * self.booleans >= all => Some(FieldType::Bool),
-            all if 2 * self.numbers >= all => Some(self.number_type()),
+            all if 2 * self.numbers >= all => Some(match self.number_type() {
+                FieldType::F64 if has_integers && !self.has_fraction && !self.has_non_finite => FieldType::I64,
+                other => other,
+            }),
             _ => Some(FieldType::Str),
         }
     }
 
-    fn number_type(&self) -> FieldType {
+    pub(super) fn number_type(&self) -> FieldType {
         match self.range {
             _ if self.has_fraction => FieldType::F64,
             _ if self.has_code => FieldType::Str,
@@ -149,6 +234,11 @@ impl ValueCensus {
         (point.certain + comma.certain > 0).then_some(if comma.certain > point.certain { Comma } else { Point })
     }
 
+    /// Returns the mark that most ambiguous numbers have.
+    pub(super) fn doubtful_mark(&self) -> DecimalMark {
+        if self.marks[Comma as usize].doubtful > self.marks[Point as usize].doubtful { Comma } else { Point }
+    }
+
     /// Returns the decimal mark, given that of the rest of the file. The error cites a number that stays ambiguous.
     pub(super) fn decimal_mark(&self, of_file: Option<DecimalMark>) -> Result<DecimalMark, &str> {
         let Some(mark) = self.certain_mark().or(of_file) else {
@@ -159,6 +249,10 @@ impl ValueCensus {
         let shows_thousands = other.certain == 0 && (own.has_thousands || own.certain > other.doubtful);
         other.first_doubtful.as_deref().filter(|_| !shows_thousands).map_or(Ok(mark), Err)
     }
+}
+
+fn has_nonzero_digit(text: &str) -> bool {
+    text.bytes().any(|byte| matches!(byte, b'1'..=b'9'))
 }
 
 impl MarkEvidence {

@@ -1,13 +1,16 @@
 //! Reads CSV as headers and rows. Blank rows, comments and repeated headers are skipped.
-//!
-//! A row with more or fewer cells than its header is a bad row, because its values may be in the wrong columns.
 
 mod annotations;
 mod datatype;
 mod dialect;
+mod header;
+mod sample;
+mod style;
 mod syntax;
+mod width;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use self::annotations::{Annotations, CellRule};
 pub(super) use self::dialect::CsvDialect;
@@ -26,6 +29,10 @@ pub(super) struct CsvSource {
     /// The annotations for the header that is due.
     annotations: Annotations,
     rules: Vec<CellRule>,
+    /// The place of the time among `labels`.
+    time_at: usize,
+    /// The first label that was numbered, because it occurs twice.
+    numbered: Option<String>,
 }
 
 /// Returns the label of a column whose header cell is empty.
@@ -35,7 +42,15 @@ pub(super) fn unnamed_label(at: usize) -> String {
 
 impl CsvSource {
     pub(super) fn new(dialect: CsvDialect, input: TextInput) -> Self {
-        Self { input, dialect, labels: Vec::new(), annotations: Annotations::default(), rules: Vec::new() }
+        Self {
+            input,
+            dialect,
+            labels: Vec::new(),
+            annotations: Annotations::default(),
+            rules: Vec::new(),
+            time_at: 0,
+            numbered: None,
+        }
     }
 
     /// Returns the event for a well-formed record, or `None` if it is skipped.
@@ -45,6 +60,7 @@ impl CsvSource {
             self.labels.clear();
             return Ok(None);
         }
+        self.dialect.style.unescape(record);
         if record.is_blank() || self.is_comment(record) || self.repeats_header(record) {
             return Ok(None);
         }
@@ -64,7 +80,11 @@ impl CsvSource {
         if self.labels.is_empty() || self.dialect.flavor.begins_table(record) || self.is_other_header(record) {
             return self.begin_table(record.texts().map(str::to_owned).collect(), record.line).map(Some);
         }
-        let verdict = self.check_width(record).and_then(|()| self.rules.iter().try_for_each(|rule| rule.apply(record)));
+        if let Err(fault) = self.dialect.width.check(&self.labels, record) {
+            return Ok(Some(SourceEvent::WrongWidth(fault)));
+        }
+        self.dialect.style.apply(record);
+        let verdict = self.rules.iter().try_for_each(|rule| rule.apply(record));
         Ok(Some(verdict.map_or_else(SourceEvent::BadRow, |()| SourceEvent::Row)))
     }
 
@@ -85,10 +105,9 @@ impl CsvSource {
     /// True for the header of a file with other columns that was appended: it has the label of the time, and no time.
     fn is_other_header(&self, record: &Record) -> bool {
         let Some(label) = &self.dialect.time_label else { return false };
-        let at = self.labels.iter().position(|known| known.eq_ignore_ascii_case(label)).unwrap_or(0);
-        !record.get(at).bytes().any(|byte| byte.is_ascii_digit())
+        !record.get(self.time_at).bytes().any(|byte| byte.is_ascii_digit())
             && record.texts().any(|text| text.trim_start_matches('\u{feff}').eq_ignore_ascii_case(label))
-            && record.cells.len() > 1
+            && record.texts().filter(|text| !text.is_empty()).count() > 1
             && record.texts().filter(|text| !text.is_empty()).all(|text| {
                 self.labels.iter().any(|known| known == text) || !label.is_empty() && text.contains(char::is_alphabetic)
             })
@@ -96,12 +115,24 @@ impl CsvSource {
 
     fn begin_table(&mut self, labels: Vec<String>, line: u64) -> Result<SourceEvent, TableReadError> {
         super::check_count("columns in one table", labels.len(), super::COLUMNS_MAX)?;
-        let columns = labels.iter().enumerate().map(|(at, label)| {
-            let label = self.dialect.label(label, at);
-            SourceColumn { looks_like_time: self.dialect.dated_labels.contains(&label), label, declared: None }
-        });
+        let columns = labels.iter().enumerate().map(|(at, label)| self.dialect.label(label, at));
+        let mut columns = Vec::from_iter(columns.map(|label| SourceColumn { label, ..SourceColumn::default() }));
+        if self.dialect.width.takes_remark {
+            columns.push(SourceColumn { label: unnamed_label(labels.len()), ..SourceColumn::default() });
+        }
+        let has_margins = self.dialect.flavor == CsvFlavor::Plain;
+        if has_margins {
+            let numbered = header::number_repeated(columns.iter_mut().map(|column| &mut column.label));
+            self.numbered = self.numbered.take().or(numbered);
+            let known = BTreeMap::from_iter(self.dialect.columns.iter().map(|column| (&column.label, column)));
+            for column in &mut columns {
+                if let Some(known) = known.get(&column.label) {
+                    column.clone_from(known);
+                }
+            }
+        }
         let is_influx = self.dialect.flavor.is_influx();
-        let mut header = TableHeader { columns: columns.collect(), is_influx, ..TableHeader::default() };
+        let mut header = TableHeader { columns, is_influx, has_margins, ..TableHeader::default() };
         match self.dialect.flavor {
             CsvFlavor::InfluxQl => annotations::declare_influxql(&mut header.columns),
             CsvFlavor::Annotated => {
@@ -111,23 +142,11 @@ impl CsvSource {
             }
             CsvFlavor::Plain | CsvFlavor::Exported { .. } => {}
         }
+        let is_time =
+            |known: &String| self.dialect.time_label.as_ref().is_some_and(|time| known.eq_ignore_ascii_case(time));
+        self.time_at = labels.iter().position(is_time).unwrap_or(0);
         self.labels = labels;
         Ok(SourceEvent::Header(header))
-    }
-
-    /// Allows for delimiters at the end of the header alone, or at the end of most rows.
-    fn check_width(&self, record: &Record) -> Result<(), String> {
-        let cells = record.cells.len();
-        let columns = self.labels.len();
-        let hint = match self.labels.get(cells..) {
-            Some(lacking) if lacking.iter().all(String::is_empty) => return Ok(()),
-            Some(_) => "",
-            None if cells == self.dialect.usual_cells && record.texts().skip(columns).all(str::is_empty) => {
-                return Ok(());
-            }
-            None => "; a cell that contains the delimiter needs quotes",
-        };
-        Err(format!("the header has {columns} cells, but this row has {cells}{hint}"))
     }
 }
 
@@ -160,19 +179,31 @@ impl RecordSource for CsvSource {
     }
 
     fn notes(&self) -> Vec<String> {
-        self.input.note().into_iter().chain(self.dialect.note.clone()).collect()
+        let numbered = self
+            .numbered
+            .as_ref()
+            .map(|label| format!("columns with the same name are numbered, as in {}", excerpt(label)));
+        self.input.note().into_iter().chain(self.dialect.notes.clone()).chain(numbered).collect()
     }
 
     fn usual_mark(&self) -> Option<DecimalMark> {
         (self.dialect.syntax.delimiter != b';').then_some(DecimalMark::Point)
     }
+
+    fn has_integers(&self) -> bool {
+        self.dialect.has_marked_tags()
+    }
 }
 
 fn skip_to(input: &mut TextInput, line: u64) -> Result<(), TableReadError> {
+    if input.counts_records {
+        let syntax = syntax::CsvSyntax { delimiter: b',', trims: false, is_aligned: false };
+        while input.line < line && syntax.read(input, &mut Record::default())?.is_some() {}
+    }
     while input.line < line
         && let Some(length) = input.peek_line()?
     {
-        input.consume(length);
+        input.consume(length, false);
     }
     Ok(())
 }

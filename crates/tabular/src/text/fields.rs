@@ -1,16 +1,17 @@
 //! The fields of a file, by measurement and name. A field has one type, in however many tables it occurs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_proto::v1;
+use meridian_proto::v1::field::Value;
 use meridian_types::FieldType;
 
 use super::census::ValueCensus;
 use super::record::CellKind;
+use super::units::{split_unit, without_mark};
 use super::{FILE_COLUMNS_MAX, check_count};
 use crate::reader::excerpt;
-use crate::value::{is_missing, parse_value};
-use crate::{DecimalMark, ImportOptions, TableReadError};
+use crate::value::{is_missing, is_nan, parse_value};
+use crate::{DecimalMark, FlagChoice, ImportOptions, TableReadError};
 
 #[derive(Default)]
 pub(super) struct FieldTable {
@@ -26,6 +27,10 @@ pub(super) struct FieldPlan {
     pub(super) field_type: Option<FieldType>,
     origin: TypeOrigin,
     mark: DecimalMark,
+    /// The unit that is taken off the numbers.
+    unit: Option<String>,
+    /// The name of a second field, which takes the cells that are no numbers.
+    text_name: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,6 +61,8 @@ impl FieldTable {
             field_type: declared,
             origin: TypeOrigin::Declared,
             mark: DecimalMark::Point,
+            unit: None,
+            text_name: None,
         });
         Ok(slot)
     }
@@ -64,23 +71,71 @@ impl FieldTable {
         self.fields.iter().map(|field| &*field.name)
     }
 
-    /// Decides the type and the decimal mark of each field.
+    /// Decides the type of each field. With `has_integers`, the file writes all its floats with a fraction.
+    pub(super) fn choose_types(&mut self, options: &ImportOptions, has_integers: bool) {
+        for (measurement, slots) in &self.slots {
+            for slot in slots.values() {
+                let field = &mut self.fields[*slot];
+                field.choose_type(measurement, options, has_integers);
+                let text_name = field.name_for_text();
+                let is_split = options.stored_type(measurement, &text_name) == Some(FieldType::Str);
+                if is_split
+                    && field.origin == TypeOrigin::Stored
+                    && field.is_numeric()
+                    && !slots.contains_key(&text_name)
+                {
+                    field.text_name = Some(text_name);
+                }
+            }
+        }
+        // A word that stands for a gap in one column of numbers does so in all, however many gaps they have.
+        let numeric = self.fields.iter().filter(|field| field.is_numeric());
+        let gaps = BTreeSet::from_iter(numeric.filter_map(|field| field.census.sole_word().map(str::to_owned)));
+        for field in self.fields.iter_mut().filter(|field| field.origin == TypeOrigin::Inferred && field.is_text()) {
+            if field.census.sole_word().is_some_and(|word| gaps.contains(word)) {
+                field.field_type = Some(field.census.number_type());
+            }
+        }
+    }
+
+    /// True if a field has numbers and words, which could go to two fields.
+    pub(super) fn may_split(&self, slot: usize) -> bool {
+        let field = &self.fields[slot];
+        let is_open = field.origin == TypeOrigin::Inferred || field.origin == TypeOrigin::Stored && field.is_numeric();
+        let text_name = field.name_for_text();
+        is_open
+            && field.text_name.is_none()
+            && field.census.is_mixed()
+            && self.slots.values().all(|slots| !slots.contains_key(&text_name))
+    }
+
+    /// Sends the words of a field to a second one.
+    pub(super) fn split(&mut self, slot: usize) {
+        let field = &mut self.fields[slot];
+        field.text_name = Some(field.name_for_text());
+        if field.origin == TypeOrigin::Inferred {
+            field.field_type = Some(field.census.number_type());
+        }
+    }
+
+    /// Decides the decimal mark of each field, and adds notes on all decisions that may surprise.
     pub(super) fn settle(
         &mut self,
         options: &ImportOptions,
         usual_mark: Option<DecimalMark>,
         notes: &mut Vec<String>,
     ) -> Result<(), TableReadError> {
-        for (measurement, slots) in &self.slots {
-            notes.extend(slots.values().filter_map(|slot| self.fields[*slot].choose_type(measurement, options)));
-        }
+        notes.extend(self.slots.values().flat_map(BTreeMap::values).filter_map(|slot| self.fields[*slot].note()));
         let numeric = Vec::from_iter(self.fields.iter_mut().filter(|field| field.is_numeric()));
         let mut marks = numeric.iter().filter_map(|field| field.census.certain_mark());
         let of_file = marks.next().filter(|first| marks.all(|mark| mark == *first)).or(usual_mark);
         for field in numeric {
             field.mark = options.text.decimal.map_or(field.census.decimal_mark(of_file), Ok).map_err(|number| {
                 let message = format!("field {}: {number} may have a fraction or thousands", excerpt(&field.name));
-                TableReadError::refused(message, "name the decimal mark with --decimal point or --decimal comma")
+                let remedy = "name the decimal mark with --decimal point or --decimal comma";
+                let mut marks = [DecimalMark::Point, DecimalMark::Comma];
+                marks.sort_by_key(|mark| *mark != of_file.unwrap_or(field.census.doubtful_mark()));
+                TableReadError::ambiguous(message, remedy, marks.map(FlagChoice::Decimal))
             })?;
             if field.mark == DecimalMark::Comma && options.text.decimal.is_none() {
                 notes.push("commas in numbers are read as decimal marks; --decimal changes that".into());
@@ -91,12 +146,14 @@ impl FieldTable {
 }
 
 impl FieldPlan {
-    /// Converts a cell of a column that may have a `declared` type.
+    /// Converts a cell of a column that may have a `declared` type, and returns the name of its field too. With
+    /// `keeps_nan`, NaN is a value.
     pub(super) fn convert(
         &self,
         (text, kind): (&str, CellKind),
         declared: Option<FieldType>,
-    ) -> Result<Option<v1::Field>, String> {
+        keeps_nan: bool,
+    ) -> Result<Option<(&str, Value)>, String> {
         let field_type = match kind {
             _ if self.origin == TypeOrigin::Flag => self.field_type,
             CellKind::Typed(own) => Some(own),
@@ -105,43 +162,89 @@ impl FieldPlan {
         let Some(field_type) = field_type else {
             return if is_missing(text.trim()) { Ok(None) } else { Err(super::CHANGED.into()) };
         };
-        match parse_value(text, field_type, if kind == CellKind::Literal { DecimalMark::Point } else { self.mark }) {
-            Ok(None) => Ok(None),
-            Ok(value) => Ok(Some(v1::Field { name: self.name.clone(), value })),
-            Err(fault) => Err(self.describe(&fault)),
+        let mark = if kind == CellKind::Literal { DecimalMark::Point } else { self.mark };
+        let number = self.unit.as_ref().and_then(|unit| split_unit(text).filter(|(own, _)| own == unit));
+        let unmarked = (self.census.has_marks && self.is_numeric()).then(|| without_mark(text)).flatten();
+        match (
+            parse_value(number.as_ref().map(|(_, number)| &**number).or(unmarked).unwrap_or(text), field_type, mark),
+            &self.text_name,
+        ) {
+            (Ok(Some(value)), _) => Ok(Some((&self.name, value))),
+            (Ok(None), _) if keeps_nan && field_type == FieldType::F64 && is_nan(text) => {
+                Ok(Some((&self.name, Value::F64(f64::NAN))))
+            }
+            (Ok(None), _) => Ok(None),
+            (Err(_), Some(name)) => Ok(Some((name, Value::Text(text.to_owned())))),
+            (Err(fault), None) => Err(self.describe(&fault)),
         }
     }
 
+    pub(super) fn is_text(&self) -> bool {
+        self.field_type == Some(FieldType::Str)
+    }
+
     fn describe(&self, fault: &str) -> String {
-        let hint = match self.origin {
-            TypeOrigin::Flag | TypeOrigin::Declared => "",
-            TypeOrigin::Stored => ", which the field is in the database",
-            TypeOrigin::Inferred => "; --types can make the field a string",
+        let hint = match (self.origin, self.census.mixed_units()) {
+            (_, Some(units)) => &format!(", and the column has {units}"),
+            (TypeOrigin::Stored, _) => ", which the field is in the database",
+            _ => "",
         };
         format!("field {}: {fault}{hint}", excerpt(&self.name))
     }
 
-    /// Sets the type, and returns a note if that may surprise.
-    fn choose_type(&mut self, measurement: &str, options: &ImportOptions) -> Option<String> {
+    fn choose_type(&mut self, measurement: &str, options: &ImportOptions, has_integers: bool) {
         let choices = [
             (options.types.iter().find(|typed| typed.0 == self.name).map(|typed| typed.1), TypeOrigin::Flag),
             (self.field_type, TypeOrigin::Declared),
             (options.stored_type(measurement, &self.name), TypeOrigin::Stored),
         ];
         let given = choices.into_iter().find(|choice| choice.0.is_some());
-        (self.field_type, self.origin) = given.unwrap_or((self.census.field_type(), TypeOrigin::Inferred));
+        (self.field_type, self.origin) = given.unwrap_or((None, TypeOrigin::Inferred));
+        if self.is_numeric() || given.is_none() {
+            self.unit = self.census.take_off_unit(self.is_numeric());
+        }
+        if given.is_none() {
+            self.field_type = self.census.field_type(has_integers);
+        }
+    }
+
+    fn note(&self) -> Option<String> {
+        let name = excerpt(&self.name);
+        let is_inferred = self.origin == TypeOrigin::Inferred;
         let verdict = match (self.field_type, &self.census.first_word) {
+            (_, Some(word)) if self.text_name.is_some() => {
+                format!(
+                    "has numbers and text: values such as {word} go to the field {}",
+                    excerpt(&self.name_for_text())
+                )
+            }
+            _ if self.unit.is_some() => format!("is stored without its unit {}", excerpt(self.unit.as_deref()?)),
+            _ if self.census.has_marks && self.is_numeric() => {
+                "is stored without the footnote marks of its numbers".to_owned()
+            }
             (None, _) => "is left out, because all its cells mean \"no value\"".to_owned(),
-            (Some(FieldType::Str), word) if given.is_none() && self.census.numbers > 0 => match word {
-                Some(word) => format!("is a string, because of values such as {word}"),
-                None => "is a string, because a number would not keep all its digits".to_owned(),
-            },
-            (Some(FieldType::Str), None) if given.is_none() && self.census.has_quoted_literal => {
+            (Some(FieldType::Str), _) if is_inferred && self.census.mixed_units().is_some() => {
+                return Some(format!("field {name} is a string, because it has {}", self.census.mixed_units()?));
+            }
+            (Some(FieldType::Str), Some(word)) if is_inferred && self.census.numbers > 0 => {
+                return Some(format!(
+                    "field {name} is a string, because of values such as {word}; --null or --types changes that"
+                ));
+            }
+            (Some(FieldType::Str), None) if is_inferred && self.census.numbers > 0 => {
+                "is a string, because a number would not keep all its digits".to_owned()
+            }
+            (Some(FieldType::Str), None) if is_inferred && self.census.has_quoted_literal => {
                 "is a string, because its values are in quotes".to_owned()
             }
             _ => return None,
         };
-        Some(format!("field {} {verdict}; --types changes that", excerpt(&self.name)))
+        Some(format!("field {name} {verdict}; --types changes that"))
+    }
+
+    /// Returns the name that `import --from-influxdb` would give the text of this field.
+    fn name_for_text(&self) -> String {
+        format!("{}_{}", self.name, FieldType::Str)
     }
 
     fn is_numeric(&self) -> bool {

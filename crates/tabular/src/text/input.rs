@@ -8,8 +8,8 @@ use std::io::{self, Read};
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-use crate::TableReadError;
 use crate::reader::excerpt;
+use crate::{FlagChoice, TableReadError};
 
 const READ_BYTES: usize = 64 << 10;
 /// Limit on the text of one row.
@@ -27,6 +27,9 @@ pub(super) struct TextInput {
     pub(super) is_complete: bool,
     /// Number of the line at which the window begins.
     pub(super) line: u64,
+    /// True if the line ends within a record are not counted, because its number is that of a row in a sheet.
+    pub(super) counts_records: bool,
+    pub(super) has_byte_order_mark: bool,
 }
 
 impl TextInput {
@@ -34,8 +37,9 @@ impl TextInput {
         let mut head = Vec::new();
         source.by_ref().take(READ_BYTES as u64).read_to_end(&mut head)?;
         if head.starts_with(b"PK\x03\x04") || head.starts_with(b"\xd0\xcf\x11\xe0") {
-            return Err(TableReadError::refused("this is a workbook or a ZIP archive", "save or unpack it as CSV"));
+            return Err(TableReadError::refused("this is a workbook or a ZIP archive", "leave out --format"));
         }
+        let has_byte_order_mark = head.starts_with(crate::BYTE_ORDER_MARK.as_bytes());
         let encoding = match (Encoding::for_bom(&head), label.map(find_encoding).transpose()?, &head[..]) {
             (Some((encoding, length)), ..) => {
                 head.drain(..length);
@@ -49,7 +53,17 @@ impl TextInput {
         };
         let decoder = encoding.filter(|encoding| *encoding != UTF_8).map(Encoding::new_decoder_without_bom_handling);
         let source = Box::new(io::Cursor::new(head).chain(source));
-        Ok(Self { source, decoder, encoding, buffer: Vec::new(), start: 0, is_complete: false, line: 1 })
+        Ok(Self {
+            source,
+            decoder,
+            encoding,
+            buffer: Vec::new(),
+            start: 0,
+            is_complete: false,
+            line: 1,
+            counts_records: false,
+            has_byte_order_mark,
+        })
     }
 
     /// Returns an input of the first lines, and consumes nothing.
@@ -100,13 +114,19 @@ impl TextInput {
         self.is_complete || at + 1 < self.window().len()
     }
 
-    /// Consumes so many bytes, and the line end behind them.
-    pub(super) fn consume(&mut self, length: usize) {
+    /// Consumes so many bytes, and the line end behind them. Only a record with quotes may have line ends inside.
+    pub(super) fn consume(&mut self, length: usize, may_span_lines: bool) {
         let window = self.window();
-        let breaks = memchr::memchr2_iter(b'\n', b'\r', &window[..length]);
+        let inside = &window[..if may_span_lines && !self.counts_records { length } else { 0 }];
+        let breaks = memchr::memchr2_iter(b'\n', b'\r', inside);
         let lines = 1 + breaks.filter(|at| !window[*at..].starts_with(b"\r\n")).count();
         self.start += window.len().min(length + 1 + usize::from(window[length..].starts_with(b"\r\n")));
         self.line += lines as u64;
+    }
+
+    /// Consumes so many bytes, and counts no lines.
+    pub(super) fn advance(&mut self, length: usize) {
+        self.start += length;
     }
 
     /// Decodes the first bytes of the window. The inner error refuses only this row.
@@ -124,7 +144,7 @@ impl TextInput {
         }
         if !is_western(bytes) {
             let message = format!("line {} is neither UTF-8 nor Western text in Windows-1252", self.line);
-            return Err(TableReadError::refused(message, ENCODING_REMEDY));
+            return Err(TableReadError::ambiguous(message, ENCODING_REMEDY, likely_encodings(bytes)));
         }
         Ok(Ok(WINDOWS_1252.decode_without_bom_handling(bytes).0))
     }
@@ -149,6 +169,24 @@ fn find_encoding(label: &str) -> Result<&'static Encoding, TableReadError> {
         other => Encoding::for_label_no_replacement(other.as_bytes()),
     };
     known.ok_or_else(|| TableReadError::refused(format!("unknown encoding {}", excerpt(label)), ENCODING_REMEDY))
+}
+
+/// Returns the usual encodings in which the bytes are valid text, the most likely first.
+fn likely_encodings(bytes: &[u8]) -> impl Iterator<Item = FlagChoice> {
+    let count = |least: u8| bytes.iter().filter(|byte| **byte >= least).count();
+    // Most letters of a text are small ones, which Windows-1251 has at its end.
+    let is_cyrillic = 3 * count(0xe0) >= 2 * count(0x80);
+    let fits = move |label: &&str| {
+        let encoding = Encoding::for_label(label.as_bytes());
+        let text = encoding.and_then(|known| known.decode_without_bom_handling_and_without_replacement(bytes));
+        // Other encodings often read as letters that are rare in real files: half-width kana, or hanja.
+        let rare = if *label == "euc-kr" { '\u{4e00}'..='\u{faff}' } else { '\u{ff61}'..='\u{ff9f}' };
+        let is_hangul = |letter| ('\u{ac00}'..='\u{d7a3}').contains(&letter);
+        text.is_some_and(|text| !text.contains(|letter| rare.contains(&letter) && !is_hangul(letter)))
+    };
+    let mut labels = ["shift_jis", "euc-kr", "gbk", "windows-1251"];
+    labels.rotate_right(usize::from(is_cyrillic));
+    labels.into_iter().filter(fits).map(FlagChoice::Encoding)
 }
 
 /// Appends `raw` as UTF-8. A malformed sequence becomes a byte that UTF-8 lacks, so that its row is refused.

@@ -1,32 +1,43 @@
-//! Reads JSON Lines as one table, whose columns are the keys of all lines.
+//! Reads JSON objects as one table, whose columns are the keys of all of them. Unless each stands on a line of its own,
+//! its number stands for its line.
 //!
 //! Nested objects give columns such as `cpu.user`, and arrays stay JSON text. The objects `tags` and `fields`, as
 //! Telegraf writes them, give tags and fields. Numbers pass as text, so they keep all their digits.
 
-use std::borrow::Cow;
-use std::fmt;
+mod document; // rows within one large object
+mod values; // the elements of an array
 
+use std::borrow::Cow;
+use std::{fmt, io};
+
+use bytes::Bytes;
 use meridian_types::Map;
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer as _};
 use serde_json::value::RawValue;
 
+use self::values::ValueSplitter;
 use super::input::TextInput;
 use super::record::{CellKind, Record, RecordSource, SourceEvent, TableHeader, holds_times};
 use super::{COLUMNS_MAX, check_count};
-use crate::mapping::SourceColumn;
+use crate::mapping::{SAMPLE_ROWS, SourceColumn};
 use crate::reader::excerpt;
 use crate::{ColumnRole, DecimalMark, ImportOptions, TableReadError};
 
 const DEPTH_MAX: usize = 16;
 /// Limit on the keys that lead to a nested object, which each of its columns repeats.
 const PATH_BYTES_MAX: usize = 1_024;
-const SAMPLE_ROWS: usize = 20;
+/// Limit on the text of the rows that are kept to find the time.
+const SAMPLE_BYTES_MAX: usize = 16 << 20;
 
 pub(super) struct JsonSource {
     input: TextInput,
     keys: JsonKeys,
     is_header_due: bool,
+    /// `None` for one object a line.
+    splitter: Option<ValueSplitter>,
+    /// The keys that lead to the rows of a document, and these rows as lines. They replace the input.
+    document: Option<(String, Bytes)>,
 }
 
 /// The columns, in the order in which their keys first occur.
@@ -47,26 +58,33 @@ struct MemberVisitor;
 
 impl JsonSource {
     /// Reads the whole input for its keys.
-    pub(super) fn find_keys(mut input: TextInput, options: &ImportOptions) -> Result<Self, TableReadError> {
+    pub(super) fn find_keys(open: &mut super::PassOpener<'_>, options: &ImportOptions) -> Result<Self, TableReadError> {
         if let Some(flag) = options.text.flags().find(|flag| !matches!(*flag, "--encoding" | "--decimal")) {
-            return Err(TableReadError::refused(format!("{flag} does not apply to JSON Lines"), "leave it out"));
+            return Err(TableReadError::refused(format!("{flag} does not apply to JSON"), "leave it out"));
         }
+        let mut input = open()?;
         let head = input.sample()?;
-        if let [b'[', ..] | [b'{', b'\n' | b'\r', ..] = head.window().trim_ascii_start() {
-            let remedy = "put one object on each line: jq -c '.[]' does that for an array, and jq -c . for objects";
-            return Err(TableReadError::refused("this is a JSON document, not JSON Lines", remedy));
-        }
-        let mut source = Self { input, keys: JsonKeys::default(), is_header_due: false };
+        let first_line = head.window().trim_ascii_start().split(|byte| *byte == b'\n').next().unwrap_or_default();
+        let is_spread = first_line.starts_with(b"[")
+            || first_line.starts_with(b"{")
+                && !first_line.trim_ascii_end().ends_with(b"}")
+                && ends_as_member(first_line);
+        let document = if first_line.starts_with(b"{") { read_document(open()?)? } else { None };
+        let splitter = (is_spread && document.is_none()).then(ValueSplitter::default);
+        let mut source = Self { input, keys: JsonKeys::default(), is_header_due: false, splitter, document };
+        source.input = source.own_input().unwrap_or(source.input);
         let mut record = Record::default();
-        let mut sample = Vec::new();
+        let (mut sample, mut sample_bytes) = (Vec::new(), 0);
         while let Some(event) = source.next(&mut record)? {
             check_count("distinct keys", source.keys.columns.len(), COLUMNS_MAX)?;
-            if matches!(event, SourceEvent::Row) && sample.len() < SAMPLE_ROWS {
+            if matches!(event, SourceEvent::Row) && sample.len() < SAMPLE_ROWS && sample_bytes < SAMPLE_BYTES_MAX {
+                sample_bytes += record.text.len() + size_of_val(&*record.cells);
                 sample.push(record.clone());
             }
         }
         for (at, column) in source.keys.columns.iter_mut().enumerate() {
             column.looks_like_time = holds_times(&column.label, &sample, at);
+            column.sample = sample.iter().map(|record| record.get(at)).collect();
             if source.keys.has_fields_object && matches!(&*column.label, "name" | "measurement") {
                 column.declared = Some(ColumnRole::Measurement);
             }
@@ -74,6 +92,37 @@ impl JsonSource {
         source.keys.is_complete = true;
         Ok(source)
     }
+
+    /// Returns the rows of a document as an input.
+    fn own_input(&self) -> Option<TextInput> {
+        let (_, lines) = self.document.as_ref()?;
+        Some(TextInput::new(Box::new(io::Cursor::new(lines.clone())), Some("utf-8")).expect("objects in UTF-8"))
+    }
+
+    /// Returns the length of the next object, or `None` at the end.
+    fn peek(&mut self) -> Result<Option<usize>, TableReadError> {
+        match &mut self.splitter {
+            Some(splitter) => splitter.peek(&mut self.input),
+            None => self.input.peek_line(),
+        }
+    }
+}
+
+/// True if a line ends where a formatter breaks an object. A line of JSON Lines that is cut off hardly ever does.
+fn ends_as_member(line: &[u8]) -> bool {
+    matches!(line.trim_ascii_end().last(), Some(b'{' | b'[' | b','))
+}
+
+/// Returns the rows within the input, if that is a single object with a table in it.
+fn read_document(mut input: TextInput) -> Result<Option<(String, Bytes)>, TableReadError> {
+    let mut splitter = ValueSplitter::default();
+    let Ok(Some(length)) = splitter.peek(&mut input) else { return Ok(None) };
+    let Ok(text) = input.decode(length)?.map(Cow::into_owned) else { return Ok(None) };
+    input.advance(length);
+    if !matches!(splitter.peek(&mut input), Ok(None)) {
+        return Ok(None);
+    }
+    Ok(document::find_rows(&text)?.map(|rows| (rows.path, rows.lines.into())))
 }
 
 impl RecordSource for JsonSource {
@@ -82,10 +131,15 @@ impl RecordSource for JsonSource {
             let header = TableHeader { columns: self.keys.columns.clone(), ..TableHeader::default() };
             return Ok(Some(SourceEvent::Header(header)));
         }
-        while let Some(length) = self.input.peek_line()? {
+        while let Some(length) = self.peek()? {
             record.line = self.input.line;
             let verdict = self.input.decode(length)?.and_then(|line| self.keys.read_line(&line, record));
-            self.input.consume(length);
+            if self.splitter.is_some() {
+                self.input.advance(length);
+                self.input.line += 1;
+            } else {
+                self.input.consume(length, false);
+            }
             match verdict {
                 Ok(false) => {}
                 Ok(true) => return Ok(Some(SourceEvent::Row)),
@@ -96,11 +150,19 @@ impl RecordSource for JsonSource {
     }
 
     fn restart(&self, input: TextInput) -> Box<dyn RecordSource> {
-        Box::new(Self { input, keys: self.keys.clone(), is_header_due: !self.keys.columns.is_empty() })
+        Box::new(Self {
+            input: self.own_input().unwrap_or(input),
+            keys: self.keys.clone(),
+            is_header_due: !self.keys.columns.is_empty(),
+            splitter: self.splitter.map(|_| ValueSplitter::default()),
+            document: self.document.clone(),
+        })
     }
 
     fn notes(&self) -> Vec<String> {
-        Vec::from_iter(self.input.note())
+        let path = self.document.as_ref().map(|(path, _)| path).filter(|path| !path.is_empty());
+        let place = path.map(|path| format!("the rows are those under {}, and other keys are left out", excerpt(path)));
+        Vec::from_iter(self.input.note().into_iter().chain(place))
     }
 
     fn usual_mark(&self) -> Option<DecimalMark> {
@@ -119,7 +181,7 @@ impl JsonKeys {
         record.cells.clear();
         match members(line) {
             Ok(members) => self.read_members(members, "", 0, record)?,
-            Err(fault) => self.read_members(members(&quote_non_finite(line)).map_err(|_| fault)?, "", 0, record)?,
+            Err(fault) => self.read_members(members(&replace_non_finite(line)).map_err(|_| fault)?, "", 0, record)?,
         }
         if record.cells.is_empty() { Err("the object is empty".into()) } else { Ok(true) }
     }
@@ -198,14 +260,15 @@ fn members(object: &str) -> Result<Vec<(JsonString<'_>, &RawValue)>, String> {
     parsed.map_err(|error| format!("invalid JSON: {error}").replace(" line 1 ", " "))
 }
 
-/// Puts quotes around the `NaN` and `Infinity` that Python writes although JSON has no such words.
-fn quote_non_finite(mut line: &str) -> String {
+/// Replaces the words that Python writes although JSON has none such: `NaN` is missing, and `Infinity` gets quotes.
+fn replace_non_finite(mut line: &str) -> String {
     let mut quoted = String::new();
     let mut is_in_string = false;
     let mut is_escaped = false;
     while let Some(first) = line.chars().next() {
         let word = ["NaN", "Infinity", "-Infinity"].into_iter().find(|word| !is_in_string && line.starts_with(word));
         match word {
+            Some("NaN") => quoted.push_str("null"),
             Some(word) => quoted.extend(["\"", word, "\""]),
             None => quoted.push(first),
         }

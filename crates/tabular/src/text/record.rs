@@ -21,6 +21,11 @@ pub(super) trait RecordSource: Send {
 
     /// Returns the decimal mark that goes without saying in this format.
     fn usual_mark(&self) -> Option<DecimalMark>;
+
+    /// True if the writer of the file gives each float a fraction.
+    fn has_integers(&self) -> bool {
+        false
+    }
 }
 
 pub(super) enum SourceEvent {
@@ -30,6 +35,8 @@ pub(super) enum SourceEvent {
     Row,
     /// The record has only the number of a line that is refused for this reason.
     BadRow(String),
+    /// The record has cells, but not those of its table. It is refused for this reason, unless it is a footer.
+    WrongWidth(String),
 }
 
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -37,6 +44,8 @@ pub(super) struct TableHeader {
     pub(super) columns: Vec<SourceColumn>,
     /// True for the formats of InfluxDB, which have several tables and count time in nanoseconds.
     pub(super) is_influx: bool,
+    /// True if people may have written text above and below the rows.
+    pub(super) has_margins: bool,
     pub(super) time_format: Option<String>,
     pub(super) time_zone: Option<String>,
 }
@@ -65,7 +74,7 @@ pub(super) enum CellKind {
     Bare,
     /// No hint. An empty cell is empty text.
     Quoted,
-    /// A string of JSON, which is a number only among numbers.
+    /// A string of JSON or of Meridian's own CSV, which is a number only among numbers.
     String,
     /// A number with a decimal point, or a boolean.
     Literal,
@@ -75,6 +84,7 @@ pub(super) enum CellKind {
 
 impl Record {
     /// Returns the text of a cell, which is empty beyond the last one.
+    #[inline]
     pub(super) fn get(&self, at: usize) -> &str {
         self.cells.get(at).map_or("", |cell| &self.text[cell.range.clone()])
     }
@@ -85,7 +95,7 @@ impl Record {
         Some((&self.text[cell.range.clone()], cell.kind))
     }
 
-    pub(super) fn texts(&self) -> impl Iterator<Item = &str> {
+    pub(super) fn texts(&self) -> impl Iterator<Item = &str> + Clone {
         (0..self.cells.len()).map(|at| self.get(at))
     }
 

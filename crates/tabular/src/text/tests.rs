@@ -2,18 +2,22 @@
 //!
 //! Empty lines separate the cases. `$` gives flags, separated by ` --`. `>` gives a line of input, with the escapes
 //! `\t`, `\r` and `\xFF`. The other lines are the result: notes, then rows by line, or the refusal of the file.
+//! `2!` is a bad row or cell, `2-` a row without values, and `try:` a flag that a refusal suggests. It is 2026-06-01.
 
 use meridian_proto::v1::{self, field::Value};
 use meridian_types::{FieldType, Timestamp};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{CsvSchema, TableSchema};
+use crate::{CsvSchema, NumberedRow, TableSchema};
 
-const CASES: [(FileFormat, &str); 5] = [
+const CASES: [(FileFormat, &str); 8] = [
     (FileFormat::Csv, include_str!("../../testdata/csv.txt")),
     (FileFormat::Csv, include_str!("../../testdata/types.txt")),
     (FileFormat::Csv, include_str!("../../testdata/times.txt")),
+    (FileFormat::Csv, include_str!("../../testdata/time_columns.txt")),
+    (FileFormat::Csv, include_str!("../../testdata/clock_changes.txt")),
+    (FileFormat::Csv, include_str!("../../testdata/headers.txt")),
     (FileFormat::Csv, include_str!("../../testdata/annotated.txt")),
     (FileFormat::JsonLines, include_str!("../../testdata/json_lines.txt")),
 ];
@@ -103,12 +107,49 @@ proptest! {
     ) {
         let times = Vec::from_iter(days.iter().map(|day| jiff::Timestamp::from_second(day * 86_400).unwrap()));
         let rows = String::from_iter(times.iter().map(|time| format!("{},1\n", time.strftime(pattern))));
-        match read(FileFormat::Csv, format!("date,v\n{rows}").as_bytes(), "") {
+        match read(FileFormat::Csv, format!("date,v\n{rows}").as_bytes(), "--now unknown") {
             Ok((_, rows)) => {
                 let found = rows.into_iter().map(|row| i128::from(row.1.unwrap().time()));
                 prop_assert!(found.eq(times.iter().map(|time| time.as_nanosecond())));
             }
             Err(error) => prop_assert!(error.to_string().ends_with("is ambiguous")),
+        }
+    }
+
+    /// The series are interleaved or follow each other, and the file may run backwards.
+    #[test]
+    fn local_times_keep_both_passes_of_an_hour(
+        minutes in prop::sample::select(&[5_i64, 15, 30, 60][..]),
+        (zone, change) in prop::sample::select(&[("Europe/Berlin", 1_761_440_400), ("America/Denver", 1_762_070_400)][..]),
+        is_by_series: bool,
+        is_reversed: bool,
+    ) {
+        let times = (-3 * 3_600..3 * 3_600).step_by(60 * minutes as usize).map(|offset| change + offset);
+        let mut rows = Vec::from_iter(times.flat_map(|second: i64| [("a", second), ("b", second)]));
+        rows.sort_by_key(|row| if is_by_series { row.0 } else { "" });
+        if is_reversed {
+            rows.reverse();
+        }
+        let local = |second| jiff::Timestamp::from_second(second).unwrap().in_tz(zone).unwrap().strftime("%F %R").to_string();
+        let text = String::from_iter(rows.iter().map(|(site, second)| format!("{},{site},1\n", local(*second))));
+        let found = read(FileFormat::Csv, format!("time,site,v\n{text}").as_bytes(), &format!("--tags site --time-zone {zone}"));
+        let found = found.unwrap().1.into_iter().map(|row| row.1.unwrap().time() / 1_000_000_000);
+        prop_assert!(found.eq(rows.iter().map(|row| row.1)));
+    }
+
+    #[test]
+    fn consecutive_dates_show_their_order(
+        start in 12_000..20_000_i64,
+        pattern in prop::sample::select(&["%d/%m/%Y", "%m/%d/%Y", "%d.%m.%y", "%y.%m.%d", "%m-%d-%y", "%y/%m/%d"][..]),
+    ) {
+        let times = Vec::from_iter((0..20).map(|step| jiff::Timestamp::from_second(start * 86_400 + step * 21_600).unwrap()));
+        let rows = String::from_iter(times.iter().map(|time| format!("{} {},1\n", time.strftime(pattern), time.strftime("%R"))));
+        match read(FileFormat::Csv, format!("date,v\n{rows}").as_bytes(), "") {
+            Ok((_, rows)) => {
+                let found = rows.into_iter().map(|row| i128::from(row.1.unwrap().time()));
+                prop_assert!(found.eq(times.iter().map(|time| time.as_nanosecond())));
+            }
+            Err(error) => prop_assert!(false, "{error}"),
         }
     }
 
@@ -143,6 +184,7 @@ fn input(case: &str) -> Vec<u8> {
 /// Parses the flags of `import`. `--precision` takes nanoseconds; `--stored` and `--schema` give the fields of `m`.
 fn options(flags: &str) -> ImportOptions {
     let mut options = ImportOptions { default_measurement: Some("m".into()), ..ImportOptions::default() };
+    options.time.now = Timestamp::new(1_780_272_000_000_000_000).ok();
     for (flag, value) in flags.split("--").filter_map(|flag| flag.trim().split_once(' ')) {
         let names = Vec::from_iter(value.split(',').map(String::from));
         let fields = Vec::from_iter(names.iter().filter_map(|name| name.split_once('=')).map(|(name, given)| {
@@ -151,6 +193,8 @@ fn options(flags: &str) -> ImportOptions {
         let table = TableSchema { measurement: "m".into(), tags: vec!["host".into()], fields };
         match flag {
             "measurement" => options.measurement = Some(value.into()),
+            "now" => options.time.now = None,
+            "null" => options.null = names,
             "tags" => options.tags = names,
             "ignore" => options.ignore = names,
             "types" => options.types = table.fields,
@@ -162,7 +206,7 @@ fn options(flags: &str) -> ImportOptions {
             "precision" => options.time.unit_nanos = value.parse().ok(),
             "date-order" => options.time.date_order = value.parse().ok(),
             "ambiguous-time" => options.time.ambiguous = value.parse().ok(),
-            "delimiter" => options.text.delimiter = value.bytes().next(),
+            "delimiter" => options.text.delimiter = value.replace("space", " ").bytes().next(),
             "decimal" => options.text.decimal = value.parse().ok(),
             "encoding" => options.text.encoding = Some(value.into()),
             "skip-lines" => options.text.skip_lines = value.parse().ok(),
@@ -179,13 +223,34 @@ fn read(format: FileFormat, bytes: &[u8], flags: &str) -> Result<(Vec<String>, V
 }
 
 fn outcome(format: FileFormat, bytes: &[u8], flags: &str) -> Vec<String> {
-    match read(format, bytes, flags) {
-        Ok((notes, rows)) => notes.iter().map(|note| format!("note: {note}")).chain(rows.iter().map(show)).collect(),
-        Err(TableReadError::Refused { message, remedy }) => {
-            vec![format!("error: {message}"), format!("help: {remedy}")]
+    let mut reader =
+        match TextReader::open(format, &mut || Ok(Box::new(io::Cursor::new(bytes.to_vec()))), &options(flags)) {
+            Ok(reader) => reader,
+            Err(TableReadError::Refused { message, remedy }) => {
+                return vec![format!("error: {message}"), format!("help: {remedy}")];
+            }
+            Err(TableReadError::Ambiguous { message, remedy, choices }) => {
+                let choices = choices
+                    .iter()
+                    .map(|choice| choice.spelling())
+                    .map(|(flag, value)| format!("try: {flag} {}", value.unwrap()));
+                return [format!("error: {message}"), format!("help: {remedy}")].into_iter().chain(choices).collect();
+            }
+            Err(other) => panic!("{other}"),
+        };
+    let mut lines = Vec::from_iter(reader.mapping().notes.iter().map(|note| format!("note: {note}")));
+    let mut read = TableRow::default();
+    while let Some(verdict) = reader.read_row(&mut read).unwrap() {
+        match verdict {
+            RowVerdict::Good => {
+                lines.push(show(&(read.line, Ok(read.row.clone()))));
+                lines.extend(read.bad_cells.iter().map(|cell| show(&(read.line, Err(cell.reason.clone())))));
+            }
+            RowVerdict::Empty => lines.push(format!("{}-", read.line)),
+            RowVerdict::Bad(reason) => lines.push(show(&(read.line, Err(reason)))),
         }
-        Err(other) => panic!("{other}"),
     }
+    lines
 }
 
 fn show((line, row): &NumberedRow) -> String {

@@ -1,20 +1,36 @@
 //! Writes CSV with one header row. Text is always quoted, so that empty text differs from a missing value.
+//!
+//! A file without a schema beside it tells more by its quotes, which other programs ignore: NaN has them where it is a
+//! value, and so may the labels of tags. `text/csv/style.rs` reads them.
 
 use std::io::Write as _;
 
 use meridian_proto::v1;
 use meridian_types::ValueRef;
 
-use super::{ColumnCursor, escape_formulas, push_escaped, push_literal, timestamp};
+use super::{ColumnCursor, OutputZone, escape_formulas, push_escaped, push_literal, timestamp};
+use crate::value::{is_any_of, is_missing, is_non_finite, is_word};
 use crate::{CsvSchema, TableWriteError, TableWriter};
 
 /// Start of a file by which spreadsheets recognize UTF-8.
 pub const BYTE_ORDER_MARK: &str = "\u{feff}";
 
+/// True if text without quotes could be read as something else: as less text, a number, a boolean or a missing value.
+pub fn needs_quotes(text: &str) -> bool {
+    !text.starts_with(char::is_alphabetic)
+        || text.ends_with(char::is_whitespace)
+        || text.contains([',', '"', '\r', '\n'])
+        || is_missing(text)
+        || is_non_finite(text)
+        || is_any_of(text, &["true", "false"])
+}
+
 /// Encoder of a CSV file. One that escapes formulas also writes a byte order mark, and ends its lines with CRLF.
 #[derive(Debug)]
 pub struct CsvWriter {
     schema: CsvSchema,
+    zone: OutputZone,
+    marks_tags: bool,
     has_header: bool,
 }
 
@@ -24,7 +40,7 @@ impl TableWriter for CsvWriter {
         let tag_cells: Vec<_> = rows.tag_sets.iter().map(|set| self.tag_cells(set)).collect();
         let mut columns = ColumnCursor::all(&self.schema.table, rows);
         for (row, (time, set)) in rows.times.iter().zip(&rows.tags).enumerate() {
-            write!(out, "{}", timestamp(*time)).expect("a Vec takes every time");
+            write!(out, "{}", self.zone.display(timestamp(*time))).expect("a Vec takes every time");
             out.extend_from_slice(&tag_cells[*set as usize]);
             for column in &mut columns {
                 self.push_cell(&mut out, column.value(row));
@@ -42,7 +58,19 @@ impl TableWriter for CsvWriter {
 impl CsvWriter {
     /// Begins a file.
     pub fn new(schema: CsvSchema) -> Self {
-        Self { schema, has_header: false }
+        Self { schema, zone: OutputZone::UTC, marks_tags: false, has_header: false }
+    }
+
+    /// Prints times with their offset in a zone.
+    #[must_use]
+    pub fn in_zone(self, zone: OutputZone) -> Self {
+        Self { zone, ..self }
+    }
+
+    /// Makes the header tell tags from fields, for a file that has no schema beside it.
+    #[must_use]
+    pub fn marking_tags(self) -> Self {
+        Self { marks_tags: true, ..self }
     }
 
     fn take_header(&mut self) -> Vec<u8> {
@@ -50,11 +78,14 @@ impl CsvWriter {
             return Vec::new();
         }
         let mut out = Vec::from(if self.schema.escapes_formulas { BYTE_ORDER_MARK } else { "" });
-        for label in self.schema.table.labels() {
-            if label.chars().all(|character| character.is_alphanumeric() || character == '_') {
-                out.extend_from_slice(label.as_bytes());
-            } else {
-                self.push_text(&mut out, &label);
+        let tags = &self.schema.table.tags;
+        for (at, label) in self.schema.table.labels().into_iter().enumerate() {
+            let marked = at.checked_sub(1).and_then(|at| tags.get(at)).filter(|_| self.marks_tags);
+            match marked {
+                None if is_word(&label) => out.extend_from_slice(label.as_bytes()),
+                // Quotes mark a tag only where the label does not need them.
+                Some(name) if !is_word(&label) => self.push_text(&mut out, &format!("tag:{name}")),
+                _ => self.push_text(&mut out, &label),
             }
             out.push(b',');
         }
@@ -73,7 +104,7 @@ impl CsvWriter {
         out.push(b',');
         match value {
             None => {}
-            Some(ValueRef::F64(value)) if value.is_nan() => out.extend_from_slice(b"NaN"),
+            Some(ValueRef::F64(value)) if value.is_nan() => self.push_text(out, "NaN"),
             Some(ValueRef::F64(f64::INFINITY)) => self.push_text(out, "+Inf"),
             Some(ValueRef::F64(f64::NEG_INFINITY)) => self.push_text(out, "-Inf"),
             Some(ValueRef::F64(value)) => push_literal(out, value),

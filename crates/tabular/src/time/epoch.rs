@@ -1,10 +1,10 @@
 //! Times that are numbers: seconds to nanoseconds since 1970, or dates without separators. No float is involved.
 
-use jiff::civil::DateTime;
+use jiff::civil::{Date, DateTime};
 
 use super::cite;
-use crate::TableReadError;
 use crate::value::is_digits;
+use crate::{FlagChoice, TableReadError};
 
 const BILLION: i128 = 1_000_000_000;
 /// The units, in ascending magnitude of their numbers.
@@ -36,13 +36,16 @@ pub(super) struct EpochCensus {
     compact_dates: u64,
     /// Dates with an hour, such as `2026030410`, which are also seconds of a near year.
     compact_hours: u64,
-    first: Option<String>,
+    first: Option<(String, EpochNumber)>,
 }
 
 impl EpochNumber {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let unsigned = text.strip_prefix('-').unwrap_or(text);
         let (whole, rest) = super::spelling::split_digits(unsigned);
+        if rest.starts_with('-') {
+            return None;
+        }
         let mut billionths = i128::from(whole.parse::<u64>().ok()?) * BILLION;
         if !rest.is_empty() {
             let (fraction, exponent) = super::spelling::split_digits(rest.strip_prefix(['.', ','])?);
@@ -56,6 +59,12 @@ impl EpochNumber {
                 .try_fold(billionths / BILLION, |sum, digit| sum.checked_mul(10)?.checked_add((digit - b'0').into()))?;
         }
         Some(Self(if text.starts_with('-') { -billionths } else { billionths }))
+    }
+
+    /// Returns a number that orders times of one unit. It keeps a fraction only for seconds.
+    pub(super) fn rank(self) -> Option<i64> {
+        let is_seconds = self.magnitude() == Some(0);
+        i64::try_from(if is_seconds { self.0 } else { self.0 / BILLION }).ok()
     }
 
     pub(super) fn nanos(self, reading: NumberReading) -> Option<i128> {
@@ -77,7 +86,7 @@ impl EpochNumber {
 impl EpochCensus {
     pub(super) fn observe(&mut self, line: u64, text: &str, number: EpochNumber) {
         self.count += 1;
-        self.first.get_or_insert_with(|| cite(line, text));
+        self.first.get_or_insert_with(|| (cite(line, text), number));
         if let Some(magnitude) = number.magnitude() {
             self.by_magnitude[magnitude] += 1;
         }
@@ -88,14 +97,21 @@ impl EpochCensus {
     }
 
     /// Returns the reading that most numbers ask for, in a column that also has so many `dates`.
-    pub(super) fn reading(&self, dates: u64, notes: &mut Vec<String>) -> Result<NumberReading, TableReadError> {
-        let Some(first) = &self.first else { return Ok(NumberReading::Unknown) };
+    pub(super) fn reading(
+        &self,
+        dates: u64,
+        today: Option<Date>,
+        notes: &mut Vec<String>,
+    ) -> Result<NumberReading, TableReadError> {
+        let Some((first, number)) = &self.first else { return Ok(NumberReading::Unknown) };
         let magnitude = (0..UNITS.len()).max_by_key(|at| self.by_magnitude[*at]).unwrap_or_default();
         let small = self.count - self.by_magnitude.iter().sum::<u64>();
         let are_dates = 2 * self.compact_dates > self.count;
+        // As seconds, dates with an hour are in 2030 or later.
+        let excludes_seconds = self.compact_dates == self.count && today.is_some_and(|today| today.year() < 2030);
         if self.prefers_nanos && (self.by_magnitude[3] > 0 || small > self.by_magnitude[magnitude]) {
             Ok(NumberReading::Given(1))
-        } else if are_dates && self.compact_hours == 0 {
+        } else if are_dates && (self.compact_hours == 0 || excludes_seconds) {
             notes.push(format!("times such as {first} are read as dates; --precision changes that"));
             Ok(NumberReading::CompactDate)
         } else if !are_dates && self.by_magnitude[magnitude] >= small {
@@ -106,13 +122,20 @@ impl EpochCensus {
         } else {
             let remedy = "use --precision for a count since 1970, --time-format excel for the days of a spreadsheet, \
                           or a pattern such as --time-format %Y%m%d%H";
-            Err(TableReadError::refused(format!("the unit of the time {first} is unknown"), remedy))
+            let pattern = match number.0 / BILLION {
+                _ if are_dates => Some("%Y%m%d%H"),
+                1_678..2_262 => Some("%Y"),
+                10_000..80_000 => Some("excel"),
+                _ => None,
+            };
+            let choices = pattern.map(FlagChoice::TimeFormat).into_iter().chain([FlagChoice::Seconds]);
+            Err(TableReadError::ambiguous(format!("the unit of the time {first} is unknown"), remedy, choices))
         }
     }
 }
 
 /// Parses `YYYYMMDD[hh[mm[ss]]]` of the years 1900 to 2099.
-pub(super) fn compact_date(text: &str) -> Option<DateTime> {
+pub(crate) fn compact_date(text: &str) -> Option<DateTime> {
     if !(matches!(text.len(), 8 | 10 | 12 | 14) && matches!(text.get(..2), Some("19" | "20")) && is_digits(text)) {
         return None;
     }

@@ -31,8 +31,18 @@ const FILLERS: &[&str] = &["t", "st", "nd", "rd", "th", "at", "of", "de", "uhr",
 #[derive(Debug)]
 pub(super) struct SpelledTime<'a> {
     pub(super) date: SpelledDate<'a>,
-    clock: Time,
+    clock: Clock,
     pub(super) zone: SpelledZone<'a>,
+    /// True if the year has two digits.
+    pub(super) has_short_year: bool,
+}
+
+/// A time of day.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Clock {
+    At(Time),
+    /// `24:00`
+    EndOfDay,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -64,7 +74,7 @@ struct TimeParts<'a> {
     numbers: Vec<&'a str>,
     is_dotted: bool,
     month: Option<i8>,
-    clock: Option<Time>,
+    clock: Option<Clock>,
     is_afternoon: Option<bool>,
     is_utc: bool,
     offset: Option<Offset>,
@@ -73,7 +83,7 @@ struct TimeParts<'a> {
 
 impl<'a> SpelledTime<'a> {
     pub(super) fn parse(text: &'a str) -> Option<Self> {
-        Self::parse_iso(text).or_else(|| TimeParts::read(text)?.finish())
+        Self::parse_usual(text).or_else(|| Self::parse_instant(text)).or_else(|| Self::parse_interval(text))
     }
 
     /// Parses by a pattern of `strptime`. The pattern `excel` reads the day numbers of spreadsheets.
@@ -82,7 +92,12 @@ impl<'a> SpelledTime<'a> {
             let civil = spreadsheet_date(text).ok_or("expected the number of a day after February 1900")?;
             return Ok(Self::known(civil, SpelledZone::Local));
         }
-        Self::parse_pattern(format, text).map_err(|error| error.to_string())
+        let end_of_day = || {
+            let midnight = Self::parse_pattern(format, &text.replacen("24:00", "00:00", 1)).ok()?;
+            (midnight.clock == Clock::At(Time::midnight())).then_some(Self { clock: Clock::EndOfDay, ..midnight })
+        };
+        let spelled = Self::parse_pattern(format, text).or_else(|error| end_of_day().ok_or(error.to_string()))?;
+        Ok(Self { has_short_year: format.contains("%y"), ..spelled })
     }
 
     /// Returns the date and the time of day, if the date exists in this order.
@@ -96,7 +111,41 @@ impl<'a> SpelledTime<'a> {
             | (Unordered { numbers: [month, day, year], .. }, MonthFirst)
             | (Unordered { numbers: [year, month, day], .. }, YearFirst) => date(year, two_digits(month)?, day)?,
         };
-        Some(date.to_datetime(self.clock))
+        match self.clock {
+            Clock::At(time) => Some(date.to_datetime(time)),
+            Clock::EndOfDay => Some(date.tomorrow().ok()?.to_datetime(Time::midnight())),
+        }
+    }
+
+    /// Reads `2026-03-04T10:00:00Z`, also with a space, a fraction or no zone. Most files have nothing else.
+    fn parse_usual(text: &str) -> Option<Self> {
+        let (bytes, rest) = text.as_bytes().split_first_chunk::<19>()?;
+        let &[_, _, _, _, b'-', _, _, b'-', _, _, b'T' | b' ', _, _, b':', _, _, b':', _, _] = bytes else {
+            return None;
+        };
+        let pair = |at: usize| {
+            let [tens, ones] = [bytes[at], bytes[at + 1]].map(|digit| digit.wrapping_sub(b'0'));
+            (tens < 10 && ones < 10).then(|| (10 * tens + ones).cast_signed())
+        };
+        let (nanos, rest) = if rest.is_empty() { (0, "") } else { split_fraction(text.get(bytes.len()..)?)? };
+        let zone = match rest {
+            "" => SpelledZone::Local,
+            "Z" => SpelledZone::Offset(Offset::UTC),
+            _ => return None,
+        };
+        let year = 100 * i16::from(pair(0)?) + i16::from(pair(2)?);
+        let civil = DateTime::new(year, pair(5)?, pair(8)?, pair(11)?, pair(14)?, pair(17)?, nanos).ok()?;
+        Some(Self::known(civil, zone))
+    }
+
+    fn parse_instant(text: &'a str) -> Option<Self> {
+        Self::parse_iso(text).or_else(|| TimeParts::read(text)?.finish())
+    }
+
+    /// Reads the start of an interval such as `04.03.2026 10:00 - 04.03.2026 10:15`.
+    fn parse_interval(text: &'a str) -> Option<Self> {
+        let (start, end) = text.split_once(" - ")?;
+        Self::parse_instant(start).filter(|_| is_clock(end) || Self::parse_instant(end).is_some())
     }
 
     fn parse_iso(text: &str) -> Option<Self> {
@@ -132,7 +181,7 @@ impl<'a> SpelledTime<'a> {
     }
 
     fn known(civil: DateTime, zone: SpelledZone<'a>) -> Self {
-        Self { date: SpelledDate::Known(civil.date()), clock: civil.time(), zone }
+        Self { date: SpelledDate::Known(civil.date()), clock: Clock::At(civil.time()), zone, has_short_year: false }
     }
 }
 
@@ -184,6 +233,7 @@ impl<'a> TimeParts<'a> {
         match &*folded {
             "am" | "a.m" | "오전" | "午前" | "上午" => set_once(&mut self.is_afternoon, false)?,
             "pm" | "p.m" | "오후" | "午後" | "下午" => set_once(&mut self.is_afternoon, true)?,
+            "a" | "p" if self.clock.is_some() => set_once(&mut self.is_afternoon, folded == "p")?,
             "z" | "utc" | "gmt" => self.is_utc = true,
             other if FILLERS.contains(&other) || abbreviates(other, WEEKDAYS) => {}
             _ => match (months.next(), months.next()) {
@@ -206,17 +256,30 @@ impl<'a> TimeParts<'a> {
             (Some(month), [year]) if is_month_alone => SpelledDate::Known(date(year, month, "1")?),
             _ => return None,
         };
-        let mut clock = self.clock.unwrap_or_default();
-        if let Some(is_afternoon) = self.is_afternoon {
-            let hour = Some(self.clock?.hour()).filter(|hour| (1..=12).contains(hour))?;
-            clock = clock.with().hour(hour % 12 + 12 * i8::from(is_afternoon)).build().ok()?;
-        }
+        let clock = self.clock()?;
+        let has_short_year = self.numbers.iter().all(|number| number.len() <= 2);
         let zone = match self.offset.or(self.is_utc.then_some(Offset::UTC)) {
             Some(offset) => SpelledZone::Offset(offset),
             None => self.abbreviation.map_or(SpelledZone::Local, SpelledZone::Abbreviation),
         };
-        Some(SpelledTime { date, clock, zone })
+        Some(SpelledTime { date, clock, zone, has_short_year })
     }
+
+    /// Returns the time of day, which is midnight if there is none.
+    fn clock(&self) -> Option<Clock> {
+        match (self.clock, self.is_afternoon) {
+            (clock, None) => Some(clock.unwrap_or(Clock::At(Time::midnight()))),
+            (Some(Clock::At(time)), Some(is_afternoon)) if (1..=12).contains(&time.hour()) => {
+                time.with().hour(time.hour() % 12 + 12 * i8::from(is_afternoon)).build().ok().map(Clock::At)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// True for a time of day without a date, such as `9:30` or `09:30:00 PM`.
+pub(crate) fn is_clock(text: &str) -> bool {
+    text.contains(':') && SpelledTime::parse_instant(&format!("2000/01/01 {text}")).is_some()
 }
 
 /// Splits `text` behind its leading digits.
@@ -243,18 +306,27 @@ fn is_offset_before_year(text: &str) -> bool {
 }
 
 /// Reads `:mm[:ss[.fraction]]` behind the hour, and returns the rest too.
-fn split_clock<'a>(hour: &str, text: &'a str) -> Option<(Time, &'a str)> {
+fn split_clock<'a>(hour: &str, text: &'a str) -> Option<(Clock, &'a str)> {
     let (separator, text) = text.split_at(1);
     let (minute, rest) = split_digits(text);
-    let Some((second, rest)) = rest.strip_prefix(separator).map(split_digits) else {
+    let (second, (nanos, rest)) = match rest.strip_prefix(separator).map(split_digits) {
+        Some((second, rest)) => (second, split_fraction(rest)?),
         // Without seconds, 10.50 may as well be half past ten.
-        return Some((Time::new(two_digits(hour)?, two_digits(minute)?, 0, 0).ok()?, rest))
-            .filter(|_| separator == ":");
+        None if separator == ":" => ("0", (0, rest)),
+        None => return None,
     };
-    let (fraction, rest) = rest.strip_prefix(['.', ',']).map_or(("", rest), split_digits);
+    let clock = match (two_digits(hour)?, two_digits(minute)?, two_digits(second)?, nanos) {
+        (24, 0, 0, 0) => Clock::EndOfDay,
+        (hour, minute, second, _) => Clock::At(Time::new(hour, minute, second, nanos).ok()?),
+    };
+    Some((clock, rest))
+}
+
+/// Reads the fraction of a second as nanoseconds, if there is one, and returns the rest too.
+fn split_fraction(text: &str) -> Option<(i32, &str)> {
+    let (fraction, rest) = text.strip_prefix(['.', ',']).map_or(("", text), split_digits);
     let scale = 10_i32.pow(9_usize.checked_sub(fraction.len())? as u32);
-    let nanos = fraction.parse().unwrap_or(0) * scale;
-    Some((Time::new(two_digits(hour)?, two_digits(minute)?, two_digits(second)?, nanos).ok()?, rest))
+    Some((fraction.parse().unwrap_or(0) * scale, rest))
 }
 
 /// Makes a date. Years of two digits are 1969 to 2068, as in POSIX.

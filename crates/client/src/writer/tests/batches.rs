@@ -18,7 +18,7 @@ async fn write(writer: &mut BatchWriter<()>, values: &[v1::field::Value], router
         time: Some(time),
         fields: vec![v1::Field { name: "v".into(), value: Some(value.clone()) }],
     };
-    writer.push("db".into(), values.iter().zip(0..).map(row).collect(), ());
+    writer.push("db".into(), values.iter().zip(0..).map(row).map(PackedRow::from).collect(), ());
     writer.start(|()| {});
     let (((), mut parts), _) = tokio::join!(writer.next(), router);
     assert_eq!((parts.len(), parts[0].0), (1, values.len()));
@@ -73,6 +73,21 @@ fn rows_keep_the_id_of_a_frame_that_may_be_stored() {
         };
         let outcome = write(writer, &VALUES, refuse_twice).await;
         assert!(matches!(outcome, PartOutcome::Unknown(failure) if failure.code == Code::Unknown));
+    });
+}
+
+#[test]
+fn at_a_limit_on_series_rows_go_without_an_id_and_only_once() {
+    with_batches(PATIENCE, async |writer, router| {
+        let refuse = async {
+            router.next().await.fails(Failure::new(Code::PartlyRefused, "stored by s1, not stored by s2"));
+            assert_eq!(judge_rows(router, 1).await, None);
+        };
+        let outcome = write(writer, &VALUES, refuse).await;
+        assert!(matches!(outcome, PartOutcome::Answered(reply) if reply.rejected_total == 1));
+        let doubt = Failure::new(Code::Unknown, "no answer");
+        let outcome = write(writer, &VALUES, async { router.next().await.fails(doubt.clone()) }).await;
+        assert_eq!(outcome, PartOutcome::Unknown(doubt));
     });
 }
 

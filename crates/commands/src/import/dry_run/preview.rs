@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_proto::v1;
+use meridian_client::PackedRow;
 use meridian_proto::v1::field::Value;
 use meridian_types::Timestamp;
 use serde::Serialize;
@@ -44,7 +44,7 @@ struct RowPreview {
 impl FilePreview {
     /// Makes the preview of a file, without rows.
     pub(super) fn new(file: &OpenInput) -> Self {
-        let columns = file.mapping.iter().flat_map(|mapping| &mapping.columns).map(|column| ColumnPreview {
+        let columns = file.mapping().into_iter().flat_map(|mapping| &mapping.columns).map(|column| ColumnPreview {
             column: column.label.clone(),
             role: column.role.to_string(),
             name: column.name.clone(),
@@ -53,7 +53,7 @@ impl FilePreview {
             file: file.name.clone(),
             similar_files: 0,
             format: file.format.to_string(),
-            measurement: file.mapping.as_ref().and_then(|mapping| mapping.measurement.clone()),
+            measurement: file.mapping().and_then(|mapping| mapping.measurement.clone()),
             columns: columns.collect(),
             rows: Vec::new(),
         }
@@ -68,8 +68,9 @@ impl FilePreview {
     }
 
     /// Keeps a row if it is among the first.
-    pub(super) fn offer(&mut self, row: v1::Row) {
+    pub(super) fn offer(&mut self, row: &PackedRow) {
         if self.rows.len() < ROWS_SHOWN {
+            let row = row.to_wire();
             self.rows.push(RowPreview {
                 time: row.time.map(|nanos| Timestamp::new(nanos).map_or(nanos.to_string(), |time| time.to_string())),
                 measurement: row.measurement,

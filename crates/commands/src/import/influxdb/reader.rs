@@ -74,6 +74,7 @@ impl MeasurementReader<'_> {
         let chunk_rows = CHUNK_CELLS.div_ceil(1 + self.measurement.columns.len());
         let mut body = self.client.query(self.database, &self.measurement.select_rows(range), chunk_rows).await?;
         let mut decoder = AnswerDecoder::default();
+        let mut packer = meridian_client::RowPacker::default();
         let mut rows = 0;
         let mut values = 0;
         while let Some(piece) = body.next_piece().await? {
@@ -82,7 +83,7 @@ impl MeasurementReader<'_> {
                     let row = self.measurement.row(&chunk.tags, cells)?;
                     rows += 1;
                     values += row.fields.len() as u64;
-                    if let Some(batch) = batcher.push((rows, Ok(row)))
+                    if let Some(batch) = batcher.push((rows, Ok(packer.pack(&row))))
                         && batches.send(Ok(batch)).await.is_err()
                     {
                         return Ok(values);

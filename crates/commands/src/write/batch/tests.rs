@@ -1,8 +1,13 @@
 //! Lines keep their numbers however the input is cut, and batches are bounded.
 
+use meridian_proto::v1;
 use proptest::prelude::*;
 
 use super::*;
+
+fn front(body: &[u8], precision: Precision, lines_before: usize, margin: Option<usize>) -> JudgedLines {
+    LineJudge::default().front(body, precision, lines_before, margin)
+}
 
 /// All verdicts of an input that comes in pieces of `chunk` bytes.
 fn in_chunks(input: &[u8], chunk: usize, margin: usize) -> Vec<Verdict> {
@@ -40,18 +45,18 @@ proptest! {
 
 #[test]
 fn what_can_be_judged_is_not_held_back() {
-    let input = "m f=1\n".repeat(100);
+    let input = "m f=1\n".repeat(90) + "m f=\"x\" bad\nm f=\"open\nm f=1\n";
     let front = front(input.as_bytes(), Precision::Nanos, 7, Some(60));
-    assert_eq!(front.verdicts.len(), 90);
+    assert_eq!(front.verdicts.len(), 91);
     assert_eq!(front.verdicts[0].0, 8);
-    assert_eq!(front.bytes, 90 * 6 - 1, "the rest begins at a newline");
+    assert_eq!(&input[front.bytes..], "\nm f=\"open\nm f=1\n", "the rest begins at a newline");
 }
 
 #[test]
 fn a_line_becomes_a_row() {
     let line = b"m,z=1,a=2 f=1.5,i=-1i,u=2u,b=t,s=\"x\" 5";
     let front = front(line, Precision::Seconds, 0, None);
-    let row = front.verdicts[0].1.as_ref().expect("good");
+    let row = front.verdicts[0].1.as_ref().expect("good").to_wire();
     assert_eq!(row.measurement, "m");
     assert_eq!(row.time, Some(5_000_000_000));
     let tags: Vec<_> = row.tags.iter().map(|tag| (&*tag.key, &*tag.value)).collect();
@@ -62,7 +67,7 @@ fn a_line_becomes_a_row() {
 }
 
 /// All batches of these lines.
-fn batches(verdicts: Vec<Verdict>, rows_max: usize) -> Vec<Batch> {
+fn batches(verdicts: Vec<Verdict<v1::Row>>, rows_max: usize) -> Vec<Batch> {
     let mut batcher = Batcher::new(rows_max);
     let mut batches: Vec<_> = verdicts.into_iter().filter_map(|verdict| batcher.push(verdict)).collect();
     batches.extend(batcher.finish());

@@ -76,7 +76,7 @@ fn summaries_of_every_end() {
         let summary = Summary::new(&ledger, stop.as_ref(), 0.5, &[]);
         found += &format!(
             "--- {name}\n{}--- json\n{}--- of write\n{}",
-            summary.text(),
+            summary.text(""),
             json_line(&summary),
             summary.short()
         );

@@ -86,7 +86,7 @@ fn env() -> Env {
 }
 
 /// Returns these lines in batches of `len`.
-fn batches(lines: impl IntoIterator<Item = Verdict>, len: usize) -> Vec<Result<Batch, CliError>> {
+fn batches(lines: impl IntoIterator<Item = Verdict<v1::Row>>, len: usize) -> Vec<Result<Batch, CliError>> {
     let mut batcher = Batcher::new(len);
     let full: Vec<_> = lines.into_iter().filter_map(|line| batcher.push(line)).collect();
     full.into_iter().chain(batcher.finish()).map(Ok).collect()

@@ -152,7 +152,7 @@ impl Annotations {
 
 impl CellRule {
     pub(super) fn apply(&self, record: &mut Record) -> Result<(), String> {
-        if record.value(self.at).is_none() {
+        if record.get(self.at).is_empty() {
             let mut value = String::new();
             for (text, column) in &self.default {
                 value.extend([text.as_str(), column.map_or("", |at| record.get(at))]);

@@ -17,8 +17,10 @@ const CELLS_MAX: usize = 20_000;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CsvSyntax {
     pub(super) delimiter: u8,
-    /// True if spaces around cells are padding, and `""` is a missing value.
+    /// True if spaces around cells are padding.
     pub(super) trims: bool,
+    /// True if any run of spaces and tabs is one delimiter.
+    pub(super) is_aligned: bool,
 }
 
 /// The extent of a record.
@@ -28,6 +30,7 @@ struct RecordScan {
     /// Offset of the last byte that had a say.
     reach: usize,
     fault: Option<&'static str>,
+    has_quotes: bool,
 }
 
 impl CsvSyntax {
@@ -53,23 +56,27 @@ impl CsvSyntax {
         if verdict.is_err() {
             record.cells.clear();
         }
-        input.consume(scan.length);
+        input.consume(scan.length, scan.has_quotes);
         Ok(Some(verdict))
     }
 
     fn scan(self, bytes: &[u8], cells: &mut Vec<CellSpan>) -> RecordScan {
         cells.clear();
         let mut line_end = line_length(bytes);
-        let mut start = 0;
+        let (mut start, mut has_quotes) = (0, false);
         while cells.len() < CELLS_MAX {
             let first = if self.trims { self.skip_padding(bytes, start) } else { start };
+            if self.is_aligned && first == line_end && !cells.is_empty() {
+                return RecordScan { length: first, reach: first, fault: None, has_quotes };
+            }
             let end = if bytes.get(first) == Some(&b'"') {
                 let limit = bytes.len().min(first + QUOTED_BYTES_MAX);
                 let Some(close) = closing_quote(&bytes[..limit], first + 1) else {
                     return RecordScan::faulty(line_end, limit, "a quote is not closed within 1 MiB");
                 };
-                let end = self.skip_padding(bytes, close + 1);
-                if bytes.get(end).is_some_and(|next| ![self.delimiter, b'\n', b'\r'].contains(next)) {
+                has_quotes = true;
+                let end = if self.is_aligned { close + 1 } else { self.skip_padding(bytes, close + 1) };
+                if bytes.get(end).is_some_and(|next| !self.ends_cell(*next) && !matches!(next, b'\n' | b'\r')) {
                     return RecordScan::faulty(line_end, end, "a quote is not closed, or one in a cell is not doubled");
                 }
                 if end > line_end {
@@ -78,20 +85,41 @@ impl CsvSyntax {
                 cells.push(CellSpan { range: first + 1..close, kind: CellKind::Quoted });
                 end
             } else {
-                let end = first + bytes[first..line_end].iter().take_while(|byte| **byte != self.delimiter).count();
+                let end = first + self.bare_length(&bytes[first..line_end]);
                 cells.push(CellSpan { range: first..end, kind: CellKind::Bare });
                 end
             };
             if end == line_end {
-                return RecordScan { length: end, reach: end, fault: None };
+                return RecordScan { length: end, reach: end, fault: None, has_quotes };
             }
             start = end + 1;
         }
         RecordScan::faulty(line_end, line_end, "the row has more than 20000 cells")
     }
 
+    fn ends_cell(self, byte: u8) -> bool {
+        byte == self.delimiter || self.is_aligned && byte == b'\t'
+    }
+
+    /// Returns the length of a cell without quotes. Looks at eight bytes at a time: cells are too short for `memchr`.
+    fn bare_length(self, bytes: &[u8]) -> usize {
+        const ONES: u64 = u64::MAX / 0xff;
+        let mut at = 0;
+        while let Some(word) = bytes[at..].first_chunk().filter(|_| !self.is_aligned) {
+            let differences = u64::from_le_bytes(*word) ^ (ONES * u64::from(self.delimiter));
+            // The lowest bit that is set belongs to the first byte that is zero.
+            let zeros = differences.wrapping_sub(ONES) & !differences & (ONES << 7);
+            if zeros != 0 {
+                return at + zeros.trailing_zeros() as usize / 8;
+            }
+            at += word.len();
+        }
+        at + bytes[at..].iter().take_while(|byte| !self.ends_cell(**byte)).count()
+    }
+
     fn skip_padding(self, bytes: &[u8], from: usize) -> usize {
-        from + bytes[from..].iter().take_while(|byte| matches!(byte, b' ' | b'\t') && **byte != self.delimiter).count()
+        let is_padding = |byte: &&u8| matches!(byte, b' ' | b'\t') && (self.is_aligned || **byte != self.delimiter);
+        from + bytes[from..].iter().take_while(is_padding).count()
     }
 
     /// Gives a scanned record its text, and takes padding and doubled quotes out of the cells.
@@ -105,13 +133,15 @@ impl CsvSyntax {
         }
         for at in 0..record.cells.len() {
             let cell = &mut record.cells[at];
-            let content = &text[cell.range.clone()];
+            let content = &text.as_bytes()[cell.range.clone()];
             match cell.kind {
-                CellKind::Quoted if content.contains('"') => {
-                    record.set(at, &content.replace("\"\"", "\""), CellKind::Quoted)
+                CellKind::Quoted if content.contains(&b'"') => {
+                    let content = text[cell.range.clone()].replace("\"\"", "\"");
+                    record.set(at, &content, CellKind::Quoted);
                 }
-                CellKind::Quoted if self.trims => cell.kind = CellKind::Bare,
-                CellKind::Bare if self.trims => cell.range.end = cell.range.start + content.trim_end().len(),
+                CellKind::Bare if self.trims && content.last().is_some_and(|last| !last.is_ascii_graphic()) => {
+                    cell.range.end = cell.range.start + text[cell.range.clone()].trim_end().len();
+                }
                 _ => {}
             }
         }
@@ -120,7 +150,7 @@ impl CsvSyntax {
 
 impl RecordScan {
     fn faulty(length: usize, reach: usize, fault: &'static str) -> Self {
-        Self { length, reach: reach.max(length), fault: Some(fault) }
+        Self { length, reach: reach.max(length), fault: Some(fault), has_quotes: true }
     }
 }
 

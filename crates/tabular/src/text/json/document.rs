@@ -1,0 +1,177 @@
+//! Finds the rows in a JSON document, as web services answer, and rewrites them as one object a line.
+//!
+//! Rows may be an array of objects, arrays of one length that are the columns, arrays below a list of `columns`, or the
+//! series of an answer of InfluxQL. Of several such places, the one with times counts.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::{JsonString, members};
+use crate::TableReadError;
+use crate::mapping::list;
+use crate::mapping::time_column::is_time_name;
+use crate::time::looks_like_time;
+
+const DEPTH_MAX: usize = 4;
+/// Limit on the rewritten text, in which each row repeats the names.
+const LINES_BYTES_MAX: usize = 256 << 20;
+
+/// Rows that were found in a document.
+pub(super) struct DocumentRows {
+    /// The keys that lead to them.
+    pub(super) path: String,
+    pub(super) lines: String,
+}
+
+#[derive(Deserialize)]
+struct InfluxAnswer<'a> {
+    #[serde(borrow)]
+    results: Vec<InfluxResult<'a>>,
+}
+
+#[derive(Deserialize)]
+struct InfluxResult<'a> {
+    #[serde(borrow, default)]
+    series: Vec<NamedColumns<'a>>,
+    #[serde(rename = "statement_id")]
+    _statement_id: u64,
+}
+
+/// Rows as arrays, with the names apart.
+#[derive(Deserialize)]
+struct NamedColumns<'a> {
+    #[serde(borrow)]
+    name: Option<&'a RawValue>,
+    #[serde(borrow)]
+    tags: Option<&'a RawValue>,
+    #[serde(alias = "column_names", alias = "fields")]
+    columns: Vec<String>,
+    #[serde(borrow, alias = "data", alias = "rows")]
+    values: Vec<Vec<&'a RawValue>>,
+    /// The labels of the rows, as pandas writes them.
+    #[serde(borrow, default)]
+    index: Vec<&'a RawValue>,
+}
+
+/// Returns the rows of a document, or `None` if it is itself a row.
+pub(super) fn find_rows(document: &str) -> Result<Option<DocumentRows>, TableReadError> {
+    let mut found = BTreeMap::new();
+    match serde_json::from_str::<InfluxAnswer<'_>>(document) {
+        Ok(answer) => drop(found.insert("results".to_owned(), influx_lines(&answer))),
+        Err(_) => search(document, "", 0, &mut found),
+    }
+    if found.len() > 1 {
+        let paths = Vec::from_iter(found.keys().map(String::as_str));
+        let remedy = format!("take one of them out first, as with jq '.{}'", paths[0]);
+        return Err(TableReadError::refused(format!("the JSON has several tables: {}", list(&paths)), remedy));
+    }
+    match found.pop_first() {
+        Some((_, lines)) if lines.len() > LINES_BYTES_MAX => Err(TableReadError::refused(
+            format!("the rows of the JSON take more than the limit of {} MiB", LINES_BYTES_MAX >> 20),
+            "ask its source for a shorter range of time",
+        )),
+        found => Ok(found.map(|(path, lines)| DocumentRows { path, lines })),
+    }
+}
+
+/// Adds the tables with times in and below an object. The first two are enough to know that there are several.
+fn search(object: &str, path: &str, depth: usize, found: &mut BTreeMap<String, String>) {
+    let Some(members) = members(object).ok().filter(|_| depth <= DEPTH_MAX && found.len() < 2) else { return };
+    let table = serde_json::from_str::<NamedColumns<'_>>(object).map(|table| row_lines(&table));
+    if let Some(lines) = table.ok().or_else(|| column_lines(&members)).filter(|lines| has_time(lines)) {
+        found.insert(path.to_owned(), lines);
+        return;
+    }
+    for (JsonString(key), value) in members {
+        let path = if path.is_empty() { key.into_owned() } else { format!("{path}.{key}") };
+        let Ok(elements) = serde_json::from_str::<Vec<&RawValue>>(value.get()) else {
+            search(value.get(), &path, depth + 1, found);
+            continue;
+        };
+        let lines = String::from_iter(elements.iter().map(|element| on_one_line(element) + "\n"));
+        if has_time(&lines) {
+            found.insert(path, lines);
+        } else if let [only] = elements[..] {
+            search(only.get(), &format!("{path}[0]"), depth + 1, found);
+        }
+    }
+}
+
+/// True if the first line is an object with a time.
+fn has_time(lines: &str) -> bool {
+    let first = members(lines.lines().next().unwrap_or_default()).unwrap_or_default();
+    first.iter().any(|(JsonString(key), value)| {
+        looks_like_time(value.get().trim_matches('"'))
+            || (is_time_name(key) || key == "dt") && !value.get().starts_with(['{', '['])
+    })
+}
+
+/// Rewrites an object whose members are all arrays of plain values, of one length.
+fn column_lines(members: &[(JsonString<'_>, &RawValue)]) -> Option<String> {
+    let columns = members.iter().map(|(_, values)| serde_json::from_str::<Vec<&RawValue>>(values.get()).ok());
+    let columns = columns.collect::<Option<Vec<_>>>()?;
+    let rows = columns.first()?.len();
+    let is_plain = |column: &Vec<&RawValue>| column.iter().all(|value| !value.get().starts_with(['{', '[']));
+    columns.iter().all(|column| column.len() == rows && is_plain(column)).then_some(())?;
+    let mut lines = String::new();
+    for row in 0..rows {
+        push_line(
+            &mut lines,
+            members.iter().zip(&columns).map(|((JsonString(key), _), column)| (&**key, on_one_line(column[row]))),
+        );
+    }
+    Some(lines)
+}
+
+fn row_lines(table: &NamedColumns<'_>) -> String {
+    let mut lines = String::new();
+    for (at, row) in table.values.iter().enumerate() {
+        let index = table.index.get(at).map(|label| ("index", on_one_line(label)));
+        push_line(&mut lines, index.into_iter().chain(cells(table, row)));
+    }
+    lines
+}
+
+/// Rewrites the series of InfluxQL in the form of Telegraf, which names the measurement and the tags.
+fn influx_lines(answer: &InfluxAnswer<'_>) -> String {
+    let mut lines = String::new();
+    for series in answer.results.iter().flat_map(|result| &result.series) {
+        let own = [("name", series.name), ("tags", series.tags)];
+        for row in &series.values {
+            let own = own.iter().filter_map(|(key, value)| Some((*key, on_one_line((*value)?))));
+            let mut fields = String::new();
+            push_line(&mut fields, cells(series, row).skip(1));
+            let time = cells(series, row).take(1);
+            push_line(&mut lines, own.chain(time).chain([("fields", fields.trim_end().to_owned())]));
+            if lines.len() > LINES_BYTES_MAX {
+                return lines;
+            }
+        }
+    }
+    lines
+}
+
+fn cells<'a>(table: &'a NamedColumns<'_>, row: &'a [&RawValue]) -> impl Iterator<Item = (&'a str, String)> {
+    table.columns.iter().zip(row).map(|(name, value)| (&**name, on_one_line(value)))
+}
+
+/// Appends an object, unless the text is over its limit already.
+fn push_line<'a>(lines: &mut String, members: impl Iterator<Item = (&'a str, String)>) {
+    if lines.len() > LINES_BYTES_MAX {
+        return;
+    }
+    lines.push('{');
+    for (at, (key, value)) in members.enumerate() {
+        let comma = if at == 0 { "" } else { "," };
+        write!(lines, "{comma}{}:{value}", serde_json::Value::from(key)).expect("a String takes everything");
+    }
+    lines.push_str("}\n");
+}
+
+/// Strings of JSON have no line ends of their own, so all of them are mere spacing.
+fn on_one_line(value: &RawValue) -> String {
+    value.get().replace(['\n', '\r'], "")
+}

@@ -1,0 +1,49 @@
+//! Numbers with a unit or a currency, such as `950 W`, `45%` or `$229.98`.
+
+use std::borrow::Cow;
+
+/// Units that may follow a number without a space. Others, such as the `h` of `1h` or the `M` of `1.5M`, may as well be
+/// part of a name or scale the number.
+const ATTACHED_UNITS: &str = "W kW MW Wh kWh MWh VA kVA var V mV kV A mA Ah mAh Hz kHz MHz GHz Pa hPa kPa mbar bar psi \
+                              inHg mmHg mm cm km in ft kg lb lbs ms us ns ppm ppb dB dBm lx lux rpm bpm mph kt kn kph \
+                              kB KB MB GB TB KiB MiB GiB TiB kbps Mbps Gbps C F";
+const CURRENCY_SIGNS: [char; 12] = ['$', '€', '£', '¥', '₹', '₩', '₽', '₺', '₪', '₫', '฿', '￥'];
+const CURRENCY_CODES: &str = "USD EUR GBP CHF JPY CNY INR CAD AUD NZD SEK NOK DKK PLN CZK BRL MXN ZAR Rs kr Fr.";
+const UNIT_CHARS_MAX: usize = 12;
+
+/// Splits a cell into its unit and the text of its number, which is not checked.
+pub(super) fn split_unit(text: &str) -> Option<(&str, Cow<'_, str>)> {
+    let text = text.trim();
+    let unsigned = text.strip_prefix(['-', '−', '+']).unwrap_or(text);
+    let sign = &text[..text.len() - unsigned.len()];
+    let (before, rest) =
+        unsigned.split_at(unsigned.find(|first: char| first.is_ascii_digit() || "-−".contains(first))?);
+    if is_currency(before.trim_end()) {
+        return Some((before.trim_end(), if sign.is_empty() { rest.into() } else { format!("{sign}{rest}").into() }));
+    }
+    let is_in_number =
+        |character: char| character.is_ascii_digit() || character.is_whitespace() || ".,'’".contains(character);
+    let (number, unit) = text.split_at(sign.len() + unsigned.find(|character| !is_in_number(character))?);
+    let is_attached = !number.ends_with(char::is_whitespace);
+    let is_word = unit.chars().all(|character| character.is_ascii_alphanumeric());
+    let is_unit = unit.starts_with(|first: char| {
+        first.is_alphabetic() || "%‰°º℃℉\"".contains(first) || CURRENCY_SIGNS.contains(&first)
+    }) && unit.chars().count() <= UNIT_CHARS_MAX
+        && !unit.contains(char::is_whitespace)
+        && unit.bytes().filter(u8::is_ascii_digit).count() <= 1
+        && !(is_attached && is_word && !ATTACHED_UNITS.split(' ').any(|known| known == unit))
+        && !["AM", "PM", "K", "M", "B", "k", "Mil", "Bil"].contains(&unit);
+    is_unit.then(|| (unit, number.trim_end().into()))
+}
+
+/// True for `$`, `US$` and `USD`.
+fn is_currency(text: &str) -> bool {
+    let country = text.strip_suffix(CURRENCY_SIGNS);
+    country.is_some_and(|country| country.len() <= 2 && country.bytes().all(|byte| byte.is_ascii_uppercase()))
+        || CURRENCY_CODES.split(' ').any(|code| code == text)
+}
+
+/// Returns the number of `51.6*` or `51.6#`, whose mark refers to a footnote.
+pub(super) fn without_mark(text: &str) -> Option<&str> {
+    text.strip_suffix(['*', '#', '†']).filter(|number| number.replace(',', ".").parse().is_ok_and(f64::is_finite))
+}
