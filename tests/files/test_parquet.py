@@ -239,12 +239,28 @@ class WeReadTheirs(ParquetCase):
                 self.load("--ignore", "odd")
                 self.assert_rows([{"time": NOON_TEXT, "v": 1}])
 
+    def test_all_such_columns_are_named_at_once(self):
+        pq.write_table(pa.table({"a": [[1]], "time": [NOON], "b": [b"\xff"], "v": [1]}), self.file)
+        self.assertIn("--ignore a,b\n", self.load(codes=[REFUSED]))
+
+    def test_lz4_and_half_floats(self):
+        halves = pa.array([1.5]).cast(pa.float16())
+        pq.write_table(pa.table({"time": [NOON], "v": halves}), self.file, compression="lz4")
+        self.load()
+        self.assert_rows([{"time": NOON_TEXT, "v": 1.5}])
+
+    def test_the_order_of_local_timestamps_tells_a_repeated_hour(self):
+        times = [datetime(2025, 10, 26, hour, tzinfo=UTC).replace(tzinfo=None) for hour in (1, 2, 2, 3)]
+        pq.write_table(pa.table({"time": times * 2, "site": ["a"] * 4 + ["b"] * 4, "v": range(8)}), self.file)
+        self.load("--time-zone", "Europe/Berlin")
+        self.assertEqual([row["v"] for row in self.rows()], [0, 4, 1, 5, 2, 6, 3, 7])
+
     def test_decimals_are_rounded_only_on_request(self):
         digits = "0.12345678901234567890123"
         pq.write_table(pa.table({"time": [NOON, NOON], "v": [Decimal(1), Decimal(digits)]}), self.file)
         self.assertRegex(self.load(codes=[PARTIAL]), r'column "v".*--types')
         for name, value in (("string", digits), ("float", float(digits))):
-            self.load("--measurement", name, "--types", f"v={name}")
+            self.load("--measurement", name, "--types", f"v={name}", "--allow-overwrites")
             self.assert_rows([{"time": NOON_TEXT, "v": value}], name)
 
     def test_bad_times_leave_the_other_rows(self):

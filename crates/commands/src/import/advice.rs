@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use meridian_env::Instant;
-use meridian_tabular::{FlagChoice, ImportOptions};
+use meridian_tabular::{AmbiguousTime, FlagChoice, ImportOptions};
 
 use super::check::{ImportInputs, ImportRefusal};
 use crate::failure::CliError;
@@ -35,8 +35,7 @@ pub(super) fn with_commands(
     CliError::with_help(failure, help)
 }
 
-/// Returns the flags that each choice needs in all, after those that are `chosen`. Ways that lose rows are left out where
-/// others lose none, unless that loss is itself the choice.
+/// Returns the flags that each choice needs in all, after those that are `chosen`. Ways that lose rows come last.
 fn solve(
     inputs: ImportInputs<'_>,
     options: &ImportOptions,
@@ -44,40 +43,46 @@ fn solve(
     chosen: &[FlagChoice],
     deadline: Instant,
 ) -> Vec<Vec<FlagChoice>> {
-    let loses_rows = |flags: &[FlagChoice]| flags.contains(&FlagChoice::AllowOverwrites);
     let is_new = |choice: &&FlagChoice| !chosen.contains(choice) && chosen.len() < FLAGS_MAX;
     let mut solutions: Vec<Vec<FlagChoice>> = Vec::new();
     for choice in choices.iter().filter(is_new) {
-        let has_enough = if chosen.is_empty() {
-            solutions.len() == COMMANDS_MAX
-        } else {
-            solutions.iter().any(|flags| !loses_rows(flags))
-        };
-        if has_enough {
+        let is_lossless = |flags: &Vec<FlagChoice>| loss_of(flags) <= loss_of(chosen);
+        if solutions.len() == COMMANDS_MAX || !chosen.is_empty() && solutions.iter().any(is_lossless) {
             break;
+        }
+        // A flag that is chosen already has its other values tried beside it.
+        if !choice.is_additive() && chosen.iter().any(|earlier| earlier.spelling().0 == choice.spelling().0) {
+            continue;
         }
         let mut options = options.clone();
         choice.apply(&mut options);
-        let mut flags = chosen.to_vec();
-        flags.retain(|earlier| choice.is_additive() || earlier.spelling().0 != choice.spelling().0);
-        if flags.len() < chosen.len() && !matches!(choice, FlagChoice::AmbiguousTime(_)) {
-            continue;
-        }
-        flags.push(choice.clone());
+        let flags = [chosen, std::slice::from_ref(choice)].concat();
         let is_certain = *choice == FlagChoice::AllowOverwrites || inputs.env.clock.now() >= deadline;
         match if is_certain { Ok(()) } else { inputs.check(&options).map(drop) } {
             Ok(()) => solutions.push(flags),
             Err(next) => solutions.extend(solve(inputs, &options, &next.choices, &flags, deadline).into_iter().take(1)),
         }
     }
-    if solutions.iter().any(|flags| !loses_rows(flags)) {
-        solutions.retain(|flags| !loses_rows(flags) || flags.len() == chosen.len() + 1);
-    } else if choices.contains(&FlagChoice::AllowOverwrites) {
-        // Another time that needs overwrites too is no better than the one that there is.
-        solutions.retain(|flags| !matches!(flags.get(chosen.len()), Some(FlagChoice::TimeColumns(_))));
-    }
-    solutions.dedup();
+    solutions.sort_by_key(|flags| loss_of(flags));
+    // A choice that needs overwrites as well is left out if another needs none, or if it only moves the time.
+    let has_better = solutions.iter().any(|flags| !flags.contains(&FlagChoice::AllowOverwrites));
+    let allows_directly = choices.contains(&FlagChoice::AllowOverwrites);
+    solutions.retain(|flags| match &flags[chosen.len()..] {
+        [FlagChoice::TimeColumns(_), .., FlagChoice::AllowOverwrites] => !has_better && !allows_directly,
+        [_, .., FlagChoice::AllowOverwrites] => !has_better,
+        _ => true,
+    });
     solutions
+}
+
+/// Ranks flags by the rows that they give up: none, those at a change of the clocks, or any that are overwritten.
+fn loss_of(flags: &[FlagChoice]) -> u8 {
+    let loss = |flag: &FlagChoice| match flag {
+        FlagChoice::AllowOverwrites => 2,
+        FlagChoice::AmbiguousTime(AmbiguousTime::Skip) => 1,
+        _ => 0,
+    };
+    flags.iter().map(loss).max().unwrap_or_default()
 }
 
 /// Spells the command of this process with further flags, for a shell.
