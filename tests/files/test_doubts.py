@@ -60,6 +60,7 @@ ADVICE = {
         "",
         {"--time-zone Europe/London": {"2025-07-01T11:00": 1}},
     ),
+    "two abbreviations": ("time,v\n2025-07-01 12:00 IST,1\n2025-07-01 12:00 CST,2\n", "", {}),
     "revised values": (
         "time,v\n2025-01-01,1.5\n2025-01-01,2.5\n",
         "",

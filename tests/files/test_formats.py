@@ -79,8 +79,8 @@ def test_a_cover_sheet_leads_to_the_others_and_rows_keep_their_numbers(files):
 
 
 def test_an_archive_is_a_folder(files):
-    members = {"d/m.csv": TABLE, "n.lp.gz": gzip.compress(b"n v=2 1"), "__MACOSX/._m.csv": "x", "README.md": "Hello"}
-    assert "skipped all.zip/README.md" in files.load(files.save("all.zip", zipped(members))).stderr
+    members = {"d/m.csv": TABLE, "n.lp.gz": gzip.compress(b"n v=2 1"), "__MACOSX/._m.csv": "x", "README.txt": "Hello"}
+    assert "skipped all.zip/README.txt" in files.load(files.save("all.zip", zipped(members))).stderr
     assert (files.column("v"), files.column("v", "n")) == ([1], [2])
 
 

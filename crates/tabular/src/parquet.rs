@@ -9,6 +9,7 @@ mod reader;
 
 mod cell;
 mod columns;
+mod footer;
 mod pages;
 mod scan;
 mod source;

@@ -90,7 +90,8 @@ impl TextReader {
         };
         let reader = open_csv(open()?, options).and_then(|source| Self::infer(source, &mut open, options));
         let mut reader = reader.map_err(|error| sheet.offer_others(error))?;
-        reader.mapping.notes.splice(..0, sheet.note());
+        let notes = sheet.notes(&reader.mapping);
+        reader.mapping.notes.splice(..0, notes);
         reader.open = Box::new(open);
         Ok(reader)
     }

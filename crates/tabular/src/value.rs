@@ -65,6 +65,15 @@ pub(crate) fn is_missing(text: &str) -> bool {
         || is_any_of(text, &["na", "n/a", "#n/a", "<na>", "null", "none", "nil", "\\n"])
 }
 
+/// True for the words that programs write where a measurement or a calculation has failed.
+pub(crate) fn is_error_word(text: &str) -> bool {
+    text.starts_with('#') && text.ends_with(['!', '?'])
+        || is_any_of(
+            text,
+            &["nat", "err", "error", "fail", "invalid", "invalid date", "undefined", "unknown", "unavailable"],
+        )
+}
+
 pub(crate) fn is_nan(text: &str) -> bool {
     text.strip_prefix(['+', '-']).unwrap_or(text).eq_ignore_ascii_case("nan")
 }

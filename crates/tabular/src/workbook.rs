@@ -19,7 +19,7 @@ use crate::format::COMPOUND_FILE_MAGIC;
 use crate::mapping::list;
 use crate::reader::excerpt;
 use crate::source::{FileCursor, ReadAt};
-use crate::{FlagChoice, ImportOptions, TableReadError, ZipReader};
+use crate::{ColumnMapping, ColumnRole, FlagChoice, ImportOptions, MappedColumn, TableReadError, ZipReader};
 
 /// Limit on a workbook when it is unpacked, and on the text of its sheet.
 const UNPACKED_BYTES_MAX: u64 = 512 << 20;
@@ -38,6 +38,8 @@ pub struct SheetText {
     name: String,
     /// The other sheets, unless the user has chosen this one.
     others: Vec<String>,
+    /// The rows of the last cell that is merged over several of them, from 1.
+    merged_rows: Option<(u32, u32)>,
 }
 
 impl SheetText {
@@ -54,7 +56,8 @@ impl SheetText {
         while let Some(name) = candidates.next() {
             let text = read_sheet(&mut workbook, &name)?;
             if !text.is_empty() || candidates.as_slice().is_empty() {
-                return Ok(Self { text: text.into(), name, others: candidates.collect() });
+                let merged_rows = merged_rows(&mut workbook, &name);
+                return Ok(Self { text: text.into(), merged_rows, name, others: candidates.collect() });
             }
         }
         Err(TableReadError::refused("the workbook has no visible sheet", "name a hidden one with --sheet"))
@@ -65,10 +68,21 @@ impl SheetText {
         self.text.len() as u64
     }
 
-    pub(crate) fn note(&self) -> Option<String> {
+    /// Returns notes on what a table of this sheet lacks.
+    pub(crate) fn notes(&self, mapping: &ColumnMapping) -> Vec<String> {
         let others = list(&Vec::from_iter(self.others.iter().map(String::as_str)));
-        (!self.others.is_empty())
-            .then(|| format!("sheet {} is read, and not {others}; --sheet changes that", excerpt(&self.name)))
+        let others = (!self.others.is_empty())
+            .then(|| format!("sheet {} is read, and not {others}; --sheet changes that", excerpt(&self.name)));
+        let merged = self
+            .merged_rows
+            .map(|(first, last)| format!("a merged cell, as in rows {first} to {last}, counts only for its first row"));
+        let is_empty =
+            |column: &&MappedColumn| column.role == ColumnRole::Field(None) && !column.label.starts_with("column_");
+        let empty = Vec::from_iter(mapping.columns.iter().filter(is_empty).map(|column| &*column.label));
+        let empty = (!empty.is_empty()).then(|| {
+            format!("no values are in {}; a formula counts only once a spreadsheet has saved its result", list(&empty))
+        });
+        [others, merged, empty].into_iter().flatten().collect()
     }
 
     /// Adds the other sheets to the remedy of a refusal that has no better one.
@@ -150,6 +164,16 @@ fn read_sheet(workbook: &mut Workbook, name: &str) -> Result<Vec<u8>, TableReadE
         }
     }
     writer.finish()
+}
+
+fn merged_rows(workbook: &mut Workbook, name: &str) -> Option<(u32, u32)> {
+    let merged = match workbook {
+        Sheets::Xlsx(xlsx) => xlsx.merge_cells_by_sheet_name(name).ok()?,
+        Sheets::Xls(xls) => xls.merge_cells_by_sheet_name(name).ok()?,
+        _ => return None,
+    };
+    let rows = merged.iter().map(|cells| (cells.start.0.saturating_add(1), cells.end.0.saturating_add(1)));
+    rows.filter(|(first, last)| first < last).max()
 }
 
 fn check_size(part: &str, bytes: u64, limit: u64) -> Result<(), TableReadError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use meridian_env::Instant;
 use meridian_tabular::{AmbiguousTime, FlagChoice, ImportOptions};
 
-use super::check::{ImportInputs, ImportRefusal};
+use super::check::{CheckedTables, ImportInputs, ImportRefusal};
 use crate::failure::CliError;
 
 /// Most commands that are printed, and most choices that are tried for each further doubt.
@@ -58,8 +58,9 @@ fn solve(
         choice.apply(&mut options);
         let flags = [chosen, std::slice::from_ref(choice)].concat();
         let is_certain = *choice == FlagChoice::AllowOverwrites || inputs.env.clock.now() >= deadline;
-        match if is_certain { Ok(()) } else { inputs.check(&options).map(drop) } {
-            Ok(()) => solutions.push(flags),
+        match if is_certain { Ok(false) } else { inputs.check(&options).map(CheckedTables::refuses_many_rows) } {
+            Ok(true) => {}
+            Ok(false) => solutions.push(flags),
             Err(next) => solutions.extend(solve(inputs, &options, &next.choices, &flags, deadline).into_iter().take(1)),
         }
     }

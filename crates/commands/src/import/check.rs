@@ -154,8 +154,10 @@ impl ImportInputs<'_> {
             return Ok(tagged);
         }
         let is_likely = |field: &FieldProfile, is_first: bool| match field.first_text {
-            Some(_) => is_first || CHANGES_PER_CONFLICT_MAX * field.conflicts >= field.changes,
-            None => 4 * field.conflicts >= field.rows,
+            Some(_) => {
+                field.could_be_tag() && (is_first || CHANGES_PER_CONFLICT_MAX * field.conflicts >= field.changes)
+            }
+            None => field.has_few_values() && 4 * field.conflicts >= field.rows,
         };
         let tagged = self
             .add_tags(&checked, &is_likely)
@@ -192,7 +194,7 @@ impl ImportInputs<'_> {
         let mut best: Option<CheckedTables> = None;
         for _ in 0..TAGS_MAX {
             let CheckedTables { options, overwrites, .. } = best.as_ref().unwrap_or(start);
-            let fields = overwrites.fields.iter().filter(|field| field.conflicts > 0 && field.has_few_values());
+            let fields = overwrites.fields.iter().filter(|field| field.conflicts > 0);
             // Of equally good fields, text comes before numbers, and then the first in the file.
             let fields = fields.filter(|field| is_eligible(field, best.is_none())).rev();
             let Some(field) = fields.max_by_key(|field| (field.conflicts, field.first_text.is_some())) else { break };
@@ -207,6 +209,19 @@ impl ImportInputs<'_> {
     }
 }
 
+impl CheckedTables {
+    /// True if a good part of the first rows is refused, as with a wrong reading of their times. Uses up the readers.
+    pub(super) fn refuses_many_rows(mut self) -> bool {
+        let pieces = self.open.iter_mut().filter_map(|(_, reader)| reader.next_piece().ok().flatten());
+        let (bad, all) = pieces.fold((0, 0), |(bad, all), piece| {
+            let for_cells = piece.bad_cells.iter().filter(|(line, _)| line.is_none()).count();
+            let refused = piece.section.verdicts.iter().filter(|(_, row)| row.is_err()).count();
+            (bad + refused.saturating_sub(for_cells), all + piece.section.verdicts.len())
+        });
+        4 * bad > all
+    }
+}
+
 impl From<CliError> for ImportRefusal {
     fn from(error: CliError) -> Self {
         Self { error, choices: Vec::new(), overwrites: None }
@@ -217,6 +232,7 @@ impl From<CliError> for ImportRefusal {
 fn is_evident_tag(field: &FieldProfile, options: &ImportOptions) -> bool {
     field.first_text.as_deref().is_some_and(|text| !is_time_text(text))
         && CHANGES_PER_CONFLICT_MAX * field.conflicts >= field.changes
+        && field.has_few_values()
         && options.stored_type(&field.measurement, &field.name).is_none()
 }
 

@@ -79,7 +79,17 @@ impl InputFile {
             format!("{}/{}", archive.name, member.escape_debug()),
         );
         let file = Self::of_source(env, place, Source::of_file(content.clone()), FileContent::Spooled(content), given)?;
-        Ok(Self { member: Some(member.to_owned()), is_exported: file.is_exported && file.has_directives, ..file })
+        // Loggers give their tables many extensions, and archives have prose beside them.
+        let (stem, extension) = member.rsplit('/').next().unwrap_or(member).split_once('.').unwrap_or((member, ""));
+        let is_prose = ["readme", "license", "licence"].iter().any(|name| stem.eq_ignore_ascii_case(name));
+        let is_table = file.format == FileFormat::Csv
+            && ["dat", "tab", "asc"].iter().any(|known| extension.eq_ignore_ascii_case(known));
+        Ok(Self {
+            member: Some(member.to_owned()),
+            is_data: (file.is_data || is_table) && !is_prose,
+            is_exported: file.is_exported && file.has_directives,
+            ..file
+        })
     }
 
     fn of_source(

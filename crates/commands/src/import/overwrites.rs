@@ -159,6 +159,11 @@ impl<'a> OverwriteSearch<'a> {
 }
 
 impl FieldProfile {
+    /// True if the values are not too many for a tag.
+    pub(super) fn could_be_tag(&self) -> bool {
+        self.values.is_some()
+    }
+
     /// True if the field has few values, as a tag would.
     pub(super) fn has_few_values(&self) -> bool {
         /// So many values are few, however short the table is.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::time::parts::{first_month_of, without_midnight};
 use crate::time::zone::names_zone;
-use crate::time::{compact_date, is_clock, looks_like_time};
+use crate::time::{compact_date, fits_format, is_clock, looks_like_time};
 use crate::value::is_missing;
 
 /// Rows at the start of a table by which its time is found.
@@ -100,7 +100,8 @@ impl ColumnSample {
             Ok(_) => takes_numbers && cell.len() >= 6 && first_month_of(cell).is_some(),
             Err(_) => first_month_of(cell).is_some(),
         };
-        self.mostly(is_period)
+        // `190105` is more likely a day of 2019 than a month of 1901.
+        self.mostly(is_period) && !self.values().all(|cell| cell.len() == 6 && fits_format(cell, "%y%m%d"))
     }
 
     /// True for intervals such as `10:00-10:15`. An offset looks the same, but does not change from row to row.
@@ -108,6 +109,22 @@ impl ColumnSample {
         let ends = self.values().filter_map(|cell| cell.split_once(['-', '–'])).map(|(_, end)| end);
         let distinct = std::collections::BTreeSet::from_iter(ends.clone()).len();
         distinct > 2 || distinct > 1 && distinct == ends.count() || self.mostly(|cell| cell.contains(" - "))
+    }
+
+    /// True for dates with intervals of one length, such as `2026-03-04 10:00-10:15`. Their ends read as offsets too.
+    pub(super) fn has_dated_ranges(&self) -> bool {
+        let minutes = |clock: &str| {
+            let mut numbers = clock.split(':').map(str::parse::<u16>);
+            Some(60 * i32::from(numbers.next()?.ok()?) + i32::from(numbers.next()?.ok()?))
+        };
+        let ranges = Vec::from_iter(self.values().filter_map(|cell| {
+            let (start, end) = cell.rsplit([' ', 'T']).next()?.split_once(['-', '–'])?;
+            Some((minutes(end)?, (minutes(end)? - minutes(start)?).rem_euclid(24 * 60)))
+        }));
+        let Some((first_end, length)) = ranges.first() else { return false };
+        // No zone is a quarter of an hour behind UTC. A change of the clocks may stretch a few intervals.
+        let is_no_offset = ranges.iter().any(|(end, _)| end != first_end || end % 30 != 0 || !(60..=720).contains(end));
+        is_no_offset && *length > 0 && 10 * ranges.iter().filter(|range| range.1 == *length).count() >= 9 * ranges.len()
     }
 
     pub(super) fn has_zones(&self) -> bool {

@@ -17,11 +17,14 @@ const PART_NAMES: [(TimePart, &str); 8] = [
     (TimePart::Month, "month mo mon mm mth monat mois mes mês mese maand månad måned месяц 月 월"),
     (TimePart::Day, "day dd dy da dom tag jour día dia giorno dag день 日 일"),
     (TimePart::DayOfYear, "doy dayofyear jday julian julianday yday"),
-    (TimePart::Hour, "hour hours hh hr h he stunde std heure hora ora uur time timme час 時 时 시"),
-    (TimePart::HourMinute, "hhmm hrmn hourminute time hour hora zeit"),
+    (TimePart::Hour, "hour hh hr h he stunde std heure hora ora uur time timme час 時 时 시"),
+    (TimePart::HourMinute, "hhmm hrmn hrmin hourminute time hour hora zeit"),
     (TimePart::Minute, "minute minutes min mm mn mi minuto minuut 分 분"),
     (TimePart::Second, "second seconds sec ss sekunde seconde segundo 秒 초"),
 ];
+
+/// Words in the label of a number that names a thing.
+const ID_WORDS: [&str; 6] = ["id", "station", "stn", "site", "sensor", "device"];
 
 /// The columns of a table, as far as the search for its time needs them.
 pub(super) struct TimeSearch<'a> {
@@ -104,9 +107,15 @@ impl TimeSearch<'_> {
     pub(super) fn tells_apart(&self, date: &TimeColumns, clock: &TimeColumns) -> bool {
         let cells = |columns: &TimeColumns, row| Vec::from_iter(columns.iter().map(|at| self.cell(at.0, row)));
         let is_beside = clock[0].0 == date[date.len() - 1].0 + 1 || clock[0].0 + 1 == date[0].0;
-        // Until there are tags, any text may name the series. Next to its date, a clock needs no such care.
-        let names = self.free.iter().filter(|at| self.contents[**at] == CellContent::Text && !is_beside);
-        let series = Vec::from_iter(self.tags.iter().chain(names.filter(|_| self.tags.is_empty())));
+        let is_evident = is_beside && self.contents[clock[0].0] == CellContent::Clocks;
+        // Until there are tags, any text may name the series. Only clock times next to their date need no such care.
+        let may_name = |at: &&usize| match self.contents[**at] {
+            CellContent::Text => !is_evident,
+            CellContent::Whole(..) => words_of(&self.sources[**at].label).any(|word| ID_WORDS.contains(&&*word)),
+            _ => false,
+        };
+        let names = self.free.iter().filter(may_name).filter(|at| self.tags.is_empty() && self.repeats(**at));
+        let series = Vec::from_iter(self.tags.iter().chain(names));
         let mut seen = std::collections::BTreeMap::new();
         (0..self.sources[date[0].0].sample.rows()).any(|row| {
             let key = (cells(date, row), Vec::from_iter(series.iter().map(|at| self.cell(**at, row))));
@@ -135,6 +144,9 @@ impl TimeSearch<'_> {
             let part = match candidates.iter().copied().find(|part| self.fits(at, *part)) {
                 Some(part) if !is_alone || is_year() => part,
                 _ if is_alone && self.sources[at].sample.has_periods(true) => TimePart::Period,
+                _ if is_alone && self.sources[at].looks_like_time && self.sources[at].sample.has_dated_ranges() => {
+                    TimePart::DatedRange
+                }
                 _ if !is_alone && self.is_bare_date(at) => TimePart::Date,
                 _ if !parts.is_empty() && self.contents[at] == CellContent::Clocks => self.clock_part(at),
                 _ => TimePart::Text,
@@ -148,6 +160,25 @@ impl TimeSearch<'_> {
     pub(super) fn is_bare_date(&self, at: usize) -> bool {
         let is_compact = |cell: &str| cell.len() == 8 && compact_date(cell).is_some();
         self.contents[at] == CellContent::Dates || self.sources[at].sample.mostly(is_compact)
+    }
+
+    /// False for a column with another value in each of many rows, such as the number of a record.
+    fn repeats(&self, at: usize) -> bool {
+        let values = self.sources[at].sample.values();
+        values.clone().count() <= 8 || std::collections::BTreeSet::from_iter(values.clone()).len() < values.count()
+    }
+
+    /// Returns the column behind a time of day, if it says AM or PM.
+    pub(super) fn half_of_day(&self, clock: usize) -> Option<(usize, TimePart)> {
+        let is_half = |cell: &str| crate::value::is_any_of(cell, &["am", "pm", "a.m.", "p.m."]);
+        let has_half = self.free.contains(&(clock + 1)) && self.sources[clock + 1].sample.mostly(is_half);
+        // Beside a clock of 24 hours, such a column says nothing new.
+        let hour = |cell: &str| cell.split(':').next()?.rsplit([' ', 'T']).next()?.parse::<u8>().ok();
+        let is_short =
+            |cell: &str| !cell.ends_with(['M', 'm']) && hour(cell).is_none_or(|hour| (1..=12).contains(&hour));
+        let clocks = &self.sources[clock].sample;
+        (has_half && clocks.mostly(|cell| cell.contains(':')) && clocks.values().all(is_short))
+            .then_some((clock + 1, TimePart::Text))
     }
 
     fn cell(&self, at: usize, row: usize) -> &str {

@@ -6,7 +6,7 @@ use super::{ColumnMapping, ColumnRole, SourceColumn, find_columns, labels, list,
 use crate::reader::excerpt;
 use crate::time::fits_format;
 use crate::time::parts::{self, TimePart};
-use crate::time::zone::offset_in_label;
+use crate::time::zone::{find_zone, offset_in_label};
 use crate::{DateOrder, FlagChoice, TableReadError, TimeOptions};
 
 /// Names of a time or a time of day, the most likely first.
@@ -67,7 +67,9 @@ pub(super) fn find(
     } else if let Some(declared) = roles.iter().position(|role| *role == Some(ColumnRole::Time)) {
         vec![(declared, TimePart::Text)]
     } else {
-        search.infer(options)?
+        let found = search.infer(options)?;
+        let half = search.half_of_day(found[found.len() - 1].0).filter(|_| options.format.is_none());
+        found.into_iter().chain(half).collect()
     };
     if let Some((at, _)) = columns.iter().find(|(at, _)| find_columns(&labels, labels[*at]).len() > 1) {
         return Err(repeated(labels[*at]));
@@ -177,6 +179,12 @@ impl TimeSearch<'_> {
         .or_else(|| find(TimePart::Period, &|_, source| source.sample.has_periods(has_time_word(&source.label))))
         .or_else(|| self.split_date())
         .or_else(|| find(TimePart::Text, &|at, source| at == 0 && has_counts(source) && source.sample.is_sorted()))
+        .or_else(|| {
+            find(TimePart::Text, &|_, source| {
+                has_time_word(&source.label)
+                    && source.sample.mostly(|cell| cell.len() == 6 && fits_format(cell, "%y%m%d"))
+            })
+        })
     }
 
     /// Adds the time of day to a bare date, if its rows need one.
@@ -250,7 +258,8 @@ impl TimeSearch<'_> {
         let (first, last) = (columns[0].0, columns[columns.len() - 1].0);
         let has_clock = columns.len() > 1 && columns[columns.len() - 1].1 != TimePart::Day
             || self.sources[first].sample.mostly(|cell| cell.contains(':'));
-        let has_own_zone = self.sources[last].sample.mostly(crate::time::has_zone);
+        let is_range = matches!(columns[columns.len() - 1].1, TimePart::ClockRange | TimePart::DatedRange);
+        let has_own_zone = !is_range && self.sources[last].sample.mostly(crate::time::has_zone);
         if has_own_zone || matches!(self.contents[first], CellContent::Whole(100_000_000.., _) | CellContent::Numbers) {
             return;
         }
@@ -273,6 +282,17 @@ impl TimeSearch<'_> {
             let label = excerpt(&self.sources[at].label);
             mapping.notes.push(format!("times are read in the zones of column {label}; --time-zone changes that"));
             mapping.time_layout.zone_column = Some(at);
+            return;
+        }
+        // Such a column may as well say where a device stands, beside times in UTC.
+        let is_place = |cell: &str| cell.contains('/') && find_zone(cell).is_ok();
+        if let Some(source) =
+            self.sources.iter().find(|source| takes_zone && source.sample.values().next().is_some_and(is_place))
+        {
+            let (label, zone) = (excerpt(&source.label), source.sample.values().next().unwrap_or_default());
+            mapping
+                .notes
+                .push(format!("column {label} is not applied to the times; if they are local, add --time-zone {zone}"));
         }
     }
 }
@@ -294,7 +314,7 @@ pub(super) fn words_of(label: &str) -> impl Iterator<Item = String> {
 
 /// True if a part of the label hints at a time, as in `open_time` or `MESS_DATUM`.
 pub(crate) fn has_time_word(label: &str) -> bool {
-    const STEMS: [&str; 9] = ["time", "date", "datum", "epoch", "unix", "yyyy", "month", "period", "created"];
+    const STEMS: [&str; 10] = ["yymm", "time", "date", "datum", "epoch", "unix", "yyyy", "month", "period", "created"];
     let folded = label.to_lowercase();
     STEMS.iter().any(|stem| folded.contains(stem)) || words_of(label).any(|word| is_time_name(&word) || word == "dt")
 }

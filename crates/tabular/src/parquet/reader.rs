@@ -242,5 +242,9 @@ fn check_supported(columns: &[InputColumn], mapping: &ColumnMapping) -> Result<(
     }
     let message = format!("{}, which cannot be imported", faults.join(", and "));
     let remedy = format!("leave them out with --ignore {}, or {remedy}", labels.join(","));
-    Err(TableReadError::ambiguous(message, remedy, [FlagChoice::Ignore(labels)]))
+    // Old writers store text as binary, and rows may need it to stay apart.
+    let is_binary =
+        |label: &String| columns.iter().any(|column| column.label == *label && column.kind == ColumnKind::Binary);
+    let tags = labels.iter().all(is_binary).then(|| FlagChoice::Tags(labels.clone()));
+    Err(TableReadError::ambiguous(message, remedy, [FlagChoice::Ignore(labels)].into_iter().chain(tags)))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parquet::errors::{ParquetError, Result};
-use parquet::file::metadata::{ParquetMetaData, ParquetStatisticsPolicy};
+use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader, ParquetStatisticsPolicy};
 use parquet::file::reader::{ChunkReader, FileReader as _, Length, SerializedFileReader};
 use parquet::file::serialized_reader::ReadOptionsBuilder;
 
@@ -24,7 +24,10 @@ impl ParquetFile {
             .with_column_stats_policy(ParquetStatisticsPolicy::SkipAll)
             .with_size_stats_policy(ParquetStatisticsPolicy::SkipAll);
         let bytes = FileCursor::new(file);
-        let footer = SerializedFileReader::new_with_options(bytes.clone(), options.build())?.metadata().clone();
+        let footer = match SerializedFileReader::new_with_options(bytes.clone(), options.build()) {
+            Ok(reader) => reader.metadata().clone(),
+            Err(error) => mended_footer(&bytes).ok_or(error)?,
+        };
         let rows: i128 = footer.row_groups().iter().map(|group| i128::from(group.num_rows())).sum();
         let promised = footer.file_metadata().num_rows();
         if rows < promised.into() {
@@ -32,6 +35,14 @@ impl ParquetFile {
         }
         Ok(Self { bytes: Arc::new(bytes), footer })
     }
+}
+
+fn mended_footer(file: &FileCursor) -> Option<ParquetMetaData> {
+    const TAIL_BYTES: usize = 8;
+    let end = file.len().checked_sub(TAIL_BYTES as u64)?;
+    let length = u32::from_le_bytes(*file.get_bytes(end, TAIL_BYTES).ok()?.strip_suffix(b"PAR1")?.first_chunk()?);
+    let mut footer = Vec::from(file.get_bytes(end.checked_sub(length.into())?, length as usize).ok()?);
+    super::footer::mend(&mut footer).then(|| ParquetMetaDataReader::decode_metadata(&footer).ok())?
 }
 
 impl Length for FileCursor {

@@ -41,6 +41,8 @@ pub(super) struct ValueCensus {
     /// Evidence for the point and for the comma.
     marks: [MarkEvidence; 2],
     has_nonzero: bool,
+    /// True if a database has written the values, which writes numbers without units.
+    pub(super) is_from_database: bool,
     /// The words that are numbers with a unit.
     measured: Option<Box<MeasuredValues>>,
 }
@@ -113,8 +115,10 @@ impl ValueCensus {
     pub(super) fn take_off_unit(&mut self, is_numeric: bool) -> Option<String> {
         let words = self.words + self.booleans;
         let is_shared = |measured: &mut Box<MeasuredValues>| {
-            let are_most =
-                !measured.are_strings && 2 * measured.numbers.numbers >= words && !measured.numbers.is_code();
+            let are_most = !measured.are_strings
+                && !self.is_from_database
+                && 2 * measured.numbers.numbers >= words
+                && !measured.numbers.is_code();
             measured.others.is_none() && !self.has_nonzero && (is_numeric || are_most)
         };
         let MeasuredValues { unit, numbers, .. } = *self.measured.take_if(is_shared)?;

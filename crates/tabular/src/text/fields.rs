@@ -200,7 +200,13 @@ impl FieldPlan {
         ];
         let given = choices.into_iter().find(|choice| choice.0.is_some());
         (self.field_type, self.origin) = given.unwrap_or((None, TypeOrigin::Inferred));
-        if self.is_numeric() || given.is_none() {
+        // In a longitude, `W` is west.
+        let is_position = self
+            .name
+            .to_lowercase()
+            .split(|letter: char| !letter.is_alphabetic())
+            .any(|word| matches!(word, "lon" | "lng" | "long" | "longitude"));
+        if !is_position && (self.is_numeric() || given.is_none()) {
             self.unit = self.census.take_off_unit(self.is_numeric());
         }
         if given.is_none() {

@@ -36,8 +36,8 @@ pub(super) struct JsonSource {
     is_header_due: bool,
     /// `None` for one object a line.
     splitter: Option<ValueSplitter>,
-    /// The keys that lead to the rows of a document, and these rows as lines. They replace the input.
-    document: Option<(String, Bytes)>,
+    /// Notes on a document, and its rows as lines. They replace the input.
+    document: Option<(Vec<String>, Bytes)>,
 }
 
 /// The columns, in the order in which their keys first occur.
@@ -114,7 +114,7 @@ fn ends_as_member(line: &[u8]) -> bool {
 }
 
 /// Returns the rows within the input, if that is a single object with a table in it.
-fn read_document(mut input: TextInput) -> Result<Option<(String, Bytes)>, TableReadError> {
+fn read_document(mut input: TextInput) -> Result<Option<(Vec<String>, Bytes)>, TableReadError> {
     let mut splitter = ValueSplitter::default();
     let Ok(Some(length)) = splitter.peek(&mut input) else { return Ok(None) };
     let Ok(text) = input.decode(length)?.map(Cow::into_owned) else { return Ok(None) };
@@ -122,7 +122,13 @@ fn read_document(mut input: TextInput) -> Result<Option<(String, Bytes)>, TableR
     if !matches!(splitter.peek(&mut input), Ok(None)) {
         return Ok(None);
     }
-    Ok(document::find_rows(&text)?.map(|rows| (rows.path, rows.lines.into())))
+    let Some(document::DocumentRows { path, zone, lines }) = document::find_rows(&text)? else { return Ok(None) };
+    let place =
+        (!path.is_empty()).then(|| format!("the rows are those under {}, and other keys are left out", excerpt(&path)));
+    let zone = zone.map(|zone| {
+        format!("the document names the zone {}; if its times are local, give that to --time-zone", excerpt(&zone))
+    });
+    Ok(Some((place.into_iter().chain(zone).collect(), lines.into())))
 }
 
 impl RecordSource for JsonSource {
@@ -160,9 +166,7 @@ impl RecordSource for JsonSource {
     }
 
     fn notes(&self) -> Vec<String> {
-        let path = self.document.as_ref().map(|(path, _)| path).filter(|path| !path.is_empty());
-        let place = path.map(|path| format!("the rows are those under {}, and other keys are left out", excerpt(path)));
-        Vec::from_iter(self.input.note().into_iter().chain(place))
+        self.input.note().into_iter().chain(self.document.iter().flat_map(|(notes, _)| notes.clone())).collect()
     }
 
     fn usual_mark(&self) -> Option<DecimalMark> {

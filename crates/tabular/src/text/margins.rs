@@ -6,7 +6,7 @@ use meridian_types::Set;
 use super::record::Record;
 use crate::series_times::hash_cells;
 use crate::time::looks_like_time;
-use crate::value::is_any_of;
+use crate::value::{is_any_of, is_error_word, is_missing};
 
 /// Most lines below the header that are recognised again, where files are joined.
 const REPEATABLE_LINES_MAX: usize = 16;
@@ -93,7 +93,8 @@ fn is_remark(record: &Record, time_column: Option<usize>) -> bool {
     };
     let is_number = |cell: &str| cell.replace(',', ".").parse::<f64>().is_ok();
     let is_total = || record.texts().any(|cell| is_any_of(cell.trim_end_matches(':'), TOTAL_WORDS));
-    !resembles_time(time) && (time.contains(char::is_alphabetic) || !record.texts().any(is_number) || is_total())
+    let is_title = time.contains(char::is_alphabetic) && !is_missing(time) && !is_error_word(time);
+    !resembles_time(time) && (is_title || !record.texts().any(is_number) || is_total())
 }
 
 fn resembles_time(text: &str) -> bool {

@@ -7,7 +7,7 @@ use super::record::{CellKind, Record};
 use super::units::split_unit;
 use crate::DecimalMark;
 use crate::series_times::hash_cells;
-use crate::value::{is_missing, normalize_number};
+use crate::value::{is_error_word, is_missing, normalize_number};
 
 /// Most things that a column may name.
 const THINGS_MAX: usize = 10_000;
@@ -30,7 +30,10 @@ impl MixedCensus {
 
     pub(super) fn observe(&mut self, record: &Record) {
         let Some((text, kind)) = record.value(self.values).filter(|cell| !is_missing(cell.0.trim())) else { return };
-        if self.things.len() <= THINGS_MAX && !record.get(self.names).is_empty() {
+        let is_state =
+            text.chars().filter(|letter| letter.is_alphabetic()).nth(1).is_some() && !is_error_word(text.trim());
+        if (is_state || is_number(text, kind)) && self.things.len() <= THINGS_MAX && !record.get(self.names).is_empty()
+        {
             let (numbers, words) = self.things.entry(hash_cells([record.get(self.names)])).or_default();
             *(if is_number(text, kind) { numbers } else { words }) += 1;
         }

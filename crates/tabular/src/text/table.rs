@@ -125,7 +125,9 @@ impl TablePlan {
             };
             if column.declared != Some(FieldType::Str) {
                 let keeps_nan = self.keeps_nan || kind == CellKind::String;
-                fields.fields[slot].census.observe(record.line, text, kind, keeps_nan);
+                let census = &mut fields.fields[slot].census;
+                census.observe(record.line, text, kind, keeps_nan);
+                census.is_from_database = self.keeps_nan;
             }
         }
         Ok(true)

@@ -2,11 +2,14 @@
 
 use std::borrow::Cow;
 
-/// Units that may follow a number without a space. Others, such as the `h` of `1h` or the `M` of `1.5M`, may as well be
-/// part of a name or scale the number.
-const ATTACHED_UNITS: &str = "W kW MW Wh kWh MWh VA kVA var V mV kV A mA Ah mAh Hz kHz MHz GHz Pa hPa kPa mbar bar psi \
-                              inHg mmHg mm cm km in ft kg lb lbs ms us ns ppm ppb dB dBm lx lux rpm bpm mph kt kn kph \
-                              kB KB MB GB TB KiB MiB GiB TiB kbps Mbps Gbps C F";
+/// Units of letters alone. Any other word may scale the number or give it a sign, as `Mio.` and the `S` of a latitude do.
+const LETTER_UNITS: &str = "W kW MW GW mW Wh kWh MWh GWh kwh KWh VA kVA var kvar kvarh V mV kV A mA Ah mAh Hz kHz MHz GHz \
+                            Pa hPa kPa MPa mb mbar bar psi inHg mmHg mm cm km in ft mi kg mg lb lbs ms us ns ppm ppb dB dBA \
+                            dBm lx lux rpm bpm mph kt kn kph kB KB MB GB TB KiB MiB GiB TiB bps kbps Mbps Gbps C F degC degF \
+                            kJ MJ kcal ml mL gal therms ccf Ohm ohm NTU pH";
+/// Units that need a space in front. Without it they may be part of a name, as in `1h`.
+const SPACED_UNITS: &str =
+    "s sec secs min mins h hour hours d day days m g t l L m3 J deg knots steps bytes ops watts volts";
 const CURRENCY_SIGNS: [char; 12] = ['$', '€', '£', '¥', '₹', '₩', '₽', '₺', '₪', '₫', '฿', '￥'];
 const CURRENCY_CODES: &str = "USD EUR GBP CHF JPY CNY INR CAD AUD NZD SEK NOK DKK PLN CZK BRL MXN ZAR Rs kr Fr.";
 const UNIT_CHARS_MAX: usize = 12;
@@ -25,14 +28,18 @@ pub(super) fn split_unit(text: &str) -> Option<(&str, Cow<'_, str>)> {
         |character: char| character.is_ascii_digit() || character.is_whitespace() || ".,'’".contains(character);
     let (number, unit) = text.split_at(sign.len() + unsigned.find(|character| !is_in_number(character))?);
     let is_attached = !number.ends_with(char::is_whitespace);
-    let is_word = unit.chars().all(|character| character.is_ascii_alphanumeric());
-    let is_unit = unit.starts_with(|first: char| {
-        first.is_alphabetic() || "%‰°º℃℉\"".contains(first) || CURRENCY_SIGNS.contains(&first)
-    }) && unit.chars().count() <= UNIT_CHARS_MAX
+    let is_listed = |list: &str| list.split(' ').any(|known| known == unit);
+    let has_symbol = unit.contains(|character: char| {
+        !character.is_ascii() && !character.is_alphabetic() || "%/\"µμΩº".contains(character)
+    });
+    let is_compound = has_symbol
+        && unit.starts_with(|first: char| first.is_alphabetic() || "%‰°℃℉\"".contains(first))
+        && unit.chars().count() <= UNIT_CHARS_MAX
         && !unit.contains(char::is_whitespace)
         && unit.bytes().filter(u8::is_ascii_digit).count() <= 1
-        && !(is_attached && is_word && !ATTACHED_UNITS.split(' ').any(|known| known == unit))
-        && !["AM", "PM", "K", "M", "B", "k", "Mil", "Bil"].contains(&unit);
+        && !matches!(unit.strip_prefix(['°', 'º']), Some("N" | "S" | "E" | "W"));
+    let is_unit =
+        is_compound || is_currency(unit) || is_listed(LETTER_UNITS) || !is_attached && (is_listed(SPACED_UNITS));
     is_unit.then(|| (unit, number.trim_end().into()))
 }
 

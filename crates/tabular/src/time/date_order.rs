@@ -12,6 +12,8 @@ pub(super) const DATE_ORDERS: [DateOrder; 3] = [DateOrder::DayFirst, DateOrder::
 const REMEDY: &str = "give the order of day, month and year with --date-order dmy, mdy or ymd";
 /// Longest step between dates that follow each other.
 const NEAR_DAYS: u64 = 7;
+/// Years by which a short year may be ahead of the present without belonging to the last century.
+const FORECAST_YEARS: i16 = 10;
 /// Factor by which dates must travel farther if the day is taken for the year.
 const TRAVEL_FACTOR: u64 = 20;
 
@@ -145,11 +147,12 @@ impl ShortYears {
     }
 
     /// Returns the first year that belongs to the last century instead, if there is one. Years in the future do, unless
-    /// the column leads up to them from the present, as a forecast does.
+    /// they are all near or the column leads up to them from the present, as in a forecast.
     pub(super) fn first_of_last_century(self, today: Date) -> Option<i16> {
         let has = |year: i16| self.0 & (1 << year.rem_euclid(100)) != 0;
         let first = (today.year() + 1..2069).find(|year| has(*year))?;
-        let is_forecast = first == today.year() + 1 && !(1969..2000).any(has);
+        let is_near = !(today.year() + FORECAST_YEARS + 1..2069).any(has);
+        let is_forecast = (is_near || first == today.year() + 1 && has(today.year())) && !(1969..2000).any(has);
         (!is_forecast).then_some(first)
     }
 }

@@ -122,13 +122,14 @@ impl EpochCensus {
         } else {
             let remedy = "use --precision for a count since 1970, --time-format excel for the days of a spreadsheet, \
                           or a pattern such as --time-format %Y%m%d%H";
-            let pattern = match number.0 / BILLION {
-                _ if are_dates => Some("%Y%m%d%H"),
-                1_678..2_262 => Some("%Y"),
-                10_000..80_000 => Some("excel"),
-                _ => None,
+            let patterns: &[&str] = match number.0 / BILLION {
+                _ if are_dates => &["%Y%m%d%H"],
+                1_678..2_262 => &["%Y"],
+                10_000..80_000 => &["excel"],
+                100_000..1_000_000 => &["%y%m%d", "%d%m%y", "%Y%m"],
+                _ => &[],
             };
-            let choices = pattern.map(FlagChoice::TimeFormat).into_iter().chain([FlagChoice::Seconds]);
+            let choices = patterns.iter().copied().map(FlagChoice::TimeFormat).chain([FlagChoice::Seconds]);
             Err(TableReadError::ambiguous(format!("the unit of the time {first} is unknown"), remedy, choices))
         }
     }

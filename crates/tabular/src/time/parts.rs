@@ -15,6 +15,8 @@ pub(crate) enum TimePart {
     Date,
     /// An interval such as `10:00-10:15`, of which the start counts.
     ClockRange,
+    /// A date with such an interval.
+    DatedRange,
     /// A month or a quarter with its year, such as `2026-03` or `2026Q1`.
     Period,
     Year,
@@ -45,6 +47,7 @@ pub(crate) fn join<'a>(parts: &[TimePart], cells: impl IntoIterator<Item = &'a s
             TimePart::Text => write!(text, "{space}{cell}"),
             TimePart::Date => write!(text, "{space}{}", without_midnight(cell)),
             TimePart::ClockRange => write!(text, " {}", cell.split(['-', '–']).next().unwrap_or(cell).trim_end()),
+            TimePart::DatedRange => write!(text, "{}", cell.rsplit_once(['-', '–']).map_or(cell, |(start, _)| start)),
             TimePart::Period => match first_month_of(cell) {
                 Some((year, month)) => write!(text, "{year}-{month:02}-01"),
                 None => write!(text, "{cell}"),

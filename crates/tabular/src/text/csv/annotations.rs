@@ -45,7 +45,10 @@ pub(super) fn keyword(record: &Record) -> Option<(&'static str, &str)> {
 
 /// True for an annotation, and for a header with a label such as `host|tag`.
 pub(super) fn is_annotated(record: &Record) -> bool {
-    let mut datatypes = record.texts().filter_map(|label| label.split('|').nth(1)).filter(|name| !name.is_empty());
+    // An export has such names in quotes, behind its time.
+    let is_exported = |at: &usize| record.get(0) == crate::TIME_LABEL && record.cells[*at].kind == CellKind::Quoted;
+    let labels = (0..record.cells.len()).filter(|at| !is_exported(at)).map(|at| record.get(at));
+    let mut datatypes = labels.filter_map(|label| label.split('|').nth(1)).filter(|name| !name.is_empty());
     keyword(record).is_some() || record.cells.len() > 1 && datatypes.any(|name| Datatype::parse(name).is_ok())
 }
 

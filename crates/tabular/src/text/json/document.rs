@@ -1,7 +1,7 @@
 //! Finds the rows in a JSON document, as web services answer, and rewrites them as one object a line.
 //!
-//! Rows may be an array of objects, arrays of one length that are the columns, arrays below a list of `columns`, or the
-//! series of an answer of InfluxQL. Of several such places, the one with times counts.
+//! Rows may be an array of objects, arrays of one length that are the columns, arrays below a list of `columns`, objects
+//! of objects as pandas writes them, or the series of an answer of InfluxQL. Of several such places, the one with times counts.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,7 +14,10 @@ use crate::TableReadError;
 use crate::mapping::list;
 use crate::mapping::time_column::is_time_name;
 use crate::time::looks_like_time;
+use crate::value::{is_any_of, is_digits};
 
+/// The name of the labels of rows.
+const INDEX_KEY: &str = "index";
 const DEPTH_MAX: usize = 4;
 /// Limit on the rewritten text, in which each row repeats the names.
 const LINES_BYTES_MAX: usize = 256 << 20;
@@ -23,6 +26,8 @@ const LINES_BYTES_MAX: usize = 256 << 20;
 pub(super) struct DocumentRows {
     /// The keys that lead to them.
     pub(super) path: String,
+    /// The time zone that the document names beside them.
+    pub(super) zone: Option<String>,
     pub(super) lines: String,
 }
 
@@ -58,6 +63,14 @@ struct NamedColumns<'a> {
 
 /// Returns the rows of a document, or `None` if it is itself a row.
 pub(super) fn find_rows(document: &str) -> Result<Option<DocumentRows>, TableReadError> {
+    let own = members(document).unwrap_or_default();
+    let is_plain = |value: &RawValue| !value.get().starts_with(['{', '[']);
+    if !document.contains('\n') && own.iter().any(|(JsonString(key), value)| is_time_name(key) && is_plain(value)) {
+        return Ok(None);
+    }
+    let zone = own.iter().find(|(JsonString(key), _)| is_any_of(key, &["timezone", "time_zone", "tz"]));
+    let zone =
+        zone.and_then(|(_, name)| serde_json::from_str::<String>(name.get()).ok()).filter(|name| name.contains('/'));
     let mut found = BTreeMap::new();
     match serde_json::from_str::<InfluxAnswer<'_>>(document) {
         Ok(answer) => drop(found.insert("results".to_owned(), influx_lines(&answer))),
@@ -73,7 +86,7 @@ pub(super) fn find_rows(document: &str) -> Result<Option<DocumentRows>, TableRea
             format!("the rows of the JSON take more than the limit of {} MiB", LINES_BYTES_MAX >> 20),
             "ask its source for a shorter range of time",
         )),
-        found => Ok(found.map(|(path, lines)| DocumentRows { path, lines })),
+        found => Ok(found.map(|(path, lines)| DocumentRows { path, zone, lines })),
     }
 }
 
@@ -81,7 +94,12 @@ pub(super) fn find_rows(document: &str) -> Result<Option<DocumentRows>, TableRea
 fn search(object: &str, path: &str, depth: usize, found: &mut BTreeMap<String, String>) {
     let Some(members) = members(object).ok().filter(|_| depth <= DEPTH_MAX && found.len() < 2) else { return };
     let table = serde_json::from_str::<NamedColumns<'_>>(object).map(|table| row_lines(&table));
-    if let Some(lines) = table.ok().or_else(|| column_lines(&members)).filter(|lines| has_time(lines)) {
+    if let Some(lines) = table
+        .ok()
+        .or_else(|| column_lines(&members))
+        .or_else(|| indexed_lines(&members))
+        .filter(|lines| has_time(lines))
+    {
         found.insert(path.to_owned(), lines);
         return;
     }
@@ -105,6 +123,7 @@ fn has_time(lines: &str) -> bool {
     let first = members(lines.lines().next().unwrap_or_default()).unwrap_or_default();
     first.iter().any(|(JsonString(key), value)| {
         looks_like_time(value.get().trim_matches('"'))
+            || key == INDEX_KEY && is_time_key(value.get().trim_matches('"'))
             || (is_time_name(key) || key == "dt") && !value.get().starts_with(['{', '['])
     })
 }
@@ -126,10 +145,43 @@ fn column_lines(members: &[(JsonString<'_>, &RawValue)]) -> Option<String> {
     Some(lines)
 }
 
+/// Rewrites an object of objects with plain values. Its keys are the times of rows, or else the names of columns whose
+/// own keys label the rows.
+fn indexed_lines(outer: &[(JsonString<'_>, &RawValue)]) -> Option<String> {
+    let inner = outer.iter().map(|(_, object)| members(object.get()).ok()).collect::<Option<Vec<_>>>()?;
+    inner.iter().flatten().all(|(_, value)| !value.get().starts_with(['{', '['])).then_some(())?;
+    let index = |key: &str| is_time_key(key).then(|| (INDEX_KEY, serde_json::Value::from(key).to_string()));
+    let mut lines = String::new();
+    if outer.iter().all(|(JsonString(key), _)| is_time_key(key)) {
+        for ((JsonString(key), _), row) in outer.iter().zip(&inner) {
+            let cells = row.iter().map(|(JsonString(name), value)| (&**name, on_one_line(value)));
+            push_line(&mut lines, index(key).into_iter().chain(cells));
+        }
+        return Some(lines);
+    }
+    let labels = inner.first()?;
+    inner
+        .iter()
+        .all(|column| column.len() == labels.len() && column.iter().zip(labels).all(|(a, b)| a.0.0 == b.0.0))
+        .then_some(())?;
+    for (row, (JsonString(label), _)) in labels.iter().enumerate() {
+        (is_digits(label) || is_time_key(label)).then_some(())?;
+        let cells =
+            outer.iter().zip(&inner).map(|((JsonString(name), _), column)| (&**name, on_one_line(column[row].1)));
+        push_line(&mut lines, index(label).into_iter().chain(cells));
+    }
+    Some(lines)
+}
+
+/// True for a date, or a count since 1970.
+fn is_time_key(key: &str) -> bool {
+    looks_like_time(key) || key.len() >= 10 && is_digits(key)
+}
+
 fn row_lines(table: &NamedColumns<'_>) -> String {
     let mut lines = String::new();
     for (at, row) in table.values.iter().enumerate() {
-        let index = table.index.get(at).map(|label| ("index", on_one_line(label)));
+        let index = table.index.get(at).map(|label| (INDEX_KEY, on_one_line(label)));
         push_line(&mut lines, index.into_iter().chain(cells(table, row)));
     }
     lines
