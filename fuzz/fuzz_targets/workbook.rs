@@ -1,5 +1,5 @@
-//! Fuzzes the readers of ZIP archives and workbooks. The first byte picks the part of a workbook that the other bytes are:
-//! a fuzzer alone would not get past the checksums of an archive.
+//! Fuzzes the readers of ZIP archives and workbooks. The first byte picks the part of a workbook that the other bytes
+//! are: a fuzzer alone would not get past the checksums of an archive.
 #![no_main]
 
 use std::io::{self, Cursor, Write as _};
@@ -12,12 +12,14 @@ use zip::write::SimpleFileOptions;
 const XLSX: [(&str, &str); 3] = [
     (
         "_rels/.rels",
-        r#"<Relationships><Relationship Type="a/relationships/officeDocument" Target="xl/workbook.xml"/></Relationships>"#,
+        r#"<Relationships><Relationship Type="a/relationships/officeDocument"
+           Target="xl/workbook.xml"/></Relationships>"#,
     ),
     ("xl/workbook.xml", r#"<workbook><sheets><sheet name="s" r:id="a"/></sheets></workbook>"#),
     (
         "xl/_rels/workbook.xml.rels",
-        r#"<Relationships><Relationship Id="a" Type="a/relationships/worksheet" Target="worksheets/s.xml"/></Relationships>"#,
+        r#"<Relationships><Relationship Id="a" Type="a/relationships/worksheet"
+           Target="worksheets/s.xml"/></Relationships>"#,
     ),
 ];
 const STYLES: &str =
@@ -27,7 +29,8 @@ const XLSX_START: &str =
 const XLSX_END: &str = r#"</v></c><c><v>1</v></c></row></sheetData></worksheet>"#;
 const ODS: [(&str, &str); 2] =
     [("mimetype", "application/vnd.oasis.opendocument.spreadsheet"), ("META-INF/manifest.xml", "<manifest/>")];
-const ODS_START: &str = r#"<table:table table:name="s"><table:table-row><table:table-cell office:value-type="float" office:value="1" table:number-columns-repeated=""#;
+const ODS_START: &str = r#"<table:table table:name="s"><table:table-row><table:table-cell
+    office:value-type="float" office:value="1" table:number-columns-repeated=""#;
 const ODS_END: &str = r#""/></table:table-row></table:table>"#;
 
 fn zipped(parts: &[(&str, &str)], name: &str, content: [&[u8]; 3]) -> Vec<u8> {

@@ -126,6 +126,12 @@ def test_oversized_input_is_refused_under_a_cap_on_memory(files):
     for row in range(1, 30_000):
         corners.active.cell(row, 1 if row % 2 else 16_000, row)
     corners.save(files.folder / "corners.xlsx")
+    copies = xlwt.Workbook()
+    sheet = copies.add_sheet("s")
+    text = "x" * 32_000
+    for row in range(60_000):
+        sheet.write(row, 0, text)
+    copies.save(str(files.folder / "copies.xls"))
     inputs = {
         "m.zip": zipped({"m.csv": b"\n" * (300 << 20)}),
         "m.csv.zst": zstd(TABLE.encode() + (b" " * 65_535 + b"\n") * 5_000),
@@ -133,7 +139,7 @@ def test_oversized_input_is_refused_under_a_cap_on_memory(files):
         "m.ods": zipped(ods),
         "m.json": b'[{"s":"' + b"x" * (20 << 20),
     }
-    for name in [*(files.save(name, content) for name, content in inputs.items()), "corners.xlsx"]:
+    for name in [*(files.save(name, content) for name, content in inputs.items()), "corners.xlsx", "copies.xls"]:
         assert "limit" in files.shell(f"meridian import {name} --db {files.db}", 3, MEMORY_BYTES).stderr, name
 
 

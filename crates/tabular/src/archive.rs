@@ -1,5 +1,5 @@
-//! Reads ZIP archives, which workbooks are too. No byte is unpacked before the sizes that the archive declares are within
-//! the limits, and none beyond those sizes.
+//! Reads ZIP archives, which workbooks are too. No byte is unpacked before the sizes that the archive declares are
+//! within the limits, and none beyond those sizes.
 
 use std::fmt;
 use std::io::{self, BufReader, Read, Write};
@@ -27,8 +27,8 @@ pub fn check_unpacked_size(packed_bytes: u64, unpacked_bytes: u64) -> Result<(),
     }
     let free = UNPACKED_BYTES_FREE >> 20;
     Err(format!(
-        "{packed_bytes} bytes unpack to {unpacked_bytes}, and the limit is {free} MiB or {UNPACKED_RATIO_MAX} times the \
-         packed size"
+        "{packed_bytes} bytes unpack to {unpacked_bytes}, and the limit is {free} MiB or {UNPACKED_RATIO_MAX} times \
+         the packed size"
     ))
 }
 

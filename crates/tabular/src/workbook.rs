@@ -1,11 +1,12 @@
-//! Reads one sheet of an xlsx, xls or ods workbook through `calamine`, and turns it into CSV for the text reader. Unlike
-//! all other formats, a sheet is held in memory, so its size has limits.
+//! Reads one sheet of an xlsx, xls or ods workbook through `calamine`, and turns it into CSV for the text reader.
+//! Unlike all other formats, a sheet is held in memory, so its size has limits.
 //!
 //! The library can panic on damage that it does not expect. A program that reads foreign files sets a panic hook that
 //! names the file.
 
 mod ods_size;
 mod sheet_writer;
+mod xls_size;
 
 use std::fmt::Display;
 use std::io::{self, BufReader};
@@ -107,6 +108,7 @@ fn open(file: Arc<dyn ReadAt>) -> Result<Workbook, TableReadError> {
     let mut magic = [0; COMPOUND_FILE_MAGIC.len()];
     if file.read_exact_at(&mut magic, 0).is_ok() && magic == COMPOUND_FILE_MAGIC {
         check_size("the file", file.size(), HELD_BYTES_MAX)?;
+        xls_size::check(BufReader::new(FileCursor::new(file)))?;
         let mut options = XlsOptions::default();
         options.max_cells = CELLS_MAX as usize;
         return Xls::new_with_options(cursor, options).map(Sheets::Xls).map_err(|error| match error {

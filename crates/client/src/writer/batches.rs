@@ -175,7 +175,8 @@ impl<T> BatchWriter<T> {
         let fate = fate(&failure, false, 1, false);
         let may_be_stored = attempts.may_be_stored();
         if matches!(failure.code, Code::SeriesLimit | Code::PartlyRefused) && batch.has_id && !may_be_stored {
-            // Each shard has answered, so nothing of this request can arrive late. Stored rows get the same values again.
+            // Each shard has answered, so nothing of this request can arrive late. Stored rows get the same values
+            // again.
             (batch.frame, batch.has_id, self.has_met_limit) = (None, false, true);
             batch.is_partly_stored = failure.code == Code::PartlyRefused;
             self.send_under_new_id(request);

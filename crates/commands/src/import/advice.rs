@@ -1,5 +1,5 @@
-//! Turns a refusal into commands that work. Each is tried on the input before it is printed, and gets further flags until
-//! nothing is in doubt. Calls block.
+//! Turns a refusal into commands that work. Each is tried on the input before it is printed, and gets further flags
+//! until nothing is in doubt. Calls block.
 
 use std::time::Duration;
 

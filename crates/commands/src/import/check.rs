@@ -1,7 +1,7 @@
 //! Reads all tables before the first write, so that an import that is in doubt stores nothing. Calls block.
 //!
-//! Rows that would overwrite each other lack a tag or a part of their time. A text column with few values that tells them
-//! apart becomes a tag. Anything less certain is refused, with the flags that could help.
+//! Rows that would overwrite each other lack a tag or a part of their time. A text column with few values that tells
+//! them apart becomes a tag. Anything less certain is refused, with the flags that could help.
 
 use meridian_env::Env;
 use meridian_tabular::{AmbiguousTime, FileFormat, FlagChoice, ImportOptions, SeriesTimes, is_time_text};
@@ -184,8 +184,8 @@ impl ImportInputs<'_> {
         Err(ImportRefusal { error, choices, overwrites: Some(Box::new(report)) })
     }
 
-    /// Makes tags of the fields that tell most rows apart, one by one, as long as that helps. `is_eligible` is also told
-    /// if the field would be the first. Returns `None` if none helps.
+    /// Makes tags of the fields that tell most rows apart, one by one, as long as that helps. `is_eligible` is also
+    /// told if the field would be the first. Returns `None` if none helps.
     fn add_tags(
         self,
         start: &CheckedTables,

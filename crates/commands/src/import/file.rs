@@ -1,5 +1,6 @@
 //! One input of an import: its format, and a way to read it again. Plain line protocol is streamed. Any other stream is
-//! spooled to a temporary file, because it is read twice or from its end. So are the files of a ZIP archive. Calls block.
+//! spooled to a temporary file, because it is read twice or from its end. So are the files of a ZIP archive. Calls
+//! block.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,8 +25,8 @@ const HEAD_LINES: usize = 32;
 /// Extensions of the files that are taken from a folder whatever their content.
 const DATA_EXTENSIONS: &str = " lp line txt csv tsv json jsonl ndjson parquet pq xlsx xlsm xls ods zip";
 
-/// A file, a pipe or stdin. A file holds no descriptor until it is read. Wide because each finding about its start has a
-/// field.
+/// A file, a pipe or stdin. A file holds no descriptor until it is read. Wide because each finding about its start has
+/// a field.
 pub(super) struct InputFile {
     pub(super) path: PathBuf,
     /// The name in messages.

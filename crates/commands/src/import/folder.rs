@@ -28,8 +28,8 @@ struct FileSearch<'a> {
     files: Vec<InputFile>,
 }
 
-/// Returns the files that `paths` name, in that order. A folder or an archive stands for the data files in it, sorted by
-/// name.
+/// Returns the files that `paths` name, in that order. A folder or an archive stands for the data files in it, sorted
+/// by name.
 pub(super) fn find_files(
     env: &Env,
     paths: &[PathBuf],

@@ -1,7 +1,8 @@
-//! Finds the rows of tables that overwrite earlier ones, however far apart they are, and the fields in which they differ.
+//! Finds the rows of tables that overwrite earlier ones, however far apart they are, and the fields in which they
+//! differ.
 //!
-//! The count is exact. Rows are spread over partitions by their series and time, full buffers go to a temporary file, and
-//! one partition at a time is searched. Series and values are compared by hashes of 64 bits.
+//! The count is exact. Rows are spread over partitions by their series and time, full buffers go to a temporary file,
+//! and one partition at a time is searched. Series and values are compared by hashes of 64 bits.
 
 use bytes::{Buf as _, BufMut as _};
 use meridian_client::{PackedRow, hash_series, row_points};
@@ -239,7 +240,8 @@ impl OverwriteReport {
         let rows = if *conflicts == 1 { "row" } else { "rows" };
         let conflicts = grouped(*conflicts);
         format!(
-            "{conflicts} {rows} would overwrite an earlier row with the same tags and time: {later} overwrites {earlier}"
+            "{conflicts} {rows} would overwrite an earlier row with the same tags and time: \
+             {later} overwrites {earlier}"
         )
     }
 

@@ -1,5 +1,5 @@
-//! Reads a file, a pipe or stdin piece by piece, plain, gzip or zstd. Every call may block on a disk or a person, so all of
-//! them are made in jobs of `Work`. Buffers no more than the caller asked for.
+//! Reads a file, a pipe or stdin piece by piece, plain, gzip or zstd. Every call may block on a disk or a person, so
+//! all of them are made in jobs of `Work`. Buffers no more than the caller asked for.
 
 use std::io::{self, BufRead as _, IsTerminal as _, Read};
 use std::ops::Range;
@@ -251,8 +251,8 @@ impl Source {
         Ok(read.map_err(|error| error.downcast().unwrap_or_else(ReadError::Io))? == 0)
     }
 
-    /// Returns the next `bytes` bytes without consuming them. They are fewer at the end of the input, or if a pipe pauses
-    /// after a start that `is_enough`.
+    /// Returns the next `bytes` bytes without consuming them. They are fewer at the end of the input, or if a pipe
+    /// pauses after a start that `is_enough`.
     pub(crate) fn peek(&mut self, bytes: usize, is_enough: impl Fn(&[u8]) -> bool) -> Result<Vec<u8>, ReadError> {
         let mut head = Vec::new();
         let mut is_end = false;

@@ -43,9 +43,9 @@ struct KnownHeads {
 }
 
 impl LineJudge {
-    /// Judges the lines of `body`, before which `lines_before` lines came. A `margin` means that more input will follow,
-    /// and lines wait that it could change. The rest of the body begins at the newline before its first line, so that it
-    /// is not taken for the start of the whole input.
+    /// Judges the lines of `body`, before which `lines_before` lines came. A `margin` means that more input will
+    /// follow, and lines wait that it could change. The rest of the body begins at the newline before its first line,
+    /// so that it is not taken for the start of the whole input.
     pub(super) fn front(
         &mut self,
         body: &[u8],

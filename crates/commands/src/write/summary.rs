@@ -86,8 +86,8 @@ impl Summary {
         }
     }
 
-    /// Adds what the readers of tables know better than the replies: lines that were `empty` and not sent, and the values
-    /// that are `replaced` in any request, if all lines were stored.
+    /// Adds what the readers of tables know better than the replies: lines that were `empty` and not sent, and the
+    /// values that are `replaced` in any request, if all lines were stored.
     pub(crate) fn count_tables(&mut self, empty: u64, replaced: Option<u64>) {
         self.lines += empty;
         let more = replaced.unwrap_or_default().saturating_sub(self.replaced).min(self.points);

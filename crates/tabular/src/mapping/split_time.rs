@@ -58,8 +58,8 @@ impl TimeSearch<'_> {
         (columns.len() > 1 || matches!(self.contents[year], CellContent::Whole(1_678.., _))).then_some(columns)
     }
 
-    /// Finds year, month and day side by side under any names. Their dates must be sorted. Without a day, all months must
-    /// occur.
+    /// Finds year, month and day side by side under any names. Their dates must be sorted. Without a day, all months
+    /// must occur.
     fn unnamed_date(&self) -> Option<TimeColumns> {
         let parts = [TimePart::Year, TimePart::Month, TimePart::Day];
         let is_date = |columns: &&[usize]| {

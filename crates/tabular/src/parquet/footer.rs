@@ -1,7 +1,7 @@
 //! Mends a footer that the library refuses and other readers take.
 //!
-//! Some writers gave field 15 of a column's metadata a meaning of their own, before Parquet made it a number. Thrift asks
-//! readers to skip a field of an unexpected type. This gives it an id that nobody knows, so that the library does.
+//! Some writers gave field 15 of a column's metadata a meaning of their own, before Parquet made it a number. Thrift
+//! asks readers to skip a field of an unexpected type. This gives it an id that nobody knows, so that the library does.
 
 const STOP: u8 = 0;
 const I32: u8 = 5;

@@ -1,5 +1,5 @@
-//! Text around the rows of a table: units below its header, and totals or legal notes below its last row. Such lines are
-//! skipped. A line between rows that has no time stays a bad row.
+//! Text around the rows of a table: units below its header, and totals or legal notes below its last row. Such lines
+//! are skipped. A line between rows that has no time stays a bad row.
 
 use meridian_types::Set;
 

@@ -120,7 +120,9 @@ proptest! {
     #[test]
     fn local_times_keep_both_passes_of_an_hour(
         minutes in prop::sample::select(&[5_i64, 15, 30, 60][..]),
-        (zone, change) in prop::sample::select(&[("Europe/Berlin", 1_761_440_400), ("America/Denver", 1_762_070_400)][..]),
+        (zone, change) in prop::sample::select(
+            &[("Europe/Berlin", 1_761_440_400), ("America/Denver", 1_762_070_400)][..]
+        ),
         is_by_series: bool,
         is_reversed: bool,
     ) {
@@ -130,9 +132,11 @@ proptest! {
         if is_reversed {
             rows.reverse();
         }
-        let local = |second| jiff::Timestamp::from_second(second).unwrap().in_tz(zone).unwrap().strftime("%F %R").to_string();
+        let zoned = |second| jiff::Timestamp::from_second(second).unwrap().in_tz(zone).unwrap();
+        let local = |second| zoned(second).strftime("%F %R").to_string();
         let text = String::from_iter(rows.iter().map(|(site, second)| format!("{},{site},1\n", local(*second))));
-        let found = read(FileFormat::Csv, format!("time,site,v\n{text}").as_bytes(), &format!("--tags site --time-zone {zone}"));
+        let flags = format!("--tags site --time-zone {zone}");
+        let found = read(FileFormat::Csv, format!("time,site,v\n{text}").as_bytes(), &flags);
         let found = found.unwrap().1.into_iter().map(|row| row.1.unwrap().time() / 1_000_000_000);
         prop_assert!(found.eq(rows.iter().map(|row| row.1)));
     }
@@ -142,8 +146,10 @@ proptest! {
         start in 12_000..20_000_i64,
         pattern in prop::sample::select(&["%d/%m/%Y", "%m/%d/%Y", "%d.%m.%y", "%y.%m.%d", "%m-%d-%y", "%y/%m/%d"][..]),
     ) {
-        let times = Vec::from_iter((0..20).map(|step| jiff::Timestamp::from_second(start * 86_400 + step * 21_600).unwrap()));
-        let rows = String::from_iter(times.iter().map(|time| format!("{} {},1\n", time.strftime(pattern), time.strftime("%R"))));
+        let time = |step: i64| jiff::Timestamp::from_second(start * 86_400 + step * 21_600).unwrap();
+        let times = Vec::from_iter((0..20_i64).map(time));
+        let row = |time: &jiff::Timestamp| format!("{} {},1\n", time.strftime(pattern), time.strftime("%R"));
+        let rows = String::from_iter(times.iter().map(row));
         match read(FileFormat::Csv, format!("date,v\n{rows}").as_bytes(), "") {
             Ok((_, rows)) => {
                 let found = rows.into_iter().map(|row| i128::from(row.1.unwrap().time()));

@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 
-/// Units of letters alone. Any other word may scale the number or give it a sign, as `Mio.` and the `S` of a latitude do.
-const LETTER_UNITS: &str = "W kW MW GW mW Wh kWh MWh GWh kwh KWh VA kVA var kvar kvarh V mV kV A mA Ah mAh Hz kHz MHz GHz \
-                            Pa hPa kPa MPa mb mbar bar psi inHg mmHg mm cm km in ft mi kg mg lb lbs ms us ns ppm ppb dB dBA \
-                            dBm lx lux rpm bpm mph kt kn kph kB KB MB GB TB KiB MiB GiB TiB bps kbps Mbps Gbps C F degC degF \
-                            kJ MJ kcal ml mL gal therms ccf Ohm ohm NTU pH";
+/// Units of letters alone. Any other word may scale the number or give it a sign, as `Mio.` and the `S` of a latitude
+/// do.
+const LETTER_UNITS: &str = "\
+    W kW MW GW mW Wh kWh MWh GWh kwh KWh VA kVA var kvar kvarh V mV kV A mA Ah mAh Hz kHz MHz GHz Pa hPa kPa MPa mb \
+    mbar bar psi inHg mmHg mm cm km in ft mi kg mg lb lbs ms us ns ppm ppb dB dBA dBm lx lux rpm bpm mph kt kn kph \
+    kB KB MB GB TB KiB MiB GiB TiB bps kbps Mbps Gbps C F degC degF kJ MJ kcal ml mL gal therms ccf Ohm ohm NTU pH";
 /// Units that need a space in front. Without it they may be part of a name, as in `1h`.
 const SPACED_UNITS: &str =
     "s sec secs min mins h hour hours d day days m g t l L m3 J deg knots steps bytes ops watts volts";

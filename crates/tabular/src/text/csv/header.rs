@@ -45,8 +45,8 @@ pub(super) fn mend(records: &[Record], at: usize, usual_cells: usize, is_aligned
     (!header.texts().eq(&mended.labels)).then_some(mended)
 }
 
-/// Gives each word of the header to the column of `row` that it stands above, and so those of the line above it. Returns
-/// `None` if a word stands above no column.
+/// Gives each word of the header to the column of `row` that it stands above, and so those of the line above it.
+/// Returns `None` if a word stands above no column.
 fn labels_by_place(header_and_above: &[Record], row: &Record) -> Option<Vec<String>> {
     let place = |record: &Record, at: usize| {
         let range = &record.cells[at].range;

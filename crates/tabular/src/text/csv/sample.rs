@@ -134,8 +134,8 @@ impl CsvSample {
         }
     }
 
-    /// Returns the record above the first row that is about as wide, names a time, and has the most distinct words. Titles
-    /// and units have fewer.
+    /// Returns the record above the first row that is about as wide, names a time, and has the most distinct words.
+    /// Titles and units have fewer.
     fn find_header(&self, options: &ImportOptions) -> Option<usize> {
         let above_dates = self.first_dated_row().and_then(|row| {
             let width = self.records[row].cells.len();
@@ -198,7 +198,8 @@ impl CsvSample {
         best.map(|(_, Reverse(at))| at)
     }
 
-    /// Rates a record as the header of rows of this width: by its own width, its name for a time, and its distinct words.
+    /// Rates a record as the header of rows of this width: by its own width, its name for a time, and its distinct
+    /// words.
     fn rank_as_header(&self, at: usize, width: usize, options: &ImportOptions) -> Option<(bool, TimeNaming, usize)> {
         let record = &self.records[at];
         let words =

@@ -1,7 +1,8 @@
 //! Finds the rows in a JSON document, as web services answer, and rewrites them as one object a line.
 //!
-//! Rows may be an array of objects, arrays of one length that are the columns, arrays below a list of `columns`, objects
-//! of objects as pandas writes them, or the series of an answer of InfluxQL. Of several such places, the one with times counts.
+//! Rows may be an array of objects, arrays of one length that are the columns, arrays below a list of `columns`,
+//! objects of objects as pandas writes them, or the series of an answer of InfluxQL. Of several such places, the one
+//! with times counts.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,5 @@
-//! Splits JSON that is not one object a line: an array, or objects that are spread over lines. Holds one value at a time.
+//! Splits JSON that is not one object a line: an array, or objects that are spread over lines. Holds one value at a
+//! time.
 
 use crate::TableReadError;
 use crate::text::input::TextInput;
