@@ -129,7 +129,8 @@ class Contents(ExportCase):
     def test_rows_that_line_protocol_cannot_hold(self):
         self.create("odd")
         rows = 'time,t,v\n2026-01-01,a,NaN\n2026-01-02,"b\nc",-Inf\n2026-01-03,d\\,+Inf\n2026-01-04," e ",1.5\n'
-        self.meridian("import - --format csv --db odd --measurement m --tags t", stdin=rows)
+        annotated = f"#datatype dateTime:2006-01-02,tag,double\n{rows}"
+        self.meridian("import - --format csv --db odd --measurement m", stdin=annotated)
         _, errors = self.meridian("export --db odd --format lp --out odd", code=3)
         self.assertRegex(errors, r'"m" \{"t"="a"\} at 2026-01-01T00:00:00Z: field "v" is NaN\n.*--format parquet')
         self.assertEqual(self.files("odd"), ["_INCOMPLETE"])
