@@ -182,6 +182,14 @@ def test_stdout_comes_back(files, command):
     assert "NaN" in files.column("f")
 
 
+def test_a_query_quotes_only_text_that_would_not_come_back(files):
+    files.load(files.save("m.lp", 'm,ip=10.0.0.1,status=200 a="ok",b="USD 5",c="1.10",d="NA" 0'))
+    files.shell(f"meridian query m --db {files.db} --format csv > m.csv")
+    assert (files.folder / "m.csv").read_text().endswith('Z,10.0.0.1,200,ok,"USD 5","1.10","NA"\n')
+    files.shell(f"meridian import m.csv --tags ip,status --db {files.db}_copy")
+    assert files.rows(db=f"{files.db}_copy") == files.rows()
+
+
 def test_times_are_printed_with_the_offset_of_a_zone(files):
     files.load(files.save("m.lp", "m v=1 1761438600000000000\nm v=2 1761442200000000000"))
     expected = "time,v\n2025-10-26T02:30:00+02:00,1.0\n2025-10-26T02:30:00+01:00,2.0\n"

@@ -210,7 +210,7 @@ impl Printer {
             .into_iter()
             .chain(labels)
             .chain(values)
-            .map(|label| self.csv_cell(&label, label.trim() != label || label.contains([',', '"', '\r', '\n'])))
+            .map(|label| self.csv_cell(&label, name_needs_quotes(&label)))
             .collect();
         let records = rows.iter().map(|row| self.csv_record(&tags, row));
         let mut text = Vec::from(if self.format == Format::ExcelCsv { BYTE_ORDER_MARK } else { "" });
@@ -238,15 +238,15 @@ impl Printer {
         Ok(csv_text(rows.iter().map(|row| self.csv_record(tags, row))))
     }
 
-    /// Quotes the values of fields as `export` does, and tags where they would not read back otherwise.
+    /// Quotes only what an import would not read back otherwise, because scripts split these lines at their commas.
     fn csv_record(&self, tags: &[String], row: &ResultRow) -> Vec<String> {
         let cells = self.layout.cells(tags, row);
         let (first_tag, first_value) = (usize::from(self.layout.has_time), cells.len() - row.values.len());
         let record = cells.into_iter().enumerate().map(|(at, cell)| {
             match at.checked_sub(first_value).map(|at| &row.values[at]) {
-                None if at >= first_tag && !cell.is_empty() => self.csv_cell(&cell, needs_quotes(&cell)),
-                Some(Some(Value::Str(_))) => self.csv_cell(&cell, true),
-                Some(Some(Value::F64(number))) if !number.is_finite() => self.csv_cell(&cell, true),
+                None if at >= first_tag => self.csv_cell(&cell, name_needs_quotes(&cell)),
+                Some(Some(Value::Str(_))) => self.csv_cell(&cell, needs_quotes(&cell)),
+                Some(Some(Value::F64(number))) if number.is_nan() => self.csv_cell(&cell, true),
                 _ => cell,
             }
         });
@@ -257,6 +257,11 @@ impl Printer {
         let text = if self.format == Format::ExcelCsv { escape_formulas(text) } else { text.into() };
         if has_quotes { format!("\"{}\"", text.replace('"', "\"\"")) } else { text.into_owned() }
     }
+}
+
+/// True if a label or the value of a tag needs quotes. Neither is ever read as a number.
+fn name_needs_quotes(name: &str) -> bool {
+    name.trim() != name || name.contains([',', '"', '\r', '\n'])
 }
 
 fn csv_text(records: impl Iterator<Item = Vec<String>>) -> Vec<u8> {

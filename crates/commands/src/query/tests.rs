@@ -149,7 +149,7 @@ proptest! {
         let rows = vec![row(0, &[], vec![Some(Value::F64(v))])];
         let text = printed(Format::Csv, &v1::Select::default(), header, vec![rows]);
         let cell = text.trim_end().rsplit(',').next().expect("a cell");
-        let read: f64 = cell.parse().expect("a float");
+        let read: f64 = cell.trim_matches('"').parse().expect("a float");
         prop_assert!(read.to_bits() == bits || (read.is_nan() && v.is_nan()), "{} is not {:?}", cell, v);
     }
 }

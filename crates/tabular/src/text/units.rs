@@ -16,7 +16,7 @@ const CURRENCY_CODES: &str = "USD EUR GBP CHF JPY CNY INR CAD AUD NZD SEK NOK DK
 const UNIT_CHARS_MAX: usize = 12;
 
 /// Splits a cell into its unit and the text of its number, which is not checked.
-pub(super) fn split_unit(text: &str) -> Option<(&str, Cow<'_, str>)> {
+pub(crate) fn split_unit(text: &str) -> Option<(&str, Cow<'_, str>)> {
     let text = text.trim();
     let unsigned = text.strip_prefix(['-', '−', '+']).unwrap_or(text);
     let sign = &text[..text.len() - unsigned.len()];

@@ -9,6 +9,7 @@ use meridian_proto::v1;
 use meridian_types::ValueRef;
 
 use super::{ColumnCursor, OutputZone, escape_formulas, push_escaped, push_literal, timestamp};
+use crate::text::units::split_unit;
 use crate::value::{is_any_of, is_missing, is_non_finite, is_word};
 use crate::{CsvSchema, TableWriteError, TableWriter};
 
@@ -20,6 +21,7 @@ pub fn needs_quotes(text: &str) -> bool {
     !text.starts_with(char::is_alphabetic)
         || text.ends_with(char::is_whitespace)
         || text.contains([',', '"', '\r', '\n'])
+        || split_unit(text).is_some()
         || is_missing(text)
         || is_non_finite(text)
         || is_any_of(text, &["true", "false"])

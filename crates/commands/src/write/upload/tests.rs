@@ -51,7 +51,8 @@ where
 
     fn write_rows(&self, request: v1::WriteRequest) -> BoxFuture<'static, Reply> {
         assert!(request.rows.iter().all(|row| row.time.is_some()), "a repetition must be the same request");
-        let (seq, shared) = (request.request.expect("an id").seq, Arc::clone(&self.traffic));
+        // Only the rows of a request that was partly refused come without an id.
+        let (seq, shared) = (request.request.map_or(u64::MAX, |id| id.seq), Arc::clone(&self.traffic));
         let mut traffic = self.traffic.lock();
         traffic.ids.push(seq);
         traffic.in_flight += 1;
