@@ -14,9 +14,9 @@ NUMBERS = itertools.count()
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    started = Cluster(tmp_path_factory.mktemp("cluster"), nodes=1, shards=2)
+    started = Cluster(tmp_path_factory.mktemp("cluster"), nodes=1, shards=2)  # type: ignore[no-untyped-call]
     yield started
-    started.stop()
+    started.stop()  # type: ignore[no-untyped-call]
 
 
 @pytest.fixture

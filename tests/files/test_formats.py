@@ -212,4 +212,5 @@ def test_export_tells_a_file_from_a_folder(files):
     files.shell(f"{export} --file two.lp")
     assert (files.folder / "two.lp").read_text() == "m v=1.0 1\nn v=2.0 1\n"
     files.shell(f"{export} --file m.csv --measurement m")
-    assert pandas.read_csv(files.folder / "m.csv").to_dict("list") == {"time": ["1970-01-01T00:00:00.000000001Z"], "v": [1]}
+    columns = pandas.read_csv(files.folder / "m.csv").to_dict("list")
+    assert columns == {"time": ["1970-01-01T00:00:00.000000001Z"], "v": [1]}
