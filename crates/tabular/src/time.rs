@@ -83,7 +83,7 @@ pub(crate) fn parse_single_time(text: &str, format: Option<&str>) -> Result<i64,
     let civil = spelled.civil(DateOrder::DayFirst).ok_or_else(|| parser.unreadable(text))?;
     match parser.resolve(civil, &spelled.zone, text)? {
         ParsedTime::Exact(nanos) => Ok(nanos),
-        ParsedTime::Ambiguous(_) => Err(format!("{} is no single instant", excerpt(text))),
+        ParsedTime::Ambiguous(_) => Err(format!("{} is not a single instant", excerpt(text))),
     }
 }
 
