@@ -182,6 +182,31 @@ def test_stdout_comes_back(files, command):
     assert "NaN" in files.column("f")
 
 
+@pytest.mark.parametrize(
+    ("language", "form"),
+    [("influxql", "csv"), ("influxql", "excel-csv"), ("influxql", "json"), ("flux", "csv"), ("flux", "excel-csv")],
+)
+def test_answers_in_the_languages_of_influxdb_come_back(files, language, form):
+    texts = ["007", "1.10", "true", "", "NaN", "NA", "1 000", "1,234", "950 W", "-1", "=1+1", " a "]
+    fields = ",".join(f'text{at}="{text}"' for at, text in enumerate(texts))
+    rows = f"m,id=007 {fields},f=1.234,b=true 1767225600000000001\nm f=-2 1767225601000000000"
+    files.load(files.save("rows.lp", rows))
+    text = {"influxql": "SELECT * FROM m GROUP BY *", "flux": f'from(bucket: "{files.db}") |> range(start: 0)'}
+    query = f"meridian query --db {files.db} --{language} '{text[language]}' --format {form}"
+    files.shell(f"{query} | meridian import - --db {files.db}_copy")
+    assert files.rows(db=f"{files.db}_copy") == files.rows()
+
+
+def test_nan_is_a_value_only_where_a_query_may_have_written_it(files):
+    rows = ["time,own,whole,padded", "{}1Z,1.0,1,1.50", "{}2Z,NaN,NaN,NaN"]
+    files.save("m.csv", "\n".join(row.format("2026-01-01T00:00:0") for row in rows))
+    assert "--null NaN" in files.shell(f"meridian import m.csv --db {files.db}").stderr
+    printed = files.shell(f"meridian query m --db {files.db} --fields own,whole,padded --format csv").stdout
+    assert printed.endswith("01Z,1.0,1.0,1.5\n2026-01-01T00:00:02Z,NaN,,\n")
+    files.shell(f"meridian import m.csv --null NaN --db {files.db}_copy")
+    assert len(files.rows(db=f"{files.db}_copy")) == 1
+
+
 def test_a_query_quotes_only_text_that_would_not_come_back(files):
     files.load(files.save("m.lp", 'm,ip=10.0.0.1,status=200 a="ok",b="USD 5",c="1.10",d="NA" 0'))
     files.shell(f"meridian query m --db {files.db} --format csv > m.csv")

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use meridian_language_core::{Kind, Name, PART_BYTES_MAX, Scalar};
+use meridian_language_core::{Kind, Name, PART_BYTES_MAX, Scalar, looks_like_literal};
 use meridian_types::{Timestamp, UtcWriter};
 
 use crate::stream::Chunk;
@@ -17,11 +17,13 @@ pub struct Dialect {
     pub delimiter: char,
     /// Rows above the header: `datatype`, `group` and `default`, in this order.
     pub annotations: Vec<String>,
+    /// True if text outside the group key gets quotes where it looks like another type. InfluxDB gives it none.
+    pub quotes_literals: bool,
 }
 
 impl Default for Dialect {
     fn default() -> Self {
-        Self { header: true, delimiter: ',', annotations: Vec::new() }
+        Self { header: true, delimiter: ',', annotations: Vec::new(), quotes_literals: false }
     }
 }
 
@@ -116,20 +118,21 @@ impl Writer {
         // All that the rows share is printed once. Each other column has a place in that text.
         let mut shared = Vec::with_capacity(256);
         let mut places = Vec::new();
-        write_cell(&mut shared, delimiter, &mut self.times, &result);
-        write_cell(&mut shared, delimiter, &mut self.times, &Scalar::UInt(self.result.1 as u64 - 1));
+        write_cell(&mut shared, delimiter, &mut self.times, &result, false);
+        write_cell(&mut shared, delimiter, &mut self.times, &Scalar::UInt(self.result.1 as u64 - 1), false);
         for column in &self.rows.columns {
+            let quotes_literals = self.dialect.quotes_literals && !column.is_key;
             match &column.cells {
-                Cells::Same(value) => write_cell(&mut shared, delimiter, &mut self.times, value),
-                Cells::Each(values) => places.push((shared.len(), values, UtcWriter::default())),
+                Cells::Same(value) => write_cell(&mut shared, delimiter, &mut self.times, value, quotes_literals),
+                Cells::Each(values) => places.push((shared.len(), values, UtcWriter::default(), quotes_literals)),
             }
         }
         shared.extend_from_slice(b"\r\n");
         while self.written < self.rows.rows && self.out.len() < PART_BYTES_MAX {
             let mut start = 0;
-            for (place, values, times) in &mut places {
+            for (place, values, times, quotes_literals) in &mut places {
                 self.out.extend_from_slice(&shared[start..*place]);
-                write_cell(&mut self.out, delimiter, times, &values[self.written]);
+                write_cell(&mut self.out, delimiter, times, &values[self.written], *quotes_literals);
                 start = *place;
             }
             self.out.extend_from_slice(&shared[start..]);
@@ -184,8 +187,11 @@ impl Writer {
 }
 
 /// Appends a delimiter and a value.
-fn write_cell(out: &mut Vec<u8>, delimiter: char, times: &mut UtcWriter, value: &Scalar) {
+fn write_cell(out: &mut Vec<u8>, delimiter: char, times: &mut UtcWriter, value: &Scalar, quotes_literals: bool) {
     if let Scalar::Text(text) = value {
+        if quotes_literals && looks_like_literal(text) {
+            return out.extend_from_slice(format!("{delimiter}\"{text}\"").as_bytes());
+        }
         return write_text(out, delimiter, text);
     }
     // Other delimiters may be part of a number or a time.

@@ -27,6 +27,8 @@ pub enum Format {
     Chunks(usize),
     /// CSV with a header for each kind of series.
     Csv,
+    /// The same with quotes around values of text that look like another type, so that they can be imported again.
+    QuotedCsv,
     /// One MessagePack map. Its lists begin with their length, so it is complete before its first byte is sent.
     MessagePack,
     /// A MessagePack map for each so many rows; 0 is the usual number.
@@ -42,7 +44,7 @@ impl Format {
     /// Returns the text that ends an answer which has broken off. No client takes what is before it for complete.
     pub fn error_text(self, message: &str) -> Vec<u8> {
         match self {
-            Self::Csv => csv::error(message),
+            Self::Csv | Self::QuotedCsv => csv::error(message),
             Self::Json | Self::Chunks(_) => json::error(message),
             Self::MessagePack | Self::MessagePackChunks(_) => message_pack::error(message),
         }
@@ -109,12 +111,12 @@ impl AnswerWriter {
     pub(super) fn new(format: Format, epoch: Option<i64>, held: HeldBytes) -> Self {
         let mut encoder: Box<dyn AnswerEncoder> = match format {
             Format::Json | Format::Chunks(_) => Box::new(json::JsonEncoder::new(epoch)),
-            Format::Csv => Box::new(csv::CsvEncoder::new(epoch)),
+            Format::Csv | Format::QuotedCsv => Box::new(csv::CsvEncoder::new(epoch, format == Format::QuotedCsv)),
             Format::MessagePack | Format::MessagePackChunks(_) => Box::new(message_pack::PackEncoder::new(epoch)),
         };
         let chunk_rows = match format {
             Format::Chunks(rows) | Format::MessagePackChunks(rows) => Some(if rows == 0 { CHUNK_ROWS } else { rows }),
-            Format::Json | Format::Csv | Format::MessagePack => None,
+            Format::Json | Format::Csv | Format::QuotedCsv | Format::MessagePack => None,
         };
         let mut out = Vec::new();
         if chunk_rows.is_none() {

@@ -19,5 +19,5 @@ pub use fault::{Fault, Result, line_and_column};
 pub use memory_pool::MemoryPool;
 pub use moving::{MovingMean, moving_means};
 pub use pattern::{Pattern, up_to_slash, whole_pattern};
-pub use scalar::{Kind, Name, Scalar, format_float, format_time};
+pub use scalar::{Kind, Name, Scalar, format_float, format_time, looks_like_literal};
 pub use span::{Span, Windows, calendar_windows, nanos_between};

@@ -1,7 +1,7 @@
 //! `Data.Ask`: queries as text. Converts the request, and the parts of the answer.
 
 use futures::{Stream, StreamExt, stream};
-use meridian_language::{FluxQuery, Format, InfluxqlQuery, PromqlQuery, PromqlTimes};
+use meridian_language::{Dialect, FluxQuery, Format, InfluxqlQuery, PromqlQuery, PromqlTimes};
 use meridian_proto::v1;
 use meridian_types::{Code, Failure, Timestamp};
 use tonic::Status;
@@ -54,10 +54,11 @@ fn text_query(router: &Services, request: v1::AskRequest) -> Result<TextQuery, F
             Err(Failure::new(Code::BadRequest, "Flux answers as CSV only: ask for it without json"))
         }
         v1::Language::Flux => {
-            Ok(TextQuery::flux(FluxQuery { text: request.text, ..FluxQuery::default() }, None, explains))
+            let dialect = Dialect { quotes_literals: true, ..Dialect::default() };
+            Ok(TextQuery::flux(FluxQuery { text: request.text, dialect, ..FluxQuery::default() }, None, explains))
         }
         v1::Language::Influxql => {
-            let format = if request.json { Format::Json } else { Format::Csv };
+            let format = if request.json { Format::Json } else { Format::QuotedCsv };
             let (text, database) = (request.text, request.database);
             let query = InfluxqlQuery {
                 text,

@@ -116,7 +116,9 @@ impl TryFrom<AskedDialect> for Dialect {
         check_choices("dateTimeFormat", asked.date_time_format.as_slice(), &["RFC3339", "RFC3339Nano"])?;
         let delimiter = asked.delimiter.filter(|text| !text.is_empty()).map_or(Some(','), |text| text.parse().ok());
         match delimiter.filter(|delimiter| !matches!(delimiter, '"' | '\r' | '\n')) {
-            Some(delimiter) => Ok(Self { header: asked.header.unwrap_or(true), delimiter, annotations }),
+            Some(delimiter) => {
+                Ok(Self { header: asked.header.unwrap_or(true), delimiter, annotations, ..Self::default() })
+            }
             None => Err(bad_request("delimiter must be one character, and no quote or line end".into())),
         }
     }

@@ -116,7 +116,7 @@ async fn answer(router: &Arc<HttpState>, caller: Arc<Caller>, request: Request) 
     let kind = match format {
         _ if explains => "text/plain; charset=utf-8",
         Format::Json | Format::Chunks(_) => JSON,
-        Format::Csv => "text/csv",
+        Format::Csv | Format::QuotedCsv => "text/csv",
         Format::MessagePack | Format::MessagePackChunks(_) => MESSAGE_PACK,
     };
     Ok(([(header::CONTENT_TYPE, kind)], body_of(reply, format, is_pretty)).into_response())

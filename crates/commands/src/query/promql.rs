@@ -120,7 +120,7 @@ mod tests {
     fn each_type_of_result_becomes_rows() {
         let matrix = r#"[{"metric":{"job":"a"},"values":[[1.001,"1.5"],[2,"+Inf"]]},
                          {"metric":{"value":"b"},"values":[[2,"NaN"]]}]"#;
-        assert_eq!(csv("matrix", matrix), "time,job,tag:value,value\n01.001Z,a,,1.5\n02Z,a,,+Inf\n02Z,,b,\"NaN\"\n");
+        assert_eq!(csv("matrix", matrix), "time,job,tag:value,value\n01.001Z,a,,1.5\n02Z,a,,+Inf\n02Z,,b,NaN\n");
         assert_eq!(csv("vector", r#"[{"metric":{},"value":[4,"2"]}]"#), "time,value\n04Z,2.0\n");
         assert_eq!(csv("vector", "[]"), "time,value\n");
         assert_eq!(csv("scalar", r#"[4,"2"]"#), "time,value\n04Z,2.0\n");

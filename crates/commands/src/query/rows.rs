@@ -246,7 +246,6 @@ impl Printer {
             match at.checked_sub(first_value).map(|at| &row.values[at]) {
                 None if at >= first_tag => self.csv_cell(&cell, name_needs_quotes(&cell)),
                 Some(Some(Value::Str(_))) => self.csv_cell(&cell, needs_quotes(&cell)),
-                Some(Some(Value::F64(number))) if number.is_nan() => self.csv_cell(&cell, true),
                 _ => cell,
             }
         });

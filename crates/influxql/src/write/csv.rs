@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io::Write;
 
 use jiff::tz::TimeZone;
-use meridian_language_core::{Name, Scalar};
+use meridian_language_core::{Name, Scalar, looks_like_literal};
 
 use super::{AnswerEncoder, ResultEnd, SeriesLayout};
 use crate::rows::GroupKey;
@@ -16,14 +16,15 @@ const INFALLIBLE: &str = "a vector takes all that is written";
 pub(super) struct CsvEncoder {
     /// Nanoseconds of the unit of times.
     unit: i64,
+    quotes_literals: bool,
     header: Vec<Name>,
     /// The cells with the name and the tags of the open series.
     series: String,
 }
 
 impl CsvEncoder {
-    pub(super) fn new(epoch: Option<i64>) -> Self {
-        Self { unit: epoch.unwrap_or(1), header: Vec::new(), series: String::new() }
+    pub(super) fn new(epoch: Option<i64>, quotes_literals: bool) -> Self {
+        Self { unit: epoch.unwrap_or(1), quotes_literals, header: Vec::new(), series: String::new() }
     }
 }
 
@@ -44,6 +45,10 @@ impl AnswerEncoder for CsvEncoder {
         for value in time.map(|(nanos, _)| Scalar::Int(nanos / self.unit)).iter().chain(values) {
             out.push(b',');
             match value {
+                // Rows without a time, such as those of SHOW, are never imported.
+                Scalar::Text(text) if self.quotes_literals && time.is_some() && looks_like_literal(text) => {
+                    write!(out, "\"{text}\"").expect(INFALLIBLE);
+                }
                 Scalar::Text(text) => out.extend(cell(text).as_bytes()),
                 Scalar::Float(float) if float.is_finite() => write!(out, "{float}").expect(INFALLIBLE),
                 other => write!(out, "{other}").expect(INFALLIBLE),

@@ -8,6 +8,7 @@
 //! - Numbers with a unit count as numbers if all have the same one. A zero needs none.
 //! - `1,234` and `1.234` have a fraction if other numbers show that decimal mark. They have thousands only if numbers
 //!   of the same field show the other mark.
+//! - NaN means "no value", unless a database has written it. Meridian's own CSV has no mark but its spelling.
 
 use std::net::Ipv4Addr;
 
@@ -34,6 +35,10 @@ pub(super) struct ValueCensus {
     /// True if a string of JSON spells a number, a boolean or "no value".
     pub(super) has_quoted_literal: bool,
     has_non_finite: bool,
+    /// True if NaN stands in a file that begins as Meridian's own do.
+    has_own_nan: bool,
+    /// True if a cell is spelled as Meridian never spells a float, such as `1`, `1.50` or `NA`.
+    has_foreign_spelling: bool,
     has_fraction: bool,
     has_code: bool,
     /// The least and the greatest integer, if far from zero. Others count as 0 or -1.
@@ -77,9 +82,16 @@ impl ValueCensus {
         }
         let text = text.trim();
         let is_boolean = is_any_of(text, &["true", "false"]);
-        if is_non_finite(text) && (keeps_nan || !is_nan(text)) {
+        if kind == CellKind::String && self.is_from_database {
+            self.words += 1;
+            self.has_quoted_literal = true;
+            self.first_word.get_or_insert_with(|| cite(line, text));
+        } else if is_non_finite(text) && (keeps_nan || !is_nan(text)) {
             self.has_non_finite = true;
+        } else if kind == CellKind::Literal && is_nan(text) {
+            self.has_own_nan = true;
         } else if is_missing(text) {
+            self.has_foreign_spelling = true;
             self.has_quoted_literal |= kind == CellKind::String;
         } else if is_boolean && kind != CellKind::String {
             self.booleans += 1;
@@ -142,6 +154,11 @@ impl ValueCensus {
         self.sole_word.as_deref().filter(|_| self.booleans == 0 && !self.has_quoted_literal && !self.is_code())
     }
 
+    /// True if the field has NaN, and `query` or `export` may have written all its cells.
+    pub(super) fn keeps_own_nan(&self) -> bool {
+        self.has_own_nan && !self.has_foreign_spelling && self.words + self.booleans == 0
+    }
+
     /// True if there are numbers, and other values too.
     pub(super) fn is_mixed(&self) -> bool {
         self.numbers > 0 && self.words + self.booleans > 0 && !self.is_code()
@@ -158,6 +175,7 @@ impl ValueCensus {
         match rest {
             _ if !(1..=15).contains(&whole.len()) => return false,
             [] => {
+                self.has_foreign_spelling = true;
                 self.has_code |= whole.len() > 1 && whole[0] == b'0';
                 self.range.0 = self.range.0.min(-i128::from(unsigned.len() < text.len()));
             }
@@ -165,6 +183,7 @@ impl ValueCensus {
                 let is_doubtful = fraction.len() == 3 && whole.len() <= 3 && whole[0] != b'0';
                 self.marks[usize::from(*mark == b',')].count(line, text, is_doubtful && kind != CellKind::Literal);
                 self.has_fraction = true;
+                self.has_foreign_spelling |= matches!(fraction, [_, .., b'0']);
             }
             _ => return false,
         }
@@ -211,7 +230,7 @@ impl ValueCensus {
     pub(super) fn field_type(&self, has_integers: bool) -> Option<FieldType> {
         match self.numbers + self.booleans + self.words {
             0 if self.has_quoted_literal => Some(FieldType::Str),
-            0 => self.has_non_finite.then_some(FieldType::F64),
+            0 => (self.has_non_finite || self.keeps_own_nan()).then_some(FieldType::F64),
             all if 2 * self.booleans >= all => Some(FieldType::Bool),
             all if 2 * self.numbers >= all => Some(match self.number_type() {
                 FieldType::F64 if has_integers && !self.has_fraction && !self.has_non_finite => FieldType::I64,

@@ -170,7 +170,9 @@ impl FieldPlan {
             &self.text_name,
         ) {
             (Ok(Some(value)), _) => Ok(Some((&self.name, value))),
-            (Ok(None), _) if keeps_nan && field_type == FieldType::F64 && is_nan(text) => {
+            (Ok(None), _)
+                if (keeps_nan || self.census.keeps_own_nan()) && field_type == FieldType::F64 && is_nan(text) =>
+            {
                 Ok(Some((&self.name, Value::F64(f64::NAN))))
             }
             (Ok(None), _) => Ok(None),
@@ -227,6 +229,12 @@ impl FieldPlan {
             _ if self.unit.is_some() => format!("is stored without its unit {}", excerpt(self.unit.as_deref()?)),
             _ if self.census.has_marks && self.is_numeric() => {
                 "is stored without the footnote marks of its numbers".to_owned()
+            }
+            (Some(FieldType::F64), _) if self.census.keeps_own_nan() => {
+                return Some(format!(
+                    "field {name} keeps NaN as a value, because it is spelled as `meridian query` spells it; \
+                     --null NaN changes that"
+                ));
             }
             (None, _) => "is left out, because all its cells mean \"no value\"".to_owned(),
             (Some(FieldType::Str), _) if is_inferred && self.census.mixed_units().is_some() => {

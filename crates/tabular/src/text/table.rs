@@ -126,8 +126,8 @@ impl TablePlan {
             if column.declared != Some(FieldType::Str) {
                 let keeps_nan = self.keeps_nan || kind == CellKind::String;
                 let census = &mut fields.fields[slot].census;
-                census.observe(record.line, text, kind, keeps_nan);
                 census.is_from_database = self.keeps_nan;
+                census.observe(record.line, text, kind, keeps_nan);
             }
         }
         Ok(true)

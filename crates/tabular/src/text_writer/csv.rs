@@ -1,7 +1,7 @@
 //! Writes CSV with one header row. Text is always quoted, so that empty text differs from a missing value.
 //!
-//! A file without a schema beside it tells more by its quotes, which other programs ignore: NaN has them where it is a
-//! value, and so may the labels of tags. `text/csv/style.rs` reads them.
+//! In a file without a schema beside it, the labels of tags may have quotes too, which other programs ignore.
+//! `text/csv/style.rs` reads them.
 
 use std::io::Write as _;
 
@@ -106,7 +106,7 @@ impl CsvWriter {
         out.push(b',');
         match value {
             None => {}
-            Some(ValueRef::F64(value)) if value.is_nan() => self.push_text(out, "NaN"),
+            Some(ValueRef::F64(value)) if value.is_nan() => out.extend_from_slice(b"NaN"),
             Some(ValueRef::F64(f64::INFINITY)) => self.push_text(out, "+Inf"),
             Some(ValueRef::F64(f64::NEG_INFINITY)) => self.push_text(out, "-Inf"),
             Some(ValueRef::F64(value)) => push_literal(out, value),

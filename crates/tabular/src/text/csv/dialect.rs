@@ -7,7 +7,7 @@ use super::width::WidthRule;
 use super::{header, skip_to, unnamed_label};
 use crate::mapping::{SAMPLE_ROWS, SourceColumn};
 use crate::text::input::TextInput;
-use crate::text::record::{Record, holds_times};
+use crate::text::record::{CellKind, Record, holds_times};
 use crate::{ColumnRole, FlagChoice, ImportOptions, TableReadError};
 
 /// The way in which one file is written.
@@ -77,6 +77,11 @@ impl CsvDialect {
                     dialect.style = QuoteStyle::of(&sample.records, input.has_byte_order_mark);
                 }
                 dialect.adopt(sample, at, flavor, options);
+                // A program that has saved an answer again may have put quotes around all cells.
+                let is_bare = sample.records[at].cells.iter().take(2).all(|cell| cell.kind == CellKind::Bare);
+                if !dialect.syntax.trims && sample.syntax.delimiter == b',' && is_bare && !is_sheet {
+                    dialect.style = QuoteStyle::Answer { escapes_formulas: input.has_byte_order_mark };
+                }
             }
             None if input.is_complete && input.window().trim_ascii().is_empty() => {}
             None => {

@@ -1,10 +1,11 @@
-//! The meaning of quotes. In most CSV they have none. Meridian's own files and the text of a sheet quote what is text.
+//! The meaning of quotes. In most CSV they have none. Meridian's own files, the answers of queries and the text of a
+//! sheet quote what is text.
 
 use std::borrow::Cow;
 
 use crate::text::record::{CellKind, Record};
 use crate::time::{has_zone, looks_like_time};
-use crate::value::is_word;
+use crate::value::{is_any_of, is_word};
 use crate::{TIME_LABEL, escape_formulas, unescape_formulas};
 
 /// The meaning of quotes in one file.
@@ -15,6 +16,10 @@ pub(super) enum QuoteStyle {
     Own {
         /// True if some text has quotes that it does not need. Otherwise `"1,234"` is probably a number.
         quotes_all_text: bool,
+        escapes_formulas: bool,
+    },
+    /// An answer of InfluxQL or Flux, in which numbers and booleans have one spelling, and never quotes.
+    Answer {
         escapes_formulas: bool,
     },
     /// Cells without quotes are numbers, booleans or times of a workbook.
@@ -60,6 +65,11 @@ impl QuoteStyle {
                 {
                     record.cells[at].kind = CellKind::String;
                 }
+                (Self::Own { .. }, CellKind::Bare) if record.get(at) == "NaN" => {
+                    record.cells[at].kind = CellKind::Literal;
+                }
+                (Self::Answer { .. }, CellKind::Bare) if is_literal(record.get(at)) => {}
+                (Self::Answer { .. }, CellKind::Bare | CellKind::Quoted) => record.cells[at].kind = CellKind::String,
                 _ => {}
             }
         }
@@ -67,7 +77,7 @@ impl QuoteStyle {
 
     /// Takes out the apostrophes that keep a spreadsheet from running text.
     pub(super) fn unescape(self, record: &mut Record) {
-        if !matches!(self, Self::Own { escapes_formulas: true, .. }) {
+        if !matches!(self, Self::Own { escapes_formulas: true, .. } | Self::Answer { escapes_formulas: true }) {
             return;
         }
         for at in 0..record.cells.len() {
@@ -78,4 +88,9 @@ impl QuoteStyle {
             }
         }
     }
+}
+
+/// True for the cells of an answer that are not text: numbers, booleans and missing values.
+fn is_literal(text: &str) -> bool {
+    text.is_empty() || text.parse::<f64>().is_ok() || is_any_of(text, &["true", "false"])
 }
