@@ -1,7 +1,7 @@
 //! Compaction: merges small files into fewer ones, and removes deleted rows, expired rows and the names of series that
 //! are gone from the disk.
 //!
-//! `plan` chooses the blocks. `job` merges them series by series, and commits the result with one manifest.
+//! `plan` chooses the blocks. `job` merges them series by series, and commits the results with one manifest.
 //! `merge_shared` is its fast way for chunks that several small series share. `series_files` merges the series table.
 //!
 //! Carries out only what the manifest holds already. Otherwise the files would be ahead of the state that is stored
@@ -11,6 +11,9 @@ mod job;
 mod merge_shared;
 mod plan;
 mod series_files;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use meridian_types::DatabaseId;
 
@@ -31,18 +34,24 @@ impl Engine {
         // A compaction leaves out dropped series, so it waits for the flush that holds the drop.
         let store = self.store.as_ref().filter(|_| !self.has_unflushed_drop())?;
         if let Some(inputs) = series_files::plan(store, room_bytes) {
-            let store = store.clone();
+            let (store, format) = (store.clone(), self.format);
             return Some(Task::new(move || {
-                series_files::merge(&store, inputs).map(TaskOutput::Compacted).map(Outcome)
+                series_files::merge(&store, inputs, format).map(TaskOutput::Compacted).map(Outcome)
             }));
         }
         let blocks = &store.manifest.blocks;
-        let merge = plan::plan(blocks, partition_max)
+        let merge = plan::plan(blocks, &partition_max)
             .filter(|merge| merge.blocks.iter().map(|index| blocks[*index].meta.bytes).sum::<u64>() <= room_bytes);
         if merge.is_none() && store.manifest.tombstones.is_empty() {
             return None;
         }
         let job = CompactionJob::new(self, store.clone());
-        Some(Task::new(move || job.run(merge).map(TaskOutput::Compacted).map(Outcome)))
+        let manifest = Arc::clone(&store.manifest);
+        let databases = blocks.iter().map(|record| record.meta.database);
+        let longest = BTreeMap::from_iter(databases.map(|database| (database, partition_max(database))));
+        Some(Task::new(move || {
+            let merges = merge.map(|first| plan::batch(&manifest.blocks, first, room_bytes, |id| longest[&id]));
+            job.run(merges.unwrap_or_default()).map(TaskOutput::Compacted).map(Outcome)
+        }))
     }
 }

@@ -10,6 +10,7 @@ use meridian_types::{DatabaseId, MapHasher};
 use crate::Stats;
 use crate::database::{Database, Measurement};
 use crate::error::StoreError;
+use crate::format::FileFormat;
 use crate::index::forget::{LostRows, SeriesMark};
 use crate::index::series_list::SeriesList;
 use crate::index::series_set::SeriesSet;
@@ -57,6 +58,8 @@ pub struct Engine {
     pub(crate) mixes_numbers: bool,
     /// True if series can be forgotten or cold, which needs the second version of the files.
     pub(crate) pages_series: bool,
+    /// The format of new files.
+    pub(crate) format: FileFormat,
     pub(crate) fault: Option<StoreError>,
 }
 
@@ -85,6 +88,7 @@ impl Engine {
             store: None,
             mixes_numbers: true,
             pages_series: true,
+            format: FileFormat::V3,
             fault: None,
         }
     }
@@ -99,6 +103,11 @@ impl Engine {
     /// 0.3 cannot read. This must be the same on every replica.
     pub fn page_series(&mut self, pages: bool) {
         self.pages_series = pages;
+    }
+
+    /// Sets whether flushes and compactions write dense files from now on, which releases before 0.4 cannot read.
+    pub fn write_dense_files(&mut self, are_dense: bool) {
+        self.format = if are_dense { FileFormat::V3 } else { FileFormat::V2 };
     }
 
     /// Returns the error because of which a change could not read the series table. That change is not applied, or only

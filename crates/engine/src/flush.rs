@@ -44,9 +44,9 @@ impl Engine {
             }
             self.frozen = Some(Arc::new(self.freeze_memtable(point, partition)));
         }
-        let frozen = Arc::clone(self.frozen.as_ref()?);
+        let (frozen, format) = (Arc::clone(self.frozen.as_ref()?), self.format);
         Some(Task::new(move || {
-            let store = store.commit(|files| flush(files, &store.manifest, &frozen))?;
+            let store = store.commit(format, |files| flush(files, &store.manifest, &frozen))?;
             let oldest_rows = frozen.rows.iter().filter_map(|(id, rows)| Some((*id, rows.span()?.0))).collect();
             Ok(Outcome(TaskOutput::Flushed { store, oldest_rows }))
         }))

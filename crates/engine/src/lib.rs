@@ -15,7 +15,7 @@
 //! - `chunk` sorts the rows of a full tail into columns, and a `sealed_chunk` never changes again.
 //! - `memtable::frozen` is the memtable at the moment of a flush. `small_series` packs its series with only a few rows.
 //! - `flush` writes the frozen memtable to `block` files, and `compact` merges these. Both form new chunks with
-//!   `rechunk`.
+//!   `rechunk`, and write the `format` that all nodes can read.
 //!
 //! Queries go the other way:
 //!
@@ -45,6 +45,8 @@ mod database;
 mod delete;
 mod field_column;
 mod flush;
+
+mod format;
 #[doc(hidden)]
 pub mod fuzz;
 mod identity;

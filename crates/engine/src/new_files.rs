@@ -7,6 +7,7 @@ use meridian_types::DatabaseId;
 
 use crate::block::{BlockMeta, BlockWriter};
 use crate::error::StoreError;
+use crate::format::FileFormat;
 use crate::manifest::{Manifest, SeriesTableRecord};
 use crate::series_file::writer::SeriesFileWriter;
 use crate::series_table::SeriesTable;
@@ -15,6 +16,7 @@ use crate::store::{ShardDir, Store, block_name, series_table_name};
 /// The files of one job. Remembers their paths, so that the files of a failed job can be removed.
 pub(crate) struct NewFiles<'a> {
     dir: &'a ShardDir,
+    format: FileFormat,
     /// The number that the next file gets.
     next_file: u64,
     paths: Vec<PathBuf>,
@@ -27,9 +29,10 @@ impl Store {
     /// place or not. Then the node halts, and the next start removes the files that are not needed.
     pub(crate) fn commit(
         &self,
+        format: FileFormat,
         job: impl FnOnce(&mut NewFiles<'_>) -> Result<Manifest, StoreError>,
     ) -> Result<Self, StoreError> {
-        let mut files = NewFiles { dir: &self.dir, next_file: self.manifest.next_file, paths: Vec::new() };
+        let mut files = NewFiles { dir: &self.dir, format, next_file: self.manifest.next_file, paths: Vec::new() };
         let committed = job(&mut files).and_then(|manifest| {
             let (applied, before) = (manifest.applied, self.manifest.applied);
             assert!(applied >= before, "the files go back from entry {before} to {applied}");
@@ -44,13 +47,18 @@ impl Store {
 }
 
 impl NewFiles<'_> {
-    pub(crate) fn discard(&self) {
+    /// Removes the file that was begun last, and not finished.
+    pub(crate) fn discard_last(&mut self) {
+        self.paths.pop().into_iter().for_each(|path| self.dir.discard(&path));
+    }
+
+    fn discard(&self) {
         self.paths.iter().for_each(|path| self.dir.discard(path));
     }
 
     pub(crate) fn create_block(&mut self, database: DatabaseId) -> Result<BlockWriter, StoreError> {
         let (number, path) = self.next();
-        BlockWriter::create(&*self.dir.disk, &path, number, database)
+        BlockWriter::create(&*self.dir.disk, &path, (number, database), self.format)
             .map_err(|error| StoreError::io(format_args!("making {}", path.display()), &error))
     }
 
@@ -66,7 +74,7 @@ impl NewFiles<'_> {
         let (number, path) = self.next();
         let file = self.dir.disk.open(&path, Open::Create);
         let file = file.map_err(|error| StoreError::io(format_args!("making {}", path.display()), &error))?;
-        let record = write(SeriesFileWriter::new(file, number)?)?;
+        let record = write(SeriesFileWriter::new(file, number, self.format)?)?;
         self.name(number, &series_table_name(&record)).map(|()| record)
     }
 

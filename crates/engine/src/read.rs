@@ -14,6 +14,7 @@ pub(crate) mod sliced_answer;
 pub(crate) mod view;
 pub(crate) mod view_parts;
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -117,7 +118,7 @@ impl Sources {
     /// Begins to read. Series are read fastest in increasing order of their numbers.
     pub(crate) fn reader(self) -> SeriesReader {
         let cursors = self.blocks.iter().map(|stored| stored.block.cursor()).collect();
-        SeriesReader { sources: self, cursors }
+        SeriesReader { sources: self, cursors, newest_first: None }
     }
 }
 
@@ -126,6 +127,8 @@ pub(crate) struct SeriesReader {
     sources: Sources,
     /// One for each block.
     cursors: Vec<Cursor>,
+    /// The indices of the blocks by their last time, once a read has needed them.
+    newest_first: Option<Vec<usize>>,
 }
 
 /// A chunk of a series that is about to be read.
@@ -317,6 +320,37 @@ impl SeriesReader {
             extents.extend(cursor.extent(series.number, exact)?);
         }
         Ok(extents)
+    }
+
+    /// Like [`SeriesReader::extents`], and looks at no block that ends before the newest row that it has found inside
+    /// `range`. Also returns the part of the range in which such blocks may have rows.
+    pub(crate) fn newest_extents(
+        &mut self,
+        series: &ViewedSeries,
+        range: TimeRange,
+        exact: bool,
+    ) -> Result<(Vec<Extent>, Option<TimeRange>), StoreError> {
+        let mut extents: Vec<Extent> = self.extents_in_memory(series).collect();
+        let newest_of = |extent: &Extent| {
+            overlaps(extent.first, extent.last, range).then(|| extent.last.min(range.end().nanos() - 1))
+        };
+        let mut newest = extents.iter().filter_map(newest_of).max();
+        let blocks = &self.sources.blocks;
+        let order = self.newest_first.get_or_insert_with(|| {
+            let mut order = Vec::from_iter(0..blocks.len());
+            order.sort_by_key(|index| Reverse(blocks[*index].record.meta.time_max));
+            order
+        });
+        for index in order.iter().filter(|index| blocks[**index].overlaps(range)) {
+            let time_max = blocks[*index].record.meta.time_max;
+            if Some(time_max) < newest {
+                return Ok((extents, TimeRange::new(range.start(), timestamp(time_max + 1)).ok()));
+            }
+            let extent = self.cursors[*index].extent(series.number, exact)?;
+            newest = newest.max(extent.as_ref().and_then(newest_of));
+            extents.extend(extent);
+        }
+        Ok((extents, None))
     }
 
     /// Returns the times and the number of the rows in the memtable, and of those in the frozen one.

@@ -1,6 +1,6 @@
 //! Files of the series table that are read page by page, so that their series need not be in memory. Each has a range
 //! of series numbers in three sorted tables: keys by number, numbers by the hash of the key, and posting lists by tag.
-//! Layout: docs/internals/formats/names.md, version 2.
+//! Layout: docs/internals/formats/names.md, versions 2 and 3.
 //!
 //! A file does not know which of its series are forgotten. A series that should be in it and is not means damage.
 
@@ -25,8 +25,7 @@ use crate::block::hash_file;
 use crate::error::StoreError;
 use crate::manifest::SeriesTableRecord;
 
-/// Magic and version.
-const HEADER: &[u8; 8] = b"MNAM\x02\0\0\0";
+const MAGIC: &[u8; 4] = b"MNAM";
 /// Three roots, the number of series, the last series, and a checksum.
 const FOOTER_BYTES: u32 = 48;
 

@@ -30,6 +30,7 @@ impl Shard {
         self.version = version;
         self.engine.mix_numbers(version >= ClusterVersion::V0_2);
         self.engine.page_series(version >= ClusterVersion::V0_3);
+        self.engine.write_dense_files(version >= ClusterVersion::V0_4);
         self.requests.keep_ranges(version >= ClusterVersion::V0_4);
         if let Some(files) = &self.files {
             files.versions.0.write().insert(self.id, version);

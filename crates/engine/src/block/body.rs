@@ -1,24 +1,35 @@
 //! The body of a chunk: its times and columns, each encoded by itself.
 //!
-//! Layout: `encoding:u8 length:u32` and the times. Then for each column `number:u16 type:u8 encoding:u8 presence:u8
-//! length:u32`, the bitmap if not every row has a value, the statistics if there are enough values, and `length` bytes
-//! of values. The numbers of rows and columns are in the directory, and no more memory than they need is allocated.
+//! Layout in version 2: `encoding:u8 length:u32` and the times. Then for each column `number:u16 type:u8 encoding:u8
+//! presence:u8 length:u32`, the bitmap if not every row has a value, the statistics if there are enough values, and
+//! `length` bytes of values. Version 3 has other headers. The number of rows is in the directory, and no more memory
+//! than they need is allocated.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 use meridian_frame::codec::{self, CodecError, Effort, Encoding, Texts};
 use meridian_types::FieldType;
 
 use super::CHUNK_ROWS_MAX;
+use super::dense::NumberKind;
+use super::layout::Slot;
 use super::shared_chunk::SharedChunk;
 use super::statistics::Statistics;
+use super::version3;
+use super::version3::body::EncodedValues;
+use super::version3::shared_times::{SharedTimes, TimesReference};
 use crate::chunk::{Chunk, Column};
+use crate::format::FileFormat;
 
 /// Encoding and length.
 const LENGTH_HEADER_BYTES: usize = 5;
 const PRESENCE_ALL: u8 = 0;
 const PRESENCE_BITMAP: u8 = 1;
+
+/// A bit for each row of a chunk.
+type RowMask = Box<[u64]>;
 
 /// The damage of a part of a block.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -31,7 +42,7 @@ pub(crate) enum Corruption {
     Values(#[from] CodecError),
 }
 
-const SHORT: Corruption = Corruption::Layout("it is cut short");
+pub(super) const SHORT: Corruption = Corruption::Layout("it is cut short");
 const LEFT_OVER: Corruption = Corruption::Layout("bytes are left over");
 
 /// The columns of a chunk that are read. The others are skipped.
@@ -60,8 +71,70 @@ pub(super) enum ChunkKind {
 }
 
 impl ChunkKind {
-    fn statistics(self, field_type: FieldType, cells: &[u64]) -> Option<Statistics> {
+    pub(super) fn statistics(self, field_type: FieldType, cells: &[u64]) -> Option<Statistics> {
         if self == Self::OneSeries { Statistics::of(field_type, cells) } else { None }
+    }
+}
+
+/// The bytes of a chunk that its checksum covers, and all else that it takes to read them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct StoredChunk<'a> {
+    pub(super) format: FileFormat,
+    pub(super) slot: Slot,
+    pub(super) body: &'a [u8],
+    /// The times that the body refers to, if it has none of its own.
+    pub(super) times: Option<&'a Arc<SharedTimes>>,
+}
+
+impl<'a> StoredChunk<'a> {
+    /// Takes the times or the numbers of series from the front of the body.
+    pub(super) fn take_integers(&mut self) -> Result<EncodedValues<'a>, Corruption> {
+        if !(1..=CHUNK_ROWS_MAX).contains(&self.slot.rows.into()) {
+            return Err(Corruption::Layout("its number of rows is none that a chunk can have"));
+        }
+        let bytes = &mut self.body;
+        match self.format {
+            FileFormat::V2 => Ok(EncodedValues { encoding: take_u8(bytes)?, bytes: take_with_length(bytes)? }),
+            FileFormat::V3 => EncodedValues::take(bytes),
+        }
+    }
+
+    /// Splits the body into its encoded times, wherever they are stored, and its columns.
+    pub(super) fn split(mut self) -> Result<(&'a [u8], &'a [u8]), Corruption> {
+        let whole = self.body;
+        match self.times {
+            Some(times) => TimesReference::take(&mut self.body).map(|_| (times.encoded(), self.body)).ok_or(SHORT),
+            None => self.take_integers().map(|_| whole.split_at(whole.len() - self.body.len())),
+        }
+    }
+
+    /// Passes the header of each column to `take`, in order.
+    fn for_each_column(self, kind: ChunkKind, mut take: impl FnMut(ColumnHeader<'a>)) -> Result<(), Corruption> {
+        let (mut bytes, rows) = (self.split()?.1, self.slot.rows.into());
+        let (mut columns, mut last) = (0, None);
+        while !bytes.is_empty() {
+            let header = match self.format {
+                FileFormat::V2 => take_column_header(&mut bytes, kind, rows)?,
+                FileFormat::V3 => version3::body::take_column_header(&mut bytes, kind, rows)?,
+            };
+            if last.replace(header.number).is_some_and(|last| last >= header.number) {
+                return Err(Corruption::Layout("its columns are not sorted"));
+            }
+            columns += 1;
+            take(header);
+        }
+        match self.format {
+            FileFormat::V2 if columns < usize::from(self.slot.columns) => Err(SHORT),
+            FileFormat::V2 if columns > usize::from(self.slot.columns) => Err(LEFT_OVER),
+            _ => Ok(()),
+        }
+    }
+
+    /// Counts the values without decoding them.
+    pub(super) fn points(self, kind: ChunkKind) -> Result<u32, Corruption> {
+        // The sum fits, because there are at most 2^16 values in each of 2^16 columns.
+        let mut points = 0;
+        self.for_each_column(kind, |header| points += header.count as u32).map(|()| points)
     }
 }
 
@@ -84,11 +157,11 @@ impl DecodedBody {
         let columns = self.chunk.columns().iter().zip(&self.columns);
         columns
             .into_iter()
-            .all(|(column, (kind, seen))| ChunkKind::OneSeries.statistics(*kind, column.cells()) == *seen)
+            .all(|(column, (kind, seen))| seen.is_none() || Statistics::of(*kind, column.cells()) == *seen)
     }
 }
 
-/// Appends the body of `chunk`. Fails if the chunk is too large for a block.
+/// Appends the body of `chunk` in version 2. Fails if the chunk is too large for a block.
 pub(super) fn encode(
     chunk: &Chunk,
     (kind, effort): (ChunkKind, Effort),
@@ -123,10 +196,7 @@ fn put_column(
     out.put_u8(0);
     out.put_u8(if column.present().is_some() { PRESENCE_BITMAP } else { PRESENCE_ALL });
     out.put_u32_le(0);
-    if let Some(mask) = column.present() {
-        let bytes = mask.iter().flat_map(|word| word.to_le_bytes());
-        out.extend(bytes.take(chunk.times().len().div_ceil(8)));
-    }
+    put_bitmap(column, chunk.times().len(), out);
     if let Some(statistics) = kind.statistics(field_type, column.cells()) {
         statistics.put(out);
     }
@@ -138,7 +208,20 @@ fn put_column(
     Ok(())
 }
 
-fn put_cells(chunk: &Chunk, cells: &[u64], field_type: FieldType, effort: Effort, out: &mut Vec<u8>) -> Encoding {
+/// Appends the bitmap of a column that some of the rows lack.
+pub(super) fn put_bitmap(column: &Column, rows: usize, out: &mut Vec<u8>) {
+    if let Some(mask) = column.present() {
+        out.extend(mask.iter().flat_map(|word| word.to_le_bytes()).take(rows.div_ceil(8)));
+    }
+}
+
+pub(super) fn put_cells(
+    chunk: &Chunk,
+    cells: &[u64],
+    field_type: FieldType,
+    effort: Effort,
+    out: &mut Vec<u8>,
+) -> Encoding {
     match field_type {
         FieldType::F64 => {
             let values: Vec<f64> = cells.iter().map(|cell| f64::from_bits(*cell)).collect();
@@ -169,57 +252,41 @@ pub(super) fn length(bytes: usize) -> io::Result<u32> {
 #[derive(Debug)]
 pub(super) struct Body<'a> {
     kind: ChunkKind,
-    rows: usize,
-    /// Encoding and bytes.
-    times: (u8, &'a [u8]),
+    stored: StoredChunk<'a>,
     /// The columns of the projection.
     headers: Vec<ColumnHeader<'a>>,
 }
 
 impl<'a> Body<'a> {
-    /// Reads the headers of a body with this number of rows and columns. Only columns of `projection` can be decoded
-    /// later.
+    /// Reads the headers of a body. Only columns of `projection` can be decoded later.
     pub(super) fn open(
-        mut bytes: &'a [u8],
-        (kind, rows): (ChunkKind, usize),
-        columns: usize,
+        stored: StoredChunk<'a>,
+        kind: ChunkKind,
         projection: Projection<'_>,
     ) -> Result<Self, Corruption> {
-        if !(1..=CHUNK_ROWS_MAX).contains(&rows) {
-            return Err(Corruption::Layout("its number of rows is none that a chunk can have"));
-        }
-        let times = (take_u8(&mut bytes)?, take_with_length(&mut bytes)?);
-        let (mut headers, mut last) = (Vec::new(), None);
-        for _ in 0..columns {
-            let header = take_column_header(&mut bytes, kind, rows)?;
-            if last.replace(header.number).is_some_and(|last| last >= header.number) {
-                return Err(Corruption::Layout("its columns are not sorted"));
-            }
-            if projection.has(header.number) {
-                headers.push(header);
-            }
-        }
-        if bytes.is_empty() { Ok(Self { kind, rows, times, headers }) } else { Err(LEFT_OVER) }
+        let mut headers = Vec::new();
+        stored.for_each_column(kind, |header| headers.extend(projection.has(header.number).then_some(header)))?;
+        Ok(Self { kind, stored, headers })
     }
 
     /// Decodes the times, and those columns that are in both projections.
     pub(super) fn decode(&self, projection: Projection<'_>) -> Result<DecodedBody, Corruption> {
-        let mut times = Vec::new();
-        codec::decode_i64(self.times.0, self.times.1, self.rows, &mut times)?;
-        if self.kind == ChunkKind::OneSeries && !times.is_sorted_by(|a, b| a < b) {
-            return Err(Corruption::Layout("its times do not increase"));
-        }
+        let mut stored = self.stored;
+        let times = match (stored.times, self.kind) {
+            (Some(shared), _) => shared.decode()?,
+            (None, ChunkKind::OneSeries) => stored.take_integers()?.decode_times(self.rows())?,
+            (None, ChunkKind::Shared) => stored.take_integers()?.decode_integers(self.rows())?.into(),
+        };
         let (mut texts, mut taken, mut known) = (Texts::default(), Vec::new(), Vec::new());
         for header in self.headers.iter().filter(|header| projection.has(header.number)) {
-            let cells = take_cells(header.field_type, header.encoding, header.values, header.count, &mut texts)?;
-            taken.push(Column::new(header.number, header.present.clone(), cells));
+            taken.push(Column::new(header.number, header.present.clone(), take_cells(header, &mut texts)?));
             known.push((header.field_type, header.statistics.clone()));
         }
-        Ok(DecodedBody { chunk: Chunk::from_parts(times.into(), taken.into(), texts.text.into()), columns: known })
+        Ok(DecodedBody { chunk: Chunk::from_parts(times, taken.into(), texts.text.into()), columns: known })
     }
 
     pub(super) fn rows(&self) -> usize {
-        self.rows
+        self.stored.slot.rows.into()
     }
 
     /// Returns the header of a column, if the chunk has it and the projection, too.
@@ -229,68 +296,72 @@ impl<'a> Body<'a> {
     }
 }
 
-/// Counts the values of a body with this number of rows and columns, without decoding them.
-pub(super) fn points(mut bytes: &[u8], (kind, rows): (ChunkKind, usize), columns: usize) -> Result<u32, Corruption> {
-    take_u8(&mut bytes)?;
-    take_with_length(&mut bytes)?;
-    let mut points = 0;
-    for _ in 0..columns {
-        // The sum fits, because there are at most CHUNK_ROWS_MAX values in each of 2^16 columns.
-        points += take_column_header(&mut bytes, kind, rows)?.count as u32;
+/// Decodes any bytes as a body of each format, of one series and of several. The first four bytes give the numbers of
+/// rows and columns. For fuzzing.
+pub(super) fn decode_any(mut body: &[u8]) {
+    let (Ok(rows), Ok(columns)) = (take_u16(&mut body), take_u16(&mut body)) else { return };
+    for format in FileFormat::ALL {
+        let slot = Slot { time_min: 0, time_max: 0, bytes: 0, rows, columns };
+        let stored = StoredChunk { format, slot, body, times: None };
+        let _ = SharedChunk::decode(stored, Projection::All);
+        let _ = Body::open(stored, ChunkKind::OneSeries, Projection::All).and_then(|one| one.decode(Projection::All));
     }
-    if bytes.is_empty() { Ok(points) } else { Err(LEFT_OVER) }
-}
-
-/// Decodes any bytes as a body, of one series and of several. The first four bytes give the numbers of rows and
-/// columns. For fuzzing.
-pub(super) fn decode_any(mut bytes: &[u8]) -> Result<DecodedBody, Corruption> {
-    let (rows, columns) = (take_u16(&mut bytes)?, take_u16(&mut bytes)?);
-    let _ = SharedChunk::decode(bytes, rows.into(), columns.into(), Projection::All);
-    Body::open(bytes, (ChunkKind::OneSeries, rows.into()), columns.into(), Projection::All)?.decode(Projection::All)
+    for kind in [NumberKind::Integer, NumberKind::Float] {
+        let _ = kind.decode(body, rows.into());
+    }
 }
 
 /// The header of a column, with its encoded values.
 #[derive(Debug)]
 pub(super) struct ColumnHeader<'a> {
-    number: u16,
+    pub(super) number: u16,
     pub(super) field_type: FieldType,
-    encoding: u8,
-    present: Option<Box<[u64]>>,
+    pub(super) present: Option<RowMask>,
     /// Number of values.
     pub(super) count: usize,
     pub(super) statistics: Option<Statistics>,
-    values: &'a [u8],
+    pub(super) values: EncodedValues<'a>,
 }
 
 fn take_column_header<'a>(bytes: &mut &'a [u8], kind: ChunkKind, rows: usize) -> Result<ColumnHeader<'a>, Corruption> {
     let number = take_u16(bytes)?;
-    let field_type =
-        FieldType::from_stored(take_u8(bytes)?).ok_or(Corruption::Layout("a column has an unknown type"))?;
+    let field_type = stored_type(take_u8(bytes)?)?;
     let encoding = take_u8(bytes)?;
     let presence = take_u8(bytes)?;
     let length = bytes.try_get_u32_le().map_err(|_| SHORT)? as usize;
-    let present = match presence {
-        PRESENCE_ALL => None,
-        PRESENCE_BITMAP => Some(take_bitmap(bytes, rows)?),
-        _ => return Err(Corruption::Layout("a column says unclearly which rows have a value")),
-    };
-    let count = present.as_ref().map_or(rows, |mask| mask.iter().map(|word| word.count_ones() as usize).sum());
+    if presence > PRESENCE_BITMAP {
+        return Err(Corruption::Layout("a column says unclearly which rows have a value"));
+    }
+    let (present, count) = take_presence(bytes, presence == PRESENCE_BITMAP, rows)?;
     let statistics = match kind {
         ChunkKind::OneSeries => Statistics::take(field_type, count, bytes).ok_or(SHORT)?,
         ChunkKind::Shared => None,
     };
-    let values = bytes.split_off(..length).ok_or(SHORT)?;
-    Ok(ColumnHeader { number, field_type, encoding, present, count, statistics, values })
+    let values = EncodedValues { encoding, bytes: bytes.split_off(..length).ok_or(SHORT)? };
+    Ok(ColumnHeader { number, field_type, present, count, statistics, values })
+}
+
+pub(super) fn stored_type(number: u8) -> Result<FieldType, Corruption> {
+    FieldType::from_stored(number).ok_or(Corruption::Layout("a column has an unknown type"))
+}
+
+/// Returns the bitmap of a column, if it has one, and its number of values.
+pub(super) fn take_presence(
+    bytes: &mut &[u8],
+    has_bitmap: bool,
+    rows: usize,
+) -> Result<(Option<RowMask>, usize), Corruption> {
+    let present = has_bitmap.then(|| take_bitmap(bytes, rows)).transpose()?;
+    let count = present.as_ref().map_or(rows, |mask| mask.iter().map(|word| word.count_ones() as usize).sum());
+    Ok((present, count))
 }
 
 /// Decodes the cells of a column. Texts are appended to those of the chunk.
-fn take_cells(
-    field_type: FieldType,
-    encoding: u8,
-    values: &[u8],
-    count: usize,
-    texts: &mut Texts,
-) -> Result<Box<[u64]>, Corruption> {
+fn take_cells(header: &ColumnHeader<'_>, texts: &mut Texts) -> Result<Box<[u64]>, Corruption> {
+    let ColumnHeader { field_type, count, values: EncodedValues { encoding, bytes: values }, .. } = *header;
+    if let Some(dense) = NumberKind::of(field_type).and_then(|kind| header.values.decode_dense(kind, count)) {
+        return Ok(dense?.into_iter().map(i64::cast_unsigned).collect());
+    }
     match field_type {
         FieldType::F64 => {
             let mut floats = Vec::new();
@@ -315,7 +386,7 @@ fn take_cells(
 }
 
 /// Reads the bitmap of the rows that have a value. It must have some of the rows, but not all.
-fn take_bitmap(bytes: &mut &[u8], rows: usize) -> Result<Box<[u64]>, Corruption> {
+fn take_bitmap(bytes: &mut &[u8], rows: usize) -> Result<RowMask, Corruption> {
     let bitmap = bytes.split_off(..rows.div_ceil(8)).ok_or(SHORT)?;
     let word = |eight: &[u8]| eight.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte));
     let mask: Box<[u64]> = bitmap.chunks(8).map(word).collect();
@@ -329,7 +400,7 @@ fn take_bitmap(bytes: &mut &[u8], rows: usize) -> Result<Box<[u64]>, Corruption>
 }
 
 /// Reads bytes that have their length in front.
-pub(super) fn take_with_length<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Corruption> {
+fn take_with_length<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Corruption> {
     let length = bytes.try_get_u32_le().map_err(|_| SHORT)? as usize;
     bytes.split_off(..length).ok_or(SHORT)
 }

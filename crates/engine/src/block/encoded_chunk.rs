@@ -4,14 +4,17 @@
 //! Never changes, and must be written under the same column types with which it was encoded.
 
 use std::io;
+use std::sync::Arc;
 
 use meridian_frame::codec::Effort;
 use meridian_types::{FieldType, TimeRange};
 
-use super::body::{self, ChunkKind, Corruption, Projection};
+use super::body::{self, ChunkKind, Corruption, Projection, StoredChunk};
 use super::layout::Slot;
 use super::open_chunk::OpenChunk;
+use super::version3::shared_times::SharedTimes;
 use crate::chunk::Chunk;
+use crate::format::FileFormat;
 use crate::memtable::tail::overlaps;
 use crate::size::Size;
 
@@ -25,6 +28,9 @@ pub(crate) struct EncodedChunk {
     points: u32,
     /// Without a checksum, because that depends on the position in a file.
     body: Box<[u8]>,
+    format: FileFormat,
+    /// The times that the body refers to in its file.
+    times: Option<Arc<SharedTimes>>,
 }
 
 impl EncodedChunk {
@@ -41,28 +47,31 @@ impl EncodedChunk {
             columns: chunk.columns().len() as u16, // their numbers differ and have 16 bits
             points: chunk.size().points as u32,    // at most 2^16 columns of CHUNK_ROWS_MAX rows
             body: body.as_slice().into(),
+            format: FileFormat::V2,
+            times: None,
         })
     }
 
-    /// Takes a chunk from a file. `body` is the part that the checksum covers.
-    pub(super) fn read(slot: &Slot, body: &[u8]) -> Result<Self, Corruption> {
-        let points = body::points(body, (ChunkKind::OneSeries, slot.rows.into()), slot.columns.into())?;
-        let Slot { time_min, time_max, rows, columns, .. } = *slot;
-        Ok(Self { time_min, time_max, rows, columns, points, body: body.into() })
+    /// Takes a chunk from a file.
+    pub(super) fn read(stored: StoredChunk<'_>) -> Result<Self, Corruption> {
+        let points = stored.points(ChunkKind::OneSeries)?;
+        let StoredChunk { format, slot: Slot { time_min, time_max, rows, columns, .. }, body, times } = stored;
+        Ok(Self { time_min, time_max, rows, columns, points, body: body.into(), format, times: times.cloned() })
     }
 
     /// Reads the headers of the columns. Only columns of `projection` can be decoded afterwards.
     pub(crate) fn open(&self, projection: Projection<'_>) -> Result<OpenChunk<'_>, Corruption> {
-        let Self { time_min, time_max, rows, columns, .. } = *self;
-        OpenChunk::new(&self.body, &Slot { time_min, time_max, rows, columns, bytes: 0 }, projection)
+        OpenChunk::new(self.stored(), projection)
     }
 
-    pub(super) fn body(&self) -> &[u8] {
-        &self.body
+    pub(super) fn stored(&self) -> StoredChunk<'_> {
+        let Self { time_min, time_max, rows, columns, format, .. } = *self;
+        let slot = Slot { time_min, time_max, rows, columns, bytes: 0 };
+        StoredChunk { format, slot, body: &self.body, times: self.times.as_ref() }
     }
 
-    pub(super) fn columns(&self) -> u16 {
-        self.columns
+    pub(crate) fn format(&self) -> FileFormat {
+        self.format
     }
 
     /// Returns the first and the last time.

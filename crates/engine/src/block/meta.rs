@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::body::Corruption;
 use super::layout::{self, FOOTER_BYTES, Footer, HEADER_BYTES, HeaderError};
 use super::{BlockError, buffered_file::IO_BYTES};
+use crate::format::FileFormat;
 
 /// The manifest's metadata of a block file. A block without series has a `time_min` above its `time_max`. Such a block
 /// is never put to use.
@@ -45,7 +46,7 @@ impl BlockMeta {
         let Some(footer_at) = bytes.checked_sub(FOOTER_BYTES as u64).filter(|at| *at >= HEADER_BYTES as u64) else {
             return Err(damaged(0, "it is too short for a block"));
         };
-        let (number, database) = read_header(file, name)?;
+        let (number, database, _) = read_header(file, name)?;
         let mut footer = [0; FOOTER_BYTES];
         file.read_exact_at(&mut footer, footer_at)?;
         let footer = Footer::take(number, footer_at, &footer).ok_or_else(|| damaged(footer_at, "this is no footer"))?;
@@ -55,8 +56,8 @@ impl BlockMeta {
     }
 }
 
-/// Reads the number and the database of a file.
-pub(super) fn read_header(file: &dyn File, name: &Path) -> Result<(u64, DatabaseId), BlockError> {
+/// Reads the number, the database and the format of a file.
+pub(super) fn read_header(file: &dyn File, name: &Path) -> Result<(u64, DatabaseId, FileFormat), BlockError> {
     let mut header = [0; HEADER_BYTES];
     file.read_exact_at(&mut header, 0)?;
     let file = name.to_owned();

@@ -7,6 +7,7 @@
 //!   through a `read_buffer`. `presence` finds out which series have rows.
 //! - `open_chunk` is a verified chunk before its columns are decoded. An `encoded_chunk` is kept without being decoded.
 //! - A `shared_chunk` has the rows of many small series.
+//! - `version3` has the layouts of the newer format, with numbers as `varint` and columns that may be `dense`.
 //!
 //! Blocks are written and read in jobs that may wait for a disk. No byte is ever written twice, and no byte is used
 //! before its checksum was compared. A block does not know which blocks are newer. Any bytes in a file give rows or a
@@ -14,6 +15,7 @@
 
 mod body;
 mod buffered_file;
+mod dense;
 mod encoded_chunk;
 mod layout;
 mod meta;
@@ -24,6 +26,8 @@ mod reader;
 mod scan;
 mod shared_chunk;
 mod statistics;
+mod varint;
+mod version3;
 mod writer;
 
 use std::io;
@@ -40,6 +44,7 @@ pub(crate) use presence::{Precision, VisibleTimes};
 pub(crate) use reader::{Block, ChunkLocation, Cursor, FoundChunk};
 pub(crate) use scan::BlockScan;
 pub(crate) use shared_chunk::SharedRows;
+pub(crate) use varint::put as put_varint;
 pub(crate) use writer::{BlockWriter, ChunkInput};
 
 /// Rows of one chunk, at most.
@@ -62,7 +67,7 @@ pub(crate) enum BlockError {
         what: Corruption,
     },
     /// This program does not know the version of the file.
-    #[error("block {} has version {version}, and this program reads version {}", file.display(), layout::VERSION)]
+    #[error("block {} has version {version}, and this program reads versions 2 and 3", file.display())]
     Version {
         /// The file.
         file: PathBuf,
@@ -76,7 +81,7 @@ pub(crate) enum BlockError {
 pub fn read_any(bytes: &[u8]) -> Result<u64, String> {
     let name = PathBuf::from("memory");
     // Also decodes the bytes without their checksums, which keep most random bytes away from the decoder.
-    let _ = body::decode_any(bytes);
+    body::decode_any(bytes);
     let open = || {
         let file: Arc<dyn meridian_env::File> =
             Arc::new(meridian_env::MemoryFile(bytes::Bytes::copy_from_slice(bytes)));

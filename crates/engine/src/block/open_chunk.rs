@@ -4,8 +4,7 @@
 
 use meridian_query::FieldStatistics;
 
-use super::body::{Body, ChunkKind, Corruption, DecodedBody, Projection};
-use super::layout::Slot;
+use super::body::{Body, ChunkKind, Corruption, DecodedBody, Projection, StoredChunk};
 use crate::chunk::Chunk;
 use crate::field_column::FieldColumn;
 
@@ -17,11 +16,10 @@ pub(crate) struct OpenChunk<'a> {
 }
 
 impl<'a> OpenChunk<'a> {
-    /// Opens a chunk. `content` is the part that the checksum covers, and `slot` its entry in the directory. Only
-    /// columns of `projection` can be decoded afterwards.
-    pub(super) fn new(content: &'a [u8], slot: &Slot, projection: Projection<'_>) -> Result<Self, Corruption> {
-        let body = Body::open(content, (ChunkKind::OneSeries, slot.rows.into()), slot.columns.into(), projection)?;
-        Ok(Self { body, span: (slot.time_min, slot.time_max) })
+    /// Opens a chunk. Only columns of `projection` can be decoded afterwards.
+    pub(super) fn new(stored: StoredChunk<'a>, projection: Projection<'_>) -> Result<Self, Corruption> {
+        let span = (stored.slot.time_min, stored.slot.time_max);
+        Ok(Self { body: Body::open(stored, ChunkKind::OneSeries, projection)?, span })
     }
 
     /// Returns the first and the last time.

@@ -7,6 +7,11 @@ use std::io;
 
 use meridian_env::File;
 
+use super::version3::shared_times::TimesCache;
+
+/// Bytes that are read with shared times. Those of the next chunks are mostly among them.
+const TIMES_AHEAD_BYTES: u64 = 4 << 10;
+
 /// The bytes that were read last.
 #[derive(Debug)]
 pub(super) struct ReadBuffer {
@@ -16,11 +21,20 @@ pub(super) struct ReadBuffer {
     pub(super) cached_only: bool,
     offset: u64,
     bytes: Vec<u8>,
+    /// Made when the first chunk refers to the times of another.
+    times: Option<Box<(Self, TimesCache)>>,
 }
 
 impl ReadBuffer {
     pub(super) fn new(ahead: u64) -> Self {
-        Self { ahead, cached_only: false, offset: 0, bytes: Vec::new() }
+        Self { ahead, cached_only: false, offset: 0, bytes: Vec::new(), times: None }
+    }
+
+    /// Returns a second buffer for shared times, which lie elsewhere in the file, and those that were read last.
+    pub(super) fn for_times(&mut self) -> (&mut Self, &mut TimesCache) {
+        let times = self.times.get_or_insert_with(|| Box::new((Self::new(TIMES_AHEAD_BYTES), TimesCache::default())));
+        times.0.cached_only = self.cached_only;
+        (&mut times.0, &mut times.1)
     }
 
     /// Returns the `bytes` bytes at `offset`. Reads ahead up to `end`, which must not be before the end of these bytes.

@@ -10,13 +10,15 @@ use std::sync::Arc;
 use meridian_env::{Disk, File, Open};
 use meridian_types::{SeriesNumber, TimeRange};
 
-use super::body::{Corruption, Projection};
-use super::layout::{self, ENTRY_BYTES, FOOTER_BYTES, Footer, HEADER_BYTES, IndexEntry, IndexLayout, Slot};
+use super::body::{Corruption, Projection, StoredChunk};
+use super::layout::{self, CHECKSUM_BYTES, FOOTER_BYTES, Footer, HEADER_BYTES, IndexEntry, PageTable, Slot};
 use super::open_chunk::OpenChunk;
 use super::read_buffer::ReadBuffer;
 use super::shared_chunk::SharedChunk;
+use super::version3::shared_times::{SharedTimes, TimesReference};
 use super::{BlockError, BlockMeta, meta};
 use crate::chunk::Chunk;
+use crate::format::FileFormat;
 use crate::memtable::tail::overlaps;
 use crate::read::parts::Extent;
 
@@ -34,9 +36,8 @@ pub(crate) struct Block {
     meta: BlockMeta,
     path: PathBuf,
     file: Arc<dyn File>,
-    index: IndexLayout,
-    /// The first series number of each index page.
-    first_numbers: Box<[SeriesNumber]>,
+    format: FileFormat,
+    index: PageTable,
 }
 
 impl Block {
@@ -53,7 +54,8 @@ impl Block {
         if bytes != meta.bytes || bytes < (HEADER_BYTES + FOOTER_BYTES) as u64 {
             return Err(damaged(bytes, "the file is not as long as it was when it was written"));
         }
-        if meta::read_header(&*file, path)? != (meta.number, meta.database) {
+        let (number, database, format) = meta::read_header(&*file, path)?;
+        if (number, database) != (meta.number, meta.database) {
             return Err(damaged(0, "this is the header of another block"));
         }
         let footer_at = bytes - FOOTER_BYTES as u64;
@@ -61,19 +63,15 @@ impl Block {
         file.read_exact_at(&mut footer, footer_at)?;
         let footer = Footer::take(meta.number, footer_at, &footer).filter(|footer| footer.agrees(meta));
         let footer = footer.ok_or_else(|| damaged(footer_at, "this is not the footer that was written"))?;
-        let index =
-            IndexLayout::new(&footer, bytes).ok_or_else(|| damaged(footer_at, "the index cannot be where it says"))?;
-        let mut block = Self { meta: meta.clone(), path: path.to_owned(), file, index, first_numbers: Box::default() };
-        let (offset, bytes) = index.page_table();
-        let mut buffer = ReadBuffer::new(0);
-        let table = block.part(&mut buffer, offset, bytes)?;
-        let numbers: Box<[SeriesNumber]> =
-            table.as_chunks().0.iter().map(|number| SeriesNumber(u32::from_le_bytes(*number))).collect();
-        if !numbers.is_sorted_by(|a, b| a < b) {
-            return Err(block.damaged(offset, Corruption::Layout("the page table is not sorted")));
-        }
-        block.first_numbers = numbers;
-        Ok(block)
+        let (offset, bytes) = PageTable::place(format, &footer, bytes)
+            .ok_or_else(|| damaged(footer_at, "the index cannot be where it says"))?;
+        let block = Self { meta: meta.clone(), path: path.to_owned(), file, format, index: PageTable::default() };
+        let index = PageTable::take(format, &footer, offset, block.part(&mut ReadBuffer::new(0), offset, bytes)?);
+        Ok(Self { index: index.ok_or_else(|| damaged(offset, "the page table does not fit its pages"))?, ..block })
+    }
+
+    pub(crate) fn format(&self) -> FileFormat {
+        self.format
     }
 
     pub(crate) fn meta(&self) -> &BlockMeta {
@@ -113,8 +111,8 @@ impl Block {
                     continue;
                 }
                 seen.series += 1;
-                self.visit(&entry, TimeRange::ALL, &mut buffer, |offset, slot, content| {
-                    let decoded = OpenChunk::new(content, slot, Projection::All)
+                self.visit(&entry, TimeRange::ALL, &mut buffer, |offset, stored| {
+                    let decoded = OpenChunk::new(stored, Projection::All)
                         .and_then(|one| one.decode_with_statistics(Projection::All));
                     let decoded = decoded.map_err(|corruption| self.damaged(offset, corruption))?;
                     seen.points += decoded.points();
@@ -133,20 +131,20 @@ impl Block {
 
     /// Returns the number of index pages.
     pub(super) fn pages(&self) -> usize {
-        self.index.pages()
+        self.index.first_numbers.len()
     }
 
     /// Returns the index page that can have the series.
     pub(super) fn page_of(&self, series: SeriesNumber) -> Option<usize> {
-        self.first_numbers.partition_point(|first| *first <= series).checked_sub(1)
+        self.index.first_numbers.partition_point(|first| *first <= series).checked_sub(1)
     }
 
     /// Returns the first series of an index page, if there is such a page.
     pub(super) fn page_start(&self, page: usize) -> Option<SeriesNumber> {
-        self.first_numbers.get(page).copied()
+        self.index.first_numbers.get(page).copied()
     }
 
-    /// Reads one index page. `page` must be below [`IndexLayout::pages`].
+    /// Reads one index page. `page` must be below [`Block::pages`].
     pub(super) fn page(&self, page: usize) -> Result<Vec<IndexEntry>, BlockError> {
         self.read_page(&mut ReadBuffer::new(0), page)
     }
@@ -154,11 +152,11 @@ impl Block {
     fn read_page(&self, buffer: &mut ReadBuffer, page: usize) -> Result<Vec<IndexEntry>, BlockError> {
         let (offset, bytes) = self.index.page(page);
         let content = self.part(buffer, offset, bytes)?;
-        let entries: Option<Vec<IndexEntry>> = content.chunks(ENTRY_BYTES).map(IndexEntry::take).collect();
+        let entries = layout::take_page(self.format, self.index.first_numbers[page], content);
         let begins =
-            |entries: &[IndexEntry]| entries.first().map(|entry| entry.number) == Some(self.first_numbers[page]);
+            |entries: &[IndexEntry]| entries.first().map(|entry| entry.number) == Some(self.index.first_numbers[page]);
         let ends = |entries: &[IndexEntry]| {
-            let next = self.first_numbers.get(page + 1);
+            let next = self.index.first_numbers.get(page + 1);
             next.zip(entries.last()).is_none_or(|(next, last)| last.last < *next)
         };
         let good = entries.filter(|entries| {
@@ -175,10 +173,10 @@ impl Block {
         entry: &IndexEntry,
         range: TimeRange,
         buffer: &mut ReadBuffer,
-        mut take: impl FnMut(u64, &Slot, &[u8]) -> Result<(), BlockError>,
+        mut take: impl FnMut(u64, StoredChunk<'_>) -> Result<(), BlockError>,
     ) -> Result<(), BlockError> {
         for location in self.locations(entry, range, buffer)? {
-            take(location.offset, &location.slot, self.content(&location, buffer)?)?;
+            self.read_chunk(&location, buffer, |stored| take(location.offset, stored))??;
         }
         Ok(())
     }
@@ -191,13 +189,16 @@ impl Block {
         buffer: &mut ReadBuffer,
     ) -> Result<Vec<ChunkLocation>, BlockError> {
         let whole = entry.bytes <= if buffer.cached_only { CACHED_READ_WHOLE_BYTES } else { SERIES_READ_WHOLE_BYTES };
-        let front = self.read(buffer, entry.offset, if whole { entry.bytes } else { entry.directory_bytes() })?;
-        let directory = &front[..entry.directory_bytes() as usize];
-        let slots = layout::take_directory(self.meta.number, entry, directory)
-            .ok_or_else(|| self.damaged(entry.offset, Corruption::Layout("this is not the directory of its series")))?;
         // The sum of all chunk sizes is that of the entry, which ends before the index. So no offset is outside the
         // file.
-        let mut offset = entry.offset + entry.directory_bytes();
+        let (directory, mut offset) = entry.offsets(self.format);
+        if whole && entry.directory_bytes > 0 {
+            self.read(buffer, entry.offset, entry.bytes)?;
+        }
+        let directory =
+            if entry.directory_bytes > 0 { self.read(buffer, directory, entry.directory_bytes)? } else { &[] };
+        let slots = layout::take_directory(self.format, self.meta.number, entry, directory)
+            .ok_or_else(|| self.damaged(entry.offset, Corruption::Layout("this is not the directory of its series")))?;
         let locations = slots.into_iter().map(|slot| {
             let location = ChunkLocation { offset, slot };
             offset += u64::from(slot.bytes);
@@ -206,11 +207,37 @@ impl Block {
         Ok(locations.filter(|location| overlaps(location.slot.time_min, location.slot.time_max, range)).collect())
     }
 
-    /// Reads a chunk and compares its checksum. Returns the part that the checksum covers.
-    fn content<'w>(&self, location: &ChunkLocation, buffer: &'w mut ReadBuffer) -> Result<&'w [u8], BlockError> {
-        let part = self.read(buffer, location.offset, location.slot.bytes.into())?;
-        let content = layout::verify(self.meta.number, location.offset, part);
-        content.ok_or_else(|| self.damaged(location.offset, Corruption::Layout("the checksum of this chunk differs")))
+    /// Reads a chunk and the times that it refers to, compares their checksums, and returns the result of `take`.
+    fn read_chunk<T>(
+        &self,
+        &ChunkLocation { offset, slot }: &ChunkLocation,
+        buffer: &mut ReadBuffer,
+        take: impl FnOnce(StoredChunk<'_>) -> T,
+    ) -> Result<T, BlockError> {
+        let part = self.read(buffer, offset, slot.bytes.into())?;
+        let mut body = layout::verify(self.meta.number, offset, part)
+            .ok_or_else(|| self.damaged(offset, Corruption::Layout("the checksum of this chunk differs")))?;
+        let stored = StoredChunk { format: self.format, slot, body, times: None };
+        let Some(reference) = TimesReference::take(&mut body) else { return Ok(take(stored)) };
+        let times = self.shared_times(reference, slot.rows.into(), buffer)?;
+        // The times have a buffer of their own, so this one still has the bytes that were just compared.
+        let body = self.read(buffer, offset, u64::from(slot.bytes) - CHECKSUM_BYTES as u64)?;
+        Ok(take(StoredChunk { format: self.format, slot, body, times: Some(&times) }))
+    }
+
+    fn shared_times(
+        &self,
+        reference: TimesReference,
+        rows: usize,
+        buffer: &mut ReadBuffer,
+    ) -> Result<Arc<SharedTimes>, BlockError> {
+        let (buffer, cache) = buffer.for_times();
+        if let Some(times) = cache.get(reference, rows) {
+            return Ok(times);
+        }
+        let encoded = self.read(buffer, reference.offset, reference.bytes.into())?;
+        let differs = || self.damaged(reference.offset, Corruption::Layout("the checksum of these times differs"));
+        cache.add(self.meta.number, reference, rows, encoded).ok_or_else(differs)
     }
 
     /// Reads a chunk and returns the result of `take`, which may only decode columns of `projection`.
@@ -221,8 +248,7 @@ impl Block {
         projection: Projection<'_>,
         take: impl FnOnce(&OpenChunk<'_>) -> Result<T, Corruption>,
     ) -> Result<T, BlockError> {
-        let content = self.content(location, buffer)?;
-        let taken = OpenChunk::new(content, &location.slot, projection).and_then(|chunk| take(&chunk));
+        let taken = self.read_chunk(location, buffer, |stored| take(&OpenChunk::new(stored, projection)?))?;
         taken.map_err(|corruption| self.damaged(location.offset, corruption))
     }
 
@@ -234,9 +260,9 @@ impl Block {
         projection: Projection<'_>,
     ) -> Result<SharedChunk, BlockError> {
         let mut read = None;
-        self.visit(entry, TimeRange::ALL, buffer, |offset, slot, content| {
-            let shared = SharedChunk::decode(content, slot.rows.into(), slot.columns.into(), projection);
-            let shared = shared.map_err(|corruption| self.damaged(offset, corruption))?;
+        self.visit(entry, TimeRange::ALL, buffer, |offset, stored @ StoredChunk { slot, .. }| {
+            let shared =
+                SharedChunk::decode(stored, projection).map_err(|corruption| self.damaged(offset, corruption))?;
             if (shared.series_range(), shared.span()) != ((entry.number, entry.last), (slot.time_min, slot.time_max)) {
                 return Err(
                     self.damaged(offset, Corruption::Layout("the rows of this chunk are not those of the index"))
@@ -368,6 +394,9 @@ impl Cursor {
     }
 
     fn entry_in(&mut self, series: SeriesNumber, range: TimeRange) -> Result<Option<IndexEntry>, BlockError> {
+        if !overlaps(self.block.meta.time_min, self.block.meta.time_max, range) {
+            return Ok(None);
+        }
         Ok(self.entry(series)?.filter(|entry| overlaps(entry.time_min, entry.time_max, range)))
     }
 

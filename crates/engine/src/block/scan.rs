@@ -12,6 +12,7 @@ use super::layout::IndexEntry;
 use super::read_buffer::ReadBuffer;
 use super::shared_chunk::{EncodedSharedChunk, SharedChunk, SharedRows};
 use super::{Block, BlockError, CHUNK_ROWS_MAX, EncodedChunk};
+use crate::format::FileFormat;
 use crate::sealed_chunk::SealedChunk;
 
 /// Bytes that are read at a time, about.
@@ -38,6 +39,10 @@ impl BlockScan {
         let mut scan = Self { block, buffer, entries, next_page: 0, entry: None, shared: None };
         scan.next_entry()?;
         Ok(scan)
+    }
+
+    pub(crate) fn format(&self) -> FileFormat {
+        self.block.format()
     }
 
     /// Returns the number of the current series, or `None` at the end.
@@ -67,10 +72,8 @@ impl BlockScan {
             return Ok(None);
         };
         let (mut read, block) = (None, &self.block);
-        block.visit(entry, range, &mut self.buffer, |offset, slot, content| {
-            let span = (slot.time_min, slot.time_max);
-            let shared = EncodedSharedChunk::read(content, span, slot.rows, slot.columns);
-            let shared = shared.map_err(|corruption| block.damaged(offset, corruption))?;
+        block.visit(entry, range, &mut self.buffer, |offset, stored| {
+            let shared = EncodedSharedChunk::read(stored).map_err(|corruption| block.damaged(offset, corruption))?;
             if shared.series_range() != (entry.number, entry.last) {
                 let what = Corruption::Layout("the series of this chunk are not those of the index");
                 return Err(block.damaged(offset, what));
@@ -130,8 +133,8 @@ impl BlockScan {
         }
         let Some(entry) = &self.entry else { return Ok(Vec::new()) };
         let (mut chunks, block) = (Vec::new(), &self.block);
-        block.visit(entry, range, &mut self.buffer, |offset, slot, content| {
-            let encoded = EncodedChunk::read(slot, content).map_err(|corruption| block.damaged(offset, corruption))?;
+        block.visit(entry, range, &mut self.buffer, |offset, stored| {
+            let encoded = EncodedChunk::read(stored).map_err(|corruption| block.damaged(offset, corruption))?;
             chunks.push(SealedChunk::Encoded(Arc::new(encoded)));
             Ok(())
         })?;

@@ -1,9 +1,9 @@
 //! Shared chunks: the rows of many small series of one measurement in one chunk. With a chunk of its own, each series
 //! would take many times the size of its rows.
 //!
-//! Layout of the body: `encoding:u8 length:u32` and the series number of each row, then the same as any other body,
-//! without statistics. Rows are in order of series, then of time. All rows that the block has of a series are in the
-//! same chunk.
+//! Layout of the body: the series number of each row, written as times are, then the same as any other body, without
+//! statistics. Rows are in order of series, then of time. All rows that the block has of a series are in the same
+//! chunk.
 
 use std::io;
 use std::ops::Range;
@@ -12,12 +12,16 @@ use meridian_frame::codec;
 use meridian_types::{FieldType, SeriesNumber};
 
 use super::CHUNK_ROWS_MAX;
-use super::body::{self, Body, ChunkKind, Corruption, DecodedBody, Projection};
+use super::body::{self, Body, ChunkKind, Corruption, DecodedBody, Projection, StoredChunk};
+use super::version3;
 use crate::chunk::{Chunk, ChunkBuilder};
+use crate::format::FileFormat;
 use crate::memtable::small_series_rows::SmallSeriesRows;
 
 /// Text of one chunk, at most.
 const TEXT_BYTES_MAX: usize = 1 << 20;
+/// With fewer rows a series, most values follow one of another series, and cannot be predicted.
+const DENSE_ROWS_MIN: usize = 8;
 
 /// A decoded shared chunk, with the columns of the projection.
 #[derive(Debug)]
@@ -28,15 +32,9 @@ pub(super) struct SharedChunk {
 }
 
 impl SharedChunk {
-    /// Decodes the body of a shared chunk with this number of rows and columns.
-    pub(super) fn decode(
-        mut bytes: &[u8],
-        rows: usize,
-        columns: usize,
-        projection: Projection<'_>,
-    ) -> Result<Self, Corruption> {
-        let numbers = take_numbers(&mut bytes, rows)?;
-        let decoded = Body::open(bytes, (ChunkKind::Shared, rows), columns, projection)?.decode(projection)?;
+    pub(super) fn decode(mut stored: StoredChunk<'_>, projection: Projection<'_>) -> Result<Self, Corruption> {
+        let numbers = take_numbers(&mut stored)?;
+        let decoded = Body::open(stored, ChunkKind::Shared, projection)?.decode(projection)?;
         let rows = numbers.iter().zip(decoded.chunk.times());
         match rows.is_sorted_by(|a, b| a < b) && !decoded.chunk.times().is_empty() {
             true => Ok(Self { numbers, decoded }),
@@ -132,19 +130,18 @@ pub(crate) struct EncodedSharedChunk {
 }
 
 impl EncodedSharedChunk {
-    /// Takes a chunk from a file. `body` is the part that the checksum covers, and `span` is from the directory.
-    pub(super) fn read(body: &[u8], span: (i64, i64), rows: u16, columns: u16) -> Result<Self, Corruption> {
-        let mut rest = body;
-        let numbers = take_numbers(&mut rest, rows.into())?;
-        let points = body::points(rest, (ChunkKind::Shared, rows.into()), columns.into())?;
+    /// Takes a chunk from a file.
+    pub(super) fn read(stored: StoredChunk<'_>) -> Result<Self, Corruption> {
+        let mut rest = stored;
+        let numbers = take_numbers(&mut rest)?;
         Ok(Self {
             series_range: series_range(&numbers),
-            span,
+            span: (stored.slot.time_min, stored.slot.time_max),
             series: count(&numbers),
-            rows,
-            columns,
-            points,
-            body: body.into(),
+            rows: stored.slot.rows,
+            columns: stored.slot.columns,
+            points: rest.points(ChunkKind::Shared)?,
+            body: stored.body.into(),
         })
     }
 
@@ -156,13 +153,9 @@ impl EncodedSharedChunk {
 
 /// Decodes the series number of each row. Checks that there are rows, that the numbers never decrease, and that they
 /// have 32 bits.
-fn take_numbers(bytes: &mut &[u8], rows: usize) -> Result<Vec<u64>, Corruption> {
-    if !(1..=CHUNK_ROWS_MAX).contains(&rows) {
-        return Err(Corruption::Layout("its number of rows is none that a chunk can have"));
-    }
-    let encoding = body::take_u8(bytes)?;
-    let mut numbers = Vec::new();
-    codec::decode_u64(encoding, body::take_with_length(bytes)?, rows, &mut numbers)?;
+fn take_numbers(stored: &mut StoredChunk<'_>) -> Result<Vec<u64>, Corruption> {
+    let numbers = stored.take_integers()?.decode_integers(stored.slot.rows.into())?;
+    let numbers: Vec<u64> = numbers.into_iter().map(i64::cast_unsigned).collect();
     let is_good = numbers.is_sorted() && numbers.last().is_some_and(|last| u32::try_from(*last).is_ok());
     if is_good { Ok(numbers) } else { Err(Corruption::Layout("its series are not in order")) }
 }
@@ -278,17 +271,28 @@ impl NewSharedChunk {
         (first == last).then_some(first)
     }
 
-    pub(super) fn encode(&self) -> io::Result<EncodedSharedChunk> {
+    pub(super) fn encode(&self, format: FileFormat) -> io::Result<EncodedSharedChunk> {
+        let (times, series) = (self.chunk.times(), count(&self.numbers));
         let mut body = Vec::new();
-        body::put_with_length(&mut body, |out| codec::encode_u64(&self.numbers, out))?;
-        let types = |column| self.types[usize::from(column)];
-        body::encode(&self.chunk, (ChunkKind::Shared, codec::Effort::Thorough), &types, &mut body)?;
-        let times = self.chunk.times();
+        match format {
+            FileFormat::V2 => {
+                body::put_with_length(&mut body, |out| codec::encode_u64(&self.numbers, out))?;
+                let types = |column| self.types[usize::from(column)];
+                body::encode(&self.chunk, (ChunkKind::Shared, codec::Effort::Thorough), &types, &mut body)?;
+            }
+            FileFormat::V3 => {
+                let numbers = Vec::from_iter(self.numbers.iter().map(|number| number.cast_signed()));
+                version3::body::put_integers(&numbers, &mut body);
+                version3::body::put_integers(times, &mut body);
+                let may_be_dense = times.len() >= DENSE_ROWS_MIN * series as usize;
+                version3::body::put_columns(&self.chunk, (ChunkKind::Shared, may_be_dense), &self.types, &mut body);
+            }
+        }
         let span = times.iter().fold((i64::MAX, i64::MIN), |(a, b), time| (a.min(*time), b.max(*time)));
         Ok(EncodedSharedChunk {
             series_range: series_range(&self.numbers),
             span,
-            series: count(&self.numbers),
+            series,
             rows: times.len() as u16,                   // at most CHUNK_ROWS_MAX
             columns: self.chunk.columns().len() as u16, // their numbers differ and have 16 bits
             points: self.chunk.size().points as u32,    // at most 2^16 columns of CHUNK_ROWS_MAX rows

@@ -81,6 +81,17 @@ impl Statistics {
         })
     }
 
+    /// Returns what [`Statistics::of`] would for a column of numbers that are all the same.
+    pub(super) fn of_constant(field_type: FieldType, cell: u64, count: usize) -> Option<Self> {
+        let value = if field_type == FieldType::I64 { cell.cast_signed().into() } else { i128::from(cell) };
+        let numbers = count as u16; // at most the rows of a chunk
+        let sum = has_sum(field_type).then(|| value * i128::from(numbers));
+        are_kept(field_type, count).then(|| match field_type == FieldType::F64 && f64::from_bits(cell).is_nan() {
+            true => Self::default(),
+            false => Self { numbers, min: cell, max: cell, first: cell, last: cell, sum },
+        })
+    }
+
     fn of_floats(cells: &[u64]) -> Self {
         let mut numbers = cells.iter().copied().filter(|cell| !f64::from_bits(*cell).is_nan());
         let Some(first) = numbers.next() else { return Self::default() };

@@ -1,6 +1,7 @@
 //! Tests that blocks return what was written to them, and that all other bytes are an error.
 
 mod damage;
+mod shared_times;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,6 +16,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::chunk::Chunk;
+use crate::format::FileFormat;
 use crate::memtable::tail::Tail;
 
 /// A time, and the values by column.
@@ -75,8 +77,8 @@ fn all_rows(chunks: &[Chunk]) -> Vec<Vec<Row>> {
     chunks.iter().map(rows).collect()
 }
 
-fn write(disk: &dyn Disk, path: &Path, number: u64, series: &Series) -> io::Result<BlockMeta> {
-    let mut writer = BlockWriter::create(disk, path, number, DATABASE)?;
+fn write(disk: &dyn Disk, path: &Path, format: FileFormat, number: u64, series: &Series) -> io::Result<BlockMeta> {
+    let mut writer = BlockWriter::create(disk, path, (number, DATABASE), format)?;
     for (number, chunks) in series {
         let chunks: Vec<Chunk> = chunks.iter().map(|rows| chunk(rows)).collect();
         writer.add_series((HOME, SeriesNumber(*number)), &chunks, &types())?;
@@ -89,9 +91,9 @@ fn disk() -> SimDisk {
 }
 
 /// Returns the bytes of a block with these series, and its metadata.
-fn written(number: u64, series: &Series) -> (Vec<u8>, BlockMeta) {
+fn written(format: FileFormat, number: u64, series: &Series) -> (Vec<u8>, BlockMeta) {
     let (disk, path) = (disk().mount(), Path::new("/block"));
-    let meta = write(&*disk, path, number, series).expect("written");
+    let meta = write(&*disk, path, format, number, series).expect("written");
     (disk.read(path, u64::MAX).expect("read"), meta)
 }
 
@@ -146,8 +148,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn what_was_written_comes_back(series in any_series(), start in -2_000_000_000_000_000_i64..1_000_000_000_000_000) {
-        let (bytes, meta) = written(NUMBER, &series);
+    fn what_was_written_comes_back(
+        format in prop::sample::select(&FileFormat::ALL[..]),
+        series in any_series(),
+        start in -2_000_000_000_000_000_i64..1_000_000_000_000_000,
+    ) {
+        let (bytes, meta) = written(format, NUMBER, &series);
         let all = || series.values().flatten().flatten();
         prop_assert_eq!((meta.number, meta.database, meta.bytes), (NUMBER, DATABASE, bytes.len() as u64));
         prop_assert_eq!((meta.series as usize, meta.rows as usize), (series.len(), all().count()));
@@ -200,7 +206,7 @@ proptest! {
     fn any_bytes_are_a_block_or_an_error(bytes in vec(any::<u8>(), 0..300), rows in 0..100_u16, columns in 0..3_u16) {
         prop_assert!(read_any(&bytes).is_err());
         let body = [&rows.to_le_bytes()[..], &columns.to_le_bytes(), &[1, 8, 0, 0, 0], &bytes].concat();
-        let _ = body::decode_any(&body);
+        body::decode_any(&body);
     }
 }
 
@@ -218,6 +224,23 @@ const OWN: i64 = 33;
 struct CountingFile {
     bytes: MemoryFile,
     reads: AtomicU64,
+}
+
+impl CountingFile {
+    /// Returns the number of reads since the last call.
+    fn take_reads(&self) -> u64 {
+        self.reads.swap(0, Ordering::Relaxed)
+    }
+}
+
+/// Writes a block, and opens it so that its further reads are counted.
+fn counted(format: FileFormat, series: &Series) -> (Arc<Block>, Arc<CountingFile>) {
+    let (bytes, meta) = written(format, NUMBER, series);
+    let file = Arc::new(CountingFile { bytes: MemoryFile(bytes.into()), reads: AtomicU64::new(0) });
+    let shared: Arc<dyn File> = Arc::<CountingFile>::clone(&file);
+    let block = Arc::new(Block::from_file(shared, Path::new("block"), &meta).expect("opened"));
+    assert_eq!(file.take_reads(), 3, "header, footer, page table");
+    (block, file)
 }
 
 impl File for CountingFile {
@@ -245,24 +268,25 @@ impl File for CountingFile {
 
 #[test]
 fn a_scan_reads_each_page_once() {
-    let (bytes, meta) = written(NUMBER, &many(1_000, OWN));
-    let file = Arc::new(CountingFile { bytes: MemoryFile(Bytes::copy_from_slice(&bytes)), reads: AtomicU64::new(0) });
-    let shared: Arc<dyn File> = Arc::<CountingFile>::clone(&file);
-    let block = Arc::new(Block::from_file(shared, Path::new("block"), &meta).expect("opened"));
-    assert_eq!(file.reads.swap(0, Ordering::Relaxed), 3, "header, footer, page table");
+    FileFormat::ALL.into_iter().for_each(scan_pages);
+}
+
+fn scan_pages(format: FileFormat) {
+    let (block, file) = counted(format, &many(1_000, OWN));
+    let pages = 1_000_u64.div_ceil(layout::page_entries(format) as u64);
     let (mut cursor, mut seen) = (block.cursor(), 0);
     for number in (0..1_000).map(|number| SeriesNumber(3 * number)) {
         seen += read_chunks(&mut cursor, number, TimeRange::ALL, Projection::All).expect("read").len();
     }
-    assert_eq!((seen, file.reads.swap(0, Ordering::Relaxed)), (1_000, 1_000 + 4));
+    assert_eq!((seen, file.take_reads()), (1_000, 1_000 + pages));
     let mut scan = BlockScan::start(&block).expect("read");
     while scan.series().is_some() {
         seen -= scan.chunks(TimeRange::ALL).expect("read").len();
         scan.next_series().expect("read");
     }
-    assert_eq!((seen, file.reads.swap(0, Ordering::Relaxed)), (0, 4 + 1), "pages, and all of the chunks at once");
+    assert_eq!((seen, file.take_reads()), (0, pages + 1), "pages, and all of the chunks at once");
     assert!(chunks_of(&block, 3 * 700, range(0, 700)).expect("read").is_empty());
-    assert_eq!(file.reads.swap(0, Ordering::Relaxed), 1, "the page says that no row is in the range");
+    assert_eq!(file.take_reads(), 1, "the page says that no row is in the range");
     for number in [1, 3 * 255 + 1, 3 * 256 - 1, 3 * 999 + 1, u32::MAX] {
         assert!(
             read_chunks(&mut cursor, SeriesNumber(number), TimeRange::ALL, Projection::All).expect("read").is_empty(),
@@ -274,13 +298,13 @@ fn a_scan_reads_each_page_once() {
 
 #[test]
 fn series_of_few_rows_share_chunks() {
+    FileFormat::ALL.into_iter().for_each(share_chunks);
+}
+
+fn share_chunks(format: FileFormat) {
     let series = many(1_000, 2);
-    let (bytes, meta) = written(NUMBER, &series);
-    assert!(bytes.len() < 2 * 8 * 1_000, "{} bytes", bytes.len());
-    let file = Arc::new(CountingFile { bytes: MemoryFile(Bytes::copy_from_slice(&bytes)), reads: AtomicU64::new(0) });
-    let shared: Arc<dyn File> = Arc::<CountingFile>::clone(&file);
-    let block = Arc::new(Block::from_file(shared, Path::new("block"), &meta).expect("opened"));
-    file.reads.store(0, Ordering::Relaxed);
+    let (block, file) = counted(format, &series);
+    assert!(block.meta().bytes < 2 * 8 * 1_000, "{} bytes", block.meta().bytes);
     let mut cursor = block.cursor();
     for (number, chunks) in &series {
         assert!(
@@ -294,7 +318,7 @@ fn series_of_few_rows_share_chunks() {
             *chunks
         );
     }
-    assert_eq!(file.reads.load(Ordering::Relaxed), 1 + 2, "a page and two chunks");
+    assert_eq!(file.take_reads(), 1 + 2, "a page and two chunks");
     let whole = |before: Option<u32>, range| {
         let mut scan = BlockScan::start(&block).expect("read");
         let whole = scan.take_shared_chunk(before.map(SeriesNumber), range).expect("read");
@@ -313,7 +337,7 @@ fn series_of_few_rows_share_chunks() {
 #[test]
 fn measurements_share_no_chunk() {
     let (disk, path) = (disk().mount(), Path::new("/block"));
-    let mut writer = BlockWriter::create(&*disk, path, NUMBER, DATABASE).expect("created");
+    let mut writer = BlockWriter::create(&*disk, path, (NUMBER, DATABASE), FileFormat::V3).expect("created");
     let row = |column: u16, value: Value| chunk(&[(5, BTreeMap::from([(column, value)]))]);
     for (measurement, number) in
         [(0, 0), (1, 1), (1, 2)].map(|(measurement, number)| (SeriesNumber(measurement), SeriesNumber(number)))
@@ -346,15 +370,15 @@ fn large() -> Series {
 
 #[test]
 fn of_a_large_series_only_what_is_wanted_is_read() {
+    FileFormat::ALL.into_iter().for_each(read_part_of_large_series);
+}
+
+fn read_part_of_large_series(format: FileFormat) {
     let series = large();
-    let (bytes, meta) = written(NUMBER, &series);
-    let file = Arc::new(CountingFile { bytes: MemoryFile(Bytes::copy_from_slice(&bytes)), reads: AtomicU64::new(0) });
-    let shared: Arc<dyn File> = Arc::<CountingFile>::clone(&file);
-    let block = Arc::new(Block::from_file(shared, Path::new("block"), &meta).expect("opened"));
-    file.reads.store(0, Ordering::Relaxed);
+    let (block, file) = counted(format, &series);
     let read = chunks_of(&block, 5, range(1_024, 2_048)).expect("read");
     assert_eq!(all_rows(&read), series[&5][1..2]);
-    assert_eq!(file.reads.load(Ordering::Relaxed), 3, "page, directory, chunk");
+    assert_eq!(file.take_reads(), 3, "page, directory, chunk");
     assert_eq!(all_rows(&chunks_of(&block, 5, TimeRange::ALL).expect("read")), series[&5]);
     block.verify().expect("as written");
 }
@@ -364,7 +388,7 @@ fn a_finished_block_survives_a_crash_and_a_full_disk_is_told() {
     let sim = disk();
     let (disk, path) = (sim.mount(), Path::new("/block"));
     let series = large();
-    let meta = write(&*disk, path, NUMBER, &series).expect("written");
+    let meta = write(&*disk, path, FileFormat::V3, NUMBER, &series).expect("written");
     disk.sync_dir(Path::new("/")).expect("synced");
     sim.crash();
     let disk = sim.mount();
@@ -372,14 +396,14 @@ fn a_finished_block_survives_a_crash_and_a_full_disk_is_told() {
     block.verify().expect("as written");
     assert_eq!(block.file().len().expect("read"), meta.bytes);
     sim.set_faults(Faults { capacity_bytes: Some(meta.bytes + 10_000), ..Faults::default() });
-    let error = write(&*disk, Path::new("/second"), 8, &series).expect_err("no room");
+    let error = write(&*disk, Path::new("/second"), FileFormat::V3, 8, &series).expect_err("no room");
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
 }
 
 #[test]
 fn series_without_rows_leave_nothing() {
     let (disk, path) = (disk().mount(), Path::new("/block"));
-    let mut writer = BlockWriter::create(&*disk, path, NUMBER, DATABASE).expect("created");
+    let mut writer = BlockWriter::create(&*disk, path, (NUMBER, DATABASE), FileFormat::V3).expect("created");
     writer.add_series((HOME, SeriesNumber(1)), &[], &types()).expect("nothing");
     writer.add_series((HOME, SeriesNumber(2)), [&chunk(&[])], &types()).expect("nothing");
     let meta = writer.finish().expect("written");
@@ -390,8 +414,8 @@ fn series_without_rows_leave_nothing() {
 }
 
 /// Makes a series with two chunks, absent values and every type, one with enough rows for statistics, and three that
-/// share a chunk.
-fn example() -> Series {
+/// share a chunk. Version 3 also gets two series with the same irregular times, one of them with dense values.
+fn example(format: FileFormat) -> Series {
     let text = |text: &str| Value::Str(text.to_owned());
     let chunks = vec![
         vec![
@@ -403,13 +427,21 @@ fn example() -> Series {
     ];
     let row = |i: i64| (i * 10, BTreeMap::from([(0, Value::F64(i as f64 / 4.0)), (1, Value::I64(i % 7))]));
     let few = |rows: &[Row]| vec![rows.to_vec()];
-    BTreeMap::from([
+    let mut series = BTreeMap::from([
         (3, chunks),
         (9, vec![(0..64).map(row).collect()]),
         (20, few(&[(7, BTreeMap::from([(1, Value::I64(4))]))])),
         (21, few(&[(3, BTreeMap::from([(4, text("é"))])), (9, BTreeMap::from([(1, Value::I64(5)), (4, text("on"))]))])),
         (23, few(&[(7, BTreeMap::from([(1, Value::I64(6))]))])),
-    ])
+    ]);
+    if format == FileFormat::V3 {
+        for (number, factor) in [(30, 0.0), (31, 0.001)] {
+            let value = |i: i64| Value::F64((51_840 + i % 9) as f64 * factor);
+            let row = |i: i64| (i * 15_000 + i * i * i % 101, BTreeMap::from([(0, value(i))]));
+            series.insert(number, vec![(0..64).map(row).collect()]);
+        }
+    }
+    series
 }
 
 /// Prints 16 bytes a line.
@@ -423,7 +455,10 @@ fn dump(bytes: &[u8]) -> String {
 
 #[test]
 fn golden_block() {
-    let (bytes, meta) = written(NUMBER, &example());
-    assert_eq!(dump(&bytes), include_str!("testdata/block_v2.txt"), "the format changed: raise its version");
-    assert_eq!(meta.hash, xxhash_rust::xxh3::xxh3_128(&bytes));
+    let goldens = [include_str!("testdata/block_v2.txt"), include_str!("testdata/block_v3.txt")];
+    for (format, golden) in FileFormat::ALL.into_iter().zip(goldens) {
+        let (bytes, meta) = written(format, NUMBER, &example(format));
+        assert_eq!(dump(&bytes), golden, "the format changed: raise its version");
+        assert_eq!(meta.hash, xxhash_rust::xxh3::xxh3_128(&bytes));
+    }
 }

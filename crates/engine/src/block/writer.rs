@@ -1,7 +1,7 @@
 //! Writes a block: series by series, front to back, in large pieces.
 //!
-//! Memory holds one encoded series or the rows of one shared chunk, and 52 bytes for each index entry. Written bytes
-//! are never overwritten. A file that was not finished must be removed.
+//! Memory holds one encoded series or the rows of one shared chunk, the times that were written last, and an entry of
+//! the index for each series. Written bytes are never overwritten. A file that was not finished must be removed.
 
 use std::io;
 use std::path::Path;
@@ -13,13 +13,15 @@ use meridian_types::{DatabaseId, FieldType, SeriesNumber};
 
 use super::body::ChunkKind;
 use super::buffered_file::BufferedFile;
-use super::layout::{self, Footer, IndexEntry, PAGE_ENTRIES, Slot};
+use super::layout::{self, Footer, IndexEntry, PageTable, Slot};
 use super::shared_chunk::{EncodedSharedChunk, SharedChunkBuilder};
-use super::{BlockMeta, CHUNK_ROWS_MAX, EncodedChunk, body};
+use super::version3::shared_times::TimesWriter;
+use super::{BlockMeta, CHUNK_ROWS_MAX, EncodedChunk, body, version3};
 use crate::chunk::Chunk;
+use crate::format::FileFormat;
 use crate::memtable::small_series_rows::SmallSeriesRows;
 
-/// A chunk to write, decoded or encoded.
+/// A chunk to write, decoded or encoded in the format of the block.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ChunkInput<'c> {
     Chunk(&'c Chunk),
@@ -41,12 +43,14 @@ impl<'c> From<&'c Chunk> for ChunkInput<'c> {
     }
 }
 
-/// A block that is being written.
+/// A block that is being written. Wide because it counts all that the footer says.
 #[derive(Debug)]
 pub(crate) struct BlockWriter {
     number: u64,
     database: DatabaseId,
+    format: FileFormat,
     out: BufferedFile,
+    times: TimesWriter,
     index: Vec<IndexEntry>,
     /// Rows of small series that are not written yet.
     shared_chunk: SharedChunkBuilder,
@@ -58,11 +62,32 @@ pub(crate) struct BlockWriter {
 
 impl BlockWriter {
     /// Begins the file at `path`, which must not exist.
-    pub(crate) fn create(disk: &dyn Disk, path: &Path, number: u64, database: DatabaseId) -> io::Result<Self> {
+    pub(crate) fn create(
+        disk: &dyn Disk,
+        path: &Path,
+        (number, database): (u64, DatabaseId),
+        format: FileFormat,
+    ) -> io::Result<Self> {
         let mut out = BufferedFile::new(disk.open(path, Open::Create)?);
-        layout::put_header(number, database, &mut out.pending);
-        let (index, shared_chunk) = (Vec::new(), SharedChunkBuilder::default());
-        Ok(Self { number, database, out, index, shared_chunk, last: None, series: 0, rows: 0, points: 0 })
+        layout::put_header(number, database, format, &mut out.pending);
+        let (times, index, shared_chunk) = (TimesWriter::default(), Vec::new(), SharedChunkBuilder::default());
+        Ok(Self {
+            number,
+            database,
+            format,
+            out,
+            times,
+            index,
+            shared_chunk,
+            last: None,
+            series: 0,
+            rows: 0,
+            points: 0,
+        })
+    }
+
+    pub(crate) fn format(&self) -> FileFormat {
+        self.format
     }
 
     /// Appends one series. The numbers are those of the measurement and of the series, and series come in increasing
@@ -131,7 +156,7 @@ impl BlockWriter {
         if self.shared_chunk.has_room(measurement, rows, text) { Ok(()) } else { self.write_shared_chunk() }
     }
 
-    /// Appends a shared chunk as it is. All of its series come after those before.
+    /// Appends a shared chunk of this format as it is. All of its series come after those before.
     pub(crate) fn add_shared_chunk(&mut self, shared: &EncodedSharedChunk) -> io::Result<()> {
         let (first, last) = shared.series_range;
         self.check_order(first, last);
@@ -149,7 +174,7 @@ impl BlockWriter {
         let Some(chunk) = std::mem::take(&mut self.shared_chunk).finish() else { return Ok(()) };
         match chunk.only() {
             Some(number) => self.write_own_chunks(number, &[ChunkInput::Chunk(&chunk.chunk)], &chunk.types),
-            None => self.put_shared_chunk(&chunk.encode()?),
+            None => self.put_shared_chunk(&chunk.encode(self.format)?),
         }
     }
 
@@ -200,29 +225,41 @@ impl BlockWriter {
         put: impl FnOnce(&mut Self) -> io::Result<Vec<Slot>>,
     ) -> io::Result<()> {
         let (offset, start) = (self.out.offset(), self.out.pending.len());
-        // The directory is in front of the chunks but has their sizes, so it is written after them into reserved space.
-        let directory_bytes = layout::directory_bytes(chunks) as usize;
-        self.out.pending.put_bytes(0, directory_bytes);
+        // In version 2, the directory is in front of the chunks but has their sizes, so its space is reserved.
+        let mut directory_bytes = if self.format == FileFormat::V2 { layout::directory_bytes(chunks) } else { 0 };
+        self.out.pending.put_bytes(0, directory_bytes as usize);
         let slots = put(self)?;
-        let directory = layout::directory(self.number, offset, number, &slots);
-        self.out.pending[start..start + directory_bytes].copy_from_slice(&directory);
+        if self.format == FileFormat::V2 {
+            let directory = layout::directory(self.number, offset, number, &slots);
+            self.out.pending[start..][..directory.len()].copy_from_slice(&directory);
+        } else if chunks > 1 {
+            let before = self.out.offset();
+            self.out.part(self.number, |out| version3::index::put_directory(&slots, out))?;
+            directory_bytes = self.out.offset() - before;
+        }
         let rows = slots.iter().map(|slot| u64::from(slot.rows)).sum();
         let time_min = slots.iter().map(|slot| slot.time_min).min().unwrap_or(i64::MAX);
         let time_max = slots.iter().map(|slot| slot.time_max).max().unwrap_or(i64::MIN);
         let bytes = self.out.offset() - offset;
-        self.index.push(IndexEntry { number, last, chunks, offset, bytes, rows, time_min, time_max });
+        self.index.push(IndexEntry { number, last, chunks, offset, bytes, directory_bytes, rows, time_min, time_max });
         self.rows += rows;
         self.out.write_if_full()
     }
 
     fn put_encoded(&mut self, encoded: &EncodedChunk) -> io::Result<Slot> {
+        let stored = encoded.stored();
+        assert_eq!(stored.format, self.format, "chunks of another format are decoded first");
         let (offset, start) = (self.out.offset(), self.out.pending.len());
-        self.out.pending.put_slice(encoded.body());
+        if self.format == FileFormat::V2 {
+            self.out.pending.put_slice(stored.body);
+        } else {
+            let (times, columns) = stored.split().expect("its points were counted when it was read");
+            self.times.put((self.number, offset), times, &mut self.out.pending);
+            self.out.pending.put_slice(columns);
+        }
         layout::put_checksum(self.number, offset, &mut self.out.pending, start);
         self.points += encoded.size().points;
-        let (time_min, time_max) = encoded.span();
-        let bytes = body::length(self.out.pending.len() - start)?;
-        Ok(Slot { time_min, time_max, bytes, rows: encoded.rows() as u16, columns: encoded.columns() }) // as they were
+        Ok(Slot { bytes: body::length(self.out.pending.len() - start)?, ..stored.slot })
     }
 
     fn put_chunk(&mut self, chunk: &Chunk, types: &[FieldType]) -> io::Result<Slot> {
@@ -231,8 +268,14 @@ impl BlockWriter {
         assert!(times.is_sorted_by(|a, b| a < b), "the times of a chunk increase");
         assert!(chunk.columns().is_sorted_by_key(|column| column.number()), "columns are sorted by number");
         let (offset, start) = (self.out.offset(), self.out.pending.len());
-        let type_of = |column| types[usize::from(column)];
-        body::encode(chunk, (ChunkKind::OneSeries, Effort::Thorough), &type_of, &mut self.out.pending)?;
+        if self.format == FileFormat::V2 {
+            let type_of = |column| types[usize::from(column)];
+            body::encode(chunk, (ChunkKind::OneSeries, Effort::Thorough), &type_of, &mut self.out.pending)?;
+        } else {
+            let encoded = self.times.encode(times);
+            self.times.put((self.number, offset), &encoded, &mut self.out.pending);
+            version3::body::put_columns(chunk, (ChunkKind::OneSeries, true), types, &mut self.out.pending);
+        }
         layout::put_checksum(self.number, offset, &mut self.out.pending, start);
         self.points += chunk.columns().iter().map(|column| column.cells().len() as u64).sum::<u64>();
         Ok(Slot {
@@ -248,12 +291,14 @@ impl BlockWriter {
     pub(crate) fn finish(mut self) -> io::Result<BlockMeta> {
         self.write_shared_chunk()?;
         let index = self.out.offset();
-        let mut first_numbers = Vec::with_capacity(4 * self.index.len().div_ceil(PAGE_ENTRIES));
-        for page in self.index.chunks(PAGE_ENTRIES) {
-            first_numbers.put_u32_le(page[0].number.0);
-            self.out.part(self.number, |out| page.iter().for_each(|entry| entry.put(out)))?;
+        let mut page_table = Vec::new();
+        for page in self.index.chunks(layout::page_entries(self.format)) {
+            let start = self.out.offset();
+            self.out.part(self.number, |out| layout::put_page(self.format, page, out))?;
+            let bytes = (self.out.offset() - start) as u32; // a few hundred entries at most
+            PageTable::put_row(self.format, page[0].number, bytes, &mut page_table);
         }
-        self.out.part(self.number, |out| out.put_slice(&first_numbers))?;
+        self.out.part(self.number, |out| out.put_slice(&page_table))?;
         let footer = Footer {
             series: self.series,
             entries: self.index.len() as u32, // the numbers of their series differ and have 32 bits

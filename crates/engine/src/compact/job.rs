@@ -11,6 +11,7 @@ use crate::Engine;
 use crate::block::{BlockScan, BlockWriter, Precision};
 use crate::error::StoreError;
 use crate::flush::blocks::write_series;
+use crate::format::FileFormat;
 use crate::index::series_list::{PositionCursor, SeriesPositions};
 use crate::manifest::{BlockRecord, Manifest, SeriesState};
 use crate::new_files::NewFiles;
@@ -23,13 +24,14 @@ use crate::tombstone::Tombstones;
 /// A compaction of blocks, with all that it needs of the engine.
 pub(super) struct CompactionJob {
     store: Store,
-    /// In log order.
+    /// Those of the current merge, in log order.
     inputs: Vec<Arc<StoredBlock>>,
     tombstones: Arc<Tombstones>,
     hot_series: SeriesPositions,
     /// Column types of each measurement, by the measurement's number.
     types: BTreeMap<SeriesNumber, Arc<[FieldType]>>,
     rows_max: usize,
+    format: FileFormat,
 }
 
 /// Finds the measurements of the series that exist as of the manifest.
@@ -61,22 +63,25 @@ impl CompactionJob {
             hot_series: engine.series.positions.clone(),
             types: measurements.filter_map(|m| Some((m.number()?, m.types().into()))).collect(),
             rows_max: engine.chunk_rows_max,
+            format: engine.format,
         }
     }
 
-    /// Runs a merge. Without one, rewrites the smallest block that has deleted rows.
-    pub(super) fn run(mut self, merge: Option<CompactionPlan>) -> Result<Store, StoreError> {
+    /// Runs merges that have no block in common. Without any, rewrites the smallest block that has deleted rows.
+    pub(super) fn run(mut self, mut merges: Vec<CompactionPlan>) -> Result<Store, StoreError> {
         let mut manifest = Manifest::clone(&self.store.manifest);
         self.tombstones = Arc::new(self.tombstones.filtered(|tombstone| tombstone.index <= manifest.applied));
-        let merge = if merge.is_some() { merge } else { self.find_deleted_rows(&mut manifest)? };
-        let inputs = merge.iter().flat_map(|merge| &merge.blocks);
-        self.inputs = inputs.map(|index| Arc::clone(&self.store.blocks[*index])).collect();
-        self.store.commit(|files| {
-            if let Some(merge) = merge {
+        if merges.is_empty() {
+            merges.extend(self.find_deleted_rows(&mut manifest)?);
+        }
+        let store = self.store.clone();
+        store.commit(self.format, |files| {
+            for merge in merges {
+                self.inputs = merge.blocks.iter().map(|index| Arc::clone(&store.blocks[*index])).collect();
                 manifest.blocks.retain(|record| self.inputs.iter().all(|input| input.record.meta != record.meta));
                 manifest.blocks.extend(self.write(files, merge.partition)?);
-                manifest.blocks.sort_by_key(|record| (record.first, record.meta.number));
             }
+            manifest.blocks.sort_by_key(|record| (record.first, record.meta.number));
             manifest.set_tombstones(&self.tombstones);
             Ok(manifest)
         })
@@ -107,7 +112,7 @@ impl CompactionJob {
         let oldest = &self.inputs[0].record;
         let mut writer = files.create_block(oldest.meta.database)?;
         if !self.merge(&mut writer)? {
-            files.discard();
+            files.discard_last();
             return Ok(None);
         }
         let last = self.inputs.iter().map(|input| input.record.last).fold(oldest.last, u64::max);
@@ -181,7 +186,8 @@ fn copy_shared_chunk(
     number: SeriesNumber,
     range: TimeRange,
 ) -> Result<bool, StoreError> {
-    let Some(index) = scans.iter().position(|scan| scan.series() == Some(number)) else { return Ok(false) };
+    let can_be_copied = |scan: &BlockScan| scan.series() == Some(number) && scan.format() == writer.format();
+    let Some(index) = scans.iter().position(can_be_copied) else { return Ok(false) };
     let others = scans.iter().enumerate().filter(|(other, _)| *other != index);
     let before = others.filter_map(|(_, scan)| scan.series()).min();
     let Some(shared) = scans[index].take_shared_chunk(before, range)? else { return Ok(false) };

@@ -22,8 +22,17 @@ const SMALLEST_CLASS_BYTES: u64 = 256 << 10;
 const RECENT_BLOCKS: usize = if cfg!(test) { 5 } else { 32 };
 /// A partition is sparse if another one of its database has this many times the rows for its length.
 const SPARSE_SHARE: f64 = 8.0;
+/// Fewer partitions stay apart, however sparse. A backfill goes on filling them, and a block across several would be
+/// rewritten for each of its flushes.
+const SPARSE_PARTITIONS_MIN: usize = 16;
 /// Partitions of old blocks grow by this factor.
 const PARTITION_GROWTH: i64 = 8;
+
+/// A partition that is being filled has a block rewritten only for others that are as large together, unless all
+/// take no more bytes than this.
+const TINY_MERGE_BYTES: u64 = 4 << 10;
+/// Bytes of all inputs up to which further merges share the commit of the first one.
+const BATCH_BYTES_MAX: u64 = 16 << 20;
 
 /// The inputs of a compaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -32,6 +41,45 @@ pub(super) struct CompactionPlan {
     pub(super) blocks: Vec<usize>,
     /// Partition length of the new block.
     pub(super) partition: i64,
+}
+
+/// Returns `first`, and the small merges that would follow it, as long as they need none of its results. A commit
+/// rewrites the whole manifest, which may be larger than the blocks of one merge.
+pub(super) fn batch(
+    blocks: &[BlockRecord],
+    first: CompactionPlan,
+    room_bytes: u64,
+    partition_max: impl Fn(DatabaseId) -> i64,
+) -> Vec<CompactionPlan> {
+    let (mut batch, mut next, mut bytes) = (Vec::new(), Some(first), 0);
+    // The blocks as they will be, and the index of each among those that there are.
+    let (mut planned, mut indices) = (blocks.to_vec(), Vec::from_iter((0..blocks.len()).map(Some)));
+    while let Some(CompactionPlan { blocks: run, partition }) = next {
+        let merged = BlockRecord { partition, ..merged(&planned, &run) };
+        bytes += merged.meta.bytes;
+        let Some(inputs) = run.iter().map(|at| indices[*at]).collect() else { break };
+        if !batch.is_empty() && (bytes > room_bytes.min(BATCH_BYTES_MAX) || batch.len() == MERGE_BLOCKS_MAX) {
+            break;
+        }
+        batch.push(CompactionPlan { blocks: inputs, partition });
+        let kept = planned.into_iter().zip(indices).enumerate().filter(|(at, _)| !run.contains(at));
+        (planned, indices) = kept.map(|(_, block)| block).chain([(merged, None)]).unzip();
+        next = plan(&planned, &partition_max);
+    }
+    batch
+}
+
+/// Returns the record that a merge of these blocks would have, if it saved nothing.
+fn merged(blocks: &[BlockRecord], run: &[usize]) -> BlockRecord {
+    let mut merged = blocks[run[0]].clone();
+    for record in run[1..].iter().map(|at| &blocks[*at]) {
+        (merged.first, merged.last) = (merged.first.min(record.first), merged.last.max(record.last));
+        merged.meta.time_min = merged.meta.time_min.min(record.meta.time_min);
+        merged.meta.time_max = merged.meta.time_max.max(record.meta.time_max);
+        merged.meta.rows += record.meta.rows;
+        merged.meta.bytes += record.meta.bytes;
+    }
+    merged
 }
 
 /// Chooses the next blocks to merge. `partition_max` gives the longest partition that old rows of a database may have.
@@ -56,18 +104,33 @@ pub(super) fn plan(blocks: &[BlockRecord], partition_max: impl Fn(DatabaseId) ->
 /// Chooses blocks of the same partition, and returns them with their size class. Here and below, `all` are the blocks
 /// of one database in order of time.
 ///
-/// Outside the partition that is being filled, two small blocks are enough. So late rows add one block to a partition,
-/// and its large ones are not rewritten for them.
+/// Outside the partitions that the last flush has written to, two small blocks are enough. So late rows add one block
+/// to a partition, and its large ones are not rewritten for them.
 fn plan_in_partition(blocks: &[BlockRecord], all: &[usize]) -> Option<(u32, Vec<usize>)> {
-    let current = all.iter().map(|at| &blocks[*at]).max_by_key(|record| record.last).map(partition)?;
+    let last_flush = last_entry(blocks, all);
     let mut order = all.to_vec();
     order.sort_by_key(|at| (partition(&blocks[*at]), blocks[*at].first));
     let groups = order.chunk_by(|a, b| partition(&blocks[*a]) == partition(&blocks[*b]));
     let runs = groups.filter_map(|group| {
-        let is_current = partition(&blocks[group[0]]) == current;
-        smallest_run(blocks, group, |class, run| run.len() >= MERGE_BLOCKS_MIN || class == 0 && !is_current)
+        let is_current = last_entry(blocks, group) == last_flush;
+        smallest_run(blocks, group, |class, run| match class == 0 && !is_current {
+            true => true,
+            false => run.len() >= MERGE_BLOCKS_MIN && (class > 0 || is_balanced(blocks, run)),
+        })
     });
     runs.min()
+}
+
+/// Returns the newest log entry that one of these blocks has rows of.
+fn last_entry(blocks: &[BlockRecord], some: &[usize]) -> u64 {
+    some.iter().map(|at| blocks[*at].last).max().unwrap_or(0)
+}
+
+/// True unless a merge would mostly rewrite one block. The smallest size class has blocks of very different sizes.
+fn is_balanced(blocks: &[BlockRecord], run: &[usize]) -> bool {
+    let sizes = run.iter().map(|at| blocks[*at].meta.bytes);
+    let (largest, sum) = (sizes.clone().max().unwrap_or(0), sizes.sum::<u64>());
+    sum <= TINY_MERGE_BYTES || 2 * largest <= sum
 }
 
 /// Chooses small blocks of partitions that are nearly empty, with no other block between them in time. Late rows and
@@ -76,6 +139,9 @@ fn plan_sparse_blocks(blocks: &[BlockRecord], all: &[usize], longest: i64) -> Op
     let mut densities: BTreeMap<(i64, i64), f64> = BTreeMap::new();
     for record in all.iter().map(|at| &blocks[*at]) {
         *densities.entry(partition(record)).or_default() += record.meta.rows as f64 / record.partition as f64;
+    }
+    if densities.len() < SPARSE_PARTITIONS_MIN {
+        return None;
     }
     let highest = densities.values().copied().fold(0.0, f64::max);
     densities.retain(|_, density| *density * SPARSE_SHARE > highest);
@@ -105,7 +171,10 @@ fn plan_mixed_lengths(blocks: &[BlockRecord], all: &[usize]) -> Option<Compactio
         }
         groups.into_values().filter(|group| is_mixed(blocks, group, length)).find_map(|mut group| {
             group.sort_by_key(|at| blocks[*at].first);
-            let (_, run) = smallest_run(blocks, &group, |_, run| is_mixed(blocks, run, length))?;
+            let is_current = last_entry(blocks, &group) == last_entry(blocks, all);
+            let is_worth =
+                |_, run: &[usize]| is_mixed(blocks, run, length) && (!is_current || is_balanced(blocks, run));
+            let (_, run) = smallest_run(blocks, &group, is_worth)?;
             Some(CompactionPlan { blocks: run, partition: length })
         })
     })
@@ -132,7 +201,10 @@ fn plan_old_blocks(blocks: &[BlockRecord], all: &[usize], longest: i64) -> Optio
         let of_one = old.chunk_by(|a, b| start(blocks[*a].meta.time_min) == start(blocks[*b].meta.time_min));
         let mut runs = of_one.map(|one| one.iter().copied().filter(fits).collect::<Vec<_>>());
         let run = runs.find(|run| {
-            run.len() >= MERGE_BLOCKS_MIN && within_limits(blocks, run) == run && is_span_free(blocks, run)
+            run.len() >= MERGE_BLOCKS_MIN
+                && within_limits(blocks, run) == run
+                && (last_entry(blocks, run) < last_entry(blocks, all) || is_balanced(blocks, run))
+                && is_span_free(blocks, run)
         })?;
         Some(CompactionPlan { blocks: run, partition: length })
     })
@@ -140,12 +212,7 @@ fn plan_old_blocks(blocks: &[BlockRecord], all: &[usize], longest: i64) -> Optio
 
 /// True if no other block is between these in the log and has a time between their first and their last time.
 fn is_span_free(blocks: &[BlockRecord], run: &[usize]) -> bool {
-    let mut merged = blocks[run[0]].clone();
-    for record in run.iter().map(|at| &blocks[*at]) {
-        (merged.first, merged.last) = (merged.first.min(record.first), merged.last.max(record.last));
-        merged.meta.time_min = merged.meta.time_min.min(record.meta.time_min);
-        merged.meta.time_max = merged.meta.time_max.max(record.meta.time_max);
-    }
+    let merged = merged(blocks, run);
     let between = blocks.iter().filter(|other| other.last >= merged.first && other.first <= merged.last);
     between.filter(|other| other.overlaps(&merged)).nth(run.len()).is_none()
 }
@@ -258,16 +325,7 @@ mod tests {
     fn compact_all(blocks: &mut Vec<BlockRecord>, partition_max: i64) -> u64 {
         let mut read = 0;
         while let Some(CompactionPlan { blocks: run, partition }) = plan(blocks, |_| partition_max) {
-            let mut merged = blocks[run[0]].clone();
-            for record in run.iter().map(|at| &blocks[*at]) {
-                merged.first = merged.first.min(record.first);
-                merged.last = merged.last.max(record.last);
-                merged.meta.time_min = merged.meta.time_min.min(record.meta.time_min);
-                merged.meta.time_max = merged.meta.time_max.max(record.meta.time_max);
-            }
-            merged.partition = partition;
-            merged.meta.rows = run.iter().map(|at| blocks[*at].meta.rows).sum();
-            merged.meta.bytes = run.iter().map(|at| blocks[*at].meta.bytes).sum();
+            let mut merged = BlockRecord { partition, ..merged(blocks, &run) };
             merged.meta.number = blocks.iter().map(|block| block.meta.number).max().unwrap_or(0) + 1;
             read += run.len() as u64;
             let taken: Vec<u64> = run.iter().map(|at| blocks[*at].meta.number).collect();

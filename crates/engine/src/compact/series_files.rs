@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use crate::error::StoreError;
+use crate::format::FileFormat;
 use crate::manifest::{Manifest, SeriesState};
 use crate::series_file::SeriesFile;
 use crate::store::Store;
@@ -40,10 +41,10 @@ fn needs_purge(file: &SeriesFile, state: &SeriesState, room_bytes: u64) -> bool 
 }
 
 /// Replaces the files at these indexes by one, or by none if all their series are gone.
-pub(super) fn merge(store: &Store, inputs: Range<usize>) -> Result<Store, StoreError> {
+pub(super) fn merge(store: &Store, inputs: Range<usize>, format: FileFormat) -> Result<Store, StoreError> {
     let live = &store.manifest.series.as_ref().expect("only files of version 2 are planned").live;
     let files = &store.series_files[inputs.clone()];
-    store.commit(|new_files| {
+    store.commit(format, |new_files| {
         let has_series = files.iter().any(|file| file.has_any(live));
         let merged = has_series.then(|| new_files.write_series_file(|writer| writer.merge(files, live))).transpose()?;
         let mut manifest = Manifest::clone(&store.manifest);

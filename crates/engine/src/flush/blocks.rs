@@ -18,6 +18,12 @@ use crate::sealed_chunk::SealedChunk;
 
 /// Blocks that one flush makes of one database, about. If more time partitions have rows, these are made longer.
 const PARTITIONS_MAX: usize = 64;
+/// The same for a flush of few points, whose blocks would be too small to compress. It may have one more for each
+/// [`PARTITION_POINTS_MIN`].
+const SMALL_FLUSH_PARTITIONS: usize = 8;
+const PARTITION_POINTS_MIN: u64 = 1 << 16;
+/// A partition with one of so many rows of a flush is probably the one that is being filled.
+const FULLEST_SHARE: u64 = 4;
 
 /// Writes the blocks of a database. `first_entry` is the first log entry whose rows may be in them.
 pub(super) fn write_blocks(
@@ -29,7 +35,9 @@ pub(super) fn write_blocks(
     let rows = &frozen.rows[&database];
     let Some(range) = after_cutoff(frozen.cutoff(database), TimeRange::ALL) else { return Ok(Vec::new()) };
     let wanted = ChunkLimits { rows_max: frozen.rows_max, partition: frozen.partitions[&database], exempt: None };
-    let limits = fit_partitions(wanted, rows, range)?;
+    let partitions_max =
+        ((frozen.size.points / PARTITION_POINTS_MIN) as usize).clamp(SMALL_FLUSH_PARTITIONS, PARTITIONS_MAX);
+    let limits = fit_partitions((wanted, partitions_max), rows, range)?;
     let mut writer =
         PartitionedWriter { files, database, range, limits, recent: i64::MIN, frozen, writers: BTreeMap::new() };
     let mut small_series = SmallSeries::default();
@@ -60,19 +68,26 @@ pub(super) fn write_blocks(
 
 /// Doubles the length of partitions until few enough have rows. The fullest one keeps its length, so that late rows do
 /// not keep the current ones from being compacted.
-fn fit_partitions(wanted: ChunkLimits, rows: &FrozenRows, range: TimeRange) -> Result<ChunkLimits, StoreError> {
-    if rows.span().is_none_or(|(min, max)| max.abs_diff(min) / wanted.partition.unsigned_abs() < PARTITIONS_MAX as u64)
+fn fit_partitions(
+    (wanted, partitions_max): (ChunkLimits, usize),
+    rows: &FrozenRows,
+    range: TimeRange,
+) -> Result<ChunkLimits, StoreError> {
+    if rows.span().is_none_or(|(min, max)| max.abs_diff(min) / wanted.partition.unsigned_abs() < partitions_max as u64)
     {
         return Ok(wanted);
     }
     let counts = rows_by_partition(wanted, rows, range)?;
     let mut limits = wanted;
     let mut starts: BTreeSet<i64> = counts.keys().copied().collect();
-    while starts.len() > PARTITIONS_MAX {
+    while starts.len() > partitions_max {
         limits.partition = limits.partition.saturating_mul(2);
         starts = starts.into_iter().map(|start| limits.partition_of(start)).collect();
     }
-    let fullest = counts.into_iter().max_by_key(|(_, rows)| *rows).filter(|_| limits.partition > wanted.partition);
+    // A backfill has no partition that stands out, and one that is cut out of it would only make two more blocks.
+    let all: u64 = counts.values().sum();
+    let fullest = counts.into_iter().max_by_key(|(_, rows)| *rows);
+    let fullest = fullest.filter(|(_, rows)| limits.partition > wanted.partition && FULLEST_SHARE * rows >= all);
     Ok(ChunkLimits { exempt: fullest.map(|(start, _)| (start, start.saturating_add(wanted.partition))), ..limits })
 }
 
@@ -181,6 +196,14 @@ pub(crate) fn write_series(
     chunks: &[SealedChunk],
     types: &[FieldType],
 ) -> Result<(), StoreError> {
+    // This is how the chunks of the memtable and of old blocks get the encodings of the newer format.
+    let in_format = |chunk: &SealedChunk| match chunk {
+        SealedChunk::Encoded(encoded) if encoded.format() != writer.format() => {
+            chunk.chunk(Projection::All).map(SealedChunk::Columns)
+        }
+        _ => Ok(chunk.clone()),
+    };
+    let chunks = chunks.iter().map(in_format).collect::<Result<Vec<_>, _>>()?;
     let chunks = chunks.iter().map(|chunk| match chunk {
         SealedChunk::Columns(chunk) => ChunkInput::Chunk(chunk),
         SealedChunk::Encoded(encoded) => ChunkInput::Encoded(encoded),

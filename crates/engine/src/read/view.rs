@@ -284,6 +284,8 @@ pub struct Reading {
 struct OpenSeries {
     series: ViewedSeries,
     parts: VecDeque<TimeRange>,
+    /// The time before all parts, whose blocks are looked at only if the parts have too few rows.
+    older: Option<TimeRange>,
     missing: Option<SeriesQuota>,
     /// Bytes of the next step, about.
     bytes_max: usize,
@@ -329,7 +331,10 @@ impl Reading {
         let quota = self.columns.first().and_then(|columns| columns.quota.as_ref());
         if quota.and_then(SeriesQuota::rows).is_none_or(|rows| rows > END_ROWS) {
             rows += reader.estimate_rows(series, range)?;
-            let open = self.open.iter().flat_map(|open| open.parts.iter().map(|part| (&open.series, *part)));
+            let open = self
+                .open
+                .iter()
+                .flat_map(|open| open.parts.iter().chain(&open.older).map(|part| (&open.series, *part)));
             for (series, part) in open {
                 rows += reader.estimate_rows(std::slice::from_ref(series), part)?;
             }
@@ -360,12 +365,20 @@ impl Reading {
                 open
             }
         };
+        if open.parts.is_empty()
+            && let Some(older) = open.older.take().and_then(|older| needed.within(older))
+        {
+            let extents = self.reader.extents(&open.series, false)?;
+            let parts = occupied_range(older, &extents)
+                .map(|older| split_newest_first(older, extents, self.rows_max, END_ROWS));
+            open.parts.extend(parts.into_iter().flatten());
+        }
         let step = match std::iter::from_fn(|| open.parts.pop_front()).find_map(|part| needed.within(part)) {
             Some(part) => self.read_part(&mut open, part)?,
             None => Step::Nothing,
         };
         let is_done = match (&mut open.missing, &step) {
-            _ if open.parts.is_empty() => true,
+            _ if open.parts.is_empty() && open.older.is_none() => true,
             (Some(missing), Step::Rows(rows)) => missing.subtract(rows),
             _ => false,
         };
@@ -380,10 +393,17 @@ impl Reading {
         let Some(range) = self.range.and_then(|range| needed.within(range)) else { return Ok(None) };
         let reader = &mut self.reader;
         let PlanColumns { quota, newest_first, .. } = PlanColumns::of_series(&self.columns, series.identity());
+        let mut older = None;
         let parts = match quota.as_ref().map(SeriesQuota::rows) {
             Some(rows) => {
                 let newest_rows = rows.filter(|_| *newest_first);
-                let extents = reader.extents(&series, newest_rows.is_some())?;
+                let extents;
+                (extents, older) = match newest_first {
+                    true => reader.newest_extents(&series, range, newest_rows.is_some())?,
+                    false => (reader.extents(&series, false)?, None),
+                };
+                let range =
+                    after_cutoff(older.map(TimeRange::end), range).expect("the newest row is behind the older part");
                 let Some(range) = occupied_range(range, &extents) else { return Ok(None) };
                 let rows = newest_rows.unwrap_or(END_ROWS.max(rows.unwrap_or(0)));
                 if newest_rows.is_none()
@@ -406,7 +426,7 @@ impl Reading {
             }
         };
         let bytes_max = if quota.is_some() { END_BYTES } else { STEP_BYTES_MAX };
-        Ok(Some(OpenSeries { series, parts: parts.into(), missing: quota.clone(), bytes_max }))
+        Ok(Some(OpenSeries { series, parts: parts.into(), older, missing: quota.clone(), bytes_max }))
     }
 
     /// Reads a part of a series. Whatever is beyond the limit on bytes becomes its next part.

@@ -10,11 +10,16 @@ use std::sync::{Arc, OnceLock};
 use bytes::{Buf, BufMut};
 use meridian_env::File;
 
-use crate::block::{BufferedFile, verify_part};
+use crate::block::{BufferedFile, put_varint, verify_part};
 use crate::error::StoreError;
+use crate::format::FileFormat;
 
 /// A page is full with this many bytes, once it has two entries.
 const PAGE_BYTES: usize = if cfg!(test) { 48 } else { 4 << 10 };
+/// Ends a compressed leaf, in place of its level.
+const COMPRESSED_LEAF: u8 = 0xff;
+/// Snappy makes no more than this many bytes of one.
+const EXPANSION_MAX: usize = 32;
 
 /// The place of a page, with its checksum.
 #[derive(Clone, Copy, Debug)]
@@ -124,6 +129,9 @@ pub(super) struct TablePage {
 impl TablePage {
     fn decode(mut bytes: Vec<u8>) -> Option<Self> {
         let level = bytes.pop()?;
+        if level == COMPRESSED_LEAF {
+            return Self::decompress(&bytes);
+        }
         let (rest, count) = bytes.split_last_chunk()?;
         let count = usize::from(u16::from_le_bytes(*count));
         let length = rest.len().checked_sub(4 * count)?;
@@ -132,6 +140,20 @@ impl TablePage {
         let bounds = ends.map(|end| (std::mem::replace(&mut start, end), end)).collect();
         bytes.truncate(length);
         Some(Self { entries: bytes, bounds, level, children: vec![OnceLock::new(); if level > 1 { count } else { 0 }] })
+    }
+
+    fn decompress(compressed: &[u8]) -> Option<Self> {
+        let length = snap::raw::decompress_len(compressed).ok()?;
+        (length <= EXPANSION_MAX * compressed.len()).then_some(())?;
+        let entries = snap::raw::Decoder::new().decompress_vec(compressed).ok()?;
+        let (mut bounds, mut rest) = (Vec::new(), &entries[..]);
+        while !rest.is_empty() {
+            let entry: &[u8];
+            (entry, rest) = postcard::take_from_bytes(rest).ok()?;
+            let end = entries.len() - rest.len();
+            bounds.push(((end - entry.len()) as u32, end as u32)); // Snappy has lengths of 32 bits
+        }
+        Some(Self { entries, bounds, level: 0, children: Vec::new() })
     }
 
     fn entry(&self, position: usize) -> Option<(&[u8], &[u8])> {
@@ -211,6 +233,8 @@ impl<'f> TableCursor<'f> {
 pub(super) struct TableBuilder<'o> {
     out: &'o mut BufferedFile,
     file_number: u64,
+    /// `None` in version 2. Neighbouring keys have most of their tags in common.
+    compressor: Option<snap::raw::Encoder>,
     levels: Vec<OpenPage>,
 }
 
@@ -221,9 +245,21 @@ struct OpenPage {
     last_key: std::ops::Range<usize>,
 }
 
+impl OpenPage {
+    /// Returns `None` for a page that Snappy refuses for its size.
+    fn compress(&self, snappy: &mut snap::raw::Encoder) -> Option<Vec<u8>> {
+        let (mut entries, mut start) = (Vec::with_capacity(self.entries.len() + 2 * self.ends.len()), 0);
+        for end in self.ends.iter().map(|end| *end as usize) {
+            put_with_length(&self.entries[std::mem::replace(&mut start, end)..end], &mut entries);
+        }
+        snappy.compress_vec(&entries).ok()
+    }
+}
+
 impl<'o> TableBuilder<'o> {
-    pub(super) fn new(out: &'o mut BufferedFile, file_number: u64) -> Self {
-        Self { out, file_number, levels: vec![OpenPage::default()] }
+    pub(super) fn new(out: &'o mut BufferedFile, file_number: u64, format: FileFormat) -> Self {
+        let compressor = (format == FileFormat::V3).then(snap::raw::Encoder::new);
+        Self { out, file_number, compressor, levels: vec![OpenPage::default()] }
     }
 
     /// Appends an entry, whose key is above all before.
@@ -266,7 +302,12 @@ impl<'o> TableBuilder<'o> {
     fn write(&mut self, level: usize) -> Result<PageLocation, StoreError> {
         let page = &self.levels[level];
         let offset = self.out.offset();
+        let compressed = self.compressor.as_mut().filter(|_| level == 0).and_then(|snappy| page.compress(snappy));
         let written = self.out.part(self.file_number, |out| {
+            if let Some(compressed) = compressed {
+                out.put_slice(&compressed);
+                return out.put_u8(COMPRESSED_LEAF);
+            }
             out.put_slice(&page.entries);
             page.ends.iter().for_each(|end| out.put_u32_le(*end));
             out.put_u16_le(page.ends.len() as u16); // fewer than PAGE_BYTES
@@ -281,16 +322,7 @@ pub(super) fn not_written(error: io::Error) -> StoreError {
     StoreError::io("writing a file of the series table", &error)
 }
 
-/// Appends a number as postcard reads it.
-pub(super) fn put_varint(mut number: usize, out: &mut Vec<u8>) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80); // the lowest seven bits
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
 pub(super) fn put_with_length(bytes: &[u8], out: &mut Vec<u8>) {
-    put_varint(bytes.len(), out);
+    put_varint(bytes.len() as u64, out);
     out.put_slice(bytes);
 }

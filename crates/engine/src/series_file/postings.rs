@@ -6,8 +6,9 @@ use std::ops::RangeInclusive;
 use meridian_types::SeriesNumber;
 use roaring::RoaringBitmap;
 
-use super::pages::{PageAccess, PageLocation, TableBuilder, TableCursor, put_varint, put_with_length};
+use super::pages::{PageAccess, PageLocation, TableBuilder, TableCursor, put_with_length};
 use super::{SeriesFile, split_number};
+use crate::block::put_varint;
 use crate::error::StoreError;
 
 /// A list with more runs of consecutive numbers takes several entries.
@@ -140,8 +141,8 @@ impl<'o> PostingsBuilder<'o> {
         let key = [&self.term[..], &before.to_be_bytes()].concat();
         let mut value = Vec::new();
         for (first, last) in self.runs.drain(..) {
-            put_varint((first - before) as usize, &mut value);
-            put_varint((last - first) as usize, &mut value);
+            put_varint((first - before).into(), &mut value);
+            put_varint((last - first).into(), &mut value);
             before = last;
         }
         self.table.push(&key, &value)

@@ -19,9 +19,10 @@ fn key(number: u32) -> SeriesKey {
 }
 
 /// Writes so many new series in each flush, and returns the files after all merges.
-fn files_of(flushes: &[u32]) -> Arc<[Arc<SeriesFile>]> {
+fn files_of(are_dense: bool, flushes: &[u32]) -> Arc<[Arc<SeriesFile>]> {
     let disk = SimHost::new("n1", &Rng::from_seed(1)).env_inline().disk;
     let mut engine = Engine::open(disk, Path::new("/shard"), "s1/1/r1", SEED).unwrap();
+    engine.write_dense_files(are_dense);
     for (series, index) in flushes.iter().zip(1..) {
         for _ in 0..*series {
             let mut builder = FrameBuilder::new();
@@ -41,18 +42,23 @@ fn files_of(flushes: &[u32]) -> Arc<[Arc<SeriesFile>]> {
 
 #[test]
 fn golden() {
-    let golden = include_str!("../../testdata/names_v2.txt");
-    let file = &files_of(&[3])[0];
-    let mut bytes = vec![0; file.record.bytes as usize];
-    file.file().read_exact_at(&mut bytes, 0).unwrap();
-    let found: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(found, golden.lines().filter(|line| !line.starts_with('#')).collect::<String>());
+    let goldens = [include_str!("../../testdata/names_v2.txt"), include_str!("../../testdata/names_v3.txt")];
+    for (are_dense, golden) in [false, true].into_iter().zip(goldens) {
+        let file = &files_of(are_dense, &[3])[0];
+        let mut bytes = vec![0; file.record.bytes as usize];
+        file.file().read_exact_at(&mut bytes, 0).unwrap();
+        let found: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(found, golden.lines().filter(|line| !line.starts_with('#')).collect::<String>());
+    }
 }
 
 proptest! {
     #[test]
-    fn each_series_is_found_by_number_by_hash_and_by_tag(flushes in prop::collection::vec(1..40_u32, 1..6)) {
-        let files = files_of(&flushes);
+    fn each_series_is_found_by_number_by_hash_and_by_tag(
+        are_dense: bool,
+        flushes in prop::collection::vec(1..40_u32, 1..6),
+    ) {
+        let files = files_of(are_dense, &flushes);
         prop_assert!(files.iter().flat_map(|file| file.numbers()).eq(0..flushes.iter().sum()));
         let mut reader = KeyReader::new(&files);
         for file in files.iter() {
@@ -73,5 +79,7 @@ proptest! {
     ) {
         let page = [&entry[..], &[entry.len() as u8, 0, 0, 0, 1, 0, level]].concat();
         prop_assert!(fuzz::read_any(&page) < 4, "no key is long enough for a number");
+        let compressed = snap::raw::Encoder::new().compress_vec(&entry).unwrap();
+        prop_assert!(fuzz::read_any(&[&compressed[..], &[0xff]].concat()) < 4);
     }
 }

@@ -7,11 +7,12 @@ use meridian_env::File;
 use meridian_types::{Map, MapHasher, SeriesNumber};
 use roaring::RoaringBitmap;
 
-use super::pages::{PageLocation, TableBuilder, TableCursor, TablePage, not_written, put_varint};
+use super::pages::{PageLocation, TableBuilder, TableCursor, TablePage, not_written};
 use super::postings::{PostingsBuilder, decode_runs, set_term};
-use super::{HEADER, SeriesFile, key_hash, split_number};
-use crate::block::BufferedFile;
+use super::{MAGIC, SeriesFile, key_hash, split_number};
+use crate::block::{BufferedFile, put_varint};
 use crate::error::StoreError;
+use crate::format::FileFormat;
 use crate::identity::SeriesIdentity;
 use crate::manifest::SeriesTableRecord;
 
@@ -19,13 +20,14 @@ use crate::manifest::SeriesTableRecord;
 pub(crate) struct SeriesFileWriter {
     out: BufferedFile,
     number: u64,
+    format: FileFormat,
 }
 
 impl SeriesFileWriter {
-    pub(crate) fn new(file: Box<dyn File>, number: u64) -> Result<Self, StoreError> {
+    pub(crate) fn new(file: Box<dyn File>, number: u64, format: FileFormat) -> Result<Self, StoreError> {
         let mut out = BufferedFile::new(file);
-        out.part(number, |out| out.put_slice(HEADER)).map_err(not_written)?;
-        Ok(Self { out, number })
+        out.part(number, |out| out.extend(MAGIC.iter().chain(&(format as u32).to_le_bytes()))).map_err(not_written)?;
+        Ok(Self { out, number, format })
     }
 
     /// Writes series that come in order of their numbers, and syncs the file.
@@ -42,7 +44,7 @@ impl SeriesFileWriter {
             let key = series.key();
             let measurement = series.measurement.number;
             value.clear();
-            put_varint(measurement.0 as usize, &mut value);
+            put_varint(measurement.0.into(), &mut value);
             value.put_slice(key.as_bytes());
             keys.push(&series.number.0.to_be_bytes(), &value)?;
             hashes.push((key_hash(hash_seed, measurement, key.as_bytes()), series.number.0));
@@ -90,7 +92,7 @@ impl SeriesFileWriter {
     }
 
     fn table(&mut self) -> TableBuilder<'_> {
-        TableBuilder::new(&mut self.out, self.number)
+        TableBuilder::new(&mut self.out, self.number, self.format)
     }
 
     fn finish(mut self, roots: [PageLocation; 3], series: &RoaringBitmap) -> Result<SeriesTableRecord, StoreError> {

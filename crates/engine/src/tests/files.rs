@@ -1,6 +1,7 @@
 //! Compares an engine with files with the same engine without. Blocks are flushed, compacted, reopened, lost by a
 //! crash, or adopted from another replica, and the answers must always be those of the log.
 
+mod ageing;
 mod churn;
 
 use std::io;
@@ -44,6 +45,8 @@ enum Step {
     },
     /// Another replica takes over the files of this one.
     Adopt,
+    /// A replica that starts again may write the older format once more, until its log has raised the version.
+    WriteDenseFiles(bool),
 }
 
 fn entry() -> impl Strategy<Value = Entry> {
@@ -69,6 +72,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         8 => entry().prop_map(Step::Apply),
         6 => Just(Step::Flush),
+        2 => any::<bool>().prop_map(Step::WriteDenseFiles),
         2 => prop::collection::vec(entry(), 1..4).prop_map(Step::FlushDuring),
         3 => Just(Step::Upkeep),
         1 => Just(Step::Reopen),
@@ -238,6 +242,7 @@ impl Replica {
             Step::Reopen => self.reopen(),
             Step::Crash { flush } => self.crash(flush),
             Step::Adopt => self.adopt(),
+            Step::WriteDenseFiles(are_dense) => self.engine.write_dense_files(are_dense),
         }
     }
 

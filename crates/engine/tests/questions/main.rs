@@ -3,6 +3,7 @@
 //! `MERIDIAN_TEST_QUESTIONS` sets the number of questions, and `MERIDIAN_TEST_SEED` the seed of the first data.
 
 mod ask;
+mod backfill;
 mod late_points;
 mod shards;
 mod slices;
