@@ -69,6 +69,10 @@ pub(crate) enum Measure {
     Promql,
     /// Memory with a million series of remote write, against VictoriaMetrics.
     ActiveSeries,
+    /// CPU time, memory and disk space for the metrics in --recordings, against VictoriaMetrics.
+    RealMetrics,
+    /// The disk space of the sets in --sensor-files, against VictoriaMetrics and Parquet.
+    SensorFiles,
 }
 
 /// The measurements of a run without options: the headline figures.

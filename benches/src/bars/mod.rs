@@ -28,6 +28,7 @@ mod prometheus; // remote write and PromQL
 mod report; // prints figures as they come
 mod rollups; // the repair after a late row
 mod security; // TLS, tokens and limits
+mod sensor_files; // the disk space of real sensor data
 mod table; // figures, and their text
 mod tables; // many measurements against one
 mod targets; // the bars
@@ -112,6 +113,12 @@ pub(crate) struct Args {
     /// The Prometheus that checks the answers of `promql`, in place of the installed one.
     #[arg(long, value_name = "PATH")]
     prometheus: Option<PathBuf>,
+    /// The folder that benches/record-metrics has filled, for `real-metrics`.
+    #[arg(long, value_name = "FOLDER")]
+    recordings: Option<PathBuf>,
+    /// A folder with a folder of files for each set of sensor data, for `sensor-files`.
+    #[arg(long, value_name = "FOLDER")]
+    sensor_files: Option<PathBuf>,
     /// Fewer points and runs: to see that it works, not to quote.
     #[arg(long)]
     quick: bool,
@@ -269,6 +276,8 @@ async fn run(
         Measure::RemoteWrite => prometheus::remote_write(env, args, program).await?,
         Measure::Promql => prometheus::promql(env, args, program).await?,
         Measure::ActiveSeries => prometheus::active_series(env, args, program).await?,
+        Measure::RealMetrics => prometheus::real_metrics(env, args, program).await?,
+        Measure::SensorFiles => sensor_files::sensor_files(env, args, program).await?,
         Measure::Queries => queries(env, args, program, effort).await?,
     };
     report.add(figures);

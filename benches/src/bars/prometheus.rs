@@ -2,10 +2,13 @@
 
 mod dashboard; // the queries, their check and their times
 mod fleet; // series, and their requests
+mod recording; // recorded scrapes, and their requests
+mod replayed; // the measurements with these
 
 use std::path::{Path, PathBuf};
 
 use meridian_env::Env;
+use meridian_types::TimeRange;
 
 use super::Args;
 use super::cluster::ClusterResult;
@@ -16,6 +19,7 @@ use crate::drive::DriveError;
 use crate::pace::{Batch, Pace};
 use crate::servers::{Product, Server};
 use fleet::{Fleet, SCRAPES_PER_HOUR};
+pub(super) use replayed::real_metrics;
 
 const CONNECTIONS: u32 = 4;
 
@@ -132,7 +136,7 @@ pub(super) async fn promql(env: &Env, args: &Args, program: &Path) -> ClusterRes
 }
 
 /// Starts Meridian and VictoriaMetrics, and returns them in this order.
-async fn start_both(env: &Env, args: &Args, program: &Path) -> ClusterResult<[Server; 2]> {
+pub(super) async fn start_both(env: &Env, args: &Args, program: &Path) -> ClusterResult<[Server; 2]> {
     let peer = find_peer(Product::VictoriaMetrics, args.victoria_metrics.as_deref())?;
     let parent = args.bench.parent();
     Ok([
@@ -171,10 +175,14 @@ async fn check_counts(servers: &[Server], fleets: &[&Fleet]) -> ClusterResult<()
     let sent = fleets.iter().map(|fleet| fleet.samples()).sum();
     for server in servers {
         server.settle().await?;
-        let found = server.count_samples(fleets[0].range()?).await?;
-        if found != sent {
-            return Err(DriveError::Miscounted { name: server.product.name(), sent, found }.into());
-        }
+        check_count(server, fleets[0].range()?, sent).await?;
     }
     Ok(())
+}
+
+async fn check_count(server: &Server, range: TimeRange, sent: u64) -> ClusterResult<()> {
+    match server.count_samples(range).await? {
+        found if found == sent => Ok(()),
+        found => Err(DriveError::Miscounted { name: server.product.name(), sent, found }.into()),
+    }
 }

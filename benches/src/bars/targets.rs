@@ -1,10 +1,13 @@
 //! The bars. To add one, add it to [`BARS`].
 
+mod families;
+
+use self::families::{BASELINE, CONNECT, EXPIRED, FEED, FEED_EXCESS, FILES, KEPT, REAL_METRICS, SENSOR_FILES, SHARE};
 use super::measure::Measure;
 use super::table::{Bar, Rule};
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 70] = [
+pub(crate) const BARS: [Bar; 77] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
@@ -417,70 +420,23 @@ pub(crate) const BARS: [Bar; 70] = [
         measure: Measure::ActiveSeries,
         command: "bars --only active-series",
     },
+    REAL_METRICS,
+    Bar { key: "node_bytes_ratio", name: "the same: bytes a sample and copy", bar: 0.75, aim: 0.6, ..REAL_METRICS },
+    Bar { key: "own_cpu_ratio", name: "Prometheus' own metrics: CPU by VictoriaMetrics'", ..REAL_METRICS },
+    Bar { key: "own_bytes_ratio", name: "the same: bytes a sample and copy", bar: 0.75, aim: 0.6, ..REAL_METRICS },
+    Bar {
+        key: "node_memory_ratio",
+        name: "node exporters: memory by VictoriaMetrics'",
+        bar: 1.0,
+        aim: 0.7,
+        ..REAL_METRICS
+    },
+    SENSOR_FILES,
+    Bar {
+        key: "sensor_files_mean_ratio",
+        name: "the same, geometric mean of all sets",
+        bar: 0.85,
+        aim: 0.7,
+        ..SENSOR_FILES
+    },
 ];
-
-// Each of these is the first of several similar bars.
-const FILES: Bar = Bar {
-    key: "csv_import_cpu_ratio",
-    name: "CSV import: CPU by that of line protocol",
-    rule: Rule::AtMost,
-    bar: 2.0,
-    aim: 1.0,
-    measure: Measure::Files,
-    command: "bars --only files",
-};
-const EXPIRED: Bar = Bar {
-    key: "expired_memory_ratio",
-    name: "ten generations, expired: node's memory by one",
-    rule: Rule::AtMost,
-    bar: 1.3,
-    aim: 1.1,
-    measure: Measure::Churn,
-    command: "bars --only churn",
-};
-const KEPT: Bar = Bar {
-    key: "kept_memory_ratio",
-    name: "ten generations, kept: node's memory by one",
-    rule: Rule::AtMost,
-    bar: 2.0,
-    aim: 1.3,
-    measure: Measure::Churn,
-    command: "bars --only churn",
-};
-const SHARE: Bar = Bar {
-    key: "node_write_thread_share",
-    name: "node under writes: largest share of a thread",
-    rule: Rule::AtMost,
-    bar: 0.1,
-    aim: 0.07,
-    measure: Measure::Cores,
-    command: "bars --only cores",
-};
-const FEED: Bar = Bar {
-    key: "feed_lines_cpu_ratio",
-    name: "lines with a reader of the feed: CPU by none",
-    rule: Rule::AtMost,
-    bar: 1.5,
-    aim: 1.25,
-    measure: Measure::Feed,
-    command: "bars --only feed",
-};
-const FEED_EXCESS: Bar = Bar { bar: 1.1, aim: 1.02, ..FEED };
-const CONNECT: Bar = Bar {
-    key: "connect_cpu_ratio",
-    name: "Kafka message: CPU by a Python script's",
-    rule: Rule::AtMost,
-    bar: 0.2,
-    aim: 0.1,
-    measure: Measure::Connect,
-    command: "bars --only connect",
-};
-const BASELINE: Bar = Bar {
-    key: "baseline_frames_cpu_ratio",
-    name: "frames: CPU by an earlier binary's",
-    rule: Rule::AtMost,
-    bar: 1.05,
-    aim: 1.0,
-    measure: Measure::Baseline,
-    command: "bars --only baseline --baseline PATH",
-};

@@ -7,7 +7,7 @@ mod ask; // HTTP requests
 mod product; // names, commands and paths of each product
 mod settle; // waits for the end of background work
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -258,12 +258,23 @@ impl Server {
         let mut stored = Stored::default();
         let data = &self.place.data;
         let failed = |error| ServerError::Start(format!("the size of {}", data.display()), error);
-        allocated(data, &mut |path, bytes| {
+        for_each_file(data, &mut |path, file| {
             let path = path.strip_prefix(data).unwrap_or(path);
-            *(if self.product.is_log(path) { &mut stored.log } else { &mut stored.data }) += bytes;
+            *(if self.product.is_log(path) { &mut stored.log } else { &mut stored.data }) += file.blocks() * 512;
         })
         .map_err(failed)?;
         Ok(stored)
+    }
+
+    /// Returns the length of its files of points and of series, for one copy. Small sets would mostly measure how the
+    /// file system rounds.
+    pub(crate) fn data_bytes(&self) -> Result<u64, ServerError> {
+        let (data, mut bytes) = (&self.place.data, 0);
+        for_each_file(data, &mut |path, file| {
+            bytes += if self.product.is_data(path.strip_prefix(data).unwrap_or(path)) { file.len() } else { 0 };
+        })
+        .map_err(|error| ServerError::Start(format!("the size of {}", data.display()), error))?;
+        Ok(bytes / self.product.copies())
     }
 
     /// Counts the values of one field in Meridian. A cluster under load may exceed its own time limit, so the count is
@@ -279,7 +290,8 @@ impl Server {
         Ok(router.count(rows, field, range).await?)
     }
 
-    async fn count_by_promql(&self, matcher: &str, range: TimeRange) -> Result<u64, ServerError> {
+    /// Counts the samples of the series that fulfil a matcher.
+    pub(crate) async fn count_by_promql(&self, matcher: &str, range: TimeRange) -> Result<u64, ServerError> {
         let start = range.start().nanos();
         let end = range.end().nanos();
         // Its windows include their end and not their start, and its times are in milliseconds. A range of
@@ -355,8 +367,8 @@ async fn free_addresses(env: &Env) -> std::io::Result<[String; 2]> {
     Ok(held.map(|listener| listener.local_addr()))
 }
 
-/// Calls `each` with the size on disk of every file below `dir`. Files may disappear meanwhile.
-fn allocated(dir: &Path, each: &mut impl FnMut(&Path, u64)) -> std::io::Result<()> {
+/// Calls `each` with every file below `dir`. Files may disappear meanwhile.
+fn for_each_file(dir: &Path, each: &mut impl FnMut(&Path, &Metadata)) -> std::io::Result<()> {
     #[expect(clippy::disallowed_methods, reason = "what a file takes on disk is nothing that Env's disk tells")]
     let entries = match std::fs::read_dir(dir) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
@@ -365,8 +377,8 @@ fn allocated(dir: &Path, each: &mut impl FnMut(&Path, u64)) -> std::io::Result<(
     for entry in entries {
         let path = entry?.path();
         match std::fs::symlink_metadata(&path) {
-            Ok(meta) if meta.is_dir() => allocated(&path, each)?,
-            Ok(meta) => each(&path, meta.blocks() * 512),
+            Ok(meta) if meta.is_dir() => for_each_file(&path, each)?,
+            Ok(meta) => each(&path, &meta),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }

@@ -147,6 +147,16 @@ impl Product {
         }
     }
 
+    /// True if a file has points or names of series. `path` is relative to the data directory.
+    pub(crate) fn is_data(self, path: &Path) -> bool {
+        let ending = path.extension().unwrap_or_default();
+        match self {
+            Self::Meridian => ending == "block" || ending == "names",
+            Self::VictoriaMetrics => ending == "bin" && !path.starts_with("cache"),
+            Self::InfluxDb | Self::Prometheus => !self.is_log(path),
+        }
+    }
+
     /// True if a file belongs to the log, whose files are removed once their data is in its place. `path` is relative
     /// to the data directory.
     pub(crate) fn is_log(self, path: &Path) -> bool {

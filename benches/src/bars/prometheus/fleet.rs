@@ -11,9 +11,9 @@ use crate::pace::Batch;
 pub(super) const SCRAPES_PER_HOUR: usize = 240;
 /// Series that bring a host of [`queried`] to 300.
 pub(super) const UNQUERIED_SERIES: usize = 160;
-const INTERVAL_MS: i64 = 15_000;
+pub(super) const INTERVAL_MS: i64 = 15_000;
 /// Samples in a request of one scrape, as Prometheus sends them by default. Requests of many have ten times as many.
-const REQUEST_SAMPLES: usize = 2_000;
+pub(super) const REQUEST_SAMPLES: usize = 2_000;
 /// Scrapes between two restarts of a host, about a week.
 const RESTART_SCRAPES: usize = 40_000;
 const BUCKETS: [&str; 12] =
@@ -58,11 +58,20 @@ struct Label {
 }
 
 #[derive(Message)]
-struct Sample {
+pub(super) struct Sample {
     #[prost(double, tag = "1")]
-    value: f64,
+    pub(super) value: f64,
     #[prost(int64, tag = "2")]
-    time_ms: i64,
+    pub(super) time_ms: i64,
+}
+
+/// Encodes sorted labels as the first fields of the message `TimeSeries`.
+pub(super) fn encode_labels<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
+    let mut labels = Vec::new();
+    for (name, value) in pairs {
+        message::encode(1, &Label { name: name.to_owned(), value: value.to_owned() }, &mut labels);
+    }
+    labels
 }
 
 /// Returns counters, gauges and constants with as many names on each host.
@@ -142,10 +151,7 @@ impl ScrapedSeries {
         let instance = format!("h{host}");
         let mut pairs = [&[("__name__", name), ("instance", &instance)], others].concat();
         pairs.sort_unstable();
-        let mut labels = Vec::new();
-        for (name, value) in pairs {
-            message::encode(1, &Label { name: name.to_owned(), value: value.to_owned() }, &mut labels);
-        }
+        let labels = encode_labels(pairs);
         let units = if let Signal::Gauge { start, .. } = signal { start } else { 0 };
         Self { labels, host, signal, units, scale: 1.0 }
     }
