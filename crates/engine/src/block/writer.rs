@@ -16,12 +16,12 @@ use super::buffered_file::BufferedFile;
 use super::layout::{self, Footer, IndexEntry, PageTable, Slot};
 use super::shared_chunk::{EncodedSharedChunk, SharedChunkBuilder};
 use super::version3::shared_times::TimesWriter;
-use super::{BlockMeta, CHUNK_ROWS_MAX, EncodedChunk, body, version3};
+use super::{BlockMeta, CHUNK_ROWS_MAX, EncodedChunk, Projection, body, version3};
 use crate::chunk::Chunk;
 use crate::format::FileFormat;
 use crate::memtable::small_series_rows::SmallSeriesRows;
 
-/// A chunk to write, decoded or encoded in the format of the block.
+/// A chunk to write, decoded or encoded.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ChunkInput<'c> {
     Chunk(&'c Chunk),
@@ -92,7 +92,8 @@ impl BlockWriter {
 
     /// Appends one series. The numbers are those of the measurement and of the series, and series come in increasing
     /// order. `chunks` are in order of time and do not overlap, with at most [`CHUNK_ROWS_MAX`] rows each. `types` are
-    /// the types of the measurement's columns, by column number. A series without rows is not written.
+    /// the types of the measurement's columns, by column number. A series without rows is not written. If a chunk
+    /// cannot be decoded, the error holds its [`Corruption`](super::Corruption).
     pub(crate) fn add_series<'c>(
         &mut self,
         (measurement, number): (SeriesNumber, SeriesNumber),
@@ -206,7 +207,13 @@ impl BlockWriter {
             for chunk in chunks {
                 let slot = match chunk {
                     ChunkInput::Chunk(chunk) => writer.put_chunk(chunk, types)?,
-                    ChunkInput::Encoded(encoded) => writer.put_encoded(encoded)?,
+                    ChunkInput::Encoded(encoded) if encoded.format() == writer.format => writer.put_encoded(encoded)?,
+                    // Chunks of the memtable and of old blocks get the encodings of this format. Only one is decoded at
+                    // a time, because a series may fill a block.
+                    ChunkInput::Encoded(encoded) => {
+                        let chunk = encoded.open(Projection::All).and_then(|open| open.decode(Projection::All));
+                        writer.put_chunk(&chunk.map_err(io::Error::other)?, types)?
+                    }
                 };
                 let last = slots.last();
                 let follows = last.is_none_or(|last| last.time_max < slot.time_min);
@@ -248,7 +255,6 @@ impl BlockWriter {
 
     fn put_encoded(&mut self, encoded: &EncodedChunk) -> io::Result<Slot> {
         let stored = encoded.stored();
-        assert_eq!(stored.format, self.format, "chunks of another format are decoded first");
         let (offset, start) = (self.out.offset(), self.out.pending.len());
         if self.format == FileFormat::V2 {
             self.out.pending.put_slice(stored.body);

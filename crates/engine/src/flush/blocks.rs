@@ -14,7 +14,7 @@ use crate::memtable::small_series::SmallSeries;
 use crate::new_files::NewFiles;
 use crate::read::after_cutoff;
 use crate::rechunk::{ChunkLimits, SealedPart, rechunk};
-use crate::sealed_chunk::SealedChunk;
+use crate::sealed_chunk::{self, SealedChunk};
 
 /// Blocks that one flush makes of one database, about. If more time partitions have rows, these are made longer.
 const PARTITIONS_MAX: usize = 64;
@@ -196,17 +196,12 @@ pub(crate) fn write_series(
     chunks: &[SealedChunk],
     types: &[FieldType],
 ) -> Result<(), StoreError> {
-    // This is how the chunks of the memtable and of old blocks get the encodings of the newer format.
-    let in_format = |chunk: &SealedChunk| match chunk {
-        SealedChunk::Encoded(encoded) if encoded.format() != writer.format() => {
-            chunk.chunk(Projection::All).map(SealedChunk::Columns)
-        }
-        _ => Ok(chunk.clone()),
-    };
-    let chunks = chunks.iter().map(in_format).collect::<Result<Vec<_>, _>>()?;
     let chunks = chunks.iter().map(|chunk| match chunk {
         SealedChunk::Columns(chunk) => ChunkInput::Chunk(chunk),
         SealedChunk::Encoded(encoded) => ChunkInput::Encoded(encoded),
     });
-    writer.add_series(numbers, chunks, types).map_err(|error| StoreError::io("writing a block", &error))
+    writer.add_series(numbers, chunks, types).map_err(|error| match error.downcast() {
+        Ok(corruption) => sealed_chunk::damaged(corruption),
+        Err(error) => StoreError::io("writing a block", &error),
+    })
 }

@@ -38,10 +38,18 @@ fn a_reader_of_all_series_reads_shared_times_once() {
 /// The series that stored the times may be deleted, and so may be left out by a compaction.
 #[test]
 fn a_copied_chunk_takes_its_times_along() {
+    let [from_old, from_new] = FileFormat::ALL.map(|format| copy_without_the_first(format, FileFormat::V3));
+    assert_eq!(from_old, from_new, "chunks of the old format are encoded again");
+    assert!(from_new < written(FileFormat::V3, NUMBER, &scraped(6, 500)).1.bytes, "the times are still shared");
+    assert!(copy_without_the_first(FileFormat::V3, FileFormat::V2) > 2 * from_new);
+}
+
+/// Returns the size of the copy.
+fn copy_without_the_first(from: FileFormat, to: FileFormat) -> u64 {
     let series = scraped(6, 500);
-    let (block, _) = counted(FileFormat::V3, &series);
+    let (block, _) = counted(from, &series);
     let (disk, path) = (disk().mount(), Path::new("/copy"));
-    let mut writer = BlockWriter::create(&*disk, path, (NUMBER + 1, DATABASE), FileFormat::V3).expect("created");
+    let mut writer = BlockWriter::create(&*disk, path, (NUMBER + 1, DATABASE), to).expect("created");
     let mut scan = BlockScan::start(&block).expect("read");
     while let Some(number) = scan.series() {
         let chunks = scan.chunks(TimeRange::ALL).expect("read");
@@ -54,7 +62,7 @@ fn a_copied_chunk_takes_its_times_along() {
     for number in 2..6 {
         assert_eq!(all_rows(&chunks_of(&copy, number, TimeRange::ALL).expect("read")), series[&number]);
     }
-    assert!(copy.meta().bytes < block.meta().bytes, "the times are still shared");
+    copy.meta().bytes
 }
 
 #[test]
