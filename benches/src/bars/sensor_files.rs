@@ -60,7 +60,8 @@ pub(super) async fn sensor_files(env: &Env, args: &Args, program: &Path) -> Clus
 
 async fn measure_set(env: &Env, args: &Args, program: &Path, set: &Path) -> ClusterResult<[f64; 3]> {
     let [mut ours, mut peer] = start_both(env, args, program).await?;
-    let summary: serde_json::Value = serde_json::from_str(&run(env, &ours, "import --json", set).await?)?;
+    let summary: serde_json::Value =
+        serde_json::from_str(&run(env, &ours, "import --allow-overwrites --json", set).await?)?;
     let stdout = Path::new("-");
     let lines = run(env, &ours, "export --format lp --out", stdout).await?;
     let exported = ours.dir().join("exported");
