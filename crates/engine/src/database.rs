@@ -16,7 +16,7 @@ use crate::index::hot::HotIndex;
 use crate::index::series_list::SeriesList;
 use crate::layouts::{Layout, Layouts};
 use crate::manifest::DatabaseState;
-use crate::memtable::row_buffer::RowBuffer;
+use crate::memtable::SharedBuffers;
 use crate::tags::SeriesCounts;
 
 #[derive(Debug, Default)]
@@ -24,9 +24,8 @@ pub(crate) struct Database {
     pub(crate) measurements: Measurements,
     /// Series that were written to since the last flush began.
     pub(crate) memtable_series: Vec<SeriesNumber>,
-    /// The rows of those that have only a few.
-    pub(crate) buffer: RowBuffer,
-    /// Counts only what is in the memtable, without the bytes of `buffer`.
+    pub(crate) buffers: SharedBuffers,
+    /// Counts only what is in the memtable, without the bytes of `buffers`.
     pub(crate) stats: Stats,
     /// Rows before this time are expired.
     pub(crate) cutoff: Option<Timestamp>,
@@ -38,7 +37,7 @@ impl Database {
     pub(crate) fn unlist_gone(&mut self, gone: &RoaringBitmap) {
         self.memtable_series.retain(|number| !gone.contains(number.0));
         if self.memtable_series.is_empty() {
-            self.buffer = RowBuffer::default();
+            self.buffers = SharedBuffers::default();
         }
     }
 

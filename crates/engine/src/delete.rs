@@ -22,9 +22,9 @@ impl Engine {
         for number in (&series - &*self.cold).into_iter().map(SeriesNumber) {
             let position = self.series.position(number);
             let rows = &mut self.series.rows[position];
-            if rows.overlaps(&db.buffer, selection.range) {
+            if rows.overlaps(&db.buffers, selection.range) {
                 let before = rows.size();
-                rows.make_own(number, &db.buffer).remove(selection.range);
+                rows.make_own(number, &db.buffers).remove(selection.range);
                 db.stats.replace(before, rows.size());
             }
         }

@@ -20,7 +20,7 @@ use crate::store::Store;
 use crate::tombstone::Tombstones;
 
 /// Rows of a sealed chunk, unless its bytes fill it before.
-const CHUNK_ROWS_MAX: usize = 1_024;
+pub(crate) const CHUNK_ROWS_MAX: usize = 1_024;
 /// Rows in the tail of a series. These are not compressed and take most of the memory of a shard, so they are few.
 /// Encoded rows take a tenth.
 const TAIL_ROWS_MAX: usize = 128;
@@ -150,7 +150,7 @@ impl Engine {
     /// Returns how much the engine holds, over all databases.
     pub fn stats(&self) -> Stats {
         let mut stats: Stats = self.databases.values().map(|d| d.stats).sum();
-        let buffers = Size { points: 0, bytes: self.databases.values().map(|db| db.buffer.bytes()).sum() };
+        let buffers = Size { points: 0, bytes: self.databases.values().map(|db| db.buffers.bytes()).sum() };
         let frozen = self.frozen.as_ref().map(|frozen| frozen.size).unwrap_or_default();
         stats.replace(Size::default(), buffers + frozen);
         if let Some(store) = &self.store {

@@ -70,6 +70,7 @@ mod shared_table;
 mod size;
 mod stats;
 mod store;
+mod table_samples;
 mod table_writer;
 mod tags;
 mod task;

@@ -120,8 +120,8 @@ impl Engine {
 
     /// True if the newest row of a series in the memtable is inside `range`.
     fn is_current(&self, hot: &HotIndex, series: SeriesNumber, range: TimeRange) -> bool {
-        let buffer = &self.databases[&hot.identity.database].buffer;
-        self.series.rows[self.series.position(series)].extent(buffer).is_some_and(|rows| contains(range, rows.last))
+        let buffers = &self.databases[&hot.identity.database].buffers;
+        self.series.rows[self.series.position(series)].extent(buffers).is_some_and(|rows| contains(range, rows.last))
     }
 }
 

@@ -28,8 +28,8 @@ use crate::block::{ChunkLocation, Corruption, Cursor, FoundChunk, OpenChunk, Pro
 use crate::chunk::{Chunk, contains};
 use crate::error::StoreError;
 use crate::index::series_list::ViewedSeries;
+use crate::memtable::SharedBuffers;
 use crate::memtable::frozen::FrozenMemtable;
-use crate::memtable::row_buffer::RowBuffer;
 use crate::memtable::tail::overlaps;
 use crate::merge::VisibleChunk;
 use crate::sealed_chunk::{self, SealedChunk};
@@ -39,14 +39,14 @@ use crate::tombstone::Tombstones;
 /// Series whose rows are counted for an estimate. The others are assumed to be like them.
 const SAMPLE_SERIES: usize = 32;
 
-/// The blocks, the frozen memtable, the row buffer and the tombstones of one database at one moment. The files stay
+/// The blocks, the frozen memtable, the shared buffers and the tombstones of one database at one moment. The files stay
 /// while this lives.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Sources {
     /// Blocks that overlap in time are in log order.
     blocks: Vec<Arc<StoredBlock>>,
     frozen: Option<Arc<FrozenMemtable>>,
-    buffer: RowBuffer,
+    buffers: SharedBuffers,
     tombstones: Arc<Tombstones>,
     /// If set, only chunks that these steps see are read.
     grid: Option<Grid>,
@@ -60,7 +60,7 @@ impl Engine {
         Sources {
             blocks: blocks.cloned().collect(),
             frozen: self.frozen.clone(),
-            buffer: self.databases.get(&database).map(|db| db.buffer.clone()).unwrap_or_default(),
+            buffers: self.databases.get(&database).map(|db| db.buffers.clone()).unwrap_or_default(),
             tombstones: Arc::clone(&self.tombstones),
             grid: None,
         }
@@ -87,7 +87,7 @@ impl Sources {
 
     /// True if a series may have rows inside `range`, which is the range of these sources or a longer one.
     pub(crate) fn may_have_rows(&self, series: &ViewedSeries, range: TimeRange) -> bool {
-        !self.is_empty() || series.rows.overlaps(&self.buffer, range)
+        !self.is_empty() || series.rows.overlaps(&self.buffers, range)
     }
 
     /// Returns an upper bound for the number of rows of all series in blocks and in the frozen memtable.
@@ -270,7 +270,7 @@ impl SeriesReader {
         projection: Projection<'_>,
     ) -> Result<Vec<ReadChunk>, StoreError> {
         let mut chunks = Vec::new();
-        let Sources { blocks, frozen, buffer, tombstones, grid } = &self.sources;
+        let Sources { blocks, frozen, buffers, tombstones, grid } = &self.sources;
         for (index, (stored, cursor)) in blocks.iter().zip(&mut self.cursors).enumerate() {
             let found = cursor.find(series.number, range, projection)?;
             if !found.is_empty() {
@@ -286,12 +286,12 @@ impl SeriesReader {
             }
         }
         if let Some(frozen) = frozen
-            && let Some((rows, buffer)) = frozen.series(series.identity().measurement.database, series.number)
+            && let Some((rows, buffers)) = frozen.series(series.identity().measurement.database, series.number)
         {
             let hidden = tombstones.hidden_in_frozen(series.number, frozen);
-            chunks.extend(rows.sealed(buffer, range).into_iter().filter_map(|sealed| ReadChunk::of(sealed, &hidden)));
+            chunks.extend(rows.sealed(buffers, range).into_iter().filter_map(|sealed| ReadChunk::of(sealed, &hidden)));
         }
-        let newest = series.rows.sealed(buffer, range);
+        let newest = series.rows.sealed(buffers, range);
         chunks.extend(newest.into_iter().filter_map(|sealed| ReadChunk::of(sealed, &Arc::default())));
         if let Some(grid) = grid {
             chunks.retain(|chunk| grid.sees(chunk.span));
@@ -355,9 +355,9 @@ impl SeriesReader {
 
     /// Returns the times and the number of the rows in the memtable, and of those in the frozen one.
     fn extents_in_memory(&self, series: &ViewedSeries) -> impl Iterator<Item = Extent> + use<> {
-        let Sources { frozen, buffer, .. } = &self.sources;
+        let Sources { frozen, buffers, .. } = &self.sources;
         let frozen = frozen.as_ref().and_then(|all| all.series(series.identity().measurement.database, series.number));
-        series.rows.extent(buffer).into_iter().chain(frozen.and_then(|(rows, buffer)| rows.extent(buffer)))
+        series.rows.extent(buffers).into_iter().chain(frozen.and_then(|(rows, buffers)| rows.extent(buffers)))
     }
 }
 

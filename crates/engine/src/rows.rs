@@ -23,7 +23,8 @@ pub(crate) struct TableRows<'t> {
 }
 
 /// The values of one column, one for each row.
-enum ColumnCells<'t> {
+#[derive(Clone, Copy)]
+pub(crate) enum ColumnCells<'t> {
     F64(&'t [f64]),
     I64(&'t [i64]),
     U64(&'t [u64]),
@@ -32,7 +33,7 @@ enum ColumnCells<'t> {
 
 impl<'t> ColumnCells<'t> {
     /// Returns the values of a field, or `None` if they are text or some of the `rows` rows have none.
-    fn of(field: &'t Field, rows: usize) -> Option<Self> {
+    pub(crate) fn of(field: &'t Field, rows: usize) -> Option<Self> {
         if field.values.points() != rows {
             return None;
         }
@@ -43,6 +44,17 @@ impl<'t> ColumnCells<'t> {
             Column::Bool(values) => Self::Bool(values.present()),
             Column::Str(_) => return None,
         })
+    }
+
+    /// Returns the cell of a row.
+    #[inline]
+    pub(crate) fn get(&self, row: usize) -> u64 {
+        match self {
+            Self::F64(values) => values[row].to_bits(),
+            Self::I64(values) => values[row].cast_unsigned(),
+            Self::U64(values) => values[row],
+            Self::Bool(values) => values[row].into(),
+        }
     }
 
     /// Writes the cells of `rows` to every `stride`th word of `out`, beginning at word `start`.

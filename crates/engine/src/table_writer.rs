@@ -3,10 +3,12 @@
 use meridian_frame::{Field, Run, Table};
 use meridian_types::{FieldType, Mutant, ValueRef};
 
+use crate::memtable::SharedBuffers;
 use crate::memtable::row_buffer::{COLUMNS_MAX, RowBuffer, RowList};
 use crate::memtable::series::Series;
 use crate::memtable::tail::number_cell;
 use crate::rows::TableRows;
+use crate::table_samples::TableSamples;
 
 /// Tables with fewer rows are stored row by row, because laying them out by columns would cost more.
 const TRANSPOSED_ROWS_MIN: usize = 4;
@@ -20,6 +22,8 @@ pub(crate) struct TableWriter<'t> {
     fits_buffer: bool,
     /// All rows in the layout of a tail, with the words of their column masks.
     rows: Option<(TableRows<'t>, u8)>,
+    /// `None` unless each row has one number, in the same column.
+    samples: Option<TableSamples<'t>>,
 }
 
 impl<'t> TableWriter<'t> {
@@ -31,20 +35,31 @@ impl<'t> TableWriter<'t> {
         columns.sort_unstable_by_key(|(number, _)| *number);
         let fits = |(number, field): &(u16, &Field)| *number < COLUMNS_MAX && field.field_type() != FieldType::Str;
         let fits_buffer = columns.iter().all(fits) && !Mutant::IgnoreLatePoint.is_planted();
-        Self { table, columns, fits_buffer, rows: None }
+        let samples = match columns[..] {
+            [(number, field)] if !Mutant::IgnoreLatePoint.is_planted() => TableSamples::of(table, number, field),
+            _ => None,
+        };
+        Self { table, columns, fits_buffer, rows: None, samples }
     }
 
     /// Lets the writer transpose the whole table, if it can. That pays if it writes most of its runs. `types` are the
     /// column types by column number.
     pub(crate) fn transpose(&mut self, types: &[FieldType]) {
         let has_stored_type = |(number, field): &(u16, &Field)| types[usize::from(*number)] == field.field_type();
+        let is_for_streams = self.samples.is_some() && self.table.rows() <= 2 * self.table.runs().len();
         if self.table.rows() >= TRANSPOSED_ROWS_MIN
+            && !is_for_streams
             && self.columns.iter().all(has_stored_type)
             && !Mutant::IgnoreLatePoint.is_planted()
         {
             let mask_words = mask_words(types);
             self.rows = TableRows::of(self.table, &self.columns, mask_words).map(|rows| (rows, mask_words));
         }
+    }
+
+    /// Returns the rows as samples, if streams can hold them. `types` are the column types of the measurement.
+    pub(crate) fn samples(&self, types: &[FieldType], buffers: &SharedBuffers) -> Option<TableSamples<'t>> {
+        self.samples.filter(|samples| samples.has_stored_type(types) && buffers.segments.has_room())
     }
 
     /// Appends the rows of a run to a list in a row buffer, and returns the longer list. Returns `None` and writes

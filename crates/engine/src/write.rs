@@ -186,24 +186,31 @@ impl Engine {
     pub fn insert(&mut self, accepted: &Accepted) {
         let Accepted { database, frame, targets, written } = accepted;
         let Self { tail_rows_max, databases, series, .. } = self;
-        let Database { measurements, memtable_series, buffer, stats, .. } =
+        let Database { measurements, memtable_series, buffers, stats, .. } =
             databases.get_mut(database).expect("`accept` has made it");
-        let numbers = written.series.iter().copied();
-        let positions = series.positions.get_all(numbers.clone()).map(|at| at.expect("accepted series are hot"));
-        let positions: Vec<_> = numbers.zip(positions).collect();
+        let mut cursor = series.positions.cursor();
+        let with_position = |number: &SeriesNumber| (*number, cursor.get(*number).expect("accepted series are hot"));
+        let positions: Vec<_> = written.series.iter().map(with_position).collect();
         let mut positions = positions.iter();
         let mut store = |writer: &mut TableWriter<'_>, runs: &[Run], types: &[FieldType]| {
+            let samples = writer.samples(types, buffers);
             for run in runs {
                 prefetch_series(&series.rows, positions.as_slice());
                 let (number, position) = *positions.next().expect("each run has a number");
                 let rows = &mut series.rows[position];
+                if samples.is_some_and(|samples| samples.continue_stream(rows, &mut buffers.segments, run)) {
+                    stats.points += run.rows.len() as u64;
+                    continue;
+                }
                 if rows.is_absent() {
                     memtable_series.push(number);
                 }
                 let before = rows.size();
-                match rows.list().and_then(|list| writer.write_to_buffer(buffer, list, run, types)) {
-                    Some(list) => *rows = MemtableRows::Buffered(list),
-                    None => writer.write(rows.make_own(number, buffer), run, types, *tail_rows_max),
+                if !samples.is_some_and(|samples| samples.begin_stream(rows, buffers, run)) {
+                    match rows.list().and_then(|list| writer.write_to_buffer(&mut buffers.rows, list, run, types)) {
+                        Some(list) => *rows = MemtableRows::Buffered(list),
+                        None => writer.write(rows.make_own(number, buffers), run, types, *tail_rows_max),
+                    }
                 }
                 stats.replace(before, rows.size());
             }
@@ -297,15 +304,18 @@ impl Engine {
     /// by it.
     fn check_numbers(&self, table: &Table, measurement: Option<SeriesNumber>) -> Result<(), WriteRefused> {
         let SeriesList { positions, checks, .. } = &self.series;
-        let mut numbers = table.runs().iter().filter_map(|run| run.series.number());
-        let mut wrong = None;
-        let found = positions.get_all(numbers.clone()).zip(numbers.clone()).map_while(|(position, number)| {
-            let position = position.filter(|at| measurement.is_some() && positions.measurement(*at) == measurement);
-            wrong = position.is_none().then_some(number);
-            Some(checks[position?])
-        });
-        let is_meant = series_check_of_all(found) == table.numbers_check();
-        wrong.or(numbers.next().filter(|_| !is_meant)).map_or(Ok(()), |number| Err(send_keys(table, number)))
+        let (mut cursor, mut found) = (positions.cursor(), Vec::new());
+        let mut numbers = table.runs().iter().filter_map(|run| run.series.number()).peekable();
+        let first = numbers.peek().copied();
+        found.reserve(first.map_or(0, |_| table.runs().len()));
+        for number in numbers {
+            match cursor.find(number) {
+                Some((position, its)) if Some(its) == measurement => found.push(checks[position]),
+                _ => return Err(send_keys(table, number)),
+            }
+        }
+        let is_meant = series_check_of_all(found.into_iter()) == table.numbers_check();
+        first.filter(|_| !is_meant).map_or(Ok(()), |number| Err(send_keys(table, number)))
     }
 }
 
@@ -347,20 +357,24 @@ fn check_fields(
 
 /// Starts to load memory for later runs in three stages, of which each needs the one before: the pointer to a series,
 /// the series, and the end of its tail. `left` has the series of the runs that are left, with their positions.
+#[inline]
 fn prefetch_series(series: &[MemtableRows], left: &[(SeriesNumber, usize)]) {
     if let Some((_, position)) = left.get(3 * PREFETCH_RUNS) {
         prefetch(&raw const series[*position]);
     }
-    let ahead = |runs: usize| match &series[left.get(runs)?.1] {
-        MemtableRows::Own(series) => Some(&**series),
-        _ => None,
-    };
-    if let Some(far) = ahead(2 * PREFETCH_RUNS).map(std::ptr::from_ref) {
-        // The reference count lies in front of the series.
-        prefetch(far.wrapping_byte_sub(size_of::<usize>()));
-        prefetch(far.wrapping_add(1).wrapping_byte_sub(1));
+    let ahead = |runs: usize| Some(&series[left.get(runs)?.1]);
+    match ahead(2 * PREFETCH_RUNS) {
+        Some(MemtableRows::Stream(stream)) => prefetch_shared(&**stream),
+        Some(MemtableRows::Own(series)) => prefetch_shared(&**series),
+        _ => {}
     }
-    if let Some(near) = ahead(PREFETCH_RUNS) {
+    if let Some(MemtableRows::Own(near)) = ahead(PREFETCH_RUNS) {
         near.prefetch_for_write();
     }
+}
+
+/// Starts to load a value of up to two cache lines, with the reference count that lies in front of it.
+fn prefetch_shared<T>(value: *const T) {
+    prefetch(value.wrapping_byte_sub(size_of::<usize>()));
+    prefetch(value.wrapping_add(1).wrapping_byte_sub(1));
 }

@@ -42,13 +42,13 @@ pub(super) fn write_blocks(
         PartitionedWriter { files, database, range, limits, recent: i64::MIN, frozen, writers: BTreeMap::new() };
     let mut small_series = SmallSeries::default();
     for series in &rows.series {
-        let is_small = small_series.add(series, &rows.buffer);
+        let is_small = small_series.add(series, &rows.buffers);
         if !is_small || small_series.is_full() {
             writer.add_small_series(&small_series)?;
             small_series.clear();
         }
         if !is_small {
-            writer.add_series((series.measurement, series.number), series.rows.sealed(&rows.buffer, range))?;
+            writer.add_series((series.measurement, series.number), series.rows.sealed(&rows.buffers, range))?;
         }
     }
     writer.add_small_series(&small_series)?;
@@ -99,12 +99,12 @@ fn rows_by_partition(
 ) -> Result<BTreeMap<i64, u64>, StoreError> {
     let mut counts = BTreeMap::new();
     for series in &rows.series {
-        let Some(extent) = series.rows.extent(&rows.buffer) else { continue };
+        let Some(extent) = series.rows.extent(&rows.buffers) else { continue };
         if contains(range, extent.first) && limits.partition_of(extent.first) == limits.partition_of(extent.last) {
             *counts.entry(limits.partition_of(extent.first)).or_default() += extent.rows;
             continue;
         }
-        for sealed in series.rows.sealed(&rows.buffer, range) {
+        for sealed in series.rows.sealed(&rows.buffers, range) {
             for time in sealed.chunk(Projection::Only(&[]))?.times().iter().filter(|time| contains(range, **time)) {
                 *counts.entry(limits.partition_of(*time)).or_default() += 1;
             }

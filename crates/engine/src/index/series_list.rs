@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use meridian_types::{Map, SeriesKey, SeriesNumber};
+use meridian_types::{Map, SeriesKey, SeriesNumber, metrics};
 
 use crate::identity::{MeasurementIdentity, SeriesIdentity};
 use crate::index::key_pages::{KeyPage, KeyPages};
@@ -40,12 +40,6 @@ impl SeriesPositions {
         Some(self.measurements[position]).filter(|measurement| *measurement != GONE)
     }
 
-    /// Returns the position of each series, also of one that is gone.
-    pub(crate) fn get_all(&self, numbers: impl Iterator<Item = SeriesNumber>) -> impl Iterator<Item = Option<usize>> {
-        let mut cursor = self.cursor();
-        numbers.map(move |number| cursor.get(number))
-    }
-
     /// Returns a cursor for series that mostly come in order.
     pub(crate) fn cursor(&self) -> PositionCursor<'_> {
         PositionCursor { positions: self, group: u32::MAX, of_group: None }
@@ -67,13 +61,18 @@ impl PositionCursor<'_> {
         Some((position, self.positions.measurement(position)?))
     }
 
+    /// Returns the position of a series, also of one that is gone.
     #[inline]
-    fn get(&mut self, SeriesNumber(number): SeriesNumber) -> Option<usize> {
+    pub(crate) fn get(&mut self, SeriesNumber(number): SeriesNumber) -> Option<usize> {
         if self.group != number / GROUP_SERIES {
-            self.group = number / GROUP_SERIES;
-            self.of_group = self.positions.groups.get(&self.group);
+            self.enter(number / GROUP_SERIES);
         }
         (self.of_group?[(number % GROUP_SERIES) as usize] as usize).checked_sub(1)
+    }
+
+    #[inline(never)] // so that the rest of a look-up is inlined
+    fn enter(&mut self, group: u32) {
+        (self.group, self.of_group) = (group, self.positions.groups.get(&group));
     }
 }
 
@@ -99,7 +98,8 @@ impl SeriesList {
     ) -> usize {
         self.keys.push(measurement, number, packed_key);
         self.checks.push(meridian_frame::series_check(key));
-        self.rows.push(MemtableRows::NONE);
+        let is_scraped = &*measurement.name == metrics::MEASUREMENT;
+        self.rows.push(if is_scraped { MemtableRows::NONE_YET } else { MemtableRows::NONE });
         self.positions.measurements.push(measurement.number);
         let group = self.positions.groups.entry(number.0 / GROUP_SERIES).or_default();
         group[(number.0 % GROUP_SERIES) as usize] = self.rows.len() as u32; // no more than series numbers

@@ -16,8 +16,7 @@ use crate::index::key_pages::KeyPages;
 use crate::index::series_list::SeriesList;
 use crate::index::series_set::SeriesSet;
 use crate::manifest::{DatabaseState, SeriesState};
-use crate::memtable::MemtableRows;
-use crate::memtable::row_buffer::RowBuffer;
+use crate::memtable::{MemtableRows, SharedBuffers};
 use crate::size::Size;
 use crate::tombstone::Tombstones;
 
@@ -54,7 +53,7 @@ pub(crate) struct FrozenMemtable {
 pub(crate) struct FrozenRows {
     /// By number.
     pub(crate) series: Vec<FrozenSeries>,
-    pub(crate) buffer: RowBuffer,
+    pub(crate) buffers: SharedBuffers,
 }
 
 /// The frozen rows of one series.
@@ -83,8 +82,8 @@ impl Engine {
             }
             let taken = Size { points: db.stats.points, bytes: db.stats.row_bytes };
             db.stats.replace(taken, Size::default());
-            size = size + taken + Size { points: 0, bytes: db.buffer.bytes() };
-            rows.insert(*id, FrozenRows { series, buffer: std::mem::take(&mut db.buffer) });
+            size = size + taken + Size { points: 0, bytes: db.buffers.bytes() };
+            rows.insert(*id, FrozenRows { series, buffers: std::mem::take(&mut db.buffers) });
         }
         self.live.optimize();
         let measurements = self.databases.values().flat_map(|db| db.measurements.values());
@@ -139,11 +138,11 @@ impl FrozenMemtable {
         self.keys.iter().filter(move |series| series.number.0 >= first && self.live.contains(series.number.0))
     }
 
-    /// Returns the frozen rows of a series, with the buffer of its database.
-    pub(crate) fn series(&self, database: DatabaseId, number: SeriesNumber) -> Option<(&MemtableRows, &RowBuffer)> {
-        let FrozenRows { series, buffer } = self.rows.get(&database)?;
+    /// Returns the frozen rows of a series, with the buffers of its database.
+    pub(crate) fn series(&self, database: DatabaseId, number: SeriesNumber) -> Option<(&MemtableRows, &SharedBuffers)> {
+        let FrozenRows { series, buffers } = self.rows.get(&database)?;
         let index = series.binary_search_by_key(&number, |series| series.number).ok()?;
-        Some((&series[index].rows, buffer))
+        Some((&series[index].rows, buffers))
     }
 
     /// Returns the retention cutoff of a database: earlier rows are expired.
@@ -158,8 +157,9 @@ impl FrozenRows {
     pub(crate) fn span(&self) -> Option<(i64, i64)> {
         let own = self.series.iter().filter_map(|series| match &series.rows {
             MemtableRows::Own(series) => series.span(),
+            MemtableRows::Stream(stream) => Some((stream.extent().first, stream.extent().last)),
             _ => None,
         });
-        own.chain(self.buffer.span()).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
+        own.chain(self.buffers.rows.span()).reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)))
     }
 }

@@ -1,10 +1,10 @@
 //! One buffer for the rows of all series of a database that have only a few in the memtable. A tail of its own would
 //! cost such a series more memory and time than its rows.
 //!
-//! Layout of a row: `link | one cell for each column, by column number`. From its highest bit, `link` has the flag
-//! [`INLINE`], the position of the series' row before (31 bits), the position of the row's time in its page (12), and a
-//! bit for each column (20). Rows that follow each other with the same time, as those of one scrape do, share a word in
-//! front of the first one. Rows are only appended, and have no text.
+//! Layout of a row: `link | one cell for each column, by column number`. From its highest bit, `link` has the position
+//! of the series' row before (32 bits), the position of the row's time in its page (12), and a bit for each column
+//! (20). Rows that follow each other with the same time, as those of one scrape do, share a word in front of the first
+//! one. Rows are only appended, and have no text.
 
 use triomphe::Arc;
 
@@ -17,13 +17,10 @@ pub(crate) const COLUMNS_MAX: u16 = 20;
 pub(crate) const LIST_WORDS_MAX: usize = if cfg!(test) { 16 } else { 128 };
 /// Words of a page. A write copies the last page if a view holds it.
 const PAGE_WORDS: usize = if cfg!(test) { 64 } else { 4_096 };
-/// Pages whose words have a position of 31 bits.
-const PAGES_MAX: usize = i32::MAX as usize / PAGE_WORDS;
+/// Pages whose words have a position of 32 bits.
+const PAGES_MAX: usize = u32::MAX as usize / PAGE_WORDS;
 /// Words of a row besides its cells: in a tail, and here if it has a time of its own.
 const HEAD_WORDS: usize = 2;
-/// Marks a row without cells. It has only the first column, whose float is the whole number in place of the mask. Many
-/// metrics are zero, or count something small.
-const INLINE: u64 = 1 << 63;
 
 const _: () = assert!(PAGE_WORDS <= 1 << (32 - COLUMNS_MAX), "a link has room for the position of a time");
 
@@ -83,28 +80,21 @@ impl RowBuffer {
             page.push(time.cast_unsigned());
         }
         let position = (self.full.len() * PAGE_WORDS + page.len()) as u32; // see `has_room`
-        let link = u64::from(list.last) << 32 | (self.time_at as u64) << COLUMNS_MAX;
-        if let Some(number) = inline_number(mask, cells) {
-            page.push(INLINE | link | u64::from(number));
-        } else {
-            page.push(link | u64::from(mask));
-            page.extend_from_slice(cells);
-        }
+        page.push(u64::from(list.last) << 32 | (self.time_at as u64) << COLUMNS_MAX | u64::from(mask));
+        page.extend_from_slice(cells);
         *list = RowList { last: position, rows: list.rows + 1, points: list.points + cells.len() as u16 };
         self.span = Some(self.span.map_or((time, time), |(first, last)| (first.min(time), last.max(time))));
     }
 
-    /// Returns mask, time and cells of each row of a list, the newest in the log first. An [`INLINE`] row has its
-    /// number as the mask, and no cells.
-    fn rows(&self, list: RowList) -> impl Iterator<Item = (u32, i64, Option<&[u64]>)> {
+    /// Returns mask, time and cells of each row of a list, the newest in the log first.
+    pub(crate) fn rows(&self, list: RowList) -> impl Iterator<Item = (u32, i64, &[u64])> {
         let mut position = list.last as usize;
         (0..list.rows).map(move |_| {
             let (page, at) = (self.full.get(position / PAGE_WORDS).unwrap_or(&self.open), position % PAGE_WORDS);
-            let (before, rest) = (((page[at] & !INLINE) >> 32) as usize, page[at] as u32);
+            let (before, rest) = ((page[at] >> 32) as usize, page[at] as u32);
             let (time_at, mask) = (rest >> COLUMNS_MAX, rest % (1 << COLUMNS_MAX));
             position = before;
-            let cells = (page[at] & INLINE == 0).then(|| &page[at + 1..][..mask.count_ones() as usize]);
-            (mask, page[time_at as usize].cast_signed(), cells)
+            (mask, page[time_at as usize].cast_signed(), &page[at + 1..][..mask.count_ones() as usize])
         })
     }
 
@@ -115,8 +105,6 @@ impl RowBuffer {
         words.resize(end, 0);
         let (mut is_regular, mut later) = (true, None);
         for (mask, time, cells) in self.rows(list) {
-            let inline = [f64::from(mask).to_bits()];
-            let (mask, cells) = cells.map_or((1, &inline[..]), |cells| (mask, cells));
             let row = &mut words[end - cells.len() - HEAD_WORDS..end];
             (row[0], row[1]) = (time.cast_unsigned(), mask.into());
             row[HEAD_WORDS..].copy_from_slice(cells);
@@ -151,14 +139,6 @@ impl RowBuffer {
     }
 }
 
-/// Returns the number of a row that can be [`INLINE`]. It must give back the cell's bits, whatever the column's type.
-#[inline]
-fn inline_number(mask: u32, cells: &[u64]) -> Option<u32> {
-    let (1, [cell]) = (mask, cells) else { return None };
-    let number = f64::from_bits(*cell) as u32;
-    (number < 1 << COLUMNS_MAX && f64::from(number).to_bits() == *cell).then_some(number)
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -169,25 +149,10 @@ mod tests {
         prop_oneof![Just(1), 1..8_u32, Just(1 << (COLUMNS_MAX - 1))]
     }
 
-    fn cell() -> impl Strategy<Value = u64> {
-        let edges = prop::sample::select(vec![0.0, -0.0, 1.0, -1.0, 0.5, 1_048_575.0, 1_048_576.0, f64::NAN]);
-        prop_oneof![edges.prop_map(f64::to_bits), any::<u64>()]
-    }
-
-    #[test]
-    fn small_whole_floats_take_half_the_memory() {
-        let [small, other] = [7.0, 7.5_f64].map(|value| {
-            let mut buffer = RowBuffer::default();
-            (0..10_000).for_each(|_| buffer.push(&mut RowList::default(), 1, 1, &[value.to_bits()]));
-            buffer.bytes() / 10_000
-        });
-        assert_eq!((small, other), (8, 16));
-    }
-
     proptest! {
         #[test]
         fn each_list_gives_its_rows_and_a_clone_keeps_what_it_saw(
-            rows in prop::collection::vec((0..40_usize, -3..9_i64, mask(), cell()), 0..300),
+            rows in prop::collection::vec((0..40_usize, -3..9_i64, mask(), any::<u64>()), 0..300),
         ) {
             let (mut buffer, mut lists) = (RowBuffer::default(), [RowList::default(); 40]);
             let (mut model, mut seen) = (vec![Vec::new(); 40], Vec::new());

@@ -10,6 +10,8 @@ use meridian_types::{FieldType, SeriesNumber, TimeRange, ValueRef};
 
 use crate::block::{BlockWriter, EncodedChunk, Projection};
 use crate::chunk::Chunk;
+use crate::engine::CHUNK_ROWS_MAX;
+use crate::memtable::sample_stream::{SampleStream, SegmentBuffer};
 use crate::memtable::tail::Tail;
 use crate::read::parts::Extent;
 use crate::rows::TableRows;
@@ -44,6 +46,19 @@ impl Series {
     /// Makes a series with the rows of a tail.
     pub(crate) fn of_tail(number: SeriesNumber, tail: Tail) -> Self {
         Self { number, sealed: None, tail }
+    }
+
+    /// Makes a series with the samples of a stream.
+    pub(crate) fn of_stream(number: SeriesNumber, stream: &SampleStream, segments: &SegmentBuffer) -> Self {
+        let mut words = Vec::new();
+        if stream.copy_if_small(segments, &mut words) {
+            return Self::of_tail(number, Tail::of_words(words, 1));
+        }
+        let mut series = Self::new(number);
+        for chunk in stream.chunks(segments, TimeRange::ALL, CHUNK_ROWS_MAX) {
+            series.push_sealed(encoded(chunk, &|_| stream.field_type()));
+        }
+        series
     }
 
     fn chunks(&self) -> &[SealedChunk] {
@@ -140,11 +155,7 @@ impl Series {
         if self.tail.is_full(self.tail_rows(rows_max)) {
             let chunk = Chunk::seal(&self.tail);
             self.tail.clear();
-            let encoded = EncodedChunk::of(&chunk, &|column| types[usize::from(column)]);
-            // A chunk with much text may be too large to be encoded. A tail never has that much.
-            let sealed = encoded
-                .map_or_else(|_| SealedChunk::Columns(Arc::new(chunk)), |chunk| SealedChunk::Encoded(Arc::new(chunk)));
-            self.push_sealed(sealed);
+            self.push_sealed(encoded(chunk, &|column| types[usize::from(column)]));
         }
     }
 
@@ -187,6 +198,13 @@ impl Series {
         let sealed = self.sealed.as_ref().map(|sealed| sealed.size).unwrap_or_default();
         Size { points: 0, bytes: SERIES_BYTES } + sealed + self.tail.size()
     }
+}
+
+/// Encodes a chunk. `types` gives the type of each column.
+fn encoded(chunk: Chunk, types: &dyn Fn(u16) -> FieldType) -> SealedChunk {
+    // A chunk with much text may be too large to be encoded. A tail never has that much.
+    let encoded = EncodedChunk::of(&chunk, types);
+    encoded.map_or_else(|_| SealedChunk::Columns(Arc::new(chunk)), |chunk| SealedChunk::Encoded(Arc::new(chunk)))
 }
 
 /// Decodes a chunk that this process has sealed.

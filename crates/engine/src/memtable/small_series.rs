@@ -6,10 +6,9 @@
 use std::ops::Range;
 
 use crate::block::BlockWriter;
-use crate::memtable::MemtableRows;
 use crate::memtable::frozen::FrozenSeries;
-use crate::memtable::row_buffer::RowBuffer;
 use crate::memtable::small_series_rows::{SmallSeriesEntry, SmallSeriesRows};
+use crate::memtable::{MemtableRows, SharedBuffers};
 
 /// Words that are packed before they are written, about. They stay in the cache until then.
 const WORDS_MAX: usize = if cfg!(test) { 1 << 10 } else { 16 << 10 };
@@ -25,13 +24,14 @@ pub(crate) struct SmallSeries {
 
 impl SmallSeries {
     /// Copies the rows of a series, if it is small: it has only a few, in order of time, with the same columns and
-    /// without text. Returns true if so. The series comes after all before, and `buffer` is that of its database.
-    pub(crate) fn add(&mut self, series: &FrozenSeries, buffer: &RowBuffer) -> bool {
+    /// without text. Returns true if so. The series comes after all before, and `buffers` are those of its database.
+    pub(crate) fn add(&mut self, series: &FrozenSeries, buffers: &SharedBuffers) -> bool {
         let start = self.words.len();
         let mask_words = match &series.rows {
             MemtableRows::Buffered(list) if list.rows() > 0 && BlockWriter::is_small(list.rows(), 0) => {
-                buffer.copy_rows(*list, &mut self.words).then_some(1)
+                buffers.rows.copy_rows(*list, &mut self.words).then_some(1)
             }
+            MemtableRows::Stream(stream) => stream.copy_if_small(&buffers.segments, &mut self.words).then_some(1),
             MemtableRows::Own(series) => series.small_tail().map(|tail| {
                 self.words.extend_from_slice(tail.words());
                 tail.mask_words()

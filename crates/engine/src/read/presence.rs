@@ -7,8 +7,7 @@ use super::Sources;
 use crate::block::{Precision, Projection, VisibleTimes};
 use crate::error::StoreError;
 use crate::index::series_list::ViewedSeries;
-use crate::memtable::MemtableRows;
-use crate::memtable::row_buffer::RowBuffer;
+use crate::memtable::{MemtableRows, SharedBuffers};
 
 impl Sources {
     /// Keeps the series that have a row inside `range`.
@@ -27,16 +26,16 @@ impl Sources {
     /// True if the memtable or the frozen one has a row of the series inside `range`.
     pub(crate) fn has_row_in_memory(&self, series: &ViewedSeries, range: TimeRange) -> Result<bool, StoreError> {
         if let Some(frozen) = &self.frozen
-            && let Some((rows, buffer)) = frozen.series(series.identity().measurement.database, series.number)
+            && let Some((rows, buffers)) = frozen.series(series.identity().measurement.database, series.number)
             && has_row(
                 rows,
-                buffer,
+                buffers,
                 &VisibleTimes { range, hidden: self.tombstones.hidden_in_frozen(series.number, frozen) },
             )?
         {
             return Ok(true);
         }
-        has_row(&series.rows, &self.buffer, &VisibleTimes { range, hidden: Default::default() })
+        has_row(&series.rows, &self.buffers, &VisibleTimes { range, hidden: Default::default() })
     }
 
     /// Returns those of the `candidates` of which a block has a row inside `range`. Old blocks come first and leave
@@ -59,12 +58,12 @@ impl Sources {
     }
 }
 
-fn has_row(rows: &MemtableRows, buffer: &RowBuffer, visible: &VisibleTimes) -> Result<bool, StoreError> {
-    let Some(extent) = rows.extent(buffer) else { return Ok(false) };
+fn has_row(rows: &MemtableRows, buffers: &SharedBuffers, visible: &VisibleTimes) -> Result<bool, StoreError> {
+    let Some(extent) = rows.extent(buffers) else { return Ok(false) };
     if let Some(has_row) = visible.decide((extent.first, extent.last)) {
         return Ok(has_row);
     }
-    for sealed in rows.sealed(buffer, visible.range) {
+    for sealed in rows.sealed(buffers, visible.range) {
         if visible.has_any(sealed.chunk(Projection::Only(&[]))?.times()) {
             return Ok(true);
         }

@@ -127,22 +127,66 @@ fn a_series_of_a_row_a_flush_takes_little() {
     assert_eq!(found, usize::from(series) * 8);
 }
 
+/// Returns a letter for the place of the rows of each of the first two series.
+fn places(engine: &Engine) -> [char; 2] {
+    [0, 1].map(|at| match engine.series.rows[at] {
+        MemtableRows::Absent { .. } => '-',
+        MemtableRows::Buffered(_) => 'b',
+        MemtableRows::Stream(_) => 's',
+        MemtableRows::Own(_) => 'o',
+    })
+}
+
 #[test]
 fn few_rows_share_a_buffer_and_a_flush_frees_all_their_memory() {
-    let host = SimHost::new("n1", &Rng::from_seed(1));
-    let mut engine = Engine::open(host.env_inline().disk, Path::new("/shard"), "s1/1/r1", 3).expect("an empty disk");
-    let write = |engine: &mut Engine, series, time| {
-        let sweep = Sweep { first: 0, series, step: 1, time, measurement: 0, fields: 1, flush: false };
-        engine.write(D1, &frame_of(&sweep, time)).expect("valid");
-    };
-    let are_buffered = |engine: &Engine| [0, 1].map(|at| matches!(engine.series.rows[at], MemtableRows::Buffered(_)));
-    write(&mut engine, 3_000, 0);
-    assert!(engine.stats().row_bytes < 20 * 3_000, "a link and a value each: {:?}", engine.stats());
-    (1..20).for_each(|time| write(&mut engine, 1, time));
-    assert_eq!(are_buffered(&engine), [false, true]);
-    let outcome = engine.freeze(point(20), |_| 1_000).expect("rows").run().expect("the disk is fine");
-    engine.install(outcome);
-    assert_eq!((engine.stats().row_bytes, engine.stats().points), (0, 3_019));
-    write(&mut engine, 2, 20);
-    assert_eq!(are_buffered(&engine), [false, true], "the first series had many rows before the flush");
+    for (fields, of_many) in [(1, 's'), (2, 'o')] {
+        let host = SimHost::new("n1", &Rng::from_seed(1));
+        let mut engine = Engine::open(host.env_inline().disk, Path::new("/shard"), "s1/1/r1", 3).expect("no files");
+        let write = |engine: &mut Engine, series, time| {
+            let sweep = Sweep { first: 0, series, step: 1, time, measurement: 0, fields, flush: false };
+            engine.write(D1, &frame_of(&sweep, time)).expect("valid");
+        };
+        write(&mut engine, 3_000, 0);
+        let fields = u64::from(fields);
+        assert!(engine.stats().row_bytes < (12 + 8 * fields) * 3_000, "a link and the values: {:?}", engine.stats());
+        (1..20).for_each(|time| write(&mut engine, 1, time));
+        assert_eq!(places(&engine), [of_many, 'b']);
+        let outcome = engine.freeze(point(20), |_| 1_000).expect("rows").run().expect("the disk is fine");
+        engine.install(outcome);
+        assert_eq!((engine.stats().row_bytes, engine.stats().points), (0, 3_019 * fields));
+        write(&mut engine, 2, 20);
+        assert_eq!(places(&engine), [of_many, 'b'], "the first series had many rows before the flush");
+    }
+}
+
+#[test]
+fn a_stream_takes_late_samples_or_gives_all_to_its_series() {
+    for (samples, (time, fields)) in [5, 2_500].into_iter().flat_map(|n| [(n, (3, 1)), (n, (n - 1, 1)), (n, (n, 2))]) {
+        let sweep = |time, fields| Sweep { first: 0, series: 1, step: 1, time, measurement: 0, fields, flush: false };
+        let (mut engine, mut plain) = (Engine::new(3), Engine::new(3));
+        let mut all = FrameBuilder::new();
+        for time in 0..samples {
+            engine.write(D1, &frame_of(&sweep(time, 1), time * time)).expect("valid");
+            // So many rows in one run go to no stream.
+            for _ in 0..4 {
+                all.push("m0", &key("0"), at(time), &[("a", ValueRef::I64(time * time))]).expect("valid");
+            }
+        }
+        plain.write(D1, &Frame::check(all.finish()).expect("valid")).expect("valid");
+        assert!(matches!(
+            [&engine, &plain].map(|one| &one.series.rows[0]),
+            [MemtableRows::Stream(_), MemtableRows::Own(_)]
+        ));
+        assert_eq!(hash_of(&engine), hash_of(&plain));
+        for engine in [&mut engine, &mut plain] {
+            engine.write(D1, &frame_of(&sweep(time, fields), -7)).expect("valid");
+        }
+        assert_eq!(hash_of(&engine), hash_of(&plain), "{samples} samples, then {fields} fields at {time}");
+        for engine in [&mut engine, &mut plain] {
+            engine.write(D1, &frame_of(&sweep(1, 1), -8)).expect("valid");
+        }
+        assert_eq!(hash_of(&engine), hash_of(&plain));
+        let is_stream = matches!(engine.series.rows[0], MemtableRows::Stream(_));
+        assert_eq!(is_stream, samples == 5 && fields == 1, "a short one takes late samples");
+    }
 }
