@@ -51,10 +51,22 @@ coded!(bool, codec::encode_bool, codec::decode_bool, |_| None);
 
 /// Appends `values` as blocks.
 pub(crate) fn put<T: CodecValue>(values: &[T], out: &mut Vec<u8>) {
+    put_by(values, out, T::encode);
+}
+
+/// Appends floats as blocks, without a search for a smaller encoding.
+pub(crate) fn put_plain(values: &[f64], out: &mut Vec<u8>) {
+    put_by(values, out, |block, out| {
+        out.extend(block.iter().flat_map(|value| value.to_le_bytes()));
+        Encoding::Plain
+    });
+}
+
+fn put_by<T>(values: &[T], out: &mut Vec<u8>, encode: impl Fn(&[T], &mut Vec<u8>) -> Encoding) {
     for block in values.chunks(codec::VALUES_MAX) {
         let head = out.len();
         out.extend_from_slice(&[0; HEAD_BYTES]);
-        let encoding = T::encode(block, out);
+        let encoding = encode(block, out);
         let bytes = u16::try_from(out.len() - head - HEAD_BYTES).expect("never more than plain");
         out[head] = encoding as u8;
         out[head + 1..head + HEAD_BYTES].copy_from_slice(&bytes.to_le_bytes());

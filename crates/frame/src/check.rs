@@ -205,8 +205,8 @@ fn read_table(
     within("rows", rows, limits::REQUEST_POINTS_MAX)?;
     within("fields of one measurement", fields, limits::FIELDS_MAX)?;
     held.add_rows(rows)?;
-    let (series, check) = read_series(reader, rows)?;
-    let runs = read_runs(reader, series, rows)?;
+    let (mut runs, check) = read_series(reader, rows)?;
+    read_run_lengths(reader, &mut runs, rows)?;
     let times = read_times(reader, rows)?;
     let fields_max = fields.min(reader.left() / FIELD_BYTES_MIN);
     let mut table = Table { measurement, runs, check, times, fields: Vec::with_capacity(fields_max) };
@@ -230,46 +230,53 @@ fn read_table(
     if each_row_has_a_value(&table) { Ok(table) } else { Err(reader.malformed("a row has no value")) }
 }
 
-/// Reads the series of a table, those by key before those by number, and the check of the latter.
-fn read_series(reader: &mut Reader<'_>, rows: usize) -> Result<(List<SeriesRef>, u32), FrameError> {
+/// Reads the series of a table, those by key before those by number, and the check of the latter. Their runs are
+/// still empty.
+fn read_series(reader: &mut Reader<'_>, rows: usize) -> Result<(List<Run>, u32), FrameError> {
     let (keys, numbers) = (reader.size()?, reader.size()?);
     if keys.saturating_add(numbers) > rows {
         return Err(reader.malformed("a table has more series than rows"));
     }
-    let mut series = List::new();
+    let mut runs = List::new();
     for _ in 0..keys {
         let length = reader.size()?;
         let key = SeriesKey::from_bytes(reader.take(length)?);
-        series.push(SeriesRef::Key(key.map_err(|error| FrameError::Series { at: reader.at(), error })?));
+        let key = key.map_err(|error| FrameError::Series { at: reader.at(), error })?;
+        runs.push(Run { series: SeriesRef::Key(key), rows: 0..0 });
     }
     if numbers == 0 {
-        return Ok((series, 0));
+        return Ok((runs, 0));
     }
     let column = reader.column()?;
     let numbers = read_all::<u64>(reader, column, numbers)?;
-    series.reserve_exact(numbers.len());
-    for number in &numbers {
-        let number = u32::try_from(*number).map_err(|_| reader.malformed("a series number has over 32 bits"))?;
-        series.push(SeriesRef::Number(SeriesNumber(number)));
+    if numbers.iter().fold(0, |all, number| all | number) > u64::from(u32::MAX) {
+        return Err(reader.malformed("a series number has over 32 bits"));
     }
-    Ok((series, reader.u32()?))
+    let run = |number: &u64| Run { series: SeriesRef::Number(SeriesNumber(*number as u32)), rows: 0..0 };
+    if let ([], [only]) = (&runs[..], &numbers[..]) {
+        return Ok(([run(only)].into(), reader.u32()?));
+    }
+    // A vector is filled without a test of its capacity for each run.
+    let mut runs = runs.into_vec();
+    runs.reserve_exact(numbers.len());
+    runs.extend(numbers.iter().map(run));
+    Ok((runs.into(), reader.u32()?))
 }
 
-/// Reads the runs. Each series has exactly one, so that no key is held twice, however large it is.
-fn read_runs(reader: &mut Reader<'_>, series: List<SeriesRef>, rows: usize) -> Result<List<Run>, FrameError> {
+/// Gives the runs their rows. Each series has exactly one, so that no key is held twice, however large it is.
+fn read_run_lengths(reader: &mut Reader<'_>, runs: &mut [Run], rows: usize) -> Result<(), FrameError> {
     let column = reader.column()?;
-    let lengths = read_all::<u64>(reader, column, series.len())?;
-    let (mut runs, mut start) = (List::with_capacity(series.len()), 0);
-    for (series, length) in series.into_iter().zip(lengths.iter().copied()) {
+    let lengths = read_all::<u64>(reader, column, runs.len())?;
+    let mut start = 0;
+    for (run, length) in runs.iter_mut().zip(lengths.iter().copied()) {
         if length == 0 || length > (rows - start) as u64 {
             return Err(reader.malformed("the runs of a table do not add up to its rows"));
         }
-        let end = start + length as usize;
-        runs.push(Run { series, rows: start..end });
-        start = end;
+        run.rows = start..start + length as usize;
+        start = run.rows.end;
     }
     if start == rows && rows > 0 {
-        Ok(runs)
+        Ok(())
     } else {
         Err(reader.malformed("the runs of a table do not add up to its rows"))
     }

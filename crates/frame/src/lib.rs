@@ -17,6 +17,8 @@ mod builder;
 
 mod table_builder;
 
+mod samples;
+
 mod size;
 
 mod write;
@@ -38,6 +40,7 @@ pub mod cpu;
 pub use builder::{FrameBuilder, Place, PushError};
 pub use check::FrameError;
 pub use column::{Column, Strings, Values};
+pub use samples::SampleFrameBuilder;
 pub use split::{RunPiece, SplitError};
 pub use table::{
     Field, Frame, Run, SeriesRef, Table, measurement_check, series_check, series_check_after, series_check_of_all,

@@ -90,7 +90,8 @@ impl Table {
         self.measurement.is_empty()
     }
 
-    /// Returns the runs in order. Their rows follow each other and make up all rows of the table.
+    /// Returns the runs in order. Their rows follow each other and make up all rows of the table. Those of series by
+    /// key come first.
     pub fn runs(&self) -> &[Run] {
         &self.runs
     }
@@ -137,6 +138,7 @@ pub enum SeriesRef {
 
 impl SeriesRef {
     /// Returns the number, if the series is given by number.
+    #[inline]
     pub fn number(&self) -> Option<SeriesNumber> {
         match self {
             Self::Key(_) => None,

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use meridian_types::SeriesKey;
 use smallvec::SmallVec;
 
 use crate::blocks::{self, CodecValue};
@@ -69,10 +70,14 @@ pub(crate) fn finish(mut out: Vec<u8>) -> Bytes {
 pub(crate) fn write_table(out: &mut Vec<u8>, table: &Selection<'_>) {
     let fields = table.fields.iter().copied().filter(|field| table.has_value(field));
     let fields: SmallVec<[&Field; FIELDS_INLINE]> = fields.collect();
-    write_name(out, table.measurement);
-    write_length(out, table.row_count());
-    out.extend_from_slice(&u16::try_from(fields.len()).expect("at most FIELDS_MAX").to_le_bytes());
-    write_series(out, table);
+    write_table_head(out, table.measurement, table.row_count(), fields.len());
+    let keys = table.runs.iter().filter_map(|(series, _)| match series {
+        SeriesRef::Key(key) => Some(key),
+        SeriesRef::Number(_) => None,
+    });
+    let numbers: List<u64> = table.runs.iter().filter_map(|(series, _)| series.number()).map(|n| n.0.into()).collect();
+    let lengths: List<u64> = table.runs.iter().map(|(_, rows)| *rows as u64).collect();
+    write_series(out, keys, (&numbers, table.check), &lengths);
     let times = gathered(table.times, table.rows.as_deref());
     write_column(out, |out| blocks::put(&times, out));
     for field in fields {
@@ -80,24 +85,30 @@ pub(crate) fn write_table(out: &mut Vec<u8>, table: &Selection<'_>) {
     }
 }
 
-fn write_series(out: &mut Vec<u8>, table: &Selection<'_>) {
-    let keys = table.runs.iter().filter_map(|(series, _)| match series {
-        SeriesRef::Key(key) => Some(key),
-        SeriesRef::Number(_) => None,
-    });
-    let numbers: List<u64> = table.runs.iter().filter_map(|(series, _)| series.number()).map(|n| n.0.into()).collect();
-    write_length(out, table.runs.len() - numbers.len());
+pub(crate) fn write_table_head(out: &mut Vec<u8>, measurement: &str, rows: usize, fields: usize) {
+    write_name(out, measurement);
+    write_length(out, rows);
+    out.extend_from_slice(&u16::try_from(fields).expect("at most FIELDS_MAX").to_le_bytes());
+}
+
+/// Appends the series by key, those by number with their check, and the lengths of the runs of both.
+pub(crate) fn write_series<'a>(
+    out: &mut Vec<u8>,
+    keys: impl Iterator<Item = &'a SeriesKey>,
+    (numbers, check): (&[u64], u32),
+    lengths: &[u64],
+) {
+    write_length(out, lengths.len() - numbers.len());
     write_length(out, numbers.len());
     for key in keys {
         write_length(out, key.as_bytes().len());
         out.extend_from_slice(key.as_bytes());
     }
     if !numbers.is_empty() {
-        write_column(out, |out| blocks::put(&numbers, out));
-        out.extend_from_slice(&table.check.to_le_bytes());
+        write_column(out, |out| blocks::put(numbers, out));
+        out.extend_from_slice(&check.to_le_bytes());
     }
-    let lengths: List<u64> = table.runs.iter().map(|(_, rows)| *rows as u64).collect();
-    write_column(out, |out| blocks::put(&lengths, out));
+    write_column(out, |out| blocks::put(lengths, out));
 }
 
 fn write_field(out: &mut Vec<u8>, field: &Field, table: &Selection<'_>) {
@@ -152,7 +163,7 @@ fn gathered<'a>(times: &'a [i64], rows: Option<&[u32]>) -> Cow<'a, [i64]> {
 }
 
 /// Appends a length, then the bytes that `values` writes.
-fn write_column(out: &mut Vec<u8>, values: impl FnOnce(&mut Vec<u8>)) {
+pub(crate) fn write_column(out: &mut Vec<u8>, values: impl FnOnce(&mut Vec<u8>)) {
     write_length(out, 0);
     let start = out.len();
     values(out);
@@ -172,7 +183,7 @@ fn write_bits(out: &mut Vec<u8>, bits: impl Iterator<Item = bool>) {
     }
 }
 
-fn write_name(out: &mut Vec<u8>, name: &str) {
+pub(crate) fn write_name(out: &mut Vec<u8>, name: &str) {
     out.extend_from_slice(&u16::try_from(name.len()).expect("a valid name").to_le_bytes());
     out.extend_from_slice(name.as_bytes());
 }

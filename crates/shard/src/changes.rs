@@ -7,7 +7,7 @@ use meridian_env::Halt;
 use meridian_frame::Frame;
 use meridian_query::Selection;
 use meridian_raft::Header;
-use meridian_types::{ClusterVersion, Code, DatabaseId, Mutant, RequestId, Timestamp, limits};
+use meridian_types::{ClusterVersion, Code, DatabaseId, Mutant, RequestId, SeriesNumber, Timestamp, limits};
 
 use crate::requests::{Outcome, RequestState};
 use crate::{KIND_WRITE, LOG_TARGET, Reply, Shard, refused};
@@ -132,9 +132,7 @@ impl Shard {
                 self.raise_mark(database, newest);
                 let Written { points, series } = accepted.written();
                 self.write_rate.add(*points, self.stamp);
-                let runs = accepted.frame().tables().iter().flat_map(|table| table.runs());
-                let keyed = runs.zip(series).filter(|(run, _)| run.series.number().is_none());
-                let series: Vec<_> = keyed.map(|(_, number)| *number).collect();
+                let series = keyed_numbers(accepted.frame(), series);
                 self.record_write(database, accepted.frame(), &series);
                 (Reply::Written { witness: self.witness(), points: *points, series }, Some(accepted))
             }
@@ -152,6 +150,16 @@ impl Shard {
             )
         })
     }
+}
+
+/// Returns the numbers of the series that a frame names by key. `numbers` has one for each of its runs.
+fn keyed_numbers(frame: &Frame, mut numbers: &[SeriesNumber]) -> Vec<SeriesNumber> {
+    let mut keyed = Vec::new();
+    for table in frame.tables() {
+        let of_table = numbers.split_off(..table.runs().len()).expect("each run has a number");
+        keyed.extend(&of_table[..table.runs().partition_point(|run| run.series.number().is_none())]);
+    }
+    keyed
 }
 
 /// True if a repetition of the request must get this reply. Otherwise nothing is stored, and the id stays free.

@@ -8,6 +8,7 @@ mod attempts; // rows that are routed again, pure
 mod budget; // bytes of requests in progress
 mod combine; // small writes that share frames
 mod company; // whether small writes wait for others, pure
+mod encoded_frame; // a frame with its cached series, pure
 mod frames; // frames that clients have encoded
 mod head; // texts that name series
 mod metadata; // descriptions of metrics
@@ -22,6 +23,7 @@ mod series_cache; // parsed series
 mod series_limit; // series that shards refuse
 mod sessions; // request ids of this router
 mod shard_batch; // rows of one shard, pure
+mod shard_samples; // samples of one shard, pure
 mod source; // rows of a request
 mod split; // frames of clients by shard, pure
 mod target; // the database, created if needed

@@ -1,24 +1,28 @@
 //! Checks the rows of a request against the map, assigns them to shards, and encodes a batch for each. Pure and
 //! deterministic: the same rows under the same rules give the same frames, so a retry is the same request.
 
+mod samples; // the same for samples of metrics
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hashbrown::HashTable;
 use meridian_client::{Database, Map};
 use meridian_dialect::line_protocol::{Line, Lines, Precision};
-use meridian_dialect::samples::{Sample, SampleBatch};
 use meridian_frame::PushError;
 use meridian_proto::v1;
 use meridian_types::{
     ClusterVersion, Failure, FieldType, ShardId, Timestamp, ValueRef, limits, metrics, name_is_valid,
 };
 
+use super::encoded_frame::EncodedFrame;
 use super::new_fields::NewFields;
 use super::refused::{RefusedRows, RowError};
 use super::schemas::{RequestSchemas, Schema};
 use super::series_cache::SeriesCache;
 use super::series_limit::RefusedSeries;
-use super::shard_batch::{EncodedFrame, Naming, ShardBatch};
+use super::shard_batch::{Naming, ShardBatch};
+use super::shard_samples::ShardSamples;
 use super::source::{Row, Series, Source, parts};
 use super::target::Route;
 use super::{no_owner, over_limit};
@@ -91,12 +95,12 @@ impl Prepared {
 
 /// Checks and encodes all rows of a request. An error refuses the request as a whole.
 pub(crate) fn prepare(rules: &Rules, cache: &SeriesCache, source: &Source) -> Result<Prepared, Failure> {
-    let mut batches = BTreeMap::new();
+    let mut batches = ShardBatches::default();
     let mut prepared = read(rules, cache, source, &mut batches)?;
     if !prepared.new_fields.is_empty() {
         return Ok(prepared);
     }
-    prepared.frames = encode(batches);
+    prepared.frames = batches.encode();
     prepared.replaced = replaced(&prepared.frames);
     match prepared.frames.iter().find(|(_, frames)| rules.one_frame && frames.len() > 1) {
         Some((shard, _)) => Err(not_one_frame(*shard)),
@@ -111,7 +115,7 @@ pub(super) fn prepare_together(requests: &[(Rules, Source)], cache: &SeriesCache
     let mut takes_part = vec![true; requests.len()];
     // The first pass finds the requests that must be left out, and most often there are none.
     for _ in 0..2 {
-        let mut batches = BTreeMap::new();
+        let mut batches = ShardBatches::default();
         let read_one = |((rules, source), takes_part): (&(Rules, Source), &bool)| {
             let prepared = takes_part.then(|| read(rules, cache, source, &mut batches))?.ok()?;
             (prepared.new_fields.is_empty() && !prepared.may_be_outdated).then_some(prepared)
@@ -122,7 +126,7 @@ pub(super) fn prepare_together(requests: &[(Rules, Source)], cache: &SeriesCache
             takes_part = fits;
             continue;
         }
-        let frames = encode(batches);
+        let frames = batches.encode();
         // Each request is told how many of its own values it has replaced, which shared frames do not say.
         if replaced(&frames) > 0 {
             break;
@@ -133,12 +137,7 @@ pub(super) fn prepare_together(requests: &[(Rules, Source)], cache: &SeriesCache
 }
 
 /// Checks the rows of a request, and adds the valid ones to the batches of their shards. The result has no frames yet.
-fn read(
-    rules: &Rules,
-    cache: &SeriesCache,
-    source: &Source,
-    batches: &mut BTreeMap<ShardId, ShardBatch>,
-) -> Result<Prepared, Failure> {
+fn read(rules: &Rules, cache: &SeriesCache, source: &Source, batches: &mut ShardBatches) -> Result<Prepared, Failure> {
     let mut rows = Rows::new(rules, cache, source.unit(), batches);
     let all_read = match source {
         Source::Lines { body, precision } => rows.read_lines(cache, body, *precision),
@@ -146,13 +145,36 @@ fn read(
         Source::Samples(batch) => rows.read_samples(cache, batch),
     };
     let Rows { refused, count, new_fields, may_be_outdated, .. } = rows;
-    let points = batches.iter_mut().map(|(shard, batch)| (*shard, batch.end_request()));
-    let points = points.filter(|(_, points)| *points > 0).collect();
+    let points = batches.end_request();
     all_read.map(|()| Prepared { points, refused, rows: count, new_fields, may_be_outdated, ..Prepared::default() })
 }
 
-fn encode(batches: BTreeMap<ShardId, ShardBatch>) -> Frames {
-    batches.into_iter().map(|(shard, batch)| (shard, batch.finish())).filter(|(_, frames)| !frames.is_empty()).collect()
+/// The valid rows of some requests, by shard.
+#[derive(Debug, Default)]
+struct ShardBatches {
+    rows: BTreeMap<ShardId, ShardBatch>,
+    /// A hash table, because each sample has another shard than the one before.
+    samples: HashTable<ShardSamples>,
+}
+
+impl ShardBatches {
+    /// Ends a request. Returns the shards that have got rows of it, in order, each with the number of their values.
+    fn end_request(&mut self) -> Vec<(ShardId, u64)> {
+        let rows = self.rows.iter_mut().map(|(shard, batch)| (*shard, batch.end_request()));
+        let samples = self.samples.iter_mut().map(|batch| (batch.shard, batch.end_request()));
+        let mut points: Vec<_> = rows.chain(samples).filter(|(_, points)| *points > 0).collect();
+        points.sort_unstable();
+        points
+    }
+
+    fn encode(self) -> Frames {
+        let mut frames: Frames = self.rows.into_iter().map(|(shard, batch)| (shard, batch.finish())).collect();
+        for batch in self.samples {
+            frames.entry(batch.shard).or_default().extend(batch.finish());
+        }
+        frames.retain(|_, frames| !frames.is_empty());
+        frames
+    }
 }
 
 fn replaced(frames: &Frames) -> u64 {
@@ -164,7 +186,7 @@ fn replaced(frames: &Frames) -> u64 {
 struct Rows<'a> {
     rules: &'a Rules,
     schemas: RequestSchemas<'a>,
-    shards: &'a mut BTreeMap<ShardId, ShardBatch>,
+    shards: &'a mut ShardBatches,
     new_fields: NewFields,
     refused: RefusedRows,
     count: u64,
@@ -217,12 +239,7 @@ impl LastRow {
 type NewFieldsOf<'a> = Vec<(&'a str, FieldType)>;
 
 impl<'a> Rows<'a> {
-    fn new(
-        rules: &'a Rules,
-        cache: &'a SeriesCache,
-        unit: Option<Precision>,
-        shards: &'a mut BTreeMap<ShardId, ShardBatch>,
-    ) -> Self {
+    fn new(rules: &'a Rules, cache: &'a SeriesCache, unit: Option<Precision>, shards: &'a mut ShardBatches) -> Self {
         Self {
             rules,
             schemas: RequestSchemas::new(&cache.schemas),
@@ -269,28 +286,6 @@ impl<'a> Rows<'a> {
         Ok(())
     }
 
-    fn read_samples(&mut self, cache: &SeriesCache, batch: &SampleBatch) -> Result<(), Failure> {
-        let table = cache.table(&self.rules.database);
-        let mut reader = cache.reader(&self.rules.database, &table);
-        for sent in batch.series() {
-            let series = reader.by_labels(sent.labels).map_err(RowError::from);
-            for (index, Sample { time_ms, value }) in sent.samples.iter().enumerate() {
-                let number = sent.number(index);
-                match (&series, Timestamp::new(time_ms.saturating_mul(1_000_000)).ok()) {
-                    (Err(error), _) => self.refuse(number, error),
-                    (_, None) => self.refuse(number, &RowError::Millis(*time_ms)),
-                    (Ok(series), time) => {
-                        let fields = &[(metrics::VALUE_FIELD, ValueRef::F64(*value))];
-                        let series = Series::Cached(series);
-                        self.add(number, &Row { measurement: metrics::MEASUREMENT, series, time, fields, shape: 1 })?;
-                    }
-                }
-            }
-        }
-        reader.finish();
-        Ok(())
-    }
-
     fn refuse(&mut self, number: u64, error: &RowError) {
         self.count += 1;
         self.may_be_outdated |= error.depends_on_map();
@@ -304,29 +299,9 @@ impl<'a> Rows<'a> {
             let max = limits::REQUEST_POINTS_MAX;
             return Err(over_limit(format!("the request has over {max} points (field values): send fewer at a time")));
         }
-        let (time, new_fields) = match self.check(row) {
-            Ok(checked) => checked,
-            Err(error) => {
-                self.refuse(number, &error);
-                return Ok(());
-            }
-        };
-        self.count += 1;
-        for (name, field_type) in new_fields {
-            self.new_fields.add(row.measurement, name, field_type)?;
-        }
-        if !self.new_fields.is_empty() {
-            // All rows are read again once these fields are registered.
-            return Ok(());
-        }
-        let shard = self.shard_of(row, time)?;
-        if let Some(refused) = &self.rules.refused_series
-            && let Some(error) = refused.get(&shard).and_then(|series| series.error_of(row))
-        {
-            self.refused.add(number, &error);
-            return Ok(());
-        }
-        let batch = self.shards.entry(shard).or_insert_with(|| ShardBatch::new(shard, self.rules.naming()));
+        let Some(time) = self.admit(number, row)? else { return Ok(()) };
+        let Some(shard) = self.accepting_shard(number, row, time)? else { return Ok(()) };
+        let batch = self.shards.rows.entry(shard).or_insert_with(|| ShardBatch::new(shard, self.rules.naming()));
         let pushed = if self.last.has_integers_for_floats {
             let fields = with_stored_types(self.rules, row);
             batch.push(&Row { fields: &fields, shape: 0, ..row.clone() }, time, self.last.schema)
@@ -339,13 +314,38 @@ impl<'a> Rows<'a> {
         Ok(())
     }
 
-    fn shard_of(&self, row: &Row<'_>, time: Timestamp) -> Result<ShardId, Failure> {
-        let Rules { map, database, .. } = self.rules;
+    /// Counts and checks a row, and returns its time if it is to be encoded now.
+    #[inline]
+    fn admit(&mut self, number: u64, row: &Row<'_>) -> Result<Option<Timestamp>, Failure> {
+        let (time, new_fields) = match self.check(row) {
+            Ok(checked) => checked,
+            Err(error) => {
+                self.refuse(number, &error);
+                return Ok(None);
+            }
+        };
+        self.count += 1;
+        for (name, field_type) in new_fields {
+            self.new_fields.add(row.measurement, name, field_type)?;
+        }
+        // All rows are read again once these fields are registered.
+        Ok(self.new_fields.is_empty().then_some(time))
+    }
+
+    /// Returns the shard of an admitted row. Refuses the row instead if that shard has refused its series.
+    #[inline]
+    fn accepting_shard(&mut self, number: u64, row: &Row<'_>, time: Timestamp) -> Result<Option<ShardId>, Failure> {
+        let Rules { map, database, refused_series, .. } = self.rules;
         let shard = match row.series {
             Series::Cached(series) => series.owner(map, database, time),
             Series::Key(key) => database.shard_of(row.measurement, key, time),
         };
-        shard.ok_or_else(|| no_owner(map))
+        let shard = shard.ok_or_else(|| no_owner(map))?;
+        if let Some(error) = refused_series.as_ref().and_then(|refused| refused.get(&shard)?.error_of(row)) {
+            self.refused.add(number, &error);
+            return Ok(None);
+        }
+        Ok(Some(shard))
     }
 
     /// Returns the row's time and its new fields, if the time is allowed and all known fields have their types.

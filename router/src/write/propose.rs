@@ -9,8 +9,8 @@ use meridian_client::{Proposal, Written};
 use meridian_env::Context;
 use meridian_types::{Code, Failure, RequestId, ShardId};
 
+use super::encoded_frame::{EncodedFrame, time_to_reserve};
 use super::prepare::Frames;
-use super::shard_batch::{EncodedFrame, time_to_reserve};
 use super::target::Route;
 use super::verdict::ShardOutcome;
 use super::{RequestIds, WritePath, with_own_id};

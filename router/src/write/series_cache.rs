@@ -24,9 +24,10 @@ use super::head::HeadPacker;
 use super::schemas::Schemas;
 use crate::lookup::DatabaseKey;
 use series::OVERHEAD_BYTES;
-use table::{SERIES_MAX, SeriesTable};
+use table::SERIES_MAX;
 
 pub(crate) use series::CachedSeries;
+pub(crate) use table::SeriesTable;
 
 /// The cache takes at most one part in so many of the router's memory.
 const MEMORY_SHARE: usize = 8;

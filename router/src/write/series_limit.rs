@@ -10,8 +10,8 @@ use meridian_proto::v1;
 use meridian_types::{Code, DatabaseId, Failure, SeriesKey, ShardId};
 
 use super::WritePath;
+use super::encoded_frame::EncodedFrame;
 use super::refused::RowError;
-use super::shard_batch::EncodedFrame;
 use super::source::{Row, Series};
 
 /// Series that one shard refuses.

@@ -1,71 +1,16 @@
-//! Collects the rows of requests for one shard and encodes them as frames. Learns the numbers of their series from the
-//! shard's answer. Pure.
+//! Collects the rows of requests for one shard and encodes them as frames. Pure.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use hashbrown::HashTable;
-use meridian_frame::{Frame, FrameBuilder, Place, PushError};
+use meridian_frame::{FrameBuilder, Place, PushError};
 use meridian_types::{Map, SeriesNumber, ShardId, Timestamp, limits};
 use smol_str::SmolStr;
 
+use super::encoded_frame::{EncodedFrame, FrameSeries};
 use super::schemas::Schema;
 use super::series_cache::CachedSeries;
 use super::source::{Row, Series};
-
-/// An encoded frame, and the cached series in it.
-#[derive(Clone, Debug)]
-pub(crate) struct EncodedFrame {
-    pub(crate) bytes: Bytes,
-    /// Number of values that a later row of the frame replaces.
-    pub(crate) replaced: u64,
-    /// Time of the newest row. Unknown in a frame of a client, which is the only one for its shard.
-    newest: Option<Timestamp>,
-    /// Series of the frame's runs, in order, each with its number if the frame has that instead of the key. Empty for
-    /// rows that came with their keys.
-    series: Vec<(Arc<CachedSeries>, Option<SeriesNumber>)>,
-}
-
-impl EncodedFrame {
-    /// Wraps a frame without cached series.
-    pub(crate) fn of(bytes: Bytes) -> Self {
-        Self { bytes, replaced: 0, newest: None, series: Vec::new() }
-    }
-
-    /// Stores the numbers that the shard has answered for the series that the frame names by key.
-    pub(crate) fn learn(&self, shard: ShardId, numbers: &[SeriesNumber]) {
-        let keyed = self.series.iter().filter(|(_, number)| number.is_none());
-        keyed.zip(numbers).for_each(|((series, _), number)| series.learn(shard, *number));
-    }
-
-    /// Encodes the same rows with keys, in as many frames as they need, after the shard has refused the numbers. `None`
-    /// for a frame without numbers.
-    pub(crate) fn by_keys(&self, shard: ShardId) -> Option<Vec<Self>> {
-        if self.series.iter().all(|(_, number)| number.is_none()) {
-            return None;
-        }
-        self.series.iter().for_each(|(series, _)| series.forget(shard));
-        let frame = Frame::check_shared(self.bytes.clone()).ok()?;
-        let (mut batch, mut cached) = (ShardBatch::new(shard, Naming::Keys), self.series.iter());
-        for (table, run) in frame.tables().iter().flat_map(|table| table.runs().iter().map(move |run| (table, run))) {
-            let (series, _) = cached.next()?;
-            for row in run.rows.clone() {
-                let fields = table.fields().iter().filter_map(|field| Some((&*field.name, field.get(row)?)));
-                let (fields, time) = (&fields.collect::<Vec<_>>(), Timestamp::new(table.times()[row]).ok()?);
-                let (measurement, series) = (series.measurement.as_str(), Series::Cached(series));
-                batch.push(&Row { measurement, series, time: Some(time), fields, shape: 0 }, time, None).ok()?;
-            }
-        }
-        Some(batch.finish())
-    }
-}
-
-/// Returns the time that a shard must reserve before it gets these frames, so that no seal comes between them. If the
-/// first frame has the newest row, storing it does as much.
-pub(super) fn time_to_reserve(frames: &[EncodedFrame]) -> Option<Timestamp> {
-    let (first, later) = frames.split_first()?;
-    later.iter().map(|frame| frame.newest).max().filter(|newest| *newest > first.newest)?
-}
 
 /// The way in which frames name series whose numbers are known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -192,7 +137,7 @@ impl ShardBatch {
             next = at + 1;
             left[at].take()
         };
-        let series = builder.places().into_iter().map_while(of_place).collect();
+        let series = FrameSeries::Runs(builder.places().into_iter().map_while(of_place).collect());
         let replaced = builder.replaced() as u64;
         let newest = Some(std::mem::replace(&mut self.newest, Timestamp::MIN));
         self.full.push(EncodedFrame { bytes: builder.finish(), replaced, newest, series });

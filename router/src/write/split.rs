@@ -8,9 +8,9 @@ use meridian_frame::{Frame, Table};
 use meridian_proto::v1;
 use meridian_types::{Code, Epoch, Failure, SeriesKey, SeriesNumber, ShardId, limits, slot_of};
 
+use super::encoded_frame::EncodedFrame;
 use super::no_owner;
 use super::prepare::{Frames, not_one_frame};
-use super::shard_batch::EncodedFrame;
 
 /// A frame, split by shard.
 #[derive(Debug)]

@@ -18,6 +18,9 @@ use crate::write::head::{Head, HeadPacker};
 /// Wrong guesses of the next series after which the lines of a body count as unordered, and no more guesses are made.
 const WRONG_GUESSES_MAX: u32 = 16;
 
+/// A series, and its position in the table if it is there.
+pub(crate) type FoundSeries<'a> = (Cow<'a, Arc<CachedSeries>>, Option<u32>);
+
 /// Looks series up in the table of their database, and collects those that it lacks.
 #[derive(Debug)]
 pub(crate) struct CacheReader<'a> {
@@ -58,23 +61,29 @@ impl<'a> CacheReader<'a> {
     }
 
     /// Returns the series of a sample. Parses its labels only if they are new.
-    pub(crate) fn by_labels(&mut self, labels: &[u8]) -> Result<Cow<'a, Arc<CachedSeries>>, LabelError> {
+    #[inline]
+    pub(crate) fn by_labels(&mut self, labels: &[u8]) -> Result<FoundSeries<'a>, LabelError> {
         match self.find(labels) {
-            Some(series) => Ok(series),
-            None => Ok(self.insert(labels, metrics::MEASUREMENT, &labels::series_key(labels)?)),
+            Some(found) => Ok(found),
+            None => Ok((self.insert(labels, metrics::MEASUREMENT, &labels::series_key(labels)?), None)),
         }
     }
 
-    fn find(&mut self, head: &[u8]) -> Option<Cow<'a, Arc<CachedSeries>>> {
-        if let Some(series) = self.guess(head) {
-            return Some(self.hit(series));
+    #[inline]
+    fn find(&mut self, head: &[u8]) -> Option<FoundSeries<'a>> {
+        match self.guess(head) {
+            Some(found) => Some(self.hit(found)),
+            None => self.find_by_hash(head),
         }
+    }
+
+    fn find_by_hash(&mut self, head: &[u8]) -> Option<FoundSeries<'a>> {
         let hash = self.hash(head);
-        if let Some(series) = self.look_up(head, hash) {
-            return Some(self.hit(series));
+        if let Some(found) = self.look_up(head, hash) {
+            return Some(self.hit(found));
         }
         let found = self.new_positions.find(widened(hash), |(other, at)| *other == hash && self.new[*at].head.is(head));
-        found.map(|(_, at)| Cow::Owned(Arc::clone(&self.new[*at])))
+        found.map(|(_, at)| (Cow::Owned(Arc::clone(&self.new[*at])), None))
     }
 
     fn insert(&mut self, head: &[u8], measurement: &str, key: &SeriesKey) -> Cow<'a, Arc<CachedSeries>> {
@@ -94,26 +103,28 @@ impl<'a> CacheReader<'a> {
     }
 
     /// Returns the series that followed the last one before, if it has this head.
-    fn guess(&self, head: &[u8]) -> Option<&'a Arc<CachedSeries>> {
+    #[inline]
+    fn guess(&self, head: &[u8]) -> Option<(&'a Arc<CachedSeries>, u32)> {
         let position = self.last?.next.load(Ordering::Relaxed);
         let series = self.table.get(position).filter(|series| series.head.is(head))?;
         self.table.prefetch_after(position);
-        Some(series)
+        Some((series, position))
     }
 
-    fn look_up(&mut self, head: &[u8], hash: u32) -> Option<&'a Arc<CachedSeries>> {
+    fn look_up(&mut self, head: &[u8], hash: u32) -> Option<(&'a Arc<CachedSeries>, u32)> {
         let position = self.table.position(hash, |other| other.is(head))?;
         if let Some(last) = self.last {
             last.next.store(position, Ordering::Relaxed);
             self.wrong_guesses += 1;
         }
-        self.table.get(position)
+        Some((self.table.get(position)?, position))
     }
 
-    fn hit(&mut self, series: &'a Arc<CachedSeries>) -> Cow<'a, Arc<CachedSeries>> {
+    #[inline]
+    fn hit(&mut self, (series, position): (&'a Arc<CachedSeries>, u32)) -> FoundSeries<'a> {
         series.touch();
         self.last = (self.wrong_guesses < WRONG_GUESSES_MAX).then_some(series);
-        Cow::Borrowed(series)
+        (Cow::Borrowed(series), Some(position))
     }
 
     fn hash(&self, head: &[u8]) -> u32 {
@@ -127,7 +138,7 @@ impl<'a> HeadCache for CacheReader<'a> {
     type Series = Cow<'a, Arc<CachedSeries>>;
 
     fn known(&mut self, head: &str) -> Option<Self::Series> {
-        self.find(head.as_bytes())
+        self.find(head.as_bytes()).map(|(series, _)| series)
     }
 
     fn learn(&mut self, head: &str, measurement: &str, key: SeriesKey) -> Self::Series {

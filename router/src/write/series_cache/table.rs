@@ -53,7 +53,7 @@ impl SeriesTable {
         self.in_order[..self.len()].iter().filter_map(OnceLock::get)
     }
 
-    pub(super) fn get(&self, position: u32) -> Option<&Arc<CachedSeries>> {
+    pub(crate) fn get(&self, position: u32) -> Option<&Arc<CachedSeries>> {
         self.in_order.get(position as usize)?.get()
     }
 

@@ -4,7 +4,7 @@ use meridian_frame::FrameBuilder;
 use meridian_types::{DatabaseId, SeriesKey};
 
 use super::*;
-use crate::write::shard_batch::time_to_reserve;
+use crate::write::encoded_frame::time_to_reserve;
 use crate::write::split::split;
 use crate::write::verdict::ShardOutcome;
 use crate::write::{RequestIds, WriteAttempts};
