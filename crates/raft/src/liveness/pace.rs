@@ -267,6 +267,9 @@ impl<M: Machine> Group<M> {
                 (self.pace().need_of_follower(now, run.timing, contact), false, leader)
             }
         };
+        if leads && need == Need::Timers {
+            self.uncache_replicated();
+        }
         // A follower's timer for heartbeats stays on, ready for the moment at which it leads. A leader's timer for
         // elections stays on for a transfer that stalls. Setting either wakes openraft, even to the same value.
         let (beats, elects) = (!leads || need == Need::Timers, leads || need == Need::Timers);

@@ -269,12 +269,14 @@ impl GroupIndex {
         self.slots.get_mut(at).filter(|slot| slot.serial == serial)
     }
 
-    /// Drops the cached form of the entries in `range` that are on disk.
+    /// Drops the cached form of the entries in `range` that are on disk. Entries leave the cache in order, so this
+    /// begins with the last, and stops at one that has left.
     pub(super) fn uncache(&mut self, range: Range<u64>) {
-        for index in range {
-            let slot = self.position(index).and_then(|at| self.slots.get_mut(at));
-            if let Some(slot) = slot.filter(|slot| slot.location.is_some()) {
-                slot.cached = None;
+        for index in (range.start..range.end.min(self.metadata.next)).rev() {
+            match self.position(index).and_then(|at| self.slots.get_mut(at)) {
+                Some(Slot { location: None, .. }) => {}
+                Some(Slot { cached: cached @ Some(_), .. }) => *cached = None,
+                _ => break,
             }
         }
     }

@@ -480,4 +480,9 @@ async fn entries_that_leave_the_cache_early_are_freed_and_still_read() {
     group.uncache(0..9);
     assert_eq!(texts(&group, 0, 9).await, ["0=synced", "1=not yet synced"]);
     assert!(payload.is_unique());
+    let later = [2, 3].map(|index| LogEntry { payload: b"later".to_vec().into(), ..entry(index, "") });
+    let payloads = later.each_ref().map(|entry| entry.payload.clone());
+    append(&group, later.into()).await.expect("appended");
+    group.uncache(0..3);
+    assert_eq!(payloads.map(|payload| payload.is_unique()), [true, false]);
 }
