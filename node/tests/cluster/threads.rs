@@ -27,6 +27,9 @@ impl SingleNode {
         let mut config = config(dir.path(), anywhere(), "r1", &[]);
         config.storage.flush_after = Duration::ZERO;
         config.storage.scan_memory_bytes = 2 << 20;
+        // A node runs one flush at a time if its disk has less room than twice the log. That must not depend on the
+        // free space of the machine.
+        config.log.bytes_max = 16 << 20;
         let node = start(&env, config).await;
         init(&env, &node.at.data, 1, 3).await.expect("the cluster begins");
         let table = TestTable::create(&env, &node, "db").await;
