@@ -14,7 +14,7 @@
 //! the length of the XOR less one (3).
 
 use std::cmp::Reverse;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use meridian_frame::cpu::prefetch;
 use meridian_types::{FieldType, TimeRange};
@@ -36,6 +36,8 @@ const SAME_CELL: u8 = 0b111_111;
 const REPEAT: u8 = SAME_CELL;
 const UNSORTED_ROWS_MAX: u32 = 1_024;
 const NANOS_PER_MILLI: i64 = 1_000_000;
+/// The numbers that fit into [`IntervalChange::Short`]: a second of nanoseconds, or twelve days of milliseconds.
+const SHORT_CHANGES: Range<i64> = -(1 << 30)..1 << 30;
 
 /// Memory of a stream, with its reference count.
 pub(crate) const STREAM_BYTES: u64 = (size_of::<SampleStream>() + size_of::<usize>()) as u64;
@@ -81,6 +83,7 @@ enum IntervalChange {
     None,
     /// A byte of milliseconds, the unit of Prometheus.
     Millis,
+    /// Four bytes. The lowest bit tells milliseconds (1) from nanoseconds.
     Short,
     Long,
 }
@@ -255,10 +258,12 @@ impl IntervalChange {
     #[inline]
     fn of(nanos: i64) -> (Self, i64) {
         let millis = nanos / NANOS_PER_MILLI;
+        let is_millis = millis * NANOS_PER_MILLI == nanos;
         match nanos {
             0 => (Self::None, 0),
-            _ if millis * NANOS_PER_MILLI == nanos && i8::try_from(millis).is_ok() => (Self::Millis, millis),
-            _ if i32::try_from(nanos).is_ok() => (Self::Short, nanos),
+            _ if is_millis && i8::try_from(millis).is_ok() => (Self::Millis, millis),
+            _ if is_millis && SHORT_CHANGES.contains(&millis) => (Self::Short, millis << 1 | 1),
+            _ if SHORT_CHANGES.contains(&nanos) => (Self::Short, nanos << 1),
             _ => (Self::Long, nanos),
         }
     }
@@ -274,7 +279,7 @@ impl IntervalChange {
         match self {
             Self::None => 0,
             Self::Millis => i64::from(word as i8) * NANOS_PER_MILLI,
-            Self::Short => i64::from(word as i32),
+            Self::Short => i64::from(word as i32 >> 1) * if word & 1 == 1 { NANOS_PER_MILLI } else { 1 },
             Self::Long => word.cast_signed(),
         }
     }
@@ -329,7 +334,8 @@ mod tests {
 
     /// A change of the interval and of the cell, and the number of samples that follow it.
     fn change() -> impl Strategy<Value = (i64, u64, usize)> {
-        let edges = prop::sample::select(vec![127_000_000, 128_000_000, i64::from(i32::MAX), 1 << 31, 1 << 40]);
+        let edges = [127, 128, SHORT_CHANGES.end - 1, SHORT_CHANGES.end, SHORT_CHANGES.end + 1];
+        let edges = prop::sample::select([edges, edges.map(|millis| millis * NANOS_PER_MILLI)].concat());
         let late =
             prop_oneof![4 => Just(0), 2 => (0..200_i64).prop_map(|ms| ms * 1_000_000), 1 => 0..9_i64, 1 => edges];
         let xor = (any::<u64>(), 0..64, 0..64).prop_map(|(bits, down, up)| bits >> down << up);
