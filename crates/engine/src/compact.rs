@@ -18,6 +18,7 @@ use std::sync::Arc;
 use meridian_types::DatabaseId;
 
 use self::job::CompactionJob;
+pub(crate) use self::plan::FlushHistory;
 use crate::Engine;
 use crate::task::{Outcome, Task, TaskOutput};
 
@@ -39,8 +40,8 @@ impl Engine {
                 series_files::merge(&store, inputs, format).map(TaskOutput::Compacted).map(Outcome)
             }));
         }
-        let blocks = &store.manifest.blocks;
-        let merge = plan::plan(blocks, &partition_max)
+        let (blocks, flushes) = (&store.manifest.blocks, self.flushes);
+        let merge = plan::plan(blocks, flushes, &partition_max)
             .filter(|merge| merge.blocks.iter().map(|index| blocks[*index].meta.bytes).sum::<u64>() <= room_bytes);
         if merge.is_none() && store.manifest.tombstones.is_empty() {
             return None;
@@ -50,7 +51,8 @@ impl Engine {
         let databases = blocks.iter().map(|record| record.meta.database);
         let longest = BTreeMap::from_iter(databases.map(|database| (database, partition_max(database))));
         Some(Task::new(move || {
-            let merges = merge.map(|first| plan::batch(&manifest.blocks, first, room_bytes, |id| longest[&id]));
+            let merges =
+                merge.map(|first| plan::batch(&manifest.blocks, first, room_bytes, flushes, |id| longest[&id]));
             job.run(merges.unwrap_or_default()).map(TaskOutput::Compacted).map(Outcome)
         }))
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use meridian_types::{DatabaseId, MapHasher};
 
 use crate::Stats;
+use crate::compact::FlushHistory;
 use crate::database::{Database, Measurement};
 use crate::error::StoreError;
 use crate::format::FileFormat;
@@ -54,6 +55,7 @@ pub struct Engine {
     pub(crate) hash_seed: u64,
     /// `None` for an engine without files.
     pub(crate) store: Option<Store>,
+    pub(crate) flushes: FlushHistory,
     /// True if a field takes both integers and floats.
     pub(crate) mixes_numbers: bool,
     /// True if series can be forgotten or cold, which needs the second version of the files.
@@ -86,6 +88,7 @@ impl Engine {
             has_dropped_series: false,
             hash_seed: seed,
             store: None,
+            flushes: FlushHistory::default(),
             mixes_numbers: true,
             pages_series: true,
             format: FileFormat::V3,

@@ -34,6 +34,24 @@ const TINY_MERGE_BYTES: u64 = 4 << 10;
 /// Bytes of all inputs up to which further merges share the commit of the first one.
 const BATCH_BYTES_MAX: u64 = 16 << 20;
 
+/// The last entry that was in files at the end of each of the last two rounds of [`crate::Engine::age_series`].
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct FlushHistory {
+    last_round: u64,
+    round_before: u64,
+}
+
+impl FlushHistory {
+    pub(crate) fn end_round(&mut self, flushed: u64) {
+        self.round_before = std::mem::replace(&mut self.last_round, flushed);
+    }
+
+    /// True unless a whole round has passed since the flush of this entry.
+    fn is_recent(self, entry: u64) -> bool {
+        entry > self.round_before
+    }
+}
+
 /// The inputs of a compaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct CompactionPlan {
@@ -49,6 +67,7 @@ pub(super) fn batch(
     blocks: &[BlockRecord],
     first: CompactionPlan,
     room_bytes: u64,
+    flushes: FlushHistory,
     partition_max: impl Fn(DatabaseId) -> i64,
 ) -> Vec<CompactionPlan> {
     let (mut batch, mut next, mut bytes) = (Vec::new(), Some(first), 0);
@@ -64,7 +83,7 @@ pub(super) fn batch(
         batch.push(CompactionPlan { blocks: inputs, partition });
         let kept = planned.into_iter().zip(indices).enumerate().filter(|(at, _)| !run.contains(at));
         (planned, indices) = kept.map(|(_, block)| block).chain([(merged, None)]).unzip();
-        next = plan(&planned, &partition_max);
+        next = plan(&planned, flushes, &partition_max);
     }
     batch
 }
@@ -83,11 +102,15 @@ fn merged(blocks: &[BlockRecord], run: &[usize]) -> BlockRecord {
 }
 
 /// Chooses the next blocks to merge. `partition_max` gives the longest partition that old rows of a database may have.
-pub(super) fn plan(blocks: &[BlockRecord], partition_max: impl Fn(DatabaseId) -> i64) -> Option<CompactionPlan> {
+pub(super) fn plan(
+    blocks: &[BlockRecord],
+    flushes: FlushHistory,
+    partition_max: impl Fn(DatabaseId) -> i64,
+) -> Option<CompactionPlan> {
     let mut order: Vec<usize> = (0..blocks.len()).collect();
     order.sort_by_key(|at| (blocks[*at].meta.database, blocks[*at].meta.time_min));
     let mut databases = order.chunk_by(|a, b| blocks[*a].meta.database == blocks[*b].meta.database);
-    let in_partition = databases.clone().filter_map(|all| plan_in_partition(blocks, all)).min();
+    let in_partition = databases.clone().filter_map(|all| plan_in_partition(blocks, all, flushes)).min();
     let mut plan = match in_partition {
         Some((_, run)) => CompactionPlan { partition: blocks[run[0]].partition, blocks: run },
         None => databases.find_map(|all| {
@@ -104,15 +127,15 @@ pub(super) fn plan(blocks: &[BlockRecord], partition_max: impl Fn(DatabaseId) ->
 /// Chooses blocks of the same partition, and returns them with their size class. Here and below, `all` are the blocks
 /// of one database in order of time.
 ///
-/// Outside the partitions that the last flush has written to, two small blocks are enough. So late rows add one block
-/// to a partition, and its large ones are not rewritten for them.
-fn plan_in_partition(blocks: &[BlockRecord], all: &[usize]) -> Option<(u32, Vec<usize>)> {
+/// Two small blocks are enough, unless the partition is being filled: the last flush is recent and has written to it.
+/// So late rows add one block to a partition, and its large ones are not rewritten for them.
+fn plan_in_partition(blocks: &[BlockRecord], all: &[usize], flushes: FlushHistory) -> Option<(u32, Vec<usize>)> {
     let last_flush = last_entry(blocks, all);
     let mut order = all.to_vec();
     order.sort_by_key(|at| (partition(&blocks[*at]), blocks[*at].first));
     let groups = order.chunk_by(|a, b| partition(&blocks[*a]) == partition(&blocks[*b]));
     let runs = groups.filter_map(|group| {
-        let is_current = last_entry(blocks, group) == last_flush;
+        let is_current = last_entry(blocks, group) == last_flush && flushes.is_recent(last_flush);
         smallest_run(blocks, group, |class, run| match class == 0 && !is_current {
             true => true,
             false => run.len() >= MERGE_BLOCKS_MIN && (class > 0 || is_balanced(blocks, run)),
@@ -318,13 +341,15 @@ mod tests {
     }
 
     fn chosen(blocks: &[BlockRecord]) -> Option<Vec<usize>> {
-        plan(blocks, |_| i64::MAX).map(|plan| plan.blocks)
+        plan(blocks, FlushHistory::default(), |_| i64::MAX).map(|plan| plan.blocks)
     }
 
     /// Compacts until there is nothing left to merge. Returns the number of blocks that were read.
     fn compact_all(blocks: &mut Vec<BlockRecord>, partition_max: i64) -> u64 {
         let mut read = 0;
-        while let Some(CompactionPlan { blocks: run, partition }) = plan(blocks, |_| partition_max) {
+        while let Some(CompactionPlan { blocks: run, partition }) =
+            plan(blocks, FlushHistory::default(), |_| partition_max)
+        {
             let mut merged = BlockRecord { partition, ..merged(blocks, &run) };
             merged.meta.number = blocks.iter().map(|block| block.meta.number).max().unwrap_or(0) + 1;
             read += run.len() as u64;
@@ -358,11 +383,11 @@ mod tests {
     fn old_blocks_wait_for_one_that_overlaps_them_and_the_log_has_between_them() {
         let mut blocks: Vec<_> =
             (0..14).map(|n| block(n, (n + 1, n + 1), (n as i64 * 10, n as i64 * 10 + 9), 1, 10)).collect();
-        let chosen = plan(&blocks, |_| 80);
+        let chosen = plan(&blocks, FlushHistory::default(), |_| 80);
         assert_eq!(chosen, Some(CompactionPlan { blocks: (0..8).collect(), partition: 80 }));
         blocks.push(block(20, (3, 3), (75, 95), 1, 100));
-        assert_eq!(plan(&blocks, |_| 80), None);
-        assert_eq!(plan(&blocks, |_| 79), None);
+        assert_eq!(plan(&blocks, FlushHistory::default(), |_| 80), None);
+        assert_eq!(plan(&blocks, FlushHistory::default(), |_| 79), None);
     }
 
     proptest! {

@@ -43,12 +43,13 @@ pub struct RebuiltIndex {
 }
 
 impl Engine {
-    /// Ends a round. A series is idle once it has had no row in memory for a whole round. Returns false and does
-    /// nothing during a flush.
+    /// Ends a round. A series is idle once it has had no row in memory for a whole round, and a database without a
+    /// flush in that time has its small blocks merged. Returns false and does nothing during a flush.
     pub fn age_series(&mut self) -> bool {
         if self.frozen.is_some() {
             return false;
         }
+        self.flushes.end_round(self.store.as_ref().map_or(0, |store| store.manifest.applied));
         let Some(store) = self.store.as_ref().filter(|store| store.manifest.series.is_some()) else { return true };
         let mut newest = store.manifest.newest_rows();
         for (id, db) in &mut self.databases {

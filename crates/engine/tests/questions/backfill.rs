@@ -54,3 +54,28 @@ fn a_backfill_writes_less_than_ten_times_what_it_stores() {
     let found = [by_series, by_time, shuffled].map(|rows| amplification(&rows));
     assert!(found.iter().all(|times| *times < 10.0), "by series, by time and shuffled: {found:?}");
 }
+
+#[test]
+fn a_repeated_import_is_merged_once_the_flushes_have_stopped() {
+    let host = SimHost::new("n1", &Rng::from_seed(1));
+    let mut engine = Engine::open(host.env_inline().disk, Path::new("/shard"), "s1/1/r1", 3).expect("valid");
+    let key = SeriesKey::from_tags(&mut [("meter", "m1")]).expect("valid");
+    for index in 1..=2 {
+        let mut builder = FrameBuilder::new();
+        for time in 0..100 {
+            let time = Timestamp::new(time).expect("valid");
+            builder.push("energy", &key, time, &[("kwh", ValueRef::F64(1.5))]).expect("valid");
+        }
+        engine.write(DatabaseId(1), &Frame::check(builder.finish()).expect("valid")).expect("valid");
+        let flush = engine.freeze(FlushPoint { index, mark: Vec::new(), state: Vec::new() }, |_| DAY);
+        engine.install(flush.expect("there are rows").run().expect("the disk is fine"));
+    }
+    let points_after_each_round = [(); 2].map(|()| {
+        assert!(engine.age_series());
+        while let Some(task) = engine.upkeep(|_| i64::MAX) {
+            engine.install(task.run().expect("the disk is fine"));
+        }
+        engine.stats().points
+    });
+    assert_eq!(points_after_each_round, [200, 100]);
+}
