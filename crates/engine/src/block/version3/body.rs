@@ -20,6 +20,8 @@ const HAS_BITMAP: u8 = 8;
 const STATISTICS_VALUES_MIN: usize = if cfg!(test) { 64 } else { 256 };
 /// Values that pack into fewer bits stay packed: escapes have left little to save.
 const PACKED_BITS_MIN: usize = 4;
+/// Bytes of a packed column that are not its values, about. They make a short column look wider than it is.
+const PACKED_HEAD_BYTES: usize = 16;
 
 /// Values of one column or of the times, with the number of their encoding.
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +107,7 @@ fn is_worth_trying(column: &Column, packed: Encoding, bytes: &[u8]) -> bool {
     match packed {
         Encoding::Constant => false,
         Encoding::Runs => true,
-        _ => 8 * bytes.len() >= PACKED_BITS_MIN * column.cells().len(),
+        _ => 8 * bytes.len().saturating_sub(PACKED_HEAD_BYTES) >= PACKED_BITS_MIN * column.cells().len(),
     }
 }
 
