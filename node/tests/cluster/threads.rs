@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_env::{Class, Env, deadline, real};
-use meridian_query::{Aggregate, Plan};
+use meridian_query::{Aggregate, MatchOp, Matcher, Plan};
 use meridian_types::{FieldType, TimeRange};
 
 use crate::held_work::HeldWork;
@@ -84,6 +84,22 @@ async fn a_shard_flushes_while_queries_and_the_compactions_of_others_are_stuck()
         single.flush_row(2, time, usize::MAX).await;
     }
     assert_eq!(*single.work.held.borrow(), 2, "nothing has asked for a thread of the queries");
+    single.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_pattern_waits_for_a_thread_does_not_count_as_silent() {
+    let single = SingleNode::start(2, &[Class::Scan]).await;
+    single.table.write(0, 0..3, 0..1).await.expect("stored");
+    let plan = Plan::builder("m", TimeRange::ALL).fields([("v".to_owned(), FieldType::F64)]);
+    let plan = plan.matchers([Matcher::new("host", MatchOp::Re, "h[01]+").expect("valid")]).build().expect("valid");
+    let release = async {
+        let clock = &*single.env.clock;
+        clock.sleep_until(clock.now() + Duration::from_secs(2)).await;
+        single.work.classes.send_replace(&[]);
+    };
+    let (rows, ()) = tokio::join!(single.table.read(&plan), release);
+    assert_eq!((rows.len(), *single.work.held.borrow()), (2, 1), "the call is not repeated");
     single.stop().await;
 }
 

@@ -49,28 +49,28 @@ pub(crate) async fn serve(node: Node, request: v1::ScanRequest) -> Result<ReplyS
     let trace = || Trace::named(&request.traceparent).map(tracing::field::display);
     let span = tracing::debug_span!("scan", node = %node.id, shards = request.shards.len(), trace = trace());
     let every = Duration::from_millis(request.sign_every_ms.into());
-    let (clock, is_reading) = (Arc::clone(&node.env.clock), Arc::default());
-    let mut answer = answer(node, request, Arc::clone(&is_reading)).instrument(span).boxed();
+    let (clock, is_working) = (Arc::clone(&node.env.clock), Arc::default());
+    let mut answer = answer(node, request, Arc::clone(&is_working)).instrument(span).boxed();
     if every.is_zero() {
         return answer.await;
     }
     match deadline(&*clock, clock.now() + every, &mut answer).await {
         Ok(answer) => answer,
-        Err(_) => Ok(with_progress(clock, every, answer, is_reading)),
+        Err(_) => Ok(with_progress(clock, every, answer, is_working)),
     }
 }
 
-/// Sends progress messages while shards are read, then the answer. Sends none while only the confirmation by a majority
-/// is missing, because another node may lead by then.
+/// Sends progress messages while the plan is decoded and the shards are read, then the answer. Sends none while only
+/// the confirmation by a majority is missing, because another node may lead by then.
 fn with_progress(
     clock: Arc<dyn Clock>,
     every: Duration,
     answer: BoxFuture<'static, Result<ReplyStream, Status>>,
-    is_reading: Arc<AtomicBool>,
+    is_working: Arc<AtomicBool>,
 ) -> ReplyStream {
     let sign = || futures::stream::once(async { Ok(v1::ScanReply { at_work: true, ..Default::default() }) }).boxed();
     let parts = futures::stream::unfold(Some(answer), move |answer| {
-        let (clock, is_reading) = (Arc::clone(&clock), Arc::clone(&is_reading));
+        let (clock, is_working) = (Arc::clone(&clock), Arc::clone(&is_working));
         async move {
             let mut answer = answer?;
             loop {
@@ -78,7 +78,7 @@ fn with_progress(
                     let refused = |refused| futures::stream::once(async { Err(refused) }).boxed();
                     return Some((answer.unwrap_or_else(refused), None));
                 }
-                if is_reading.load(Ordering::Relaxed) {
+                if is_working.load(Ordering::Relaxed) {
                     return Some((sign(), Some(answer)));
                 }
             }
@@ -87,12 +87,15 @@ fn with_progress(
     sign().chain(parts.flatten()).boxed()
 }
 
-/// Returns the answer once its first part is ready. `is_reading` is true while shards are being read. The shards are
-/// read while their leaders are being confirmed. Nothing is returned before that, unless the caller confirms the
-/// leaders itself.
-async fn answer(node: Node, request: v1::ScanRequest, is_reading: Arc<AtomicBool>) -> Result<ReplyStream, Status> {
+/// Returns the answer once its first part is ready. `is_working` is true while the plan is being decoded, or shards
+/// are being read. The shards are read while their leaders are being confirmed. Nothing is returned before that, unless
+/// the caller confirms the leaders itself.
+async fn answer(node: Node, request: v1::ScanRequest, is_working: Arc<AtomicBool>) -> Result<ReplyStream, Status> {
     let rules = ReadRules::new(request.rules.as_ref());
+    // A long pattern takes seconds to compile, and may have to wait for a thread.
+    is_working.store(true, Ordering::Relaxed);
     let plan = ScanPlan::decode(&*node.env.work, &request.plan).await.map_err(|failure| status_of(&failure))?;
+    is_working.store(false, Ordering::Relaxed);
     let database = ScannedDatabase {
         id: DatabaseId(request.database),
         map_version: request.map_version,
@@ -106,8 +109,8 @@ async fn answer(node: Node, request: v1::ScanRequest, is_reading: Arc<AtomicBool
     let staleness = catalogue.as_ref().map_or(staleness, |read| read.staleness.max(staleness));
     votes.extend(node.meta.held_vote().filter(|_| request.catalogue));
     let reader = ShardReader::new(&node, database, &plan, groups.len(), until);
-    is_reading.store(true, Ordering::Relaxed);
-    let scans = read(&reader, groups, request.tags_only).inspect(|_| is_reading.store(false, Ordering::Relaxed));
+    is_working.store(true, Ordering::Relaxed);
+    let scans = read(&reader, groups, request.tags_only).inspect(|_| is_working.store(false, Ordering::Relaxed));
     // A failed scan does not end the call. Only a confirmed leader may return the failure, and a confirmation under way
     // must not be dropped.
     let (scans, claims, catalogue_version) = if request.others.is_empty() {
