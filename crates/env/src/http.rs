@@ -23,8 +23,8 @@ use futures::future::BoxFuture;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-pub use self::simple_clients::HttpConnection;
 use self::simple_clients::RequestReader;
+pub use self::simple_clients::{HttpConnection, UrlRest};
 use crate::gate::OPENING_MAX;
 use crate::read_filter::ReadFilter;
 use crate::{Clock, Conn, Identity, Instant, Listener};
@@ -33,7 +33,8 @@ use crate::{Clock, Conn, Identity, Instant, Listener};
 const IDLE_MAX: Duration = Duration::from_mins(5);
 
 /// Serves `routes` until `stop` resolves and all requests are answered. Each request has the caller's [`Identity`] and
-/// an `Arc<HttpConnection>` as extensions. `request_max` is the longest time for which a request may be silent.
+/// an `Arc<HttpConnection>` as extensions, and a very long one has a [`UrlRest`].
+/// `request_max` is the longest time for which a request may be silent.
 pub async fn serve_http(
     clock: Arc<dyn Clock>,
     listener: Box<dyn Listener>,
@@ -48,7 +49,9 @@ pub async fn serve_http(
 
 /// Counts a request as under way until the body of its response is dropped.
 async fn count_request(ConnectInfo(peer): ConnectInfo<HttpPeer>, mut request: Request, next: Next) -> Response {
-    peer.requests.begun.fetch_add(1, Ordering::Relaxed);
+    if let Some(rest) = peer.requests.begin_request() {
+        request.extensions_mut().insert(rest);
+    }
     request.extensions_mut().insert(Arc::clone(&peer.requests));
     let under_way = RequestUnderWay(peer.requests);
     request.extensions_mut().insert(peer.identity);

@@ -35,7 +35,7 @@ mod work;
 
 use std::sync::Arc;
 
-pub use self::http::{HttpConnection, serve_http};
+pub use self::http::{HttpConnection, UrlRest, serve_http};
 pub use audit::{AuditEvent, AuditLog, AuditSink};
 pub use backoff::Backoff;
 pub use call_guard::{CallGuard, GuardLayer, GuardedService};

@@ -1,11 +1,16 @@
 //! Follows the boundaries of HTTP/1 requests in the bytes of a connection, and percent-encodes `"`, `<` and `>` in
-//! their URLs. hyper refuses these characters, but InfluxDB and Prometheus accept them, and `curl -g` sends them.
+//! their URLs. hyper refuses these characters, but InfluxDB and Prometheus accept them, and `curl -g` sends them. Also
+//! takes away the end of a URL that is too long for hyper, so that it can be handed to the handler in another way.
 //!
 //! Validates nothing, and never changes a header or a body. From the first byte about which hyper might disagree, it
 //! leaves the rest of the connection as it is.
 
 /// Bytes that are kept of a header line. A longer `Content-Length` is not interpreted.
 const LINE_BYTES_MAX: usize = 48;
+/// Longest URL that hyper reads.
+const URL_BYTES_MAX: usize = u16::MAX as usize - 1;
+/// Bytes that are kept of the rest of a longer one. Prometheus reads as many.
+const URL_REST_BYTES_MAX: usize = 1 << 20;
 const CONTENT_LENGTH: &[u8] = b"content-length:";
 const TRANSFER_ENCODING: &[u8] = b"transfer-encoding:";
 
@@ -21,6 +26,11 @@ pub(super) struct RequestFraming {
     /// True if the previous request has declared no length.
     follows_undeclared: bool,
     has_stray_bytes: bool,
+    /// Bytes of the current URL that are passed on.
+    url_bytes: usize,
+    url_rest: Vec<u8>,
+    /// The rests of the URLs that have ended, each with the number of the requests before its own.
+    pub(super) long_urls: Vec<(u64, Vec<u8>)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -29,8 +39,9 @@ enum RequestPart {
     Between,
     Method,
     UrlStart,
-    /// The URL and the version, up to the end of the line.
     Url,
+    /// Up to the end of the line.
+    Version,
     Headers,
     /// With the number of bytes that remain.
     Body(u64),
@@ -43,15 +54,37 @@ impl RequestFraming {
         let (mut encoded, mut copied, mut at) = (Vec::new(), 0, 0);
         while at < bytes.len() {
             if self.part == RequestPart::Url
-                && let Some(escape) = escape(bytes[at])
+                && let Some(replacement) = self.take_url_byte(bytes[at])
             {
                 encoded.extend_from_slice(&bytes[copied..at]);
-                encoded.extend_from_slice(escape);
+                encoded.extend_from_slice(replacement);
                 copied = at + 1;
             }
             at += self.step(&bytes[at..]);
         }
         (copied > 0).then(|| [&encoded, &bytes[copied..]].concat())
+    }
+
+    /// Returns the replacement of the next byte of a URL, or of the one that ends it, if it needs one.
+    fn take_url_byte(&mut self, byte: u8) -> Option<&'static [u8]> {
+        if matches!(byte, b' ' | b'\r' | b'\n') {
+            let rest = std::mem::take(&mut self.url_rest);
+            self.long_urls.extend((!rest.is_empty()).then(|| (self.requests - 1, rest)));
+            return None;
+        }
+        let escape = escape(byte);
+        let length = escape.map_or(1, <[u8]>::len);
+        if self.url_rest.is_empty() && self.url_bytes + length <= URL_BYTES_MAX {
+            self.url_bytes += length;
+            return escape;
+        }
+        if self.url_rest.len() == URL_REST_BYTES_MAX {
+            // hyper now gets more than it reads, and answers 414.
+            (self.url_rest, self.part) = (Vec::new(), RequestPart::Unknown);
+            return Some(b"...");
+        }
+        self.url_rest.push(byte);
+        Some(b"")
     }
 
     /// Returns the number of requests that have certainly begun to arrive.
@@ -71,7 +104,7 @@ impl RequestFraming {
 
     /// Consumes at least one byte, and returns how many.
     fn step(&mut self, bytes: &[u8]) -> usize {
-        use RequestPart::{Between, Body, Headers, Method, Unknown, Url, UrlStart};
+        use RequestPart::{Between, Body, Headers, Method, Unknown, Url, UrlStart, Version};
         let (part, consumed) = match (self.part, bytes[0]) {
             (Between, b'\r' | b'\n') => (Between, 1),
             (Between | Method, b'A'..=b'Z') => (Method, 1),
@@ -79,12 +112,16 @@ impl RequestFraming {
                 self.requests += 1;
                 (UrlStart, 1)
             }
-            (UrlStart, b'/') => (Url, 1),
+            (UrlStart, b'/') => {
+                self.url_bytes = 1;
+                (Url, 1)
+            }
             (Between | Method | UrlStart, _) => {
                 self.has_stray_bytes = self.follows_undeclared;
                 (Unknown, 1)
             }
-            (Url, b'\n') => (Headers, 1),
+            (Url | Version, b'\n') => (Headers, 1),
+            (Url, b' ') | (Version, _) => (Version, 1),
             (Url, _) => (Url, 1),
             (Headers, b'\n') => {
                 let part = self.after_header_line();
@@ -162,6 +199,17 @@ mod tests {
         for (rest, is_stray) in [("", false), ("\r\n", false), (QUERY, false), ("m v=1", true), ("CPU v=1", true)] {
             assert_eq!(read(&format!("POST / HTTP/1.0\n\n{rest}"), 3).1.has_stray_bytes(), is_stray, "{rest}");
         }
+    }
+
+    #[test]
+    fn the_end_of_a_long_url_is_kept_for_its_request() {
+        let request = |url: &str| format!("GET {url} HTTP/1.1\r\n\r\n");
+        let start = format!("/{}", "a".repeat(URL_BYTES_MAX - 3));
+        let (text, framing) = read(&[QUERY, &request(&format!("{start}\"b")), QUERY].concat(), 1_000);
+        assert_eq!(text, [ENCODED, &request(&start), ENCODED].concat());
+        assert_eq!(framing.long_urls, [(1, b"\"b".to_vec())]);
+        let (text, framing) = read(&request(&format!("{start}{}", "b".repeat(2 * URL_REST_BYTES_MAX))), 1_000);
+        assert!(text.len() > URL_REST_BYTES_MAX && framing.long_urls.is_empty(), "hyper is to refuse it");
     }
 
     proptest! {

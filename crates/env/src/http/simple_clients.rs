@@ -11,6 +11,7 @@ use std::{fmt, io};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::io::ReadBuf;
 
 use super::framing::RequestFraming;
@@ -32,7 +33,13 @@ pub struct HttpConnection {
     pub(super) ended: AtomicU64,
     outlives_client: AtomicBool,
     has_stray_bytes: AtomicBool,
+    /// As in [`RequestFraming`].
+    long_urls: Mutex<Vec<(u64, Vec<u8>)>>,
 }
+
+/// An extension of a request whose URL is longer than its `Uri` can be: the bytes that follow those of the `Uri`.
+#[derive(Clone, Debug)]
+pub struct UrlRest(pub Bytes);
 
 impl HttpConnection {
     /// Lets the current request run to its end even if the client closes the connection.
@@ -46,6 +53,14 @@ impl HttpConnection {
             clock.sleep(STRAY_BYTES_WAIT).await;
         }
         self.has_stray_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Counts a request whose handler starts. Returns the rest of its URL, if it has one.
+    pub(super) fn begin_request(&self) -> Option<UrlRest> {
+        let before = self.begun.fetch_add(1, Ordering::Relaxed);
+        let mut long_urls = self.long_urls.lock();
+        let found = long_urls.iter().position(|(number, _)| *number == before)?;
+        Some(UrlRest(long_urls.remove(found).1.into()))
     }
 
     pub(super) fn end_request(&self) {
@@ -89,19 +104,27 @@ impl RequestReader {
 }
 
 impl ReadFilter for RequestReader {
-    fn poll_read(&mut self, io: Pin<&mut dyn Io>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        &mut self,
+        mut io: Pin<&mut dyn Io>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         if self.grace.is_some() {
             return self.poll_grace(cx).map(Ok);
         }
-        if self.unread.is_empty() {
+        while self.unread.is_empty() {
             let before = buf.filled().len();
-            let read = ready!(io.poll_read(cx, buf));
+            let read = ready!(io.as_mut().poll_read(cx, buf));
             // A close is an error if the client has left a response unread, or has not ended its TLS session.
             if read.is_err() || buf.filled().len() == before {
                 return if self.owes_response() { self.poll_grace(cx).map(Ok) } else { Poll::Ready(read) };
             }
             let encoded = self.framing.advance(&buf.filled()[before..]);
             self.connection.has_stray_bytes.store(self.framing.has_stray_bytes(), Ordering::Relaxed);
+            if !self.framing.long_urls.is_empty() {
+                self.connection.long_urls.lock().append(&mut self.framing.long_urls);
+            }
             let Some(encoded) = encoded else { return Poll::Ready(Ok(())) };
             buf.set_filled(before);
             self.unread = encoded.into();
