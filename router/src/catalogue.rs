@@ -7,10 +7,11 @@ mod query_databases; // the stored databases of a continuous query, pure
 
 use std::sync::Arc;
 
+use crate::lookup::needs_upgrade;
 use meridian_client::{Cluster, Database};
 use meridian_env::Env;
-use meridian_proto::{limits_to_wire, policies_to_wire, v1};
-use meridian_types::{Duration, Failure, Timestamp};
+use meridian_proto::{limits_to_wire, metric_settings_to_wire, policies_to_wire, v1};
+use meridian_types::{ClusterVersion, Duration, Failure, Timestamp};
 
 use crate::auth::{Authorizer, RequestContext};
 use crate::process::Process;
@@ -41,7 +42,10 @@ impl CatalogueService {
         let mut policies = policies_to_wire(map.policies());
         policies.retain(|policies| self.auth.lists(caller, map, &policies.database));
         let limits = map.limits().iter().filter(|(database, _)| self.auth.lists(caller, map, database));
+        let metric_settings =
+            map.metric_settings().iter().filter(|(database, _)| self.auth.lists(caller, map, database));
         Ok(v1::ListDatabasesReply {
+            metric_settings: metric_settings.map(metric_settings_to_wire).collect(),
             databases: databases.map(|database| database_to_proto(database)).collect(),
             policies,
             limits: limits.map(|(database, limits)| limits_to_wire(database, *limits)).collect(),
@@ -75,6 +79,24 @@ impl CatalogueService {
 
     pub(crate) async fn drop_database(&self, context: &RequestContext, name: &str) -> Result<(), Failure> {
         self.auth.audited(&context.caller, "drop database", name, self.cluster.drop_database(context, name)).await
+    }
+
+    pub(crate) async fn set_metric_settings(
+        &self,
+        context: &RequestContext,
+        request: v1::SetMetricSettingsRequest,
+    ) -> Result<v1::SetMetricSettingsReply, Failure> {
+        let lists = [("promote", &request.promoted), ("replica-labels", &request.replica_labels)].into_iter();
+        let lists = lists.filter_map(|(name, list)| Some(format!(", {name} {:?}", list.as_ref()?.names.join(","))));
+        let scope_names = request.has_scope_names.map(|is_on| format!(", scope-names {is_on}"));
+        let object = request.database.clone() + &lists.chain(scope_names).collect::<String>();
+        let setting = async {
+            if self.cluster.refresh(context).await?.cluster_version() < ClusterVersion::V0_4 {
+                return Err(needs_upgrade("a setting for metrics"));
+            }
+            self.cluster.set_metric_settings(context, request).await
+        };
+        self.auth.audited(&context.caller, "set metric settings", &object, setting).await
     }
 
     pub(crate) async fn set_limits(

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Settings of a router.
+/// Settings of a router. Wide because each is a key of its file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Config {
     /// Address for HTTP, as `host:port`. Port 0 chooses a free one.
@@ -17,6 +17,10 @@ pub struct Config {
     pub auto_create_databases: bool,
     /// Database of Prometheus and OpenTelemetry requests that name none.
     pub prometheus_database: String,
+    /// True if headers such as `X-Scope-OrgID` do not name the database of such requests.
+    pub ignores_tenant_headers: bool,
+    /// Largest request of OpenTelemetry over gRPC, after decompression.
+    pub otlp_grpc_bytes: u64,
     /// Longest time from the arrival of a write to its answer. Also limits the time to drain requests at shutdown.
     pub request_timeout: Duration,
     /// Longest time of a query, without the waits for its client. A gRPC client may set another.
@@ -40,6 +44,8 @@ impl Default for Config {
             region: None,
             auto_create_databases: false,
             prometheus_database: "prometheus".into(),
+            ignores_tenant_headers: false,
+            otlp_grpc_bytes: 64 << 20,
             request_timeout: Duration::from_secs(10),
             query_timeout: Duration::from_mins(1),
             query_memory_bytes: 512 << 20,

@@ -135,7 +135,7 @@ mod tests {
                 .collect(),
         });
         let limits = vec![v1::DatabaseLimits { database: "a".into(), series: 0, points_per_second, queries }];
-        let databases = Some(v1::DatabaseList { databases, policies: policies.into(), limits });
+        let databases = Some(v1::DatabaseList { databases, policies: policies.into(), limits, ..Default::default() });
         Map::default().updated(v1::CatalogueUpdate { databases, ..Default::default() }).expect("valid")
     }
 

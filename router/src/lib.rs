@@ -37,6 +37,7 @@ mod opaque; // text of tokens and positions
 mod panics; // panics of requests
 mod process; // handles from which services are built
 mod selection; // matchers and deletes of gRPC
+mod tenant; // headers that name the database of metrics
 
 use std::future::Future;
 use std::sync::Arc;

@@ -45,3 +45,13 @@ def odd_points(nanoseconds: int) -> list[Any]:
         {"name": "bare", "histogram": {**CUMULATIVE, "dataPoints": [at | {"count": "2"}]}},
         *({"name": name, "gauge": {"dataPoints": [at | point]}} for name, point in gauges.items()),
     ]
+
+
+def pod_metrics(pods: int, nanoseconds: int) -> dict[str, Any]:
+    """Returns a request as of the collector's receiver for the kubelet: only the resources say what is measured."""
+    resources = []
+    for pod in range(pods):
+        metric = {"name": "mem", "gauge": {"dataPoints": [{"timeUnixNano": nanoseconds, "asInt": pod}]}}
+        attributes = [{"key": "k8s.pod.name", "value": {"stringValue": f"p{pod}"}}]
+        resources.append({"resource": {"attributes": attributes}, "scopeMetrics": [{"metrics": [metric]}]})
+    return {"resourceMetrics": resources}

@@ -1,5 +1,6 @@
 """Messages of remote write and remote read. The encoders check nothing, so that tests can send invalid ones."""
 
+import itertools
 import struct
 from collections import defaultdict
 from collections.abc import Sequence
@@ -18,13 +19,14 @@ Matcher = tuple[str, str, str]
 
 @dataclass
 class Series:
-    """Labels and samples, with times in milliseconds. Metadata is a type, a help text and a unit."""
+    """Labels and samples, with times in milliseconds. Metadata is a type, a help text and a unit. Histograms are
+    encoded. Each exemplar has a trace id."""
 
     labels: list[tuple[str, str]]
     samples: list[Sample]
     metadata: tuple[str, str, str] | None = None
-    native_histograms: int = 0
-    exemplars: int = 0
+    histograms: Sequence[bytes] = ()
+    exemplars: Sequence[tuple[Sample, str]] = ()
 
     def bits(self) -> list[tuple[int, str]]:
         """Returns the samples in a form that tells NaNs apart, and both zeros."""
@@ -33,6 +35,17 @@ class Series:
 
 def series(name: str, samples: list[Sample], /, **labels: str) -> Series:
     return Series(sorted({"__name__": name, **labels}.items()), samples)
+
+
+def histogram(time: int, counts: Sequence[int], total: float, schema: int = 0, count: int | None = None) -> bytes:
+    """Encodes a native histogram with positive buckets from index -1 on. `count` replaces their sum."""
+    deltas = b"".join(varint(zigzag(after - before)) for before, after in itertools.pairwise([0, *counts]))
+    head = message(sum(counts) if count is None else count, None, float(total), zigzag(schema), None, 0)
+    return head + field(11, message(zigzag(-1), len(counts))) + field(12, deltas) + field(15, time)
+
+
+def zigzag(number: int) -> int:
+    return 2 * number if number >= 0 else -2 * number - 1
 
 
 def write_request(batch: Sequence[Series], version: int) -> bytes:
@@ -45,8 +58,9 @@ def write_request(batch: Sequence[Series], version: int) -> bytes:
 
 def series_of_version_1(one: Series) -> bytes:
     body = repeated(1, [message(*label) for label in one.labels]) + samples_of(one)
-    body += field(3, field(2, 1.0)) * one.exemplars + field(4, message(1)) * one.native_histograms
-    encoded = field(1, body) if one.samples or one.native_histograms else b""
+    exemplars = [message(message("trace_id", trace), float(value), time) for (time, value), trace in one.exemplars]
+    body += repeated(3, exemplars) + repeated(4, one.histograms)
+    encoded = field(1, body) if one.samples or one.histograms else b""
     if one.metadata:
         kind, text, unit = one.metadata
         encoded += field(3, message(METRIC_TYPES.index(kind), dict(one.labels)["__name__"], None, text, unit))
@@ -55,7 +69,9 @@ def series_of_version_1(one: Series) -> bytes:
 
 def series_of_version_2(one: Series, symbols: dict[str, int]) -> bytes:
     body = field(1, b"".join(varint(symbols[text]) for label in one.labels for text in label)) + samples_of(one)
-    body += field(3, message(1)) * one.native_histograms + field(4, field(2, 1.0)) * one.exemplars
+    body += repeated(3, one.histograms)
+    for (time, value), trace in one.exemplars:
+        body += field(4, message(varint(symbols["trace_id"]) + varint(symbols[trace]), float(value), time))
     if one.metadata:
         kind, text, unit = one.metadata
         body += field(5, message(METRIC_TYPES.index(kind), None, symbols[text], symbols[unit]))

@@ -3,6 +3,7 @@
 import gzip
 import json
 import time
+from datetime import datetime
 
 import grpc
 import pytest
@@ -13,11 +14,12 @@ from opentelemetry.exporter.otlp.proto.http import Compression
 from opentelemetry.exporter.otlp.proto.http.metric_exporter import OTLPMetricExporter as HttpExporter
 from opentelemetry.proto.collector.metrics.v1 import metrics_service_pb2 as messages
 from opentelemetry.proto.collector.metrics.v1.metrics_service_pb2_grpc import MetricsServiceStub
-from opentelemetry.sdk.metrics import Counter, Histogram
-from opentelemetry.sdk.metrics.export import AggregationTemporality, MetricExportResult
+from opentelemetry.sdk.metrics import Counter, Histogram, MeterProvider
+from opentelemetry.sdk.metrics.export import AggregationTemporality, InMemoryMetricReader, MetricExportResult
 from opentelemetry.sdk.metrics.view import ExponentialBucketHistogramAggregation
 
-from harness.otlp_metrics import json_request, odd_points, shop_metrics
+from harness.otlp_metrics import json_request, odd_points, pod_metrics, shop_metrics
+from harness.processes import wait_until
 from harness.prometheus_api import EVERYTHING, data_of, succeeded
 from harness.prometheus_peers import PeerTest
 
@@ -79,24 +81,77 @@ class Otlp(PeerTest):
             self.assertEqual(api.values(EVERYTHING), expected)
             self.assertEqual(api.dump()["ended{}"][0][1], "7ff0000000000002")
 
-    def test_deltas_and_exponential_histograms_are_rejected_with_the_remedy(self):
+    def test_an_exponential_histogram_is_a_native_one(self):
+        data = shop_metrics(preferred_aggregation={Histogram: ExponentialBucketHistogramAggregation()})
+        request = encode_metrics(data)
+        for database, body, headers in ("native", request.SerializeToString(), PROTOBUF), ("n", as_json(request), JSON):
+            api = self.meridian.database(database)
+            succeeded(api.send("/v1/metrics", body, headers))
+            found = [
+                float(api.result(f"histogram_{call}request_duration_seconds)")[0]["value"][1])
+                for call in ("count(", "sum(", "fraction(0, 0.5, ", "quantile(1, ")
+            ]
+            self.assertEqual(found, [4, 5.5, 0.5, 4])
+
+    def test_resources_that_differ_give_series_that_differ(self):
+        api = self.meridian.database("pods")
+        request = json.dumps(pod_metrics(50, time.time_ns())).encode()
+        self.assertEqual(succeeded(api.send("/v1/metrics", request, JSON)).json(), {})
+        self.assertEqual(api.values("sum(mem)"), {"{}": "1225"})
+        joined = api.values("sum by (k8s_pod_name) (mem * on (instance) group_left (k8s_pod_name) target_info)")
+        self.assertEqual(joined, {f"{{k8s_pod_name=p{pod}}}": str(pod) for pod in range(50)})
+
+        self.cluster.meridian("db", "alter", "pods", "--promote", "k8s.pod.name")
+        succeeded(api.send("/v1/metrics", request, JSON))
+        self.assertEqual(api.values('sum by (k8s_pod_name) (mem{k8s_pod_name!=""})'), joined)
+
+    def test_scopes_collide_unless_their_names_are_labels(self):
+        api = self.meridian.database("scopes")
+        metric = {"name": "m", "gauge": {"dataPoints": [{"timeUnixNano": time.time_ns(), "asInt": 1}]}}
+        scopes = [{"scope": {"name": name}, "metrics": [metric]} for name in ("a", "b")]
+        body = json.dumps({"resourceMetrics": [{"scopeMetrics": scopes}]}).encode()
+        partial = succeeded(api.send("/v1/metrics", body, JSON)).json()["partialSuccess"]
+        self.assertEqual(int(partial["rejectedDataPoints"]), 1)
+        self.assertIn("--scope-names", partial["errorMessage"])
+        self.cluster.meridian("db", "alter", "scopes", "--scope-names")
+        self.assertEqual(succeeded(api.send("/v1/metrics", body, JSON)).json(), {})
+        self.assertEqual(list(api.values("m")), ["m{}", "m{otel_scope_name=a}", "m{otel_scope_name=b}"])
+
+    def test_deltas_add_up_to_the_cumulative_sums_with_repeats_and_a_resize(self):
+        api = self.meridian.database("deltas")
+        deltas = InMemoryMetricReader(dict.fromkeys([Counter, Histogram], AggregationTemporality.DELTA))
+        cumulative = InMemoryMetricReader()
+        meter = MeterProvider([deltas, cumulative], shutdown_on_exit=False).get_meter("shop")
+        orders, sizes = meter.create_counter("orders"), meter.create_histogram("size")
+        placement = self.folder / "default.toml"
+        placement.write_text('name = "default"\nshards = 5\nvoters = 1')
+        for turn in range(1, 9):
+            orders.add(turn)
+            sizes.record(10 * turn)
+            for reader in deltas, cumulative:
+                body = encode_metrics(reader.get_metrics_data()).SerializeToString()
+                for _ in range(2):
+                    succeeded(api.send("/v1/metrics", body, PROTOBUF))
+            if turn == 4:
+                applied = self.cluster.meridian("placement", "apply", str(placement), "--start-in", "1s", "--json")
+                border = datetime.fromisoformat(json.loads(applied)["border"]).timestamp()
+                wait_until(lambda at=border: time.time() > at, "the new shards take the points")
+        for name, total in ("orders_total", "36"), ("size_sum", "360"), ("size_count", "8"):
+            self.assertEqual(api.values(f'sum({name}{{__temporality__=""}})'), {"{}": total})
+            self.assertEqual(api.values(f'sum(increase({name}{{__temporality__="delta"}}[1h]))'), {"{}": total})
+        self.assertEqual(api.values('sum(rate(orders_total{__temporality__="delta"}[1h]))'), {"{}": "0.01"})
+
+    def test_grpc_takes_more_than_4_mib_and_a_tenant(self):
         stub = MetricsServiceStub(self.enterContext(grpc.insecure_channel(self.cluster.grpc)))
-        deltas = shop_metrics(preferred_temporality={Counter: AggregationTemporality.DELTA})
-        exponential = shop_metrics(preferred_aggregation={Histogram: ExponentialBucketHistogramAggregation()})
-        for rejected, request, setting in [
-            ("shop_orders", encode_metrics(deltas), "TEMPORALITY_PREFERENCE"),
-            ("request_duration", encode_metrics(exponential), "DEFAULT_HISTOGRAM_AGGREGATION"),
-        ]:
-            api = self.meridian.database(rejected)
-            response = messages.ExportMetricsServiceResponse
-            for reply in (
-                stub.Export(request, metadata=[("database", rejected)], timeout=60),
-                response.FromString(succeeded(api.send("/v1/metrics", request.SerializeToString(), PROTOBUF)).content),
-                json_format.Parse(succeeded(api.send("/v1/metrics", as_json(request), JSON)).text, response()),
-            ):
-                self.assertEqual(reply.partial_success.rejected_data_points, 1)
-                self.assertIn(f"OTEL_EXPORTER_OTLP_METRICS_{setting}", reply.partial_success.error_message)
-            self.assertEqual(api.values(EVERYTHING), {name: SHOP[name] for name in SHOP if rejected not in name})
+        request = json_format.ParseDict(pod_metrics(1, time.time_ns()), messages.ExportMetricsServiceRequest())
+        request.resource_metrics[0].schema_url = "x" * (20 << 20)
+        stub.Export(request, metadata=[("x-scope-orgid", "large")], timeout=60)
+        self.assertEqual(self.meridian.database("large").values("count(mem)"), {"{}": "1"})
+        request.resource_metrics[0].schema_url = "x" * (65 << 20)
+        with self.assertRaises(grpc.RpcError) as raised:
+            stub.Export(request, timeout=60)
+        self.assertEqual(raised.exception.code(), grpc.StatusCode.RESOURCE_EXHAUSTED)
+        self.assertIn("otlp_grpc_bytes", raised.exception.details())
 
     def test_invalid_bodies_are_refused(self):
         body = encode_metrics(shop_metrics()).SerializeToString()

@@ -73,6 +73,17 @@ class Tokens(PeerTest):
             done = self.cluster.attempt_as(token, "query", "--db", "prometheus", "--promql", "up")
             self.assertEqual(done.returncode, 0 if status == 200 else 5, done.stderr)
 
+    def test_the_role_is_checked_for_the_database_of_a_tenant_header(self):
+        for token, status in ("write-prometheus", 403), ("write-shop", 204):
+            api = self.api(token)
+            api.client.headers["X-Scope-OrgID"] = "shop"
+            self.assertEqual(api.write([series("m", [(1, 1)])]).status_code, status)
+        for token, status in ("read-prometheus", 403), ("read-shop", 200):
+            api = self.api(token)
+            api.client.headers["X-Scope-OrgID"] = "shop"
+            paths = ["federate?match[]=m", "api/v1/query?query=m", "api/v1/query_exemplars?query=m", "api/v1/status/tsdb"]
+            self.assertEqual([api.client.get(f"{api.url}/{path}").status_code for path in paths], [status] * 4)
+
     def test_opentelemetry_needs_the_write_role(self):
         # Where this variable is set, it overrides the exporter's own setting.
         self.enterContext(mock.patch.dict(os.environ, REQUESTS_CA_BUNDLE=str(self.cluster.ca_cert)))

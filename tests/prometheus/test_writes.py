@@ -9,7 +9,7 @@ import pytest
 from harness.http_client import query
 from harness.prometheus_api import EVERYTHING, PROTOBUF, WRITE_HEADERS, PrometheusApi, data_of, succeeded
 from harness.prometheus_peers import PeerTest
-from harness.prometheus_wire import STALE, Series, field, read_request, series, snappy, varint, write_request
+from harness.prometheus_wire import STALE, Series, field, histogram, read_request, series, snappy, varint, write_request
 from harness.routers import add_router
 
 pytestmark = [pytest.mark.slow, pytest.mark.tools("prometheus")]
@@ -38,13 +38,13 @@ class Version1(PeerTest):
     def send(self, body, **headers):
         return self.api.send("/api/v1/write", body, WRITE_HEADERS[self.version] | headers)
 
-    def assert_answer(self, answer, status, written, cause="^"):
+    def assert_answer(self, answer, status, written, cause="^", histograms=0, exemplars=0):
         self.assertEqual(answer.status_code, status, answer.text)
         self.assertRegex(answer.text, cause)
         if self.version == 2:
             kinds = ["Samples", "Histograms", "Exemplars"]
             counts = [answer.headers.get(f"X-Prometheus-Remote-Write-{kind}-Written") for kind in kinds]
-            self.assertEqual(counts, [str(written), "0", "0"])
+            self.assertEqual(counts, [str(written), str(histograms), str(exemplars)])
 
     def test_values_keep_their_bits(self):
         texts = ["NaN", "+Inf", "-Inf", "-0", "0", "5e-324", "1e+21", "0.000001", "1e-07", "0.1"]
@@ -82,19 +82,36 @@ class Version1(PeerTest):
         self.assertEqual(data_of(self.api.get("label/__name__/values")), [])
         self.assertEqual(data_of(self.api.get("labels")), [])
 
-    def test_exemplars_are_dropped_and_counted(self):
-        self.assert_answer(self.write(replace(series("m", ONE), exemplars=3)), 204, 1)
-        self.assertRegex(self.api.client.get(f"{self.meridian.url}/metrics").text, r"\nmeridian_.*exemplar.* 3\n")
+    def test_exemplars_are_listed_by_query_and_time(self):
+        traced = replace(series("m", ONE, job="api"), exemplars=[((NOW - 5, 0.5), "t1"), ((NOW, 2), "t2")])
+        self.assert_answer(self.write(traced, series("other", ONE)), 204, 2, exemplars=2)
+        listed = data_of(self.api.get("query_exemplars", query="rate(m[1m]) + other", start=NOW / 1000))
+        exemplars = [{"labels": {"trace_id": "t2"}, "value": "2", "timestamp": NOW / 1000}]
+        self.assertEqual(listed, [{"seriesLabels": dict(traced.labels), "exemplars": exemplars}])
+        self.assertEqual(data_of(self.api.get("label/__name__/values")), ["m", "other"])
 
-    def test_64_labels_fit(self):
-        self.assert_answer(self.write(series("m", ONE, **{f"l{n}": "x" for n in range(63)})), 204, 1)
-        self.assertEqual(len(self.api.result("m")[0]["metric"]), 64)
+    def test_a_float_and_a_histogram_replace_each_other(self):
+        native = replace(series("m", []), histograms=[histogram(NOW, [1, 0, 2], 7.5)])
+        for _ in range(2):
+            self.assert_answer(self.write(native), 204, 0, histograms=1)
+            buckets = [[0, "0.25", "0.5", "1"], [0, "1", "2", "2"]]
+            self.assertEqual(self.api.result("m")[0]["histogram"][1], {"count": "3", "sum": "7.5", "buckets": buckets})
+            self.assert_answer(self.write(series("m", ONE)), 204, 1)
+            self.assertEqual(self.api.values("m"), {"m{}": "1"})
+
+    def test_256_labels_and_long_values_fit(self):
+        wide = series("m", ONE, **{f"l{n}": "x" for n in range(255)})
+        long = series("n", ONE, sql="x" * 60_000)
+        self.assert_answer(self.write(wide, long), 204, 2)
+        self.assertCountEqual([one["metric"] for one in self.api.result(EVERYTHING)], map(dict, [wide.labels, long.labels]))
+        self.assertEqual(self.api.values(f'count(n{{sql="{"x" * 60_000}"}})'), {"{}": "1"})
 
     def test_an_invalid_series_is_named_and_the_rest_stored(self):
         invalid = {
             "duplicate|twice": Series([("__name__", "m"), ("a", "1"), ("a", "2")], ONE),
-            "64": series("m", ONE, **{f"l{n}": "x" for n in range(64)}),
-            "native histogram": replace(series("m", []), native_histograms=1),
+            "256": series("m", ONE, **{f"l{n}": "x" for n in range(256)}),
+            "sum of its buckets": replace(series("m", []), histograms=[histogram(NOW, [1, 2], 1, count=2)]),
+            "schema": replace(series("m", []), histograms=[histogram(NOW, [1], 1, schema=-5)]),
             "name": Series([("a", "1")], ONE),
             "UTF-8": series("m", ONE, a="\udcff"),
             "NUL": series("m", ONE, a="\0"),

@@ -89,6 +89,9 @@ struct RouterSettings {
     /// Database of Prometheus and OpenTelemetry requests that name none
     #[arg(long, default_value = "prometheus", value_name = "NAME", value_parser = crate::serve::settings::database)]
     prometheus_database: String,
+    /// Do not take the database of metrics from X-Scope-OrgID, THANOS-TENANT or AccountID
+    #[arg(long)]
+    ignore_tenant_headers: bool,
     /// Sites whose pages may send changes without an Authorization header; * is all
     #[arg(long, value_delimiter = ',', value_name = "ORIGIN,…", value_parser = meridian_router::parse_origin)]
     allowed_origins: Vec<String>,
@@ -209,6 +212,7 @@ async fn up(
         allowed_origins: args.router.allowed_origins.clone(),
         auto_create_databases: true,
         prometheus_database: args.router.prometheus_database.clone(),
+        ignores_tenant_headers: args.router.ignore_tenant_headers,
         query_timeout: args.router.query_timeout,
         ..sizing::router_defaults(memory_share(args, record))
     })?;

@@ -59,6 +59,18 @@ impl Program for Router {
             help: "Database of Prometheus and OpenTelemetry requests that name none",
         },
         Setting {
+            key: "ignore_tenant_headers",
+            shape: Shape::Switch,
+            default: Some("false"),
+            help: "Do not take the database of metrics from X-Scope-OrgID, THANOS-TENANT or AccountID",
+        },
+        Setting {
+            key: "otlp_grpc_bytes",
+            shape: Shape::One("BYTES"),
+            default: Some("64MiB"),
+            help: "Largest request of OpenTelemetry over gRPC, after decompression",
+        },
+        Setting {
             key: "request_timeout",
             shape: Shape::One("SPAN"),
             default: Some("10s"),
@@ -149,6 +161,8 @@ fn config(values: &mut Values, security: &SecuritySettings) -> Config {
         region: values.take("region", |text| Ok((!text.is_empty()).then(|| text.to_owned()))),
         auto_create_databases: values.take("auto_create_databases", settings::switch),
         prometheus_database: values.take("prometheus_database", settings::database),
+        ignores_tenant_headers: values.take("ignore_tenant_headers", settings::switch),
+        otlp_grpc_bytes: values.take("otlp_grpc_bytes", settings::bytes),
         request_timeout: values.take("request_timeout", settings::span),
         query_timeout: values.take("query_timeout", settings::span),
         query_memory_bytes: values

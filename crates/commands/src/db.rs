@@ -2,6 +2,7 @@
 
 mod limits; // series, points and queries
 mod loss; // rows that a command discards
+mod metric_settings; // the translation of metrics
 
 use meridian_client::report::DatabaseRecord;
 use meridian_proto::{policies_from_wire, v1};
@@ -11,6 +12,7 @@ use meridian_types::{
 };
 
 use self::limits::LimitArgs;
+use self::metric_settings::MetricArgs;
 use crate::failure::CliError;
 use crate::server::Server;
 use crate::terminal::confirm::Confirmation;
@@ -66,7 +68,8 @@ struct Create {
     json: bool,
 }
 
-/// Change the retention of a database, how far ahead its points may be, its limits, or integers to floats
+/// Change a database: its retention, how far ahead its points may be, its limits, the labels of its metrics, or
+/// integers to floats
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A shorter retention takes what is older than it within a minute. A longer one brings nothing back,
@@ -78,6 +81,7 @@ integers are refused until it is made one of floats.
 Examples:
   meridian db alter metrics --retention 90d
   meridian db alter metrics --max-series 1000000 --max-points-per-second 500000 --max-queries 16
+  meridian db alter prometheus --promote k8s.namespace.name,k8s.pod.name
   meridian db alter metrics --float cpu usage")]
 struct Alter {
     /// Name of the database, which means its default retention policy, or DATABASE/POLICY
@@ -99,6 +103,8 @@ struct Alter {
     detach: bool,
     #[command(flatten)]
     limits: LimitArgs,
+    #[command(flatten)]
+    metrics: MetricArgs,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -246,9 +252,13 @@ async fn alter(args: Alter, server: &Server) -> Result<(), CliError> {
     }
     if !args.limits.is_empty() {
         args.limits.set(&args.name, server).await?;
-        if args.retention.is_none() && args.future.is_none() && args.float.is_empty() {
-            return Ok(());
-        }
+    }
+    if !args.metrics.is_empty() {
+        args.metrics.set(&args.name, server).await?;
+    }
+    let is_set = !args.limits.is_empty() || !args.metrics.is_empty();
+    if is_set && args.retention.is_none() && args.future.is_none() && args.float.is_empty() {
+        return Ok(());
     }
     let (change, done) = match &args.policy_name {
         Some(name) => (
@@ -315,6 +325,7 @@ async fn list(args: &List, server: &Server) -> Result<(), CliError> {
     let policies = policies_from_wire(reply.policies, &reply.databases);
     output::print(if args.json { json(reply.databases, &reply.limits) } else { plain(reply.databases) })?;
     reply.limits.iter().for_each(|limits| output::say(&limits::describe(limits)));
+    reply.metric_settings.iter().for_each(|settings| output::say(&metric_settings::describe(settings)));
     for (database, known) in policies.0.iter().filter(|(name, known)| **known != DatabasePolicies::autogen(name)) {
         let all: Vec<_> = known.all.iter().map(|policy| format!("{} in {:?}", policy.name, policy.stored_as)).collect();
         output::say(&format!("retention policies of {database:?} (default {}): {}", known.default, all.join(", ")));

@@ -6,6 +6,7 @@
 
 pub mod delete_predicate;
 pub mod encoding;
+pub mod federation; // the answer of `/federate`
 pub mod labels;
 pub mod line_protocol;
 pub mod otlp;

@@ -8,21 +8,25 @@ mod json; // JSON to protobuf
 mod metric; // name, type and data of one metric
 mod names; // names of metrics, units and labels
 mod points; // the samples of one data point
+mod resource; // the labels of resources and scopes
 mod schema; // the fields that are read from JSON
+mod scopes; // series that two scopes have
 mod target_info; // resources as series
 
 #[cfg(test)]
 mod tests;
 
 use bytes::Bytes;
+use meridian_types::metrics::{DELTA, MetricSettings, TEMPORALITY_TAG};
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message;
 
 use crate::protobuf::take_repeated;
 use crate::samples::{BatchBuilder, DecodeError, MetricMetadata, Rejection, ReserveMemory, SampleBatch};
-use attributes::LabelMap;
 use metric::EncodedMetric;
 use points::DataPoint;
+use resource::ResourceLabels;
+use scopes::{Scope, ScopeCollisions};
 use target_info::TargetInfo;
 
 /// Limit on one data point or resource, as protobuf.
@@ -37,42 +41,123 @@ pub enum OtlpEncoding {
     Json,
 }
 
-/// Decodes a decompressed request.
-pub fn decode(encoding: OtlpEncoding, body: &Bytes, reserve: ReserveMemory<'_>) -> Result<SampleBatch, DecodeError> {
-    let (request, has_unread_fields) = match encoding {
-        OtlpEncoding::Protobuf => (body.clone(), false),
-        OtlpEncoding::Json => json::to_protobuf(body, reserve)?,
-    };
-    let mut batch = BatchBuilder::new(request.clone(), reserve)?;
-    let mut targets = TargetInfo::default();
-    let mut rest = &request[..];
-    while let Some(resource_metrics) = take_repeated(&mut rest, 1)? {
-        read_resource_metrics(resource_metrics, &mut targets, &mut batch)?;
-    }
-    if has_unread_fields && batch.is_empty() {
-        batch.reject(Rejection::NoPoints, b"", 0);
-    }
-    targets.finish(batch)
+/// The choices of a database, and of its cluster, in the translation.
+#[derive(Clone, Default, Debug)]
+pub struct OtlpRules {
+    /// The settings of the database.
+    pub settings: MetricSettings,
+    /// True if some node may not know how to compute the rate of deltas.
+    pub refuses_deltas: bool,
 }
 
-fn read_resource_metrics(
-    mut message: &[u8],
-    targets: &mut TargetInfo,
-    batch: &mut BatchBuilder<'_>,
-) -> Result<(), DecodeError> {
-    let resource = read_resource(message)?;
-    let identity = resource.as_ref().map(target_info::identity);
-    let mut times_ms = Vec::new();
-    while let Some(mut scope_metrics) = take_repeated(&mut message, 2)? {
-        while let Some(metric) = take_repeated(&mut scope_metrics, 2)? {
-            let metric = EncodedMetric::read(metric)?;
-            match &identity {
-                Some(identity) => read_metric(&metric, identity, &mut times_ms, batch)?,
-                None => metric.reject(Rejection::PointTooLarge, batch),
+/// A request that is being read.
+struct RequestReader<'a, 'b> {
+    rules: &'a OtlpRules,
+    batch: BatchBuilder<'b>,
+    collisions: ScopeCollisions<'a>,
+    targets: TargetInfo,
+    /// The times of the valid data points of the current resource.
+    times_ms: Vec<i64>,
+}
+
+/// Decodes a decompressed request by the default rules.
+pub fn decode(encoding: OtlpEncoding, body: &Bytes, reserve: ReserveMemory<'_>) -> Result<SampleBatch, DecodeError> {
+    OtlpRules::default().decode(encoding, body, reserve)
+}
+
+impl OtlpRules {
+    /// Decodes a decompressed request.
+    pub fn decode(
+        &self,
+        encoding: OtlpEncoding,
+        body: &Bytes,
+        reserve: ReserveMemory<'_>,
+    ) -> Result<SampleBatch, DecodeError> {
+        let (request, has_unread_fields) = match encoding {
+            OtlpEncoding::Protobuf => (body.clone(), false),
+            OtlpEncoding::Json => json::to_protobuf(body, reserve)?,
+        };
+        let mut batch = BatchBuilder::new(request.clone(), reserve)?;
+        let collisions = ScopeCollisions::new(&request, &mut batch)?;
+        let mut reader =
+            RequestReader { rules: self, batch, collisions, targets: TargetInfo::default(), times_ms: Vec::new() };
+        let mut rest = &request[..];
+        while let Some(resource_metrics) = take_repeated(&mut rest, 1)? {
+            reader.read_resource_metrics(resource_metrics)?;
+        }
+        if has_unread_fields && reader.batch.is_empty() {
+            reader.batch.reject(Rejection::NoPoints, b"", 0);
+        }
+        reader.targets.finish(reader.batch)
+    }
+}
+
+impl<'a> RequestReader<'a, '_> {
+    fn read_resource_metrics(&mut self, mut message: &'a [u8]) -> Result<(), DecodeError> {
+        let resource = read_resource(message)?;
+        let labels = resource.as_ref().map(|resource| ResourceLabels::new(resource, &self.rules.settings));
+        self.times_ms.clear();
+        while let Some(mut scope_metrics) = take_repeated(&mut message, 2)? {
+            let scope = Scope::of(scope_metrics)?;
+            while let Some(metric) = take_repeated(&mut scope_metrics, 2)? {
+                let metric = EncodedMetric::read(metric)?;
+                match &labels {
+                    None => metric.reject(Rejection::PointTooLarge, &mut self.batch),
+                    Some(_) if metric.is_delta() && self.rules.refuses_deltas => {
+                        metric.reject(Rejection::Delta, &mut self.batch)
+                    }
+                    Some(labels) => self.read_metric(&metric, labels, scope)?,
+                }
             }
         }
+        let Some((resource, labels)) = resource.zip(labels) else { return Ok(()) };
+        self.targets.add(resource, &labels, &self.times_ms, &mut self.batch)
     }
-    resource.map_or(Ok(()), |resource| targets.add(resource, &times_ms, batch))
+
+    /// Adds the samples and the description of a metric.
+    fn read_metric(
+        &mut self,
+        metric: &EncodedMetric<'_>,
+        resource: &ResourceLabels,
+        scope: Scope<'a>,
+    ) -> Result<(), DecodeError> {
+        let batch = &mut self.batch;
+        let (kind, name) = match metric.kind_and_name() {
+            Ok(found) => found,
+            Err(reason) => {
+                metric.reject(reason, batch);
+                return Ok(());
+            }
+        };
+        let (points_before, may_collide) = (self.times_ms.len(), self.collisions.is_shared(metric.name));
+        let mut data = metric.data;
+        while let Some(point) = take_repeated(&mut data, 1)? {
+            let rejection = match DataPoint::decode(kind, metric.is_delta(), point)? {
+                Ok(mut point) => {
+                    resource.add_to(&mut point.labels, scope.name);
+                    point.labels.extend(metric.is_delta().then(|| (TEMPORALITY_TAG.to_owned(), DELTA.to_owned())));
+                    let series = may_collide.then(|| (name.clone(), attributes::encode(&point.labels)));
+                    let is_own = series.map_or(Ok(true), |series| self.collisions.claim(series, scope, batch))?;
+                    let time_ms = point.time_ms;
+                    let rejection = if is_own { point.push(&name, batch)? } else { Some(Rejection::ScopeCollision) };
+                    self.times_ms.extend(rejection.is_none().then_some(time_ms));
+                    rejection
+                }
+                Err(reason) => Some(reason),
+            };
+            rejection.into_iter().for_each(|reason| batch.reject(reason, metric.name.as_bytes(), 1));
+        }
+        if self.times_ms.len() == points_before {
+            return Ok(());
+        }
+        let metadata = MetricMetadata {
+            name: batch.copy(name.as_bytes())?,
+            metric_type: kind.metric_type(),
+            help: batch.span_of(metric.description),
+            unit: batch.copy(names::unit_name(metric.unit).as_bytes())?,
+        };
+        batch.push_metadata(metadata)
+    }
 }
 
 /// Returns the resource of a `ResourceMetrics`, unless it is too large.
@@ -87,41 +172,4 @@ fn read_resource(mut message: &[u8]) -> Result<Option<Resource>, DecodeError> {
         resource.merge(part)?;
     }
     Ok(Some(resource))
-}
-
-/// Adds the samples and the description of a metric, and appends the times of its valid data points.
-fn read_metric(
-    metric: &EncodedMetric<'_>,
-    identity: &LabelMap,
-    times_ms: &mut Vec<i64>,
-    batch: &mut BatchBuilder<'_>,
-) -> Result<(), DecodeError> {
-    let (kind, name) = match metric.kind_and_name() {
-        Ok(found) => found,
-        Err(reason) => {
-            metric.reject(reason, batch);
-            return Ok(());
-        }
-    };
-    let points_before = times_ms.len();
-    let mut data = metric.data;
-    while let Some(point) = take_repeated(&mut data, 1)? {
-        match DataPoint::decode(kind, point)? {
-            Ok(point) => {
-                times_ms.push(point.time_ms);
-                point.push(&name, identity, batch)?;
-            }
-            Err(reason) => batch.reject(reason, metric.name.as_bytes(), 1),
-        }
-    }
-    if times_ms.len() == points_before {
-        return Ok(());
-    }
-    let metadata = MetricMetadata {
-        name: batch.copy(name.as_bytes())?,
-        metric_type: kind.metric_type(),
-        help: batch.span_of(metric.description),
-        unit: batch.copy(names::unit_name(metric.unit).as_bytes())?,
-    };
-    batch.push_metadata(metadata)
 }

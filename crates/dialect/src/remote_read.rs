@@ -3,8 +3,13 @@
 //! A response is one snappy block. That is a length and a run of elements which refer only backwards, so it is
 //! compressed piece by piece, and never in memory as a whole.
 
+use std::sync::Arc;
+
+use meridian_histogram::NativeHistogram;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
+
+use crate::remote_write::HistogramMessage;
 
 /// Limit on the decompressed bytes of a request.
 pub const REQUEST_BYTES_MAX: usize = 1 << 20;
@@ -13,8 +18,8 @@ const PIECE_BYTES: usize = 64 << 10;
 /// The only type of response that is served.
 const SAMPLES: i32 = 0;
 
-/// Labels by name, and samples by their time in milliseconds.
-pub type ReadSeries = (Vec<(String, String)>, Vec<(i64, f64)>);
+/// Labels by name, and floats and histograms by their time in milliseconds.
+pub type ReadSeries = (Vec<(String, String)>, Vec<(i64, f64)>, Vec<(i64, Arc<NativeHistogram>)>);
 
 #[derive(Message)]
 struct ReadRequest {
@@ -104,6 +109,7 @@ struct ResponseWriter {
     results: std::vec::IntoIter<Vec<ReadSeries>>,
     series: std::vec::IntoIter<ReadSeries>,
     samples: std::vec::IntoIter<(i64, f64)>,
+    histograms: std::vec::IntoIter<(i64, Arc<NativeHistogram>)>,
 }
 
 impl ResponseWriter {
@@ -112,6 +118,8 @@ impl ResponseWriter {
         while out.len() < PIECE_BYTES {
             if let Some(next) = self.samples.next() {
                 prost::encoding::message::encode(2, &sample(&next), &mut out);
+            } else if let Some((time_ms, histogram)) = self.histograms.next() {
+                prost::encoding::message::encode(4, &HistogramMessage::of(time_ms, &histogram), &mut out);
             } else if let Some(series) = self.series.next() {
                 begin_first_field(series_len(&series), &mut out);
                 for label in &series.0 {
@@ -119,7 +127,7 @@ impl ResponseWriter {
                     prost::encoding::string::encode(1, &label.0, &mut out);
                     prost::encoding::string::encode(2, &label.1, &mut out);
                 }
-                self.samples = series.1.into_iter();
+                (self.samples, self.histograms) = (series.1.into_iter(), series.2.into_iter());
             } else if let Some(result) = self.results.next() {
                 begin_first_field(result_len(&result), &mut out);
                 self.series = result.into_iter();
@@ -145,8 +153,10 @@ fn result_len(result: &[ReadSeries]) -> usize {
     result.iter().map(series_len).map(field_len).sum()
 }
 
-fn series_len((labels, samples): &ReadSeries) -> usize {
-    labels.iter().map(label_len).chain(samples.iter().map(|one| sample(one).encoded_len())).map(field_len).sum()
+fn series_len((labels, samples, histograms): &ReadSeries) -> usize {
+    let histograms = histograms.iter().map(|(time_ms, one)| HistogramMessage::of(*time_ms, one).encoded_len());
+    let samples = samples.iter().map(|one| sample(one).encoded_len()).chain(histograms);
+    labels.iter().map(label_len).chain(samples).map(field_len).sum()
 }
 
 fn label_len((name, value): &(String, String)) -> usize {
@@ -189,7 +199,7 @@ mod tests {
 
     #[test]
     fn values_keep_their_bits() {
-        let series = (vec![("a".into(), "b".into())], vec![(1, STALE_MARKER), (2, -0.0)]);
+        let series = (vec![("a".into(), "b".into())], vec![(1, STALE_MARKER), (2, -0.0)], Vec::new());
         let expected = b"\x0a\x00\x0a\x24\x0a\x22\x0a\x06\x0a\x01a\x12\x01b\
                          \x12\x0b\x09\x02\0\0\0\0\0\xf0\x7f\x10\x01\x12\x0b\x09\0\0\0\0\0\0\0\x80\x10\x02";
         assert_eq!(response(vec![vec![], vec![series]]), expected);
@@ -199,7 +209,7 @@ mod tests {
     #[test]
     fn many_pieces_make_one_block() {
         let samples: Vec<_> = (-5_000..5_000).map(|time| (time, time as f64)).collect();
-        let whole = response(vec![vec![(Vec::new(), samples.clone()); 2]]);
+        let whole = response(vec![vec![(Vec::new(), samples.clone(), Vec::new()); 2]]);
         assert!(whole.len() > 4 * PIECE_BYTES);
         let result = Nested::decode(&*Nested::decode(&*whole).unwrap().children[0]).unwrap();
         let second = Nested::decode(&*result.children[1]).unwrap().samples;

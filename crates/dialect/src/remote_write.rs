@@ -1,16 +1,23 @@
 //! Prometheus' remote write, versions 1 and 2. Walks the protobuf of a body without building its messages.
 
+mod histograms; // native histograms
 mod symbols; // version 2, whose series refer to a table of strings
 
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::labels;
-use crate::protobuf::{WireError, put_bytes, take_bytes, take_field, take_repeated};
-use crate::samples::{BatchBuilder, DecodeError, MetricMetadata, Rejection, ReserveMemory, Sample, SampleBatch};
+use crate::protobuf::{WireError, WireValue, put_bytes, take_bytes, take_field, take_repeated};
+use crate::samples::{BatchBuilder, DecodeError, MetricMetadata, ReserveMemory, Sample, SampleBatch};
 
+pub(crate) use histograms::{BucketSpan, HistogramMessage};
+
+/// Limit on the message of one exemplar. Prometheus allows its labels 128 characters.
+const EXEMPLAR_BYTES_MAX: usize = 4 << 10;
 /// The types of metrics by their numbers in both versions.
 const METRIC_TYPES: [&str; 8] =
     ["unknown", "counter", "gauge", "histogram", "gaugehistogram", "summary", "info", "stateset"];
@@ -69,22 +76,24 @@ fn read_series(series: &[u8], batch: &mut BatchBuilder<'_>) -> Result<(), Decode
     }
     let mut labels = batch.span_of(&series[..series.len() - rest.len()]);
     let mut has_late_labels = false;
-    let mut histograms = 0;
+    let mut rejected = Vec::new();
     while let Some((number, value)) = take_field(&mut rest)? {
         match number {
             1 => has_late_labels = value.bytes().map(|_| true)?,
             2 => batch.push_sample(read_sample(value.bytes()?)?)?,
-            3 => batch.drop_exemplars(1),
-            4 => histograms += 1,
+            3 => read_exemplar(value.bytes()?, batch, |labels, label| {
+                let (name, value) = labels::name_and_value(label.bytes().ok()?).ok()?;
+                labels.extend([name, value]);
+                Some(())
+            })?,
+            4 => rejected.extend(histograms::read(value.bytes()?, batch)?),
             _ => {}
         }
     }
     if has_late_labels {
         labels = batch.build(series.len(), |built| gather_labels(series, built))?;
     }
-    if histograms > 0 {
-        batch.reject(Rejection::NativeHistogram, labels::metric_name(series).as_bytes(), histograms);
-    }
+    rejected.into_iter().for_each(|reason| batch.reject(reason, labels::metric_name(series).as_bytes(), 1));
     batch.end_series(labels)
 }
 
@@ -106,6 +115,35 @@ fn read_sample(mut message: &[u8]) -> Result<Sample, WireError> {
         }
     }
     Ok(sample)
+}
+
+/// Adds an exemplar to the open series, unless it is invalid. `read_labels` appends the names and values of a field.
+fn read_exemplar<'a>(
+    mut message: &'a [u8],
+    batch: &mut BatchBuilder<'_>,
+    read_labels: impl Fn(&mut Vec<&'a str>, WireValue<'a>) -> Option<()>,
+) -> Result<(), DecodeError> {
+    let (mut texts, mut sample) = (Vec::new(), Sample { time_ms: 0, value: 0.0 });
+    let mut read = || {
+        (message.len() <= EXEMPLAR_BYTES_MAX).then_some(())?;
+        while let Some((number, value)) = take_field(&mut message).ok()? {
+            match number {
+                1 => read_labels(&mut texts, value)?,
+                2 => sample.value = value.double().ok()?,
+                3 => sample.time_ms = value.varint().ok()?.cast_signed(),
+                _ => {}
+            }
+        }
+        (texts.len().is_multiple_of(2) && texts.iter().map(|text| text.len()).sum::<usize>() <= EXEMPLAR_BYTES_MAX)
+            .then_some(())
+    };
+    match read() {
+        Some(()) => {
+            batch.push_exemplar(&BTreeMap::from_iter(texts.chunks(2).map(|pair| (pair[0], pair[1]))), sample)?
+        }
+        None => batch.drop_exemplar(),
+    }
+    Ok(())
 }
 
 fn read_metadata(mut message: &[u8], batch: &mut BatchBuilder<'_>) -> Result<(), DecodeError> {

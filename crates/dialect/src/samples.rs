@@ -4,7 +4,7 @@
 mod builder; // collects a batch within the limits
 mod error; // refusals of a request, and of parts of it
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -26,7 +26,7 @@ pub type ReserveMemory<'a> = &'a mut dyn FnMut(usize) -> Result<(), Failure>;
 pub struct Sample {
     /// Milliseconds since 1970.
     pub time_ms: i64,
-    /// The value, with the bits that were sent.
+    /// The value, with the bits that were sent, or the marker of a histogram.
     pub value: f64,
 }
 
@@ -39,6 +39,18 @@ pub struct SeriesSamples<'a> {
     pub samples: &'a [Sample],
     first: u32,
     point: Option<u32>,
+    histograms: &'a [(u32, String)],
+}
+
+/// One observation that a sample stands for, mostly with the id of its trace.
+#[derive(Clone, Copy, Debug)]
+pub struct Exemplar<'a> {
+    /// Encoded labels of its series, which may be invalid.
+    pub series: &'a [u8],
+    /// Its own labels, as a JSON object.
+    pub labels: &'a str,
+    /// Its time and value.
+    pub sample: Sample,
 }
 
 impl SeriesSamples<'_> {
@@ -46,6 +58,12 @@ impl SeriesSamples<'_> {
     /// have the number of the first.
     pub fn number(&self, index: usize) -> u64 {
         self.point.map_or(u64::from(self.first) + index as u64, u64::from)
+    }
+
+    /// Returns the stored form of a sample that is a native histogram.
+    pub fn histogram(&self, index: usize) -> Option<&str> {
+        let found = self.histograms.binary_search_by_key(&(self.first + index as u32), |(position, _)| *position);
+        found.ok().map(|found| &*self.histograms[found].1)
     }
 }
 
@@ -70,13 +88,16 @@ pub struct SampleBatch {
     built: Vec<u8>,
     series: Vec<SeriesEntry>,
     samples: Vec<Sample>,
+    /// The stored forms of histograms, each with its position among the samples.
+    histograms: Vec<(u32, String)>,
+    kept_exemplars: Vec<ExemplarEntry>,
     metadata: Vec<MetricMetadata<TextSpan>>,
     /// The first metric that was rejected for each reason.
     rejections: BTreeMap<Rejection, String>,
     label_bytes: usize,
     /// Number of samples or data points that the batch leaves out, because they can never be stored.
     pub rejected: u64,
-    /// Number of exemplars, which are dropped.
+    /// Number of exemplars, also of those that the batch leaves out.
     pub exemplars: u64,
     /// The [`SeriesSamples::number`] of the samples of `target_info`, which come last and stand for no data point.
     pub target_info: Option<u64>,
@@ -92,6 +113,13 @@ struct SeriesEntry {
     point: Option<u32>,
 }
 
+#[derive(Debug)]
+struct ExemplarEntry {
+    series: TextSpan,
+    labels: String,
+    sample: Sample,
+}
+
 impl SampleBatch {
     /// Returns the series in the order of the request. One may come several times.
     pub fn series(&self) -> impl Iterator<Item = SeriesSamples<'_>> {
@@ -100,7 +128,52 @@ impl SampleBatch {
             samples: &self.samples[samples.start as usize..samples.end as usize],
             first: samples.start,
             point: *point,
+            histograms: &self.histograms,
         })
+    }
+
+    /// Returns the position of each native histogram among the samples.
+    pub fn histogram_positions(&self) -> impl Iterator<Item = u64> {
+        self.histograms.iter().map(|(position, _)| u64::from(*position))
+    }
+
+    /// Returns the exemplars in the order of the request.
+    pub fn all_exemplars(&self) -> impl Iterator<Item = Exemplar<'_>> {
+        let all = self.kept_exemplars.iter();
+        all.map(|ExemplarEntry { series, labels, sample }| Exemplar {
+            series: self.text(series),
+            labels,
+            sample: *sample,
+        })
+    }
+
+    /// Removes the labels with some names from all series.
+    pub fn drop_labels(&mut self, names: &BTreeSet<String>, reserve: ReserveMemory<'_>) -> Result<(), DecodeError> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        let Self { body, built, series, kept_exemplars, .. } = self;
+        let mut spans = Vec::from_iter(series.iter_mut().map(|one| &mut one.labels));
+        spans.extend(kept_exemplars.iter_mut().map(|one| &mut one.series));
+        let bytes = spans.iter().map(|span| span.len()).sum();
+        builder::check_size(bytes)?;
+        reserve(bytes)?;
+        let mut copies = Vec::with_capacity(bytes);
+        for span in spans {
+            let start = copies.len();
+            match labels::copy_without(text_of(body, built, span), names, &mut copies) {
+                true => {
+                    *span = (body.len() + built.len() + start) as u32..(body.len() + built.len() + copies.len()) as u32
+                }
+                false => copies.truncate(start),
+            }
+        }
+        if built.is_empty() {
+            *built = copies
+        } else {
+            built.append(&mut copies)
+        }
+        Ok(())
     }
 
     /// Returns the number of samples.
@@ -137,10 +210,15 @@ impl SampleBatch {
 
     #[inline]
     fn text(&self, span: &TextSpan) -> &[u8] {
-        match (span.start as usize).checked_sub(self.body.len()) {
-            None => &self.body[span.start as usize..span.end as usize],
-            Some(start) => &self.built[start..][..span.len()],
-        }
+        text_of(&self.body, &self.built, span)
+    }
+}
+
+#[inline]
+fn text_of<'a>(body: &'a [u8], built: &'a [u8], span: &TextSpan) -> &'a [u8] {
+    match (span.start as usize).checked_sub(body.len()) {
+        None => &body[span.start as usize..span.end as usize],
+        Some(start) => &built[start..][..span.len()],
     }
 }
 
@@ -158,10 +236,14 @@ impl SampleBatch {
                 Ok(key) => key.tags().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(","),
                 Err(error) => self.describe_refusal(series.number(0), &error.to_string()),
             };
-            for Sample { time_ms, value } in series.samples {
+            for (index, Sample { time_ms, value }) in series.samples.iter().enumerate() {
                 let value = if meridian_types::metrics::is_stale(*value) { "stale".into() } else { value.to_string() };
+                let value = series.histogram(index).map_or(value, |text| format!("[{text}]"));
                 lines.push(format!("{} {value} @{time_ms}", labels.trim_start_matches("__name__=")));
             }
+        }
+        for Exemplar { series, labels, sample } in self.all_exemplars() {
+            lines.push(format!("# {} {labels} {} @{}", labels::metric_name(series), sample.value, sample.time_ms));
         }
         for MetricMetadata { name, metric_type, help, unit } in self.all_metadata() {
             let [name, help, unit] = [name, help, unit].map(String::from_utf8_lossy);

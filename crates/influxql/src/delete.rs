@@ -10,8 +10,8 @@ use std::sync::Arc;
 use jiff::tz::TimeZone;
 use meridian_language_core::{Budget, Fault, Name, NamesLeaf, NamesOf, Result};
 use meridian_query::{MatchOp, Matcher, Selection};
+use meridian_types::TimeRange;
 use meridian_types::metrics::NAME_TAG;
-use meridian_types::{TimeRange, limits};
 
 use self::clauses::{Clause, TagTest, clauses};
 use self::metric_group::MetricGroup;
@@ -25,6 +25,8 @@ use crate::times;
 
 /// Bytes of the lists of values in one selection. More values are deleted by several.
 const LISTS_BYTES_MAX: usize = meridian_query::SELECTION_BYTES_MAX / 2;
+/// Room for one list, however many there are.
+const LIST_BYTES_MIN: usize = 4 << 10;
 
 /// A delete that is being planned.
 #[derive(Debug)]
@@ -166,7 +168,7 @@ impl DeleteTarget {
 
     /// Returns the matchers of the selections that together cover a clause.
     fn matchers(&self, clause: &Clause, budget: &mut Budget) -> Result<Vec<Vec<Matcher>>> {
-        let list_bytes_max = (LISTS_BYTES_MAX / clause.len().max(1)).max(limits::TAG_VALUE_BYTES_MAX);
+        let list_bytes_max = (LISTS_BYTES_MAX / clause.len().max(1)).max(LIST_BYTES_MIN);
         let mut selections = vec![Vec::new()];
         for test in clause {
             // A test that holds for a missing tag still goes to the shards, which may get series with it meanwhile.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use meridian_language_core::{Leaf, NamesLeaf};
-use meridian_query::{RowBatch, Selection, StepQuery, StepSeries};
+use meridian_query::{RowBatch, Selection, SparseSeries, StepQuery, StepSeries};
 use meridian_types::{Failure, PolicyChange, Timestamp, Value};
 
 use crate::ContinuousQuery;
@@ -15,7 +15,8 @@ pub enum RunRequest {
     /// The next batch of a scan. The first request with an `Arc` starts its scan, and dropping the last clone of it
     /// cancels the rest. Several scans may be open at once.
     Rows(Arc<Leaf>),
-    /// The next series of a scan at steps. It is read to its end before another one begins.
+    /// The next series of a scan at steps. It is read to its end, or to its first native histogram, before another one
+    /// begins.
     Steps(Arc<StepLeaf>),
     /// Lists of names. Those of one database take one call to each node.
     Names(Vec<NamesLeaf>),
@@ -106,7 +107,17 @@ pub trait QueryRun: Send {
     fn rows(&mut self, rows: RowBatch, is_last: bool) -> Result<(), Failure>;
 
     /// Takes the series that were asked for. Only PromQL asks for any.
-    fn series(&mut self, _series: Vec<StepSeries>, _is_last: bool) -> Result<(), Failure> {
+    fn sparse_series(&mut self, _series: Vec<SparseSeries>, _is_last: bool) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Like [`QueryRun::sparse_series`].
+    fn series(&mut self, series: Vec<StepSeries>, is_last: bool) -> Result<(), Failure> {
+        self.sparse_series(series.into_iter().map(Into::into).collect(), is_last)
+    }
+
+    /// Takes the news that the scan at steps has come upon native histograms, and is cancelled.
+    fn histograms_found(&mut self) -> Result<(), Failure> {
         Ok(())
     }
 

@@ -13,5 +13,5 @@ pub use meridian_language_core::{
 };
 pub use meridian_promql::{
     PrometheusList, PrometheusLookup, PrometheusRequest, PromqlQuery, PromqlTimes, SampleQuery, format_promql,
-    parse_promql_duration,
+    parse_promql, parse_promql_duration,
 };

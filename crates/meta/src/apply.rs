@@ -5,7 +5,7 @@ mod field_types;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_types::limits::{FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, TAGS_MAX};
+use meridian_types::limits::{FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, SHARD_BY_TAGS_MAX};
 use meridian_types::{
     ClusterVersion, DatabaseId, Duration, Epoch, EpochId, Incarnation, Mutant, NodeId, ReplicaId, ShardId, TimeRange,
     Timestamp, database_name_is_valid, identifier_is_valid, name_is_valid,
@@ -104,6 +104,7 @@ impl Catalogue {
             Command::MoveReader { shard, from, to } => self.move_reader(*shard, *from, *to),
             Command::ConfirmReader(shard, replica) => Ok(self.confirm_reader(*shard, *replica)),
             Command::Continuous(change) => self.change_continuous(change),
+            Command::SetMetricSettings(database, change) => self.change_metric_settings(database, change),
             Command::RepairCutoffs { now } => Ok(self.repair_cutoffs(*now)),
             Command::WithdrawBorder { placement, epoch } => self.begin_withdrawal(placement, *epoch),
         }
@@ -444,7 +445,7 @@ fn shared<'a>(one: &'a NodeSpec, other: &NodeSpec) -> Option<&'a str> {
 /// Checks and sorts the tag names and removes duplicates, so that the order in which they were given does not matter.
 fn checked_shard_by(names: &[String]) -> Result<Vec<String>, Refused> {
     let names: BTreeSet<_> = names.iter().collect();
-    if !(1..=TAGS_MAX).contains(&names.len()) || !names.iter().all(|n| name_is_valid(n)) {
+    if !(1..=SHARD_BY_TAGS_MAX).contains(&names.len()) || !names.iter().all(|n| name_is_valid(n)) {
         return Err(Refused::ShardBy);
     }
     Ok(names.into_iter().cloned().collect())

@@ -15,6 +15,7 @@ use crate::departures::Departure;
 use crate::drains::Drain;
 use crate::fences::Fences;
 use crate::fields::{FieldRecord, FieldTypes, Fields};
+use crate::metric_settings::StoredMetricSettings;
 use crate::moves::Moves;
 use crate::place::voters;
 use crate::placement::{DroppedShards, PLACEMENT_CATALOGUE, PlacementEpoch, Rules};
@@ -182,6 +183,7 @@ pub struct Catalogue {
     pub(crate) resizes: Resizes,
     pub(crate) continuous: ContinuousQueries,
     pub(crate) continuous_progress: Vec<u8>,
+    pub(crate) metric_settings: StoredMetricSettings,
     /// Sections that the store does not have yet. Not part of the replicated state.
     pub(crate) changed: BTreeSet<Section>,
 }
@@ -226,6 +228,7 @@ impl Default for Catalogue {
             resizes: Resizes::default(),
             continuous: ContinuousQueries::default(),
             continuous_progress: Vec::new(),
+            metric_settings: StoredMetricSettings::default(),
             changed: Section::FIXED.into(),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use meridian_types::metrics::MetricSettingsChange;
 use meridian_types::{
     ClusterVersion, DatabaseId, Duration, EpochId, FieldType, MoveId, NodeId, PolicyChange, ReplicaId, RestoreId,
     ShardId, Timestamp, Token, TokenHash,
@@ -369,13 +370,17 @@ pub enum Command {
         /// The epoch.
         epoch: EpochId,
     },
+    /// Changes the settings for the metrics of the database with this name. Idempotent.
+    SetMetricSettings(String, MetricSettingsChange),
 }
 
 impl Command {
     /// Returns the first version whose programs can read this command. Earlier ones halt on it.
     pub fn since(&self) -> ClusterVersion {
         match self {
-            Self::Restore(_, RestoreStep::Stage(RestoreStage::KeptFrom(_))) => ClusterVersion::V0_4,
+            Self::Restore(_, RestoreStep::Stage(RestoreStage::KeptFrom(_) | RestoreStage::MetricSettings(..))) => {
+                ClusterVersion::V0_4
+            }
             Self::WithdrawBorder { .. } | Self::StepResize { step: ResizeStep::Withdraw(_), .. } => {
                 ClusterVersion::V0_4
             }
@@ -420,7 +425,7 @@ impl Command {
             | Self::MoveReader { .. }
             | Self::ConfirmReader(..)
             | Self::Continuous(_) => ClusterVersion::V0_3,
-            Self::RepairCutoffs { .. } => ClusterVersion::V0_4,
+            Self::RepairCutoffs { .. } | Self::SetMetricSettings(..) => ClusterVersion::V0_4,
         }
     }
 

@@ -15,6 +15,7 @@ mod departures; // nodes that leave the cluster
 mod drains; // nodes that should lead nothing
 mod fences; // changes that shards must enforce
 mod fields; // types of fields, and their log
+mod metric_settings; // the translation of the metrics of each database
 mod moves; // moves of replicas to other nodes
 mod place; // nodes for the replicas of each shard
 mod placement; // rules for where replicas are

@@ -77,6 +77,7 @@ impl Catalogue {
             if self.limits.remove(name).is_some() {
                 self.changed.insert(Section::Limits);
             }
+            self.set_metric_settings(name, <_>::default());
             ids.iter().for_each(|id| self.remove_database(*id));
             self.drop_continuous(|query| query.database == name);
         } else {

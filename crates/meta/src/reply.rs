@@ -1,9 +1,10 @@
 //! Replies of the catalogue to commands. A refusal is a reply like any other: it is the same on every replica.
 
 use meridian_types::limits::{
-    DATABASES_MAX, EPOCHS_MAX, FIELDS_MAX, FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, SHARD_ID_MAX, SHARDS_MAX,
-    TAGS_MAX, TOKENS_MAX,
+    DATABASES_MAX, EPOCHS_MAX, FIELDS_MAX, FIRST_NODES_MAX, FIRST_SHARDS_MAX, NODES_MAX, SHARD_BY_TAGS_MAX,
+    SHARD_ID_MAX, SHARDS_MAX, TOKENS_MAX,
 };
+use meridian_types::metrics::MetricSettingsError;
 use meridian_types::{
     ClusterVersion, Code, DATABASE_NAMES, DatabaseId, DatabaseLimits, EpochId, Failure, FieldType, MoveId, NodeId,
     PolicyError, ReplicaId, ShardId,
@@ -193,7 +194,7 @@ pub enum Refused {
     #[error("no database id is left: {0} were given")]
     DatabaseIds(u32),
     /// Invalid tag names in `shard_by`.
-    #[error("`shard_by` needs 1 to {TAGS_MAX} tag names without NUL; leave it out to shard by all tags")]
+    #[error("`shard_by` needs 1 to {SHARD_BY_TAGS_MAX} tag names without NUL; leave it out to shard by all tags")]
     ShardBy,
     /// A negative duration.
     #[error("{what} is {nanos} ns: it must not be negative")]
@@ -431,6 +432,12 @@ pub enum Refused {
     /// A continuous query that cannot be created.
     #[error("{0}")]
     Continuous(ContinuousRefusal),
+    /// The settings for metrics are not valid.
+    #[error("{0}")]
+    MetricSettings(MetricSettingsError),
+    /// Settings for metrics were given for a retention policy of this database.
+    #[error("the settings for metrics hold for all retention policies of a database: set them on {0:?}")]
+    MetricSettingsOfPolicy(String),
 }
 
 impl From<Refused> for Failure {
@@ -447,6 +454,8 @@ impl Refused {
             Self::AlreadyInitialised(_) => Code::ClusterExists,
             Self::Policy(error) => error.code(),
             Self::Continuous(refusal) => refusal.code(),
+            Self::MetricSettings(MetricSettingsError::Size(_)) => Code::OverLimit,
+            Self::MetricSettings(_) | Self::MetricSettingsOfPolicy(_) => Code::BadRequest,
             Self::Dropping(_) => Code::NotReady,
             Self::Restoring(_) | Self::RestoreEnded => Code::Restoring,
             Self::DatabaseCount(_) => Code::OverLimit,

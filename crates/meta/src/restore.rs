@@ -6,6 +6,7 @@ mod placements; // stages, starts and publishes the shards of a full restore
 
 use std::collections::BTreeMap;
 
+use meridian_types::metrics::MetricSettings;
 use meridian_types::{ContinuousDefinition, DatabaseId, FieldType, RestoreId, ShardId, Timestamp, Token, TokenHash};
 use serde::{Deserialize, Serialize};
 
@@ -57,6 +58,8 @@ pub enum RestoreStage {
     ContinuousQuery(ContinuousDefinition),
     /// Times before which the saved policies had lost rows to their retention, by their new ids. Since 0.4.
     KeptFrom(BTreeMap<DatabaseId, Timestamp>),
+    /// The settings for the metrics of the staged database with this name. Since 0.4.
+    MetricSettings(String, MetricSettings),
 }
 
 impl RestoreStage {
@@ -120,7 +123,7 @@ impl Catalogue {
             RestoreStep::Begin(name) => self.begin_restore(id, name.clone())?,
             RestoreStep::Stage(stage) => {
                 let mut restore = self.restores.pending.remove(&id).ok_or(Refused::RestoreEnded)?;
-                let staged = self.stage(&mut restore, stage);
+                let staged = self.stage(id, &mut restore, stage);
                 self.restores.pending.insert(id, restore);
                 staged?;
             }
@@ -179,7 +182,7 @@ impl Catalogue {
         Ok(())
     }
 
-    fn stage(&mut self, restore: &mut PendingRestore, stage: &RestoreStage) -> Result<(), Refused> {
+    fn stage(&mut self, id: RestoreId, restore: &mut PendingRestore, stage: &RestoreStage) -> Result<(), Refused> {
         match stage {
             RestoreStage::Renew => {}
             RestoreStage::Start(_) if restore.is_started => {}
@@ -196,6 +199,10 @@ impl Catalogue {
             RestoreStage::KeptFrom(times) => {
                 restore.databases.values_mut().for_each(|database| database.keep_from(times));
             }
+            RestoreStage::MetricSettings(name, settings) if restore.databases.contains_key(name) => {
+                self.stage_metric_settings(id, name, settings);
+            }
+            RestoreStage::MetricSettings(name, _) => return Err(Refused::NoDatabase(name.clone())),
             _ if restore.name.is_some() => return Err(malformed("only a full restore has this step")),
             RestoreStage::SkipIdsBelow(id) => self.counters.next_database = self.counters.next_database.max(id.0),
             RestoreStage::Placement(placement) => self.stage_placement(restore, placement)?,
@@ -216,6 +223,9 @@ impl Catalogue {
             self.publish_placements(&restore)?;
         }
         self.publish_databases(&restore)?;
+        for (name, settings) in self.take_staged_metric_settings(id) {
+            self.set_metric_settings(&name, settings);
+        }
         for (hash, token) in &restore.tokens {
             match self.create_token(*hash, token) {
                 Ok(_) | Err(Refused::TokenExists(_) | Refused::SecretInUse(_)) => {}
@@ -226,6 +236,7 @@ impl Catalogue {
     }
 
     fn abort_restore(&mut self, id: RestoreId) {
+        self.take_staged_metric_settings(id);
         match self.end_restore(id, false) {
             Some(restore) if restore.name.is_some() => self.discard_databases(&restore),
             Some(restore) => self.discard_placements(&restore),

@@ -48,6 +48,7 @@ pub(crate) enum Section {
     Resizes,
     ContinuousQueries,
     ContinuousProgress,
+    MetricSettings,
     Field(u64),
 }
 
@@ -65,7 +66,7 @@ impl Section {
     ];
 
     /// Sections that are missing while they are empty. The first version does not know them.
-    const LATER: [Self; 21] = [
+    const LATER: [Self; 22] = [
         Self::KeptFrom,
         Self::Versions,
         Self::Locations,
@@ -87,6 +88,7 @@ impl Section {
         Self::Resizes,
         Self::ContinuousQueries,
         Self::ContinuousProgress,
+        Self::MetricSettings,
     ];
 
     /// Returns the key of the section. Stored: never rename.
@@ -121,6 +123,7 @@ impl Section {
             Self::Resizes => b"resizes".to_vec(),
             Self::ContinuousQueries => b"continuous-queries".to_vec(),
             Self::ContinuousProgress => b"continuous-progress".to_vec(),
+            Self::MetricSettings => b"metric-settings".to_vec(),
             Self::Field(seq) => format!("field/{seq:016x}").into_bytes(),
         }
     }
@@ -190,6 +193,7 @@ impl Catalogue {
             resizes: take_later(&mut rest, Section::Resizes)?,
             continuous: take_later(&mut rest, Section::ContinuousQueries)?,
             continuous_progress: take_later(&mut rest, Section::ContinuousProgress)?,
+            metric_settings: take_later(&mut rest, Section::MetricSettings)?,
             changed: BTreeSet::new(),
         };
         let mut records = Vec::new();
@@ -258,6 +262,8 @@ impl Catalogue {
             Section::ContinuousQueries => codec::encode(&self.continuous),
             Section::ContinuousProgress if self.continuous_progress.is_empty() => return None,
             Section::ContinuousProgress => codec::encode(&self.continuous_progress),
+            Section::MetricSettings if self.metric_settings == Default::default() => return None,
+            Section::MetricSettings => codec::encode(&self.metric_settings),
             Section::Field(seq) => codec::encode(self.fields.get(seq)?),
         })
     }

@@ -1,15 +1,16 @@
 //! Writes the result of a query in the envelope of Prometheus' API, part by part.
 
+use meridian_histogram::NativeHistogram;
 use meridian_language_core::{PART_BYTES_MAX, Result, format_float};
 use meridian_types::metrics::NAME_TAG;
 
 use crate::annotations::Annotations;
 use crate::evaluate::Operand;
-use crate::json::{close, put_labels, put_sample, put_text, put_time};
+use crate::json::{close, put_histogram, put_labels, put_sample, put_text, put_time};
 use crate::labels::Labels;
 use crate::run::PromqlQuery;
 use crate::samples::SampledSeries;
-use crate::series::{VectorSeries, duplicate, merge_equal};
+use crate::series::{Point, VectorSeries, duplicate, merge_equal};
 use crate::steps::{EvaluationSteps, NANOS_PER_MS};
 
 /// The value of a whole query.
@@ -35,10 +36,16 @@ pub(super) struct PromqlAnswer {
     out: Vec<u8>,
     /// The end of the envelope, until it is written.
     end: Option<Vec<u8>>,
-    /// The series that is being written, and its next sample or step.
+    /// The series that is being written, and its next sample.
     series: usize,
     sample: usize,
     series_max: usize,
+}
+
+/// A value in an answer.
+enum AnswerValue<'a> {
+    Float(f64),
+    Histogram(&'a NativeHistogram),
 }
 
 impl PromqlResult {
@@ -56,30 +63,42 @@ impl PromqlResult {
             return Ok(Self::Vector(steps, vector));
         }
         vector.sort_by(|a, b| a.labels.cmp(&b.labels));
+        for series in vector.iter_mut().filter(|series| series.has_histograms()) {
+            series.points.sort_by_key(|point| point.as_histogram().is_some());
+        }
         Ok(Self::Matrix(steps, vector))
     }
 
-    /// Returns the labels of a series, and the number of its samples or steps.
+    /// Returns the labels of a series, and the number of its samples.
     fn series(&self, number: usize) -> Option<(&Labels, usize)> {
         match self {
             Self::Single { .. } => None,
-            Self::Vector(steps, all) | Self::Matrix(steps, all) => Some((&all.get(number)?.labels, steps.count())),
-            Self::Samples(all) => all.get(number).map(|series| (&series.labels, series.samples.len())),
+            Self::Vector(_, all) | Self::Matrix(_, all) => all.get(number).map(|one| (&one.labels, one.points.len())),
+            Self::Samples(all) => all.get(number).map(|one| (&one.labels, one.samples.len() + one.histograms.len())),
         }
     }
 
-    /// Returns a time in milliseconds, and its value.
+    /// Returns a time in milliseconds, and its value. All floats of a series come before its histograms.
     #[inline]
-    fn sample(&self, series: usize, number: usize) -> Option<(i64, f64)> {
-        match self {
-            Self::Single { .. } => None,
-            Self::Vector(steps, all) | Self::Matrix(steps, all) => {
-                Some((steps.time(number), all[series].values[number]?))
-            }
-            Self::Samples(all) => {
-                all[series].samples.get(number).map(|(time, value)| (time.div_euclid(NANOS_PER_MS), *value))
-            }
-        }
+    fn sample(&self, series: usize, number: usize) -> Option<(i64, AnswerValue<'_>)> {
+        Some(match self {
+            Self::Single { .. } => return None,
+            Self::Vector(steps, all) | Self::Matrix(steps, all) => match all[series].points.get(number)? {
+                point @ Point::Float(_, value) => (steps.time(point.step()), AnswerValue::Float(*value)),
+                point @ Point::Histogram(_, histogram) => (steps.time(point.step()), AnswerValue::Histogram(histogram)),
+            },
+            Self::Samples(all) => match all[series].samples.get(number) {
+                Some((time, value)) => (time.div_euclid(NANOS_PER_MS), AnswerValue::Float(*value)),
+                None => {
+                    let (time, histogram) = all[series].histograms.get(number - all[series].samples.len())?;
+                    (time.div_euclid(NANOS_PER_MS), AnswerValue::Histogram(histogram))
+                }
+            },
+        })
+    }
+
+    fn is_float(&self, series: usize, number: usize) -> bool {
+        matches!(self.sample(series, number), Some((_, AnswerValue::Float(_))))
     }
 }
 
@@ -117,11 +136,28 @@ impl PromqlAnswer {
             if self.sample == 0 {
                 out.extend(br#"{"metric":"#);
                 put_labels(&mut out, labels);
-                out.extend(if is_vector { r#","value":"# } else { r#","values":["# }.as_bytes());
+                out.extend(
+                    match (self.result.is_float(self.series, 0), is_vector) {
+                        (true, true) => r#","value":"#,
+                        (true, false) => r#","values":["#,
+                        (false, true) => r#","histogram":"#,
+                        (false, false) => r#","histograms":["#,
+                    }
+                    .as_bytes(),
+                );
             }
             for number in self.sample..count {
-                let Some((time, value)) = self.result.sample(self.series, number) else { continue };
-                put_sample(&mut out, time, value);
+                match self.result.sample(self.series, number) {
+                    Some((time, AnswerValue::Float(value))) => put_sample(&mut out, time, value),
+                    Some((time, AnswerValue::Histogram(histogram))) => {
+                        if number > 0 && self.result.is_float(self.series, number - 1) {
+                            close(&mut out, b']');
+                            out.extend(br#","histograms":["#);
+                        }
+                        put_histogram(&mut out, time, histogram);
+                    }
+                    None => break,
+                }
                 if out.len() >= PART_BYTES_MAX {
                     // The comma goes into the next part, where it may still give way to a bracket.
                     self.out.push(b',');

@@ -1,21 +1,25 @@
 //! The requests of Prometheus' API that read stored data, but evaluate no expression.
 
+mod exemplars; // exemplars
 mod list; // series, label names and label values
 mod metadata; // descriptions of metrics
-mod read; // remote read
+mod read; // remote read and federation
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use meridian_histogram::NativeHistogram;
 use meridian_influxql::QueryRun;
 use meridian_language_core::{Budget, Catalogue, Fault, QueryHandle, Result};
 use meridian_query::MatchOp;
 use meridian_types::{Code, Failure, TimeRange, Timestamp};
 
+use self::exemplars::ExemplarRun;
 use self::list::ListRun;
 use self::metadata::MetadataRun;
 use self::read::ReadRun;
-use crate::selector::stored_database;
+use crate::parse;
+use crate::selector::{Selector, stored_database};
 
 /// Limit on the selectors of one request.
 const SELECTORS_MAX: usize = 256;
@@ -62,6 +66,22 @@ pub enum PrometheusLookup {
         /// Makes the answer of these lists.
         encode: fn(Vec<Vec<RawSeries>>) -> AnswerParts,
     },
+    /// The newest sample of each series that has not ended.
+    Newest {
+        /// A series counts if it matches one of these.
+        selectors: Vec<String>,
+        /// Times of the samples.
+        times_ms: RangeInclusive<i64>,
+        /// Makes the answer of one list, which has each series once.
+        encode: fn(Vec<Vec<RawSeries>>) -> AnswerParts,
+    },
+    /// The exemplars of the series that a query reads, in Prometheus' envelope.
+    Exemplars {
+        /// An expression, of which only the selectors count.
+        query: String,
+        /// Times of the exemplars.
+        times_ms: RangeInclusive<i64>,
+    },
 }
 
 /// The items of a list.
@@ -84,8 +104,8 @@ pub struct SampleQuery {
     pub times_ms: RangeInclusive<i64>,
 }
 
-/// Labels by name, and samples by their time in milliseconds.
-type RawSeries = (Vec<(String, String)>, Vec<(i64, f64)>);
+/// Labels by name, and floats and histograms by their time in milliseconds.
+type RawSeries = (Vec<(String, String)>, Vec<(i64, f64)>, Vec<(i64, Arc<NativeHistogram>)>);
 type AnswerParts = Box<dyn Iterator<Item = Vec<u8>> + Send>;
 
 impl PrometheusRequest {
@@ -106,6 +126,8 @@ impl PrometheusRequest {
                 selectors.iter().fold(path, |text, selector| text + " " + selector)
             }
             PrometheusLookup::Metadata { .. } => "metadata".to_owned(),
+            PrometheusLookup::Newest { selectors, .. } => format!("federate {}", selectors.join(" ")),
+            PrometheusLookup::Exemplars { query, .. } => format!("query_exemplars {query}"),
             PrometheusLookup::Samples { queries, .. } => {
                 let matchers = queries.iter().flat_map(|query| &query.matchers);
                 let matchers = matchers.map(|(label, op, value)| format!(" {label}{}{value:?}", op.sign()));
@@ -114,7 +136,7 @@ impl PrometheusRequest {
         }
     }
 
-    fn plan(self, catalogue: &dyn Catalogue, budget: Budget) -> Result<Box<dyn QueryRun>> {
+    fn plan(self, catalogue: &dyn Catalogue, mut budget: Budget) -> Result<Box<dyn QueryRun>> {
         let database = match stored_database(catalogue, &self.database) {
             // No database has the empty name, so the catalogue knows no fields of it.
             Err(fault) if fault.code == Code::NoDatabase && self.allows_missing_database => String::new(),
@@ -132,10 +154,33 @@ impl PrometheusRequest {
             }
             PrometheusLookup::Samples { queries, encode } => {
                 check_selector_count(queries.len())?;
-                Box::new(ReadRun::new(catalogue, &database, &queries, encode, budget)?)
+                let reads = queries.iter().map(|query| Ok((query.selector(&mut budget)?, query.times_ms.clone())));
+                let reads = reads.collect::<Result<_>>()?;
+                Box::new(ReadRun::new(catalogue, &database, reads, encode, budget)?)
+            }
+            PrometheusLookup::Newest { selectors, times_ms, encode } => {
+                check_selector_count(selectors.len())?;
+                let reads = parse_selectors(&selectors, &mut budget)?.into_iter().map(|one| (one, times_ms.clone()));
+                Box::new(ReadRun::new(catalogue, &database, reads.collect(), encode, budget)?.of_newest())
+            }
+            PrometheusLookup::Exemplars { query, times_ms } => {
+                Box::new(ExemplarRun::new(catalogue, &database, &query, stored_range(&times_ms), budget)?)
             }
         })
     }
+}
+
+/// Parses the values of the parameter `match[]`.
+fn parse_selectors(texts: &[String], budget: &mut Budget) -> Result<Vec<Selector>> {
+    let parsed = texts.iter().map(|text| match parse::selector(text, budget) {
+        Err(fault) if fault.code == Code::BadQuery => Err(invalid_selector(&parse::failure(fault, text).message)),
+        other => other,
+    });
+    parsed.collect()
+}
+
+fn invalid_selector(reason: &str) -> Fault {
+    Fault::with_code(Code::BadRequest, &format!("invalid parameter \"match[]\": {reason}"))
 }
 
 fn check_selector_count(count: usize) -> Result<()> {

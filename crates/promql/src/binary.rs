@@ -5,9 +5,10 @@ use meridian_language_core::{Budget, Fault, Result};
 use meridian_types::Map;
 use meridian_types::metrics::NAME_TAG;
 
+use crate::annotations::Annotations;
 use crate::labels::{Labels, number_groups};
 use crate::operator::Operator;
-use crate::series::{VectorBuilder, VectorSeries, presence};
+use crate::series::{Point, VectorBuilder, VectorSeries, presence, seek};
 use crate::syntax::{BinaryOperation, OperandSide};
 
 /// One side of an operation, with the match group of each series.
@@ -16,8 +17,14 @@ struct MatchedSide<'a> {
     groups: &'a [usize],
 }
 
-/// For each step, the series of a match group that has a value there. Empty if the group has no series on that side.
-type StepPartners = Vec<Option<u32>>;
+/// A value of a match group on one side.
+#[derive(Clone, Copy)]
+struct Partner {
+    step: u32,
+    /// The number of its series, and its position among the points of that.
+    series: u32,
+    point: u32,
+}
 
 impl BinaryOperation {
     /// Applies the operation to each series and a scalar, which is on the given side.
@@ -26,12 +33,14 @@ impl BinaryOperation {
         mut vector: Vec<VectorSeries>,
         scalar: &[f64],
         side: OperandSide,
+        notes: &mut Annotations,
     ) -> Vec<VectorSeries> {
+        let scalar_at = |point: &Point| Point::float(point.step(), scalar[point.step()]);
         for series in &mut vector {
-            series.drops_name |= !self.filters();
+            series.drops_name |= !self.filters() && !self.operator.is_trim();
             match side {
-                OperandSide::Left => series.map(|step, value| self.value(scalar[step], value, value)),
-                OperandSide::Right => series.map(|step, value| self.value(value, scalar[step], value)),
+                OperandSide::Left => series.map(|point| self.value(&scalar_at(point), point, point, notes)),
+                OperandSide::Right => series.map(|point| self.value(point, &scalar_at(point), point, notes)),
             }
         }
         vector
@@ -43,6 +52,7 @@ impl BinaryOperation {
         left: Vec<VectorSeries>,
         right: Vec<VectorSeries>,
         steps: usize,
+        notes: &mut Annotations,
         budget: &mut Budget,
     ) -> Result<Vec<VectorSeries>> {
         let (groups, count) = number_groups(left.iter().chain(&right).map(|series| self.matched_labels(series)));
@@ -59,7 +69,7 @@ impl BinaryOperation {
             _ => {
                 let (many, one) = if self.many == Some(OperandSide::Right) { (right, left) } else { (left, right) };
                 let partners = self.partners(&one, count, &presence(&many.vector, steps))?;
-                return self.join(many, &one.vector, &partners, steps, budget);
+                return self.join(many, &one.vector, &partners, notes, budget);
             }
         }
         Ok(left.vector)
@@ -71,9 +81,14 @@ impl BinaryOperation {
     }
 
     #[inline]
-    fn value(&self, left: f64, right: f64, kept: f64) -> Option<f64> {
-        let result = self.operator.apply(left, right);
-        if self.filters() { (result != 0.0).then_some(kept) } else { Some(result) }
+    fn value(&self, left: &Point, right: &Point, kept: &Point, notes: &mut Annotations) -> Option<Point> {
+        let result = match (left, right) {
+            (Point::Float(step, left), Point::Float(_, right)) if !self.operator.is_trim() => {
+                Point::Float(*step, self.operator.apply(*left, *right))
+            }
+            _ => self.operator.apply_mixed(left, right, self.at, notes)?,
+        };
+        if self.filters() { (result.as_float() != Some(0.0)).then(|| kept.clone()) } else { Some(result) }
     }
 
     fn matched_labels<'a>(&self, series: &'a VectorSeries) -> Vec<(&'a str, &'a str)> {
@@ -83,15 +98,22 @@ impl BinaryOperation {
     }
 
     /// Finds the one series of each group and step. Two are no error at steps where the other side is empty.
-    fn partners(&self, one: &MatchedSide<'_>, groups: usize, is_needed: &[bool]) -> Result<Vec<StepPartners>> {
-        let mut partners = vec![StepPartners::new(); groups];
+    fn partners(&self, one: &MatchedSide<'_>, groups: usize, is_needed: &[bool]) -> Result<Vec<Vec<Partner>>> {
+        let mut partners = vec![Vec::new(); groups];
         for ((series, group), number) in one.vector.iter().zip(one.groups).zip(0..) {
-            let partners = &mut partners[*group];
-            partners.resize(is_needed.len(), None);
-            for (step, _) in series.present() {
-                if let Some(other) = partners[step].replace(number).filter(|_| is_needed[step]) {
-                    return Err(self.many_to_many(&one.vector[other as usize], series));
-                }
+            let needed = series.points.iter().zip(0..).filter(|(point, _)| is_needed[point.step()]);
+            partners[*group].extend(needed.map(|(point, at)| Partner {
+                step: point.step() as u32,
+                series: number,
+                point: at,
+            }));
+        }
+        for group in &mut partners {
+            group.sort_by_key(|partner| partner.step);
+            if let Some(pair) = group.windows(2).find(|pair| pair[0].step == pair[1].step) {
+                return Err(
+                    self.many_to_many(&one.vector[pair[0].series as usize], &one.vector[pair[1].series as usize])
+                );
             }
         }
         Ok(partners)
@@ -101,44 +123,50 @@ impl BinaryOperation {
         &self,
         many: MatchedSide<'_>,
         one: &[VectorSeries],
-        partners: &[StepPartners],
-        steps: usize,
+        partners: &[Vec<Partner>],
+        notes: &mut Annotations,
         budget: &mut Budget,
     ) -> Result<Vec<VectorSeries>> {
-        let mut joined = VectorBuilder::new(steps);
+        let mut joined = VectorBuilder::default();
         // The steps that have a match, by group and, if a group may have several, by the labels of the result.
-        let mut matched: Map<(usize, Option<Labels>), Vec<bool>> = Map::default();
+        let mut matched: Map<(usize, Option<Labels>), (Labels, Vec<u32>)> = Map::default();
+        let mut pairs = Vec::new();
         for (series, group) in many.vector.into_iter().zip(many.groups) {
             budget.check()?;
-            let pairs: Vec<_> = series
-                .present()
-                .filter_map(|(step, value)| Some(((*partners[*group].get(step)?)?, step, value)))
-                .collect();
-            for run in pairs.chunk_by(|a, b| a.0 == b.0) {
-                let partner = &one[run[0].0 as usize];
+            let mut rest = &partners[*group][..];
+            let mut partner_at = |step| seek(&mut rest, step, |partner| partner.step as usize).copied();
+            pairs.clear();
+            pairs.extend(
+                series.points.iter().enumerate().filter_map(|(at, point)| Some((at, partner_at(point.step())?))),
+            );
+            for run in pairs.chunk_by(|a, b| a.1.series == b.1.series) {
+                let partner = &one[run[0].1.series as usize];
                 let (labels, drops_name) = self.result_labels(&series, partner);
                 let key = (*group, self.many.map(|_| labels.clone()));
-                let is_matched = matched.entry(key).or_insert_with(|| vec![false; steps]);
-                let values = joined.values(labels, drops_name, budget)?;
-                for (_, step, own) in run {
-                    if std::mem::replace(&mut is_matched[*step], true) || values[*step].is_some() {
-                        return Err(self.several_matches(&series));
-                    }
-                    values[*step] = partner.values[*step].and_then(|other| match self.many {
-                        Some(OperandSide::Right) => self.value(other, *own, other),
-                        _ => self.value(*own, other, *own),
-                    });
-                }
+                let (_, steps) = matched.entry(key).or_insert_with(|| (series.labels.clone(), Vec::new()));
+                steps.extend(run.iter().map(|(_, partner)| partner.step));
+                let mut points = Vec::with_capacity(run.len());
+                points.extend(run.iter().filter_map(|(at, other)| {
+                    let (own, other) = (&series.points[*at], &partner.points[other.point as usize]);
+                    let (left, right) = if self.many == Some(OperandSide::Right) { (other, own) } else { (own, other) };
+                    self.value(left, right, left, notes)
+                }));
+                joined.add(VectorSeries { labels, drops_name, points }, budget)?;
             }
         }
-        Ok(joined.finish())
+        let repeated = matched.into_values().filter_map(|(labels, mut steps)| {
+            steps.sort_unstable();
+            steps.windows(2).any(|pair| pair[0] == pair[1]).then_some(labels)
+        });
+        repeated.min().map_or_else(|| joined.finish(), Err).map_err(|labels| self.several_matches(&labels))
     }
 
     /// Returns the labels of a result, and whether it drops its name.
     fn result_labels(&self, series: &VectorSeries, partner: &VectorSeries) -> (Labels, bool) {
+        let keeps_name = self.operator.is_comparison() || self.operator.is_trim();
         let own = series.labels.filter(|name| {
             let is_matched = self.matching.names.contains(name) != self.matching.without;
-            (self.many.is_some() || is_matched) && (name != NAME_TAG || self.operator.is_comparison())
+            (self.many.is_some() || is_matched) && (name != NAME_TAG || keeps_name)
         });
         let labels = self.included.iter().fold(own, |labels, name| match partner.labels.get(name) {
             same if same == labels.get(name) => labels,
@@ -159,25 +187,32 @@ impl BinaryOperation {
         ))
     }
 
-    fn several_matches(&self, series: &VectorSeries) -> Fault {
+    fn several_matches(&self, labels: &Labels) -> Fault {
         let remedy = match self.many {
             None => "allow that with group_left or group_right, or aggregate first",
             Some(_) => "their results have the same labels, so aggregate first",
         };
-        Fault::new(format!("multiple matches for labels {}: {remedy}", Labels::of_sorted(self.matched_labels(series))))
+        let matched = labels.filter(|name| self.matching.includes(name));
+        Fault::new(format!("multiple matches for labels {matched}: {remedy}"))
     }
 }
 
 impl MatchedSide<'_> {
     /// Keeps the values that have a match on the other side, or those that have none.
     fn retain(&mut self, other: &MatchedSide<'_>, groups: usize, keeps_matched: bool) {
-        let mut has_value = vec![Vec::new(); groups];
+        let mut steps = vec![Vec::new(); groups];
         for (series, group) in other.vector.iter().zip(other.groups) {
-            has_value[*group].resize(series.values.len(), false);
-            series.present().for_each(|(step, _)| has_value[*group][step] = true);
+            steps[*group].extend(series.points.iter().map(|point| point.step() as u32));
+        }
+        for steps in &mut steps {
+            steps.sort_unstable();
+            steps.dedup();
         }
         for (series, group) in self.vector.iter_mut().zip(self.groups) {
-            series.map(|step, value| ((has_value[*group].get(step) == Some(&true)) == keeps_matched).then_some(value));
+            let mut rest = &steps[*group][..];
+            series
+                .points
+                .retain(|point| seek(&mut rest, point.step(), |step| *step as usize).is_some() == keeps_matched);
         }
     }
 }

@@ -8,7 +8,9 @@ use meridian_language_core::{Budget, Catalogue, Fault, Result};
 use meridian_query::{Across, MatchOp, SeriesFunction};
 use meridian_types::{Code, limits};
 
+use crate::aggregate::Reduction;
 use crate::annotations::Annotations;
+use crate::duration::QuerySpan;
 use crate::evaluate::Computation;
 use crate::functions::Function;
 use crate::labels::{Grouping, Labels};
@@ -50,8 +52,9 @@ pub(super) enum InstructionKind {
 pub(super) struct PromqlCompiler<'a> {
     pub(super) query: &'a PromqlQuery,
     pub(super) catalogue: &'a dyn Catalogue,
-    /// The times that `@ start()` and `@ end()` mean.
-    pub(super) span: [i64; 2],
+    pub(super) span: QuerySpan,
+    /// As in [`RangeCall`], for the expression that is being compiled.
+    pub(super) marks_resets: bool,
     pub(super) budget: Budget,
     pub(super) program: Vec<Instruction>,
     pub(super) notes: Annotations,
@@ -74,7 +77,7 @@ impl PromqlCompiler<'_> {
             ExpressionKind::Sign { inner, .. } => {
                 self.expression(inner, steps)?;
                 self.compute(steps, 0, Computation::Constant(-1.0))?;
-                self.compute(steps, 2, Computation::Binary(BinaryOperation::plain(Operator::Multiply)))
+                self.compute(steps, 2, Computation::Binary(BinaryOperation::plain(Operator::Multiply, expression.at)))
             }
             ExpressionKind::Chain(first, rest) => {
                 self.expression(first, steps)?;
@@ -123,6 +126,7 @@ impl PromqlCompiler<'_> {
                 return self.expression(vector, steps);
             }
             (Function::Math(function) | Function::Date(function), _) => Computation::Math(function),
+            (Function::OfHistogram { function, .. }, _) => Computation::OfHistogram(function),
             (Function::Round, _) => Computation::Round,
             (Function::Clamp { has_min, has_max }, _) => Computation::Clamp { has_min, has_max },
             (Function::HistogramQuantile, _) => Computation::HistogramQuantile { at: arguments[1].at },
@@ -136,7 +140,10 @@ impl PromqlCompiler<'_> {
             (Function::ToScalar, _) => Computation::ToScalar,
             (Function::ToVector, _) => Computation::ToVector,
         };
+        let outer = self.marks_resets;
+        self.marks_resets |= matches!(function, Function::OfHistogram { needs_buckets: false, .. });
         let inputs = self.arguments(arguments, matches!(function, Function::HistogramQuantile), steps)?;
+        self.marks_resets = outer;
         self.compute(steps, inputs, computation)
     }
 
@@ -170,24 +177,25 @@ impl PromqlCompiler<'_> {
             (Aggregator::BottomK, Some(count @ 1.0..)) => Some(Across::Bottom(count as u32)),
             _ => None,
         };
-        let is_pushed_down = across.is_some_and(|across| self.push_down(across, &grouping));
+        let at = arguments[arguments.len() - 1].at;
+        let is_pushed_down = across.is_some_and(|across| self.push_down(across, &grouping, at));
         let computation = match aggregator {
             // The few series that the shards have selected are still to be ordered.
-            Aggregator::TopK => Computation::Select { grouping, descending: true },
-            Aggregator::BottomK => Computation::Select { grouping, descending: false },
+            Aggregator::TopK => Computation::Select { at, grouping, descending: true },
+            Aggregator::BottomK => Computation::Select { at, grouping, descending: false },
             _ if is_pushed_down => Computation::Identity,
-            Aggregator::Plain(across) => Computation::Reduce(across, grouping),
-            Aggregator::Quantile => Computation::Quantile(grouping),
+            Aggregator::Plain(across) => Computation::Reduce(Reduction::new(across, grouping, at)),
+            Aggregator::Quantile => Computation::Reduce(Reduction::new(Across::Quantile(f64::NAN), grouping, at)),
             Aggregator::CountValues => Computation::CountValues { grouping, label: label_name(&arguments[0])? },
         };
         self.compute(steps, inputs, computation)
     }
 
     /// Makes an aggregation part of the last instruction, if that is a scan that can take it.
-    fn push_down(&mut self, across: Across, grouping: &Grouping) -> bool {
+    fn push_down(&mut self, across: Across, grouping: &Grouping, at: usize) -> bool {
         match self.program.last_mut().map(|last| &mut last.kind) {
             Some(InstructionKind::Scan(scan)) if scan.can_group(grouping) && !self.query.is_plain => {
-                scan.aggregation = Some((across, grouping.clone()));
+                scan.aggregation = Some((across, grouping.clone(), at));
                 true
             }
             _ => false,
@@ -196,7 +204,7 @@ impl PromqlCompiler<'_> {
 
     /// Ends `absent` and `absent_over_time`. The result has the labels that a selector fixes.
     fn absent(&mut self, argument: &Expression, steps: EvaluationSteps) -> Result<()> {
-        self.push_down(Across::Group, &Grouping::default());
+        self.push_down(Across::Group, &Grouping::default(), argument.at);
         let mut fixed = BTreeMap::new();
         if let ExpressionKind::Selector { selector, .. } = &argument.bare().kind {
             for matcher in selector.matchers.iter().map(|own| &own.matcher) {
@@ -222,33 +230,39 @@ impl PromqlCompiler<'_> {
         steps: EvaluationSteps,
     ) -> Result<()> {
         let inputs = self.arguments(arguments, function == Some(RangeFunction::Quantile), steps)?;
+        let (at, marks_resets) = (of.at, self.marks_resets);
+        let call = |function, windows| RangeCall { function, windows, steps, at, marks_resets };
         match &of.bare().kind {
             ExpressionKind::Subquery { inner, range, step, shift } => {
-                let windows = self.windows(*range, *shift, steps)?;
-                let Some(inner_steps) = windows.subquery_steps(step.unwrap_or(SUBQUERY_STEP_MS))? else {
+                let (windows, _) = self.windows(range.length(self.span)?, shift, steps)?;
+                let step = step.as_ref().map_or(Ok(SUBQUERY_STEP_MS), |step| step.length(self.span))?;
+                let Some(inner_steps) = windows.subquery_steps(step)? else {
                     return self.compute(steps, inputs, Computation::Identity);
                 };
+                self.marks_resets = false;
                 self.expression(inner, inner_steps)?;
+                self.marks_resets = marks_resets;
                 let Some(function) = function else { return Ok(()) };
-                let call = RangeCall { function, windows, steps };
-                self.compute(steps, inputs + 1, Computation::Subquery { call, inner: inner_steps })
+                self.compute(
+                    steps,
+                    inputs + 1,
+                    Computation::Subquery { call: call(function, windows), inner: inner_steps },
+                )
             }
             ExpressionKind::Selector { selector, range, shift } => {
                 let lookback = self.query.lookback.filter(|ms| *ms > 0).unwrap_or(LOOKBACK_MS).min(DURATION_MS_MAX);
-                let windows = self.windows(range.unwrap_or(lookback), *shift, steps)?;
+                let length = range.as_ref().map_or(Ok(lookback), |range| range.length(self.span))?;
+                let (windows, offset) = self.windows(length, shift, steps)?;
                 let (database, sources) = self.sources(selector, windows)?;
-                let kind = match on_shards(function, arguments, *shift).filter(|_| !self.query.is_plain) {
-                    Some((function, ahead)) => InstructionKind::Scan(StepScan {
-                        database,
-                        sources,
-                        windows,
-                        function,
-                        ahead,
-                        aggregation: None,
-                    }),
+                let call = function.map(|function| call(function, windows));
+                let on_shards = on_shards(function, arguments, shift.at.is_none().then_some(offset));
+                let kind = match call.zip(on_shards).filter(|_| !self.query.is_plain) {
+                    Some((call, (function, ahead))) => {
+                        InstructionKind::Scan(StepScan { database, sources, call, function, ahead, aggregation: None })
+                    }
                     None => InstructionKind::Samples(
                         SampleReader::new(&database, sources, function.is_some_and(RangeFunction::sees_stale_markers))?,
-                        function.map(|function| RangeCall { function, windows, steps }),
+                        call,
                     ),
                 };
                 self.add(Instruction { steps, inputs, kind })
@@ -257,14 +271,16 @@ impl PromqlCompiler<'_> {
         }
     }
 
-    fn windows(&self, length: i64, shift: TimeShift, steps: EvaluationSteps) -> Result<SampleWindows> {
+    /// Returns the windows, and the offset that they have.
+    fn windows(&self, length: i64, shift: &TimeShift, steps: EvaluationSteps) -> Result<(SampleWindows, i64)> {
         let ends = match shift.at {
             None => steps,
-            Some(FixedTime::Start) => EvaluationSteps::single(self.span[0])?,
-            Some(FixedTime::End) => EvaluationSteps::single(self.span[1])?,
+            Some(FixedTime::Start) => EvaluationSteps::single(self.span.start)?,
+            Some(FixedTime::End) => EvaluationSteps::single(self.span.end)?,
             Some(FixedTime::Millis(time)) => EvaluationSteps::single(time)?,
         };
-        Ok(SampleWindows { ends: ends.earlier_by(shift.offset.unwrap_or(0))?, length })
+        let offset = shift.offset.as_ref().map_or(Ok(0), |offset| offset.millis(self.span))?;
+        Ok((SampleWindows { ends: ends.earlier_by(offset)?, length }, offset))
     }
 
     /// Returns the stored database, and the fields of it that a selector reads.
@@ -297,17 +313,18 @@ impl PromqlCompiler<'_> {
     }
 }
 
-/// Returns the function by which shards can compute a call, and the seconds that it predicts ahead.
+/// Returns the function by which shards can compute a call, and the seconds that it predicts ahead. There is no
+/// `offset` under `@`.
 fn on_shards(
     function: Option<RangeFunction>,
     arguments: &[Expression],
-    shift: TimeShift,
+    offset: Option<i64>,
 ) -> Option<(SeriesFunction, f64)> {
     match function? {
         RangeFunction::Kernel(kernel) => Some((kernel, 0.0)),
         // A prediction counts from the step, wherever its window is.
-        RangeFunction::Prediction if shift.at.is_none() => {
-            Some((SeriesFunction::Prediction, arguments[1].constant()? + shift.offset.unwrap_or(0) as f64 / 1e3))
+        RangeFunction::Prediction => {
+            Some((SeriesFunction::Prediction, arguments[1].constant()? + offset? as f64 / 1e3))
         }
         _ => None,
     }

@@ -1,14 +1,15 @@
 //! The operations that the router computes from the results of others.
 
+use meridian_histogram::NativeHistogram;
 use meridian_language_core::{Budget, Result, format_float};
-use meridian_query::Across;
 
-use crate::annotations::Annotations;
+use crate::aggregate::Reduction;
+use crate::annotations::{Annotations, HistogramNote};
 use crate::functions::{clamp, round};
 use crate::labels::{Grouping, Labels};
 use crate::range::RangeCall;
 use crate::relabel::Relabelling;
-use crate::series::{VectorSeries, presence, sort_by_value};
+use crate::series::{Point, VectorSeries, presence, sort_by_value};
 use crate::steps::EvaluationSteps;
 use crate::syntax::{BinaryOperation, OperandSide};
 use crate::{aggregate, histogram};
@@ -35,6 +36,7 @@ pub(super) enum Computation {
     },
     Binary(BinaryOperation),
     Math(fn(f64) -> f64),
+    OfHistogram(fn(&NativeHistogram) -> f64),
     Round,
     Clamp {
         has_min: bool,
@@ -56,9 +58,9 @@ pub(super) enum Computation {
         call: RangeCall,
         inner: EvaluationSteps,
     },
-    Reduce(Across, Grouping),
-    Quantile(Grouping),
+    Reduce(Reduction),
     Select {
+        at: usize,
         grouping: Grouping,
         descending: bool,
     },
@@ -80,7 +82,7 @@ impl Operand {
     /// A scalar becomes one series without labels.
     pub(super) fn into_vector(self) -> Vec<VectorSeries> {
         match self {
-            Self::Scalar(values) => vec![VectorSeries::new(Labels::default(), values.into_iter().map(Some))],
+            Self::Scalar(values) => vec![VectorSeries::of_floats(Labels::default(), values.into_iter().enumerate())],
             Self::Vector(vector) => vector,
         }
     }
@@ -115,14 +117,15 @@ impl Computation {
         Ok(Operand::Vector(match self {
             Self::Constant(value) => return Ok(Operand::Scalar(vec![value; count])),
             Self::Time => return Ok(Operand::Scalar((0..count).map(|step| steps.seconds(step)).collect())),
-            Self::ToScalar => return Ok(Operand::Scalar((0..count).map(|step| only_value(&vector, step)).collect())),
+            Self::ToScalar => return Ok(Operand::Scalar(only_values(&vector, count))),
             Self::CheckQuantile { at } => return Ok(Operand::Scalar(check_quantile(scalars.remove(0), at, notes))),
             Self::Binary(operation) => {
-                return binary(&operation, operands.remove(0), operands.remove(0), count, budget);
+                return binary(&operation, operands.remove(0), operands.remove(0), count, notes, budget);
             }
             Self::Identity => vector,
             Self::ToVector => operands.remove(0).into_vector(),
             Self::Math(function) => mapped(vector, |_, value| Some(function(value))),
+            Self::OfHistogram(function) => mapped_points(vector, |point| Some(function(point.as_histogram()?))),
             Self::Round => {
                 mapped(vector, |step, value| Some(round(value, scalars.first().map_or(1.0, |unit| unit[step]))))
             }
@@ -130,29 +133,27 @@ impl Computation {
                 let low = if has_min { scalars[0][step] } else { f64::NEG_INFINITY };
                 clamp(value, low, if has_max { scalars[usize::from(has_min)][step] } else { f64::INFINITY })
             }),
-            Self::Timestamp => mapped(vector, |step, _| Some(steps.seconds(step))),
+            Self::Timestamp => mapped_points(vector, |point| Some(steps.seconds(point.step()))),
             Self::Sort { descending } => {
                 sort_by_value(&mut vector, descending);
                 vector
             }
             Self::Absent(labels) => {
-                vec![VectorSeries::new(
-                    labels,
-                    presence(&vector, count).iter().map(|is_there| (!is_there).then_some(1.0)),
-                )]
+                let gaps = presence(&vector, count).into_iter().enumerate().filter(|(_, is_there)| !is_there);
+                vec![VectorSeries::of_floats(labels, gaps.map(|(step, _)| (step, 1.0)))]
             }
             Self::Relabel(relabelling) => relabelling.apply(vector, budget)?,
             Self::HistogramQuantile { at } => histogram::quantiles(vector, &scalars[0], at, notes),
             Self::HistogramFraction { at } => histogram::fractions(vector, &scalars, at, notes),
-            Self::Subquery { call, inner } => call.over_subquery(vector, inner, &scalars, budget)?,
-            Self::Reduce(across, grouping) => aggregate::reduce(vector, &grouping, |_| across, budget)?,
-            Self::Quantile(grouping) => {
-                aggregate::reduce(vector, &grouping, |step| Across::Quantile(scalars[0][step]), budget)?
-            }
-            Self::Select { grouping, descending } => {
+            Self::Subquery { call, inner } => call.over_subquery(vector, inner, &scalars, notes, budget)?,
+            Self::Reduce(reduction) => reduction.of_all(vector, scalars.first(), notes, budget)?,
+            Self::Select { at, grouping, descending } => {
+                if vector.iter().any(VectorSeries::has_histograms) {
+                    notes.note(at, HistogramNote::IgnoredInAggregation(if descending { "topk" } else { "bottomk" }));
+                }
                 aggregate::select(vector, &grouping, &scalars[0], descending, budget)?
             }
-            Self::CountValues { grouping, label } => aggregate::count_values(&vector, &grouping, &label, budget)?,
+            Self::CountValues { grouping, label } => aggregate::count_values(vector, &grouping, &label, budget)?,
         }))
     }
 }
@@ -162,6 +163,7 @@ fn binary(
     left: Operand,
     right: Operand,
     steps: usize,
+    notes: &mut Annotations,
     budget: &mut Budget,
 ) -> Result<Operand> {
     use Operand::{Scalar, Vector};
@@ -169,24 +171,32 @@ fn binary(
         (Scalar(left), Scalar(right)) => {
             Scalar(left.into_iter().zip(right).map(|(left, right)| operation.operator.apply(left, right)).collect())
         }
-        (Scalar(scalar), Vector(vector)) => Vector(operation.with_scalar(vector, &scalar, OperandSide::Left)),
-        (Vector(vector), Scalar(scalar)) => Vector(operation.with_scalar(vector, &scalar, OperandSide::Right)),
-        (Vector(left), Vector(right)) => Vector(operation.between_vectors(left, right, steps, budget)?),
+        (Scalar(scalar), Vector(vector)) => Vector(operation.with_scalar(vector, &scalar, OperandSide::Left, notes)),
+        (Vector(vector), Scalar(scalar)) => Vector(operation.with_scalar(vector, &scalar, OperandSide::Right, notes)),
+        (Vector(left), Vector(right)) => Vector(operation.between_vectors(left, right, steps, notes, budget)?),
     })
 }
 
-fn mapped(mut vector: Vec<VectorSeries>, function: impl Fn(usize, f64) -> Option<f64>) -> Vec<VectorSeries> {
+/// Replaces each float by a function of its step and itself, and drops histograms.
+fn mapped(vector: Vec<VectorSeries>, function: impl Fn(usize, f64) -> Option<f64>) -> Vec<VectorSeries> {
+    mapped_points(vector, |point| function(point.step(), point.as_float()?))
+}
+
+fn mapped_points(mut vector: Vec<VectorSeries>, function: impl Fn(&Point) -> Option<f64>) -> Vec<VectorSeries> {
     for series in &mut vector {
         series.drops_name = true;
-        series.map(&function);
+        series.map(|point| Some(Point::float(point.step(), function(point)?)));
     }
     vector
 }
 
-/// Returns NaN unless exactly one series has a value.
-fn only_value(vector: &[VectorSeries], step: usize) -> f64 {
-    let mut values = vector.iter().filter_map(|series| series.values[step]);
-    values.next().filter(|_| values.next().is_none()).unwrap_or(f64::NAN)
+/// Returns for each of so many steps its float, or NaN unless exactly one series has a float there.
+fn only_values(vector: &[VectorSeries], steps: usize) -> Vec<f64> {
+    let mut values = vec![None; steps];
+    for (step, value) in vector.iter().flat_map(VectorSeries::floats) {
+        values[step] = Some(if values[step].is_none() { value } else { f64::NAN });
+    }
+    values.into_iter().map(|value| value.unwrap_or(f64::NAN)).collect()
 }
 
 fn check_quantile(shares: Vec<f64>, at: usize, notes: &mut Annotations) -> Vec<f64> {

@@ -7,8 +7,10 @@ use meridian_query::MatchOp;
 use meridian_types::Failure;
 use meridian_types::metrics::NAME_TAG;
 
+use crate::duration::DurationExpression;
+use crate::operator::Operator;
 use crate::parse;
-use crate::scanner::{UNITS, is_plain_name};
+use crate::scanner::{DURATION_MS_MAX, UNITS, is_plain_name};
 use crate::selector::Selector;
 use crate::syntax::{BinaryOperation, Expression, ExpressionKind, FixedTime, OperandSide, TimeShift};
 
@@ -27,12 +29,12 @@ fn layout(expression: &Expression) -> String {
         ExpressionKind::Number(number) => format_float(*number),
         ExpressionKind::Text(text) => quoted(text),
         ExpressionKind::Selector { selector, range, shift } => {
-            let range = range.map(|range| format!("[{}]", duration(range))).unwrap_or_default();
-            format!("{}{range}{}", matchers(selector), modifiers(*shift))
+            let range = range.as_ref().map(|range| format!("[{}]", duration(range))).unwrap_or_default();
+            format!("{}{range}{}", matchers(selector), modifiers(shift))
         }
         ExpressionKind::Subquery { inner, range, step, shift } => {
-            let step = step.map(duration).unwrap_or_default();
-            format!("{}[{}:{step}]{}", layout(inner), duration(*range), modifiers(*shift))
+            let step = step.as_ref().map(duration).unwrap_or_default();
+            format!("{}[{}:{step}]{}", layout(inner), duration(range), modifiers(shift))
         }
         ExpressionKind::Parentheses(inner) => call("", std::slice::from_ref(inner)),
         ExpressionKind::Sign { is_negative, inner } => {
@@ -70,7 +72,7 @@ fn indented(text: &str) -> String {
 }
 
 fn operator(operation: &BinaryOperation) -> String {
-    let BinaryOperation { operator, gives_bool, matching, many, included } = operation;
+    let BinaryOperation { operator, gives_bool, matching, many, included, .. } = operation;
     let mut words = vec![operator.sign().to_owned()];
     words.extend(gives_bool.then(|| "bool".to_owned()));
     if !matching.without || !matching.names.is_empty() || many.is_some() {
@@ -98,19 +100,42 @@ fn matchers(selector: &Selector) -> String {
     }
 }
 
-fn modifiers(shift: TimeShift) -> String {
+fn modifiers(shift: &TimeShift) -> String {
     let at = shift.at.map(|time| match time {
         FixedTime::Start => " @ start()".to_owned(),
         FixedTime::End => " @ end()".to_owned(),
         FixedTime::Millis(millis) => format!(" @ {:.3}", millis as f64 / 1e3),
     });
-    at.into_iter().chain(shift.offset.map(|offset| format!(" offset {}", duration(offset)))).collect()
+    at.into_iter().chain(shift.offset.as_ref().map(|offset| format!(" offset {}", duration(offset)))).collect()
+}
+
+fn duration(expression: &DurationExpression) -> String {
+    match expression {
+        DurationExpression::Seconds(seconds) => match (seconds * 1e3).round() {
+            millis if millis / 1e3 == *seconds && millis <= DURATION_MS_MAX as f64 => with_units(millis as i64),
+            _ => format_float(*seconds),
+        },
+        DurationExpression::Step => "step()".into(),
+        DurationExpression::Range => "range()".into(),
+        DurationExpression::Negative(inner) => format!("-{}", duration(inner)),
+        DurationExpression::Parentheses(inner) => format!("({})", duration(inner)),
+        DurationExpression::Binary(operator, both) => {
+            let right = match (operator, &both[1]) {
+                (Operator::Multiply | Operator::Divide | Operator::Power, DurationExpression::Seconds(factor)) => {
+                    format_float(*factor)
+                }
+                (_, other) => duration(other),
+            };
+            format!("{} {} {right}", duration(&both[0]), operator.sign())
+        }
+        DurationExpression::Least(both) => format!("min_of({}, {})", duration(&both[0]), duration(&both[1])),
+        DurationExpression::Greatest(both) => format!("max_of({}, {})", duration(&both[0]), duration(&both[1])),
+    }
 }
 
 /// Prints milliseconds as `1h30m`. Years and weeks are used only if nothing is left.
-fn duration(millis: i64) -> String {
-    let mut text = if millis < 0 { "-" } else { "" }.to_owned();
-    let mut left = millis.abs();
+fn with_units(millis: i64) -> String {
+    let (mut text, mut left) = (String::new(), millis);
     for (unit, length) in UNITS {
         if left >= length && (left % length == 0 || !matches!(unit, "y" | "w")) {
             text += &format!("{}{unit}", left / length);

@@ -5,7 +5,8 @@ use std::ops::RangeInclusive;
 
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
-use meridian_query::SeriesFunction;
+use meridian_histogram::NativeHistogram;
+use meridian_query::{Across, SeriesFunction};
 
 use crate::range::RangeFunction;
 use crate::syntax::ValueType::{self, InstantVector, RangeVector, Scalar, Text};
@@ -27,6 +28,11 @@ pub(super) enum Function {
     Range(RangeFunction),
     Absent,
     AbsentOverTime,
+    /// A function of each native histogram. All but the deviations need only its count and sum.
+    OfHistogram {
+        function: fn(&NativeHistogram) -> f64,
+        needs_buckets: bool,
+    },
     HistogramQuantile,
     HistogramFraction,
     LabelReplace,
@@ -62,6 +68,11 @@ impl Function {
             "double_exponential_smoothing" => Self::Range(RangeFunction::Smoothing),
             "absent" => Self::Absent,
             "absent_over_time" => Self::AbsentOverTime,
+            "histogram_count" => Self::OfHistogram { function: |one| one.count, needs_buckets: false },
+            "histogram_sum" => Self::OfHistogram { function: |one| one.sum, needs_buckets: false },
+            "histogram_avg" => Self::OfHistogram { function: |one| one.sum / one.count, needs_buckets: false },
+            "histogram_stdvar" => Self::OfHistogram { function: variance, needs_buckets: true },
+            "histogram_stddev" => Self::OfHistogram { function: |one| variance(one).sqrt(), needs_buckets: true },
             "histogram_quantile" => Self::HistogramQuantile,
             "histogram_fraction" => Self::HistogramFraction,
             "label_replace" => Self::LabelReplace,
@@ -83,7 +94,12 @@ impl Function {
             Self::Date(_) => return (&[InstantVector], 0..=1),
             Self::Round => return (&[InstantVector, Scalar], 1..=2),
             Self::LabelJoin => return (&[InstantVector, Text], 3..=usize::MAX),
-            Self::Math(_) | Self::Absent | Self::Sort { .. } | Self::Timestamp | Self::ToScalar => &[InstantVector],
+            Self::Math(_)
+            | Self::Absent
+            | Self::Sort { .. }
+            | Self::Timestamp
+            | Self::ToScalar
+            | Self::OfHistogram { .. } => &[InstantVector],
             Self::Clamp { has_min: true, has_max: true } => &[InstantVector, Scalar, Scalar],
             Self::Clamp { .. } => &[InstantVector, Scalar],
             Self::Range(RangeFunction::Prediction) => &[RangeVector, Scalar],
@@ -107,9 +123,6 @@ impl Function {
 /// Says why there is no function of this name.
 pub(super) fn unknown(name: &str) -> String {
     match name {
-        "histogram_avg" | "histogram_count" | "histogram_sum" | "histogram_stddev" | "histogram_stdvar" => {
-            format!("{name}() is for native histograms, which are not supported: use the _count and _sum series")
-        }
         "start"
         | "end"
         | "range"
@@ -153,6 +166,10 @@ pub(super) fn clamp(value: f64, low: f64, high: f64) -> Option<f64> {
 fn greater(a: f64, b: f64) -> f64 {
     let number = a.max(b);
     if (a.is_nan() || b.is_nan()) && number != f64::INFINITY { f64::NAN } else { number }
+}
+
+fn variance(histogram: &NativeHistogram) -> f64 {
+    histogram.variance(|squares| Across::Sum.evaluate(squares))
 }
 
 fn math(name: &str) -> Option<fn(f64) -> f64> {

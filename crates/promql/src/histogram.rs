@@ -1,9 +1,11 @@
-//! Estimates from classic histograms: series of cumulative counts that differ in their upper bound, the label `le`.
+//! `histogram_quantile` and `histogram_fraction`. Native histograms make their own estimates. Those from classic ones
+//! are made here: series of cumulative counts that differ in their upper bound, the label `le`.
 
+use meridian_histogram::{NanObservations, NativeHistogram};
 use meridian_types::metrics::NAME_TAG;
 
-use crate::annotations::Annotations;
-use crate::series::{VectorSeries, groups};
+use crate::annotations::{Annotations, HistogramNote, for_metric};
+use crate::series::{Point, StepColumns, VectorSeries, groups};
 
 const BOUND_LABEL: &str = "le";
 /// Counts whose relative difference is below this are equal but for rounding.
@@ -24,7 +26,12 @@ pub(super) fn quantiles(
     notes: &mut Annotations,
 ) -> Vec<VectorSeries> {
     let mut has_raised = false;
-    let quantiles = estimate(vector, at, notes, |step, buckets| match shares[step] {
+    let native = |step: usize, histogram: &NativeHistogram| match histogram.quantile(shares[step]) {
+        (value, NanObservations::None) => (value, None),
+        (value, NanObservations::Some) => (value, Some(("histogram_quantile", "result is skewed higher"))),
+        (value, NanObservations::AtQuantile) => (value, Some(("histogram_quantile", "result is NaN"))),
+    };
+    let quantiles = estimate(vector, at, notes, native, |step, buckets| match shares[step] {
         ..0.0 => f64::NEG_INFINITY,
         share @ ..=1.0 if is_complete(buckets) => {
             has_raised |= make_monotonic(buckets);
@@ -48,40 +55,76 @@ pub(super) fn fractions(
     at: usize,
     notes: &mut Annotations,
 ) -> Vec<VectorSeries> {
-    estimate(vector, at, notes, |step, buckets| fraction(buckets, ends[0][step], ends[1][step]))
+    let native = |step: usize, histogram: &NativeHistogram| {
+        let (value, nans) = histogram.fraction(ends[0][step], ends[1][step]);
+        (
+            value,
+            (nans != NanObservations::None).then_some(("histogram_fraction", "which are excluded from all fractions")),
+        )
+    };
+    estimate(vector, at, notes, native, |step, buckets| fraction(buckets, ends[0][step], ends[1][step]))
 }
 
-/// Makes one series of each histogram. `function` gets a step and its buckets, which have ascending bounds.
+/// Makes one series of each histogram. `native` may also return a function and the effect that NaN has had on it.
+/// `classic` gets a step and its buckets, which have ascending bounds.
 fn estimate(
     mut vector: Vec<VectorSeries>,
     at: usize,
     notes: &mut Annotations,
-    mut function: impl FnMut(usize, &mut [Bucket]) -> f64,
+    native: impl Fn(usize, &NativeHistogram) -> (f64, Option<(&'static str, &'static str)>),
+    mut classic: impl FnMut(usize, &mut [Bucket]) -> f64,
 ) -> Vec<VectorSeries> {
+    let mut estimates = Vec::new();
+    for series in &vector {
+        let metric = series.labels.get(NAME_TAG);
+        let values = series.points.iter().filter_map(|point| {
+            let (value, nans) = native(point.step(), point.as_histogram()?);
+            nans.inspect(|(function, effect)| notes.note(at, HistogramNote::NanObservations(function, effect, metric)));
+            Some((point.step(), value))
+        });
+        estimates
+            .extend(Some(VectorSeries::of_floats(series.labels.clone(), values)).filter(|one| !one.points.is_empty()));
+    }
+    vector.retain(|series| series.floats().next().is_some());
     for VectorSeries { labels, .. } in vector.extract_if(.., |series| bound(series).is_none()) {
-        let name = labels.get(NAME_TAG);
-        let metric = if name.is_empty() { String::new() } else { format!(" for metric name {name:?}") };
-        let text = labels.get(BOUND_LABEL);
+        let (text, metric) = (labels.get(BOUND_LABEL), for_metric(labels.get(NAME_TAG)));
         notes.warn(at, format!("bucket label \"le\" is missing or has a malformed value of {text:?}{metric}"));
     }
-    let mut buckets = Vec::new();
-    let histograms = groups(vector, |series| series.labels.pairs().filter(|(name, _)| *name != BOUND_LABEL).collect());
-    let estimates = histograms.into_iter().map(|histogram| {
-        let mut members: Vec<_> =
-            histogram.iter().filter_map(|series| Some((bound(series)?, &series.values))).collect();
-        members.sort_by(|a, b| a.0.total_cmp(&b.0));
-        let values = (0..histogram[0].values.len()).map(|step| {
+    let (mut columns, mut buckets) = (StepColumns::default(), Vec::new());
+    for mut members in groups(vector, |series| series.labels.pairs().filter(|(name, _)| *name != BOUND_LABEL).collect())
+    {
+        members.sort_by(|a, b| bound(a).unwrap_or_default().total_cmp(&bound(b).unwrap_or_default()));
+        let bounds = Vec::from_iter(members.iter().filter_map(bound));
+        let values = columns.of(&members).map(|(step, column)| {
             buckets.clear();
             // One bound may be written in several ways, such as 1 and 1.0.
-            buckets.extend(members.chunk_by(|a, b| a.0 == b.0).filter_map(|same| {
-                let count = same.iter().filter_map(|(_, values)| values[step]).reduce(|a, b| a + b)?;
-                Some(Bucket { bound: same[0].0, count })
+            buckets.extend(column.chunk_by(|a, b| bounds[a.1 as usize] == bounds[b.1 as usize]).map(|same| Bucket {
+                bound: bounds[same[0].1 as usize],
+                count: same[1..].iter().fold(same[0].2, |sum, one| sum + one.2),
             }));
-            (!buckets.is_empty()).then(|| function(step, &mut buckets))
+            (step, classic(step, &mut buckets))
         });
-        VectorSeries { labels: histogram[0].labels.with(BOUND_LABEL, ""), drops_name: true, values: values.collect() }
-    });
-    estimates.collect()
+        estimates.push(VectorSeries::of_floats(members[0].labels.with(BOUND_LABEL, ""), values));
+    }
+    groups(estimates, VectorSeries::all_labels).into_iter().filter_map(|forms| one_form(forms, at, notes)).collect()
+}
+
+/// Makes one series of the estimates with the same labels. A step gets none if it has both forms of a histogram.
+fn one_form(forms: Vec<VectorSeries>, at: usize, notes: &mut Annotations) -> Option<VectorSeries> {
+    let mut forms = forms.into_iter();
+    let mut series = VectorSeries { drops_name: true, ..forms.next()? };
+    let own = series.points.len();
+    series.points.extend(forms.flat_map(|other| other.points));
+    if series.points.len() > own {
+        series.points.sort_by_key(Point::step);
+        let steps = series.points.chunk_by(|a, b| a.step() == b.step());
+        let single = Vec::from_iter(steps.filter(|points| points.len() == 1).flatten().cloned());
+        if single.len() < series.points.len() {
+            notes.note(at, HistogramNote::MixedWithClassic(series.labels.get(NAME_TAG)));
+        }
+        series.points = single;
+    }
+    Some(series)
 }
 
 fn bound(series: &VectorSeries) -> Option<f64> {

@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 
+use meridian_histogram::NativeHistogram;
 use meridian_language_core::format_float;
 
 use crate::labels::Labels;
@@ -40,6 +41,33 @@ pub(super) fn put_sample(out: &mut Vec<u8>, time_ms: i64, value: f64) {
     out.extend(b"\"]");
 }
 
+/// Appends `[seconds,{"count":…,"sum":…,"buckets":…}]`.
+pub(super) fn put_histogram(out: &mut Vec<u8>, time_ms: i64, histogram: &NativeHistogram) {
+    let put_after = |out: &mut Vec<u8>, before: &[u8], value| {
+        out.extend(before);
+        out.push(b'"');
+        put_value(out, value);
+        out.push(b'"');
+    };
+    out.push(b'[');
+    put_time(out, time_ms);
+    put_after(out, br#",{"count":"#, histogram.count);
+    put_after(out, br#","sum":"#, histogram.sum);
+    let mut has_buckets = false;
+    for bucket in histogram.ranges() {
+        out.extend(if std::mem::replace(&mut has_buckets, true) { ",[" } else { r#","buckets":[["# }.as_bytes());
+        out.push(match (bucket.has_lower, bucket.has_upper) {
+            (false, true) => b'0',
+            (true, false) => b'1',
+            (false, false) => b'2',
+            (true, true) => b'3',
+        });
+        [bucket.lower, bucket.upper, bucket.count].into_iter().for_each(|number| put_after(out, b",", number));
+        out.push(b']');
+    }
+    out.extend(if has_buckets { "]}]" } else { "}]" }.as_bytes());
+}
+
 /// Appends a time in seconds.
 pub(super) fn put_time(out: &mut Vec<u8>, time_ms: i64) {
     if time_ms < 0 {
@@ -54,7 +82,7 @@ pub(super) fn put_time(out: &mut Vec<u8>, time_ms: i64) {
 }
 
 /// Appends the shortest digits that read back as the value.
-fn put_value(out: &mut Vec<u8>, value: f64) {
+pub(super) fn put_value(out: &mut Vec<u8>, value: f64) {
     match value.abs() {
         _ if value.to_bits() == 0 => out.push(b'0'),
         1.0..1e15 if value == value as i64 as f64 => serde_json::to_writer(out, &(value as i64)).expect(INFALLIBLE),

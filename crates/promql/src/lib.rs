@@ -1,4 +1,4 @@
-//! PromQL, as Prometheus 3 answers it for floats. Shards compute selectors, range functions and the aggregation right
+//! PromQL, as Prometheus 3 answers it. For floats, shards compute selectors, range functions and the aggregation right
 //! above them. The rest runs here, on whole series. `docs/internals/design/promql.md` gives the reasons.
 
 mod aggregate; // aggregations in the router
@@ -7,10 +7,13 @@ mod answer; // the result as JSON
 mod api; // listings, metadata and remote read
 mod binary; // operators on vectors
 mod compile; // the tree as instructions, and push-down
+mod duration; // ranges and offsets that are computed
 mod evaluate; // instructions that read nothing
 mod format; // the tree as text
 mod functions; // names and signatures
-mod histogram; // classic histograms
+mod histogram; // quantiles and fractions
+mod histogram_operator; // operators on native histograms
+mod histogram_range; // range functions of native histograms
 mod json; // texts, times and values in JSON
 mod labels; // label sets and groupings
 mod operator; // operators on numbers
@@ -25,8 +28,10 @@ mod series; // instant vectors
 mod step_scan; // a selector with what shards compute of it
 mod steps; // times of evaluation
 mod syntax; // the tree
+mod tree_json; // the tree as JSON
 
 pub use api::{PrometheusList, PrometheusLookup, PrometheusRequest, SampleQuery};
 pub use format::format_promql;
 pub use run::{PromqlQuery, PromqlTimes};
 pub use scanner::parse_promql_duration;
+pub use tree_json::parse_promql;

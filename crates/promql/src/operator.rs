@@ -7,6 +7,8 @@ pub(super) enum Operator {
     Unless,
     Equal,
     NotEqual,
+    KeepBelow,
+    KeepAbove,
     LessOrEqual,
     Less,
     GreaterOrEqual,
@@ -21,12 +23,14 @@ pub(super) enum Operator {
 }
 
 /// All operators in the order of the enum, with sign and precedence. No sign is the start of a later one.
-pub(super) const OPERATORS: [(Operator, &str, u8); 16] = [
+pub(super) const OPERATORS: [(Operator, &str, u8); 18] = [
     (Operator::Or, "or", 1),
     (Operator::And, "and", 2),
     (Operator::Unless, "unless", 2),
     (Operator::Equal, "==", 3),
     (Operator::NotEqual, "!=", 3),
+    (Operator::KeepBelow, "</", 3),
+    (Operator::KeepAbove, ">/", 3),
     (Operator::LessOrEqual, "<=", 3),
     (Operator::Less, "<", 3),
     (Operator::GreaterOrEqual, ">=", 3),
@@ -54,14 +58,19 @@ impl Operator {
     }
 
     pub(super) fn is_comparison(self) -> bool {
-        self.precedence() == Self::Equal.precedence()
+        self.precedence() == Self::Equal.precedence() && !self.is_trim()
+    }
+
+    /// True for those that remove observations from a histogram.
+    pub(super) fn is_trim(self) -> bool {
+        matches!(self, Self::KeepBelow | Self::KeepAbove)
     }
 
     /// A comparison gives 1 or 0.
     #[inline]
     pub(super) fn apply(self, left: f64, right: f64) -> f64 {
         match self {
-            Self::Or | Self::And | Self::Unless => left,
+            Self::Or | Self::And | Self::Unless | Self::KeepBelow | Self::KeepAbove => left,
             Self::Equal => f64::from(left == right),
             Self::NotEqual => f64::from(left != right),
             Self::LessOrEqual => f64::from(left <= right),

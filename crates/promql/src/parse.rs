@@ -1,5 +1,6 @@
 //! Parses PromQL by precedence climbing, and checks types on the way. Takes linear time and a bounded stack.
 
+mod durations; // ranges and offsets, with their arithmetic
 mod selectors; // matchers, ranges, `offset` and `@`
 
 use std::collections::BTreeSet;
@@ -77,7 +78,7 @@ impl<'a> PromqlParser<'a> {
         {
             let at = self.scanner.at();
             self.scanner.expect(sign)?;
-            let operation = self.modifiers(*operator)?;
+            let operation = self.modifiers(*operator, first.at)?;
             // Only powers bind from right to left.
             let right = self.expression(precedence + u8::from(*operator != Operator::Power))?;
             value_type = result_type(&operation, [value_type, right.value_type]).map_err(|why| Fault::at(at, why))?;
@@ -104,7 +105,7 @@ impl<'a> PromqlParser<'a> {
     }
 
     /// Reads what may stand between an operator and its right side.
-    fn modifiers(&mut self, operator: Operator) -> Result<BinaryOperation> {
+    fn modifiers(&mut self, operator: Operator, at: usize) -> Result<BinaryOperation> {
         let gives_bool = self.scanner.eat("bool");
         let matching = self.grouping("on", "ignoring")?;
         let sides = [("group_left", OperandSide::Left), ("group_right", OperandSide::Right)];
@@ -124,8 +125,8 @@ impl<'a> PromqlParser<'a> {
         if ["fill", "fill_left", "fill_right"].iter().any(|keyword| ahead.eat(keyword)) && ahead.sees("(") {
             return Err(Fault::at(self.scanner.at(), experimental("fill()")));
         }
-        let matching = matching.unwrap_or(BinaryOperation::plain(operator).matching);
-        Ok(BinaryOperation { operator, gives_bool, matching, many, included })
+        let matching = matching.unwrap_or(BinaryOperation::plain(operator, at).matching);
+        Ok(BinaryOperation { operator, at, gives_bool, matching, many, included })
     }
 
     fn grouping(&mut self, by: &str, without: &str) -> Result<Option<Grouping>> {
@@ -241,7 +242,7 @@ impl<'a> PromqlParser<'a> {
 
 /// Returns the type that an operation makes of two others, or why it cannot.
 fn result_type(operation: &BinaryOperation, sides: [ValueType; 2]) -> Result<ValueType, String> {
-    let BinaryOperation { operator, gives_bool, matching, many, included } = operation;
+    let BinaryOperation { operator, gives_bool, matching, many, included, .. } = operation;
     let sign = operator.sign();
     let scalars = sides.iter().filter(|side| **side == ValueType::Scalar).count();
     if let Some(other) = sides.iter().find(|side| matches!(side, ValueType::Text | ValueType::RangeVector)) {
@@ -250,6 +251,8 @@ fn result_type(operation: &BinaryOperation, sides: [ValueType; 2]) -> Result<Val
         Err(format!("bool is for comparisons, not for {sign}"))
     } else if scalars == 2 && operator.is_comparison() && !gives_bool {
         Err(format!("a comparison of two scalars needs bool: write {sign} bool"))
+    } else if scalars == 2 && operator.is_trim() {
+        Err(format!("{sign} needs histograms on its left side, not a scalar"))
     } else if scalars > 0 && operator.is_set_operator() {
         Err(format!("{sign} needs two instant vectors: put the scalar into vector()"))
     } else if scalars > 0 && !matching.names.is_empty() {

@@ -1,10 +1,16 @@
 //! Functions of range vectors, as the router computes them: over subqueries, and over raw samples where shards cannot.
 
+use std::sync::Arc;
+
+use meridian_histogram::CountKind;
 use meridian_language_core::{Budget, Fault, Result};
 use meridian_query::{Across, SeriesFunction};
+use meridian_types::metrics::{DELTA, TEMPORALITY_TAG};
 
+use crate::annotations::Annotations;
+use crate::histogram_range::HistogramWindows;
 use crate::samples::SampledSeries;
-use crate::series::{VectorSeries, merge_equal};
+use crate::series::{Point, VectorSeries, merge_equal};
 use crate::steps::{EvaluationSteps, NANOS_PER_MS, SampleWindows};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -23,6 +29,11 @@ pub(super) struct RangeCall {
     pub(super) function: RangeFunction,
     pub(super) windows: SampleWindows,
     pub(super) steps: EvaluationSteps,
+    /// The place of the range vector in the query.
+    pub(super) at: usize,
+    /// True if histograms learn whether their counter was reset. Prometheus does that, and warns of sums of both sorts,
+    /// where only their counts are used.
+    pub(super) marks_resets: bool,
 }
 
 impl RangeFunction {
@@ -44,37 +55,86 @@ impl RangeCall {
         mut vector: Vec<VectorSeries>,
         inner: EvaluationSteps,
         parameters: &[Vec<f64>],
+        notes: &mut Annotations,
         budget: &mut Budget,
     ) -> Result<Vec<VectorSeries>> {
         // Series that overlap may still be aggregated or relabelled before the end.
         let _overlap = merge_equal(&mut vector, VectorSeries::shown_labels);
         let results = vector.into_iter().map(|series| {
-            let samples = series.present().map(|(step, value)| (inner.time(step) * NANOS_PER_MS, value)).collect();
-            let mut result = self.apply(SampledSeries { labels: series.labels, samples }, parameters, budget)?;
+            let mut sampled = SampledSeries { labels: series.labels, ..SampledSeries::default() };
+            for point in series.points {
+                let time = inner.time(point.step()) * NANOS_PER_MS;
+                match point {
+                    Point::Float(_, value) => sampled.samples.push((time, value)),
+                    Point::Histogram(_, histogram) => sampled.histograms.push((time, histogram)),
+                }
+            }
+            let mut result = self.apply(sampled, parameters, notes, budget)?;
             result.drops_name |= series.drops_name;
-            Ok(result)
+            budget.hold(result.bytes()).map(|()| result)
         });
         results.collect()
     }
 
-    /// Applies the function to one series. Each parameter has a value for each step.
-    pub(super) fn apply(
+    /// Applies the function to a stored series.
+    pub(super) fn over_samples(
+        self,
+        mut series: SampledSeries,
+        parameters: &[Vec<f64>],
+        notes: &mut Annotations,
+        budget: &Budget,
+    ) -> Result<VectorSeries> {
+        for row in (0..series.histograms.len()).filter(|_| self.marks_resets) {
+            let [earlier @ .., (_, histogram)] = &mut series.histograms[..=row] else { continue };
+            if histogram.kind != CountKind::Gauge {
+                let is_reset = earlier.last().is_some_and(|(_, before)| histogram.is_reset_after(before));
+                let kind = if is_reset { CountKind::Reset } else { CountKind::Continued };
+                Arc::make_mut(histogram).kind = kind;
+            }
+        }
+        let function = match self.function {
+            RangeFunction::Kernel(kernel) if series.labels.get(TEMPORALITY_TAG) == DELTA => {
+                RangeFunction::Kernel(kernel.of_deltas())
+            }
+            other => other,
+        };
+        Self { function, ..self }.apply(series, parameters, notes, budget)
+    }
+
+    /// Each parameter has a value for each step.
+    fn apply(
         self,
         series: SampledSeries,
         parameters: &[Vec<f64>],
-        budget: &mut Budget,
+        notes: &mut Annotations,
+        budget: &Budget,
     ) -> Result<VectorSeries> {
-        let mut values = Vec::new();
+        let (grid, steps) = (self.windows.grid(), self.steps.count());
+        let mut result = VectorSeries::of_floats(series.labels.clone(), []);
+        let mut histograms =
+            (!series.histograms.is_empty()).then(|| HistogramWindows::new(&series, grid, self.at, notes));
         if let RangeFunction::Kernel(kernel) = self.function {
-            values = kernel.evaluate(0.0, &self.windows.grid(), &series.samples);
-            values.resize(self.steps.count(), values[0]);
+            result = VectorSeries::of_floats(result.labels, kernel.evaluate_sparse(0.0, &grid, &series.samples));
+            if let Some(histograms) = histograms {
+                result.points = histograms.points(kernel, result.points, budget)?;
+            }
+            if grid.count < steps {
+                result.repeat(steps);
+            }
+        } else {
+            histograms.iter_mut().for_each(HistogramWindows::note_ignored);
+            let times = Vec::from_iter(series.samples.iter().map(|(time, _)| *time));
+            // Under `@`, the one window is that of all steps.
+            let seeing =
+                grid.windows(&times).flat_map(|(step, _)| if grid.count < steps { 0..steps } else { step..step + 1 });
+            for step in seeing {
+                budget.check()?;
+                result
+                    .points
+                    .extend(self.at_step(step, &series.samples, parameters)?.map(|value| Point::float(step, value)));
+            }
         }
-        for step in values.len()..self.steps.count() {
-            budget.check()?;
-            values.push(self.at_step(step, &series.samples, parameters)?);
-        }
-        let result = VectorSeries { labels: series.labels, drops_name: self.function.drops_name(), values };
-        budget.hold(result.bytes()).map(|()| result)
+        Ok(VectorSeries { drops_name: self.function.drops_name(), ..result })
     }
 
     fn at_step(self, step: usize, samples: &[(i64, f64)], parameters: &[Vec<f64>]) -> Result<Option<f64>> {

@@ -4,17 +4,19 @@ use std::sync::Arc;
 
 use meridian_influxql::{QueryRun, RunRequest};
 use meridian_language_core::{Budget, Catalogue, Fault, QueryHandle, Result};
-use meridian_query::{RowBatch, StepSeries};
+use meridian_query::{RowBatch, SparseSeries};
 use meridian_types::{Failure, Timestamp, limits};
 
+use crate::aggregate::Reduction;
 use crate::annotations::Annotations;
 use crate::answer::{PromqlAnswer, PromqlResult};
 use crate::compile::{Instruction, InstructionKind, PromqlCompiler};
+use crate::duration::QuerySpan;
 use crate::evaluate::{Computation, Operand, by_type};
 use crate::parse;
 use crate::range::RangeCall;
 use crate::samples::{SampleReader, SampledSeries};
-use crate::series::VectorSeries;
+use crate::series::{Point, VectorSeries};
 use crate::step_scan::StepReader;
 use crate::steps::{EvaluationSteps, NANOS_PER_MS};
 use crate::syntax::{Expression, ValueType};
@@ -84,13 +86,16 @@ struct PromqlRun {
 enum RunPhase {
     /// Between two instructions.
     Ready,
-    Scanning(StepReader),
+    /// With the parameters of its function.
+    Scanning(StepReader, Vec<Vec<f64>>),
     /// A function is applied to each series as it arrives.
     Applying {
         reader: SampleReader,
         call: RangeCall,
         parameters: Vec<Vec<f64>>,
         results: Vec<VectorSeries>,
+        /// Takes the results, if they are aggregated at once.
+        reduction: Option<Reduction>,
     },
     /// The samples are the answer.
     Collecting {
@@ -131,13 +136,17 @@ impl PromqlQuery {
         let mut budget = Budget::new(&handle);
         let (tree, steps) = self.parse(now, &mut budget)?;
         let (span, is_matrix) = match self.times {
-            PromqlTimes::Instant(_) => ([steps.last(); 2], tree.value_type == ValueType::RangeVector),
-            PromqlTimes::Range { start, end, .. } => ([start, end], true),
+            PromqlTimes::Instant(_) => (
+                QuerySpan { start: steps.last(), end: steps.last(), step: 0 },
+                tree.value_type == ValueType::RangeVector,
+            ),
+            PromqlTimes::Range { start, end, step } => (QuerySpan { start, end, step }, true),
         };
         let mut compiler = PromqlCompiler {
             query: &self,
             catalogue: &*catalogue,
             span,
+            marks_resets: false,
             budget,
             program: Vec::new(),
             notes: Annotations::default(),
@@ -197,7 +206,7 @@ impl PromqlQuery {
 fn is_light(instruction: &Instruction, steps: EvaluationSteps) -> bool {
     instruction.steps == steps
         && match &instruction.kind {
-            InstructionKind::Scan(scan) => scan.windows.ends.count() == steps.count(),
+            InstructionKind::Scan(scan) => scan.call.windows.ends.count() == steps.count(),
             InstructionKind::Samples(..) => false,
             InstructionKind::Compute(computation) => !matches!(
                 computation,
@@ -211,7 +220,7 @@ impl PromqlRun {
         loop {
             let request = match &mut self.phase {
                 RunPhase::Ready => None,
-                RunPhase::Scanning(reader) => reader.request(),
+                RunPhase::Scanning(reader, _) => reader.request(),
                 RunPhase::Applying { reader, .. } | RunPhase::Collecting { reader, .. } => reader.request(),
                 RunPhase::Answering(answer) => Some(answer.next_part().map_or(RunRequest::End, RunRequest::Part)),
             };
@@ -220,8 +229,12 @@ impl PromqlRun {
             }
             match std::mem::replace(&mut self.phase, RunPhase::Ready) {
                 RunPhase::Ready | RunPhase::Answering(_) => self.begin_next()?,
-                RunPhase::Scanning(reader) => {
+                RunPhase::Scanning(reader, _) => {
                     let vector = reader.finish(self.steps.count(), &mut self.budget)?;
+                    self.push(Operand::Vector(vector))?;
+                }
+                RunPhase::Applying { reduction: Some(reduction), .. } => {
+                    let vector = reduction.finish(&mut self.notes, &mut self.budget)?;
                     self.push(Operand::Vector(vector))?;
                 }
                 RunPhase::Applying { mut results, .. } => {
@@ -229,6 +242,7 @@ impl PromqlRun {
                     self.push(Operand::Vector(results))?;
                 }
                 RunPhase::Collecting { mut results, .. } => {
+                    results.retain(|series| !series.samples.is_empty() || !series.histograms.is_empty());
                     results.sort_by(|a, b| a.labels.cmp(&b.labels));
                     self.answer(PromqlResult::Samples(results));
                 }
@@ -245,11 +259,15 @@ impl PromqlRun {
         self.steps = steps;
         let operands = self.stack.drain(self.stack.len() - inputs..).map(|(operand, _)| operand).collect();
         self.phase = match kind {
-            InstructionKind::Scan(scan) => RunPhase::Scanning(scan.start()),
+            InstructionKind::Scan(scan) => RunPhase::Scanning(scan.start(), by_type(operands).0),
             InstructionKind::Samples(reader, None) => RunPhase::Collecting { reader, results: Vec::new() },
-            InstructionKind::Samples(reader, Some(call)) => {
-                RunPhase::Applying { reader, call, parameters: by_type(operands).0, results: Vec::new() }
-            }
+            InstructionKind::Samples(reader, Some(call)) => RunPhase::Applying {
+                reader,
+                call,
+                parameters: by_type(operands).0,
+                results: Vec::new(),
+                reduction: None,
+            },
             InstructionKind::Compute(computation) => {
                 let result = computation.evaluate(operands, steps, &mut self.notes, &mut self.budget)?;
                 return self.push(result);
@@ -261,10 +279,14 @@ impl PromqlRun {
     /// Ends an instruction. Its inputs are freed by now.
     fn push(&mut self, mut operand: Operand) -> Result<()> {
         if let Operand::Vector(vector) = &mut operand {
-            vector.retain(|series| !series.is_empty());
+            vector.retain(|series| !series.points.is_empty());
         }
         let bytes = operand.bytes();
         self.stack.push((operand, bytes));
+        self.count_only_stack()
+    }
+
+    fn count_only_stack(&mut self) -> Result<()> {
         self.budget = self.program_budget.clone();
         self.budget.hold(self.stack.iter().map(|(_, bytes)| bytes).sum())
     }
@@ -273,11 +295,26 @@ impl PromqlRun {
         self.phase = RunPhase::Answering(PromqlAnswer::new(result, &self.query, std::mem::take(&mut self.notes)));
     }
 
+    /// Begins the current scan again, with raw samples.
+    fn read_histograms(&mut self) -> Result<()> {
+        let RunPhase::Scanning(scan, parameters) = std::mem::replace(&mut self.phase, RunPhase::Ready) else {
+            unreachable!("only a scan at steps finds histograms");
+        };
+        let (reader, call, reduction) = scan.into_raw()?;
+        self.phase = RunPhase::Applying { reader, call, parameters, results: Vec::new(), reduction };
+        self.is_light = false;
+        self.count_only_stack()
+    }
+
     fn take_rows(&mut self, rows: &RowBatch, is_last: bool) -> Result<()> {
         match &mut self.phase {
-            RunPhase::Applying { reader, call, parameters, results } => {
+            RunPhase::Applying { reader, call, parameters, results, reduction } => {
                 for series in reader.rows(rows, is_last, &self.budget)? {
-                    results.push(call.apply(series, parameters, &mut self.budget)?);
+                    let result = call.over_samples(series, parameters, &mut self.notes, &self.budget)?;
+                    match reduction {
+                        Some(reduction) => reduction.add(result, &mut self.notes, &mut self.budget)?,
+                        None => self.budget.hold(result.bytes()).map(|()| results.push(result))?,
+                    }
                 }
             }
             RunPhase::Collecting { reader, results } => {
@@ -301,8 +338,12 @@ impl QueryRun for PromqlRun {
         self.take_rows(&rows, is_last).map_err(|fault| fault.in_text(&self.query.text))
     }
 
-    fn series(&mut self, series: Vec<StepSeries>, is_last: bool) -> Result<(), Failure> {
-        let RunPhase::Scanning(reader) = &mut self.phase else { return Ok(()) };
+    fn histograms_found(&mut self) -> Result<(), Failure> {
+        self.read_histograms().map_err(|fault| fault.in_text(&self.query.text))
+    }
+
+    fn sparse_series(&mut self, series: Vec<SparseSeries>, is_last: bool) -> Result<(), Failure> {
+        let RunPhase::Scanning(reader, _) = &mut self.phase else { return Ok(()) };
         reader.series(series, is_last, &mut self.budget).map_err(|fault| fault.in_text(&self.query.text))
     }
 
@@ -317,7 +358,7 @@ impl QueryRun for PromqlRun {
         if matches!(&self.phase, RunPhase::Answering(answer) if answer.is_done()) {
             return Some(0);
         }
-        let held = (self.budget.bytes() - self.program_budget.bytes()) / size_of::<Option<f64>>();
+        let held = (self.budget.bytes() - self.program_budget.bytes()) / size_of::<Point>();
         self.is_light.then(|| (values + held + self.steps.count()) / VALUES_PER_ROW)
     }
 }

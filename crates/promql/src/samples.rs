@@ -3,10 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use meridian_histogram::NativeHistogram;
 use meridian_influxql::RunRequest;
 use meridian_language_core::{Budget, Leaf, NamesLeaf, NamesOf, Result};
 use meridian_query::{Plan, RowBatch, Tags};
-use meridian_types::Value;
+use meridian_types::metrics::{HISTOGRAM_FIELD, is_histogram, is_stale};
+use meridian_types::{FieldType, Value};
 
 use crate::labels::Labels;
 use crate::selector::{MetricSource, collision, may_collide, refused};
@@ -15,11 +17,13 @@ use crate::selector::{MetricSource, collision, may_collide, refused};
 const BLIND_SCANS_MAX: usize = 2;
 
 /// The samples of one series.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct SampledSeries {
     pub(super) labels: Labels,
     /// Times in nanoseconds, ascending, with their values.
     pub(super) samples: Vec<(i64, f64)>,
+    /// The same for its native histograms, which have other times.
+    pub(super) histograms: Vec<(i64, Arc<NativeHistogram>)>,
 }
 
 /// Scans one source after the other. Each label set is returned once.
@@ -29,6 +33,7 @@ pub(super) struct SampleReader {
     /// The scans that have not ended, each with the number of its source.
     scans: VecDeque<(usize, Arc<Leaf>)>,
     needs_names: bool,
+    keeps_stale_markers: bool,
     /// True if all series are held to the end, because a later source may have more samples of them.
     holds_all: bool,
     held: Vec<SampledSeries>,
@@ -40,7 +45,30 @@ pub(super) struct SampleReader {
 impl SampledSeries {
     /// Returns about how much memory the series takes.
     pub(super) fn bytes(&self) -> usize {
-        size_of::<Self>() + self.labels.bytes() + size_of_val(&self.samples[..])
+        let histograms: usize = self.histograms.iter().map(|sample| size_of_val(sample) + sample.1.bytes()).sum();
+        size_of::<Self>() + self.labels.bytes() + size_of_val(&self.samples[..]) + histograms
+    }
+
+    /// Adds a row, and returns the bytes that it takes.
+    fn push(&mut self, rows: &RowBatch, row: usize, keeps_stale_markers: bool) -> usize {
+        let time = rows.times[row];
+        match number(rows, row) {
+            Some(marker) if is_histogram(marker) => {
+                let stored = rows.columns.get(1).and_then(|column| column.value(row));
+                let histogram =
+                    if let Some(Value::Str(text)) = stored { NativeHistogram::from_stored(&text) } else { None };
+                if let Some(histogram) = histogram {
+                    let bytes = histogram.bytes();
+                    self.histograms.push((time, Arc::new(histogram)));
+                    return bytes;
+                }
+                // Clients of other protocols can write these bits and any text. The row is a NaN then.
+                self.samples.push((time, f64::NAN));
+            }
+            Some(value) if keeps_stale_markers || !is_stale(value) => self.samples.push((time, value)),
+            _ => {}
+        }
+        size_of::<(i64, f64)>()
     }
 }
 
@@ -48,10 +76,13 @@ impl SampleReader {
     /// Prepares to read from a stored database.
     pub(super) fn new(database: &str, sources: Vec<MetricSource>, keeps_stale_markers: bool) -> Result<Self> {
         let mut scans = VecDeque::new();
-        for (number, MetricSource { plan, .. }) in sources.iter().enumerate() {
+        for (number, MetricSource { plan, has_histograms, .. }) in sources.iter().enumerate() {
             let by_series = Plan::builder(&plan.measurement, plan.range).without(true);
-            let by_series = by_series.fields(plan.fields.clone()).matchers(plan.matchers.clone());
-            let plan = if keeps_stale_markers { by_series.keep_stale_markers() } else { by_series };
+            let histograms = has_histograms.then(|| (HISTOGRAM_FIELD.to_owned(), FieldType::Str));
+            let by_series =
+                by_series.fields(plan.fields.iter().cloned().chain(histograms)).matchers(plan.matchers.clone());
+            // The markers of histograms would be dropped with the stale ones.
+            let plan = if keeps_stale_markers || *has_histograms { by_series.keep_stale_markers() } else { by_series };
             scans.push_back((
                 number,
                 Arc::new(Leaf { database: database.into(), plan: plan.build().map_err(refused)? }),
@@ -60,6 +91,7 @@ impl SampleReader {
         Ok(Self {
             scans,
             needs_names: sources.len() > BLIND_SCANS_MAX,
+            keeps_stale_markers,
             holds_all: may_collide(&sources),
             sources,
             held: Vec::new(),
@@ -112,16 +144,16 @@ impl SampleReader {
             if self.open.as_ref() != Some(tags) {
                 let texts = tags.pairs(&leaf.plan).flat_map(|(name, value)| [name.to_owned(), value.to_owned()]);
                 let series =
-                    SampledSeries { labels: self.sources[*source].labels(texts.collect()), samples: Vec::new() };
+                    SampledSeries { labels: self.sources[*source].labels(texts.collect()), ..Default::default() };
                 self.held_bytes += series.bytes();
                 self.held.push(series);
                 self.open = Some(tags.clone());
             }
-            let samples = (start..start + run.len()).filter_map(|row| sample(rows, row));
-            self.held.last_mut().expect("a series is open").samples.extend(samples);
+            let series = self.held.last_mut().expect("a series is open");
+            self.held_bytes +=
+                (start..start + run.len()).map(|row| series.push(rows, row, self.keeps_stale_markers)).sum::<usize>();
             start += run.len();
         }
-        self.held_bytes += rows.len() * size_of::<(i64, f64)>();
     }
 
     fn take_merged(&mut self) -> Result<Vec<SampledSeries>> {
@@ -135,7 +167,11 @@ impl SampleReader {
             };
             last.samples.extend(series.samples);
             last.samples.sort_by_key(|(time, _)| *time);
-            if !last.samples.is_sorted_by(|a, b| a.0 < b.0) {
+            // Only one source has histograms.
+            last.histograms.extend(series.histograms);
+            let has_float = |time: i64| last.samples.binary_search_by_key(&time, |(time, _)| *time).is_ok();
+            if !last.samples.is_sorted_by(|a, b| a.0 < b.0) || last.histograms.iter().any(|(time, _)| has_float(*time))
+            {
                 return Err(collision(&self.sources, &last.labels));
             }
         }
@@ -143,13 +179,12 @@ impl SampleReader {
     }
 }
 
-fn sample(rows: &RowBatch, row: usize) -> Option<(i64, f64)> {
-    let value = match rows.columns.first()?.value(row)? {
-        Value::F64(value) => value,
-        Value::I64(value) => value as f64,
-        Value::U64(value) => value as f64,
-        Value::Bool(value) => u8::from(value).into(),
-        Value::Str(_) => return None,
-    };
-    Some((rows.times[row], value))
+fn number(rows: &RowBatch, row: usize) -> Option<f64> {
+    match rows.columns.first()?.value(row)? {
+        Value::F64(value) => Some(value),
+        Value::I64(value) => Some(value as f64),
+        Value::U64(value) => Some(value as f64),
+        Value::Bool(value) => Some(u8::from(value).into()),
+        Value::Str(_) => None,
+    }
 }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use meridian_language_core::{Budget, Catalogue, Fault, Fields, Result, whole_pattern};
 use meridian_query::{MatchOp, Matcher, Plan, PlanError};
-use meridian_types::metrics::{MEASUREMENT, NAME_TAG, VALUE_FIELD};
+use meridian_types::metrics::{HISTOGRAM_FIELD, MEASUREMENT, NAME_TAG, VALUE_FIELD};
 use meridian_types::{Access, Code, FieldType, PolicyError, TimeRange, limits, split_policy};
 
 use crate::labels::Labels;
 
-/// Matchers on these names choose among fields with the same metric name. Neither is ever shown as a label.
+/// Matchers on these names choose among fields with the same metric name. In `__metrics__` they may also be
+/// labels like any other.
 const MEASUREMENT_LABEL: &str = "__measurement__";
 const FIELD_LABEL: &str = "__field__";
 /// The labels that say which metric is meant.
@@ -40,6 +41,8 @@ pub(super) struct MetricSource {
     pub(super) name: Option<String>,
     /// Reads the raw rows of the matching series.
     pub(super) plan: Plan,
+    /// True if some of its values may stand for native histograms.
+    pub(super) has_histograms: bool,
 }
 
 /// Returns the stored database that a client names, if it may read it.
@@ -99,7 +102,8 @@ impl Selector {
                 let name = metric_name(&measurement, &field.0);
                 let plan = Plan::builder(&measurement, range).fields([field]);
                 let plan = plan.matchers(self.on_tags(name.is_none())).build().map_err(refused)?;
-                sources.push(MetricSource { name, plan });
+                let has_histograms = name.is_none() && fields.get(HISTOGRAM_FIELD) == Some(&FieldType::Str);
+                sources.push(MetricSource { name, plan, has_histograms });
             }
         }
         Ok(sources)
@@ -109,9 +113,14 @@ impl Selector {
     pub(super) fn matching_fields(&self, measurement: &str, fields: &Fields) -> Vec<(String, FieldType)> {
         let matching = fields.iter().filter(|(field, field_type)| {
             **field_type != FieldType::Str
-                && self.allows(MEASUREMENT_LABEL, measurement)
-                && self.allows(FIELD_LABEL, field)
-                && metric_name(measurement, field).is_none_or(|name| self.allows(NAME_TAG, &name))
+                && match metric_name(measurement, field) {
+                    None => self.matchers.iter().all(|own| chooses_metrics(&own.matcher) != Some(false)),
+                    Some(name) => {
+                        self.allows(MEASUREMENT_LABEL, measurement)
+                            && self.allows(FIELD_LABEL, field)
+                            && self.allows(NAME_TAG, &name)
+                    }
+                }
         });
         matching.map(|(field, field_type)| (field.clone(), *field_type)).collect()
     }
@@ -142,7 +151,7 @@ impl Selector {
     /// Returns the matchers that are left to the shards.
     pub(super) fn on_tags(&self, has_name_tag: bool) -> impl Iterator<Item = Matcher> {
         let needed = self.matchers.iter().filter(move |own| match own.matcher.tag() {
-            MEASUREMENT_LABEL | FIELD_LABEL => false,
+            MEASUREMENT_LABEL | FIELD_LABEL => has_name_tag && chooses_metrics(&own.matcher).is_none(),
             NAME_TAG => has_name_tag,
             _ => true,
         });
@@ -158,6 +167,18 @@ impl MetricSource {
             None => Labels::of_tags(tags),
         }
     }
+}
+
+/// Returns true or false if a matcher chooses or excludes the field of `__metrics__` by its stored names, and `None` if
+/// it is about a label.
+fn chooses_metrics(matcher: &Matcher) -> Option<bool> {
+    let stored = match matcher.tag() {
+        MEASUREMENT_LABEL => MEASUREMENT,
+        FIELD_LABEL => VALUE_FIELD,
+        _ => return None,
+    };
+    let is_positive = matches!(matcher.op(), MatchOp::Eq | MatchOp::Re);
+    (matcher.matches_value(stored) == is_positive).then_some(is_positive)
 }
 
 /// True if series of two sources may have the same labels.

@@ -5,26 +5,29 @@ use std::sync::Arc;
 
 use meridian_influxql::{RunRequest, StepLeaf};
 use meridian_language_core::{Budget, Result};
-use meridian_query::{Across, SeriesFunction, StepQuery, StepSeries};
+use meridian_query::{Across, SeriesFunction, SparseSeries, StepQuery};
 use meridian_types::metrics::NAME_TAG;
 use meridian_types::{limits, name_is_valid};
 
+use crate::aggregate::Reduction;
 use crate::labels::{Grouping, Labels};
-use crate::range::RangeFunction;
+use crate::range::{RangeCall, RangeFunction};
+use crate::samples::SampleReader;
 use crate::selector::{MetricSource, collision, may_collide};
-use crate::series::{VectorBuilder, VectorSeries};
-use crate::steps::SampleWindows;
+use crate::series::{Point, VectorBuilder, VectorSeries};
 
 /// See the module.
 #[derive(Debug)]
 pub(super) struct StepScan {
     pub(super) database: String,
     pub(super) sources: Vec<MetricSource>,
-    pub(super) windows: SampleWindows,
+    /// The same function, as the router would compute it.
+    pub(super) call: RangeCall,
     pub(super) function: SeriesFunction,
     /// Seconds after the end of a window for which a prediction is made.
     pub(super) ahead: f64,
-    pub(super) aggregation: Option<(Across, Grouping)>,
+    /// With the place of its vector in the query.
+    pub(super) aggregation: Option<(Across, Grouping, usize)>,
 }
 
 /// Runs a [`StepScan`]. One with more steps than a plan may have takes several.
@@ -51,21 +54,21 @@ impl StepScan {
     }
 
     pub(super) fn start(self) -> StepReader {
-        let count = self.windows.ends.count();
+        let count = self.call.windows.ends.count();
         let firsts = (0..count).step_by(limits::QUERY_STEPS_MAX).filter(|_| !self.sources.is_empty());
         let leaves: VecDeque<_> = firsts.map(|first| (first, Arc::new(self.leaf(first)))).collect();
-        let parts = (leaves.len() > 1 || may_collide(&self.sources)).then(|| VectorBuilder::new(count));
+        let parts = (leaves.len() > 1 || may_collide(&self.sources)).then(VectorBuilder::default);
         StepReader { scan: self, leaves, vector: Vec::new(), parts }
     }
 
     fn leaf(&self, first: usize) -> StepLeaf {
-        let grid = self.windows.part(first, limits::QUERY_STEPS_MAX).grid();
+        let grid = self.call.windows.part(first, limits::QUERY_STEPS_MAX).grid();
         let sources = self.sources.iter().map(|source| {
             let mut plan = source.plan.clone();
             plan.range = grid.range();
             Arc::new(plan)
         });
-        let (across, grouping) = self.aggregation.clone().unzip();
+        let (across, grouping) = self.aggregation.clone().map(|(across, grouping, _)| (across, grouping)).unzip();
         let Grouping { mut names, without } = grouping.unwrap_or_default();
         names.extend(without.then(|| NAME_TAG.to_owned()));
         let query = StepQuery {
@@ -91,37 +94,47 @@ impl StepReader {
     }
 
     /// Takes the series that were asked for.
-    pub(super) fn series(&mut self, batch: Vec<StepSeries>, is_last: bool, budget: &mut Budget) -> Result<()> {
+    pub(super) fn series(&mut self, batch: Vec<SparseSeries>, is_last: bool, budget: &mut Budget) -> Result<()> {
         let StepScan { sources, function, aggregation, .. } = &self.scan;
         let first = self.leaves.front().map_or(0, |(first, _)| *first);
         let drops_name = RangeFunction::Kernel(*function).drops_name();
-        let are_stored = aggregation.as_ref().is_none_or(|(across, _)| across.gives_several());
-        for StepSeries { source, tags, values, .. } in batch {
+        let are_stored = aggregation.as_ref().is_none_or(|(across, ..)| across.gives_several());
+        for SparseSeries { source, tags, values, .. } in batch {
             let labels = match sources.get(source).filter(|_| are_stored) {
                 Some(source) => source.labels(tags),
                 None => Labels::of_tags(tags),
             };
-            let series = VectorSeries { labels, drops_name, values };
-            let Some(parts) = &mut self.parts else {
-                budget.hold(series.bytes())?;
-                self.vector.push(series);
-                continue;
-            };
-            let whole = parts.values(series.labels.clone(), drops_name, budget)?;
-            if series.present().any(|(step, value)| whole[first + step].replace(value).is_some()) {
-                return Err(collision(sources, &series.labels));
+            let points = values.into_iter().map(|(step, value)| Point::float(first + step, value)).collect();
+            let series = VectorSeries { labels, drops_name, points };
+            match &mut self.parts {
+                Some(parts) => _ = parts.add(series, budget)?,
+                None => budget.hold(series.bytes()).map(|()| self.vector.push(series))?,
             }
         }
         self.leaves.pop_front_if(|_| is_last);
         Ok(())
     }
 
+    /// Gives up the scan, because shards compute only floats. Returns how the router gets its result from raw samples.
+    pub(super) fn into_raw(self) -> Result<(SampleReader, RangeCall, Option<Reduction>)> {
+        let StepScan { database, mut sources, call, aggregation, .. } = self.scan;
+        // The map of this router may be older than the first histogram.
+        sources.iter_mut().for_each(|source| source.has_histograms = source.name.is_none());
+        // The next instruction selects the series of `topk` and `bottomk` in any case.
+        let reduction = aggregation.filter(|(across, ..)| !across.gives_several());
+        let reduction = reduction.map(|(across, grouping, at)| Reduction::new(across, grouping, at));
+        Ok((SampleReader::new(&database, sources, call.function.sees_stale_markers())?, call, reduction))
+    }
+
     /// Returns the series by their labels. Under `@`, the one value of each is repeated for all `steps`.
     pub(super) fn finish(self, steps: usize, budget: &mut Budget) -> Result<Vec<VectorSeries>> {
-        let mut vector = self.parts.map_or(self.vector, VectorBuilder::finish);
+        let vector = self.parts.map_or(Ok(self.vector), VectorBuilder::finish);
+        let mut vector = vector.map_err(|labels| collision(&self.scan.sources, &labels))?;
         vector.sort_by(|a, b| a.labels.cmp(&b.labels));
-        budget.hold(vector.len() * (steps - self.scan.windows.ends.count()) * size_of::<Option<f64>>())?;
-        vector.iter_mut().for_each(|series| series.values.resize(steps, series.values[0]));
+        if self.scan.call.windows.ends.count() < steps {
+            budget.hold(vector.len() * steps * size_of::<Point>())?;
+            vector.iter_mut().for_each(|series| series.repeat(steps));
+        }
         Ok(vector)
     }
 }

@@ -1,10 +1,11 @@
-//! The syntax tree of PromQL. Its types are checked. Times and durations are in milliseconds.
+//! The syntax tree of PromQL. Its types are checked. Times are in milliseconds.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use meridian_query::Across;
 
+use crate::duration::DurationExpression;
 use crate::functions::Function;
 use crate::labels::Grouping;
 use crate::operator::Operator;
@@ -33,13 +34,13 @@ pub(super) enum ExpressionKind {
     /// With a range, it gives a range vector.
     Selector {
         selector: Selector,
-        range: Option<i64>,
+        range: Option<DurationExpression>,
         shift: TimeShift,
     },
     Subquery {
         inner: Box<Expression>,
-        range: i64,
-        step: Option<i64>,
+        range: DurationExpression,
+        step: Option<DurationExpression>,
         shift: TimeShift,
     },
     Parentheses(Box<Expression>),
@@ -64,10 +65,10 @@ pub(super) enum ExpressionKind {
 }
 
 /// The modifiers `@` and `offset`.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(super) struct TimeShift {
     pub(super) at: Option<FixedTime>,
-    pub(super) offset: Option<i64>,
+    pub(super) offset: Option<DurationExpression>,
 }
 
 /// The time behind `@`.
@@ -82,6 +83,8 @@ pub(super) enum FixedTime {
 #[derive(Clone, Debug)]
 pub(super) struct BinaryOperation {
     pub(super) operator: Operator,
+    /// The byte of the text at which its left side begins.
+    pub(super) at: usize,
     /// True if a comparison gives 0 or 1 instead of filtering.
     pub(super) gives_bool: bool,
     pub(super) matching: Grouping,
@@ -127,6 +130,23 @@ impl Expression {
         }
     }
 
+    /// Returns all selectors inside of it.
+    pub(super) fn selectors(&self) -> Vec<&Selector> {
+        match &self.kind {
+            ExpressionKind::Number(_) | ExpressionKind::Text(_) => Vec::new(),
+            ExpressionKind::Selector { selector, .. } => vec![selector],
+            ExpressionKind::Subquery { inner, .. }
+            | ExpressionKind::Parentheses(inner)
+            | ExpressionKind::Sign { inner, .. } => inner.selectors(),
+            ExpressionKind::Chain(first, rest) => {
+                first.selectors().into_iter().chain(rest.iter().flat_map(|(_, right)| right.selectors())).collect()
+            }
+            ExpressionKind::Call { arguments, .. } | ExpressionKind::Aggregation { arguments, .. } => {
+                arguments.iter().flat_map(Self::selectors).collect()
+            }
+        }
+    }
+
     /// Returns the value of a string, all of which are literals.
     pub(super) fn text(&self) -> &str {
         if let ExpressionKind::Text(text) = &self.bare().kind { text } else { "" }
@@ -146,9 +166,9 @@ impl fmt::Display for ValueType {
 
 impl BinaryOperation {
     /// Returns an operator without modifiers.
-    pub(super) fn plain(operator: Operator) -> Self {
+    pub(super) fn plain(operator: Operator, at: usize) -> Self {
         let matching = Grouping { names: BTreeSet::new(), without: true };
-        Self { operator, gives_bool: false, matching, many: None, included: BTreeSet::new() }
+        Self { operator, at, gives_bool: false, matching, many: None, included: BTreeSet::new() }
     }
 }
 

@@ -31,6 +31,7 @@ mod condition;
 mod execute;
 mod gather;
 mod hints;
+mod histogram_sum;
 pub mod kernels;
 mod known;
 mod limits;
@@ -57,6 +58,7 @@ pub use batches::Batches;
 pub use condition::{CompareOp, Condition};
 pub use execute::{ExecError, Execution, execute};
 pub use hints::{CandidateRule, PlanHints};
+pub use histogram_sum::HistogramSum;
 pub use known::{FieldStatistics, RowStatistics, StatisticsRule};
 pub use matcher::{MatchOp, Matcher};
 pub use merge::{Merge, RawRows, Row, Tags};
@@ -70,7 +72,7 @@ pub use rows::{Column, SeriesRows, Values};
 pub use selection::{SELECTION_BYTES_MAX, Selection, SelectionBuilder, SelectionError};
 pub use slice::{Slice, SliceBound};
 pub use steps::{
-    Across, FragmentSlice, Grid, SeriesFunction, StepAnswer, StepBatch, StepExecution, StepMerge, StepPlan, StepQuery,
-    StepSeries,
+    Across, FragmentSlice, Grid, SeriesFunction, SparseSeries, StepAnswer, StepBatch, StepExecution, StepMerge,
+    StepPlan, StepQuery, StepSeries,
 };
 pub use wire::DecodeError;

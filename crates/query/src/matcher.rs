@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use meridian_types::{SeriesKey, limits, name_is_valid};
+use meridian_types::{SeriesKey, name_is_valid};
 use regex::{Regex, RegexBuilder};
 
 use crate::PlanError;
@@ -11,7 +11,7 @@ use crate::PlanError;
 /// Limit on the bytes of a pattern that only lists texts.
 const LIST_BYTES_MAX: usize = 1 << 20;
 /// A longer list takes too long to sort in place.
-const SHORT_LIST_BYTES_MAX: usize = limits::TAG_VALUE_BYTES_MAX;
+const SHORT_LIST_BYTES_MAX: usize = 4 << 10;
 const DOT_MATCHES_NEWLINE: &str = "(?s)";
 /// Characters with a meaning in patterns.
 const SPECIAL: [char; 14] = ['|', '\\', '.', '+', '*', '?', '(', ')', '[', ']', '{', '}', '^', '$'];

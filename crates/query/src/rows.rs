@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_types::metrics::is_stale;
+use meridian_types::metrics::is_marker;
 use meridian_types::{FieldType, SeriesKey, Value};
 
 use crate::RowStatistics;
@@ -52,15 +52,15 @@ pub struct SeriesRows {
 }
 
 impl SeriesRows {
-    /// Removes stale markers, and the rows that have no other value.
+    /// Removes the markers of stale series and of histograms, and the rows that have no other value.
     pub fn drop_stale_markers(&mut self) {
         let mut has_dropped = false;
         for column in &mut self.columns {
             // Without an early exit, the search is vectorized.
             if let Some(Column::F64(floats)) = column
-                && floats.values.iter().fold(false, |found, value| found | is_stale(*value))
+                && floats.values.iter().fold(false, |found, value| found | is_marker(*value))
             {
-                *floats = (0..floats.len()).map(|row| floats.get(row).copied().filter(|v| !is_stale(*v))).collect();
+                *floats = (0..floats.len()).map(|row| floats.get(row).copied().filter(|v| !is_marker(*v))).collect();
                 column.take_if(|column| !column.has_any(0..column.len()));
                 has_dropped = true;
             }

@@ -70,6 +70,11 @@ impl Selection {
         self.is_of(measurement) && self.matchers.iter().all(|matcher| matcher.matches_value(value_of(matcher.tag())))
     }
 
+    /// Returns the length of the longest tag value that it names.
+    pub fn longest_value_bytes(&self) -> usize {
+        self.matchers.iter().flat_map(values).map(String::len).max().unwrap_or(0)
+    }
+
     /// True if a matcher has a list of values, which releases before 0.3 cannot read.
     pub fn has_lists(&self) -> bool {
         self.matchers.iter().any(|matcher| values(matcher).len() != 1)

@@ -16,6 +16,7 @@ mod grid; // steps, and the samples that they see
 mod join; // values and groups of these steps
 mod many; // values that a group keeps one by one
 mod merge; // merge of the answers of all shards
+mod paged; // cells of the steps that have values
 mod plan; // checked queries
 mod plan_bytes; // encoding of plans
 mod plan_text; // plans for people
@@ -27,7 +28,7 @@ mod trend; // the line through samples
 pub use across::Across;
 pub use answer::{StepAnswer, StepBatch};
 pub use execute::StepExecution;
-pub use expand::StepSeries;
+pub use expand::{SparseSeries, StepSeries};
 pub use fragment::FragmentSlice;
 pub use function::SeriesFunction;
 pub use grid::Grid;

@@ -40,8 +40,8 @@ pub use policies::{
 };
 pub use request::{RequestId, SessionId, Stamp, Witness};
 pub use series::{
-    DATABASE_NAMES, EncodedTag, IDENTIFIERS, KeyError, SeriesKey, database_name_is_valid, identifier_is_valid,
-    name_is_valid, policy_database,
+    DATABASE_NAMES, EncodedTag, IDENTIFIERS, KeyError, SeriesKey, TAG_VALUE_BYTES_OF_0_3_MAX, TAGS_OF_0_3_MAX,
+    database_name_is_valid, identifier_is_valid, name_is_valid, policy_database,
 };
 pub use time::{Duration, TimeError, TimeRange, Timestamp, parse_duration, parse_time};
 pub use utc_writer::UtcWriter;

@@ -20,9 +20,9 @@ pub const LINE_BYTES_MAX: usize = 256 << 10;
 /// One measurement, tag or field name.
 pub const NAME_BYTES_MAX: usize = 65_535;
 /// Tags of one series.
-pub const TAGS_MAX: usize = 64;
+pub const TAGS_MAX: usize = 256;
 /// One tag value.
-pub const TAG_VALUE_BYTES_MAX: usize = 4 << 10;
+pub const TAG_VALUE_BYTES_MAX: usize = 65_535;
 /// Key of one series: the names and values of all its tags.
 pub const SERIES_KEY_BYTES_MAX: usize = 64 << 10;
 /// Fields of one measurement.
@@ -45,6 +45,10 @@ pub const TOKEN_DATABASES_MAX: usize = 32;
 pub const SECRET_BYTES_MAX: usize = 1 << 10;
 /// Bytes of the tag names by which a database is sharded.
 pub const SHARD_BY_BYTES_MAX: usize = 4 << 10;
+/// Tags by which a database is sharded.
+pub const SHARD_BY_TAGS_MAX: usize = 64;
+/// Bytes of the promoted attributes and the replica labels of a database.
+pub const METRIC_SETTING_BYTES_MAX: usize = 4 << 10;
 /// Nodes that `cluster init --nodes` can ask for. More can join later, once the cluster version is 0.2 or newer.
 pub const FIRST_NODES_MAX: u32 = 256;
 /// Shards that `cluster init --shards` can ask for. Placements and resizes can add more later.

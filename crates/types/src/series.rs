@@ -7,6 +7,11 @@ use std::ops::RangeInclusive;
 
 use crate::limits;
 
+/// Limit on the tags of a series that nodes before 0.4 can read.
+pub const TAGS_OF_0_3_MAX: usize = 64;
+/// Limit on a tag value that nodes before 0.4 can read.
+pub const TAG_VALUE_BYTES_OF_0_3_MAX: usize = 4 << 10;
+
 /// Reason why a set of tags is not a valid series key.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KeyError {
@@ -102,6 +107,14 @@ impl SeriesKey {
             count += 1;
         }
         if count > limits::TAGS_MAX { Err(KeyError::TooMany(count)) } else { Ok(()) }
+    }
+
+    /// True if nodes before 0.4 cannot read the key: it has too many tags for them, or a value that is too long.
+    pub fn is_wide(&self) -> bool {
+        self.0.len() > TAGS_OF_0_3_MAX * "..n..v".len()
+            && self.encoded_tags().enumerate().any(|(number, tag)| {
+                number == TAGS_OF_0_3_MAX || tag.value.len() > size_of::<u16>() + TAG_VALUE_BYTES_OF_0_3_MAX
+            })
     }
 
     /// The canonical bytes.

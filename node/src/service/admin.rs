@@ -244,8 +244,8 @@ impl Admin for NodeService {
     ) -> Result<Response<v1::ListDatabasesReply>, Status> {
         let node = self.node()?;
         node.read_meta(deadline_in(&node.env, 0)).await.map_err(status)?;
-        let v1::DatabaseList { databases, policies, limits } = convert::databases(&node.catalogue());
-        Ok(Response::new(v1::ListDatabasesReply { databases, policies, limits }))
+        let v1::DatabaseList { databases, policies, limits, metric_settings } = convert::databases(&node.catalogue());
+        Ok(Response::new(v1::ListDatabasesReply { databases, policies, limits, metric_settings }))
     }
 
     async fn register_fields(
@@ -459,6 +459,13 @@ impl Admin for NodeService {
         _: Request<v1::AuthenticationStatusRequest>,
     ) -> Result<Response<v1::AuthenticationStatusReply>, Status> {
         refuse_router_call("the status of authentication")
+    }
+
+    async fn set_metric_settings(
+        &self,
+        request: Request<v1::SetMetricSettingsRequest>,
+    ) -> Result<Response<v1::SetMetricSettingsReply>, Status> {
+        access::set_metric_settings(&self.node()?, request.into_inner()).await.map(Response::new).map_err(status)
     }
 
     async fn set_limits(&self, request: Request<v1::SetLimitsRequest>) -> Result<Response<v1::SetLimitsReply>, Status> {

@@ -1,7 +1,7 @@
 //! Conversion of the catalogue into wire messages.
 
 use meridian_meta::{Catalogue, Database, FieldRecord};
-use meridian_proto::{limits_to_wire, policies_to_wire, v1};
+use meridian_proto::{limits_to_wire, metric_settings_to_wire, policies_to_wire, v1};
 
 use super::admin::{departures, placements};
 
@@ -42,6 +42,7 @@ pub(super) fn databases(catalogue: &Catalogue) -> v1::DatabaseList {
         databases: catalogue.databases().values().map(known).collect(),
         policies: policies_to_wire(catalogue.policies()),
         limits: catalogue.limits().iter().map(|(name, record)| limits_to_wire(name, record.limits)).collect(),
+        metric_settings: catalogue.metric_settings().iter().map(metric_settings_to_wire).collect(),
     }
 }
 

@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 use super::NodeService;
 
 /// Methods of `Admin` that routers call for their clients.
-const OF_ROUTERS: [&str; 26] = [
+const OF_ROUTERS: [&str; 27] = [
     "AlterDatabase",
     "ApplyPlacement",
     "CatalogueVersion",
@@ -37,6 +37,7 @@ const OF_ROUTERS: [&str; 26] = [
     "RevokeToken",
     "SetAuthentication",
     "SetLimits",
+    "SetMetricSettings",
     "StepMove",
     "TransferLeader",
     "WithdrawBorder",

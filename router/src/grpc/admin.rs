@@ -52,6 +52,13 @@ impl v1::admin_server::Admin for Admin {
         served(changed.map(|()| v1::ChangePolicyReply { version: self.version() }))
     }
 
+    async fn set_metric_settings(
+        &self,
+        request: Request<v1::SetMetricSettingsRequest>,
+    ) -> Served<v1::SetMetricSettingsReply> {
+        served(self.0.catalogue.set_metric_settings(&self.context(&request), request.into_inner()).await)
+    }
+
     async fn set_limits(&self, request: Request<v1::SetLimitsRequest>) -> Served<v1::SetLimitsReply> {
         served(self.0.catalogue.set_limits(&self.context(&request), request.into_inner()).await)
     }

@@ -7,7 +7,9 @@ use std::task::{Context, Poll};
 
 use axum::http;
 use bytes::{Buf, Bytes};
-use meridian_dialect::otlp::{self, OtlpEncoding};
+use futures::StreamExt;
+use http_body_util::{BodyStream, StreamBody};
+use meridian_dialect::otlp::OtlpEncoding;
 use meridian_proto::status_of;
 use meridian_types::{Code, Failure};
 use opentelemetry_proto::tonic::collector::metrics::v1::{ExportMetricsServiceResponse, metrics_service_server};
@@ -19,9 +21,10 @@ use tonic::server::{Grpc, NamedService, UnaryService};
 use tonic::{Request, Response, Status};
 
 use super::consistency::AdmittedCall;
-use super::{DATA_BYTES_MAX, context};
+use super::context;
 use crate::consistency::{ConsistencyRequest, RequestKind};
 use crate::services::Services;
+use crate::tenant;
 use crate::write::{is_retryable, write_span};
 
 /// The service. Only calls of its one method, `Export`, pass the guard.
@@ -45,8 +48,28 @@ impl Service<http::Request<Body>> for OtlpService {
         let method = ExportMethod(Arc::clone(&self.0));
         let mut grpc = Grpc::new(ExportCodec)
             .accept_compressed(CompressionEncoding::Gzip)
-            .max_decoding_message_size(DATA_BYTES_MAX);
-        Box::pin(async move { Ok(grpc.unary(method, request).await) })
+            .max_decoding_message_size(self.0.config.otlp_grpc_bytes.try_into().unwrap_or(usize::MAX));
+        // A request may be large, so it counts against the budget while it arrives.
+        let mut held = self.0.writes.budget.hold();
+        let request = request.map(|body| {
+            StreamBody::new(BodyStream::new(body).map(move |frame| {
+                let bytes = frame.as_ref().ok().and_then(|frame| frame.data_ref()).map_or(0, Bytes::len);
+                held.add(bytes).map_err(|failure| refusal(&failure)).and(frame)
+            }))
+        });
+        Box::pin(async move {
+            let response = grpc.unary(method, request).await;
+            // Exporters would retry tonic's status for a request that is too large.
+            let too_large =
+                Status::from_header_map(response.headers()).filter(|one| one.code() == tonic::Code::OutOfRange);
+            Ok(too_large.map_or(response, |status| {
+                Status::resource_exhausted(format!(
+                    "{}: send less at a time, or raise otlp_grpc_bytes",
+                    status.message()
+                ))
+                .into_http()
+            }))
+        })
     }
 }
 
@@ -84,19 +107,20 @@ async fn export_in_session(
 
 async fn export(call: &AdmittedCall, request: Request<Bytes>) -> Result<ExportMetricsServiceResponse, Failure> {
     let AdmittedCall { router, context } = call;
-    let database = match request.metadata().get_all("database").iter().collect::<Vec<_>>()[..] {
-        [] => router.config.prometheus_database.clone(),
-        [name] => String::from_utf8_lossy(name.as_bytes()).into(),
+    let named = match request.metadata().get_all("database").iter().collect::<Vec<_>>()[..] {
+        [] => None,
+        [name] => Some(String::from_utf8_lossy(name.as_bytes()).into()),
         _ => return Err(Failure::new(Code::BadRequest, "the metadata `database` is given twice: give one")),
     };
+    let database = tenant::database_of(&router.config, request.metadata().as_ref(), named)?;
     let body = request.into_inner();
     let result = router.writes.counted("otlp_grpc", write_span("otlp_grpc", context, &database), async {
         router.writes.admit_samples(context, &database).await?;
         let mut held = router.writes.budget.hold();
         held.add(body.len())?;
         router.metrics.body_bytes.inc_by(body.len() as u64);
-        let writing = router.writes.write_samples(context, &database, held, move |held| {
-            Ok(otlp::decode(OtlpEncoding::Protobuf, &body, &mut |bytes| held.add(bytes))?)
+        let writing = router.writes.write_samples(context, &database, held, move |held, rules| {
+            Ok(rules.decode(OtlpEncoding::Protobuf, &body, &mut |bytes| held.add(bytes))?)
         });
         writing.await
     });

@@ -21,7 +21,7 @@ pub(super) fn of_method(path: &str) -> Option<Requirement> {
             "CreateToken" | "RevokeToken" | "ListTokens" | "SetAuthentication" | "AuthenticationStatus" => Admin,
             "ClusterStatus" | "RaiseVersion" | "TransferLeader" | "DrainNode" | "RemoveNodes" | "ConfirmTime" => Admin,
             "MoveReplica" | "StepMove" | "PlanMoves" | "ListMoves" | "ExplainShard" => Admin,
-            "ApplyPlacement" | "DropPlacement" | "ListPlacements" | "WithdrawBorder" => Admin,
+            "ApplyPlacement" | "DropPlacement" | "ListPlacements" | "WithdrawBorder" | "SetMetricSettings" => Admin,
             // Only nodes serve these.
             "NodeStatus" | "InitCluster" | "InitWithToken" | "Join" | "Checksum" | "CountSeries" => Unserved,
             "CatalogueVersion" | "RegisterFields" | "DropMeasurement" | "ReplaceReplica" => Unserved,

@@ -6,6 +6,7 @@ mod body; // request bodies, bounded and decompressed
 mod buckets; // /api/v2/buckets and /api/v2/orgs
 mod cardinality; // GET /api/cardinality
 mod changes; // GET /api/changes
+mod compression; // gzip of answers
 mod consistency; // headers of bounds and sessions
 mod console; // the files of the web console
 mod databases; // GET /api/databases
@@ -31,13 +32,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, Method, Uri};
+use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state, map_response};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
-use meridian_env::{Listener, serve_http};
+use meridian_env::{Listener, UrlRest, serve_http};
 use meridian_types::Access::{Delete, Read, Write};
-use meridian_types::{Code, Failure};
+use meridian_types::{Code, Failure, Timestamp};
 use utoipa::IntoParams;
 use utoipa_axum::router::UtoipaMethodRouterExt;
 use utoipa_axum::routes;
@@ -62,6 +63,9 @@ const INFLUXDB_VERSION: &str = "1.8.10";
 /// Time for which a silent connection stays open beyond the longest that a request may take.
 const IDLE_GRACE: Duration = Duration::from_mins(2);
 
+/// The path of Prometheus that is answered with the way to delete series here.
+const DELETE_SERIES: &str = "/api/v1/admin/tsdb/delete_series";
+
 const PROMETHEUS_READ: Rule = Rule::read(Role(Read), Prometheus);
 const REMOTE_WRITE: Rule = Rule::change(Role(Write), RemoteWrite);
 
@@ -73,6 +77,7 @@ struct HttpState {
     buffers: BufferPool,
     status_poll: SharedPoll,
     ignored_input: IgnoredInputLog,
+    started: Timestamp,
 }
 
 /// Extracts the state in a handler.
@@ -94,8 +99,14 @@ pub(crate) async fn serve(services: Arc<Services>, listener: Box<dyn Listener>) 
     let request_max = services.config.query_timeout.max(services.config.request_timeout) + IDLE_GRACE;
     let (clock, ignored_input) = (Arc::clone(&services.env.clock), IgnoredInputLog::new(&services));
     let (handlers, rules) = routes().into_parts();
-    let state =
-        Arc::new(HttpState { services, rules, buffers: <_>::default(), status_poll: <_>::default(), ignored_input });
+    let state = Arc::new(HttpState {
+        services,
+        rules,
+        buffers: <_>::default(),
+        status_poll: <_>::default(),
+        ignored_input,
+        started: clock.wall(),
+    });
     let paths = Router::from(handlers)
         .fallback(fallback)
         .method_not_allowed_fallback(fallback)
@@ -148,33 +159,53 @@ fn prometheus_routes() -> Routes {
         .serve(routes!(otlp::export), export)
         .serve(alias(routes!(otlp::export), "/api/v1/otlp/v1/metrics", "prometheus_otlp_metrics", &[]), export)
         .serve(routes!(remote_write::write), REMOTE_WRITE)
+        .serve(alias(routes!(remote_write::write), "/api/v1/push", "mimir_remote_write", &[]), REMOTE_WRITE)
+        .serve(alias(routes!(remote_write::write), "/api/v1/receive", "thanos_remote_write", &[]), REMOTE_WRITE)
+        .serve(routes!(prometheus::federate), PROMETHEUS_READ)
         .serve(routes!(prometheus::read), PROMETHEUS_READ)
         .serve(routes!(prometheus::query), PROMETHEUS_READ)
         .serve(routes!(prometheus::query_range), PROMETHEUS_READ)
         .serve(routes!(prometheus::query_exemplars), PROMETHEUS_READ)
         .serve(routes!(prometheus::format_query), PROMETHEUS_READ)
+        .serve(routes!(prometheus::parse_query), PROMETHEUS_READ)
         .serve(routes!(prometheus::series), PROMETHEUS_READ)
         .serve(routes!(prometheus::labels), PROMETHEUS_READ)
         .serve(routes!(prometheus::label_values), PROMETHEUS_READ)
         .serve(routes!(prometheus::metadata), PROMETHEUS_READ)
         .serve(routes!(prometheus::rules), PROMETHEUS_READ)
         .serve(routes!(prometheus::alerts), PROMETHEUS_READ)
-        .serve(routes!(prometheus::build_info), PROMETHEUS_READ)
+        .serve(routes!(prometheus::status::build_info), PROMETHEUS_READ)
+        .serve(routes!(prometheus::status::config), PROMETHEUS_READ)
+        .serve(routes!(prometheus::status::flags), PROMETHEUS_READ)
+        .serve(routes!(prometheus::status::runtime_info), PROMETHEUS_READ)
+        .serve(routes!(prometheus::status::tsdb), PROMETHEUS_READ)
+        .serve(routes!(prometheus::status::features), PROMETHEUS_READ)
+        .serve(routes!(prometheus::status::healthy), Rule::plain(Nothing, Json))
+        .serve(routes!(prometheus::status::ready), Rule::plain(Nothing, Json))
         // Near misses need only the role of the route that was meant. Other paths of this API have its error format.
         .not_found(&[Method::POST], "/api/v1/prom/write", REMOTE_WRITE)
         .not_found(&reads, "/api/v1/prom/read", PROMETHEUS_READ)
         .not_found(&reads, "/api/v1/read", PROMETHEUS_READ)
         .not_found(&reads, "/api/v1/label/values", PROMETHEUS_READ)
         .not_found(&reads, "/api/v1/label/{*label}/values", PROMETHEUS_READ)
+        .not_found(&[Method::POST, Method::PUT], DELETE_SERIES, Rule::plain(Role(Delete), Prometheus))
         .not_found(&[], "/api/v1/{*path}", Rule::plain(Unserved, Prometheus))
 }
 
 /// Does all that each request needs in one layer, because every layer is cloned and boxed for each of them.
 async fn around_handler(State(router): Shared, request: Request, next: Next) -> Response {
     let rule = router.rules.of(request.method(), request.uri().path());
+    let is_prometheus = rule.errors == Prometheus;
+    // Only the parameters of Prometheus' API are read to the end of so long a URL.
+    if request.extensions().get::<UrlRest>().is_some() && !(is_prometheus && request.method() == Method::GET) {
+        return (StatusCode::URI_TOO_LONG, "the URL is over the limit of 65,534 bytes: send a form by POST\n")
+            .into_response();
+    }
+    let compresses = is_prometheus && compression::accepts_gzip(request.headers());
     let guarded = |request| guard::guard(&router, rule, request, next);
     let caught = |request| panics::catch(&router.panics, rule.errors, request, guarded);
-    unread_body::drain(&*router.env.clock, request, caught).await
+    let response = unread_body::drain(&*router.env.clock, request, caught).await;
+    if compresses { compression::compress(&router.env.work, response) } else { response }
 }
 
 /// Adds the headers that InfluxDB 1 puts into every response. Some of its clients fail without them.
@@ -194,7 +225,9 @@ fn nothing_here(rule: Rule, uri: &Uri) -> Response {
          POST /api/v2/write, POST /api/v2/query, GET /query and GET /health",
         clip(uri.path(), 100)
     );
-    let failure = Failure::new(Code::NoSuchPath, message);
+    let deletes =
+        "series are deleted by InfluxQL: send DELETE FROM \"METRIC\" WHERE \"LABEL\" = 'VALUE' to POST /query?db=NAME";
+    let failure = Failure::new(Code::NoSuchPath, if uri.path().ends_with(DELETE_SERIES) { deletes } else { &message });
     match rule.errors {
         Prometheus | RemoteWrite | Otlp => prometheus::refusal(failure),
         Json | WriteV1 | WriteV2 | Influxql => answer::failure_response(&failure),

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::{Extension, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use meridian_dialect::otlp::{self, OtlpEncoding};
+use meridian_dialect::otlp::OtlpEncoding;
 use meridian_types::Failure;
 use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceResponse;
 use prost::Message;
@@ -72,9 +72,9 @@ pub(super) async fn export(
         check_database_header(headers, &database)?;
         router.writes.admit_samples(&context, &database).await?;
         let (body, held) = body::receive(&router, &context, headers, body).await?;
-        let writing = router.writes.write_samples(&context, &database, held, move |held| {
+        let writing = router.writes.write_samples(&context, &database, held, move |held, rules| {
             let body = if compression == Encoding::Gzip { body::decompress(&body, held)? } else { body };
-            Ok(otlp::decode(encoding, &body, &mut |bytes| held.add(bytes))?)
+            Ok(rules.decode(encoding, &body, &mut |bytes| held.add(bytes))?)
         });
         writing.await
     });

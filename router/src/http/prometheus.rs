@@ -5,17 +5,17 @@ mod database; // the database that a request names
 mod envelope; // responses and their statuses
 mod form; // parameters and their values
 mod request; // a request with its context
+pub(super) mod status; // descriptions of the server
 
 use axum::extract::{Request, State};
-use axum::http::header;
+use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
-use meridian_dialect::remote_read::{self, ReadQuery, ReadRequestError};
-use meridian_language::{PrometheusList, PrometheusLookup, PromqlTimes, SampleQuery, format_promql};
+use meridian_dialect::federation::{self, ExpositionFormat};
+use meridian_dialect::remote_read::{self, ReadQuery, ReadRequestError, ReadSeries};
+use meridian_language::{PrometheusList, PrometheusLookup, PromqlTimes, SampleQuery, format_promql, parse_promql};
 use meridian_query::MatchOp;
 use meridian_types::{Code, Failure};
-use serde::Serialize;
 use serde_json::json;
-use utoipa::ToSchema;
 
 use self::envelope::{ApiError, reply_body};
 use self::form::{SELECTORS, unescape_label};
@@ -23,32 +23,22 @@ use self::request::{ApiRequest, context_of, lookup_query, run_query};
 use super::openapi::PrometheusErrors;
 use super::openapi::headers::TraceHeader;
 use super::openapi::prometheus::{
-    ActiveAlerts, EmptyList, EvaluationOptions, EvaluationSteps, EvaluationTime, Expression, LabelList, LabelSets,
+    ActiveAlerts, EvaluationOptions, EvaluationSteps, EvaluationTime, ExemplarList, Expression, LabelList, LabelSets,
     MetadataFilter, MetricMetadata, PrometheusAnswer, PromqlData, QueryTimeout, ResultLimit, RuleGroups, SampleRange,
-    SeriesFilter, SeriesSelectors,
+    SeriesFilter, SeriesSelectors, ServerFacts,
 };
 use super::write::bad_request;
-use super::{Shared, VERSION, body};
+use super::{Shared, body};
 
 pub(super) use database::MetricsDatabase;
 pub(super) use envelope::{PrometheusError, refusal};
 
-/// Version of Prometheus that this server reports. Clients choose what they send by it.
-const PROMETHEUS_VERSION: &str = "3.5.0";
+/// Age up to which a sample is federated: that of PromQL's selectors.
+const LOOKBACK_MS: i64 = 300_000;
+const FEDERATED_PROTOBUF: &str =
+    "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited";
 
 type ApiResponse = Result<Response, ApiError>;
-
-/// Has no `features`: with them, Grafana would take this server for Mimir.
-#[derive(Debug, Default, Serialize, ToSchema)]
-#[serde(rename_all = "camelCase")]
-struct BuildInfo {
-    version: &'static str,
-    revision: String,
-    branch: &'static str,
-    build_user: &'static str,
-    build_date: &'static str,
-    go_version: &'static str,
-}
 
 /// Evaluates PromQL at one time.
 #[utoipa::path(
@@ -153,28 +143,68 @@ pub(super) async fn format_query(request: ApiRequest) -> ApiResponse {
     request.answer_with(json!(formatted)).await
 }
 
-/// Lists exemplars. None are stored.
+/// Returns the syntax tree of an expression.
+#[utoipa::path(
+    method(get, post), path = "/api/v1/parse_query", tag = "Prometheus",
+    params(Expression),
+    responses((status = 200, description = "The tree.", body = PrometheusAnswer<ServerFacts>), PrometheusErrors),
+)]
+pub(super) async fn parse_query(request: ApiRequest) -> ApiResponse {
+    let text = request.form(&["query"])?.query()?;
+    let tree = request.parse(move || parse_promql(&text)).await?;
+    request.answer_with(tree).await
+}
+
+/// Lists the exemplars of the series that an expression reads.
 #[utoipa::path(
     method(get, post), path = "/api/v1/query_exemplars", tag = "Prometheus",
-    params(Expression, SampleRange),
-    responses((status = 200, description = "No exemplars.", body = PrometheusAnswer<EmptyList>), PrometheusErrors),
+    params(Expression, SampleRange, QueryTimeout, TraceHeader),
+    responses((status = 200, description = "The exemplars.", body = PrometheusAnswer<ExemplarList>), PrometheusErrors),
 )]
 pub(super) async fn query_exemplars(request: ApiRequest) -> ApiResponse {
     let form = request.form(&["query", "start", "end"])?;
-    form.range()?;
-    let text = form.query()?;
+    let (times_ms, query) = (form.range()?, form.query()?);
+    let text = query.clone();
     request.parse(move || format_promql(&text)).await?;
-    request.answer_with(json!([])).await
+    request.look_up(&form, PrometheusLookup::Exemplars { query, times_ms }).await
 }
 
-/// Returns the version of Prometheus that Meridian stands in for.
+/// Returns the newest sample of some series, for another Prometheus to scrape.
 #[utoipa::path(
-    method(get, post), path = "/api/v1/status/buildinfo", tag = "Prometheus",
-    responses((status = 200, description = "The version.", body = PrometheusAnswer<BuildInfo>), PrometheusErrors),
+    get, path = "/federate", tag = "Prometheus", params(SeriesSelectors, TraceHeader),
+    responses(
+        (status = 200, description = "The samples, in the format that `Accept` asks for.",
+            content((String = "text/plain"), ("application/vnd.google.protobuf"))),
+        PrometheusErrors,
+    ),
 )]
-pub(super) async fn build_info(request: ApiRequest) -> ApiResponse {
-    let revision = format!("meridian-{VERSION}");
-    request.answer_with(json!(BuildInfo { version: PROMETHEUS_VERSION, revision, ..BuildInfo::default() })).await
+pub(super) async fn federate(headers: HeaderMap, request: ApiRequest) -> ApiResponse {
+    use ExpositionFormat::{Protobuf, Text};
+    fn parts(
+        all: Vec<Vec<ReadSeries>>,
+        format: ExpositionFormat,
+        allows_utf8: bool,
+    ) -> Box<dyn Iterator<Item = Vec<u8>> + Send> {
+        Box::new(federation::encode(all.into_iter().flatten().collect(), format, allows_utf8))
+    }
+    let form = request.form(&[SELECTORS])?;
+    // Scrapers list the formats in the order in which they prefer them.
+    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
+    let is_protobuf = accept.split(',').next().is_some_and(|first| first.contains("encoding=delimited"));
+    let (content_type, encode): (_, fn(_) -> _) = match (is_protobuf, accept.contains("escaping=allow-utf-8")) {
+        (true, true) => (FEDERATED_PROTOBUF, |all| parts(all, Protobuf, true)),
+        (true, false) => (FEDERATED_PROTOBUF, |all| parts(all, Protobuf, false)),
+        (false, true) => {
+            ("text/plain; version=1.0.0; charset=utf-8; escaping=allow-utf-8", |all| parts(all, Text, true))
+        }
+        (false, false) => ("text/plain; version=0.0.4; charset=utf-8", |all| parts(all, Text, false)),
+    };
+    let now_ms = request.router.env.clock.wall().nanos().div_euclid(1_000_000) + 1;
+    let lookup =
+        PrometheusLookup::Newest { selectors: form.selectors.clone(), times_ms: now_ms - LOOKBACK_MS..=now_ms, encode };
+    let mut response = request.look_up(&form, lookup).await?;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    Ok(response)
 }
 
 /// Lists rules. There is no rule engine, so every filter gives the same answer.

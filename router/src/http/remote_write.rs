@@ -44,7 +44,7 @@ pub(super) async fn write(
         let version = version.clone()?;
         router.writes.admit_samples(&context, &database).await?;
         let (block, held) = body::receive(&router, &context, &parts.headers, body).await?;
-        let writing = router.writes.write_samples(&context, &database, held, move |held| {
+        let writing = router.writes.write_samples(&context, &database, held, move |held, _| {
             let body = snappy::decompress(&block, &mut |bytes| held.add(bytes))?;
             Ok(remote_write::decode(version, &body.into(), &mut |bytes| held.add(bytes))?)
         });
@@ -60,7 +60,8 @@ pub(super) async fn write(
 
 /// Returns the response to a request of which nothing is confirmed.
 pub(super) fn refusal(failure: &Failure) -> Response {
-    (written_headers(0), with_status_of(failure, format!("{}: {failure}\n", failure.code))).into_response()
+    (written_headers(&SampleSummary::default()), with_status_of(failure, format!("{}: {failure}\n", failure.code)))
+        .into_response()
 }
 
 /// Gives a response the status after which a sender of metrics retries or discards its batch, as the failure demands.
@@ -73,8 +74,9 @@ pub(super) fn with_status_of(failure: &Failure, response: impl IntoResponse) -> 
 }
 
 fn answer(version: RemoteWriteVersion, summary: &SampleSummary) -> Response {
-    let SampleSummary { written, refused, reasons } = summary;
-    let headers = (version == RemoteWriteVersion::V2).then(|| written_headers(*written));
+    let SampleSummary { refused, reasons, .. } = summary;
+    let written = summary.written + summary.histograms;
+    let headers = (version == RemoteWriteVersion::V2).then(|| written_headers(summary));
     if reasons.is_empty() {
         return (StatusCode::NO_CONTENT, headers, ()).into_response();
     }
@@ -83,11 +85,11 @@ fn answer(version: RemoteWriteVersion, summary: &SampleSummary) -> Response {
     (StatusCode::BAD_REQUEST, headers, text).into_response()
 }
 
-fn written_headers(samples: u64) -> [(&'static str, HeaderValue); 3] {
+fn written_headers(summary: &SampleSummary) -> [(&'static str, HeaderValue); 3] {
     [
-        ("x-prometheus-remote-write-samples-written", samples.into()),
-        ("x-prometheus-remote-write-histograms-written", 0.into()),
-        ("x-prometheus-remote-write-exemplars-written", 0.into()),
+        ("x-prometheus-remote-write-samples-written", summary.written.into()),
+        ("x-prometheus-remote-write-histograms-written", summary.histograms.into()),
+        ("x-prometheus-remote-write-exemplars-written", summary.exemplars.into()),
     ]
 }
 
@@ -148,7 +150,7 @@ mod tests {
     #[test]
     fn version_2_is_told_what_was_written_even_in_part() {
         for (reasons, status) in [(vec![], 204), (vec!["why".into()], 400)] {
-            let response = answer(RemoteWriteVersion::V2, &SampleSummary { written: 7, refused: 0, reasons });
+            let response = answer(RemoteWriteVersion::V2, &SampleSummary { written: 7, reasons, ..Default::default() });
             assert_eq!(response.status(), status);
             assert_eq!(response.headers()["X-Prometheus-Remote-Write-Samples-Written"], "7");
         }

@@ -36,22 +36,22 @@ pub(crate) struct CardinalityReport {
     /// The database, as the request names it.
     database: String,
     /// Number of series in all measurements.
-    series: usize,
+    pub(crate) series: usize,
     /// Number of measurements, listed or not.
     measurement_count: usize,
     /// Number of tags, listed or not. A tag counts once for each measurement that has it.
     tag_count: usize,
     /// Largest first, then by name.
-    measurements: Vec<MeasurementCardinality>,
+    pub(crate) measurements: Vec<MeasurementCardinality>,
     /// Largest first, then by measurement and name.
     tags: Vec<TagCardinality>,
 }
 
 /// The number of series of a measurement.
 #[derive(Serialize, ToSchema)]
-struct MeasurementCardinality {
-    name: String,
-    series: usize,
+pub(crate) struct MeasurementCardinality {
+    pub(crate) name: String,
+    pub(crate) series: usize,
 }
 
 /// The number of values that a tag has in a measurement.
@@ -124,7 +124,7 @@ impl CardinalityCounter<'_, '_> {
         let stored = self.map.measurements(self.database.id);
         let mut names: BTreeMap<_, _> = stored.map(|(name, _)| (name.clone(), false)).collect();
         if self.map.cluster_version() >= ClusterVersion::V0_3 {
-            names.remove(metrics::METADATA_MEASUREMENT);
+            names.retain(|name, _| !metrics::is_description(name));
             if names.remove(metrics::MEASUREMENT).is_some() {
                 let leaf = self.leaf(metric_plan(None, TimeRange::ALL), NamesOf::Values(metrics::NAME_TAG.into()));
                 let found = self.driver.names(&self.map, vec![leaf]).await?.into_iter().flatten();

@@ -18,6 +18,8 @@ pub(super) const INLINE_BYTES_MAX: usize = 64 << 10;
 /// A plan with more sources is encoded on another thread.
 const INLINE_SOURCES_MAX: usize = 256;
 
+type TakeSeries<T> = fn(&mut StepMerge) -> Result<T, ExecError>;
+
 /// The rows of several scans by one plan, in its order.
 #[derive(Debug)]
 pub(crate) struct MergedRows {
@@ -116,8 +118,18 @@ impl MergedSteps {
         self.scans.iter().flat_map(|scan| &scan.witnesses)
     }
 
+    /// True if a shard has left out samples because they are native histograms.
+    pub(super) fn has_histograms(&self) -> bool {
+        self.merge.lock().has_histograms()
+    }
+
     /// Waits for the batches that are needed, and returns the series that are certain then. There may be none yet.
     pub(super) async fn next(&mut self, env: &Env) -> Result<Vec<StepSeries>, Failure> {
+        self.next_by(env, StepMerge::take).await
+    }
+
+    /// Like [`MergedSteps::next`], with a function that takes the series from the merge.
+    pub(super) async fn next_by<T: Send + 'static>(&mut self, env: &Env, take: TakeSeries<T>) -> Result<T, Failure> {
         let wanted = self.merge.lock().wanted();
         let (batches, bytes) = receive(&mut self.scans, wanted).await?;
         self.bytes_received += bytes;
@@ -125,7 +137,7 @@ impl MergedSteps {
         let merge = Arc::clone(&self.merge);
         // A few samples can stand for all steps that cross a border.
         let is_quick = self.bytes_received.saturating_mul(plan.crossing_steps().max(1)) <= INLINE_BYTES_MAX;
-        let series = compute(env, is_quick, move || merge_steps(&plan, &mut merge.lock(), batches)).await?;
+        let series = compute(env, is_quick, move || merge_steps(&plan, &mut merge.lock(), batches, take)).await?;
         self.handle.reserve(self.merge.lock().crossing_bytes())?;
         Ok(series)
     }
@@ -140,11 +152,12 @@ fn encoded_plan(query: StepQuery, version: ClusterVersion) -> Result<(Arc<StepPl
     Ok((Arc::new(plan), bytes))
 }
 
-fn merge_steps(
+fn merge_steps<T>(
     plan: &StepPlan,
     merge: &mut StepMerge,
     batches: Vec<ReceivedBatch>,
-) -> Result<Vec<StepSeries>, Failure> {
+    take: TakeSeries<T>,
+) -> Result<T, Failure> {
     for ReceivedBatch { input, batch, has_ended } in batches {
         if let Some(bytes) = batch {
             let batch = StepBatch::decode(plan, &bytes).map_err(|error| Failure::new(error.code(), error.to_string()));
@@ -154,7 +167,7 @@ fn merge_steps(
             merge.finish_input(input);
         }
     }
-    merge.take().map_err(|error| Failure::new(error.code(), error.to_string()))
+    take(merge).map_err(|error| Failure::new(error.code(), error.to_string()))
 }
 
 /// The next batch of a scan, its end, or both.

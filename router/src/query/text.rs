@@ -17,7 +17,7 @@ use meridian_language::{
     Catalogue, Change, FluxQuery, InfluxqlQuery, OutputRow, PrometheusRequest, PromqlQuery, QueryHandle, QueryRun,
     RunRequest,
 };
-use meridian_query::{RowBatch, StepSeries};
+use meridian_query::{RowBatch, SparseSeries};
 use meridian_types::{Failure, Timestamp};
 use parking_lot::Mutex;
 
@@ -84,7 +84,9 @@ pub(crate) enum TextReply {
 enum RunInput {
     Nothing,
     Rows(RowBatch, bool),
-    Series(Vec<StepSeries>, bool),
+    Series(Vec<SparseSeries>, bool),
+    /// The scan at steps has come upon native histograms.
+    Histograms,
     Names(Vec<Vec<String>>),
     /// The number of rows that a write has not stored, and the first reason.
     Refused(u64, String),
@@ -253,7 +255,7 @@ impl RunInput {
     /// Returns the number of rows, values or names.
     fn len(&self) -> usize {
         match self {
-            Self::Nothing | Self::Refused(..) | Self::Failed(_) => 0,
+            Self::Nothing | Self::Histograms | Self::Refused(..) | Self::Failed(_) => 0,
             Self::Rows(rows, _) => rows.len(),
             Self::Series(all, _) => all.iter().map(|series| series.tags.len() + series.values.len()).sum(),
             Self::Names(lists) => lists.iter().map(Vec::len).sum(),
@@ -275,7 +277,8 @@ fn resume(mut run: Box<dyn QueryRun>, input: RunInput) -> Result<(Box<dyn QueryR
     match input {
         RunInput::Nothing => {}
         RunInput::Rows(rows, is_last) => run.rows(rows, is_last)?,
-        RunInput::Series(series, is_last) => run.series(series, is_last)?,
+        RunInput::Series(series, is_last) => run.sparse_series(series, is_last)?,
+        RunInput::Histograms => run.histograms_found()?,
         RunInput::Names(lists) => run.names(lists)?,
         RunInput::Refused(rows, reason) => run.rows_refused(rows, reason),
         RunInput::Failed(failure) => run.failed(failure)?,

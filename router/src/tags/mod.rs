@@ -115,8 +115,8 @@ impl TagChecker {
         selection: &Selection,
     ) -> Result<(), Failure> {
         for (measurement, fields) in map.measurements(database.id).filter(|_| selection.measurement.is_none()) {
-            // Its fields `type` and `unit` are common names of labels.
-            if measurement == metrics::METADATA_MEASUREMENT {
+            // The fields that Meridian adds to metrics, such as `type` and `unit`, are common names of labels.
+            if metrics::is_description(measurement) {
                 continue;
             }
             let on_fields = selection.matchers.iter().filter(|matcher| fields.contains_key(matcher.tag()));

@@ -9,6 +9,7 @@ mod budget; // bytes of requests in progress
 mod combine; // small writes that share frames
 mod company; // whether small writes wait for others, pure
 mod encoded_frame; // a frame with its cached series, pure
+mod exemplars; // exemplars of samples
 mod frames; // frames that clients have encoded
 mod head; // texts that name series
 mod metadata; // descriptions of metrics

@@ -332,10 +332,15 @@ impl<'a> Rows<'a> {
         Ok(self.new_fields.is_empty().then_some(time))
     }
 
-    /// Returns the shard of an admitted row. Refuses the row instead if that shard has refused its series.
+    /// Returns the shard of an admitted row. Refuses the row instead if that shard does not take its series.
     #[inline]
     fn accepting_shard(&mut self, number: u64, row: &Row<'_>, time: Timestamp) -> Result<Option<ShardId>, Failure> {
         let Rules { map, database, refused_series, .. } = self.rules;
+        if map.cluster_version() < ClusterVersion::V0_4 && row.series.is_wide() {
+            self.may_be_outdated = true;
+            self.refused.add(number, &RowError::EarlyWideSeries);
+            return Ok(None);
+        }
         let shard = match row.series {
             Series::Cached(series) => series.owner(map, database, time),
             Series::Key(key) => database.shard_of(row.measurement, key, time),

@@ -4,7 +4,10 @@ use meridian_dialect::labels::LabelError;
 use meridian_dialect::line_protocol::{LineError, Precision};
 use meridian_frame::PushError;
 use meridian_proto::ConvertError;
-use meridian_types::{Code, Duration, Failure, FieldType, KeyError, TimeError, Timestamp, limits};
+use meridian_types::{
+    Code, Duration, Failure, FieldType, KeyError, TAG_VALUE_BYTES_OF_0_3_MAX, TAGS_OF_0_3_MAX, TimeError, Timestamp,
+    limits,
+};
 
 use crate::clip::clip;
 
@@ -178,6 +181,15 @@ pub(crate) enum RowError {
     /// The shard takes no new series.
     #[error("the series is new, and {reason}")]
     NewSeries { reason: String, retry_after_ms: Option<u32> },
+    /// Some node may not be able to read the series.
+    #[error(
+        "a series with over {TAGS_OF_0_3_MAX} tags, or a tag value of over {TAG_VALUE_BYTES_OF_0_3_MAX} bytes, needs \
+         cluster version 0.4: run `meridian cluster upgrade`"
+    )]
+    EarlyWideSeries,
+    /// Some node may take the histogram for a NaN.
+    #[error("native histograms need cluster version 0.4: run `meridian cluster upgrade`")]
+    EarlyHistogram,
     /// No frame can hold the row.
     #[error(transparent)]
     Push(#[from] PushError),
@@ -194,6 +206,7 @@ impl RowError {
                 | Self::Old { .. }
                 | Self::Gone { .. }
                 | Self::FutureCutoff { .. }
+                | Self::EarlyHistogram
         )
     }
 
@@ -202,6 +215,7 @@ impl RowError {
             Self::Line(error) => error.code(),
             Self::Key(KeyError::TooMany(_) | KeyError::ValueTooLong { .. } | KeyError::KeyTooLong(_))
             | Self::Labels(LabelError::TooMany(_))
+            | Self::EarlyWideSeries
             | Self::NoRoom { .. } => Code::OverLimit,
             Self::Time(_)
             | Self::Millis(_)
@@ -213,7 +227,7 @@ impl RowError {
             Self::Type { .. } | Self::Whole { .. } => Code::TypeConflict,
             Self::Push(error) => error.code(),
             Self::NewSeries { .. } => Code::SeriesLimit,
-            Self::Key(_) | Self::Labels(_) | Self::Part(_) | Self::NoTime => Code::BadRequest,
+            Self::Key(_) | Self::Labels(_) | Self::Part(_) | Self::NoTime | Self::EarlyHistogram => Code::BadRequest,
         }
     }
 

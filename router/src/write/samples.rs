@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use meridian_dialect::otlp::OtlpRules;
 use meridian_dialect::samples::SampleBatch;
 use meridian_env::{Class, run};
 use meridian_types::{Access, ClusterVersion, Code, Failure, Kind};
@@ -15,8 +16,12 @@ use crate::lookup::{database_in, needs_upgrade};
 /// Result of a request of which everything is stored that ever can be.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct SampleSummary {
-    /// Number of stored samples.
+    /// Number of stored floats.
     pub(crate) written: u64,
+    /// Number of stored native histograms.
+    pub(crate) histograms: u64,
+    /// Number of stored exemplars.
+    pub(crate) exemplars: u64,
     /// Number of refused samples, or data points of OTLP.
     pub(crate) refused: u64,
     /// Reasons for these refusals, and for those of metadata and `target_info`.
@@ -36,19 +41,26 @@ impl WritePath {
         self.rates.admit_points(&map, database, 0, self.env.clock.now())
     }
 
-    /// Decodes an admitted request on a worker thread, and stores its metadata and its samples.
+    /// Decodes an admitted request on a worker thread, and stores its metadata, samples and exemplars.
     pub(crate) async fn write_samples(
         self: &Arc<Self>,
         context: &RequestContext,
         database: &str,
         mut held: Reservation,
-        decode: impl FnOnce(&mut Reservation) -> Result<SampleBatch, Failure> + Send + 'static,
+        decode: impl FnOnce(&mut Reservation, &OtlpRules) -> Result<SampleBatch, Failure> + Send + 'static,
     ) -> Result<SampleSummary, Failure> {
-        let known = database_in(&self.cluster.map(), database).ok();
+        let map = self.cluster.map();
+        let known = database_in(&map, database).ok();
+        let settings = known.as_ref().and_then(|known| map.metric_settings().get(map.policies().owner_of(&known.name)));
+        let rules = OtlpRules {
+            settings: settings.cloned().unwrap_or_default(),
+            refuses_deltas: map.cluster_version() < ClusterVersion::V0_4,
+        };
         let cache = Arc::clone(&self.metadata_cache);
         let now = self.env.clock.now();
         let decoding = run(&*self.env.work, Class::Parse, move || {
-            let batch = decode(&mut held)?;
+            let mut batch = decode(&mut held, &rules)?;
+            batch.drop_labels(&rules.settings.replica_labels, &mut |bytes| held.add(bytes))?;
             let due = cache.due(known.as_deref(), batch.all_metadata(), now);
             Ok::<_, Failure>((Arc::new(batch), due, held))
         });
@@ -59,13 +71,16 @@ impl WritePath {
             false => Box::pin(self.write_metadata(context, database, &batch, &due)).await.map_err(for_retry)?,
         };
         let stored = self.write_combined(context, database, Source::Samples(Arc::clone(&batch))).await;
-        let summary = SampleSummary::of(&batch, &stored.map_err(for_retry)?, metadata_refusal)?;
+        let mut summary = SampleSummary::of(&batch, &stored.map_err(for_retry)?, metadata_refusal)?;
+        if batch.exemplars > 0 {
+            summary.exemplars = Box::pin(self.write_exemplars(context, database, &batch)).await;
+        }
         if !summary.reasons.is_empty() {
             // Some exporters of OpenTelemetry never show the answer.
             tracing::info!(refused = summary.refused, why = summary.reasons.join("; "), "refused in part");
         }
         self.metrics.samples_refused.inc_by(summary.refused);
-        self.metrics.exemplars_dropped.inc_by(batch.exemplars);
+        self.metrics.exemplars_dropped.inc_by(batch.exemplars - summary.exemplars);
         Ok(summary)
     }
 }
@@ -78,8 +93,12 @@ impl SampleSummary {
         }
         let first = refused.first().first().map(|first| batch.describe_refusal(first.number, &first.reason));
         let lacks_target_info = batch.target_info.is_some() && batch.target_info == refused.last();
+        let histograms = batch.histogram_positions().filter(|position| !refused.may_contain(*position)).count() as u64;
         Ok(Self {
-            written: stored.points,
+            // The row of a histogram has two fields.
+            written: stored.points.saturating_sub(2 * histograms),
+            histograms,
+            exemplars: 0,
             refused: batch.rejected + refused.total() - u64::from(lacks_target_info),
             reasons: batch.rejections().chain(first).chain(metadata_refusal.map(|one| one.message)).collect(),
         })
@@ -88,7 +107,7 @@ impl SampleSummary {
 
 impl WriteCounts for SampleSummary {
     fn points_and_refusals(&self) -> (u64, u64) {
-        (self.written, self.refused.max(self.reasons.len() as u64))
+        (self.written + self.histograms, self.refused.max(self.reasons.len() as u64))
     }
 }
 

@@ -49,6 +49,16 @@ pub(crate) enum Series<'a> {
     Cached(&'a Arc<CachedSeries>),
 }
 
+impl Series<'_> {
+    /// As [`SeriesKey::is_wide`].
+    pub(super) fn is_wide(self) -> bool {
+        match self {
+            Self::Key(key) => key.is_wide(),
+            Self::Cached(series) => series.is_wide,
+        }
+    }
+}
+
 impl Source {
     /// Returns the size of the request, as a measure of the work to encode it.
     pub(crate) fn bytes(&self) -> usize {

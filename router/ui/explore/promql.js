@@ -81,6 +81,8 @@ export function prepare(text, database, { startMs, endMs, windowMs }) {
   };
 }
 
+const HISTOGRAMS_HIDDEN = "Native histograms are not shown. Apply histogram_quantile or histogram_count to them.";
+
 /** Decodes a matrix. */
 class PromqlDecoder {
   result = emptyResult();
@@ -103,7 +105,9 @@ class PromqlDecoder {
     const answer = whole ?? parsePrefix(this.#text, '"],[', '"]]}]}}') ?? parsePrefix(this.#text, "]]},{", "]]}]}}");
     this.#text = "";
     this.result.warnings.push(...(answer?.warnings ?? []), ...(answer?.infos ?? []));
-    for (const series of answer?.data?.result ?? []) this.#addSeries(series);
+    const all = answer?.data?.result ?? [];
+    if (all.some((/** @type {object} */ series) => "histograms" in series)) this.result.warnings.push(HISTOGRAMS_HIDDEN);
+    for (const series of all) if ("values" in series) this.#addSeries(series);
     return whole !== undefined;
   }
 

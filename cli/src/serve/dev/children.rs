@@ -117,6 +117,7 @@ impl Parts for Children {
             format!("--grpc={}", config.grpc),
             format!("--auto-create-databases={}", config.auto_create_databases),
             format!("--prometheus-database={}", config.prometheus_database),
+            format!("--ignore-tenant-headers={}", config.ignores_tenant_headers),
             format!("--request-timeout={}ms", config.request_timeout.as_millis()),
             format!("--query-timeout={}ms", config.query_timeout.as_millis()),
             format!("--memory-limit-bytes={}", config.memory_limit_bytes),

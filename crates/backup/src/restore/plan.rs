@@ -47,6 +47,7 @@ impl RestorePlan {
             policy.stored.retention = options.retention.unwrap_or(policy.stored.retention);
         }
         plan.stages.extend(plan.databases.iter().cloned().map(RestoreStage::Database));
+        plan.add_metric_settings(saved, options.database.as_ref());
         plan.add_continuous_queries(session, (saved, &target), options.database.as_ref(), now);
         if options.with_tokens {
             plan.add_tokens(session, saved, &target);
@@ -97,6 +98,14 @@ impl RestorePlan {
         });
         let stages = placements.chain([RestoreStage::SkipIdsBelow(saved.next_database())]).collect();
         Self { name: None, databases: saved.saved_databases(), stages }
+    }
+
+    fn add_metric_settings(&mut self, saved: &Catalogue, choice: Option<&DatabaseChoice>) {
+        for database in &self.databases {
+            let saved_name = choice.map_or(&*database.name, |choice| saved.policies().owner_of(&choice.name));
+            let settings = saved.metric_settings().get(saved_name).cloned();
+            self.stages.extend(settings.map(|settings| RestoreStage::MetricSettings(database.name.clone(), settings)));
+        }
     }
 
     fn add_continuous_queries(

@@ -73,6 +73,21 @@ impl Cluster {
         self.map_at(context, reply.version).await.map(|_| reply).map_err(done_but_not_seen)
     }
 
+    /// Changes the settings for the metrics of a database.
+    #[doc(hidden)]
+    pub async fn set_metric_settings(
+        &self,
+        context: &Context,
+        request: v1::SetMetricSettingsRequest,
+    ) -> Result<v1::SetMetricSettingsReply, Failure> {
+        let call = |mut client: AdminClient<NodeChannel>| {
+            let request = request.clone();
+            async move { client.set_metric_settings(request).await }.boxed()
+        };
+        let reply = self.meta(context, AttemptLimit::Repeatable, call).await?;
+        self.map_at(context, reply.version).await.map(|_| reply).map_err(done_but_not_seen)
+    }
+
     /// Counts series in the replicas of one node.
     #[doc(hidden)]
     pub async fn count_series(

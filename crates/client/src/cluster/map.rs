@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_proto::{ConvertError, limits_from_wire, policies_from_wire, v1};
+use meridian_proto::{ConvertError, limits_from_wire, metric_settings_from_wire, policies_from_wire, v1};
+use meridian_types::metrics::MetricSettings;
 use meridian_types::{
     Authentication, ClusterVersion, ContinuousDefinition, ContinuousQueryId, DatabaseId, DatabaseLimits, Duration,
     Epoch, EpochId, FieldType, Incarnation, NodeId, Policies, ReplicaId, SeriesKey, ShardId, Slot, SlotTable,
@@ -107,6 +108,7 @@ pub struct Map {
     pub databases: Arc<BTreeMap<String, Arc<Database>>>,
     policies: Arc<Policies>,
     limits: Arc<BTreeMap<String, DatabaseLimits>>,
+    metric_settings: Arc<BTreeMap<String, MetricSettings>>,
     authentication: Arc<Authentication>,
     continuous_queries: Arc<BTreeMap<ContinuousQueryId, ContinuousDefinition>>,
     /// Shards by id, also those of resizes that are not published.
@@ -145,6 +147,12 @@ impl Map {
     #[doc(hidden)]
     pub fn limits(&self) -> &BTreeMap<String, DatabaseLimits> {
         &self.limits
+    }
+
+    /// Returns the databases that have settings for their metrics, by name.
+    #[doc(hidden)]
+    pub fn metric_settings(&self) -> &BTreeMap<String, MetricSettings> {
+        &self.metric_settings
     }
 
     /// Returns the tokens, and whether they are enforced.
@@ -268,6 +276,7 @@ impl Map {
         if let Some(list) = update.databases {
             map.policies = Arc::new(policies_from_wire(list.policies, &list.databases));
             map.limits = Arc::new(list.limits.into_iter().map(limits_from_wire).collect());
+            map.metric_settings = Arc::new(list.metric_settings.into_iter().map(metric_settings_from_wire).collect());
             let database = |database| {
                 let database = map.with_epochs(database)?;
                 Ok::<_, ConvertError>((database.name.clone(), Arc::new(database)))

@@ -10,7 +10,7 @@ use meridian_env::{Backoff, Instant};
 use meridian_proto::v1::data_client::DataClient;
 use meridian_proto::{policies_from_wire, v1};
 use meridian_tabular::TableSchema;
-use meridian_types::{Code, Failure, Kind, TimeRange, Timestamp, limits, metrics, split_policy};
+use meridian_types::{Code, Failure, Kind, TimeRange, Timestamp, metrics, split_policy};
 use tonic::Streaming;
 
 use super::Args;
@@ -169,7 +169,7 @@ pub(super) struct DayScan<'a> {
 
 impl<'a> DayScan<'a> {
     pub(super) fn new(source: &'a ExportSource<'a>, table: &'a TableSchema, day: TimeRange) -> Self {
-        let group_by = table.tags.iter().take(limits::TAGS_MAX).cloned().collect();
+        let group_by = table.tags.iter().take(meridian_types::TAGS_OF_0_3_MAX).cloned().collect();
         let select = v1::Select { group_by, ..source.select(table, day) };
         Self { source, table, select, stream: None, last: None, late_rows: 0 }
     }

@@ -180,7 +180,7 @@ impl FieldProfile {
             ValueRef::I64(integer) => (integer.cast_unsigned(), true),
             ValueRef::U64(unsigned) => (unsigned, true),
             ValueRef::Bool(boolean) => (boolean.into(), true),
-            ValueRef::Str(text) => (hash_series(text, []), text.len() <= meridian_types::limits::TAG_VALUE_BYTES_MAX),
+            ValueRef::Str(text) => (hash_series(text, []), text.len() <= meridian_types::TAG_VALUE_BYTES_OF_0_3_MAX),
         };
         self.changes += u64::from(std::mem::replace(&mut self.last, number) != number && self.rows > 0);
         self.rows += 1;

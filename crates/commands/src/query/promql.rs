@@ -40,6 +40,20 @@ struct PromqlSeries<'a> {
     value: Option<Sample<'a>>,
     #[serde(borrow)]
     values: Vec<Sample<'a>>,
+    histogram: Option<HistogramSample>,
+    histograms: Vec<HistogramSample>,
+}
+
+/// Seconds since 1970, and a native histogram.
+type HistogramSample = (f64, PromqlHistogram);
+
+#[derive(Deserialize)]
+struct PromqlHistogram {
+    count: String,
+    sum: String,
+    /// Each says which of its bounds belong to it, and has these bounds and its count.
+    #[serde(default)]
+    buckets: Vec<(u8, String, String, String)>,
 }
 
 /// Seconds since 1970, and a value.
@@ -88,7 +102,25 @@ fn write_rows(
 impl PromqlSeries<'_> {
     fn rows(&self) -> Result<Vec<ResultRow>, CliError> {
         let tags = self.metric.iter().map(|(key, value)| v1::Tag { key: key.clone(), value: value.clone() }).collect();
-        self.value.iter().chain(&self.values).map(|(seconds, text)| Ok(row(&tags, *seconds, number(text)?))).collect()
+        let floats =
+            self.value.iter().chain(&self.values).map(|(seconds, text)| Ok(row(&tags, *seconds, number(text)?)));
+        let mut rows = floats.collect::<Result<Vec<_>, CliError>>()?;
+        let histograms = self.histogram.iter().chain(&self.histograms);
+        rows.extend(histograms.map(|(seconds, histogram)| row(&tags, *seconds, Value::Str(histogram.text()))));
+        rows.sort_by_key(|row| row.time);
+        Ok(rows)
+    }
+}
+
+impl PromqlHistogram {
+    /// Returns it in the form in which promtool prints it.
+    fn text(&self) -> String {
+        let buckets = self.buckets.iter().map(|(rule, lower, upper, count)| {
+            let (open, close) =
+                (if matches!(rule, 1 | 3) { '[' } else { '(' }, if matches!(rule, 0 | 3) { ']' } else { ')' });
+            format!(", {open}{lower},{upper}{close}:{count}")
+        });
+        format!("{{count:{}, sum:{}{}}}", self.count, self.sum, String::from_iter(buckets))
     }
 }
 

@@ -31,10 +31,10 @@ pub(super) fn to_labels(mut attributes: Vec<KeyValue>) -> Result<LabelMap, Rejec
     Ok(labels)
 }
 
-/// Encodes labels, of which those of `identity` replace others of the same name.
-pub(super) fn encode(own: &LabelMap, identity: &LabelMap) -> Vec<u8> {
+/// Encodes labels as remote write has them.
+pub(super) fn encode(labels: &LabelMap) -> Vec<u8> {
     let mut encoded = Vec::new();
-    for (name, value) in own.iter().filter(|(name, _)| !identity.contains_key(*name)).chain(identity) {
+    for (name, value) in labels {
         labels::put(name.as_bytes(), value.as_bytes(), &mut encoded);
     }
     encoded

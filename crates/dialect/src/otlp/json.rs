@@ -66,6 +66,7 @@ impl FieldConverter<'_> {
     fn put_text(&mut self, text: &str) -> Option<()> {
         match self.single_type()? {
             ProtoType::String => put_bytes(self.field.number, text.as_bytes(), &mut self.output.bytes),
+            ProtoType::Id => put_bytes(self.field.number, &id_bytes(text), &mut self.output.bytes),
             ProtoType::Bytes => {
                 let text = text.trim_end_matches('=');
                 let bytes = STANDARD_NO_PAD.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text)).ok()?;
@@ -99,6 +100,8 @@ impl FieldConverter<'_> {
         match proto_type {
             ProtoType::Double => encoding::double::encode(number, &(value as f64), bytes),
             ProtoType::Uint32 => encoding::uint32::encode(number, &value.try_into().ok()?, bytes),
+            ProtoType::Sint32 => encoding::sint32::encode(number, &value.try_into().ok()?, bytes),
+            ProtoType::Uint64 => encoding::uint64::encode(number, &value.try_into().ok()?, bytes),
             ProtoType::Temporality => encoding::int32::encode(number, &value.try_into().ok()?, bytes),
             ProtoType::Int64 => encoding::int64::encode(number, &value.try_into().ok()?, bytes),
             ProtoType::Fixed64 => encoding::fixed64::encode(number, &value.try_into().ok()?, bytes),
@@ -107,6 +110,13 @@ impl FieldConverter<'_> {
         }
         Some(())
     }
+}
+
+/// Reads an id. Some senders use base64, as protobuf's own mapping does. A wrong one is not worth a request.
+fn id_bytes(text: &str) -> Vec<u8> {
+    let hexadecimal = (0..text.len()).step_by(2).map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok());
+    let bytes = hexadecimal.collect::<Option<_>>();
+    bytes.or_else(|| STANDARD_NO_PAD.decode(text.trim_end_matches('=')).ok()).unwrap_or_default()
 }
 
 impl<'de> DeserializeSeed<'de> for FieldConverter<'_> {
@@ -128,12 +138,13 @@ impl<'de> Visitor<'de> for FieldConverter<'_> {
         formatter.write_str(match self.single_type() {
             None => "an array",
             Some(ProtoType::Message(_)) => "an object",
-            Some(ProtoType::String) => "a string",
+            Some(ProtoType::String | ProtoType::Id) => "a string",
             Some(ProtoType::Bytes) => "base64",
             Some(ProtoType::Bool) => "true or false",
             Some(ProtoType::Double) => "a number",
             Some(ProtoType::Uint32) => "an unsigned 32-bit integer",
-            Some(ProtoType::Fixed64) => "an unsigned 64-bit integer",
+            Some(ProtoType::Sint32) => "a 32-bit integer",
+            Some(ProtoType::Fixed64 | ProtoType::Uint64) => "an unsigned 64-bit integer",
             Some(ProtoType::Int64 | ProtoType::Sfixed64) => "a 64-bit integer",
             Some(ProtoType::Temporality) => "an aggregation temporality",
         })

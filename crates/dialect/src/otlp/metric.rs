@@ -20,6 +20,7 @@ pub(super) enum MetricKind {
     Counter,
     UpDownCounter,
     Histogram,
+    ExponentialHistogram,
     Summary,
 }
 
@@ -29,7 +30,7 @@ impl MetricKind {
         match self {
             Self::Gauge | Self::UpDownCounter => "gauge",
             Self::Counter => "counter",
-            Self::Histogram => "histogram",
+            Self::Histogram | Self::ExponentialHistogram => "histogram",
             Self::Summary => "summary",
         }
     }
@@ -74,7 +75,7 @@ impl<'a> EncodedMetric<'a> {
         while let Some((number, value)) = take_field(&mut data)? {
             match (number, field) {
                 (1, _) => self.points += 1,
-                (2, SUM | HISTOGRAM) => self.temporality = value.varint()?,
+                (2, SUM | HISTOGRAM | EXPONENTIAL_HISTOGRAM) => self.temporality = value.varint()?,
                 (3, SUM) => self.is_monotonic = value.varint()? != 0,
                 _ => {}
             }
@@ -82,12 +83,18 @@ impl<'a> EncodedMetric<'a> {
         Ok(())
     }
 
+    /// True if each data point has only what was measured since the one before.
+    pub(super) fn is_delta(&self) -> bool {
+        self.temporality == AggregationTemporality::Delta as u64
+    }
+
     /// Returns the type and the translated name.
     pub(super) fn kind_and_name(&self) -> Result<(MetricKind, String), Rejection> {
         let kind = match self.data_field {
             _ if self.has_several_types => Err(Rejection::MetricType),
-            SUM | HISTOGRAM if self.temporality == AggregationTemporality::Delta as u64 => Err(Rejection::Delta),
-            SUM | HISTOGRAM if self.temporality != AggregationTemporality::Cumulative as u64 => {
+            SUM | HISTOGRAM | EXPONENTIAL_HISTOGRAM
+                if !self.is_delta() && self.temporality != AggregationTemporality::Cumulative as u64 =>
+            {
                 Err(Rejection::NoTemporality)
             }
             GAUGE => Ok(MetricKind::Gauge),
@@ -95,7 +102,7 @@ impl<'a> EncodedMetric<'a> {
             SUM => Ok(MetricKind::UpDownCounter),
             HISTOGRAM => Ok(MetricKind::Histogram),
             SUMMARY => Ok(MetricKind::Summary),
-            EXPONENTIAL_HISTOGRAM => Err(Rejection::ExponentialHistogram),
+            EXPONENTIAL_HISTOGRAM => Ok(MetricKind::ExponentialHistogram),
             _ => Err(Rejection::MetricType),
         }?;
         Ok((kind, names::metric_name(self.name, self.unit, kind).ok_or(Rejection::MetricName)?))

@@ -7,7 +7,7 @@ use super::metric::MetricKind;
 /// Returns the name of a metric with the suffixes of its unit and type. Returns `None` if it is too long, or if nothing
 /// of the name is left: such metrics would all become one.
 pub(super) fn metric_name(name: &str, unit: &str, kind: MetricKind) -> Option<String> {
-    if name.len() + unit.len() > limits::TAG_VALUE_BYTES_MAX {
+    if name.len() + unit.len() > limits::NAME_BYTES_MAX {
         return None;
     }
     let mut parts: Vec<&str> = words(name).collect();
@@ -129,7 +129,7 @@ mod tests {
             assert_eq!(metric_name(name, unit, kind).as_deref(), Some(expected));
             assert_eq!(unit_name(unit), expected_unit);
         }
-        assert_eq!(["", "주문", &"a".repeat(4_096)].map(|name| metric_name(name, "s", Counter)), [None, None, None]);
+        assert_eq!(["", "주문", &"a".repeat(65_535)].map(|name| metric_name(name, "s", Counter)), [None, None, None]);
     }
 
     #[test]

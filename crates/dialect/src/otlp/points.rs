@@ -1,9 +1,15 @@
-//! The samples of one data point: one for a number, and several for a histogram or a summary.
+//! The samples of one data point: one for a number or an exponential histogram, and several for another histogram
+//! or a summary.
 
+use meridian_histogram::{Bucket, BucketLayout, CountKind, NativeHistogram};
 use meridian_types::metrics::{NAME_TAG, STALE_MARKER};
 use opentelemetry_proto::tonic::common::v1::KeyValue;
+use opentelemetry_proto::tonic::metrics::v1::exponential_histogram_data_point::Buckets;
 use opentelemetry_proto::tonic::metrics::v1::number_data_point::Value;
-use opentelemetry_proto::tonic::metrics::v1::{DataPointFlags, HistogramDataPoint, NumberDataPoint, SummaryDataPoint};
+use opentelemetry_proto::tonic::metrics::v1::{
+    DataPointFlags, Exemplar, ExponentialHistogramDataPoint, HistogramDataPoint, NumberDataPoint, SummaryDataPoint,
+    exemplar,
+};
 use prost::Message;
 
 use super::POINT_BYTES_MAX;
@@ -12,13 +18,17 @@ use super::metric::MetricKind;
 use crate::labels;
 use crate::samples::{BatchBuilder, DecodeError, Rejection, Sample};
 
+/// The zero threshold that Prometheus gives to an exponential histogram that has none.
+const ZERO_THRESHOLD_DEFAULT: f64 = 1e-128;
+
 /// A valid data point of any type.
 #[derive(Default, Debug)]
 pub(super) struct DataPoint {
     pub(super) time_ms: i64,
-    labels: LabelMap,
+    pub(super) labels: LabelMap,
     is_stale: bool,
-    exemplars: usize,
+    exemplars: Vec<Exemplar>,
+    native: Option<NativeHistogram>,
     /// Values by the suffix of their metric.
     values: Vec<(&'static str, f64)>,
     /// Buckets or quantiles, each as the value of its label and that of its sample.
@@ -29,10 +39,15 @@ pub(super) struct DataPoint {
 
 impl DataPoint {
     /// Decodes a data point. The outer error refuses the request, the inner one only this point.
-    pub(super) fn decode(kind: MetricKind, message: &[u8]) -> Result<Result<Self, Rejection>, DecodeError> {
+    pub(super) fn decode(
+        kind: MetricKind,
+        is_delta: bool,
+        message: &[u8],
+    ) -> Result<Result<Self, Rejection>, DecodeError> {
         Ok(match kind {
             _ if message.len() > POINT_BYTES_MAX => Err(Rejection::PointTooLarge),
             MetricKind::Histogram => Self::of_histogram(Message::decode(message)?),
+            MetricKind::ExponentialHistogram => Self::of_exponential(Message::decode(message)?, is_delta),
             MetricKind::Summary => Self::of_summary(Message::decode(message)?),
             _ => Self::of_number(Message::decode(message)?),
         })
@@ -46,7 +61,7 @@ impl DataPoint {
             None if empty.is_stale => STALE_MARKER,
             None => return Err(Rejection::NoValue),
         };
-        Ok(Self { values: vec![("", value)], exemplars: point.exemplars.len(), ..empty })
+        Ok(Self { values: vec![("", value)], exemplars: point.exemplars, ..empty })
     }
 
     fn of_histogram(point: HistogramDataPoint) -> Result<Self, Rejection> {
@@ -71,9 +86,28 @@ impl DataPoint {
             distribution,
             distribution_suffix: "_bucket",
             distribution_label: "le",
-            exemplars: point.exemplars.len(),
+            exemplars: point.exemplars,
             ..empty
         })
+    }
+
+    fn of_exponential(point: ExponentialHistogramDataPoint, is_delta: bool) -> Result<Self, Rejection> {
+        let empty = Self::empty(point.attributes, point.time_unix_nano, point.flags)?;
+        if empty.is_stale {
+            return Ok(Self { values: vec![("", STALE_MARKER)], ..empty });
+        }
+        let zero_threshold = if point.zero_threshold == 0.0 { ZERO_THRESHOLD_DEFAULT } else { point.zero_threshold };
+        let histogram = NativeHistogram {
+            layout: BucketLayout::Exponential { schema: point.scale, zero_threshold },
+            kind: if is_delta { CountKind::Gauge } else { CountKind::Counter },
+            count: point.count as f64,
+            sum: point.sum.unwrap_or(0.0),
+            zero_count: point.zero_count as f64,
+            negative: buckets(point.negative),
+            positive: buckets(point.positive),
+        };
+        histogram.check_total().map_err(Rejection::Histogram)?;
+        Ok(Self { native: Some(histogram), exemplars: point.exemplars, ..empty })
     }
 
     fn of_summary(point: SummaryDataPoint) -> Result<Self, Rejection> {
@@ -97,45 +131,81 @@ impl DataPoint {
         })
     }
 
-    /// Adds its samples. `identity` has the labels of its resource.
-    pub(super) fn push(
-        mut self,
-        metric: &str,
-        identity: &LabelMap,
-        batch: &mut BatchBuilder<'_>,
-    ) -> Result<(), DecodeError> {
+    /// Adds its samples and exemplars. Returns the reason if it cannot be stored.
+    pub(super) fn push(mut self, metric: &str, batch: &mut BatchBuilder<'_>) -> Result<Option<Rejection>, DecodeError> {
         batch.begin_point();
-        batch.drop_exemplars(self.exemplars);
-        let mut labels = attributes::encode(&self.labels, identity);
+        let mut labels = attributes::encode(&self.labels);
+        if let Some(histogram) = self.native.take() {
+            if let Some(invalid) = batch.push_histogram(self.time_ms, histogram)? {
+                return Ok(Some(Rejection::Histogram(invalid)));
+            }
+            self.push_exemplars(f64::INFINITY, batch)?;
+            end_series(&labels, (NAME_TAG, metric), batch)?;
+        } else if self.distribution.is_empty() {
+            self.push_exemplars(f64::INFINITY, batch)?;
+        }
         for (suffix, value) in &self.values {
-            self.push_sample(&labels, (NAME_TAG, &[metric, suffix].concat()), *value, batch)?;
+            batch.push_sample(self.sample(*value))?;
+            end_series(&labels, (NAME_TAG, &[metric, suffix].concat()), batch)?;
         }
         if self.distribution.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         self.labels.remove(self.distribution_label);
         self.labels.insert(NAME_TAG.into(), [metric, self.distribution_suffix].concat());
-        labels = attributes::encode(&self.labels, identity);
-        for (bound, value) in &self.distribution {
-            self.push_sample(&labels, (self.distribution_label, &bound_text(*bound)), *value, batch)?;
+        labels = attributes::encode(&self.labels);
+        self.exemplars.sort_by(|one, other| exemplar_value(other).total_cmp(&exemplar_value(one)));
+        for (bound, value) in std::mem::take(&mut self.distribution) {
+            batch.push_sample(self.sample(value))?;
+            self.push_exemplars(bound, batch)?;
+            end_series(&labels, (self.distribution_label, &bound_text(bound)), batch)?;
+        }
+        Ok(None)
+    }
+
+    fn sample(&self, value: f64) -> Sample {
+        Sample { time_ms: self.time_ms, value: if self.is_stale { STALE_MARKER } else { value } }
+    }
+
+    /// Moves exemplars to the open series, from the last one on, as long as their values are not above a bound.
+    fn push_exemplars(&mut self, bound: f64, batch: &mut BatchBuilder<'_>) -> Result<(), DecodeError> {
+        while let Some(exemplar) = self.exemplars.pop_if(|one| exemplar_value(one) <= bound || bound == f64::INFINITY) {
+            let sample = Sample {
+                time_ms: (exemplar.time_unix_nano / 1_000_000).cast_signed(),
+                value: exemplar_value(&exemplar),
+            };
+            let mut labels = attributes::to_labels(exemplar.filtered_attributes).unwrap_or_default();
+            for (name, id) in [("trace_id", exemplar.trace_id), ("span_id", exemplar.span_id)] {
+                let is_set = id.iter().any(|byte| *byte != 0);
+                labels.extend(is_set.then(|| (name.to_owned(), id.iter().map(|byte| format!("{byte:02x}")).collect())));
+            }
+            batch.push_exemplar(&labels, sample)?;
         }
         Ok(())
     }
+}
 
-    /// Adds a sample with the `shared` labels and one of its own.
-    fn push_sample(
-        &self,
-        shared: &[u8],
-        (name, text): (&str, &str),
-        value: f64,
-        batch: &mut BatchBuilder<'_>,
-    ) -> Result<(), DecodeError> {
-        batch.push_sample(Sample { time_ms: self.time_ms, value: if self.is_stale { STALE_MARKER } else { value } })?;
-        let labels = batch.build(shared.len() + name.len() + text.len() + labels::OVERHEAD_BYTES_MAX, |built| {
-            labels::put(name.as_bytes(), text.as_bytes(), built);
-            built.extend_from_slice(shared);
-        })?;
-        batch.end_series(labels)
+/// Ends a series with the `shared` labels and one of its own.
+fn end_series(shared: &[u8], (name, text): (&str, &str), batch: &mut BatchBuilder<'_>) -> Result<(), DecodeError> {
+    let labels = batch.build(shared.len() + name.len() + text.len() + labels::OVERHEAD_BYTES_MAX, |built| {
+        labels::put(name.as_bytes(), text.as_bytes(), built);
+        built.extend_from_slice(shared);
+    })?;
+    batch.end_series(labels)
+}
+
+/// OpenTelemetry numbers a bucket by its lower bound, and Prometheus by its upper one.
+fn buckets(side: Option<Buckets>) -> Vec<Bucket> {
+    let Buckets { offset, bucket_counts } = side.unwrap_or_default();
+    let all = (i64::from(offset) + 1..).zip(bucket_counts);
+    all.filter(|(_, count)| *count > 0).map(|(index, count)| (index, count as f64)).collect()
+}
+
+fn exemplar_value(exemplar: &Exemplar) -> f64 {
+    match exemplar.value {
+        Some(exemplar::Value::AsDouble(value)) => value,
+        Some(exemplar::Value::AsInt(value)) => value as f64,
+        None => 0.0,
     }
 }
 

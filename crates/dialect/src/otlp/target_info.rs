@@ -1,32 +1,18 @@
-//! Resources. Three of their attributes become `job` and `instance` of every sample, and the others become labels of
-//! the metric `target_info`, which queries join by these two.
+//! Resources. Every sample has `job` and `instance` of its resource. The other attributes become labels of the
+//! metric `target_info`, which queries join by these two.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_types::metrics::NAME_TAG;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 
-use super::attributes::{self, LabelMap};
+use super::attributes;
+use super::resource::{IDENTIFYING, INSTANCE, ResourceLabels};
 use crate::samples::{BatchBuilder, DecodeError, MetricMetadata, Sample, SampleBatch};
 
 const METRIC: &str = "target_info";
-const IDENTIFYING: [&str; 3] = ["service.namespace", "service.name", "service.instance.id"];
 /// Time between the samples of a resource in one request: half of PromQL's lookback.
 const INTERVAL_MS: i64 = 150_000;
-
-/// Returns `job` and `instance`, as far as a resource has them.
-pub(super) fn identity(resource: &Resource) -> LabelMap {
-    let [namespace, service, instance] = IDENTIFYING.map(|key| {
-        let attribute = resource.attributes.iter().find(|attribute| attribute.key == key)?;
-        Some(attributes::to_text(attribute.value.clone()))
-    });
-    let job = match (namespace, service) {
-        (Some(namespace), Some(service)) => Some(format!("{namespace}/{service}")),
-        (_, service) => service,
-    };
-    let labels = [("job", job), ("instance", instance)].into_iter();
-    labels.filter_map(|(name, value)| Some((name.into(), value.filter(|value| !value.is_empty())?))).collect()
-}
 
 /// The times of the samples of `target_info`, by their encoded labels.
 #[derive(Default, Debug)]
@@ -38,27 +24,26 @@ impl TargetInfo {
     pub(super) fn add(
         &mut self,
         mut resource: Resource,
+        resource_labels: &ResourceLabels,
         times_ms: &[i64],
         batch: &mut BatchBuilder<'_>,
     ) -> Result<(), DecodeError> {
         let Some((&first, &last)) = times_ms.iter().min().zip(times_ms.iter().max()) else { return Ok(()) };
-        let mut identity = identity(&resource);
+        let (identity, is_hashed) = resource_labels.target();
         resource.attributes.retain(|attribute| !IDENTIFYING.contains(&attribute.key.as_str()));
-        if resource.attributes.is_empty() {
+        if resource.attributes.is_empty() && !is_hashed {
             return Ok(());
         }
-        let labels = match attributes::to_labels(resource.attributes) {
+        let mut labels = match attributes::to_labels(resource.attributes) {
             Ok(labels) => labels,
             Err(reason) => {
                 batch.reject(reason, METRIC.as_bytes(), 0);
                 return Ok(());
             }
         };
-        if identity.is_empty() && !labels.contains_key("job") && !labels.contains_key("instance") {
-            return Ok(());
-        }
-        identity.insert(NAME_TAG.into(), METRIC.into());
-        let labels = attributes::encode(&labels, &identity);
+        let own_instance = labels.remove(INSTANCE).filter(|_| is_hashed).map(|own| ("exported_instance".into(), own));
+        labels.extend(identity.into_iter().chain(own_instance).chain([(NAME_TAG.into(), METRIC.into())]));
+        let labels = attributes::encode(&labels);
         batch.reserve(labels.len() + 2 * size_of_val(times_ms))?;
         let before = times_ms.iter().map(|time| time - (time - first) % INTERVAL_MS);
         self.0.entry(labels).or_default().extend(before.flat_map(|time| [time, last.min(time + INTERVAL_MS)]));

@@ -1,5 +1,6 @@
 //! Requests in JSON, and in both encodings as `opentelemetry-proto` writes them.
 
+use meridian_histogram::InvalidHistogram::Schema;
 use meridian_types::{Code, Failure};
 use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
 use proptest::prelude::*;
@@ -88,9 +89,80 @@ fn a_resource_gives_job_instance_and_target_info_next_to_its_points() {
     let times = [1_u64, 150_001, 1_500_000_000_001, 1_500_000_000_005];
     assert_eq!(batch.lines()[2..6], times.map(|time| format!("target_info,a_b=c,instance=1,job=shop/api 1 @{time}")));
     assert_eq!((batch.sample_count(), batch.target_info), (6, Some(2)));
-    for part in [&resource[..3], &resource[3..]] {
-        assert_eq!(from_both(&request(part, metrics.clone())).sample_count(), 2);
-    }
+    assert_eq!(from_both(&request(&resource[..3], metrics)).sample_count(), 2);
+}
+
+/// Returns the lines of a gauge with one point, of a resource.
+fn lines_of(settings: MetricSettings, resource: &[(&str, &str)], own: &[(&str, &str)]) -> Vec<String> {
+    let point = json!({"timeUnixNano": "1000000", "asInt": "1", "attributes": attributes(own)});
+    let body = library_protobuf(&request(resource, gauge(json!([point]))));
+    let rules = OtlpRules { settings, refuses_deltas: false };
+    rules.decode(OtlpEncoding::Protobuf, &body.into(), &mut |_| Ok(())).unwrap().lines()
+}
+
+#[test]
+fn a_resource_without_an_instance_id_gets_a_hash_that_never_changes() {
+    let lines = |resource: &[_], own: &[_]| lines_of(MetricSettings::default(), resource, own);
+    let [pod, service] = [("k8s.pod.name", "p0"), ("service.name", "api")];
+    let expected = [
+        "g,instance=36fb9f77368a46c0,job=api 1 @1",
+        "target_info,instance=36fb9f77368a46c0,job=api,k8s_pod_name=p0 1 @1",
+    ];
+    assert_eq!(lines(&[pod, service], &[])[..2], expected);
+    assert_eq!(lines(&[service, pod], &[])[..2], expected);
+    assert_eq!(
+        lines(&[pod, service], &[("instance", "own")])[0],
+        "g,instance=own,job=api,otel_resource_hash=HASH 1 @1"
+    );
+    assert_ne!(lines(&[("a", "bc")], &[])[0], lines(&[("ab", "c")], &[])[0]);
+    assert_eq!(lines(&[], &[]), ["g 1 @1", "# g gauge ()"]);
+}
+
+#[test]
+fn promoted_attributes_and_scope_names_give_way_to_those_of_a_point() {
+    let settings =
+        MetricSettings { promoted: ["a.b".into(), "c".into()].into(), has_scope_names: true, ..Default::default() };
+    let lines =
+        lines_of(settings, &[("service.instance.id", "1"), ("a.b", "r"), ("c", "r"), ("d", "r")], &[("c", "own")]);
+    assert_eq!(lines[0], "g,a_b=r,c=own,instance=1,otel_scope_name=s 1 @1");
+}
+
+#[test]
+fn a_series_of_two_scopes_is_reported_unless_scopes_are_labels() {
+    let point = |own: &str| json!({"timeUnixNano": "1", "asInt": "1", "attributes": attributes(&[("k", own)])});
+    let scope = |name: &str, points: Value| json!({"scope": {"name": name}, "metrics": gauge(points)});
+    let scopes =
+        [scope("a", json!([point("1")])), scope("b", json!([point("1"), point("2")])), scope("a", json!([point("1")]))];
+    let request = json!({"resourceMetrics": [{"scopeMetrics": scopes}]});
+    let batch = from_both(&request);
+    assert_eq!((batch.sample_count(), batch.rejected), (3, 1));
+    assert_eq!(batch.rejections().next(), Some(format!("metric \"g\": {}", Rejection::ScopeCollision)));
+    let rules =
+        OtlpRules { settings: MetricSettings { has_scope_names: true, ..Default::default() }, refuses_deltas: false };
+    assert_eq!(
+        rules.decode(OtlpEncoding::Json, &request.to_string().into(), &mut |_| Ok(())).unwrap().sample_count(),
+        4
+    );
+}
+
+#[test]
+fn deltas_get_a_label_and_exemplars_the_series_of_their_bucket() {
+    let exemplar =
+        |value: f64| json!({"timeUnixNano": "2000000", "asDouble": value, "traceId": "00ff", "spanId": "00"});
+    let point = json!({
+        "timeUnixNano": "3000000", "count": "4", "sum": 9.5, "exemplars": [exemplar(7.0)],
+        "explicitBounds": [1.0, 8.0], "bucketCounts": ["1", "2", "1"],
+        "scale": 9, "zeroCount": "1", "positive": {"offset": -1, "bucketCounts": ["1", "0", "2"]},
+    });
+    let data = json!({"dataPoints": [point], "aggregationTemporality": 1});
+    let request = request(&[], json!([{"name": "e", "exponentialHistogram": data}, {"name": "h", "histogram": data}]));
+    let batch = from_json(&request).unwrap();
+    assert_eq!(batch.lines()[0], "e,__temporality__=delta [1 8 1e-128 4 9.5 1 0 0 1 0 2 1 2] @3");
+    assert_eq!(batch.lines()[6], r#"# e {"trace_id":"00ff"} 7 @2"#);
+    let key = crate::labels::series_key(batch.all_exemplars().nth(1).unwrap().series).unwrap();
+    assert_eq!([key.tag("__name__"), key.tag("le"), key.tag(TEMPORALITY_TAG)], ["h_bucket", "8", DELTA]);
+    let rules = OtlpRules { refuses_deltas: true, ..Default::default() };
+    assert_eq!(rules.decode(OtlpEncoding::Json, &request.to_string().into(), &mut |_| Ok(())).unwrap().rejected, 2);
 }
 
 #[test]
@@ -111,13 +183,16 @@ fn attributes_of_all_types_become_text() {
 fn points_that_cannot_be_stored_are_counted_and_the_others_stay() {
     let good = json!({"timeUnixNano": 1, "asInt": 1});
     let buckets = json!({"timeUnixNano": 1, "explicitBounds": [1]});
+    let coarse = json!({"timeUnixNano": 1, "scale": -5});
     let nameless = json!({"timeUnixNano": 1, "asInt": 1, "attributes": [{}]});
     let large = json!({"attributes": attributes(&[("a", &"x".repeat(POINT_BYTES_MAX))])});
     for (mut metric, count, reason) in [
-        (json!({"sum": {"aggregationTemporality": 1, "dataPoints": [good, good]}}), 2, Rejection::Delta),
-        (json!({"histogram": {"aggregationTemporality": 1, "dataPoints": [good]}}), 1, Rejection::Delta),
         (json!({"sum": {"dataPoints": [good]}}), 1, Rejection::NoTemporality),
-        (json!({"exponentialHistogram": {"dataPoints": [good]}}), 1, Rejection::ExponentialHistogram),
+        (
+            json!({"exponentialHistogram": {"aggregationTemporality": 2, "dataPoints": [coarse]}}),
+            1,
+            Rejection::Histogram(Schema),
+        ),
         (json!({"gauge": {"dataPoints": [good]}, "summary": {"dataPoints": [good]}}), 2, Rejection::MetricType),
         (json!({"guage": {"dataPoints": [good]}}), 0, Rejection::MetricType),
         (json!({"gauge": {"dataPoints": [{"asInt": 1}]}}), 1, Rejection::NoTime),

@@ -3,7 +3,7 @@
 
 use meridian_types::metrics::NAME_TAG;
 
-use super::{RemoteWriteVersion, metric_type, read_sample};
+use super::{EXEMPLAR_BYTES_MAX, RemoteWriteVersion, histograms, metric_type, read_exemplar, read_sample};
 use crate::labels;
 use crate::protobuf::{WireError, WireValue, take_field, take_repeated, take_varint};
 use crate::samples::{BatchBuilder, DecodeError, MetricMetadata, Rejection};
@@ -44,7 +44,7 @@ impl<'a> SymbolReader<'a> {
         self.lacks_symbol = false;
         let undescribed = MetricMetadata::<&[u8]> { name: b"", metric_type: metric_type(0), help: b"", unit: b"" };
         let mut metadata = undescribed;
-        let mut histograms = 0;
+        let mut rejected = Vec::new();
         while let Some((number, value)) = take_field(&mut series)? {
             match (number, value) {
                 (1, WireValue::Bytes(mut packed)) => {
@@ -54,17 +54,15 @@ impl<'a> SymbolReader<'a> {
                 }
                 (1, _) => self.push_reference(value.varint()?, batch)?,
                 (2, _) => batch.push_sample(read_sample(value.bytes()?)?)?,
-                (3, _) => histograms += 1,
-                (4, _) => batch.drop_exemplars(1),
+                (3, _) => rejected.extend(histograms::read(value.bytes()?, batch)?),
+                (4, _) => read_exemplar(value.bytes()?, batch, |texts, references| self.texts(references, texts))?,
                 (5, _) => self.read_metadata(value.bytes()?, &mut metadata)?,
                 _ => {}
             }
         }
         let (pairs, odd) = self.labels.as_chunks::<2>();
         let metric = pairs.iter().find(|[name, _]| *name == NAME_TAG.as_bytes()).map_or(&[][..], |[_, value]| value);
-        if histograms > 0 {
-            batch.reject(Rejection::NativeHistogram, metric, histograms);
-        }
+        rejected.into_iter().for_each(|reason| batch.reject(reason, metric, 1));
         if self.lacks_symbol || !odd.is_empty() {
             let samples = batch.discard_series();
             batch.reject(Rejection::Symbol, metric, samples);
@@ -102,6 +100,19 @@ impl<'a> SymbolReader<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Appends the texts of the labels of an exemplar, if all are valid.
+    fn texts(&self, references: WireValue<'_>, texts: &mut Vec<&'a str>) -> Option<()> {
+        let mut push = |reference: u64| {
+            let symbol = self.symbols.get(reference as usize).filter(|symbol| symbol.len() <= EXEMPLAR_BYTES_MAX)?;
+            str::from_utf8(symbol).ok().map(|text| texts.push(text))
+        };
+        let WireValue::Bytes(mut packed) = references else { return push(references.varint().ok()?) };
+        while !packed.is_empty() {
+            push(take_varint(&mut packed).ok()?)?;
+        }
+        Some(())
     }
 
     fn symbol(&mut self, reference: u64) -> &'a [u8] {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_types::metrics::STALE_MARKER;
+use meridian_types::metrics::{HISTOGRAM_MARKER, STALE_MARKER};
 use meridian_types::{Code, Failure, limits};
 use proptest::prelude::*;
 use prost::encoding;
@@ -39,19 +39,69 @@ fn decoded(version: RemoteWriteVersion, fields: &[Vec<u8>]) -> Result<SampleBatc
     decode(version, &fields.concat().into(), &mut |_| Ok(()))
 }
 
+/// Returns a histogram of integers at the time 7, with the buckets 1, 2 and 4.
+fn histogram(count: u64, sum: f64, deltas: &[i64]) -> Vec<u8> {
+    let mut fields = [field(11, [8, 2, 16, 2]), field(11, [8, 2, 16, 1])].concat();
+    encoding::uint64::encode(1, &count, &mut fields);
+    encoding::double::encode(3, &sum, &mut fields);
+    encoding::sint64::encode_packed(12, deltas, &mut fields);
+    encoding::int64::encode(15, &7, &mut fields);
+    fields
+}
+
+/// The value 0 at the time 9.
+fn exemplar(labels: Vec<u8>) -> Vec<u8> {
+    [labels, vec![24, 9]].concat()
+}
+
 #[test]
-fn version_1_keeps_all_but_histograms_and_exemplars() {
+fn a_histogram_is_stored_or_rejected_by_itself() {
+    for (histogram, expected) in [
+        (histogram(6, 9.5, &[1, 2, -1]), "h [0 0 0 6 9.5 0 0 0 2 1 2 4 1 1 3 2] @7"),
+        (histogram(6, STALE_MARKER, &[1, 2, -1]), "h stale @7"),
+        (histogram(7, 9.5, &[1, 2, -1]), "its count is not the sum of its buckets"),
+        (histogram(0, 9.5, &[1, -2, 1]), "a count is negative"),
+        (histogram(6, 9.5, &[1, 2]), "its spans do not have as many buckets"),
+    ] {
+        let first = [message(1, &[label("__name__", "h"), sample(1, HISTOGRAM_MARKER), field(4, &histogram)])];
+        let second = [
+            message(5, &[field(1, [1, 2]), sample(1, f64::NAN), field(3, &histogram)]),
+            symbols(&["", "__name__", "h"]),
+        ];
+        let lines = decoded(V1, &first).unwrap().lines();
+        assert!(lines.len() == 2 && lines[0] == "h NaN @1" && lines[1].contains(expected), "{lines:?}");
+        assert_eq!(decoded(V2, &second).unwrap().lines(), lines);
+    }
+}
+
+#[test]
+fn replica_labels_are_dropped_from_samples_and_exemplars() {
+    let labels = [label("__name__", "up"), label("job", "a"), label("replica", "1")].concat();
+    let request = [
+        message(1, &[labels, sample(1, 1.0), field(3, exemplar(Vec::new()))]),
+        message(1, &[label("__name__", "x"), sample(1, 1.0)]),
+    ];
+    let mut batch = decoded(V1, &request).unwrap();
+    batch.drop_labels(&["replica".into(), "other".into()].into(), &mut |_| Ok(())).unwrap();
+    assert_eq!(batch.lines()[..2], ["up,job=a 1 @1", "x 1 @1"]);
+    assert_eq!(batch.all_exemplars().next().unwrap().series, batch.series().next().unwrap().labels);
+}
+
+#[test]
+fn version_1_keeps_samples_exemplars_and_metadata() {
     let request = [
         message(1, &[label("z", "a,b=\n\\"), label("e", ""), label("__name__", "온도"), sample(-5, STALE_MARKER)]),
         message(1, &[label("a", "1"), field(2, ""), field(3, ""), label("__name__", "late"), field(99, "")]),
-        message(1, &[label("__name__", "native"), field(4, ""), field(4, "")]),
+        message(1, &[label("__name__", "traced"), field(3, exemplar(label("id", "\"a"))), field(3, [0xff])]),
         message(3, &[vec![8, 1], field(2, "late"), field(4, "Delay."), field(5, "seconds")]),
     ];
     let batch = decoded(V1, &request).unwrap();
-    let rejection = format!("metric \"native\": {}", Rejection::NativeHistogram);
-    let expected = ["온도,z=a,b=\n\\ stale @-5", "late,a=1 0 @0", "# late counter (seconds) Delay.", &rejection];
-    assert_eq!(batch.lines(), expected);
-    assert_eq!((batch.rejected, batch.exemplars), (2, 1));
+    let traced = r#"# traced {"id":"\"a"} 0 @9"#;
+    assert_eq!(
+        batch.lines(),
+        ["온도,z=a,b=\n\\ stale @-5", "late,a=1 0 @0", traced, "# late counter (seconds) Delay."]
+    );
+    assert_eq!((batch.rejected, batch.exemplars), (0, 3));
     assert_eq!(decoded(V2, &request).unwrap_err(), DecodeError::OtherVersion(V1.message_name()));
 }
 
@@ -59,23 +109,29 @@ fn version_1_keeps_all_but_histograms_and_exemplars() {
 fn version_2_loses_only_the_series_with_a_bad_reference() {
     let request = [
         message(5, &[field(1, [1, 2, 3, 9]), sample(1, 1.0), sample(2, 1.0)]),
-        message(5, &[field(1, [1, 2, 3, 0]), sample(3, 2.0), field(4, ""), field(5, [8, 3, 24, 3])]),
+        message(
+            5,
+            &[field(1, [1, 2, 3, 0]), sample(3, 2.0), field(4, exemplar(field(1, [3, 2]))), field(5, [8, 3, 24, 3])],
+        ),
         message(5, &[field(1, [1, 2, 3]), sample(4, 1.0)]),
-        message(5, &[vec![8, 1, 8, 3], sample(5, 3.0), field(3, ""), field(5, "")]),
+        message(5, &[vec![8, 1, 8, 3], sample(5, 3.0), field(5, "")]),
         symbols(&["", "__name__", "wait_sum", "x"]),
     ];
     let batch = decoded(V2, &request).unwrap();
-    assert_eq!(batch.lines()[..3], ["wait_sum 2 @3", "x 3 @5", "# wait histogram () x"]);
-    assert_eq!((batch.rejected, batch.rejections().count(), batch.exemplars), (4, 2, 1));
+    assert_eq!(
+        batch.lines()[..4],
+        ["wait_sum 2 @3", "x 3 @5", r#"# wait_sum {"x":"wait_sum"} 0 @9"#, "# wait histogram () x"]
+    );
+    assert_eq!((batch.rejected, batch.rejections().count(), batch.exemplars), (3, 1, 1));
     assert_eq!(decoded(V1, &request).unwrap_err(), DecodeError::OtherVersion(V2.message_name()));
 }
 
 #[test]
 fn invalid_labels_are_named() {
-    let many: Vec<_> = (0..64).map(|number| label(&format!("l{number}"), "v")).collect();
+    let many: Vec<_> = (0..256).map(|number| label(&format!("l{number}"), "v")).collect();
     for (labels, expected) in [
         ([label("a", "1"), label("a", "2")].concat(), "metric \"up\": duplicate label \"a\""),
-        (many.concat(), "65 labels, with __name__, are over the limit of 64"),
+        (many.concat(), "257 labels, with __name__, are over the limit of 256"),
         ([many[1..].concat(), label("empty", "")].concat(), "up,l1=v,"),
         (label("a", [0xff]), "not UTF-8"),
         (label("a", "\0"), "NUL"),

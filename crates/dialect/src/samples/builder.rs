@@ -1,10 +1,16 @@
 //! Collects a batch within the limits of a request. Symbols and resources let a few bytes of a body stand for many, so
 //! memory is reserved as the batch grows.
 
-use bytes::Bytes;
-use meridian_types::limits;
+use std::collections::BTreeMap;
 
-use super::{DecodeError, MetricMetadata, Rejection, ReserveMemory, Sample, SampleBatch, SeriesEntry, TextSpan};
+use bytes::Bytes;
+use meridian_histogram::{InvalidHistogram, NativeHistogram};
+use meridian_types::limits;
+use meridian_types::metrics::{HISTOGRAM_MARKER, STALE_MARKER, is_histogram, is_stale};
+
+use super::{
+    DecodeError, ExemplarEntry, MetricMetadata, Rejection, ReserveMemory, Sample, SampleBatch, SeriesEntry, TextSpan,
+};
 use crate::line_protocol::clip;
 
 /// Memory is reserved in steps of this size.
@@ -19,6 +25,8 @@ pub(crate) struct BatchBuilder<'a> {
     metadata_bytes: usize,
     /// Position of the first sample that has no labels yet.
     open: u32,
+    /// Position of the first exemplar that has no series yet.
+    open_exemplar: usize,
     point: Option<u32>,
 }
 
@@ -26,7 +34,16 @@ impl<'a> BatchBuilder<'a> {
     pub(crate) fn new(body: Bytes, reserve: ReserveMemory<'a>) -> Result<Self, DecodeError> {
         check_size(body.len())?;
         let batch = SampleBatch { body, ..SampleBatch::default() };
-        Ok(Self { batch, reserve, used_bytes: 0, reserved_bytes: 0, metadata_bytes: 0, open: 0, point: None })
+        Ok(Self {
+            batch,
+            reserve,
+            used_bytes: 0,
+            reserved_bytes: 0,
+            metadata_bytes: 0,
+            open: 0,
+            open_exemplar: 0,
+            point: None,
+        })
     }
 
     /// Counts memory that is about to be used.
@@ -77,8 +94,52 @@ impl<'a> BatchBuilder<'a> {
         self.open.into()
     }
 
+    /// Adds a float. One that has the bits of the marker of histograms becomes another NaN.
     #[inline]
     pub(crate) fn push_sample(&mut self, sample: Sample) -> Result<(), DecodeError> {
+        self.push_bits(if is_histogram(sample.value) { Sample { value: f64::NAN, ..sample } } else { sample })
+    }
+
+    /// Adds a native histogram. Returns the reason if it cannot be stored.
+    pub(crate) fn push_histogram(
+        &mut self,
+        time_ms: i64,
+        histogram: NativeHistogram,
+    ) -> Result<Option<InvalidHistogram>, DecodeError> {
+        if is_stale(histogram.sum) {
+            return self.push_bits(Sample { time_ms, value: STALE_MARKER }).map(|()| None);
+        }
+        let text = match histogram.to_stored() {
+            Ok(text) => text,
+            Err(invalid) => return Ok(Some(invalid)),
+        };
+        // Its row has two fields, which both count as points.
+        if self.batch.samples.len() + self.batch.histograms.len() + 2 > limits::REQUEST_POINTS_MAX {
+            return Err(DecodeError::TooMany("samples"));
+        }
+        self.reserve(size_of::<(u32, String)>() + text.capacity())?;
+        self.batch.histograms.push((self.batch.samples.len() as u32, text));
+        self.push_bits(Sample { time_ms, value: HISTOGRAM_MARKER }).map(|()| None)
+    }
+
+    /// Adds an exemplar to the open series. It is only counted if it has no time, or is one too many.
+    pub(crate) fn push_exemplar<Text: Ord + serde::Serialize>(
+        &mut self,
+        labels: &BTreeMap<Text, Text>,
+        sample: Sample,
+    ) -> Result<(), DecodeError> {
+        self.batch.exemplars += 1;
+        if sample.time_ms == 0 || self.batch.kept_exemplars.len() == limits::REQUEST_POINTS_MAX {
+            return Ok(());
+        }
+        let labels = serde_json::to_string(labels).expect("the keys are texts");
+        self.reserve(size_of::<ExemplarEntry>() + labels.capacity())?;
+        self.batch.kept_exemplars.push(ExemplarEntry { series: 0..0, labels, sample });
+        Ok(())
+    }
+
+    #[inline]
+    fn push_bits(&mut self, sample: Sample) -> Result<(), DecodeError> {
         if self.batch.samples.len() == limits::REQUEST_POINTS_MAX {
             return Err(DecodeError::TooMany("samples"));
         }
@@ -87,11 +148,13 @@ impl<'a> BatchBuilder<'a> {
         Ok(())
     }
 
-    /// Gives these labels to the samples since the last series, if there are any.
+    /// Gives these labels to the samples and exemplars since the last series, if there are any.
     #[inline]
     pub(crate) fn end_series(&mut self, labels: TextSpan) -> Result<(), DecodeError> {
         let samples = self.open..self.batch.samples.len() as u32;
         self.open = samples.end;
+        self.batch.kept_exemplars[self.open_exemplar..].iter_mut().for_each(|one| one.series = labels.clone());
+        self.open_exemplar = self.batch.kept_exemplars.len();
         self.batch.label_bytes += labels.len() * samples.len();
         if !samples.is_empty() {
             self.batch.series.push(SeriesEntry { labels, samples, point: self.point });
@@ -101,6 +164,8 @@ impl<'a> BatchBuilder<'a> {
 
     /// Removes the samples since the last series, and returns their number.
     pub(crate) fn discard_series(&mut self) -> u64 {
+        self.batch.kept_exemplars.truncate(self.open_exemplar);
+        while self.batch.histograms.pop_if(|(position, _)| *position >= self.open).is_some() {}
         self.batch.samples.drain(self.open as usize..).len() as u64
     }
 
@@ -120,8 +185,9 @@ impl<'a> BatchBuilder<'a> {
         self.batch.rejections.entry(reason).or_insert_with(|| clip(&String::from_utf8_lossy(metric)));
     }
 
-    pub(crate) fn drop_exemplars(&mut self, count: usize) {
-        self.batch.exemplars += count as u64;
+    /// Counts an exemplar that cannot be stored.
+    pub(crate) fn drop_exemplar(&mut self) {
+        self.batch.exemplars += 1;
     }
 
     /// True if nothing was added or rejected.
@@ -135,6 +201,6 @@ impl<'a> BatchBuilder<'a> {
 }
 
 #[inline]
-fn check_size(bytes: usize) -> Result<(), DecodeError> {
+pub(super) fn check_size(bytes: usize) -> Result<(), DecodeError> {
     if bytes > limits::REQUEST_DECODED_BYTES_MAX { Err(DecodeError::TooLarge) } else { Ok(()) }
 }

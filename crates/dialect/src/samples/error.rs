@@ -1,5 +1,6 @@
 //! Reasons for which a request with samples, or a part of it, is refused.
 
+use meridian_histogram::InvalidHistogram;
 use meridian_types::{Code, Failure, limits};
 
 use crate::otlp::POINT_BYTES_MAX;
@@ -57,24 +58,23 @@ impl From<DecodeError> for Failure {
 /// Reason why a part of a request can never be stored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
 pub(crate) enum Rejection {
-    #[error("native histograms are not supported: send classic histograms, as with always_scrape_classic_histograms")]
-    NativeHistogram,
+    #[error("a native histogram is invalid: {0}")]
+    Histogram(InvalidHistogram),
+    #[error("a native histogram is over the limit of {0} bytes: lower its resolution")]
+    HistogramTooLarge(usize),
     #[error("a series refers to a symbol that the request lacks, or has an odd number of label references")]
     Symbol,
-    #[error("delta temporality is not supported: set OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative")]
+    #[error("delta temporality needs cluster version 0.4: run `meridian cluster upgrade`")]
     Delta,
-    #[error("the aggregation temporality is missing or unknown: send cumulative, which is 2")]
+    #[error("the aggregation temporality is missing or unknown: send 1 for delta, or 2 for cumulative")]
     NoTemporality,
-    #[error(
-        "exponential histograms are not supported: set \
-         OTEL_EXPORTER_OTLP_METRICS_DEFAULT_HISTOGRAM_AGGREGATION=explicit_bucket_histogram"
-    )]
-    ExponentialHistogram,
-    #[error("a metric needs exactly one of gauge, sum, histogram and summary")]
+    #[error("two scopes have a series with the same name and labels: run `meridian db alter NAME --scope-names`")]
+    ScopeCollision,
+    #[error("a metric needs exactly one of gauge, sum, histogram, exponential histogram and summary")]
     MetricType,
     #[error(
         "a metric name needs an ASCII letter or digit, and at most {max} bytes with its unit",
-        max = limits::TAG_VALUE_BYTES_MAX
+        max = limits::NAME_BYTES_MAX
     )]
     MetricName,
     #[error("an attribute name needs an ASCII letter or digit")]

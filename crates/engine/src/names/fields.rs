@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use meridian_query::{NeededRange, Plan, SeriesRows};
-use meridian_types::DatabaseId;
+use meridian_types::{DatabaseId, metrics};
 
 use super::NamesOf;
 use crate::Engine;
@@ -23,8 +23,13 @@ pub(super) struct FieldSearch {
 impl FieldSearch {
     /// Returns `None` if nothing but the plan's first field is stored, so that each row has a value of it.
     pub(super) fn new(engine: &Engine, database: DatabaseId, plan: &Plan) -> Option<Self> {
-        let columns = engine.plan_scopes(database, plan).flat_map(|scope| scope.measurement.columns());
-        let stored: BTreeSet<&str> = columns.map(|(name, _)| name).collect();
+        let columns = engine.plan_scopes(database, plan).flat_map(|scope| {
+            // A row with a native histogram has a value too: its marker.
+            let has_metrics = scope.is_metric || plan.measurement == metrics::MEASUREMENT;
+            let names = scope.measurement.columns().map(|(name, _)| name);
+            names.filter(move |name| !has_metrics || *name != metrics::HISTOGRAM_FIELD)
+        });
+        let stored: BTreeSet<&str> = columns.collect();
         stored.iter().any(|name| *name != plan.fields[0].0).then(|| Self {
             view: engine.view(database, plan),
             reading: None,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_query::{MatchOp, Matcher, Plan};
-use meridian_types::metrics::{MEASUREMENT, METADATA_MEASUREMENT, NAME_TAG, VALUE_FIELD};
+use meridian_types::metrics::{MEASUREMENT, NAME_TAG, VALUE_FIELD, is_description};
 use meridian_types::{FieldType, TimeRange, name_is_valid};
 
 use super::{Catalogue, Fields, NamesLeaf, NamesOf};
@@ -125,5 +125,5 @@ pub fn metric_plan(name: Option<&str>, range: TimeRange) -> Plan {
 }
 
 fn is_internal(name: &str) -> bool {
-    name == MEASUREMENT || name == METADATA_MEASUREMENT
+    name == MEASUREMENT || is_description(name)
 }

@@ -120,7 +120,11 @@ fn remote_read_has_sorted_series_for_each_query() {
     });
     let lookup = PrometheusLookup::Samples {
         queries: queries.into(),
-        encode: |results| Box::new(serde_json::to_vec(&results).into_iter()),
+        encode: |results| {
+            let floats =
+                results.iter().map(|all| Vec::from_iter(all.iter().map(|(labels, floats, _)| (labels, floats))));
+            Box::new(serde_json::to_vec(&Vec::from_iter(floats)).into_iter())
+        },
     };
     let load = json!([[["__name__", "cpu_load"], ["host", "a"]], [[10_000, 0.5]]]);
     let up = json!([[["__name__", "up"], ["job", "api"]], [[10_000, 1.0], [15_000, 2.0], [20_000, 0.0]]]);

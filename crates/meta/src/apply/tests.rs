@@ -4,6 +4,7 @@ mod access;
 mod commands;
 mod continuous;
 mod left;
+mod metric_settings;
 mod moved;
 mod policies;
 mod raised;

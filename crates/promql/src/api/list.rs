@@ -4,15 +4,15 @@
 use std::collections::BTreeSet;
 
 use meridian_influxql::{QueryRun, RunRequest};
-use meridian_language_core::{ANSWER_BYTES_MAX, Budget, Catalogue, Fault, NamesLeaf, NamesOf, Result};
+use meridian_language_core::{ANSWER_BYTES_MAX, Budget, Catalogue, NamesLeaf, NamesOf, Result};
 use meridian_query::{Aggregate, Plan, RowBatch};
 use meridian_types::metrics::NAME_TAG;
-use meridian_types::{Code, Failure, FieldType, TimeRange};
+use meridian_types::{Failure, FieldType, TimeRange};
 
-use super::{PrometheusList, SUCCESS, failure, unasked};
+use super::{PrometheusList, SUCCESS, failure, invalid_selector, parse_selectors, unasked};
+use crate::json;
 use crate::labels::Labels;
 use crate::selector::{Selector, metric_name, refused};
-use crate::{json, parse};
 
 /// Clients look for these words.
 const TRUNCATED: &[u8] = br#","warnings":["results truncated due to limit"]"#;
@@ -89,11 +89,7 @@ impl ListRun {
         if texts.is_empty() {
             return Ok(vec![Selector::default()]);
         }
-        let parsed = texts.iter().map(|text| match parse::selector(text, &mut self.budget) {
-            Err(fault) if fault.code == Code::BadQuery => Err(invalid_selector(&parse::failure(fault, text).message)),
-            other => other,
-        });
-        parsed.collect()
+        parse_selectors(texts, &mut self.budget)
     }
 
     /// Returns the cheapest lists that give the items of some fields of a measurement.
@@ -194,8 +190,4 @@ impl QueryRun for ListRun {
 
 fn split_labels(joined: &str) -> Labels {
     Labels::of_tags(joined.split_terminator('\0').map(str::to_owned).collect())
-}
-
-fn invalid_selector(reason: &str) -> Fault {
-    Fault::with_code(Code::BadRequest, &format!("invalid parameter \"match[]\": {reason}"))
 }

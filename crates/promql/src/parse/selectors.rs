@@ -48,7 +48,7 @@ impl PromqlParser<'_> {
                 operand = self.range(at, operand)?;
                 false
             } else if self.scanner.eat("offset") {
-                shift_of(&mut operand, at)?.offset.replace(self.millis()?).is_some()
+                shift_of(&mut operand, at)?.offset.replace(self.offset()?).is_some()
             } else if self.scanner.eat("@") {
                 shift_of(&mut operand, at)?.at.replace(self.fixed_time()?).is_some()
             } else if let Some(modifier) = ["anchored", "smoothed"].iter().find(|word| self.scanner.sees(word)) {
@@ -83,14 +83,6 @@ impl PromqlParser<'_> {
         self.scanner.expect("]").map(|()| Expression { at: start, value_type: ValueType::RangeVector, kind })
     }
 
-    /// Reads a duration between square brackets.
-    fn length(&mut self) -> Result<i64> {
-        let at = self.scanner.at();
-        let millis = self.millis()?;
-        self.refuse_arithmetic(&["+", "-", "*", "/", "%", "^"])?;
-        if millis > 0 { Ok(millis) } else { Err(Fault::at(at, "the duration must be at least 1ms")) }
-    }
-
     fn fixed_time(&mut self) -> Result<FixedTime> {
         for (name, time) in [("start", FixedTime::Start), ("end", FixedTime::End)] {
             if self.scanner.eat(name) {
@@ -101,22 +93,14 @@ impl PromqlParser<'_> {
         self.millis().map(FixedTime::Millis)
     }
 
-    /// Reads a duration or a number of seconds, with its sign.
+    /// Reads a number of seconds, with its sign.
     fn millis(&mut self) -> Result<i64> {
         let at = self.scanner.at();
         let is_negative = !self.scanner.eat("+") && self.scanner.eat("-");
-        self.refuse_arithmetic(&["(", "step", "range", "min", "max", "min_of", "max_of"])?;
         let seconds = self.scanner.number()?;
         match (seconds * 1e3).round() as i64 {
             millis @ ..=DURATION_MS_MAX => Ok(if is_negative { -millis } else { millis }),
             _ => Err(Fault::at(at, format!("{seconds:e} seconds are over the limit of 292 years"))),
-        }
-    }
-
-    fn refuse_arithmetic(&self, tokens: &[&str]) -> Result<()> {
-        match tokens.iter().any(|token| self.scanner.sees(token)) {
-            true => Err(Fault::at(self.scanner.at(), experimental("arithmetic in durations"))),
-            false => Ok(()),
         }
     }
 }

@@ -4,13 +4,14 @@ use meridian_promql::{PromqlTimes, format_promql};
 use meridian_types::Failure;
 use serde_json::Value as Json;
 
-use crate::script::{LabelMap, NATIVE, ScriptCase, regex, times};
+use crate::script::{LabelMap, ScriptCase, ScriptValue, regex, times};
 use crate::store::{LAYOUTS, MetricStore};
 
 /// Relative difference that Prometheus' own runner allows.
 const TOLERANCE: f64 = 1e-6;
 
-type AnswerSeries = (LabelMap, Vec<(i64, f64)>);
+/// A sample is one number; or the count and the sum of a histogram, and both bounds and the count of each bucket.
+type AnswerSeries = (LabelMap, Vec<(i64, Vec<f64>)>);
 
 pub(crate) fn case(store: &MetricStore, case: &ScriptCase) -> Result<(), String> {
     let answer = store.ask(&case.text, case.times, LAYOUTS[0]);
@@ -44,7 +45,9 @@ fn results(case: &ScriptCase, result: &Json) -> Result<(), String> {
         PromqlTimes::Range { start, step, .. } => (start, step),
     };
     let expected = case.series.iter().map(|series| {
-        let samples = (0..).zip(&series.values).filter_map(|(number, value)| Some((start + number * step, (*value)?)));
+        let samples = (0..)
+            .zip(&series.values)
+            .filter_map(|(number, value)| Some((start + number * step, numbers(value.as_ref()?))));
         (series.labels.clone(), samples.collect())
     });
     let mut expected: Vec<AnswerSeries> = expected.collect();
@@ -83,28 +86,52 @@ fn expectation(line: &str, answer: &Result<Json, Failure>) -> Result<(), String>
     if is_met { Ok(()) } else { Err(format!("expected {line}, found {found:?}")) }
 }
 
-fn is_same(expected: &AnswerSeries, found: &AnswerSeries) -> bool {
-    let mut pairs = expected.1.iter().zip(&found.1);
-    expected.0 == found.0 && expected.1.len() == found.1.len() && pairs.all(|(a, b)| a.0 == b.0 && is_near(a.1, b.1))
-}
-
-fn is_near(expected: f64, found: f64) -> bool {
-    match expected.is_nan() {
-        true => found.is_nan() && expected.to_bits() != NATIVE.to_bits(),
-        false => {
-            expected == found || (expected - found).abs() < TOLERANCE * (expected.abs() + found.abs()).min(f64::MAX)
+fn numbers(value: &ScriptValue) -> Vec<f64> {
+    match value {
+        ScriptValue::Float(value) => vec![*value],
+        ScriptValue::Histogram(histogram) => {
+            let buckets = histogram.ranges().flat_map(|bucket| [bucket.lower, bucket.upper, bucket.count]);
+            [histogram.count, histogram.sum].into_iter().chain(buckets).collect()
         }
     }
 }
 
-fn series(json: &Json) -> AnswerSeries {
-    let labels = serde_json::from_value(json["metric"].clone()).expect("labels");
-    (labels, list(&json["values"]).iter().chain(json.get("value")).map(sample).collect())
+fn is_same(expected: &AnswerSeries, found: &AnswerSeries) -> bool {
+    let are_near = |a: &[f64], b: &[f64]| a.len() == b.len() && a.iter().zip(b).all(|(a, b)| is_near(*a, *b));
+    let mut pairs = expected.1.iter().zip(&found.1);
+    expected.0 == found.0 && expected.1.len() == found.1.len() && pairs.all(|(a, b)| a.0 == b.0 && are_near(&a.1, &b.1))
 }
 
-fn sample(json: &Json) -> (i64, f64) {
-    let value = json[1].as_str().and_then(|text| text.parse().ok());
-    ((json[0].as_f64().expect("a time") * 1e3).round() as i64, value.expect("a value"))
+fn is_near(expected: f64, found: f64) -> bool {
+    expected == found
+        || expected.is_nan() && found.is_nan()
+        || (expected - found).abs() < TOLERANCE * (expected.abs() + found.abs()).min(f64::MAX)
+}
+
+fn series(json: &Json) -> AnswerSeries {
+    let labels = serde_json::from_value(json["metric"].clone()).expect("labels");
+    let all = list(&json["values"])
+        .iter()
+        .chain(list(&json["histograms"]))
+        .chain(json.get("value"))
+        .chain(json.get("histogram"));
+    let mut samples = Vec::from_iter(all.map(sample));
+    if json.get("histograms").is_some() {
+        samples.sort_by_key(|(time, _)| *time);
+    }
+    (labels, samples)
+}
+
+fn sample(json: &Json) -> (i64, Vec<f64>) {
+    let value = &json[1];
+    let buckets = list(&value["buckets"]).iter().flat_map(|bucket| &list(bucket)[1..]);
+    let texts = if value.is_string() {
+        vec![value]
+    } else {
+        [&value["count"], &value["sum"]].into_iter().chain(buckets).collect()
+    };
+    let numbers = texts.iter().map(|text| text.as_str().and_then(|text| text.parse().ok()).expect("a number"));
+    ((json[0].as_f64().expect("a time") * 1e3).round() as i64, numbers.map(|number: f64| number).collect())
 }
 
 fn list(json: &Json) -> &[Json] {

@@ -7,17 +7,18 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use crate::script::ScriptSeries;
+use crate::script::{ScriptSeries, ScriptValue};
 use crate::store::{LAYOUTS, MetricStore};
 
 const INSTANT: PromqlTimes = PromqlTimes::Instant(Some(120_000));
 const LONGEST: PromqlTimes = PromqlTimes::Range { start: 0, end: 11_000, step: 1 };
 
 pub(crate) fn tests() -> Vec<Trial> {
-    let tests: [(&str, fn()); 5] = [
+    let tests: [(&str, fn()); 6] = [
         ("shards_aggregate", shards_aggregate),
         ("too_much_is_refused", too_much_is_refused),
         ("much_is_answered", much_is_answered),
+        ("short_series_cost_only_their_values", short_series_cost_only_their_values),
         ("long_queries_are_split_into_lines", long_queries_are_split_into_lines),
         ("any_query_has_one_answer", any_query_has_one_answer),
     ];
@@ -36,11 +37,11 @@ pub(crate) fn tests() -> Vec<Trial> {
 fn store(series: u32) -> MetricStore {
     let all = (0..series).map(|number| {
         let labels = [("__name__", "x".into()), ("job", (number % 2).to_string()), ("le", number.to_string())];
-        let values = (0..4).map(|minute| Some(f64::from(minute * number + number))).collect();
+        let values = (0..4).map(|minute| Some(ScriptValue::Float(f64::from(minute * number + number)))).collect();
         ScriptSeries { labels: labels.map(|(name, value)| (name.to_owned(), value)).into(), values }
     });
     let mut store = MetricStore::default();
-    store.load(60_000, &all.collect::<Vec<_>>(), false);
+    store.load(60_000, &all.collect::<Vec<_>>());
     store
 }
 
@@ -74,7 +75,8 @@ fn too_much_is_refused() {
         ("max_over_time(x[1y:1s])".into(), INSTANT, "1000000:"),
         ("max_over_time(max_over_time(x[1d:1s])[1d:1s])".into(), INSTANT, "100000000:"),
         ("x @ 60 * on (job) group_left max by (job) (x)".into(), LONGEST, "256 MiB"),
-        (r#"max_over_time(count_values("v", vector(time()))[1d:1s])"#.into(), INSTANT, "256 MiB"),
+        ("x[1m".to_owned() + &"+1".repeat(200_000), INSTANT, "100 levels"),
+        ("x[".to_owned() + &"(".repeat(200_000), INSTANT, "100 levels"),
         (format!(r#"{}absent(y{{a="a"}}){}"#, "label_replace(".repeat(9), multiply.repeat(9)), INSTANT, "256 MiB"),
     ] {
         let failure = store.ask(&text, times, LAYOUTS[0]).expect_err(limit);
@@ -99,6 +101,24 @@ fn much_is_answered() {
         .flatten()
         .map(|series| series["values"].as_array().map(Vec::len));
     assert_eq!(lengths.collect::<Vec<_>>(), [Some(11_001); 10]);
+}
+
+/// With a cell for each step, each operand would take 700 MB.
+fn short_series_cost_only_their_values() {
+    let pods = (0..4_000).flat_map(|pod: usize| {
+        ["cpu_total", "pod_info"].map(|name| {
+            let labels = [("__name__", name.into()), ("pod", pod.to_string()), ("node", (pod % 2).to_string())];
+            let samples = (1..5).map(|value| Some(ScriptValue::Float(value.into())));
+            let values = std::iter::repeat_n(None, pod / 4).chain(samples).collect();
+            ScriptSeries { labels: labels.map(|(name, value)| (name.to_owned(), value)).into(), values }
+        })
+    });
+    let mut store = MetricStore::default();
+    pods.for_each(|series| store.load(60_000, &[series]));
+    let times = PromqlTimes::Range { start: 0, end: 11_000 * 60_000, step: 60_000 };
+    let join = "count(rate(cpu_total[5m]) * on (pod) group_left (node) (pod_info > 0) unless cpu_total > 9)";
+    let answer = store.ask(join, times, LAYOUTS[0]).expect("it is little data");
+    assert_eq!(answer["data"]["result"][0]["values"][500][1], "24");
 }
 
 fn long_queries_are_split_into_lines() {

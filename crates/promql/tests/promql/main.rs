@@ -6,6 +6,7 @@
 
 mod check; // compares an answer with what a case expects
 mod foreign; // where Prometheus' scripts are
+mod histograms; // native histograms in scripts
 mod limits; // texts that ask for too much, or for nonsense
 mod script; // the language of the scripts
 mod store; // samples in memory, spread over shards
@@ -18,14 +19,16 @@ use libtest_mimic::{Arguments, Failed, Trial};
 use crate::script::ScriptCommand;
 use crate::store::MetricStore;
 
-const OWN: [&str; 3] = ["evaluation", "fields", "syntax"];
-/// Prometheus' scripts for floats.
-const REQUIRED: [&str; 9] = [
+const OWN: [&str; 4] = ["evaluation", "fields", "metrics", "syntax"];
+/// Prometheus' scripts for its stable features.
+const REQUIRED: [&str; 11] = [
     "aggregators",
+    "duration_expression",
     "functions",
     "histograms",
     "literals",
     "name_label_dropping",
+    "native_histograms",
     "operators",
     "range_queries",
     "staleness",
@@ -54,35 +57,28 @@ fn main() -> ExitCode {
     libtest_mimic::run(&Arguments::from_args(), tests).exit_code()
 }
 
-/// Runs a script. A case that fails may count as skipped only if it reads native histograms, or is refused for them or
-/// for an experimental feature.
+/// Runs a script. A case that fails may count as skipped only if it is refused for an experimental feature.
 fn run(path: &Path, may_skip: bool) -> Result<(), Failed> {
     let mut store = MetricStore::default();
     let mut failed = Vec::new();
     let mut passed = 0;
-    let mut native = 0;
     let mut experimental = 0;
     let (text, exact) = script::with_exact_results(&std::fs::read_to_string(path)?);
     for command in script::parse(&text) {
         match command {
             ScriptCommand::Clear => store = MetricStore::default(),
-            ScriptCommand::Load { step, series, adds_native } => store.load(step, &series, adds_native),
-            ScriptCommand::Evaluate(case) => match (check::case(&store, &case), store.has_read_native.take()) {
-                (Ok(()), _) => passed += 1,
-                (Err(why), _) if may_skip && why.contains("is an experimental feature") => experimental += 1,
-                (Err(why), has_read) if may_skip && (has_read || why.contains("is for native histograms")) => {
-                    native += 1;
-                }
-                (Err(why), _) => failed.push(format!("line {}: {}\n    {why}", case.line, case.text)),
+            ScriptCommand::Load { step, series } => store.load(step, &series),
+            ScriptCommand::Evaluate(case) => match check::case(&store, &case) {
+                Ok(()) => passed += 1,
+                Err(why) if may_skip && why.contains("is an experimental feature") => experimental += 1,
+                Err(why) => failed.push(format!("line {}: {}\n    {why}", case.line, case.text)),
             },
         }
     }
     eprintln!(
-        "{}: {passed} passed ({exact} more exact than Prometheus), {} failed, {} skipped \
-         ({native} with native histograms, {experimental} experimental)",
+        "{}: {passed} passed ({exact} more exact than Prometheus), {} failed, {experimental} skipped as experimental",
         path.file_name().unwrap_or_default().display(),
         failed.len(),
-        native + experimental
     );
     if failed.is_empty() && passed > 0 { Ok(()) } else { Err(failed.join("\n").into()) }
 }

@@ -2,30 +2,31 @@
 
 use std::collections::BTreeMap;
 
+use meridian_histogram::NativeHistogram;
 use meridian_promql::{PromqlTimes, parse_promql_duration};
 use meridian_types::metrics::{NAME_TAG, STALE_MARKER};
 use regex::Regex;
 
-/// Stands for a native histogram. It is a NaN that equals no result.
-pub(crate) const NATIVE: f64 = f64::from_bits(0x7ff8_0000_0000_0bad);
+use crate::histograms;
 
 pub(crate) type LabelMap = BTreeMap<String, String>;
 
 pub(crate) enum ScriptCommand {
     Clear,
-    /// With `adds_native`, each classic histogram is also there as a native one.
-    Load {
-        step: i64,
-        series: Vec<ScriptSeries>,
-        adds_native: bool,
-    },
+    Load { step: i64, series: Vec<ScriptSeries> },
     Evaluate(ScriptCase),
 }
 
 /// A series with a value or a gap at each step.
 pub(crate) struct ScriptSeries {
     pub(crate) labels: LabelMap,
-    pub(crate) values: Vec<Option<f64>>,
+    pub(crate) values: Vec<Option<ScriptValue>>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum ScriptValue {
+    Float(f64),
+    Histogram(NativeHistogram),
 }
 
 pub(crate) struct ScriptCase {
@@ -41,7 +42,8 @@ struct ScriptPatterns {
     eval: Regex,
     series: Regex,
     label: Regex,
-    histogram: Regex,
+    /// A word, or a histogram with its step and count.
+    values: Regex,
 }
 
 /// Where a script expects a rounding error of Prometheus, a comment below has the exact result. Our sums are exact, so
@@ -56,7 +58,7 @@ pub(crate) fn parse(text: &str) -> Vec<ScriptCommand> {
         eval: regex(r"^eval(?:_(\w+))?\s+(instant\s+at\s+\S+|range\s+from\s+\S+\s+to\s+\S+\s+step\s+\S+)\s+(.*)$"),
         series: regex(r#"^([\w:]*)\s*(\{(?:"(?:\\.|[^"])*"|[^"{}])*\})?(.*)$"#),
         label: regex(r#"(?:(\w+|"[^"]*")\s*=\s*)?("(?:\\.|[^"])*")"#),
-        histogram: regex(r"\{\{.*?\}\}(?:[+-]\{\{.*?\}\})?"),
+        values: regex(r"\{\{(.*?)\}\}(?:([+-])\{\{(.*?)\}\})?(?:x(\d+))?|\S+"),
     };
     let lines: Vec<_> = (1..).zip(text.lines().map(str::trim)).collect();
     let blocks = lines.split(|(_, line)| line.is_empty() || line.starts_with('#'));
@@ -72,11 +74,11 @@ fn command<'a>(
     match head.split_whitespace().collect::<Vec<_>>()[..] {
         ["clear"] => return ScriptCommand::Clear,
         [word @ ("load" | "load_with_nhcb"), step] => {
-            return ScriptCommand::Load {
-                step: millis(step),
-                series: body.map(|line| series(patterns, line)).collect(),
-                adds_native: word != "load",
-            };
+            let mut series: Vec<_> = body.map(|line| series(patterns, line)).collect();
+            if word != "load" {
+                series.extend(histograms::of_classic(&series));
+            }
+            return ScriptCommand::Load { step: millis(step), series };
         }
         _ => {}
     }
@@ -111,7 +113,7 @@ fn millis(text: &str) -> i64 {
 
 fn series(patterns: &ScriptPatterns, line: &str) -> ScriptSeries {
     if let Ok(scalar) = line.parse() {
-        return ScriptSeries { labels: LabelMap::new(), values: vec![Some(scalar)] };
+        return ScriptSeries { labels: LabelMap::new(), values: vec![Some(ScriptValue::Float(scalar))] };
     }
     let parts = patterns.series.captures(line).expect("any line matches");
     let labels = patterns.label.captures_iter(parts.get(2).map_or("", |labels| labels.as_str())).map(|label| {
@@ -119,15 +121,27 @@ fn series(patterns: &ScriptPatterns, line: &str) -> ScriptSeries {
         (name.to_owned(), serde_json::from_str(&label[2]).expect("a string"))
     });
     let labels = labels.chain([(NAME_TAG.to_owned(), parts[1].to_owned())]).filter(|(_, value)| !value.is_empty());
-    let words = patterns.histogram.replace_all(&parts[3], "native");
-    ScriptSeries {
-        labels: labels.collect(),
-        values: words.split_whitespace().take_while(|word| !word.starts_with('#')).flat_map(values).collect(),
-    }
+    let words = patterns.values.captures_iter(&parts[3]).take_while(|word| !word[0].starts_with('#'));
+    let values = words.flat_map(|word| match word.get(1) {
+        Some(_) => histogram_values(&word),
+        None => floats(&word[0]).into_iter().map(|value| value.map(ScriptValue::Float)).collect(),
+    });
+    ScriptSeries { labels: labels.collect(), values: values.collect() }
+}
+
+fn histogram_values(word: &regex::Captures<'_>) -> Vec<Option<ScriptValue>> {
+    let step = word.get(3).map(|step| histograms::parse(step.as_str()));
+    let all = std::iter::successors(Some(histograms::parse(&word[1])), |last| {
+        let Some(step) = &step else { return Some(last.clone()) };
+        let next = if &word[2] == "+" { last.plus(step) } else { last.minus(step) };
+        Some(NativeHistogram { kind: last.kind, ..next.expect("layouts of one kind") })
+    });
+    let count = word.get(4).map_or(0, |count| count.as_str().parse().expect("a count"));
+    all.take(count + 1).map(ScriptValue::Histogram).map(Some).collect()
 }
 
 /// Reads a value, a gap `_`, or repetitions such as `_x3`, `1x3` and `1+2x3`.
-fn values(word: &str) -> Vec<Option<f64>> {
+fn floats(word: &str) -> Vec<Option<f64>> {
     let Some((start, count)) = word.split_once('x') else { return vec![(word != "_").then(|| number(word))] };
     let count: usize = count.parse().expect("a count");
     if start == "_" {
@@ -145,10 +159,9 @@ fn values(word: &str) -> Vec<Option<f64>> {
     }
 }
 
-fn number(word: &str) -> f64 {
+pub(crate) fn number(word: &str) -> f64 {
     match word {
         "stale" => STALE_MARKER,
-        "native" => NATIVE,
         _ => word.parse().unwrap_or_else(|_| panic!("no number: {word}")),
     }
 }

@@ -8,14 +8,14 @@ use meridian_influxql::RunRequest;
 use meridian_language_core::{Catalogue, DatabaseEntry, Fields, QueryHandle};
 use meridian_promql::{PromqlQuery, PromqlTimes};
 use meridian_query::{
-    Column, ExecError, Merge, NeededRange, Plan, RowBatch, SeriesRows, StepBatch, StepExecution, StepMerge, StepPlan,
-    StepQuery, StepSeries, Values, execute,
+    Column, ExecError, Merge, NeededRange, Plan, RowBatch, SeriesRows, SparseSeries, StepBatch, StepExecution,
+    StepMerge, StepPlan, StepQuery, Values, execute,
 };
-use meridian_types::metrics::{MEASUREMENT, NAME_TAG, STALE_MARKER, VALUE_FIELD, is_stale};
+use meridian_types::metrics::{HISTOGRAM_FIELD, HISTOGRAM_MARKER, MEASUREMENT, VALUE_FIELD, is_marker};
 use meridian_types::{Duration, Failure, FieldType, SeriesKey, Timestamp};
 use serde_json::Value as Json;
 
-use crate::script::{LabelMap, NATIVE, ScriptSeries};
+use crate::script::{LabelMap, ScriptSeries, ScriptValue};
 
 const SECOND: i64 = 1_000_000_000;
 /// Rows or series in a batch.
@@ -37,13 +37,14 @@ pub(crate) const LAYOUTS: [ShardLayout; 4] = [
     ShardLayout { shards: 2, epochs: &[60 * SECOND], is_plain: true },
 ];
 
+/// By time: the value, and the text of a histogram.
+type StoredSamples = BTreeMap<i64, (f64, Option<String>)>;
+
 #[derive(Default)]
 pub(crate) struct MetricStore {
     /// By measurement, field and tags.
-    series: BTreeMap<(String, String, SeriesKey), BTreeMap<i64, f64>>,
+    series: BTreeMap<(String, String, SeriesKey), StoredSamples>,
     catalogue: FieldCatalogue,
-    /// Set when a scan comes upon a native histogram, which it takes for a stale marker.
-    pub(crate) has_read_native: Cell<bool>,
     /// Number of rows and series that scans have returned.
     pub(crate) returned: Cell<usize>,
 }
@@ -53,22 +54,29 @@ struct FieldCatalogue(BTreeMap<String, Fields>);
 
 impl MetricStore {
     /// A series with the labels `__measurement__` and `__field__` is stored as line protocol would store it.
-    pub(crate) fn load(&mut self, step_ms: i64, all: &[ScriptSeries], adds_native: bool) {
+    pub(crate) fn load(&mut self, step_ms: i64, all: &[ScriptSeries]) {
         for ScriptSeries { labels, values } in all {
-            let samples = (0..).zip(values).filter_map(|(step, value)| Some((step * step_ms * 1_000_000, (*value)?)));
-            self.samples_of(labels.clone()).extend(samples.clone());
-            if adds_native && let Some(name) = labels[NAME_TAG].strip_suffix("_bucket") {
-                let mut labels = labels.clone();
-                labels.remove("le");
-                labels.insert(NAME_TAG.into(), name.into());
-                self.samples_of(labels).extend(samples.map(|(time, _)| (time, NATIVE)));
+            let samples = (0..).zip(values).filter_map(|(step, value)| {
+                let stored = match value.clone()? {
+                    ScriptValue::Float(value) => (value, None),
+                    ScriptValue::Histogram(histogram) => {
+                        (HISTOGRAM_MARKER, Some(histogram.to_stored().expect("valid")))
+                    }
+                };
+                Some((step * step_ms * 1_000_000, stored))
+            });
+            self.samples_of(labels.clone()).extend(samples);
+            if values.iter().any(|value| matches!(value, Some(ScriptValue::Histogram(_)))) {
+                let fields = self.catalogue.0.get_mut(MEASUREMENT).expect("histograms are metrics");
+                Arc::make_mut(fields).insert(HISTOGRAM_FIELD.into(), FieldType::Str);
             }
         }
     }
 
-    fn samples_of(&mut self, mut labels: LabelMap) -> &mut BTreeMap<i64, f64> {
+    fn samples_of(&mut self, mut labels: LabelMap) -> &mut StoredSamples {
         let measurement = labels.remove("__measurement__").unwrap_or(MEASUREMENT.into());
-        let field = labels.remove("__field__").unwrap_or(VALUE_FIELD.into());
+        let field = if measurement == MEASUREMENT { None } else { labels.remove("__field__") };
+        let field = field.unwrap_or(VALUE_FIELD.into());
         Arc::make_mut(self.catalogue.0.entry(measurement.clone()).or_default()).insert(field.clone(), FieldType::F64);
         let mut tags: Vec<_> = labels.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         self.series.entry((measurement, field, SeriesKey::from_tags(&mut tags).expect("valid"))).or_default()
@@ -96,9 +104,13 @@ impl MetricStore {
                 }
                 RunRequest::Steps(leaf) => {
                     if series.is_empty() {
-                        series = self.steps(&leaf.query, layout).map_err(failure)?;
+                        let Some(found) = self.steps(&leaf.query, layout).map_err(failure)? else {
+                            run.histograms_found()?;
+                            continue;
+                        };
+                        series = found;
                     }
-                    run.series(series.drain(..BATCH.min(series.len())).collect(), series.is_empty())?;
+                    run.sparse_series(series.drain(..BATCH.min(series.len())).collect(), series.is_empty())?;
                 }
                 RunRequest::Names(leaves) => {
                     let counts = leaves.iter().map(|leaf| self.shard(&leaf.plan, 0, LAYOUTS[0]).len());
@@ -129,7 +141,8 @@ impl MetricStore {
         Ok(batches)
     }
 
-    fn steps(&self, query: &StepQuery, layout: ShardLayout) -> Result<VecDeque<StepSeries>, ExecError> {
+    /// Returns `None` if it comes upon histograms.
+    fn steps(&self, query: &StepQuery, layout: ShardLayout) -> Result<Option<VecDeque<SparseSeries>>, ExecError> {
         let plan = StepPlan::new(StepQuery { epochs: layout.epochs.into(), ..query.clone() }).expect("a valid query");
         let plan = Arc::new(StepPlan::decode(&plan.encode()).expect("what was encoded"));
         let mut merge = StepMerge::new(Arc::clone(&plan), layout.shards);
@@ -146,10 +159,10 @@ impl MetricStore {
         }
         let mut series = VecDeque::new();
         while !merge.done() {
-            series.extend(merge.take()?);
+            series.extend(merge.take_sparse()?);
         }
         self.returned.update(|rows| rows + series.len());
-        Ok(series)
+        Ok(Some(series).filter(|_| !merge.has_histograms()))
     }
 
     /// Returns the rows that the engine of one shard gives.
@@ -158,30 +171,22 @@ impl MetricStore {
             *measurement == plan.measurement && *field == plan.fields[0].0 && plan.matches(key)
         });
         let rows = matching.map(|(number, ((_, _, key), samples))| {
-            let (times, values) = samples
+            let (times, (values, texts)): (_, (_, Vec<_>)) = samples
                 .range(plan.range.start().nanos()..plan.range.end().nanos())
                 .filter(|(time, _)| {
                     (number + layout.epochs.partition_point(|start| start <= time)) % layout.shards == shard
                 })
-                .map(|(time, value)| (*time, self.as_float(*value)))
-                .filter(|(_, value)| !(plan.skips_stale_markers() && is_stale(*value)))
+                .filter(|(_, (value, _))| !(plan.skips_stale_markers() && is_marker(*value)))
+                .map(|(time, stored)| (*time, stored.clone()))
                 .unzip();
-            SeriesRows {
-                key: key.clone(),
-                times,
-                columns: vec![Some(Column::F64(Values::dense(values)))],
-                known: Vec::new(),
-            }
+            let texts = texts
+                .iter()
+                .any(Option::is_some)
+                .then(|| Column::Str(texts.into_iter().map(|text| text.map(Into::into)).collect()));
+            let columns = [Some(Column::F64(Values::dense(values))), texts].into_iter().take(plan.fields.len());
+            SeriesRows { key: key.clone(), times, columns: columns.collect(), known: Vec::new() }
         });
         rows.filter(|rows| !rows.times.is_empty()).collect()
-    }
-
-    fn as_float(&self, value: f64) -> f64 {
-        if value.to_bits() != NATIVE.to_bits() {
-            return value;
-        }
-        self.has_read_native.set(true);
-        STALE_MARKER
     }
 }
 

@@ -45,7 +45,7 @@ fn what_cannot_be_answered_is_refused() {
     refused(mean().aggregates([Aggregate::Mean]), Code::BadQuery);
     refused(mean().fields(fields(&[("s", FieldType::Str)])), Code::BadQuery);
     refused(mean().group_by(["a".into(), "a".into()]), Code::BadQuery);
-    refused(mean().group_by((0..65).map(|i| format!("t{i}"))), Code::OverLimit);
+    refused(mean().group_by((0..257).map(|i| format!("t{i}"))), Code::OverLimit);
     let matcher = Matcher::new("a", crate::MatchOp::Eq, "b").expect("valid");
     refused(mean().matchers(vec![matcher; MATCHERS_MAX + 1]), Code::OverLimit);
     let above = |field: &str, value| Condition { field: field.into(), op: crate::CompareOp::Gt, value };

@@ -66,7 +66,7 @@ fn what_is_no_selection_is_refused() {
     refused(builder().matchers([matcher("a", MatchOp::Re, "b.*")]), Code::BadRequest, "\"a\" has =~");
     refused(builder().matchers([matcher("a", MatchOp::NotRe, "b.*")]), Code::BadRequest, "\"a\" has !~");
     let long = "x".repeat(limits::TAG_VALUE_BYTES_MAX + 1);
-    refused(builder().matchers([matcher("a", MatchOp::Eq, &long)]), Code::OverLimit, "4097 bytes");
+    refused(builder().matchers([matcher("a", MatchOp::Eq, &long)]), Code::OverLimit, "65536 bytes");
     let name = "x".repeat(limits::NAME_BYTES_MAX);
     refused(builder().matchers(vec![matcher(&name, MatchOp::Eq, "a"); 5]), Code::OverLimit, "the selection has");
 }

@@ -5,6 +5,7 @@
 //! record: 1 fragment                                   part of a series at steps that cross a border
 //!         2 source:u32 tags:[str] cells                values of a group at all steps
 //!         3 source:u32 tags:[str] cells                some values of a group, of which the next record has more
+//!         4                                            some samples are native histograms, which were left out
 //! ```
 //! The notation is that of `batch.rs`; `fragment.rs` and `cells.rs` have the rest. The version is 2, or 1 for a
 //! downgraded plan. Tags are names and values in turn. All fragments come before the first group, and groups come in
@@ -35,6 +36,7 @@ pub(super) const VALUE_BYTES: usize = 32;
 const FRAGMENT: u8 = 1;
 const GROUP: u8 = 2;
 const PART: u8 = 3;
+const HISTOGRAMS: u8 = 4;
 
 /// The answer of one shard, or of several.
 #[derive(Debug)]
@@ -48,12 +50,22 @@ pub struct StepAnswer {
     pub(super) groups: BTreeMap<GroupKey, Cells>,
     /// Number of values.
     count: usize,
+    /// True if a native histogram was left out, and no batch has said so yet.
+    pub(super) has_histograms: bool,
 }
 
 impl StepAnswer {
     /// Returns the answer of no shard.
     pub fn new(plan: Arc<StepPlan>) -> Self {
-        Self { plan, fragments: BinaryHeap::new(), fragment_bytes: 0, due: None, groups: BTreeMap::new(), count: 0 }
+        Self {
+            plan,
+            fragments: BinaryHeap::new(),
+            fragment_bytes: 0,
+            due: None,
+            groups: BTreeMap::new(),
+            count: 0,
+            has_histograms: false,
+        }
     }
 
     /// Adds a slice of a shard that is not finished. The caller chooses the number of this input. Panics if the slice
@@ -95,6 +107,7 @@ impl StepAnswer {
     /// Adds the answer of a finished shard to the same plan.
     pub fn join(&mut self, mut other: Self) {
         self.count += other.count;
+        self.has_histograms |= other.has_histograms;
         self.fragment_bytes += other.fragment_bytes;
         self.fragments.append(&mut other.fragments);
         if self.groups.is_empty() {
@@ -111,13 +124,14 @@ impl StepAnswer {
 
     /// True if all batches have been taken.
     pub fn is_done(&self) -> bool {
-        self.due.is_none() && self.fragments.is_empty() && self.groups.is_empty()
+        self.due.is_none() && self.fragments.is_empty() && self.groups.is_empty() && !self.has_histograms
     }
 
     /// Removes the next part of the answer, and encodes it for [`StepBatch::decode`]. Takes about 1 MiB, unless one
     /// record is larger or an input becomes due.
     pub fn next_batch(&mut self) -> Vec<u8> {
         let mut out = vec![version(&self.plan)];
+        out.extend(std::mem::take(&mut self.has_histograms).then_some(HISTOGRAMS));
         let mut steps = 0;
         while out.len() < BATCH_BYTES_MAX && steps < BATCH_STEPS_MAX && self.due.is_none() {
             if let Some(Reverse((fragment, due))) = self.fragments.pop() {
@@ -156,6 +170,7 @@ pub(super) fn put_series(out: &mut Vec<u8>, source: u32, tags: &[String]) {
 pub struct StepBatch {
     pub(super) fragments: Vec<Fragment>,
     pub(super) groups: Vec<GroupPart>,
+    pub(super) has_histograms: bool,
 }
 
 /// Values of a group at all steps.
@@ -172,10 +187,11 @@ impl StepBatch {
     pub fn decode(plan: &StepPlan, bytes: &[u8]) -> Result<Self, DecodeError> {
         const WHAT: &str = "an answer at steps";
         let reader = &mut Reader::new(bytes, version(plan))?;
-        let mut batch = Self { fragments: Vec::new(), groups: Vec::new() };
+        let mut batch = Self { fragments: Vec::new(), groups: Vec::new(), has_histograms: false };
         while reader.end(WHAT).is_err() {
             match reader.u8(WHAT)? {
                 FRAGMENT => batch.fragments.push(Fragment::take(plan, reader)?),
+                HISTOGRAMS => batch.has_histograms = true,
                 kind @ (GROUP | PART) => {
                     let (source, tags) = read_series(plan, reader)?;
                     let is_full = batch.groups.len() * plan.grid.count >= BATCH_STEPS_MAX;

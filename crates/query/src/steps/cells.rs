@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use super::across::SeriesPlace;
 use super::answer::{VALUES_MAX, put_series, read_series};
 use super::many::Many;
+use super::paged::PagedCells;
 use super::sliding::StepValue;
 use super::state::extreme;
 use super::{Across, StepPlan};
@@ -23,9 +24,9 @@ use crate::wire::{DecodeError, Reader, put_bytes, put_len};
 #[derive(Debug)]
 pub(super) enum Cells {
     /// Values so far, which for `count` are numbers of series. Without an aggregate, the values of the only series.
-    Values(Option<Across>, Vec<Option<f64>>),
-    Sums(Across, Vec<CompactMoments>),
-    Many(Across, Vec<Many>),
+    Values(Option<Across>, PagedCells<Option<f64>>),
+    Sums(Across, PagedCells<CompactMoments>),
+    Many(Across, PagedCells<Many>),
 }
 
 impl Cells {
@@ -38,88 +39,77 @@ impl Cells {
     pub(super) fn with_steps(across: Option<Across>, steps: usize) -> Self {
         match across {
             None | Some(Across::Min | Across::Max | Across::Count | Across::Group) => {
-                Self::Values(across, vec![None; steps])
+                Self::Values(across, PagedCells::new(steps))
             }
-            Some(across) if across.keeps_many() => Self::Many(across, vec![Many::new(across); steps]),
-            Some(across) => Self::Sums(across, (0..steps).map(|_| CompactMoments::default()).collect()),
+            Some(across) if across.keeps_many() => Self::Many(across, PagedCells::new(steps)),
+            Some(across) => Self::Sums(across, PagedCells::new(steps)),
         }
     }
 
     /// Turns the cells of only these steps into those of all steps.
     pub(super) fn scattered(self, plan: &StepPlan, steps: &[usize]) -> Self {
         let mut all = Self::new(plan);
-        match (&mut all, self) {
-            (Self::Values(_, all), Self::Values(_, some)) => scatter(all, steps, some),
-            (Self::Sums(_, all), Self::Sums(_, some)) => scatter(all, steps, some),
-            (Self::Many(_, all), Self::Many(_, some)) => scatter(all, steps, some),
-            _ => unreachable!("states of one aggregate are of one kind"),
-        }
+        all.join_at(self, |position| steps[position]);
         all
     }
 
-    /// Adds the values of a series. Returns the number of further values that are held, beyond one for each step.
+    /// Adds the values of a series. Returns the number of further cells and values that are held.
     pub(super) fn add(&mut self, values: &[StepValue], series: impl FnOnce() -> SeriesPlace) -> usize {
-        let mut held = 0;
+        let (cells_before, values, mut held) = (self.len(), values.iter().copied(), 0);
         match self {
             Self::Values(across, cells) => {
                 let counts = matches!(across, Some(Across::Count | Across::Group));
-                for (step, value) in values {
-                    join_value(*across, &mut cells[*step], if counts { 1.0 } else { *value });
-                }
+                cells.update(
+                    values,
+                    || None,
+                    |cell, value| join_value(*across, cell, if counts { 1.0 } else { value }),
+                );
             }
             Self::Sums(across, cells) => {
                 let squared = across.needs_squares();
-                values.iter().for_each(|(step, value)| cells[*step].add(*value, squared));
+                cells.update(values, CompactMoments::default, |cell, value| cell.add(value, squared));
             }
             Self::Many(across, cells) => {
                 let series = series();
-                for (step, value) in values {
-                    let before = cells[*step].len().max(1);
-                    cells[*step].add(*across, &series, *value);
-                    held += cells[*step].len().saturating_sub(before);
-                }
+                let add = |cell: &mut Many, value| {
+                    let before = cell.len().max(1);
+                    cell.add(*across, &series, value);
+                    held += cell.len().saturating_sub(before);
+                };
+                cells.update(values, || Many::new(*across), add);
             }
         }
-        held
+        held + self.len() - cells_before
     }
 
     /// Adds the series of another answer to the same plan.
     pub(super) fn join(&mut self, other: Self) {
-        match (self, other) {
-            (Self::Values(across, cells), Self::Values(_, more)) => {
-                for (cell, value) in cells.iter_mut().zip(more) {
-                    value.into_iter().for_each(|value| join_value(*across, cell, value));
-                }
-            }
-            (Self::Sums(_, cells), Self::Sums(_, more)) => {
-                cells.iter_mut().zip(more).for_each(|(cell, more)| cell.join(more))
-            }
-            (Self::Many(across, cells), Self::Many(_, more)) => {
-                cells.iter_mut().zip(more).for_each(|(cell, more)| cell.join(*across, more))
-            }
-            _ => unreachable!("states of one aggregate are of one kind"),
-        }
+        self.join_at(other, |step| step);
     }
 
     /// Returns the values that users see, if the group becomes one series.
-    pub(super) fn into_values(self) -> Vec<Option<f64>> {
+    pub(super) fn values(&self) -> Vec<StepValue> {
+        let mut values = Vec::with_capacity(self.len());
         match self {
-            Self::Values(_, values) => values,
+            Self::Values(_, cells) => values.extend(cells.iter().filter_map(|(step, cell)| Some((step, (*cell)?)))),
             Self::Sums(across, cells) => {
-                cells.iter().map(|cell| (!cell.is_empty()).then(|| across.value_of_moments(cell))).collect()
+                let filled = cells.iter().filter(|(_, cell)| !cell.is_empty());
+                values.extend(filled.map(|(step, cell)| (step, across.value_of_moments(cell))));
             }
             Self::Many(across, cells) => {
-                cells.into_iter().map(|cell| (cell.len() > 0).then(|| cell.value(across))).collect()
+                let filled = cells.iter().filter(|(_, cell)| cell.len() > 0);
+                values.extend(filled.map(|(step, cell)| (step, cell.clone().value(*across))));
             }
         }
+        values
     }
 
     /// Returns a part that fits a batch, and the rest if there is one.
     pub(super) fn split(self) -> (Self, Option<Self>) {
         let Self::Many(across, mut cells) = self else { return (self, None) };
         let mut room = BATCH_BYTES_MAX;
-        let part = cells.iter_mut().map(|cell| cell.take_part(&mut room)).collect();
-        let has_more = cells.iter().any(|cell| cell.len() > 0);
+        let part = cells.map_mut(|cell| cell.take_part(&mut room));
+        let has_more = cells.iter().any(|(_, cell)| cell.len() > 0);
         (Self::Many(across, part), has_more.then_some(Self::Many(across, cells)))
     }
 
@@ -127,20 +117,21 @@ impl Cells {
     pub(super) fn put(&self, plan: &StepPlan, out: &mut Vec<u8>) {
         match self {
             Self::Values(_, cells) => {
-                put_head(out, cells, Option::is_some, &[]);
-                cells.iter().flatten().for_each(|value| out.extend_from_slice(&value.to_le_bytes()));
+                let filled = cells.iter().filter_map(|(step, cell)| Some((step, (*cell)?)));
+                put_head(out, plan, filled.clone(), &[]);
+                filled.for_each(|(_, value)| out.extend_from_slice(&value.to_le_bytes()));
             }
             Self::Sums(_, cells) => {
-                put_head(out, cells, |cell| !cell.is_empty(), &[]);
-                for cell in cells.iter().filter(|cell| !cell.is_empty()) {
-                    if plan.is_downgraded { cell.widened().put(out) } else { cell.put(out) }
-                }
+                let filled = cells.iter().filter(|(_, cell)| !cell.is_empty());
+                put_head(out, plan, filled.clone(), &[]);
+                filled.for_each(|(_, cell)| if plan.is_downgraded { cell.widened().put(out) } else { cell.put(out) });
             }
             Self::Many(_, cells) => {
-                let series: BTreeSet<&SeriesPlace> = cells.iter().flat_map(Many::series).collect();
+                let filled = cells.iter().filter(|(_, cell)| cell.len() > 0);
+                let series: BTreeSet<&SeriesPlace> = filled.clone().flat_map(|(_, cell)| cell.series()).collect();
                 let series: Vec<SeriesPlace> = series.into_iter().cloned().collect();
-                put_head(out, cells, |cell| cell.len() > 0, &series);
-                cells.iter().filter(|cell| cell.len() > 0).for_each(|cell| cell.put(&series, out));
+                put_head(out, plan, filled.clone(), &series);
+                filled.for_each(|(_, cell)| cell.put(&series, out));
             }
         }
     }
@@ -150,19 +141,46 @@ impl Cells {
         let present = reader.bytes("the steps of a group")?;
         reader.check((present.len() == plan.grid.count.div_ceil(8)).then_some(()), "the steps of a group")?;
         let series = reader.list("the series of a group", VALUES_MAX, |reader| read_series(plan, reader))?;
-        let mut taken = Self::new(plan);
+        let (mut taken, steps) = (Self::new(plan), set_bits(present, plan.grid.count));
         match &mut taken {
-            Self::Values(_, cells) => fill(cells, present, || reader.f64("the value of a group").map(Some)),
-            Self::Sums(_, cells) if plan.is_downgraded => fill(cells, present, || Ok(Moments::take(reader)?.into())),
-            Self::Sums(_, cells) => fill(cells, present, || CompactMoments::take(reader)),
-            Self::Many(across, cells) => fill(cells, present, || Many::take(*across, &series, reader)),
+            Self::Values(_, cells) => fill(cells, steps, || None, || reader.f64("the value of a group").map(Some)),
+            Self::Sums(_, cells) if plan.is_downgraded => {
+                fill(cells, steps, CompactMoments::default, || Ok(Moments::take(reader)?.into()))
+            }
+            Self::Sums(_, cells) => fill(cells, steps, CompactMoments::default, || CompactMoments::take(reader)),
+            Self::Many(across, cells) => {
+                fill(cells, steps, || Many::new(*across), || Many::take(*across, &series, reader))
+            }
         }?;
         Ok(taken)
     }
-}
 
-fn scatter<T>(all: &mut [T], steps: &[usize], some: Vec<T>) {
-    steps.iter().zip(some).for_each(|(step, cell)| all[*step] = cell);
+    fn len(&self) -> usize {
+        match self {
+            Self::Values(_, cells) => cells.len(),
+            Self::Sums(_, cells) => cells.len(),
+            Self::Many(_, cells) => cells.len(),
+        }
+    }
+
+    /// Adds each cell of `other` at the step that `step_of` gives for its own.
+    fn join_at(&mut self, other: Self, step_of: impl Fn(usize) -> usize) {
+        match (self, other) {
+            (Self::Values(across, cells), Self::Values(_, more)) => {
+                let more = more.into_cells().filter_map(|(step, cell)| Some((step_of(step), cell?)));
+                cells.update(more, || None, |cell, value| join_value(*across, cell, value));
+            }
+            (Self::Sums(_, cells), Self::Sums(_, more)) => {
+                let more = more.into_cells().map(|(step, cell)| (step_of(step), cell));
+                cells.update(more, CompactMoments::default, CompactMoments::join);
+            }
+            (Self::Many(across, cells), Self::Many(_, more)) => {
+                let more = more.into_cells().map(|(step, cell)| (step_of(step), cell));
+                cells.update(more, || Many::new(*across), |cell, more| cell.join(*across, more));
+            }
+            _ => unreachable!("states of one aggregate are of one kind"),
+        }
+    }
 }
 
 #[inline]
@@ -175,23 +193,35 @@ fn join_value(across: Option<Across>, cell: &mut Option<f64>, value: f64) {
     });
 }
 
-fn put_head<T>(out: &mut Vec<u8>, cells: &[T], is_present: impl Fn(&T) -> bool, series: &[SeriesPlace]) {
-    let bits = cells.chunks(8).map(|eight| eight.iter().rfold(0, |bits, cell| bits << 1 | u8::from(is_present(cell))));
-    put_bytes(out, &bits.collect::<Vec<u8>>());
+fn put_head<T>(out: &mut Vec<u8>, plan: &StepPlan, filled: impl Iterator<Item = (usize, T)>, series: &[SeriesPlace]) {
+    let mut bits = vec![0; plan.grid.count.div_ceil(8)];
+    filled.for_each(|(step, _)| bits[step / 8] |= 1 << (step % 8));
+    put_bytes(out, &bits);
     put_len(out, series.len());
     series.iter().for_each(|(source, tags)| put_series(out, *source, tags));
 }
 
-/// Reads the cells whose bits are set.
+/// Returns the steps whose bits are set.
+fn set_bits(present: &[u8], steps: usize) -> Vec<usize> {
+    let mut set = Vec::new();
+    for (at, bits) in present.iter().enumerate().filter(|(_, bits)| **bits != 0) {
+        set.extend((8 * at..steps.min(8 * at + 8)).filter(|step| bits >> (step % 8) & 1 == 1));
+    }
+    set
+}
+
+/// Reads the cells of these steps.
 fn fill<T>(
-    cells: &mut [T],
-    present: &[u8],
+    cells: &mut PagedCells<T>,
+    steps: Vec<usize>,
+    empty: impl Fn() -> T,
     mut read: impl FnMut() -> Result<T, DecodeError>,
 ) -> Result<(), DecodeError> {
-    for (step, cell) in cells.iter_mut().enumerate() {
-        if present[step / 8] >> (step % 8) & 1 == 1 {
-            *cell = read()?;
+    let mut outcome = Ok(());
+    cells.update(steps.into_iter().map(|step| (step, ())), empty, |cell, ()| {
+        if outcome.is_ok() {
+            outcome = read().map(|read| *cell = read);
         }
-    }
-    Ok(())
+    });
+    outcome
 }

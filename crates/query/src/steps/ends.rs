@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use meridian_types::metrics::is_stale;
+use meridian_types::metrics::is_marker;
 
 use super::samples::{Sample, Samples, is_change};
 use super::{Grid, SeriesFunction};
@@ -111,7 +111,7 @@ impl<Drops: AsRef<[f64]>> Ends<Drops> {
     pub(super) fn value(&self, function: SeriesFunction, grid: &Grid, step: usize) -> Option<f64> {
         use SeriesFunction as F;
         match function {
-            F::Newest | F::Timestamp if is_stale(self.last.1) => None,
+            F::Newest | F::Timestamp if is_marker(self.last.1) => None,
             F::Timestamp => Some(unix_seconds(self.last.0)),
             F::First => Some(self.first.1),
             F::Count => Some(self.count as f64),
@@ -119,6 +119,7 @@ impl<Drops: AsRef<[f64]>> Ends<Drops> {
             F::Changes => Some(self.changes as f64),
             F::Resets => Some(self.before_drops.as_ref().len() as f64),
             F::Rate | F::Increase | F::Delta => self.difference(function, grid, step),
+            F::InstantRateOfDeltas => Some(self.last.1 / seconds(self.before_last?.0, self.last.0)),
             F::InstantRate | F::InstantDelta => {
                 let before = self.before_last?;
                 let is_reset = function == F::InstantRate && self.last.1 < before.1;
@@ -130,9 +131,7 @@ impl<Drops: AsRef<[f64]>> Ends<Drops> {
         }
     }
 
-    /// Returns the difference between both ends, extended to the whole span. It is extended to an end of the span if
-    /// the samples reach near to it, and by half the average distance of two samples otherwise. A counter is never
-    /// extended to a time at which it would have been below zero.
+    /// Returns the difference between both ends, extended to the whole span.
     #[inline(always)]
     fn difference(&self, function: SeriesFunction, grid: &Grid, step: usize) -> Option<f64> {
         if self.count < 2 {
@@ -143,18 +142,35 @@ impl<Drops: AsRef<[f64]>> Ends<Drops> {
         if is_counter {
             difference = self.before_drops.as_ref().iter().fold(difference, |sum, value| sum + value);
         }
-        let covered = seconds(self.first.0, self.last.0);
-        let distance = covered / (self.count - 1) as f64;
-        let extended = |gap: f64| if gap >= distance * GAP { distance / 2.0 } else { gap };
-        let mut before = extended(seconds(grid.time(step).saturating_sub(grid.reach), self.first.0));
-        if is_counter && difference > 0.0 && self.first.1 >= 0.0 {
-            before = before.min(covered * (self.first.1 / difference));
-        }
-        let after = extended(seconds(self.last.0, grid.time(step)));
-        let mut factor = (covered + before + after) / covered;
+        let counter = is_counter.then_some((self.first.1, difference));
+        let mut factor = grid.extrapolation(step, (self.first.0, self.last.0), self.count, counter);
         if function == SeriesFunction::Rate {
             factor /= grid.reach as f64 / SECOND;
         }
         Some(difference * factor)
+    }
+}
+
+impl Grid {
+    /// Returns the factor that extends the difference between the first and the last of `count` samples to the span of
+    /// a step. It is extended to an end of the span if the samples reach near to it, and by half the average distance
+    /// of two samples otherwise. A `counter`, given by its first value and the difference, is never extended to a time
+    /// at which it would have been below zero.
+    #[inline(always)]
+    pub fn extrapolation(
+        &self,
+        step: usize,
+        (first, last): (i64, i64),
+        count: u64,
+        counter: Option<(f64, f64)>,
+    ) -> f64 {
+        let covered = seconds(first, last);
+        let distance = covered / (count - 1) as f64;
+        let extended = |gap: f64| if gap >= distance * GAP { distance / 2.0 } else { gap };
+        let mut before = extended(seconds(self.start(step), first));
+        if let Some((value, difference)) = counter.filter(|(value, difference)| *difference > 0.0 && *value >= 0.0) {
+            before = before.min(covered * (value / difference));
+        }
+        (covered + before + extended(seconds(last, self.time(step)))) / covered
     }
 }

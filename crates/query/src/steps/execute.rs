@@ -78,6 +78,7 @@ impl StepExecution {
             self.answer_before(*oldest)?;
         } else {
             self.answer_before(i64::MAX)?;
+            self.samples.function = self.plan.function.of_series(&rows.key);
             self.open = Some((rows.key, 0));
         }
         self.samples.append(&rows.times, column);
@@ -101,6 +102,7 @@ impl StepExecution {
     pub fn finish(mut self) -> Result<StepAnswer, ExecError> {
         self.close_series()?;
         self.answer.add_fragments(self.fragments.fragments);
+        self.answer.has_histograms = self.samples.has_met_histogram && !self.plan.is_downgraded;
         self.answer.groups = self.groups.into_values().collect();
         Ok(self.answer)
     }
@@ -123,12 +125,8 @@ impl StepExecution {
         if self.values.is_empty() {
             return Ok(());
         }
-        let mut held = 0;
-        let (_, cells) = self.groups.entry(plan.group_bytes(self.source, key)).or_insert_with(|| {
-            held = plan.grid.count;
-            (plan.place_of(self.source, key), Cells::new(plan))
-        });
-        held += cells.add(&self.values, || (self.source, pairs_of(key, |_| true)));
-        self.answer.count_values(held)
+        let group = self.groups.entry(plan.group_bytes(self.source, key));
+        let (_, cells) = group.or_insert_with(|| (plan.place_of(self.source, key), Cells::new(plan)));
+        self.answer.count_values(cells.add(&self.values, || (self.source, pairs_of(key, |_| true))))
     }
 }

@@ -21,20 +21,45 @@ pub struct StepSeries {
     pub values: Vec<Option<f64>>,
 }
 
-impl StepSeries {
+/// A [`StepSeries`] with only the steps that have a value.
+#[derive(Clone, PartialEq, Debug)]
+pub struct SparseSeries {
+    /// As in [`StepSeries`].
+    pub source: usize,
+    /// As in [`StepSeries`].
+    pub tags: Arc<[String]>,
+    /// As in [`StepSeries`].
+    pub counted: Option<f64>,
+    /// Numbers of steps, ascending, with their values.
+    pub values: Vec<(usize, f64)>,
+}
+
+impl SparseSeries {
     /// Returns the series of a group that becomes one.
-    pub(super) fn of(place: GroupKey, cells: Cells) -> Self {
-        Self { source: place.source as usize, tags: place.tags, counted: None, values: cells.into_values() }
+    pub(super) fn of(place: GroupKey, cells: &Cells) -> Self {
+        Self { source: place.source as usize, tags: place.tags, counted: None, values: cells.values() }
+    }
+
+    pub(super) fn into_dense(self, steps: usize) -> StepSeries {
+        let mut values = vec![None; steps];
+        self.values.into_iter().for_each(|(step, value)| values[step] = Some(value));
+        StepSeries { source: self.source, tags: self.tags, counted: self.counted, values }
+    }
+}
+
+impl From<StepSeries> for SparseSeries {
+    fn from(StepSeries { source, tags, counted, values }: StepSeries) -> Self {
+        let values = values.into_iter().enumerate().filter_map(|(step, value)| Some((step, value?)));
+        Self { source, tags, counted, values: values.collect() }
     }
 }
 
 /// Tells the series of one group apart: tags and source, or the position of a counted value among all.
 type Name = (Group, u32, usize);
 
-/// The series of one group, in order. They are few or sparse, so each is laid out only when it is taken.
+/// The series of one group, in order.
 #[derive(Debug)]
 pub(super) struct GroupSeries {
-    steps: usize,
     counted: Vec<f64>,
     series: btree_map::IntoIter<Name, Vec<(usize, f64)>>,
 }
@@ -42,9 +67,10 @@ pub(super) struct GroupSeries {
 impl GroupSeries {
     /// Returns the series of a group if its aggregate gives it several.
     pub(super) fn of(plan: &StepPlan, place: GroupKey, cells: Cells) -> Self {
-        let (steps, GroupKey { tags, source, .. }) = (plan.grid.count, place);
-        let cells = if let Cells::Many(_, cells) = cells { cells } else { Vec::new() };
-        let cells = cells.into_iter().enumerate();
+        let GroupKey { tags, source, .. } = place;
+        let mut cells = if let Cells::Many(_, cells) = cells { cells.into_cells().collect() } else { Vec::new() };
+        cells.sort_by_key(|(step, _)| *step);
+        let cells = cells.into_iter();
         let mut series: BTreeMap<Name, Vec<(usize, f64)>> = BTreeMap::new();
         let mut counted = Vec::new();
         if let Some(across @ (Across::Top(_) | Across::Bottom(_))) = plan.across {
@@ -65,17 +91,15 @@ impl GroupSeries {
                 series.entry(name).or_default().push((step, count as f64));
             }
         }
-        Self { steps, counted, series: series.into_iter() }
+        Self { counted, series: series.into_iter() }
     }
 }
 
 impl Iterator for GroupSeries {
-    type Item = StepSeries;
+    type Item = SparseSeries;
 
-    fn next(&mut self) -> Option<StepSeries> {
-        let ((tags, source, counted), cells) = self.series.next()?;
-        let mut values = vec![None; self.steps];
-        cells.into_iter().for_each(|(step, value)| values[step] = Some(value));
-        Some(StepSeries { source: source as usize, tags, counted: self.counted.get(counted).copied(), values })
+    fn next(&mut self) -> Option<SparseSeries> {
+        let ((tags, source, counted), values) = self.series.next()?;
+        Some(SparseSeries { source: source as usize, tags, counted: self.counted.get(counted).copied(), values })
     }
 }

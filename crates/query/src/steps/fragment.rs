@@ -162,7 +162,7 @@ impl Fragment {
         let step = reader.u32(WHAT)? as usize;
         reader.check(plan.crossing.binary_search(&step).ok(), WHAT)?;
         if kind == STATE {
-            self.states.push((step, SeriesState::take(plan.function, reader)?));
+            self.states.push((step, SeriesState::take(plan.function.of_series(&self.series.1), reader)?));
             return Ok(());
         }
         let steps = step..step.saturating_add(reader.u32(WHAT)? as usize);

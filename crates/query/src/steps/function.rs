@@ -1,5 +1,8 @@
 //! Functions of one series, by name and number. `sliding.rs` computes them.
 
+use meridian_types::SeriesKey;
+use meridian_types::metrics::{DELTA, TEMPORALITY_TAG};
+
 /// A function of the samples of one series that a step sees. Numbers are sent: never renumber.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
@@ -46,10 +49,14 @@ pub enum SeriesFunction {
     Prediction = 20,
     /// Time in seconds of the sample that [`SeriesFunction::Newest`] gives. Since 0.3.
     Timestamp = 21,
+    /// The form of [`SeriesFunction::Rate`] for a series of deltas. Never sent: see [`SeriesFunction::of_deltas`].
+    RateOfDeltas = 254,
+    /// The form of [`SeriesFunction::InstantRate`] for a series of deltas. Never sent.
+    InstantRateOfDeltas = 255,
 }
 
 impl SeriesFunction {
-    /// All functions, in the order of their numbers.
+    /// All functions that a plan can have, in the order of their numbers.
     pub const ALL: [Self; 21] = [
         Self::Newest,
         Self::Last,
@@ -88,10 +95,10 @@ impl SeriesFunction {
             Self::Max => "max",
             Self::StdDev => "stddev",
             Self::StdVar => "stdvar",
-            Self::Rate => "rate",
+            Self::Rate | Self::RateOfDeltas => "rate",
             Self::Increase => "increase",
             Self::Delta => "delta",
-            Self::InstantRate => "irate",
+            Self::InstantRate | Self::InstantRateOfDeltas => "irate",
             Self::InstantDelta => "idelta",
             Self::Changes => "changes",
             Self::Resets => "resets",
@@ -104,6 +111,21 @@ impl SeriesFunction {
     /// True if a stale marker ends the series. All other functions skip it.
     pub fn sees_stale_markers(self) -> bool {
         matches!(self, Self::Newest | Self::Timestamp)
+    }
+
+    /// Returns the function that computes this one for a series whose samples are the increases of a counter.
+    pub fn of_deltas(self) -> Self {
+        match self {
+            Self::Increase => Self::Sum,
+            Self::Rate => Self::RateOfDeltas,
+            Self::InstantRate => Self::InstantRateOfDeltas,
+            other => other,
+        }
+    }
+
+    /// Returns the function that computes this one for a stored series.
+    pub(super) fn of_series(self, key: &SeriesKey) -> Self {
+        if self.of_deltas() != self && key.tag(TEMPORALITY_TAG) == DELTA { self.of_deltas() } else { self }
     }
 
     pub(super) fn needs_squares(self) -> bool {

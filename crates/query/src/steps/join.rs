@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::StepPlan;
 use super::answer::VALUE_BYTES;
 use super::cells::Cells;
 use super::fragment::{Fragment, SampleRun, check_crossing_bytes};
@@ -12,6 +11,7 @@ use super::plan::GroupKey;
 use super::samples::Samples;
 use super::sliding::{StepValue, slide, slide_states};
 use super::state::SeriesState;
+use super::{SeriesFunction, StepPlan};
 use crate::ExecError;
 use crate::place::{group_bytes, pairs_of};
 
@@ -46,19 +46,18 @@ impl FragmentJoin {
     /// Adds the last series to its group.
     pub(super) fn close_series(&mut self, plan: &StepPlan) -> Result<(), ExecError> {
         let Some(Fragment { series: (source, key), mut states, runs }) = self.open.take() else { return Ok(()) };
-        let with_states = steps_of(&states);
+        let (function, with_states) = (plan.function.of_series(&key), steps_of(&states));
         for run in &runs {
-            self.add_states(plan, run, &with_states, &mut states)?;
+            self.add_states(plan, function, run, &with_states, &mut states)?;
         }
         self.open_bytes = 0;
-        let mut values = slid_values(plan, runs, &with_states);
-        values.extend(joined_values(plan, states));
+        let mut values = slid_values(plan, function, runs, &with_states);
+        values.extend(joined_values(plan, function, states));
         if values.is_empty() {
             return Ok(());
         }
         let cells = self.groups.entry(plan.place_of(source, &key)).or_insert_with_key(|place| {
-            self.group_bytes +=
-                size_of::<(GroupKey, Cells)>() + group_bytes(&place.tags) + plan.crossing.len() * VALUE_BYTES;
+            self.group_bytes += size_of::<(GroupKey, Cells)>() + group_bytes(&place.tags);
             Cells::with_steps(plan.across, plan.crossing.len())
         });
         self.group_bytes += cells.add(&values, || (source, pairs_of(&key, |_| true))) * VALUE_BYTES;
@@ -69,6 +68,7 @@ impl FragmentJoin {
     fn add_states(
         &mut self,
         plan: &StepPlan,
+        function: SeriesFunction,
         run: &SampleRun,
         with_states: &[Range<usize>],
         states: &mut Vec<(usize, SeriesState)>,
@@ -76,7 +76,7 @@ impl FragmentJoin {
         if with_states.is_empty() {
             return Ok(());
         }
-        let mut samples = Samples::new(plan.function);
+        let mut samples = Samples::new(function);
         samples.extend(run.samples.iter().copied());
         for steps in with_states {
             let shared = steps.start.max(run.steps.start)..steps.end.min(run.steps.end);
@@ -121,7 +121,12 @@ fn steps_of(states: &[(usize, SeriesState)]) -> Vec<Range<usize>> {
 
 /// Computes the steps without a state as a single shard would, since all their samples are here. Each value has the
 /// position of its step among those that cross a border.
-fn slid_values(plan: &StepPlan, runs: Vec<SampleRun>, with_states: &[Range<usize>]) -> Vec<StepValue> {
+fn slid_values(
+    plan: &StepPlan,
+    function: SeriesFunction,
+    runs: Vec<SampleRun>,
+    with_states: &[Range<usize>],
+) -> Vec<StepValue> {
     let mut values = Vec::new();
     if runs.is_empty() {
         return values;
@@ -130,7 +135,7 @@ fn slid_values(plan: &StepPlan, runs: Vec<SampleRun>, with_states: &[Range<usize
     all.sort_by_key(|(time, _)| *time);
     // The runs of one shard overlap where their windows do.
     all.dedup_by_key(|(time, _)| *time);
-    let mut samples = Samples::new(plan.function);
+    let mut samples = Samples::new(function);
     samples.extend(all.into_iter());
     let starts = [0].into_iter().chain(with_states.iter().map(|steps| steps.end));
     let ends = with_states.iter().map(|steps| steps.start).chain([plan.grid.count]);
@@ -144,15 +149,15 @@ fn slid_values(plan: &StepPlan, runs: Vec<SampleRun>, with_states: &[Range<usize
 }
 
 /// Joins the states of each step in the order of time. The values have positions like those of [`slid_values`].
-fn joined_values(plan: &StepPlan, mut states: Vec<(usize, SeriesState)>) -> Vec<StepValue> {
+fn joined_values(plan: &StepPlan, function: SeriesFunction, mut states: Vec<(usize, SeriesState)>) -> Vec<StepValue> {
     states.sort_by_key(|(step, state)| (*step, state.start()));
     let mut states = states.into_iter().peekable();
     let mut values = Vec::new();
     while let Some((step, mut state)) = states.next() {
         while let Some((_, later)) = states.next_if(|(other, _)| *other == step) {
-            state.join(plan.function, later);
+            state.join(function, later);
         }
-        let value = state.value(plan.function, plan.ahead, &plan.grid, step);
+        let value = state.value(function, plan.ahead, &plan.grid, step);
         values.extend(value.map(|value| (plan.crossing_before(step), value)));
     }
     values

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::answer::{BATCH_STEPS_MAX, GroupPart, StepBatch};
 use super::cells::Cells;
-use super::expand::{GroupSeries, StepSeries};
+use super::expand::{GroupSeries, SparseSeries, StepSeries};
 use super::fragment::{Fragment, SourceSeries};
 use super::join::FragmentJoin;
 use super::plan::GroupKey;
@@ -24,6 +24,7 @@ pub struct StepMerge {
     /// The rest of the group that was taken last, if it has several series.
     open: Option<GroupSeries>,
     failed: Option<ExecError>,
+    has_histograms: bool,
 }
 
 #[derive(Default, Debug)]
@@ -49,11 +50,13 @@ impl StepMerge {
             joined: FragmentJoin::default(),
             open: None,
             failed: None,
+            has_histograms: false,
         }
     }
 
     /// Adds the next batch of an input. Batches out of order make [`StepMerge::take`] fail.
     pub fn push(&mut self, input: usize, batch: StepBatch) {
+        self.has_histograms |= batch.has_histograms;
         let state = &mut self.inputs[input];
         if !state.push_fragments(batch.fragments) || !batch.groups.into_iter().all(|part| state.push(part)) {
             self.failed = Some(ExecError::OutOfOrder { input });
@@ -93,8 +96,23 @@ impl StepMerge {
         self.joined.bytes()
     }
 
+    /// True if an input has said that it has left out samples because they are native histograms.
+    pub fn has_histograms(&self) -> bool {
+        self.has_histograms
+    }
+
     /// Returns the next groups that are certain by now: some, if there are many.
     pub fn take(&mut self) -> Result<Vec<StepSeries>, ExecError> {
+        let steps = self.plan.grid.count;
+        Ok(self.take_weighed(|_| steps)?.into_iter().map(|series| series.into_dense(steps)).collect())
+    }
+
+    /// Like [`StepMerge::take`], but the work and the memory follow the values that exist.
+    pub fn take_sparse(&mut self) -> Result<Vec<SparseSeries>, ExecError> {
+        self.take_weighed(|series| series.values.len().max(1))
+    }
+
+    fn take_weighed(&mut self, weigh: impl Fn(&SparseSeries) -> usize) -> Result<Vec<SparseSeries>, ExecError> {
         while self.failed.is_none()
             && self.waiting.is_empty()
             && let Some(fragment) = self.pop_fragment()
@@ -107,23 +125,24 @@ impl StepMerge {
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
-        let mut taken = Vec::new();
-        while taken.len() * self.plan.grid.count < BATCH_STEPS_MAX {
-            if let Some(group) = &mut self.open {
-                match group.next() {
-                    Some(series) => taken.push(series),
-                    None => self.open = None,
-                }
+        let (mut taken, mut weight) = (Vec::new(), 0);
+        while weight < BATCH_STEPS_MAX {
+            let series = if let Some(group) = &mut self.open {
+                group.next()
             } else if self.waiting.is_empty()
                 && let Some((place, cells)) = self.pop_group()
             {
-                match self.plan.across.is_some_and(Across::gives_several) {
-                    true => self.open = Some(GroupSeries::of(&self.plan, place, cells)),
-                    false => taken.push(StepSeries::of(place, cells)),
+                if self.plan.across.is_some_and(Across::gives_several) {
+                    self.open = Some(GroupSeries::of(&self.plan, place, cells));
+                    continue;
                 }
+                Some(SparseSeries::of(place, &cells))
             } else {
                 break;
-            }
+            };
+            self.open.take_if(|_| series.is_none());
+            weight += series.as_ref().map_or(0, &weigh);
+            taken.extend(series);
         }
         Ok(taken)
     }

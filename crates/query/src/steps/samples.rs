@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use meridian_types::metrics::is_stale;
+use meridian_types::metrics::{is_histogram, is_marker};
 
 use super::{Grid, SeriesFunction};
 use crate::Column;
@@ -22,6 +22,8 @@ pub(super) struct Samples {
     before_drops: Vec<f64>,
     /// Positions of values that differ from the one before, if the function counts them.
     changes: Vec<usize>,
+    /// True once a row of any series was a native histogram.
+    pub(super) has_met_histogram: bool,
 }
 
 impl Samples {
@@ -33,6 +35,7 @@ impl Samples {
             drops: Vec::new(),
             before_drops: Vec::new(),
             changes: Vec::new(),
+            has_met_histogram: false,
         }
     }
 
@@ -40,7 +43,7 @@ impl Samples {
     pub(super) fn append(&mut self, times: &[i64], column: &Column) {
         if let Column::F64(values) = column
             && let Some(values) = values.as_dense()
-            && (self.function.sees_stale_markers() || !has_nan(values))
+            && !has_nan(values)
         {
             let known = self.times.len();
             self.times.extend_from_slice(times);
@@ -54,9 +57,12 @@ impl Samples {
     /// Adds samples, which must be later than all others.
     pub(super) fn extend(&mut self, samples: impl Iterator<Item = Sample>) {
         let known = self.times.len();
-        for (time, value) in samples.filter(|(_, value)| self.function.sees_stale_markers() || !is_stale(*value)) {
-            self.times.push(time);
-            self.values.push(value);
+        for (time, value) in samples {
+            self.has_met_histogram |= is_histogram(value);
+            if self.function.sees_stale_markers() || !is_marker(value) {
+                self.times.push(time);
+                self.values.push(value);
+            }
         }
         self.mark_from(known);
     }
@@ -77,14 +83,7 @@ impl Samples {
 
     /// Returns those of the steps that see samples, each with the positions of these.
     pub(super) fn windows(&self, grid: Grid, steps: Range<usize>) -> impl Iterator<Item = (usize, Range<usize>)> {
-        let times = &self.times[..];
-        let first = times.first().map_or(0, |time| grid.steps_before(*time));
-        let end = times.last().map_or(0, |time| grid.steps_before(time.saturating_add(grid.reach)));
-        let mut from = WindowEdge::default();
-        let mut to = WindowEdge::default();
-        (steps.start.max(first)..steps.end.min(end))
-            .map(move |step| (step, from.advance(times, grid.start(step))..to.advance(times, grid.time(step))))
-            .filter(|(_, rows)| !rows.is_empty())
+        grid.windows_at(&self.times, steps)
     }
 
     #[inline]
@@ -124,6 +123,29 @@ impl Samples {
             }
             _ => {}
         }
+    }
+}
+
+impl Grid {
+    /// Returns the steps that see any of some ascending times, each with the positions of these.
+    pub fn windows(self, times: &[i64]) -> impl Iterator<Item = (usize, Range<usize>)> {
+        self.windows_at(times, 0..self.count)
+    }
+
+    #[inline]
+    fn windows_at(self, times: &[i64], mut steps: Range<usize>) -> impl Iterator<Item = (usize, Range<usize>)> {
+        let (mut from, mut to) = (WindowEdge::default(), WindowEdge::default());
+        std::iter::from_fn(move || {
+            loop {
+                let step = steps.next()?;
+                let rows = from.advance(times, self.start(step))..to.advance(times, self.time(step));
+                if !rows.is_empty() {
+                    return Some((step, rows));
+                }
+                // A gap costs the same, however long it is.
+                steps.start = steps.start.max(self.steps_before(*times.get(rows.end)?));
+            }
+        })
     }
 }
 

@@ -18,13 +18,18 @@ impl SeriesFunction {
     /// Returns the value at each of any number of steps, as shards compute it. The samples ascend in time, which is in
     /// nanoseconds. `ahead` is that of [`super::StepQuery`].
     pub fn evaluate(self, ahead: f64, grid: &Grid, samples: &[(i64, f64)]) -> Vec<Option<f64>> {
+        let mut values = vec![None; grid.count];
+        self.evaluate_sparse(ahead, grid, samples).into_iter().for_each(|(step, value)| values[step] = Some(value));
+        values
+    }
+
+    /// Like [`SeriesFunction::evaluate`], but returns only the steps that have a value, with it.
+    pub fn evaluate_sparse(self, ahead: f64, grid: &Grid, samples: &[(i64, f64)]) -> Vec<(usize, f64)> {
         let mut columns = Samples::new(self);
         columns.extend(samples.iter().copied());
         let mut found = Vec::new();
         slide(&columns, ahead, grid, 0..grid.count, &mut found);
-        let mut values = vec![None; grid.count];
-        found.into_iter().for_each(|(step, value)| values[step] = Some(value));
-        values
+        found
     }
 }
 
@@ -53,7 +58,7 @@ pub(super) fn slide(samples: &Samples, ahead: f64, grid: &Grid, steps: Range<usi
                 let value = sums
                     .as_mut()
                     .and_then(|sums| sums.advance(samples, rows.clone()))
-                    .map(|moments| value_of_moments(function, moments))
+                    .map(|moments| value_of_moments(function, moments, grid))
                     .or_else(|| SeriesState::of(samples, rows, grid.time(step))?.value(function, ahead, grid, step));
                 out.extend(value.map(|value| (step, value)));
             }

@@ -31,10 +31,10 @@ pub(super) enum StateKind {
 
 impl StateKind {
     pub(super) fn of(function: SeriesFunction) -> Self {
-        use SeriesFunction::{Max, Mean, Min, Prediction, Slope, StdDev, StdVar, Sum};
+        use SeriesFunction::{Max, Mean, Min, Prediction, RateOfDeltas, Slope, StdDev, StdVar, Sum};
         match function {
             Min | Max => Self::Extreme,
-            Sum | Mean | StdDev | StdVar => Self::Moments,
+            Sum | Mean | StdDev | StdVar | RateOfDeltas => Self::Moments,
             Slope | Prediction => Self::Trend,
             _ => Self::Ends,
         }
@@ -42,8 +42,9 @@ impl StateKind {
 }
 
 /// Returns the value of a function whose state is of sums.
-pub(super) fn value_of_moments(function: SeriesFunction, moments: &CompactMoments) -> f64 {
+pub(super) fn value_of_moments(function: SeriesFunction, moments: &CompactMoments, grid: &Grid) -> f64 {
     match function {
+        SeriesFunction::RateOfDeltas => moments.sum() / (grid.reach as f64 / 1e9),
         SeriesFunction::Sum => moments.sum(),
         SeriesFunction::Mean => moments.mean(),
         SeriesFunction::StdVar => moments.variance(),
@@ -105,7 +106,7 @@ impl SeriesState {
         match self {
             Self::Ends(ends) => ends.value(function, grid, step),
             Self::Extreme(value) => Some(*value),
-            Self::Moments(moments) => Some(value_of_moments(function, moments)),
+            Self::Moments(moments) => Some(value_of_moments(function, moments, grid)),
             Self::Trend(trend) => {
                 let (slope, value) = trend.line()?;
                 Some(if function == SeriesFunction::Slope { slope } else { value + slope * ahead })

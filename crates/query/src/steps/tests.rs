@@ -165,6 +165,7 @@ fn reference(function: SeriesFunction, span: &[(f64, f64)], (time, reach): (f64,
     Some(match function {
         F::Newest => Some(last.1).filter(|value| value.to_bits() != STALE.to_bits())?,
         F::Timestamp => (last.1.to_bits() != STALE.to_bits()).then_some(last.0)?,
+        F::RateOfDeltas | F::InstantRateOfDeltas => unreachable!("no plan has them"),
         F::Last => last.1,
         F::First => first.1,
         F::Count => count,

@@ -1,7 +1,7 @@
 //! Changes of tokens and of the limits of databases. The router has checked the caller, and writes the audit log.
 
 use meridian_meta::{Command, LimitsChange, Reply};
-use meridian_proto::{ConvertError, limits_to_wire, token_hash, v1};
+use meridian_proto::{ConvertError, limits_to_wire, metric_settings_to_wire, token_hash, v1};
 use meridian_types::Token;
 
 use crate::control::series;
@@ -50,6 +50,16 @@ pub(super) async fn set_limits(
     // A database that is over its new limit takes no further series from now on.
     series::report(node).await;
     Ok(v1::SetLimitsReply { limits: Some(limits_to_wire(&database, limits)), version: node.catalogue().version() })
+}
+
+pub(super) async fn set_metric_settings(
+    node: &Node,
+    request: v1::SetMetricSettingsRequest,
+) -> Result<v1::SetMetricSettingsReply, FailureWithLeader> {
+    let database = request.database.clone();
+    let version = apply(node, &Command::SetMetricSettings(database.clone(), request.into())).await?;
+    let settings = node.catalogue().metric_settings().get(&database).cloned().unwrap_or_default();
+    Ok(v1::SetMetricSettingsReply { settings: Some(metric_settings_to_wire((&database, &settings))), version })
 }
 
 /// Proposes a command, and returns a version of the catalogue that has it.

@@ -4,7 +4,7 @@
 use meridian_proto::v1;
 use meridian_query::{SELECTION_BYTES_MAX, Selection};
 use meridian_shard::{Reply, encode_delete};
-use meridian_types::{ClusterVersion, Code, Failure, Timestamp};
+use meridian_types::{ClusterVersion, Code, Failure, TAG_VALUE_BYTES_OF_0_3_MAX, Timestamp};
 
 use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
 use super::seal::checked_time;
@@ -51,6 +51,10 @@ fn check(bytes: &[u8], version: ClusterVersion) -> Result<(), Failure> {
     let selection = Selection::decode(bytes).map_err(|error| Failure::new(error.code(), error.to_string()))?;
     if selection.has_lists() && version < ClusterVersion::V0_3 {
         return Err(Failure::new(Code::WrongVersion, format!("the formats of {version} have no lists of tag values")));
+    }
+    if selection.longest_value_bytes() > TAG_VALUE_BYTES_OF_0_3_MAX && version < ClusterVersion::V0_4 {
+        let message = format!("a tag value of over {TAG_VALUE_BYTES_OF_0_3_MAX} bytes needs cluster version 0.4");
+        return Err(Failure::new(Code::OverLimit, message));
     }
     if selection.includes_metric && version < ClusterVersion::V0_3 {
         return Err(Failure::new(Code::WrongVersion, format!("the formats of {version} have no metrics")));

@@ -9,7 +9,7 @@ use meridian_frame::Frame;
 use meridian_proto::v1;
 use meridian_proto::v1::shard_reply::Outcome;
 use meridian_shard::{KIND_WRITE, Reply, old_router_refusal};
-use meridian_types::{ClusterVersion, Code, Failure, ShardId};
+use meridian_types::{ClusterVersion, Code, Failure, ShardId, TAG_VALUE_BYTES_OF_0_3_MAX, TAGS_OF_0_3_MAX};
 use tonic::{Status, Streaming};
 
 use super::proposal::{EntryRequest, FailureWithLeader, prepare_proposal, unexpected_reply};
@@ -84,6 +84,10 @@ async fn check(node: &Node, bytes: Bytes, version: ClusterVersion) -> Result<(),
     let small = bytes.len() <= INLINE_BYTES_MAX;
     let read = if version >= ClusterVersion::V0_2 { Frame::check_shared } else { Frame::check };
     let job = move || match read(bytes) {
+        Ok(frame) if version < ClusterVersion::V0_4 && frame.keyed_series().any(|(_, key)| key.is_wide()) => {
+            let limits = format!("{TAGS_OF_0_3_MAX} tags or a tag value of over {TAG_VALUE_BYTES_OF_0_3_MAX} bytes");
+            Err(Failure::new(Code::OverLimit, format!("a series with over {limits} needs cluster version 0.4")))
+        }
         Ok(_) => Ok(()),
         Err(error) => Err(Failure::new(error.code(), error.to_string())),
     };

@@ -171,14 +171,58 @@ pub(in crate::http) enum PromqlValue {
 #[derive(Serialize, ToSchema)]
 pub(in crate::http) struct InstantSeries {
     metric: BTreeMap<String, String>,
+    /// Absent if the sample is a native histogram.
+    #[schema(required = false)]
     value: PromqlSample,
+    #[schema(required = false)]
+    histogram: HistogramSample,
 }
 
 #[derive(Serialize, ToSchema)]
 pub(in crate::http) struct RangeSeries {
     metric: BTreeMap<String, String>,
+    /// Absent if all samples are native histograms.
+    #[schema(required = false)]
     values: Vec<PromqlSample>,
+    #[schema(required = false)]
+    histograms: Vec<HistogramSample>,
 }
+
+/// Seconds since 1970, and a native histogram.
+#[derive(Serialize, ToSchema)]
+pub(in crate::http) struct HistogramSample((f64, HistogramValue));
+
+#[derive(Serialize, ToSchema)]
+pub(in crate::http) struct HistogramValue {
+    count: String,
+    sum: String,
+    /// Each has a number for the bounds that belong to it (0 the upper, 1 the lower, 3 both), its bounds and its count.
+    #[schema(required = false)]
+    buckets: Vec<(u8, String, String, String)>,
+}
+
+/// The exemplars of each series.
+#[derive(ToSchema)]
+pub(in crate::http) struct ExemplarList(Vec<SeriesExemplars>);
+
+#[derive(ToSchema)]
+#[schema(rename_all = "camelCase")]
+struct SeriesExemplars {
+    series_labels: BTreeMap<String, String>,
+    exemplars: Vec<Exemplar>,
+}
+
+#[derive(ToSchema)]
+struct Exemplar {
+    labels: BTreeMap<String, String>,
+    value: String,
+    /// Seconds since 1970.
+    timestamp: f64,
+}
+
+/// An object with some of the keys that Prometheus has on this path.
+#[derive(ToSchema)]
+pub(in crate::http) struct ServerFacts(BTreeMap<String, Value>);
 
 /// Seconds since 1970, and the value as text.
 #[derive(Serialize, ToSchema)]

@@ -12,6 +12,7 @@ use crate::auth::Caller;
 use crate::http::parameters::{KnownParameters, Parameters};
 use crate::http::write::bad_request;
 use crate::http::{HttpState, guard};
+use crate::tenant;
 
 /// Start of the paths at which InfluxDB 1 serves remote write and read.
 const INFLUXDB_PREFIX: &str = "/api/v1/prom/";
@@ -40,16 +41,18 @@ async fn database_of_url(router: &HttpState, parts: &mut Parts) -> Result<String
     if !is_influxdb {
         return database_of_path(router, parts).await;
     }
-    match (parameters.text("db"), parameters.text("rp")) {
-        ("", _) => Err(bad_request("parameter \"db\" is missing: add ?db=NAME to the URL".into())),
-        (database, "") => Ok(database.to_owned()),
-        (database, policy) => Ok(format!("{database}/{policy}")),
-    }
+    let named = match (parameters.text("db"), parameters.text("rp")) {
+        ("", _) => return Err(bad_request("parameter \"db\" is missing: add ?db=NAME to the URL".into())),
+        (database, "") => database.to_owned(),
+        (database, policy) => format!("{database}/{policy}"),
+    };
+    tenant::database_of(&router.config, &parts.headers, Some(named))
 }
 
-/// Returns the database of the prefix `/prometheus/NAME`, or else that of the settings.
+/// Returns the database of the prefix `/prometheus/NAME` or of a tenant header, or else that of the settings.
 pub(super) async fn database_of_path(router: &HttpState, parts: &mut Parts) -> Result<String, Failure> {
-    Ok(path_segment(parts, "database").await?.unwrap_or_else(|| router.config.prometheus_database.clone()))
+    let named = path_segment(parts, "database").await?;
+    tenant::database_of(&router.config, &parts.headers, named)
 }
 
 /// Returns the decoded segment of the path that its route calls `name`.

@@ -3,16 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json;
 use axum::extract::{FromRequest, Request};
+use axum::http::header;
 use axum::http::request::Parts;
-use axum::http::{Uri, header};
 use axum::response::IntoResponse;
 use bytes::Bytes;
-use meridian_env::{Class, run};
+use meridian_client::Database;
+use meridian_env::{Class, UrlRest, run};
 use meridian_language::{PrometheusLookup, PrometheusRequest, PromqlQuery, PromqlTimes};
 use meridian_types::{Access, Code, Failure};
-use serde_json::json;
 
 use super::ApiResponse;
 use super::database::{database_of_path, path_segment};
@@ -21,9 +20,10 @@ use super::form::ApiForm;
 use crate::auth::{Caller, RequestContext};
 use crate::http::influxql::multipart;
 use crate::http::parameters::{FormPairs, form_pairs};
-use crate::http::write::traceparent;
+use crate::http::write::{bad_request, traceparent};
 use crate::http::{HttpState, body};
 use crate::ignored_input::IgnoredInput;
+use crate::lookup::database_in;
 use crate::query::{TextQuery, TextReply};
 use crate::write::Reservation;
 
@@ -37,10 +37,11 @@ const FORM_BYTES_MAX: usize = 4 << 20;
 pub(in crate::http) struct ApiRequest {
     /// The label that the path names, if any.
     pub(super) label: String,
-    database: String,
-    router: Arc<HttpState>,
-    context: RequestContext,
-    uri: Uri,
+    pub(super) database: String,
+    pub(super) router: Arc<HttpState>,
+    pub(super) context: RequestContext,
+    /// The part of the URL behind its question mark.
+    query: String,
     content_type: String,
     body: Bytes,
     /// Headers that are ignored.
@@ -63,8 +64,11 @@ impl FromRequest<Arc<HttpState>> for ApiRequest {
         // The boundary of a multipart form keeps its case.
         let content_type = parts.headers.get(header::CONTENT_TYPE).map_or(FORM.as_bytes(), |value| value.as_bytes());
         let content_type = String::from_utf8_lossy(content_type).into_owned();
+        let rest = parts.extensions.get().map(|UrlRest(rest)| str::from_utf8(rest)).transpose();
+        let rest = rest.map_err(|_| bad_request("the URL is not UTF-8: percent-encode its parameters".into()))?;
+        let query = [parts.uri.query().unwrap_or_default(), rest.unwrap_or_default()].concat();
         let router = Arc::clone(router);
-        Ok(Self { label, database, router, context, uri: parts.uri, content_type, body, ignored, _held: held })
+        Ok(Self { label, database, router, context, query, content_type, body, ignored, _held: held })
     }
 }
 
@@ -73,7 +77,7 @@ impl ApiRequest {
     pub(super) fn form(&self, used: &[&str]) -> Result<ApiForm<'_>, Failure> {
         let mut ignored = self.ignored.clone();
         let body = self.body_pairs(&mut ignored)?;
-        let form = ApiForm::new(self.uri.query().unwrap_or_default(), body, used, ignored)?;
+        let form = ApiForm::new(&self.query, body, used, ignored)?;
         self.router.ignored_input.note("prometheus_api", &self.context.caller, &form.parameters.ignored);
         Ok(form)
     }
@@ -108,10 +112,19 @@ impl ApiRequest {
         Ok(([(header::CONTENT_TYPE, JSON)], reply_body(reply)).into_response())
     }
 
-    /// Answers with something that does not depend on stored data.
-    pub(super) async fn answer_with(&self, data: serde_json::Value) -> ApiResponse {
+    /// Returns its database. The default one may not exist yet.
+    pub(super) async fn stored_database(&self) -> Result<Option<Arc<Database>>, Failure> {
+        let map = self.router.auth.map_with(&self.context, &self.database, &[Access::Read]).await?;
+        match database_in(&map, &self.database) {
+            Err(_) if self.database == self.router.config.prometheus_database => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    /// Answers with JSON that needs no query.
+    pub(super) async fn answer_with(&self, data: impl std::fmt::Display) -> ApiResponse {
         self.router.auth.map_with(&self.context, &self.database, &[Access::Read]).await?;
-        Ok(Json(json!({"status": "success", "data": data})).into_response())
+        Ok(([(header::CONTENT_TYPE, JSON)], format!(r#"{{"status":"success","data":{data}}}"#)).into_response())
     }
 
     /// Runs a parser on a thread for which no write waits. Even a short pattern may take long to compile.

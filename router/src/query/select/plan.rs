@@ -352,7 +352,7 @@ mod tests {
             ("65 conditions on fields", many(0, 1, 0, 1, 65)),
             ("1025 fields", many(1_025, 1, 0, 1, 1)),
             ("8 aggregates", many(0, 8, 0, 1, 1)),
-            ("65 tags to group by", many(0, 1, 65, 1, 1)),
+            ("257 tags to group by", many(0, 1, 257, 1, 1)),
         ] {
             let failure = Failure::from(CheckedQuery::check(select).expect_err("too many"));
             assert_eq!(failure.code, Code::OverLimit);

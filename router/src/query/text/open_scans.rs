@@ -7,7 +7,7 @@ use bytes::Bytes;
 use meridian_client::Map;
 use meridian_env::Instant;
 use meridian_language::{Leaf, StepLeaf};
-use meridian_query::Merge;
+use meridian_query::{Merge, StepMerge};
 use meridian_types::{Access, ClusterVersion, Code, Failure, limits};
 
 use super::RunInput;
@@ -94,7 +94,10 @@ impl OpenScans {
                 }
             }
         };
-        let series = scan.merged.next(env).await?;
+        let series = scan.merged.next_by(env, StepMerge::take_sparse).await?;
+        if scan.merged.has_histograms() {
+            return Ok(RunInput::Histograms);
+        }
         driver.service.metrics.rows_read.inc_by(series.len() as u64);
         scan.series += series.len();
         let is_last = scan.merged.is_done();

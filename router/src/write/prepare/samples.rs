@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use meridian_dialect::samples::{Sample, SampleBatch};
-use meridian_types::{Failure, ShardId, Timestamp, ValueRef, metrics};
+use meridian_types::{ClusterVersion, Failure, ShardId, Timestamp, ValueRef, metrics};
 
 use super::Rows;
 use crate::write::refused::RowError;
-use crate::write::series_cache::{SeriesCache, SeriesTable};
+use crate::write::series_cache::{CachedSeries, SeriesCache, SeriesTable};
 use crate::write::shard_samples::ShardSamples;
 use crate::write::source::{Row, Series};
 
@@ -35,6 +35,10 @@ impl Rows<'_> {
                 let (number, fields) = (sent.number(index), &[(metrics::VALUE_FIELD, ValueRef::F64(value))]);
                 let (measurement, cached) = (metrics::MEASUREMENT, Series::Cached(&series));
                 let row = |time| Row { measurement, series: cached, time: Some(time), fields, shape: 1 };
+                if metrics::is_histogram(value) {
+                    self.add_histogram(number, &series, time_ms, sent.histogram(index).unwrap_or_default())?;
+                    continue;
+                }
                 if admitted.is_some_and(|(known_ms, _)| known_ms == time_ms) {
                     self.count += 1;
                 } else if let Ok(time) = Timestamp::new(time_ms.saturating_mul(1_000_000)) {
@@ -51,6 +55,28 @@ impl Rows<'_> {
             }
         }
         reader.finish();
+        Ok(())
+    }
+
+    /// Adds a native histogram, as a row with two fields.
+    fn add_histogram(
+        &mut self,
+        number: u64,
+        series: &Arc<CachedSeries>,
+        time_ms: i64,
+        text: &str,
+    ) -> Result<(), Failure> {
+        let error = match Timestamp::new(time_ms.saturating_mul(1_000_000)) {
+            Err(_) => RowError::Millis(time_ms),
+            Ok(_) if self.rules.map.cluster_version() < ClusterVersion::V0_4 => RowError::EarlyHistogram,
+            Ok(time) => {
+                let marker = (metrics::VALUE_FIELD, ValueRef::F64(metrics::HISTOGRAM_MARKER));
+                let fields = &[(metrics::HISTOGRAM_FIELD, ValueRef::Str(text)), marker];
+                let (measurement, series) = (metrics::MEASUREMENT, Series::Cached(series));
+                return self.add(number, &Row { measurement, series, time: Some(time), fields, shape: 2 });
+            }
+        };
+        self.refuse(number, &error);
         Ok(())
     }
 

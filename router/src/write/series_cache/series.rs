@@ -24,6 +24,8 @@ pub(crate) struct CachedSeries {
     slot: Slot,
     /// [`series_check`] of the series key.
     pub(crate) check: u32,
+    /// As [`SeriesKey::is_wide`].
+    pub(crate) is_wide: bool,
     pub(super) head: Head,
     /// Hash of the head, so that a growing table need not read all heads.
     pub(super) hash: u32,
@@ -53,6 +55,7 @@ impl CachedSeries {
             id: hasher.hash_one((measurement.as_str(), key)),
             slot: slot_of(database.id, &measurement, key, database.shard_by.as_deref()),
             check: series_check(key),
+            is_wide: key.is_wide(),
             numbers: Default::default(),
             owner: AtomicU64::new(0),
             schema: AtomicU64::new(0),
