@@ -51,7 +51,10 @@ class NativeHistograms(PeerTest):
         # The bounds in Prometheus' table are off in their last digit.
         self.assertTrue(rounded(ours) == rounded(theirs))
         queries = [f"histogram_{part}(sum(wait_seconds))" for part in ("count", "sum")]
-        queries += ["histogram_count(rate(wait_seconds{pod!='p0'}[10s]))", "histogram_fraction(0, 2, sum(wait_seconds))"]
+        queries += [
+            "histogram_count(rate(wait_seconds{pod!='p0'}[10s]))",
+            "histogram_fraction(0, 2, sum(wait_seconds))",
+        ]
         # Prometheus 2 interpolates within a bucket in another way, and extrapolates further near a reset.
         if is_prometheus_3():
             queries.append("histogram_quantile(0.99, sum(rate(wait_seconds[10s])))")

@@ -1,4 +1,4 @@
-"""What users of Mimir and Thanos bring along: tenants, pairs of servers, federation, and the requests of their tools."""
+"""What users of Mimir and Thanos bring along: tenants, pairs of servers, federation, and their tools."""
 
 import json
 import time

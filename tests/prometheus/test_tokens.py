@@ -81,7 +81,12 @@ class Tokens(PeerTest):
         for token, status in ("read-prometheus", 403), ("read-shop", 200):
             api = self.api(token)
             api.client.headers["X-Scope-OrgID"] = "shop"
-            paths = ["federate?match[]=m", "api/v1/query?query=m", "api/v1/query_exemplars?query=m", "api/v1/status/tsdb"]
+            paths = [
+                "federate?match[]=m",
+                "api/v1/query?query=m",
+                "api/v1/query_exemplars?query=m",
+                "api/v1/status/tsdb",
+            ]
             self.assertEqual([api.client.get(f"{api.url}/{path}").status_code for path in paths], [status] * 4)
 
     def test_opentelemetry_needs_the_write_role(self):

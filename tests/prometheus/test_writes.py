@@ -103,7 +103,9 @@ class Version1(PeerTest):
         wide = series("m", ONE, **{f"l{n}": "x" for n in range(255)})
         long = series("n", ONE, sql="x" * 60_000)
         self.assert_answer(self.write(wide, long), 204, 2)
-        self.assertCountEqual([one["metric"] for one in self.api.result(EVERYTHING)], map(dict, [wide.labels, long.labels]))
+        self.assertCountEqual(
+            [one["metric"] for one in self.api.result(EVERYTHING)], map(dict, [wide.labels, long.labels])
+        )
         self.assertEqual(self.api.values(f'count(n{{sql="{"x" * 60_000}"}})'), {"{}": "1"})
 
     def test_an_invalid_series_is_named_and_the_rest_stored(self):
