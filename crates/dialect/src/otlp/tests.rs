@@ -112,7 +112,7 @@ fn a_resource_without_an_instance_id_gets_a_hash_that_never_changes() {
     assert_eq!(lines(&[service, pod], &[])[..2], expected);
     assert_eq!(
         lines(&[pod, service], &[("instance", "own")])[0],
-        "g,instance=own,job=api,otel_resource_hash=HASH 1 @1"
+        "g,instance=own,job=api,otel_resource_hash=36fb9f77368a46c0 1 @1"
     );
     assert_ne!(lines(&[("a", "bc")], &[])[0], lines(&[("ab", "c")], &[])[0]);
     assert_eq!(lines(&[], &[]), ["g 1 @1", "# g gauge ()"]);
