@@ -106,7 +106,8 @@ class PromqlDecoder {
     this.#text = "";
     this.result.warnings.push(...(answer?.warnings ?? []), ...(answer?.infos ?? []));
     const all = answer?.data?.result ?? [];
-    if (all.some((/** @type {object} */ series) => "histograms" in series)) this.result.warnings.push(HISTOGRAMS_HIDDEN);
+    const hasHistograms = all.some((/** @type {object} */ series) => "histograms" in series);
+    if (hasHistograms) this.result.warnings.push(HISTOGRAMS_HIDDEN);
     for (const series of all) if ("values" in series) this.#addSeries(series);
     return whole !== undefined;
   }
