@@ -5,12 +5,13 @@ import re
 import time
 from dataclasses import replace
 
+import cramjam
 import pytest
 
 from harness.processes import wait_until
-from harness.prometheus_api import EVERYTHING, data_of, succeeded
-from harness.prometheus_peers import PeerTest, is_prometheus_3, remote_read, remote_write
-from harness.prometheus_wire import histogram, series
+from harness.prometheus_api import EVERYTHING, PROTOBUF, WRITE_HEADERS, data_of, succeeded
+from harness.prometheus_peers import PeerTest, is_prometheus_3, remote_write
+from harness.prometheus_wire import decode, histogram, read_request, series, snappy
 
 pytestmark = [pytest.mark.slow, pytest.mark.tools("prometheus")]
 
@@ -45,7 +46,12 @@ class NativeHistograms(PeerTest):
         wait_until(lambda: self.meridian.values(count, time=end) == {"{}": "240"}, "all histograms have arrived")
         self.assertEqual(prometheus.metric("prometheus_remote_storage_histograms_failed_total"), 0)
 
-        reader = self.start_prometheus({"remote_read": [remote_read(self.meridian)]}, NATIVE)
+        # Prometheus 2.42 skips histograms in remote read. A result has the form of a write, so it gets them that way.
+        request = snappy(read_request([[("__name__", "=", "wait_seconds")]], 0, 2**42))
+        answer = succeeded(self.meridian.send("/api/v1/read", request, PROTOBUF))
+        (result,) = decode(bytes(cramjam.snappy.decompress_raw(answer.content)))[1]
+        reader = self.start_prometheus({}, NATIVE)
+        succeeded(reader.send("/api/v1/write", snappy(result), WRITE_HEADERS[1]))
         ours, read, theirs = (one.result("wait_seconds[1h]", time=end) for one in (self.meridian, reader, prometheus))
         self.assertTrue(read == theirs)
         # The bounds in Prometheus' table are off in their last digit.
