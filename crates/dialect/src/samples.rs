@@ -47,9 +47,9 @@ pub struct SeriesSamples<'a> {
 pub struct Exemplar<'a> {
     /// Encoded labels of its series, which may be invalid.
     pub series: &'a [u8],
-    /// Its own labels, as a JSON object.
+    /// The labels of the exemplar, such as a trace id, as a JSON object.
     pub labels: &'a str,
-    /// Its time and value.
+    /// The time and value of the exemplar.
     pub sample: Sample,
 }
 

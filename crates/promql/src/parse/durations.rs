@@ -21,7 +21,7 @@ impl PromqlParser<'_> {
         self.checked_duration(read, DurationExpression::millis)
     }
 
-    /// Reads a duration, and refuses it at once if it is wrong for every query.
+    /// Parses a duration. An invalid constant is refused here, before the query runs.
     fn checked_duration(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<DurationExpression>,
