@@ -1,6 +1,6 @@
 //! Generates the wire types from `meridian/v1/*.proto` without an installed protoc.
 
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "meridian/v1/types.proto",
     "meridian/v1/access.proto",
     "meridian/v1/data.proto",
@@ -10,6 +10,7 @@ const FILES: [&str; 9] = [
     "meridian/v1/admin.proto",
     "meridian/v1/peer.proto",
     "meridian/v1/backup.proto",
+    "meridian/v1/prometheus.proto",
 ];
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -20,6 +21,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // `bytes` fields keep the buffer they arrived in: a frame is not copied from socket to log.
     tonic_prost_build::configure()
         .bytes(".")
+        .btree_map(".meridian.v1.LoadRulesRequest")
+        .btree_map(".meridian.v1.RuleFilesChange")
+        .btree_map(".meridian.v1.RuleProgress")
         .extern_path(".meridian.v1.Values", "crate::v1::Values")
         .extern_path(".meridian.v1.ChangedRows", "crate::v1::ChangedRows")
         .compile_fds(descriptors)?;

@@ -111,6 +111,7 @@ pub(crate) fn router_ended(ended: Result<Result<(), meridian_router::RunError>, 
         Ok(Err(error @ meridian_router::RunError::MixedClusters(_))) => {
             Failure::new(Code::WrongCluster, error.to_string())
         }
+        Ok(Err(error @ meridian_router::RunError::Alerting(_))) => Failure::new(Code::BadRequest, error.to_string()),
         Ok(Err(error)) => Failure::new(Code::InUse, error.to_string()),
         Err(error) => Failure::new(Code::Internal, format!("the router failed: {error}")),
     }

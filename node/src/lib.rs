@@ -31,7 +31,8 @@ mod run;
 mod scan_memory;
 mod serve;
 mod service;
-mod storage; // flushes, log purges and compactions
+mod storage;
+mod thinning; // flushes, log purges and compactions
 
 pub use config::{Addresses, Config, StorageSettings};
 pub use identity::REMOVED;

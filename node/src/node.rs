@@ -28,7 +28,7 @@ use crate::memory::MemoryPressure;
 use crate::meta::Meta;
 use crate::metrics::{Metrics, NodeCollector, ScanMetrics};
 use crate::scan_memory::ScanMemory;
-use crate::service::{Batcher, ContinuousLease};
+use crate::service::{Batcher, JobLeases, RuleStatusBoard};
 
 /// Handle that the services share once the node belongs to a cluster. Clones are the same node.
 #[derive(Clone)]
@@ -77,7 +77,8 @@ pub(crate) struct NodeParts {
     /// Sizes and write rates that the nodes have reported to this one.
     pub(crate) usage: Arc<UsageReports>,
     pub(crate) backups: BackupState,
-    pub(crate) continuous_lease: ContinuousLease,
+    pub(crate) job_leases: JobLeases,
+    pub(crate) rule_status: parking_lot::Mutex<RuleStatusBoard>,
     /// Longest time partition of a block.
     pub(crate) partition_max: std::time::Duration,
     /// First local fault that was found outside of Raft.
@@ -151,7 +152,8 @@ impl Node {
             silence: Arc::default(),
             raft: storage.groups.clone(),
             backups: BackupState::default(),
-            continuous_lease: ContinuousLease::default(),
+            job_leases: JobLeases::default(),
+            rule_status: <_>::default(),
             partition_max: storage.settings.partition_max,
             halted: Sender::new(None),
             client,

@@ -24,7 +24,7 @@ use crate::meta::Meta;
 use crate::node::{Node, Storage};
 use crate::probe::ReplicaProbe;
 use crate::service::{InitRequest, NodeService, Phase};
-use crate::{backup, compare, cutoffs, drain, forgetting, generation, http, retention, serve, storage};
+use crate::{backup, compare, cutoffs, drain, forgetting, generation, http, retention, serve, storage, thinning};
 
 /// Longest time for telling peers that the node is gone.
 const STOP_SERVICES_MAX: Duration = Duration::from_millis(300);
@@ -169,6 +169,7 @@ fn spawn_background_tasks(
     services.spawn(series::run(node.clone()));
     services.spawn(resize::run(node.clone()));
     services.spawn(retention::run(node.clone()));
+    services.spawn(thinning::run(node.clone()));
     services.spawn(cutoffs::run(node.clone()));
     services.spawn(Arc::clone(&node.clock).run(node.env.clone(), node.dir.to_path_buf()));
     services.spawn(forgetting::run(node.clone(), config.storage.flush_after));

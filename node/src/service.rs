@@ -22,8 +22,9 @@ use self::read::{changes, count, names, rules, scan, tags};
 use self::write::proposal::FailureWithLeader;
 use self::write::{delete, propose, seal, series_limit};
 
-pub(crate) use admin::continuous::ContinuousLease;
+pub(crate) use admin::continuous::JobLeases;
 pub(crate) use admin::moves::request as step_request;
+pub(crate) use admin::rule_store::RuleStatusBoard;
 pub(crate) use admin::upgrade::RequiredVersion;
 pub(crate) use convert::nodes as node_list;
 pub(crate) use guard::{PeerGuard, check_role};

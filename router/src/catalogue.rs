@@ -7,13 +7,13 @@ mod query_databases; // the stored databases of a continuous query, pure
 
 use std::sync::Arc;
 
-use crate::lookup::needs_upgrade;
 use meridian_client::{Cluster, Database};
 use meridian_env::Env;
-use meridian_proto::{limits_to_wire, metric_settings_to_wire, policies_to_wire, v1};
+use meridian_proto::{limits_to_wire, metric_settings_to_wire, policies_to_wire, thinning_from_wire, v1};
 use meridian_types::{ClusterVersion, Duration, Failure, Timestamp};
 
 use crate::auth::{Authorizer, RequestContext};
+use crate::lookup::needs_version;
 use crate::process::Process;
 
 pub(crate) use continuous::{Definitions, read_all};
@@ -89,10 +89,12 @@ impl CatalogueService {
         let lists = [("promote", &request.promoted), ("replica-labels", &request.replica_labels)].into_iter();
         let lists = lists.filter_map(|(name, list)| Some(format!(", {name} {:?}", list.as_ref()?.names.join(","))));
         let scope_names = request.has_scope_names.map(|is_on| format!(", scope-names {is_on}"));
-        let object = request.database.clone() + &lists.chain(scope_names).collect::<String>();
+        let thinning = request.thinning.as_ref().and_then(|list| thinning_from_wire(&list.rules).ok());
+        let thinning = thinning.map(|rules| format!(", thin \"{rules}\""));
+        let object = request.database.clone() + &lists.chain(scope_names).chain(thinning).collect::<String>();
         let setting = async {
             if self.cluster.refresh(context).await?.cluster_version() < ClusterVersion::V0_4 {
-                return Err(needs_upgrade("a setting for metrics"));
+                return Err(needs_version("a setting for metrics", ClusterVersion::V0_4));
             }
             self.cluster.set_metric_settings(context, request).await
         };

@@ -1,5 +1,6 @@
 //! The settings of a router, and their defaults.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Settings of a router. Wide because each is a key of its file.
@@ -33,6 +34,30 @@ pub struct Config {
     pub refuses_anonymous: bool,
     /// Sites whose pages may send changes without an `Authorization` header, as [`crate::parse_origin`] returns them.
     pub allowed_origins: Vec<String>,
+    /// The receivers of alerts.
+    pub alerting: AlertingConfig,
+}
+
+/// The settings with which a router sends the alerts of rules.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct AlertingConfig {
+    /// URLs of Alertmanagers, without a slash at their end. Each gets every alert.
+    pub alertmanagers: Vec<String>,
+    /// File with `USER:PASSWORD` or a bearer token for them.
+    pub credentials: Option<PathBuf>,
+    /// File with the CAs of their certificates, in place of those of the system.
+    pub ca_cert: Option<PathBuf>,
+    /// URL under which people reach the routers, without a slash at its end. May be empty.
+    pub external_url: String,
+}
+
+impl AlertingConfig {
+    /// Returns the page of the console that shows a query in PromQL.
+    pub(crate) fn link_to(&self, database: &str, query: &str) -> Option<String> {
+        let base = Some(&self.external_url).filter(|url| !url.is_empty())?;
+        let parameters = serde_urlencoded::to_string([("db", database), ("lang", "promql"), ("q", query)]).ok()?;
+        Some(format!("{base}/ui/#/explore?{parameters}"))
+    }
 }
 
 impl Default for Config {
@@ -52,6 +77,7 @@ impl Default for Config {
             memory_limit_bytes: 4 << 30,
             refuses_anonymous: false,
             allowed_origins: Vec::new(),
+            alerting: AlertingConfig::default(),
         }
     }
 }

@@ -20,6 +20,7 @@ mod continuous; // runs continuous queries
 mod delete; // deletes, in all shards
 mod query; // queries
 mod ready; // readiness check
+mod rules; // recording and alerting rules
 mod status; // status of the cluster
 mod tags; // check of tag names
 mod write; // writes
@@ -31,6 +32,7 @@ mod config; // settings
 mod consistency; // bounded staleness and sessions
 mod database_limits; // points and queries of each database
 mod ignored_input; // input that InfluxDB or Prometheus would ignore
+mod jobs; // work of one router at a time
 mod lookup; // look-ups in the map
 mod metrics; // counters and histograms
 mod opaque; // text of tokens and positions
@@ -51,10 +53,11 @@ use tokio::sync::watch;
 
 use crate::continuous::ContinuousQueries;
 use crate::process::Process;
+use crate::rules::AlertmanagerClient;
 use crate::services::Services;
 
 pub use auth::parse_origin;
-pub use config::Config;
+pub use config::{AlertingConfig, Config};
 pub use http::openapi_document;
 
 /// Addresses at which a router listens, each as `host:port`.
@@ -85,6 +88,9 @@ pub enum RunError {
     /// The nodes belong to different clusters.
     #[error("--nodes: {}", .0.message)]
     MixedClusters(meridian_types::Failure),
+    /// A file of the settings for Alertmanager cannot be used.
+    #[error("--alertmanager: {0}")]
+    Alerting(String),
     /// The gRPC server ended without being told to.
     #[error("the gRPC server failed: {0}")]
     Grpc(#[from] tonic::transport::Error),
@@ -127,13 +133,14 @@ async fn run_router(
     if config.nodes.is_empty() {
         return Err(RunError::NoNodes);
     }
+    let alerts = Arc::new(AlertmanagerClient::load(&env, &config.alerting).await.map_err(RunError::Alerting)?);
     let mut http = listen(&env, Port::RouterHttp, &config.http).await?;
     let mut grpc = listen(&env, Port::RouterGrpc, &config.grpc).await?;
     let addresses = RouterAddresses { http: http.local_addr(), grpc: grpc.local_addr() };
     started(addresses.clone());
     let mut cluster = Cluster::connect(&env, config.nodes.clone());
     // Any cache may hold something that the nodes have forgotten, so the router starts again with none.
-    while let ServingEnd::RolledBack(node) = serve(&env, &config, &cluster, http, grpc, &mut stop).await? {
+    while let ServingEnd::RolledBack(node) = serve(&env, &config, (&cluster, &alerts), http, grpc, &mut stop).await? {
         tracing::warn!(%node, "a node runs on an older copy of its directory: this router drops its caches");
         http = listen(&env, Port::RouterHttp, &addresses.http).await?;
         grpc = listen(&env, Port::RouterGrpc, &addresses.grpc).await?;
@@ -152,13 +159,14 @@ enum ServingEnd {
 async fn serve(
     env: &Env,
     config: &Config,
-    cluster: &Cluster,
+    (cluster, alerts): (&Cluster, &Arc<AlertmanagerClient>),
     http: Box<dyn Listener>,
     grpc: Box<dyn Listener>,
     stop: &mut BoxFuture<'_, ()>,
 ) -> Result<ServingEnd, RunError> {
     let (stop_sender, stopping) = watch::channel(false);
-    let services = Arc::new(Services::new(Process::new(env.clone(), config.clone(), cluster.clone(), stopping)));
+    let process = Process::new(env.clone(), config.clone(), cluster.clone(), stopping);
+    let services = Arc::new(Services::new(process, Arc::clone(alerts)));
     let continuous = ContinuousQueries::new(&services, Arc::clone(&services.auth), Arc::clone(&services.queries));
     let http = http::serve(Arc::clone(&services), http).map_err(RunError::Http);
     let grpc = grpc::serve(Arc::clone(&services), grpc).map_err(RunError::Grpc);
@@ -168,7 +176,8 @@ async fn serve(
             served = async { tokio::try_join!(http, grpc) } => served.map(|_| ServingEnd::Stopped),
             never = services.auth.keep_tokens_current() => match never {},
             never = consistency::warn_of_unknown_region(cluster, config) => match never {},
-            never = continuous.run() => match never {},
+            never = jobs::run(&services, continuous) => match never {},
+            never = jobs::run(&services, Arc::clone(&services.rules)) => match never {},
             never = services.writes.series_cache.evict_idle_forever(&services.env) => match never {},
         }
     };

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use meridian_client::{Cluster, Database, Map};
 use meridian_env::{Clock, Context};
-use meridian_types::{Code, DatabaseId, EpochId, Failure, PolicyError, identifier_is_valid, split_policy};
+use meridian_types::{
+    ClusterVersion, Code, DatabaseId, EpochId, Failure, PolicyError, identifier_is_valid, split_policy,
+};
 
 use crate::config::Config;
 
@@ -43,5 +45,10 @@ pub(crate) fn database_in(map: &Map, name: &str) -> Result<Arc<Database>, Failur
 
 /// Refuses something that the formats before 0.3 cannot express.
 pub(crate) fn needs_upgrade(what: &str) -> Failure {
-    Failure::new(Code::WrongVersion, format!("{what} needs the formats of 0.3: run `meridian cluster upgrade`"))
+    needs_version(what, ClusterVersion::V0_3)
+}
+
+/// Refuses something that the formats before a version cannot express.
+pub(crate) fn needs_version(what: &str, version: ClusterVersion) -> Failure {
+    Failure::new(Code::WrongVersion, format!("{what} needs the formats of {version}: run `meridian cluster upgrade`"))
 }

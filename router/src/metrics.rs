@@ -1,6 +1,7 @@
 //! Metrics of one router, as `/metrics` shows them. No decision depends on them.
 
 mod continuous; // metrics of the continuous queries
+mod rules;
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use prometheus_client::registry::{Registry, Unit};
 use crate::consistency::RequestConsistency;
 
 pub(crate) use continuous::ContinuousMetrics;
+pub(crate) use rules::RuleMetrics;
 
 /// The values of the label of `ignored_input`.
 const IGNORING_ENDPOINTS: [&str; 6] = ["write_v1", "write_v2", "influxql", "flux", "buckets", "prometheus_api"];
@@ -41,6 +43,7 @@ pub(crate) struct Metrics {
     pub(crate) clock_offset: Gauge,
     pub(crate) panics: Counter,
     pub(crate) continuous: ContinuousMetrics,
+    pub(crate) rules: RuleMetrics,
     write_seconds: Histogram,
     query_seconds: Histogram,
     staleness_seconds: Histogram,
@@ -79,6 +82,7 @@ impl Default for Metrics {
             clock_offset: Gauge::default(),
             panics: Counter::default(),
             continuous: ContinuousMetrics::default(),
+            rules: RuleMetrics::default(),
             write_seconds: seconds(),
             query_seconds: seconds(),
             staleness_seconds: Histogram::new(exponential_buckets(0.125, 2.0, 14)),
@@ -96,6 +100,7 @@ impl Metrics {
     fn register(&mut self) {
         let registry = &mut self.registry;
         self.continuous.register(registry);
+        self.rules.register(registry);
         registry.register("requests", "Requests by endpoint and outcome", self.requests.clone());
         registry.register("points_written", "Field values acknowledged", self.points_written.clone());
         let replaced = "Field values acknowledged that a later row of their request replaced";

@@ -10,6 +10,7 @@ use crate::delete::DeletePath;
 use crate::process::Process;
 use crate::query::QueryService;
 use crate::ready::Readiness;
+use crate::rules::{AlertmanagerClient, RuleService};
 use crate::tags::TagChecker;
 use crate::write::WritePath;
 
@@ -23,11 +24,12 @@ pub(crate) struct Services {
     pub(crate) deletes: Arc<DeletePath>,
     pub(crate) queries: Arc<QueryService>,
     pub(crate) feed: Arc<ChangeFeed>,
+    pub(crate) rules: Arc<RuleService>,
     pub(crate) readiness: Readiness,
 }
 
 impl Services {
-    pub(crate) fn new(process: Process) -> Self {
+    pub(crate) fn new(process: Process, alertmanagers: Arc<AlertmanagerClient>) -> Self {
         let auth = Arc::new(Authorizer::new(&process));
         let catalogue = Arc::new(CatalogueService::new(&process, &auth));
         let tags = Arc::new(TagChecker::new(process.cluster.clone()));
@@ -35,7 +37,8 @@ impl Services {
         let deletes = Arc::new(DeletePath::new(&process, &auth, &tags, &writes));
         let queries = Arc::new(QueryService::new(&process, &auth, tags, &catalogue, &writes, &deletes));
         let feed = Arc::new(ChangeFeed::new(&process, &auth));
-        Self { readiness: Readiness::new(&process), process, auth, catalogue, writes, deletes, queries, feed }
+        let rules = Arc::new(RuleService::new(&process, &auth, &queries, &writes, alertmanagers));
+        Self { readiness: Readiness::new(&process), process, auth, catalogue, writes, deletes, queries, feed, rules }
     }
 }
 

@@ -92,6 +92,9 @@ struct RouterSettings {
     /// Do not take the database of metrics from X-Scope-OrgID, THANOS-TENANT or AccountID
     #[arg(long)]
     ignore_tenant_headers: bool,
+    /// Alertmanagers, each of which gets every alert of the rules
+    #[arg(long, value_delimiter = ',', value_name = "URL,…", value_parser = crate::serve::router::base_url)]
+    alertmanager: Vec<String>,
     /// Sites whose pages may send changes without an Authorization header; * is all
     #[arg(long, value_delimiter = ',', value_name = "ORIGIN,…", value_parser = meridian_router::parse_origin)]
     allowed_origins: Vec<String>,
@@ -210,6 +213,7 @@ async fn up(
         grpc: args.grpc.clone(),
         nodes: nodes.clone(),
         allowed_origins: args.router.allowed_origins.clone(),
+        alerting: meridian_router::AlertingConfig { alertmanagers: args.router.alertmanager.clone(), ..<_>::default() },
         auto_create_databases: true,
         prometheus_database: args.router.prometheus_database.clone(),
         ignores_tenant_headers: args.router.ignore_tenant_headers,

@@ -1,9 +1,11 @@
 //! `meridian router`: runs a stateless router. Any number of routers can serve one cluster.
 
+use std::path::PathBuf;
+
 use meridian_commands::failure::CliError;
 use meridian_commands::terminal::output;
-use meridian_env::Env;
-use meridian_router::{Config, parse_origin};
+use meridian_env::{Env, is_base_url};
+use meridian_router::{AlertingConfig, Config, parse_origin};
 use meridian_types::CertificateRole;
 use tokio::sync::oneshot;
 
@@ -63,6 +65,30 @@ impl Program for Router {
             shape: Shape::Switch,
             default: Some("false"),
             help: "Do not take the database of metrics from X-Scope-OrgID, THANOS-TENANT or AccountID",
+        },
+        Setting {
+            key: "alertmanager",
+            shape: Shape::Many("URL"),
+            default: Some(""),
+            help: "Alertmanagers, each of which gets every alert of the rules; give all routers the same",
+        },
+        Setting {
+            key: "alertmanager_credentials",
+            shape: Shape::One("FILE"),
+            default: Some(""),
+            help: "File with USER:PASSWORD or a bearer token for the Alertmanagers",
+        },
+        Setting {
+            key: "alertmanager_ca_cert",
+            shape: Shape::One("FILE"),
+            default: Some(""),
+            help: "CAs of the Alertmanagers' certificates, in place of those of the system",
+        },
+        Setting {
+            key: "external_url",
+            shape: Shape::One("URL"),
+            default: Some(""),
+            help: "URL under which people reach the routers, for the links in alerts",
         },
         Setting {
             key: "otlp_grpc_bytes",
@@ -155,6 +181,15 @@ fn config(values: &mut Values, security: &SecuritySettings) -> Config {
             .iter()
             .any(|address| settings::listens(address, security.insecure_listen).is_err()),
         allowed_origins: values.take("allowed_origins", origins),
+        alerting: AlertingConfig {
+            alertmanagers: values.take("alertmanager", |list| {
+                list.split(',').map(str::trim).filter(|url| !url.is_empty()).map(base_url).collect()
+            }),
+            credentials: values.take("alertmanager_credentials", optional_path),
+            ca_cert: values.take("alertmanager_ca_cert", optional_path),
+            external_url: values
+                .take("external_url", |url| if url.is_empty() { Ok(String::new()) } else { base_url(url) }),
+        },
         http,
         grpc,
         nodes: values.take("nodes", settings::addresses),
@@ -169,6 +204,18 @@ fn config(values: &mut Values, security: &SecuritySettings) -> Config {
             .take("query_memory_bytes", |text| sizing::bytes_or(text, defaults.query_memory_bytes)),
         ..defaults
     }
+}
+
+/// Parses the URL of a server. The error does not repeat it, since it may have a password.
+pub(super) fn base_url(url: &str) -> Result<String, String> {
+    match url.trim_end_matches('/') {
+        url if is_base_url(url) => Ok(url.to_owned()),
+        _ => Err("write http://HOST:PORT or https://HOST:PORT, with a path if needed, and without credentials".into()),
+    }
+}
+
+fn optional_path(text: &str) -> Result<Option<PathBuf>, String> {
+    Ok((!text.is_empty()).then(|| text.into()))
 }
 
 fn origins(list: &str) -> Result<Vec<String>, String> {

@@ -20,6 +20,7 @@ pub(crate) mod propose; // writes to shards
 mod proximity; // rank of each node
 mod replica_search; // order in which replicas are asked
 mod rollback; // notices nodes with an older directory
+mod rule_store; // recording and alerting rules
 pub(crate) mod scan; // reads from shards
 mod scan_stream; // streams that scans reuse
 mod scope; // staleness bound and session of a request

@@ -13,6 +13,7 @@ use meridian_types::{
 
 use self::limits::LimitArgs;
 use self::metric_settings::MetricArgs;
+pub(crate) use self::metric_settings::years_as_days;
 use crate::failure::CliError;
 use crate::server::Server;
 use crate::terminal::confirm::Confirmation;
@@ -68,7 +69,7 @@ struct Create {
     json: bool,
 }
 
-/// Change a database: its retention, how far ahead its points may be, its limits, the labels of its metrics, or
+/// Change a database: its retention, how far ahead its points may be, its limits, how it keeps metrics, or
 /// integers to floats
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -82,6 +83,7 @@ Examples:
   meridian db alter metrics --retention 90d
   meridian db alter metrics --max-series 1000000 --max-points-per-second 500000 --max-queries 16
   meridian db alter prometheus --promote k8s.namespace.name,k8s.pod.name
+  meridian db alter prometheus --replica-labels prometheus_replica --thin 0s:15s,30d:5m,1y:1h
   meridian db alter metrics --float cpu usage")]
 struct Alter {
     /// Name of the database, which means its default retention policy, or DATABASE/POLICY
@@ -240,7 +242,8 @@ async fn alter(args: Alter, server: &Server) -> Result<(), CliError> {
     let (databases, policies) = policies(server).await?;
     let stored = policies.find(&args.name).map_err(not_listed)?;
     let kept = databases.iter().find(|database| database.name == stored).map_or(0, |database| database.retention);
-    let goes_on = match expiring(&args, stored, kept, server).await {
+    let losses = expiring(&args, stored, kept, server).await.into_iter().chain(args.metrics.loss(&args.name));
+    let goes_on = match losses.reduce(|first, second| format!("{first}\n{second}")) {
         Some(loss) => args.confirmation.confirm(&server.env, &loss, "yes").await?,
         None if args.confirmation.dry_run => {
             args.confirmation.confirm(&server.env, "This deletes no rows.", "").await?

@@ -1,4 +1,4 @@
-//! `meridian import`: loads files, folders and stdin in any format, or copies a running InfluxDB. Settles formats and
+//! `meridian import`: loads files, folders and stdin in any format, or copies a running server. Settles formats and
 //! destinations before it writes anything, sends several requests at a time, and ends with an exact summary.
 
 mod advice; // commands that would work
@@ -8,13 +8,15 @@ mod file; // one input and its format
 mod findings; // bad cells, gaps and notes
 mod flags; // options of tables
 mod folder; // finds the files
-mod influxdb; // copies a running server
+mod influxdb; // copies a running InfluxDB
 mod overwrites; // finds rows that replace each other
 mod plan; // everything that is settled before the first write
 mod policies; // creates databases and retention policies
+mod prometheus; // copies a running Prometheus
 mod reader; // the rows of all files
 mod routes; // destinations of InfluxDB's export files
 mod spool; // temporary files
+mod state; // the file from which a copy resumes
 mod survey; // first pass over InfluxDB's export files
 mod table; // the rows of one table
 
@@ -64,10 +66,11 @@ Examples:
   meridian import plant/ --db copy
   meridian import influx-export.lp.gz
   meridian import --from-influxdb http://127.0.0.1:18086 --db telegraf
+  meridian import --from-prometheus http://127.0.0.1:9090 --db prometheus --start -1y
   zcat day-*.gz | meridian import - --db metrics --precision s --json")]
 pub struct ImportArgs {
     /// Files and folders, or - for stdin
-    #[arg(value_name = "FILE", required_unless_present = "from_influxdb", conflicts_with = "from_influxdb")]
+    #[arg(value_name = "FILE", required_unless_present = "server_to_copy", conflicts_with = "server_to_copy")]
     paths: Vec<PathBuf>,
     /// The database, or DATABASE/POLICY [default: those that InfluxDB or its export file names]
     #[arg(long)]
@@ -103,6 +106,25 @@ pub struct ImportArgs {
     text: TextArgs,
     #[command(flatten, next_help_heading = "A running InfluxDB")]
     influx: influxdb::InfluxArgs,
+    #[command(flatten, next_help_heading = "A running Prometheus")]
+    prometheus: prometheus::PrometheusArgs,
+    #[command(flatten, next_help_heading = "Either server")]
+    copy: CopyArgs,
+}
+
+/// Options of a copy from any server.
+#[derive(Debug, clap::Args)]
+#[group(requires = "server_to_copy", conflicts_with = "paths")]
+struct CopyArgs {
+    /// First instant: 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    start: Option<String>,
+    /// First instant that is not copied
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    end: Option<String>,
+    /// File from which the same command resumes; by default one in ~/.local/state/meridian
+    #[arg(long, value_name = "FILE")]
+    state_file: Option<PathBuf>,
 }
 
 /// The object that `--json` prints.
@@ -121,6 +143,10 @@ pub(crate) async fn run(args: ImportArgs, server: &Server) -> Result<(), CliErro
     if args.influx.from_influxdb.is_some() {
         args.refuse_table_flags("--from-influxdb")?;
         return influxdb::run(&args, server).await;
+    }
+    if args.prometheus.from_prometheus.is_some() {
+        args.refuse_table_flags("--from-prometheus")?;
+        return prometheus::run(&args, server).await;
     }
     if args.dry_run {
         return until_interrupt(dry_run::run(&args, server)).await;

@@ -21,6 +21,7 @@ mod export;
 mod import;
 mod placement;
 mod query;
+mod rules;
 mod schema;
 mod shard;
 mod smoke;
@@ -29,7 +30,8 @@ mod write;
 
 use futures::future::LocalBoxFuture;
 use meridian_env::Env;
-use meridian_types::{Duration, parse_duration};
+use meridian_types::metrics::NAME_TAG;
+use meridian_types::{Duration, name_is_valid, parse_duration};
 
 pub use crate::cluster::is_final;
 use crate::failure::CliError;
@@ -44,7 +46,7 @@ pub const GLOBAL: &str = "Global options";
 pub enum ClientCommand {
     /// Store line protocol from a file or stdin
     Write(write::WriteArgs),
-    /// Load line protocol, CSV, JSON, Parquet or workbooks, or copy a running InfluxDB
+    /// Load line protocol, CSV, JSON, Parquet or workbooks, or copy a running InfluxDB or Prometheus
     Import(Box<import::ImportArgs>),
     Export(export::Args),
     /// Run a query, given by flags or in InfluxQL, Flux or PromQL
@@ -60,6 +62,7 @@ pub enum ClientCommand {
     Shard(shard::Args),
     /// Create, list and drop databases
     Db(db::Args),
+    Rules(rules::Args),
     /// Say where replicas go, and who leads
     Placement(placement::Args),
     Backup(backup::Args),
@@ -103,6 +106,7 @@ impl ClientCommand {
             Self::Cluster(args) => Box::pin(until_interrupt(cluster::run(args, server))),
             Self::Shard(args) => Box::pin(until_interrupt(shard::run(args, server))),
             Self::Db(args) => Box::pin(until_interrupt(db::run(args, server))),
+            Self::Rules(args) => Box::pin(until_interrupt(rules::run(args, server))),
             Self::Placement(args) => Box::pin(until_interrupt(placement::run(args, server))),
             Self::Backup(args) => Box::pin(backup::run(env, args, server)),
             Self::Cert(args) => Box::pin(cert::run(env, args)),
@@ -127,5 +131,15 @@ pub fn positive_duration(text: &str) -> Result<Duration, String> {
         Ok(span) if span.nanos() > 0 => Ok(span),
         Ok(_) => Err("must be above zero".into()),
         Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Parses an argument that is a label.
+fn label(text: &str) -> Result<(String, String), &'static str> {
+    match text.split_once('=') {
+        Some((name, value)) if name_is_valid(name) && name != NAME_TAG && !value.is_empty() => {
+            Ok((name.to_owned(), value.to_owned()))
+        }
+        _ => Err("write NAME=VALUE, such as cluster=eu"),
     }
 }

@@ -7,6 +7,7 @@
 pub mod delete_predicate;
 pub mod encoding;
 pub mod federation; // the answer of `/federate`
+pub mod history; // answers of other servers as requests of remote write
 pub mod labels;
 pub mod line_protocol;
 pub mod otlp;

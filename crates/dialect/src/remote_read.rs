@@ -80,6 +80,13 @@ pub enum ReadRequestError {
     ResponseType,
 }
 
+/// Returns a compressed `ReadRequest` with one query.
+pub fn encode_request(query: ReadQuery) -> Vec<u8> {
+    crate::snappy::compress(
+        &ReadRequest { queries: vec![query], accepted_response_types: vec![SAMPLES] }.encode_to_vec(),
+    )
+}
+
 /// Decodes a decompressed `ReadRequest`.
 pub fn decode_request(bytes: &[u8]) -> Result<Vec<ReadQuery>, ReadRequestError> {
     if bytes.len() > REQUEST_BYTES_MAX {

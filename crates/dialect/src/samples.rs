@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
+use meridian_histogram::NativeHistogram;
 use meridian_types::Failure;
 
 use crate::labels;
@@ -121,6 +122,31 @@ struct ExemplarEntry {
 }
 
 impl SampleBatch {
+    /// Makes a batch of series with one sample each, all for one time. Each has labels, and a float or a histogram.
+    pub fn of_instant<'a>(
+        time_ms: i64,
+        series: impl Iterator<Item = (&'a [(String, String)], f64, Option<&'a NativeHistogram>)>,
+        reserve: ReserveMemory<'_>,
+    ) -> Result<Self, DecodeError> {
+        let mut batch = BatchBuilder::new(Bytes::new(), reserve)?;
+        for (pairs, value, histogram) in series {
+            match histogram {
+                None => batch.push_sample(Sample { time_ms, value })?,
+                Some(histogram) => {
+                    if let Some(invalid) = batch.push_histogram(time_ms, histogram.clone())? {
+                        batch.reject(Rejection::Histogram(invalid), b"", 1);
+                    }
+                }
+            }
+            let bytes = pairs.iter().map(|(name, value)| name.len() + value.len() + labels::OVERHEAD_BYTES_MAX).sum();
+            let labels = batch.build(bytes, |built| {
+                pairs.iter().for_each(|(name, value)| labels::put(name.as_bytes(), value.as_bytes(), built));
+            })?;
+            batch.end_series(labels)?;
+        }
+        Ok(batch.finish())
+    }
+
     /// Returns the series in the order of the request. One may come several times.
     pub fn series(&self) -> impl Iterator<Item = SeriesSamples<'_>> {
         self.series.iter().map(|SeriesEntry { labels, samples, point }| SeriesSamples {

@@ -1,4 +1,4 @@
-//! Decompresses snappy's block format. Allocates only after the declared length is checked.
+//! Snappy's block format. Allocates only after the declared length is checked.
 
 use meridian_types::limits;
 
@@ -8,6 +8,11 @@ use crate::samples::{DecodeError, ReserveMemory};
 const RATIO_MAX: usize = 22;
 /// First bytes of snappy's other format.
 const STREAM_MAGIC: &[u8] = b"\xff\x06\0\0sNaPpY";
+
+/// Compresses one block of less than 4 GiB.
+pub(crate) fn compress(bytes: &[u8]) -> Vec<u8> {
+    snap::raw::Encoder::new().compress_vec(bytes).expect("it is far below 4 GiB")
+}
 
 /// Decompresses one block.
 pub fn decompress(block: &[u8], reserve: ReserveMemory<'_>) -> Result<Vec<u8>, DecodeError> {

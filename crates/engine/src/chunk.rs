@@ -98,9 +98,14 @@ impl Chunk {
         if rows.len() == self.times.len() {
             return self;
         }
+        self.selected(rows)
+    }
+
+    /// Copies the given rows, which are in order, and all of the text.
+    pub(crate) fn selected(&self, rows: &[usize]) -> Self {
         let times = rows.iter().map(|row| self.times[*row]).collect();
         let columns = self.columns.iter().map(|column| column.select(rows)).filter(|column| !column.cells.is_empty());
-        Self { times, columns: columns.collect(), text: self.text }
+        Self { times, columns: columns.collect(), text: self.text.clone() }
     }
 
     /// Copies some rows, with only their text. `is_text` tells which columns have string cells.

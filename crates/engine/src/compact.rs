@@ -1,5 +1,5 @@
-//! Compaction: merges small files into fewer ones, and removes deleted rows, expired rows and the names of series that
-//! are gone from the disk.
+//! Compaction: merges small files into fewer ones, and removes deleted, expired and thinned rows, and the names of
+//! series that are gone, from the disk.
 //!
 //! `plan` chooses the blocks. `job` merges them series by series, and commits the results with one manifest.
 //! `merge_shared` is its fast way for chunks that several small series share. `series_files` merges the series table.
@@ -42,6 +42,7 @@ impl Engine {
         }
         let (blocks, flushes) = (&store.manifest.blocks, self.flushes);
         let merge = plan::plan(blocks, flushes, &partition_max)
+            .or_else(|| plan::plan_thinning(&store.manifest, flushes).filter(|_| store.manifest.tombstones.is_empty()))
             .filter(|merge| merge.blocks.iter().map(|index| blocks[*index].meta.bytes).sum::<u64>() <= room_bytes);
         if merge.is_none() && store.manifest.tombstones.is_empty() {
             return None;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use meridian_frame::{Field, measurement_check};
 use meridian_query::Matcher;
-use meridian_types::{FieldType, Map, MapHasher, SeriesKey, SeriesNumber, Timestamp};
+use meridian_types::{FieldType, Map, MapHasher, SeriesKey, SeriesNumber, Thinning, Timestamp};
 use roaring::RoaringBitmap;
 use smol_str::SmolStr;
 
@@ -29,6 +29,7 @@ pub(crate) struct Database {
     pub(crate) stats: Stats,
     /// Rows before this time are expired.
     pub(crate) cutoff: Option<Timestamp>,
+    pub(crate) thinning: Thinning,
     pub(crate) newest_rows: NewestRows,
 }
 
@@ -51,7 +52,8 @@ impl Database {
             columns.sort_unstable_by_key(|(number, _)| *number);
             (name.to_owned(), columns.into_iter().map(|(_, column)| column).collect())
         });
-        DatabaseState { cutoff: self.cutoff.map(Timestamp::nanos), measurements: measurements.collect() }
+        let cutoff = self.cutoff.map(Timestamp::nanos);
+        DatabaseState { cutoff, measurements: measurements.collect(), thinning: self.thinning.clone() }
     }
 }
 

@@ -18,7 +18,16 @@ impl Engine {
     /// until a compaction removes them.
     pub fn delete(&mut self, index: u64, database: DatabaseId, selection: Selection) {
         let series = self.covered_series(database, &selection);
-        let Some((series, db)) = self.note_fault(series).zip(self.databases.get_mut(&database)) else { return };
+        let Some(series) = self.note_fault(series) else { return };
+        let uncovered = self.uncovered_by(database, selection.range, &series);
+        let Some(uncovered) = self.note_fault(uncovered) else { return };
+        for (selection, series) in [(selection, series)].into_iter().chain(uncovered) {
+            self.delete_series(index, database, selection, series);
+        }
+    }
+
+    fn delete_series(&mut self, index: u64, database: DatabaseId, selection: Selection, series: RoaringBitmap) {
+        let Some(db) = self.databases.get_mut(&database) else { return };
         for number in (&series - &*self.cold).into_iter().map(SeriesNumber) {
             let position = self.series.position(number);
             let rows = &mut self.series.rows[position];
@@ -106,7 +115,7 @@ impl Engine {
     }
 
     /// Returns the series that fulfil the matchers, of one measurement or of all.
-    fn select(
+    pub(crate) fn select(
         &self,
         database: DatabaseId,
         measurement: Option<&str>,

@@ -21,7 +21,7 @@
 //!
 //! - `read::view` takes the series that a query reads, and `parts` splits the time of long ones.
 //! - `read` finds the chunks of a series. `pushdown` applies `conditions` and aggregates to single chunks.
-//! - `merge` merges all chunks of a series into one sequence of rows.
+//! - `thin` hides all but the first row of each interval, and `merge` merges the chunks into one sequence of rows.
 //! - `shard_slices` computes the answer of a view in slices of bounded size, and `sliced_answer` merges those of views.
 //! - `read::page` reads the rows as they are stored, for the change feed.
 //!
@@ -74,6 +74,7 @@ mod table_samples;
 mod table_writer;
 mod tags;
 mod task;
+mod thin;
 mod tombstone;
 mod write;
 

@@ -99,7 +99,7 @@ impl Engine {
 }
 
 fn restore_database(state: &DatabaseState) -> Option<Database> {
-    let mut database = Database::default();
+    let mut database = Database { thinning: state.thinning.clone(), ..Database::default() };
     if let Some(cutoff) = state.cutoff {
         database.cutoff = Some(Timestamp::new(cutoff).ok()?);
     }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_types::{DatabaseId, FieldType, SeriesNumber};
+use meridian_types::{DatabaseId, FieldType, SeriesNumber, Thinning};
 use serde::{Deserialize, Serialize};
 
 use crate::block::BlockMeta;
@@ -17,8 +17,8 @@ use crate::tags::SeriesCounts;
 use crate::tombstone::Tombstone;
 
 const MAGIC: [u8; 4] = *b"MMAN";
-/// The newest version. Version 1 has no [`SeriesState`].
-const VERSION: u32 = 2;
+/// The newest version, which only shards with thinning write. Version 1 has no [`SeriesState`].
+const VERSION: u32 = 3;
 const HEADER_BYTES: usize = 16;
 /// A larger file is no manifest.
 pub(crate) const BYTES_MAX: u64 = 1 << 30;
@@ -71,6 +71,9 @@ pub(crate) struct DatabaseState {
     pub(crate) cutoff: Option<i64>,
     /// The columns of each measurement, by number.
     pub(crate) measurements: BTreeMap<String, Vec<(String, FieldType)>>,
+    /// Stored at the end of version 3.
+    #[serde(skip)]
+    pub(crate) thinning: Thinning,
 }
 
 /// A delete that still hides rows of some block.
@@ -103,6 +106,9 @@ pub(crate) struct BlockRecord {
     pub(crate) clean: u64,
     /// Length of the block's time partition, in nanoseconds.
     pub(crate) partition: i64,
+    /// Shortest interval to which its metrics were thinned, in nanoseconds, or 0. Stored at the end of version 3.
+    #[serde(skip)]
+    pub(crate) thinned: i64,
 }
 
 impl BlockRecord {
@@ -147,9 +153,14 @@ impl Manifest {
 
     /// Encodes as `"MMAN" version:u32 length:u32 crc:u32 | postcard`.
     pub(crate) fn encode(&self) -> Result<Vec<u8>, StoreError> {
+        let thinnings = Vec::from_iter(self.databases.values().map(|state| &state.thinning));
         let (version, body) = match &self.series {
+            series if thinnings.iter().any(|thinning| !thinning.is_empty()) => {
+                let thinned = Vec::from_iter(self.blocks.iter().map(|block| block.thinned));
+                (VERSION, postcard::to_stdvec(&(self, series, thinnings, thinned)))
+            }
             None => (1, postcard::to_stdvec(self)),
-            Some(series) => (VERSION, postcard::to_stdvec(&(self, series))),
+            Some(series) => (2, postcard::to_stdvec(&(self, series))),
         };
         let body = body.map_err(|e| StoreError::Io(format!("encoding a manifest: {e}")))?;
         let length = u32::try_from(body.len()).ok().filter(|_| body.len() as u64 <= BYTES_MAX - HEADER_BYTES as u64);
@@ -186,11 +197,23 @@ impl Manifest {
         }
         let manifest = match number(4) {
             1 => postcard::from_bytes(body),
-            _ => postcard::from_bytes(body).map(|(rest, series)| Self { series: Some(series), ..rest }),
+            2 => postcard::from_bytes(body).map(|(rest, series)| Self { series: Some(series), ..rest }),
+            _ => postcard::from_bytes(body).and_then(Self::with_thinning),
         };
         let manifest = manifest.map_err(|e| damaged(&format!("cannot be read: {e}")))?;
         manifest.check().map_err(damaged)?;
         Ok(manifest)
+    }
+
+    /// Joins the parts of version 3.
+    fn with_thinning(parts: (Self, Option<SeriesState>, Vec<Thinning>, Vec<i64>)) -> postcard::Result<Self> {
+        let (mut manifest, series, thinnings, thinned) = parts;
+        if thinnings.len() != manifest.databases.len() || thinned.len() != manifest.blocks.len() {
+            return Err(postcard::Error::DeserializeBadEncoding);
+        }
+        manifest.databases.values_mut().zip(thinnings).for_each(|(state, thinning)| state.thinning = thinning);
+        manifest.blocks.iter_mut().zip(thinned).for_each(|(block, thinned)| block.thinned = thinned);
+        Ok(Self { series, ..manifest })
     }
 
     /// Panics unless this manifest may replace `before`. The next start would refuse a wrong one as damaged, and by
@@ -232,7 +255,8 @@ mod tests {
 
     fn example() -> Manifest {
         let columns = vec![("usage".to_owned(), FieldType::F64), ("count".to_owned(), FieldType::I64)];
-        let database = DatabaseState { cutoff: Some(-5), measurements: [("cpu".to_owned(), columns)].into() };
+        let database =
+            DatabaseState { cutoff: Some(-5), measurements: [("cpu".to_owned(), columns)].into(), ..<_>::default() };
         let meta = BlockMeta {
             number: 3,
             database: DatabaseId(1),
@@ -254,7 +278,7 @@ mod tests {
             next_series: 2,
             tombstones: vec![TombstoneState { database: DatabaseId(1), index: 41, selection: vec![7] }],
             series_tables: vec![SeriesTableRecord { file: 1, bytes: 80, hash: 5, first: SeriesNumber(0) }],
-            blocks: vec![BlockRecord { meta, first: 1, last: 40, clean: 0, partition: 86_400_000_000_000 }],
+            blocks: vec![BlockRecord { meta, first: 1, last: 40, clean: 0, partition: 86_400_000_000_000, thinned: 0 }],
             next_file: 4,
             series: None,
         }
@@ -271,10 +295,21 @@ mod tests {
         Manifest { series: Some(series), ..example() }
     }
 
+    fn example_with_thinning() -> Manifest {
+        let mut manifest = example_with_series();
+        manifest.databases.get_mut(&DatabaseId(1)).unwrap().thinning = vec![(60, 30), (120, 5)].try_into().unwrap();
+        manifest.blocks[0].thinned = 5;
+        manifest
+    }
+
     #[test]
     fn golden() {
-        let goldens = [include_str!("../testdata/manifest_v1.txt"), include_str!("../testdata/manifest_v2.txt")];
-        for (manifest, golden) in [example(), example_with_series()].into_iter().zip(goldens) {
+        let goldens = [
+            include_str!("../testdata/manifest_v1.txt"),
+            include_str!("../testdata/manifest_v2.txt"),
+            include_str!("../testdata/manifest_v3.txt"),
+        ];
+        for (manifest, golden) in [example(), example_with_series(), example_with_thinning()].into_iter().zip(goldens) {
             let hex: String = golden.lines().filter(|line| !line.starts_with('#')).collect();
             let bytes = manifest.encode().expect("encodes");
             let found: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

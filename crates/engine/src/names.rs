@@ -72,6 +72,9 @@ impl Engine {
         let Some((hot, range)) = measurement.hot.as_ref().zip(self.visible_range(database, plan.range)) else {
             return PendingNames::default();
         };
+        // A hidden row is still on some replicas, so the row that hides it must count on all.
+        let thinner = self.thinner(database).filter(|_| &*hot.identity.name == meridian_types::metrics::MEASUREMENT);
+        let range = thinner.and_then(|thinner| self.visible_range(database, thinner.widened(range))).unwrap_or(range);
         let is_all = matchers.is_empty() && plan.predicate.is_none();
         // The counts have the tags of all metrics, which say nothing about one of them.
         let tags = measurement.counts.tags().take_while(|_| *of == NamesOf::Tags && !is_metric);

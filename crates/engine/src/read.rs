@@ -34,6 +34,7 @@ use crate::memtable::tail::overlaps;
 use crate::merge::VisibleChunk;
 use crate::sealed_chunk::{self, SealedChunk};
 use crate::store::StoredBlock;
+use crate::thin::{RowThinner, is_thinned};
 use crate::tombstone::Tombstones;
 
 /// Series whose rows are counted for an estimate. The others are assumed to be like them.
@@ -50,11 +51,14 @@ pub(crate) struct Sources {
     tombstones: Arc<Tombstones>,
     /// If set, only chunks that these steps see are read.
     grid: Option<Grid>,
+    thinner: Option<Arc<RowThinner>>,
 }
 
 impl Engine {
     /// Returns all of a database that may have rows inside `range`, without its series.
     pub(crate) fn sources(&self, database: DatabaseId, range: TimeRange) -> Sources {
+        let thinner = self.thinner(database).map(Arc::new);
+        let range = thinner.as_ref().map_or(range, |thinner| thinner.widened(range));
         let blocks = self.store.iter().flat_map(|store| &store.blocks);
         let blocks = blocks.filter(|stored| stored.record.meta.database == database && stored.overlaps(range));
         Sources {
@@ -63,6 +67,7 @@ impl Engine {
             buffers: self.databases.get(&database).map(|db| db.buffers.clone()).unwrap_or_default(),
             tombstones: Arc::clone(&self.tombstones),
             grid: None,
+            thinner,
         }
     }
 
@@ -103,6 +108,7 @@ impl Sources {
 
     /// Returns a copy without the blocks that have no rows inside `range`.
     fn within(&self, range: TimeRange) -> Self {
+        let range = self.thinner.as_ref().map_or(range, |thinner| thinner.widened(range));
         let mut sources = self.clone();
         sources.blocks.retain(|stored| stored.overlaps(range));
         sources
@@ -206,9 +212,20 @@ impl SeriesReader {
         projection: Projection<'_>,
         pushdown: &Pushdown,
     ) -> Result<SeriesChunks, StoreError> {
-        let chunks = self.chunks(series, range, projection)?;
+        let thinner = self.sources.thinner.clone().filter(|thinner| {
+            thinner.covers(range.start().nanos(), range.end().nanos() - 1) && is_thinned(series.identity())
+        });
+        let thinning = thinner.as_deref().map(RowThinner::thinning);
+        let widened = thinner.as_ref().map_or(range, |thinner| thinner.widened(range));
+        let mut chunks = self.chunks(series, widened, projection)?;
+        if let Some(grid) = self.sources.grid {
+            // A row that no step sees may hide one that is seen.
+            let reach = |last: i64| thinning.map_or(last, |thinning| thinning.interval_around(last).end - 1);
+            chunks.retain(|chunk| grid.sees((chunk.span.0, reach(chunk.span.1))));
+        }
         let (mut parts, none) = (SeriesChunks::default(), Pushdown::default());
-        let alone = if pushdown.is_empty() { Vec::new() } else { without_overlap(&chunks) };
+        // Statistics count hidden rows, and a condition could remove the row that hides them.
+        let alone = if pushdown.is_empty() || thinner.is_some() { Vec::new() } else { without_overlap(&chunks) };
         let mut chunks: Vec<_> = chunks.into_iter().enumerate().collect();
         chunks.sort_by_key(|(_, chunk)| if limit.newest_first { !chunk.span.1 } else { chunk.span.0 });
         let mut decoded = Vec::new();
@@ -216,7 +233,11 @@ impl SeriesReader {
         // take a read of its own, which decodes all before it once more.
         let mut room = limit.bytes_max;
         for (position, chunk) in chunks {
-            let edge = timestamp(if limit.newest_first { chunk.span.1.saturating_add(1) } else { chunk.span.0 });
+            let edge = timestamp(match (limit.newest_first, thinning) {
+                (false, _) => chunk.span.0,
+                (true, None) => chunk.span.1.saturating_add(1),
+                (true, Some(thinning)) => thinning.interval_around(chunk.span.1).end,
+            });
             if room == 0 && !decoded.is_empty() && range.start() < edge && edge < range.end() {
                 parts.stopped_at = Some(edge);
                 break;
@@ -236,6 +257,9 @@ impl SeriesReader {
         }
         decoded.sort_by_key(|(position, _)| *position);
         parts.rows = decoded.into_iter().map(|(_, rows)| rows).collect();
+        if let Some(thinner) = thinner {
+            thinner.thin(&mut parts.rows, widened);
+        }
         Ok(parts)
     }
 
@@ -270,7 +294,7 @@ impl SeriesReader {
         projection: Projection<'_>,
     ) -> Result<Vec<ReadChunk>, StoreError> {
         let mut chunks = Vec::new();
-        let Sources { blocks, frozen, buffers, tombstones, grid } = &self.sources;
+        let Sources { blocks, frozen, buffers, tombstones, .. } = &self.sources;
         for (index, (stored, cursor)) in blocks.iter().zip(&mut self.cursors).enumerate() {
             let found = cursor.find(series.number, range, projection)?;
             if !found.is_empty() {
@@ -293,9 +317,6 @@ impl SeriesReader {
         }
         let newest = series.rows.sealed(buffers, range);
         chunks.extend(newest.into_iter().filter_map(|sealed| ReadChunk::of(sealed, &Arc::default())));
-        if let Some(grid) = grid {
-            chunks.retain(|chunk| grid.sees(chunk.span));
-        }
         Ok(chunks)
     }
 

@@ -59,8 +59,8 @@ impl SealedPart {
         Self { rows, hidden: Arc::default() }
     }
 
-    fn decode(&self) -> Result<VisibleChunk, StoreError> {
-        Ok(VisibleChunk { chunk: self.rows.chunk(Projection::All)?, hidden: Arc::clone(&self.hidden) })
+    pub(crate) fn decode(&self, projection: Projection<'_>) -> Result<VisibleChunk, StoreError> {
+        Ok(VisibleChunk { chunk: self.rows.chunk(projection)?, hidden: Arc::clone(&self.hidden) })
     }
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn rechunk(
     let (open, text) = (ChunkBuilder::default(), String::new());
     let mut rechunker = Rechunker { types, limits, open, text, last: None, chunks: Vec::new() };
     if !follow_each_other(parts) {
-        let parts = parts.iter().map(SealedPart::decode).collect::<Result<Vec<_>, _>>()?;
+        let parts = parts.iter().map(|part| part.decode(Projection::All)).collect::<Result<Vec<_>, _>>()?;
         rechunker.push_overlapping(&parts, range);
         rechunker.finish_chunk();
         return Ok(rechunker.chunks);
@@ -91,7 +91,7 @@ pub(crate) fn rechunk(
             rechunker.finish_chunk();
             rechunker.chunks.push(part.rows.clone());
         } else {
-            let part = part.decode()?;
+            let part = part.decode(Projection::All)?;
             rechunker.push_rows(&part.chunk, part.inside(range));
         }
     }

@@ -22,6 +22,7 @@ mod small_series;
 mod statistics;
 mod tag_names;
 mod tags;
+mod thinning;
 mod uniform_rows;
 
 use crate::{Engine, Stats, View, WriteRefused, Written};

@@ -1,6 +1,7 @@
 //! An HTTP/1.1 client for servers outside the cluster, on the connections of [`Env`]. Bounds every wait. Repeats no
 //! request, and follows no redirect.
 
+mod credentials; // secrets and CAs from files
 mod proxies; // chooses the proxy for a URL
 mod tunnel; // connects to a proxy, and through it
 
@@ -19,6 +20,7 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 
+pub use self::credentials::{load_https, read_authorization};
 use self::proxies::Proxy;
 pub use self::proxies::ProxySettings;
 use crate::real::HttpsDialer;

@@ -46,7 +46,9 @@ pub use disk::{Disk, File, FileStatus, Lock, Open, VolumeSpace, is_full};
 pub use distance::Distances;
 pub use gate::{Port, listen};
 pub use halt::Halt;
-pub use http_pool::{HttpBody, HttpPool, ProxySettings, TransportError, causes, is_base_url};
+pub use http_pool::{
+    HttpBody, HttpPool, ProxySettings, TransportError, causes, is_base_url, load_https, read_authorization,
+};
 pub use kv_store::{Change, KvStore, KvStores};
 pub use memory::MemoryFile;
 pub use net::{ChannelSettings, Conn, Identity, Io, Listener, Net, channel, incoming, listen_anywhere};

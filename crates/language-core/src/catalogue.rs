@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_query::Plan;
-use meridian_types::{Access, ContinuousDefinition, Duration, Failure, FieldType, Policies};
+use meridian_types::{Access, ContinuousDefinition, Duration, Failure, FieldType, Policies, Thinning, Timestamp};
 
 /// Fields of a measurement, with their types.
 pub type Fields = Arc<BTreeMap<String, FieldType>>;
@@ -70,6 +70,11 @@ pub trait Catalogue: std::fmt::Debug + Send + Sync {
     /// True if all shards know metrics and the plans of PromQL, as those of 0.2 do not.
     fn serves_promql(&self) -> bool {
         true
+    }
+
+    /// Returns the intervals to which the metrics of a database or policy are thinned at `now`.
+    fn thinning(&self, _database: &str, _now: Timestamp) -> Thinning {
+        Thinning::default()
     }
 
     /// Returns the queries of this router, by id.

@@ -12,6 +12,6 @@ pub use meridian_language_core::{
     calendar_windows, fields_with_metric, may_be_metric, metric_plan,
 };
 pub use meridian_promql::{
-    PrometheusList, PrometheusLookup, PrometheusRequest, PromqlQuery, PromqlTimes, SampleQuery, format_promql,
-    parse_promql, parse_promql_duration,
+    InstantSample, LabelSelector, PrometheusList, PrometheusLookup, PrometheusRequest, PromqlQuery, PromqlTimes,
+    SampleQuery, SampleSink, format_promql, parse_promql, parse_promql_duration,
 };

@@ -105,6 +105,7 @@ impl Catalogue {
             Command::ConfirmReader(shard, replica) => Ok(self.confirm_reader(*shard, *replica)),
             Command::Continuous(change) => self.change_continuous(change),
             Command::SetMetricSettings(database, change) => self.change_metric_settings(database, change),
+            Command::RuleFiles(change) => self.change_rule_files(change),
             Command::RepairCutoffs { now } => Ok(self.repair_cutoffs(*now)),
             Command::WithdrawBorder { placement, epoch } => self.begin_withdrawal(placement, *epoch),
         }

@@ -24,6 +24,7 @@ use crate::readers::Readers;
 use crate::recovery::Recoveries;
 use crate::resize::Resizes;
 use crate::restore::Restores;
+use crate::rule_files::StoredRuleFiles;
 use crate::sections::Section;
 use crate::sites::Sites;
 
@@ -184,6 +185,8 @@ pub struct Catalogue {
     pub(crate) continuous: ContinuousQueries,
     pub(crate) continuous_progress: Vec<u8>,
     pub(crate) metric_settings: StoredMetricSettings,
+    pub(crate) rule_files: StoredRuleFiles,
+    pub(crate) rule_progress: Vec<u8>,
     /// Sections that the store does not have yet. Not part of the replicated state.
     pub(crate) changed: BTreeSet<Section>,
 }
@@ -229,6 +232,8 @@ impl Default for Catalogue {
             continuous: ContinuousQueries::default(),
             continuous_progress: Vec::new(),
             metric_settings: StoredMetricSettings::default(),
+            rule_files: StoredRuleFiles::default(),
+            rule_progress: Vec::new(),
             changed: Section::FIXED.into(),
         }
     }

@@ -18,6 +18,7 @@ use crate::placement::{PlacementChange, Rules};
 use crate::recovery::RecoveryStep;
 use crate::resize::ResizeStep;
 use crate::restore::{RestoreStage, RestoreStep};
+use crate::rule_files::RuleFileChange;
 
 /// Identifies a cluster for ever: 128 random bits, drawn by the node that is told to initialise it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -372,15 +373,20 @@ pub enum Command {
     },
     /// Changes the settings for the metrics of the database with this name. Idempotent.
     SetMetricSettings(String, MetricSettingsChange),
+    /// Loads or drops files of recording and alerting rules, or saves the progress of all.
+    RuleFiles(RuleFileChange),
 }
 
 impl Command {
     /// Returns the first version whose programs can read this command. Earlier ones halt on it.
     pub fn since(&self) -> ClusterVersion {
         match self {
-            Self::Restore(_, RestoreStep::Stage(RestoreStage::KeptFrom(_) | RestoreStage::MetricSettings(..))) => {
-                ClusterVersion::V0_4
-            }
+            Self::Restore(
+                _,
+                RestoreStep::Stage(
+                    RestoreStage::KeptFrom(_) | RestoreStage::MetricSettings(..) | RestoreStage::RuleFile(..),
+                ),
+            ) => ClusterVersion::V0_4,
             Self::WithdrawBorder { .. } | Self::StepResize { step: ResizeStep::Withdraw(_), .. } => {
                 ClusterVersion::V0_4
             }
@@ -425,7 +431,7 @@ impl Command {
             | Self::MoveReader { .. }
             | Self::ConfirmReader(..)
             | Self::Continuous(_) => ClusterVersion::V0_3,
-            Self::RepairCutoffs { .. } | Self::SetMetricSettings(..) => ClusterVersion::V0_4,
+            Self::RepairCutoffs { .. } | Self::SetMetricSettings(..) | Self::RuleFiles(_) => ClusterVersion::V0_4,
         }
     }
 

@@ -27,6 +27,7 @@ mod reply; // replies and refusals
 mod resize; // changes of the number of shards
 mod restore; // restores under way
 mod ring; // shards for the slots of an epoch
+mod rule_files; // recording and alerting rules, and their progress
 mod saved; // the catalogue of a backup
 mod sections; // the stored form: whole, or by changes
 mod sites; // places of nodes, and rules, as numbers
@@ -53,5 +54,6 @@ pub use reply::{FieldConflict, FieldOverLimit, Refused, Reply};
 pub use resize::{FuturePoint, Publication, Resize, ResizeStep, Seal, SealReplies};
 pub use restore::{PendingRestore, RestoreStage, RestoreStep, SavedEpoch, SavedPlacement};
 pub use ring::{VIRTUAL_NODES, slot_table};
+pub use rule_files::{RuleFileChange, RuleFileRefusal};
 pub use saved::{SavedDatabase, SavedPolicy, field_list, is_readable_as};
 pub use sections::Change;

@@ -438,6 +438,9 @@ pub enum Refused {
     /// Settings for metrics were given for a retention policy of this database.
     #[error("the settings for metrics hold for all retention policies of a database: set them on {0:?}")]
     MetricSettingsOfPolicy(String),
+    /// Rule files that cannot be changed.
+    #[error("{0}")]
+    RuleFiles(crate::RuleFileRefusal),
 }
 
 impl From<Refused> for Failure {
@@ -454,6 +457,7 @@ impl Refused {
             Self::AlreadyInitialised(_) => Code::ClusterExists,
             Self::Policy(error) => error.code(),
             Self::Continuous(refusal) => refusal.code(),
+            Self::RuleFiles(refusal) => refusal.code(),
             Self::MetricSettings(MetricSettingsError::Size(_)) => Code::OverLimit,
             Self::MetricSettings(_) | Self::MetricSettingsOfPolicy(_) => Code::BadRequest,
             Self::Dropping(_) => Code::NotReady,

@@ -7,7 +7,10 @@ mod placements; // stages, starts and publishes the shards of a full restore
 use std::collections::BTreeMap;
 
 use meridian_types::metrics::MetricSettings;
-use meridian_types::{ContinuousDefinition, DatabaseId, FieldType, RestoreId, ShardId, Timestamp, Token, TokenHash};
+use meridian_types::{
+    ContinuousDefinition, DatabaseId, FieldType, RestoreId, RuleFile, RuleFileName, ShardId, Timestamp, Token,
+    TokenHash,
+};
 use serde::{Deserialize, Serialize};
 
 use self::placements::StagedPlacement;
@@ -60,6 +63,8 @@ pub enum RestoreStage {
     KeptFrom(BTreeMap<DatabaseId, Timestamp>),
     /// The settings for the metrics of the staged database with this name. Since 0.4.
     MetricSettings(String, MetricSettings),
+    /// A rule file of a staged database. It starts without progress. Since 0.4.
+    RuleFile(RuleFileName, RuleFile),
 }
 
 impl RestoreStage {
@@ -203,6 +208,7 @@ impl Catalogue {
                 self.stage_metric_settings(id, name, settings);
             }
             RestoreStage::MetricSettings(name, _) => return Err(Refused::NoDatabase(name.clone())),
+            RestoreStage::RuleFile(name, file) => self.stage_rule_file(id, name, file),
             _ if restore.name.is_some() => return Err(malformed("only a full restore has this step")),
             RestoreStage::SkipIdsBelow(id) => self.counters.next_database = self.counters.next_database.max(id.0),
             RestoreStage::Placement(placement) => self.stage_placement(restore, placement)?,
@@ -226,6 +232,8 @@ impl Catalogue {
         for (name, settings) in self.take_staged_metric_settings(id) {
             self.set_metric_settings(&name, settings);
         }
+        let rule_files = self.take_staged_rule_files(id);
+        self.load_rule_files(rule_files)?;
         for (hash, token) in &restore.tokens {
             match self.create_token(*hash, token) {
                 Ok(_) | Err(Refused::TokenExists(_) | Refused::SecretInUse(_)) => {}
@@ -237,6 +245,7 @@ impl Catalogue {
 
     fn abort_restore(&mut self, id: RestoreId) {
         self.take_staged_metric_settings(id);
+        self.take_staged_rule_files(id);
         match self.end_restore(id, false) {
             Some(restore) if restore.name.is_some() => self.discard_databases(&restore),
             Some(restore) => self.discard_placements(&restore),

@@ -100,6 +100,7 @@ impl Catalogue {
         self.counters.version = 0;
         self.last_backup = None;
         self.continuous_progress.clear();
+        self.rule_progress.clear();
         // They name versions.
         self.drains.clear();
         self.encode()

@@ -49,6 +49,8 @@ pub(crate) enum Section {
     ContinuousQueries,
     ContinuousProgress,
     MetricSettings,
+    RuleFiles,
+    RuleProgress,
     Field(u64),
 }
 
@@ -66,7 +68,7 @@ impl Section {
     ];
 
     /// Sections that are missing while they are empty. The first version does not know them.
-    const LATER: [Self; 22] = [
+    const LATER: [Self; 24] = [
         Self::KeptFrom,
         Self::Versions,
         Self::Locations,
@@ -89,6 +91,8 @@ impl Section {
         Self::ContinuousQueries,
         Self::ContinuousProgress,
         Self::MetricSettings,
+        Self::RuleFiles,
+        Self::RuleProgress,
     ];
 
     /// Returns the key of the section. Stored: never rename.
@@ -124,6 +128,8 @@ impl Section {
             Self::ContinuousQueries => b"continuous-queries".to_vec(),
             Self::ContinuousProgress => b"continuous-progress".to_vec(),
             Self::MetricSettings => b"metric-settings".to_vec(),
+            Self::RuleFiles => b"rule-files".to_vec(),
+            Self::RuleProgress => b"rule-progress".to_vec(),
             Self::Field(seq) => format!("field/{seq:016x}").into_bytes(),
         }
     }
@@ -194,6 +200,8 @@ impl Catalogue {
             continuous: take_later(&mut rest, Section::ContinuousQueries)?,
             continuous_progress: take_later(&mut rest, Section::ContinuousProgress)?,
             metric_settings: take_later(&mut rest, Section::MetricSettings)?,
+            rule_files: take_later(&mut rest, Section::RuleFiles)?,
+            rule_progress: take_later(&mut rest, Section::RuleProgress)?,
             changed: BTreeSet::new(),
         };
         let mut records = Vec::new();
@@ -264,6 +272,10 @@ impl Catalogue {
             Section::ContinuousProgress => codec::encode(&self.continuous_progress),
             Section::MetricSettings if self.metric_settings == Default::default() => return None,
             Section::MetricSettings => codec::encode(&self.metric_settings),
+            Section::RuleFiles if self.rule_files == Default::default() => return None,
+            Section::RuleFiles => codec::encode(&self.rule_files),
+            Section::RuleProgress if self.rule_progress.is_empty() => return None,
+            Section::RuleProgress => codec::encode(&self.rule_progress),
             Section::Field(seq) => codec::encode(self.fields.get(seq)?),
         })
     }

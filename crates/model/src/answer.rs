@@ -1,8 +1,8 @@
 //! The reference database: it keeps all rows in a sorted map, and looks at each of them for every answer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_types::{FieldType, SeriesKey, Timestamp, Value};
+use meridian_types::{FieldType, SeriesKey, Timestamp, Value, metrics};
 
 use crate::data::{Delete, Row, Step};
 use crate::number;
@@ -67,6 +67,27 @@ impl Database {
     /// Removes the rows before `cutoff`, now and in future.
     pub fn cut_off(&mut self, cutoff: Timestamp) {
         self.cutoff = self.cutoff.max(Some(cutoff));
+    }
+
+    /// Removes all samples of a metric's series but the first of each interval, unless they are deltas. An interval that
+    /// begins before `cutoff` keeps none. `start_of` gives the start of the interval of a time.
+    pub fn thin(&mut self, start_of: impl Fn(i64) -> i64, cutoff: Option<Timestamp>) {
+        let mut taken = BTreeSet::new();
+        self.rows.retain(|(measurement, key, time), _| {
+            let is_whole = cutoff.is_none_or(|cutoff| start_of(*time) >= cutoff.nanos());
+            let is_thinned = measurement == metrics::MEASUREMENT && key.tag(metrics::TEMPORALITY_TAG) != metrics::DELTA;
+            !is_thinned || is_whole && taken.insert((key.clone(), start_of(*time)))
+        });
+    }
+
+    /// Returns all rows, also those before the cutoff.
+    pub fn stored_rows(&self) -> impl Iterator<Item = Row> {
+        self.rows.iter().map(|((measurement, key, time), values)| Row {
+            measurement: measurement.clone(),
+            key: key.clone(),
+            time: *time,
+            fields: values.clone().into_iter().collect(),
+        })
     }
 
     /// Returns the number of rows.

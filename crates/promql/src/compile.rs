@@ -6,7 +6,7 @@ use std::f64::consts::PI;
 
 use meridian_language_core::{Budget, Catalogue, Fault, Result};
 use meridian_query::{Across, MatchOp, SeriesFunction};
-use meridian_types::{Code, limits};
+use meridian_types::{Code, Thinning, limits};
 
 use crate::aggregate::Reduction;
 use crate::annotations::Annotations;
@@ -24,6 +24,7 @@ use crate::selector::{MetricSource, NAMING_LABELS, Selector, stored_database};
 use crate::step_scan::StepScan;
 use crate::steps::{EvaluationSteps, SampleWindows};
 use crate::syntax::{Aggregator, BinaryOperation, Expression, ExpressionKind, FixedTime, TimeShift, ValueType};
+use crate::thinned::{self, Widening};
 
 /// Limit on the selectors of a query. One in a long subquery counts once for each plan that it takes.
 const SCANS_MAX: usize = 1_024;
@@ -53,6 +54,7 @@ pub(super) struct PromqlCompiler<'a> {
     pub(super) query: &'a PromqlQuery,
     pub(super) catalogue: &'a dyn Catalogue,
     pub(super) span: QuerySpan,
+    pub(super) thinning: Thinning,
     /// As in [`RangeCall`], for the expression that is being compiled.
     pub(super) marks_resets: bool,
     pub(super) budget: Budget,
@@ -252,7 +254,9 @@ impl PromqlCompiler<'_> {
             ExpressionKind::Selector { selector, range, shift } => {
                 let lookback = self.query.lookback.filter(|ms| *ms > 0).unwrap_or(LOOKBACK_MS).min(DURATION_MS_MAX);
                 let length = range.as_ref().map_or(Ok(lookback), |range| range.length(self.span))?;
-                let (windows, offset) = self.windows(length, shift, steps)?;
+                let (asked, offset) = self.windows(length, shift, steps)?;
+                let widening = function.and_then(Widening::of).zip(thinned::widened(asked, &self.thinning));
+                let windows = widening.map_or(asked, |(_, windows)| windows);
                 let (database, sources) = self.sources(selector, windows)?;
                 let call = function.map(|function| call(function, windows));
                 let on_shards = on_shards(function, arguments, shift.at.is_none().then_some(offset));
@@ -265,10 +269,28 @@ impl PromqlCompiler<'_> {
                         call,
                     ),
                 };
-                self.add(Instruction { steps, inputs, kind })
+                self.add(Instruction { steps, inputs, kind })?;
+                widening.map_or(Ok(()), |(widening, _)| self.note_widening(widening, (asked, windows), steps, at))
             }
             _ => Err(Fault::at(of.at, "this is no selector and no subquery")),
         }
+    }
+
+    /// Says that a selector has read longer windows than were asked for, and scales its result back if it grows with
+    /// them.
+    fn note_widening(
+        &mut self,
+        widening: Widening,
+        (asked, read): (SampleWindows, SampleWindows),
+        steps: EvaluationSteps,
+        at: usize,
+    ) -> Result<()> {
+        self.notes.inform(at, thinned::describe(asked, read));
+        if widening == Widening::Scaled {
+            self.compute(steps, 0, Computation::Constant(asked.length as f64 / read.length as f64))?;
+            self.compute(steps, 2, Computation::Binary(BinaryOperation::plain(Operator::Multiply, at)))?;
+        }
+        Ok(())
     }
 
     /// Returns the windows, and the offset that they have.

@@ -14,6 +14,7 @@ mod functions; // names and signatures
 mod histogram; // quantiles and fractions
 mod histogram_operator; // operators on native histograms
 mod histogram_range; // range functions of native histograms
+mod instant; // results as values, for rules
 mod json; // texts, times and values in JSON
 mod labels; // label sets and groupings
 mod operator; // operators on numbers
@@ -28,10 +29,12 @@ mod series; // instant vectors
 mod step_scan; // a selector with what shards compute of it
 mod steps; // times of evaluation
 mod syntax; // the tree
+mod thinned; // longer windows over thinned samples
 mod tree_json; // the tree as JSON
 
 pub use api::{PrometheusList, PrometheusLookup, PrometheusRequest, SampleQuery};
 pub use format::format_promql;
+pub use instant::{InstantSample, LabelSelector, SampleSink, metric_names};
 pub use run::{PromqlQuery, PromqlTimes};
 pub use scanner::parse_promql_duration;
 pub use tree_json::parse_promql;

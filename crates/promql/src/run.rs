@@ -13,6 +13,7 @@ use crate::answer::{PromqlAnswer, PromqlResult};
 use crate::compile::{Instruction, InstructionKind, PromqlCompiler};
 use crate::duration::QuerySpan;
 use crate::evaluate::{Computation, Operand, by_type};
+use crate::instant::{SampleSink, check_type};
 use crate::parse;
 use crate::range::RangeCall;
 use crate::samples::{SampleReader, SampledSeries};
@@ -80,6 +81,8 @@ struct PromqlRun {
     is_matrix: bool,
     /// True if the work follows the number of values.
     is_light: bool,
+    /// Takes the result in place of the client.
+    sink: Option<SampleSink>,
 }
 
 #[derive(Debug)]
@@ -103,6 +106,8 @@ enum RunPhase {
         results: Vec<SampledSeries>,
     },
     Answering(PromqlAnswer),
+    /// The sink has the result.
+    Done,
 }
 
 impl Default for PromqlTimes {
@@ -133,8 +138,22 @@ impl PromqlQuery {
         now: Timestamp,
         handle: QueryHandle,
     ) -> Result<Box<dyn QueryRun>, Failure> {
+        self.start_into(None, catalogue, now, handle)
+    }
+
+    /// Like [`PromqlQuery::start`]. A sink takes the result of an instant query, whose answer then has no parts.
+    pub fn start_into(
+        self,
+        sink: Option<SampleSink>,
+        catalogue: Arc<dyn Catalogue>,
+        now: Timestamp,
+        handle: QueryHandle,
+    ) -> Result<Box<dyn QueryRun>, Failure> {
         let mut budget = Budget::new(&handle);
         let (tree, steps) = self.parse(now, &mut budget)?;
+        if sink.is_some() {
+            check_type(tree.value_type)?;
+        }
         let (span, is_matrix) = match self.times {
             PromqlTimes::Instant(_) => (
                 QuerySpan { start: steps.last(), end: steps.last(), step: 0 },
@@ -146,6 +165,7 @@ impl PromqlQuery {
             query: &self,
             catalogue: &*catalogue,
             span,
+            thinning: catalogue.thinning(&self.database, now),
             marks_resets: false,
             budget,
             program: Vec::new(),
@@ -165,6 +185,7 @@ impl PromqlQuery {
             program_budget: budget.clone(),
             budget,
             is_matrix,
+            sink,
         };
         if tree.value_type == ValueType::Text {
             run.answer(PromqlResult::Single { result_type: "string", time: steps.last(), text: tree.text().into() });
@@ -223,12 +244,13 @@ impl PromqlRun {
                 RunPhase::Scanning(reader, _) => reader.request(),
                 RunPhase::Applying { reader, .. } | RunPhase::Collecting { reader, .. } => reader.request(),
                 RunPhase::Answering(answer) => Some(answer.next_part().map_or(RunRequest::End, RunRequest::Part)),
+                RunPhase::Done => Some(RunRequest::End),
             };
             if let Some(request) = request {
                 return Ok(request);
             }
             match std::mem::replace(&mut self.phase, RunPhase::Ready) {
-                RunPhase::Ready | RunPhase::Answering(_) => self.begin_next()?,
+                RunPhase::Ready | RunPhase::Answering(_) | RunPhase::Done => self.begin_next()?,
                 RunPhase::Scanning(reader, _) => {
                     let vector = reader.finish(self.steps.count(), &mut self.budget)?;
                     self.push(Operand::Vector(vector))?;
@@ -254,6 +276,10 @@ impl PromqlRun {
     fn begin_next(&mut self) -> Result<()> {
         let Some(Instruction { steps, inputs, kind }) = self.program.next() else {
             let (operand, _) = self.stack.pop().expect("a program leaves its result");
+            if let Some(sink) = self.sink.take() {
+                self.phase = RunPhase::Done;
+                return sink.take(operand, self.steps);
+            }
             return PromqlResult::of(operand, self.steps, self.is_matrix).map(|result| self.answer(result));
         };
         self.steps = steps;

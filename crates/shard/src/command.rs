@@ -5,7 +5,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use meridian_frame::Frame;
 use meridian_raft::{Entry, Header, KIND_MACHINE_MIN};
-use meridian_types::{ClusterVersion, DatabaseId, LogIndex, SeriesNumber, Timestamp};
+use meridian_types::{ClusterVersion, DatabaseId, LogIndex, SeriesNumber, Thinning, Timestamp};
 
 use crate::batch;
 use crate::seal::{HighWaterMarks, Seal};
@@ -27,6 +27,7 @@ const KIND_RESERVE_TIME: u8 = KIND_MACHINE_MIN + 11;
 const KIND_DELETE_WITH_BORDER: u8 = KIND_MACHINE_MIN + 12;
 const KIND_TAKE_BACK_CUTOFF: u8 = KIND_MACHINE_MIN + 13;
 const KIND_TAKE_BACK_REQUEST_FLOOR: u8 = KIND_MACHINE_MIN + 14;
+const KIND_THIN: u8 = KIND_MACHINE_MIN + 15;
 
 /// A replicated change of a shard. The entry's header names the database and the request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,6 +61,8 @@ pub enum ShardCommand {
     TakeBackCutoff(Timestamp),
     /// Lowers the floor of the request table to a time.
     TakeBackRequestFloor(Timestamp),
+    /// Thins the metrics of the database so, as far as that brings no hidden row back.
+    Thin(Thinning),
 }
 
 /// Reason why an entry is no command.
@@ -97,6 +100,10 @@ impl ShardCommand {
             Self::ReserveTime(time) => (KIND_RESERVE_TIME, encode_time(time)),
             Self::TakeBackCutoff(time) => (KIND_TAKE_BACK_CUTOFF, encode_time(time)),
             Self::TakeBackRequestFloor(time) => (KIND_TAKE_BACK_REQUEST_FLOOR, encode_time(time)),
+            Self::Thin(thinning) => {
+                let numbers = thinning.spans().iter().flat_map(|(end, length)| [end, length]);
+                (KIND_THIN, numbers.flat_map(|number| number.to_le_bytes()).collect())
+            }
         };
         (Header { kind, ..header }, payload)
     }
@@ -130,6 +137,9 @@ impl ShardCommand {
             KIND_RESERVE_TIME => Self::ReserveTime(time()?),
             KIND_TAKE_BACK_CUTOFF => Self::TakeBackCutoff(time()?),
             KIND_TAKE_BACK_REQUEST_FLOOR => Self::TakeBackRequestFloor(time()?),
+            KIND_THIN => {
+                Self::Thin(decode_thinning(payload).ok_or(CommandError::Refused("the thinning is malformed"))?)
+            }
             KIND_DELETE_WITH_BORDER => {
                 let mut selection = payload.clone();
                 let border =
@@ -172,6 +182,11 @@ fn decode_seal(mut payload: &[u8]) -> Option<ShardCommand> {
     let stored =
         payload.chunks(4 + 8).map(|mut mark| Some((DatabaseId(mark.try_get_u32_le().ok()?), decode_time(mark)?)));
     Some(ShardCommand::Seal { seal: Seal { attempt, border }, stored: stored.collect::<Option<_>>()? })
+}
+
+fn decode_thinning(payload: &[u8]) -> Option<Thinning> {
+    let spans = payload.chunks(16).map(|mut span| Some((span.try_get_i64_le().ok()?, span.try_get_i64_le().ok()?)));
+    spans.collect::<Option<Vec<_>>>()?.try_into().ok()
 }
 
 fn encode_time(time: Timestamp) -> Bytes {
@@ -231,6 +246,7 @@ mod tests {
             ShardCommand::Delete { selection: "selection".into(), newest_border: Some(Timestamp::default()) },
             ShardCommand::TakeBackCutoff(Timestamp::MIN),
             ShardCommand::TakeBackRequestFloor(Timestamp::default()),
+            ShardCommand::Thin(vec![(60, 30), (i64::MAX, 5)].try_into().unwrap()),
         ];
         for (kind, command) in (16..).zip(commands) {
             let (header, payload) = command.clone().encode(plain.header);

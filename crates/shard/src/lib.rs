@@ -295,6 +295,11 @@ impl Shard {
                 self.requests.take_back_floor(time);
                 Reply::Marked { index: self.index }
             }
+            ShardCommand::Thin(wanted) => {
+                let newest = self.sealing.marks.iter().find(|(database, _)| *database == header.database);
+                self.engine.thin(header.database, &wanted, newest.map(|(_, time)| time));
+                Reply::Marked { index: self.index }
+            }
         })
     }
 

@@ -165,6 +165,8 @@ codes! {
     /// The shard has expired the time of a point. Routers report this as E0005.
     BeforeCutoff = 48, Fix, "Leave out the points before the time that the message names. If that time is wrong, run \
         `meridian cluster clocks repair`.";
+    /// The database has no rule file of this name.
+    NoRuleFile = 49, NotFound, "`meridian rules list` shows the names of the files.";
 }
 
 impl Code {

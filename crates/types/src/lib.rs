@@ -16,7 +16,9 @@ mod mutant;
 mod placement;
 mod policies;
 mod request;
+mod rule_file;
 mod series;
+mod thinning;
 mod time;
 mod utc_writer;
 mod value;
@@ -39,10 +41,12 @@ pub use policies::{
     split_policy,
 };
 pub use request::{RequestId, SessionId, Stamp, Witness};
+pub use rule_file::{RuleFile, RuleFileName};
 pub use series::{
     DATABASE_NAMES, EncodedTag, IDENTIFIERS, KeyError, SeriesKey, TAG_VALUE_BYTES_OF_0_3_MAX, TAGS_OF_0_3_MAX,
     database_name_is_valid, identifier_is_valid, name_is_valid, policy_database,
 };
+pub use thinning::{Thinning, ThinningError, ThinningRules};
 pub use time::{Duration, TimeError, TimeRange, Timestamp, parse_duration, parse_time};
 pub use utc_writer::UtcWriter;
 pub use value::{FieldType, Value, ValueRef};

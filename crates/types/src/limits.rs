@@ -49,6 +49,14 @@ pub const SHARD_BY_BYTES_MAX: usize = 4 << 10;
 pub const SHARD_BY_TAGS_MAX: usize = 64;
 /// Bytes of the promoted attributes and the replica labels of a database.
 pub const METRIC_SETTING_BYTES_MAX: usize = 4 << 10;
+/// Ages at which the metrics of a database are thinned.
+pub const THINNING_RULES_MAX: usize = 8;
+/// Bytes of the rule files that are loaded together, as they are sent and as they are stored.
+pub const RULE_LOAD_BYTES_MAX: usize = 960 << 10;
+/// Bytes of all rule files of a cluster, as they are stored.
+pub const RULES_BYTES_MAX: usize = 4 << 20;
+/// Bytes of the state of all rule groups, with their alerts, that routers can show.
+pub const RULE_STATUS_BYTES_MAX: usize = 8 << 20;
 /// Nodes that `cluster init --nodes` can ask for. More can join later, once the cluster version is 0.2 or newer.
 pub const FIRST_NODES_MAX: u32 = 256;
 /// Shards that `cluster init --shards` can ask for. Placements and resizes can add more later.

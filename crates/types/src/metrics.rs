@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::limits::METRIC_SETTING_BYTES_MAX;
+use crate::{Thinning, ThinningRules, Timestamp};
 
 /// The measurement of all samples.
 pub const MEASUREMENT: &str = "__metrics__";
@@ -61,7 +62,7 @@ pub fn is_marker(value: f64) -> bool {
     is_stale(value) | is_histogram(value)
 }
 
-/// The ways in which routers translate the metrics of a database. Stored.
+/// The ways in which the metrics of a database are translated and thinned. Stored.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct MetricSettings {
     /// Resource attributes of OpenTelemetry that become labels of every sample.
@@ -70,6 +71,10 @@ pub struct MetricSettings {
     pub has_scope_names: bool,
     /// Labels that are dropped, so that the two servers of a Prometheus pair write the same series.
     pub replica_labels: BTreeSet<String>,
+    /// The intervals in which samples of each age are thinned.
+    pub thinning: ThinningRules,
+    /// The times that earlier rules have thinned, unless there were none.
+    pub thinned_earlier: Option<Thinning>,
 }
 
 /// A change of [`MetricSettings`]. `None` leaves one as it is. Stored.
@@ -81,6 +86,8 @@ pub struct MetricSettingsChange {
     pub has_scope_names: Option<bool>,
     /// As in [`MetricSettings`].
     pub replica_labels: Option<BTreeSet<String>>,
+    /// As in [`MetricSettings`], with the time of the request.
+    pub thinning: Option<(ThinningRules, Timestamp)>,
 }
 
 /// Reason why settings are refused. The order of variants is stored: only append.
@@ -114,6 +121,24 @@ impl MetricSettings {
         if let Some(name) = promoted.iter().find(|name| !name.contains(|c: char| c.is_ascii_alphanumeric())) {
             return Err(MetricSettingsError::Attribute(name.clone()));
         }
-        Ok(Self { promoted, has_scope_names: change.has_scope_names.unwrap_or(self.has_scope_names), replica_labels })
+        let has_scope_names = change.has_scope_names.unwrap_or(self.has_scope_names);
+        let mut changed = Self { promoted, has_scope_names, replica_labels, ..self.clone() };
+        if let Some((rules, now)) = change.thinning.as_ref().filter(|(rules, _)| *rules != self.thinning) {
+            changed.thinning = rules.clone();
+            changed.thinned_earlier =
+                self.has_thinned().then(|| self.thinned_at(*now).changed_to(&Thinning::default(), Some(*now)));
+        }
+        Ok(changed)
+    }
+
+    /// True if there are rules for thinning, or ever were.
+    pub fn has_thinned(&self) -> bool {
+        !self.thinning.all().is_empty() || self.thinned_earlier.is_some()
+    }
+
+    /// Returns about the thinning that the shards have at `now`.
+    pub fn thinned_at(&self, now: Timestamp) -> Thinning {
+        let earlier = self.thinned_earlier.clone().unwrap_or_default();
+        earlier.changed_to(&self.thinning.at(now), Some(now))
     }
 }

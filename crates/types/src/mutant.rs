@@ -96,6 +96,10 @@ mutants! {
     SkipResend = "skip-resend",
     /// A continuous query ignores rows that arrive after their window has ended.
     IgnoreLateRow = "ignore-late-row",
+    /// A delete that ends inside a thinned interval leaves the hidden rows behind it.
+    UncoverThinned = "uncover-thinned",
+    /// A router that takes over the rules lets their alerts begin anew.
+    RestartAlerts = "restart-alerts",
 }
 
 impl Mutant {

@@ -9,6 +9,7 @@ pub(super) mod moves; // moves of replicas on the wire
 pub(super) mod placements; // placements on the wire
 mod policies; // retention policies and drops
 mod resizes; // resizes and epochs on the wire
+pub(super) mod rule_store; // rule files, and the status of their groups
 mod states; // state of the replicas
 mod transfer; // hands over the leadership
 pub(super) mod upgrade; // raises the cluster version
@@ -244,7 +245,8 @@ impl Admin for NodeService {
     ) -> Result<Response<v1::ListDatabasesReply>, Status> {
         let node = self.node()?;
         node.read_meta(deadline_in(&node.env, 0)).await.map_err(status)?;
-        let v1::DatabaseList { databases, policies, limits, metric_settings } = convert::databases(&node.catalogue());
+        let v1::DatabaseList { databases, policies, limits, metric_settings, .. } =
+            convert::databases(&node.catalogue());
         Ok(Response::new(v1::ListDatabasesReply { databases, policies, limits, metric_settings }))
     }
 

@@ -43,6 +43,7 @@ pub(super) fn databases(catalogue: &Catalogue) -> v1::DatabaseList {
         policies: policies_to_wire(catalogue.policies()),
         limits: catalogue.limits().iter().map(|(name, record)| limits_to_wire(name, record.limits)).collect(),
         metric_settings: catalogue.metric_settings().iter().map(metric_settings_to_wire).collect(),
+        rules_version: catalogue.rules_version(),
     }
 }
 

@@ -51,7 +51,7 @@ fn roles_of(path: &str) -> Option<&'static [CertificateRole]> {
         | ("/meridian.v1.Admin", "NodeStatus" | "ClusterStatus") => &[Node, Router, Admin],
         ("/meridian.v1.Admin", "InitCluster" | "InitWithToken" | "Checksum") => &[Node, Admin],
         ("/meridian.v1.Shards", "Seal") => &[Node],
-        ("/meridian.v1.Shards" | "/meridian.v1.ContinuousQueries", _) => &[Node, Router],
+        ("/meridian.v1.Shards" | "/meridian.v1.ContinuousQueries" | "/meridian.v1.RuleStore", _) => &[Node, Router],
         ("/meridian.v1.Backups", method) if method != "StepRecovery" => &[Node, Router],
         ("/meridian.v1.Admin", method) if OF_ROUTERS.contains(&method) => &[Node, Router],
         _ => &[Node],

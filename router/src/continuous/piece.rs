@@ -9,9 +9,9 @@ use meridian_types::{ContinuousQueryId, Failure, TimeRange, Timestamp};
 
 use super::ContinuousQueries;
 use super::backlog::Piece;
-use super::lease::LeaderClock;
 use crate::auth::Caller;
 use crate::catalogue::QueryDatabases;
+use crate::jobs::LeaderClock;
 use crate::query::{InternalOutcome, InternalQuery, QuerySummary};
 
 /// A continuous query, with all that a run of it needs to know.
@@ -71,8 +71,13 @@ impl InternalQuery for PieceTask {
         QuerySummary::new("continuous", &definition.database, &definition.statement, definition.statement.len())
     }
 
-    fn start(&self, catalogue: Arc<dyn Catalogue>, now: Timestamp, handle: QueryHandle) -> Box<dyn QueryRun> {
-        self.0.query.start(self.1, catalogue, now, handle)
+    fn start(
+        &self,
+        catalogue: Arc<dyn Catalogue>,
+        now: Timestamp,
+        handle: QueryHandle,
+    ) -> Result<Box<dyn QueryRun>, Failure> {
+        Ok(self.0.query.start(self.1, catalogue, now, handle))
     }
 
     /// Leaves out the rows of windows that a retention may have cut while they were read, and all rows once the query

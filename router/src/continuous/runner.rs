@@ -5,7 +5,6 @@
 mod tracked; // one query and its backlog
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,10 +17,10 @@ use meridian_types::{ContinuousQueryId, DatabaseId, Failure, TimeRange};
 
 use self::tracked::TrackedQuery;
 use super::ContinuousQueries;
-use super::lease::LeaderClock;
 use super::piece::{PieceOutcome, PieceQuery};
 use super::progress::{Progress, lowest};
 use crate::catalogue::{Definitions, read_all};
+use crate::jobs::LeaderClock;
 
 /// Time between two looks at the map and the clock.
 const TICK: Duration = Duration::from_secs(1);
@@ -68,11 +67,11 @@ enum JobOutcome {
     Saved(Result<(), Failure>),
 }
 
-/// Runs for as long as it is polled.
-pub(super) async fn run(service: &Arc<ContinuousQueries>, clock: &Arc<LeaderClock>) -> Infallible {
+/// Runs until no query is left.
+pub(super) async fn run(service: &Arc<ContinuousQueries>, clock: &Arc<LeaderClock>) {
     let mut runner = Runner::resume(service, clock).await;
     let mut next_tick = service.env.clock.now();
-    loop {
+    while !service.cluster.map().continuous_queries().is_empty() {
         tokio::select! {
             biased;
             () = service.env.clock.sleep_until(next_tick) => {

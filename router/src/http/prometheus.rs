@@ -5,6 +5,7 @@ mod database; // the database that a request names
 mod envelope; // responses and their statuses
 mod form; // parameters and their values
 mod request; // a request with its context
+pub(super) mod rules; // rules and alerts
 pub(super) mod status; // descriptions of the server
 
 use axum::extract::{Request, State};
@@ -23,9 +24,9 @@ use self::request::{ApiRequest, context_of, lookup_query, run_query};
 use super::openapi::PrometheusErrors;
 use super::openapi::headers::TraceHeader;
 use super::openapi::prometheus::{
-    ActiveAlerts, EvaluationOptions, EvaluationSteps, EvaluationTime, ExemplarList, Expression, LabelList, LabelSets,
-    MetadataFilter, MetricMetadata, PrometheusAnswer, PromqlData, QueryTimeout, ResultLimit, RuleGroups, SampleRange,
-    SeriesFilter, SeriesSelectors, ServerFacts,
+    EvaluationOptions, EvaluationSteps, EvaluationTime, ExemplarList, Expression, LabelList, LabelSets, MetadataFilter,
+    MetricMetadata, PrometheusAnswer, PromqlData, QueryTimeout, ResultLimit, SampleRange, SeriesFilter,
+    SeriesSelectors, ServerFacts,
 };
 use super::write::bad_request;
 use super::{Shared, body};
@@ -205,24 +206,6 @@ pub(super) async fn federate(headers: HeaderMap, request: ApiRequest) -> ApiResp
     let mut response = request.look_up(&form, lookup).await?;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     Ok(response)
-}
-
-/// Lists rules. There is no rule engine, so every filter gives the same answer.
-#[utoipa::path(
-    method(get, post), path = "/api/v1/rules", tag = "Prometheus",
-    responses((status = 200, description = "No rules.", body = PrometheusAnswer<RuleGroups>), PrometheusErrors),
-)]
-pub(super) async fn rules(request: ApiRequest) -> ApiResponse {
-    request.answer_with(json!({"groups": []})).await
-}
-
-/// Lists alerts. There is no rule engine to raise any.
-#[utoipa::path(
-    method(get, post), path = "/api/v1/alerts", tag = "Prometheus",
-    responses((status = 200, description = "No alerts.", body = PrometheusAnswer<ActiveAlerts>), PrometheusErrors),
-)]
-pub(super) async fn alerts(request: ApiRequest) -> ApiResponse {
-    request.answer_with(json!({"alerts": []})).await
 }
 
 /// Reads samples by Prometheus' remote read.

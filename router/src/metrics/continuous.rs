@@ -9,7 +9,7 @@ use prometheus_client::registry::{Registry, Unit};
 /// See the module. The gauges are 0 in a router without the lease.
 #[derive(Default, Debug)]
 pub(crate) struct ContinuousMetrics {
-    pub(crate) holds_lease: Gauge,
+    holds_lease: Gauge,
     pub(crate) lag_seconds: Gauge<f64, AtomicU64>,
     pub(crate) failing: Gauge,
     pub(crate) errors: Counter,
@@ -29,8 +29,8 @@ impl ContinuousMetrics {
         registry.register("rows_written", "Rows that differed from their target", self.rows_written.clone());
     }
 
-    pub(crate) fn clear_gauges(&self) {
-        self.holds_lease.set(0);
+    pub(crate) fn note_lease(&self, is_held: bool) {
+        self.holds_lease.set(is_held.into());
         self.lag_seconds.set(0.0);
         self.failing.set(0);
     }

@@ -49,20 +49,32 @@ enum QueryProgram {
     Internal(Arc<dyn InternalQuery>, Arc<Mutex<InternalOutcome>>),
 }
 
-/// A query that a job of the router has parsed already. It is admitted, listed and retried like that of a client.
+/// A query of a job of the router. It is admitted, listed and retried like that of a client.
 pub(crate) trait InternalQuery: Send + Sync {
     /// Describes it for the metrics and the list of running queries.
     fn summary(&self) -> QuerySummary;
 
+    /// True if it starts in no time.
+    fn is_short(&self) -> bool {
+        true
+    }
+
     /// Starts an attempt, which begins at `now`.
-    fn start(&self, catalogue: Arc<dyn Catalogue>, now: Timestamp, handle: QueryHandle) -> Box<dyn QueryRun>;
+    fn start(
+        &self,
+        catalogue: Arc<dyn Catalogue>,
+        now: Timestamp,
+        handle: QueryHandle,
+    ) -> Result<Box<dyn QueryRun>, Failure>;
 
     /// Removes the rows that must not be stored any more. Called before each write.
     fn keep_valid<'a>(
         &'a self,
-        context: &'a Context,
-        rows: &'a mut Vec<OutputRow>,
-    ) -> BoxFuture<'a, Result<(), Failure>>;
+        _context: &'a Context,
+        _rows: &'a mut Vec<OutputRow>,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 }
 
 /// The result of an [`InternalQuery`].
@@ -145,7 +157,7 @@ impl QueryProgram {
             Self::Influxql(query) => query.is_short(),
             Self::Promql(query) => query.is_short(),
             Self::Flux(..) | Self::PrometheusApi(_) => false,
-            Self::Internal(..) => true,
+            Self::Internal(query, _) => query.is_short(),
         }
     }
 
@@ -160,7 +172,7 @@ impl QueryProgram {
             Self::Influxql(query) => query.start(catalogue, now, handle),
             Self::Promql(query) => query.start(catalogue, now, handle),
             Self::PrometheusApi(request) => request.start(catalogue, handle),
-            Self::Internal(query, _) => Ok(query.start(catalogue, now, handle)),
+            Self::Internal(query, _) => query.start(catalogue, now, handle),
         }
     }
 }

@@ -122,6 +122,7 @@ impl Parts for Children {
             format!("--query-timeout={}ms", config.query_timeout.as_millis()),
             format!("--memory-limit-bytes={}", config.memory_limit_bytes),
             format!("--allowed-origins={}", config.allowed_origins.join(",")),
+            format!("--alertmanager={}", config.alerting.alertmanagers.join(",")),
             "--insecure-listen".to_owned(),
         ];
         let at = format!("http {}, grpc {}", config.http, config.grpc);

@@ -9,7 +9,7 @@ use meridian_meta::{
     Rules, SavedDatabase, SavedPlacement,
 };
 use meridian_proto::v1;
-use meridian_types::{Code, Failure, GroupId, NodeId, RestoreId, Timestamp, split_policy};
+use meridian_types::{Code, Failure, GroupId, NodeId, RestoreId, RuleFile, Timestamp, split_policy};
 
 use super::space::SpaceNeeded;
 use super::stored::StoredBackup;
@@ -49,6 +49,7 @@ impl RestorePlan {
         plan.stages.extend(plan.databases.iter().cloned().map(RestoreStage::Database));
         plan.add_metric_settings(saved, options.database.as_ref());
         plan.add_continuous_queries(session, (saved, &target), options.database.as_ref(), now);
+        plan.add_rule_files(session, saved, options.database.as_ref(), now);
         if options.with_tokens {
             plan.add_tokens(session, saved, &target);
         }
@@ -121,6 +122,26 @@ impl RestorePlan {
             match alone.and_then(|database| continuous::reason_to_leave_out(query, database, saved, target, now)) {
                 Some(reason) => session.notice(format!("left out, because {reason}: {}", query.statement)),
                 None => self.stages.push(RestoreStage::ContinuousQuery(query.clone())),
+            }
+        }
+    }
+
+    fn add_rule_files(
+        &mut self,
+        session: &AdminSession,
+        saved: &Catalogue,
+        choice: Option<&DatabaseChoice>,
+        now: Timestamp,
+    ) {
+        let all = saved.rule_files().iter();
+        for (name, file) in all.filter(|(name, _)| choice.is_none_or(|choice| choice.name == name.database)) {
+            // A copy beside the original would send each of its alerts too.
+            match self.databases.iter().any(|database| database.name == name.database) {
+                true => {
+                    self.stages.push(RestoreStage::RuleFile(name.clone(), RuleFile { loaded: now, ..file.clone() }))
+                }
+                false => session
+                    .notice(format!("left out, because the database gets another name: the rules {:?}", name.file)),
             }
         }
     }

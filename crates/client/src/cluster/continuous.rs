@@ -44,7 +44,7 @@ impl Cluster {
         self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
     }
 
-    /// Takes or renews the lease under which one router runs the continuous queries.
+    /// Takes or renews the lease under which one router runs the continuous queries, or another job.
     #[doc(hidden)]
     pub async fn lease_continuous_queries(
         &self,

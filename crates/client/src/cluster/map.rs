@@ -109,6 +109,7 @@ pub struct Map {
     policies: Arc<Policies>,
     limits: Arc<BTreeMap<String, DatabaseLimits>>,
     metric_settings: Arc<BTreeMap<String, MetricSettings>>,
+    rules_version: u64,
     authentication: Arc<Authentication>,
     continuous_queries: Arc<BTreeMap<ContinuousQueryId, ContinuousDefinition>>,
     /// Shards by id, also those of resizes that are not published.
@@ -153,6 +154,12 @@ impl Map {
     #[doc(hidden)]
     pub fn metric_settings(&self) -> &BTreeMap<String, MetricSettings> {
         &self.metric_settings
+    }
+
+    /// Returns a number that grows with each change of the rule files, or 0 while there are none.
+    #[doc(hidden)]
+    pub fn rules_version(&self) -> u64 {
+        self.rules_version
     }
 
     /// Returns the tokens, and whether they are enforced.
@@ -277,6 +284,7 @@ impl Map {
             map.policies = Arc::new(policies_from_wire(list.policies, &list.databases));
             map.limits = Arc::new(list.limits.into_iter().map(limits_from_wire).collect());
             map.metric_settings = Arc::new(list.metric_settings.into_iter().map(metric_settings_from_wire).collect());
+            map.rules_version = list.rules_version;
             let database = |database| {
                 let database = map.with_epochs(database)?;
                 Ok::<_, ConvertError>((database.name.clone(), Arc::new(database)))

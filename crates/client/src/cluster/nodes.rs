@@ -10,6 +10,7 @@ use meridian_env::{ChannelSettings, ConnectionCount, Env, NodeChannel};
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::backups_client::BackupsClient;
 use meridian_proto::v1::continuous_queries_client::ContinuousQueriesClient;
+use meridian_proto::v1::rule_store_client::RuleStoreClient;
 use meridian_proto::v1::shards_client::ShardsClient;
 use meridian_types::limits;
 use parking_lot::Mutex;
@@ -133,6 +134,11 @@ impl Channels {
 
     pub(crate) fn continuous_queries(&self, address: &Arc<str>) -> ContinuousQueriesClient<NodeChannel> {
         ContinuousQueriesClient::new(self.channel(address, Traffic::Calls(0)))
+    }
+
+    pub(crate) fn rule_store(&self, address: &Arc<str>) -> RuleStoreClient<NodeChannel> {
+        RuleStoreClient::new(self.channel(address, Traffic::Calls(0)))
+            .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn admin(&self, address: &Arc<str>) -> AdminClient<NodeChannel> {

@@ -1,12 +1,15 @@
-//! The ways in which routers translate the metrics of a database, as `meridian db` sets and shows them.
+//! The ways in which the metrics of a database are translated and thinned, as `meridian db` sets and shows them.
 
-use meridian_proto::v1;
+use meridian_proto::{thinning_from_wire, thinning_to_wire, v1};
+use meridian_types::{Duration, ThinningRules, parse_duration};
 
 use crate::failure::CliError;
 use crate::server::{Server, about_database};
 use crate::terminal::output;
 
-/// Settings to change. They hold for all retention policies of the database, and for samples that come from now on.
+const YEAR_DAYS: u64 = 365;
+
+/// Settings to change. They hold for all retention policies of the database.
 #[derive(Clone, PartialEq, Eq, Default, Debug, clap::Args)]
 pub(super) struct MetricArgs {
     /// Resource attributes of OpenTelemetry that become labels of every sample; '' is none
@@ -19,12 +22,28 @@ pub(super) struct MetricArgs {
     /// Labels that tell the two servers of a Prometheus pair apart, which are dropped; '' is none
     #[arg(long, value_name = "LABEL,…", value_delimiter = ',', conflicts_with_all = ["policy_name", "detach"])]
     replica_labels: Option<Vec<String>>,
+    /// Of the samples of each metric's series that are as old as AGE, keep the first in each INTERVAL; '' is none
+    #[arg(long, value_name = "AGE:INTERVAL,…", value_parser = parse_thinning,
+        conflicts_with_all = ["policy_name", "detach"])]
+    thin: Option<ThinningRules>,
 }
 
 impl MetricArgs {
     /// True if no setting is named.
     pub(super) fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Describes the samples that are removed, if there is a rule for thinning.
+    pub(super) fn loss(&self, database: &str) -> Option<String> {
+        let rules = self.thin.iter().flat_map(ThinningRules::all).map(|(age, interval)| match age.nanos() {
+            0 => format!("one sample in {interval}"),
+            _ => format!("one sample in {interval} from the age of {age}"),
+        });
+        let kept = Vec::from_iter(rules).join(", and ");
+        (!kept.is_empty()).then(|| {
+            format!("Each series of the metrics of {database:?} keeps {kept}. Its other samples are deleted for good.")
+        })
     }
 
     /// Changes the settings that are named, and says all that the database then has.
@@ -38,6 +57,7 @@ impl MetricArgs {
             promoted: self.promote.as_ref().map(list),
             has_scope_names: self.scope_names,
             replica_labels: self.replica_labels.as_ref().map(list),
+            thinning: self.thin.as_ref().map(|rules| v1::ThinningRules { rules: thinning_to_wire(rules) }),
         };
         let reply = server.change(server.admin().await?.set_metric_settings(request), server.deadline()).await;
         let reply = reply.map_err(|failure| about_database(failure, database))?.into_inner();
@@ -50,6 +70,27 @@ impl MetricArgs {
 pub(super) fn describe(settings: &v1::MetricSettings) -> String {
     let lists = [("--promote", &settings.promoted), ("--replica-labels", &settings.replica_labels)].into_iter();
     let lists = lists.filter(|(_, names)| !names.is_empty()).map(|(flag, names)| format!("{flag} {}", names.join(",")));
+    let thinning = thinning_from_wire(&settings.thinning).ok().filter(|rules| !rules.all().is_empty());
+    let lists = lists.chain(thinning.map(|rules| format!("--thin {rules}")));
     let set = Vec::from_iter(lists.chain(settings.has_scope_names.then(|| "--scope-names".to_owned())));
     format!("metrics of {:?}: {}", settings.database, if set.is_empty() { "defaults".into() } else { set.join(" ") })
+}
+
+fn parse_thinning(text: &str) -> Result<ThinningRules, String> {
+    let rules = text.split(',').map(str::trim).filter(|rule| !rule.is_empty()).map(|rule| {
+        let (age, interval) = rule.split_once(':').ok_or("write AGE:INTERVAL, such as 30d:5m")?;
+        Ok((parse_span(age)?, parse_span(interval)?))
+    });
+    ThinningRules::new(rules.collect::<Result<_, String>>()?).map_err(|error| error.to_string())
+}
+
+fn parse_span(text: &str) -> Result<Duration, String> {
+    parse_duration(&years_as_days(text.trim())).map_err(|error| error.to_string())
+}
+
+/// Rewrites a span or a relative time that ends in Prometheus' unit `y`, which is 365 days.
+pub(crate) fn years_as_days(text: &str) -> String {
+    let sign = if text.starts_with('-') { "-" } else { "" };
+    let years = text[sign.len()..].strip_suffix('y').and_then(|years| years.parse::<u64>().ok());
+    years.map_or_else(|| text.to_owned(), |years| format!("{sign}{}d", years.saturating_mul(YEAR_DAYS)))
 }

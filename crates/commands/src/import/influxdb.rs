@@ -12,7 +12,6 @@ mod measurement; // statements and types
 mod reader;
 mod report;
 mod slices;
-mod state; // the file for resuming
 mod target; // the cluster's side
 
 use std::collections::BTreeSet;
@@ -20,15 +19,16 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use meridian_types::{Code, Failure, Timestamp};
+use serde::{Deserialize, Serialize};
 
 use self::client::InfluxClient;
 use self::copy::CopyRun;
 use self::measurement::SourceMeasurement;
 use self::report::{CopyProgress, CopySummary};
 use self::slices::ALL_TIMES;
-use self::state::{CopyIdentity, StateFile};
 use self::target::PolicyPlan;
-use super::ImportArgs;
+use super::state::{StateFile, cluster_id};
+use super::{CopyArgs, ImportArgs};
 use crate::failure::CliError;
 use crate::server::Server;
 use crate::terminal::output;
@@ -39,29 +39,32 @@ use crate::write::Uploader;
 #[group(requires = "from_influxdb", conflicts_with = "paths")]
 pub(super) struct InfluxArgs {
     /// Copy the InfluxDB at this URL: all of its databases, or only --db and --measurement
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", group = "server_to_copy")]
     pub(super) from_influxdb: Option<String>,
     /// Give this name to the copy of --db
     #[arg(long, value_name = "NAME", requires = "db")]
     into: Option<String>,
-    /// First instant: 2026-01-31T12:00:00Z, 2026-01-31 (UTC), 1700000000s, or -1h for an hour ago
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-    start: Option<String>,
-    /// First instant that is not copied
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
-    end: Option<String>,
     /// File with a token or USER:PASSWORD; without it, INFLUX_TOKEN or INFLUX_USERNAME and INFLUX_PASSWORD are read
     #[arg(long, value_name = "FILE")]
     influxdb_credentials: Option<PathBuf>,
     /// Trust the CAs in this file for an https:// URL, in place of those of the system
     #[arg(long, value_name = "FILE")]
     influxdb_ca_cert: Option<PathBuf>,
-    /// File from which the same command resumes; by default one in ~/.local/state/meridian
-    #[arg(long, value_name = "FILE")]
-    state_file: Option<PathBuf>,
 }
 
-impl InfluxArgs {
+/// Source, target and selection of a copy, as they were typed.
+#[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct CopyIdentity {
+    url: String,
+    cluster: String,
+    db: Option<String>,
+    into: Option<String>,
+    measurement: Option<String>,
+    start: Option<String>,
+    end: Option<String>,
+}
+
+impl CopyArgs {
     /// An open end includes the times that only InfluxDB can store, so that rows there are reported as missing.
     fn range(&self, now: Timestamp) -> Result<Range<i64>, CliError> {
         let range = crate::query::range(self.start.as_deref(), self.end.as_deref(), now)?;
@@ -74,7 +77,7 @@ impl InfluxArgs {
 /// Runs the command.
 pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliError> {
     let now = server.env.clock.wall();
-    let range = args.influx.range(now)?;
+    let range = args.copy.range(now)?;
     let client = InfluxClient::connect(&args.influx, server).await?;
     let plans = plan(args, &client).await?;
     target::check(server, &plans, range.start, now).await?;
@@ -83,14 +86,15 @@ pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliErr
     }
     let identity = CopyIdentity {
         url: client.url.to_owned(),
-        cluster: target::cluster_id(server).await?,
+        cluster: cluster_id(server).await?,
         db: args.db.clone(),
         into: args.influx.into.clone(),
         measurement: args.columns.measurement.clone(),
-        start: args.influx.start.clone(),
-        end: args.influx.end.clone(),
+        start: args.copy.start.clone(),
+        end: args.copy.end.clone(),
     };
-    let mut state = StateFile::open(&server.env, args.influx.state_file.as_deref(), identity, range.start).await?;
+    let mut state =
+        StateFile::open(&server.env, "influxdb", args.copy.state_file.as_deref(), identity, range.start).await?;
     state.save().await?;
     let run = CopyRun {
         server,
@@ -105,10 +109,7 @@ pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliErr
     let Err(error) = crate::until_interrupt(copy_and_compare(args, run, &plans)).await else {
         return state.remove().await;
     };
-    if state.save().await.is_ok() {
-        output::say(&format!("the same command resumes from {}", state.path.display()));
-    }
-    Err(error)
+    Err(state.keep_for(error).await)
 }
 
 async fn plan(args: &ImportArgs, client: &InfluxClient<'_>) -> Result<Vec<PolicyPlan>, CliError> {

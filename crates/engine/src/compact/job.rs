@@ -1,9 +1,9 @@
 //! Merges several blocks into one, series by series, with memory for one series at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_types::{FieldType, SeriesNumber, TimeRange, Timestamp};
+use meridian_types::{FieldType, SeriesNumber, TimeRange, Timestamp, metrics};
 
 use super::merge_shared::SharedChunkMerger;
 use super::plan::CompactionPlan;
@@ -19,6 +19,7 @@ use crate::read::after_cutoff;
 use crate::rechunk::{ChunkLimits, SealedPart, rechunk};
 use crate::series_file::KeyReader;
 use crate::store::{Store, StoredBlock};
+use crate::thin::RowThinner;
 use crate::tombstone::Tombstones;
 
 /// A compaction of blocks, with all that it needs of the engine.
@@ -30,6 +31,8 @@ pub(super) struct CompactionJob {
     hot_series: SeriesPositions,
     /// Column types of each measurement, by the measurement's number.
     types: BTreeMap<SeriesNumber, Arc<[FieldType]>>,
+    /// The numbers of the measurements with metrics.
+    metrics: BTreeSet<SeriesNumber>,
     rows_max: usize,
     format: FileFormat,
 }
@@ -51,6 +54,12 @@ impl MeasurementLookup<'_> {
             found => Ok(found.map(|(_, measurement)| measurement)),
         }
     }
+
+    /// True if the samples of a series are deltas, or if the files cannot tell.
+    fn may_have_deltas(&mut self, series: SeriesNumber) -> Result<bool, StoreError> {
+        let is_in_files = self.state.is_some_and(|state| state.live.contains(series.0));
+        Ok(!is_in_files || self.files.read(series)?.1.tag(metrics::TEMPORALITY_TAG) == metrics::DELTA)
+    }
 }
 
 impl CompactionJob {
@@ -62,6 +71,11 @@ impl CompactionJob {
             tombstones: Arc::clone(&engine.tombstones),
             hot_series: engine.series.positions.clone(),
             types: measurements.filter_map(|m| Some((m.number()?, m.types().into()))).collect(),
+            metrics: engine
+                .databases
+                .values()
+                .filter_map(|db| db.measurements.get(metrics::MEASUREMENT)?.number())
+                .collect(),
             rows_max: engine.chunk_rows_max,
             format: engine.format,
         }
@@ -117,14 +131,20 @@ impl CompactionJob {
         }
         let last = self.inputs.iter().map(|input| input.record.last).fold(oldest.last, u64::max);
         let meta = files.finish_block(writer)?;
-        Ok(Some(BlockRecord { meta, first: oldest.first, last, clean: self.store.manifest.applied, partition }))
+        let manifest = &self.store.manifest;
+        let thinning = manifest.databases.get(&meta.database).map(|state| &state.thinning);
+        let thinned = thinning.and_then(|thinning| thinning.lengths(meta.time_min, meta.time_max).min()).unwrap_or(0);
+        Ok(Some(BlockRecord { meta, first: oldest.first, last, clean: manifest.applied, partition, thinned }))
     }
 
     /// Writes all series that have rows left. Returns true if there was one.
     fn merge(&self, writer: &mut BlockWriter) -> Result<bool, StoreError> {
         let manifest = &self.store.manifest;
-        let cutoff = manifest.databases.get(&self.inputs[0].record.meta.database).and_then(|state| state.cutoff);
-        let cutoff = cutoff.and_then(|nanos| Timestamp::new(nanos).ok());
+        let state = manifest.databases.get(&self.inputs[0].record.meta.database);
+        let cutoff = state.and_then(|state| Timestamp::new(state.cutoff?).ok());
+        let thinner = state.and_then(|state| RowThinner::new(&state.thinning, cutoff)).filter(|thinner| {
+            self.inputs.iter().any(|input| thinner.covers(input.record.meta.time_min, input.record.meta.time_max))
+        });
         let Some(range) = after_cutoff(cutoff, TimeRange::ALL) else { return Ok(false) };
         let scans = self.inputs.iter().map(|input| BlockScan::start(&input.block));
         let mut scans = scans.collect::<Result<Vec<_>, _>>()?;
@@ -136,14 +156,28 @@ impl CompactionJob {
         while let Some(number) = scans.iter().filter_map(BlockScan::series).min() {
             if let Some((measurement, types)) = measurements.of(number)?.and_then(|m| Some((m, self.types.get(&m)?))) {
                 let mut merger = SharedChunkMerger { writer, measurement, types, range };
+                let thinner = thinner.as_ref().filter(|_| self.metrics.contains(&measurement));
                 if !has_deletes
+                    && thinner.is_none()
                     && (copy_shared_chunk(merger.writer, &mut scans, number, range)?
                         || merger.merge(number, &mut scans, &mut measurements)?)
                 {
                     has_rows = true;
                     continue;
                 }
-                has_rows |= self.merge_series(writer, &mut scans, (measurement, number), types, range)?;
+                let mut parts = self.parts_of(number, &mut scans, range)?;
+                if let Some(thinner) = thinner
+                    && !measurements.may_have_deltas(number)?
+                {
+                    parts = thinner.thin_sealed(parts, range)?;
+                }
+                // All rows go to one block, so there is no need to split by time.
+                let limits = ChunkLimits { rows_max: self.rows_max, partition: i64::MAX, exempt: None };
+                let chunks = rechunk(&parts, types, range, limits)?;
+                if !chunks.is_empty() {
+                    write_series(writer, (measurement, number), &chunks, types)?;
+                    has_rows = true;
+                }
             }
             for scan in scans.iter_mut().filter(|scan| scan.series() == Some(number)) {
                 scan.next_series()?;
@@ -152,15 +186,13 @@ impl CompactionJob {
         Ok(has_rows)
     }
 
-    /// Merges the rows of one series from all blocks whose scans are at it. Returns true if the series has rows left.
-    fn merge_series(
+    /// Returns the rows of one series from all blocks whose scans are at it.
+    fn parts_of(
         &self,
-        writer: &mut BlockWriter,
+        number: SeriesNumber,
         scans: &mut [BlockScan],
-        (measurement, number): (SeriesNumber, SeriesNumber),
-        types: &[FieldType],
         range: TimeRange,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<Vec<SealedPart>, StoreError> {
         let is_here = |scan: &BlockScan| scan.series() == Some(number);
         let mut parts = Vec::new();
         for (input, scan) in self.inputs.iter().zip(scans).filter(|(_, scan)| is_here(scan)) {
@@ -168,13 +200,7 @@ impl CompactionJob {
             let chunks = scan.chunks(range)?.into_iter();
             parts.extend(chunks.map(|rows| SealedPart { rows, hidden: Arc::clone(&hidden) }));
         }
-        // All rows go to one block, so there is no need to split by time.
-        let limits = ChunkLimits { rows_max: self.rows_max, partition: i64::MAX, exempt: None };
-        let chunks = rechunk(&parts, types, range, limits)?;
-        if !chunks.is_empty() {
-            write_series(writer, (measurement, number), &chunks, types)?;
-        }
-        Ok(!chunks.is_empty())
+        Ok(parts)
     }
 }
 

@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_types::DatabaseId;
+use meridian_types::{DatabaseId, metrics};
 
-use crate::manifest::BlockRecord;
+use crate::manifest::{BlockRecord, Manifest};
 
 /// Neighbours of about the same size are merged if there are at least this many.
 const MERGE_BLOCKS_MIN: usize = 4;
@@ -122,6 +122,20 @@ pub(super) fn plan(
     };
     plan.blocks.sort_by_key(|at| blocks[*at].first);
     Some(plan)
+}
+
+/// Chooses the smallest block that has become due for a longer interval. A recent one waits, since a merge may come.
+pub(super) fn plan_thinning(manifest: &Manifest, flushes: FlushHistory) -> Option<CompactionPlan> {
+    let is_due = |BlockRecord { meta, last, thinned, .. }: &BlockRecord| {
+        manifest.databases.get(&meta.database).is_some_and(|state| {
+            state.thinning.lengths(meta.time_min, meta.time_max).all(|length| length > *thinned)
+                && state.measurements.contains_key(metrics::MEASUREMENT)
+                && !flushes.is_recent(*last)
+        })
+    };
+    let due = manifest.blocks.iter().enumerate().filter(|(_, record)| is_due(record));
+    let (index, record) = due.min_by_key(|(_, record)| record.meta.bytes)?;
+    Some(CompactionPlan { blocks: vec![index], partition: record.partition })
 }
 
 /// Chooses blocks of the same partition, and returns them with their size class. Here and below, `all` are the blocks
@@ -303,7 +317,7 @@ mod tests {
             time_min,
             time_max,
         };
-        BlockRecord { meta, first: interval.0, last: interval.1, clean: 0, partition }
+        BlockRecord { meta, first: interval.0, last: interval.1, clean: 0, partition, thinned: 0 }
     }
 
     #[test]

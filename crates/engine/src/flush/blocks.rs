@@ -61,6 +61,7 @@ pub(super) fn write_blocks(
             last: frozen.last_entry,
             clean: 0,
             partition,
+            thinned: 0,
         })
     });
     blocks.collect()

@@ -82,12 +82,21 @@ impl Engine {
 
     /// Prepares to find those of some series that have no row now.
     pub fn search_empty(&self, series: &[SeriesNumber]) -> EmptySeriesSearch {
-        let hot = series.iter().filter(|number| self.series.positions.find(**number).is_some());
         let visible = self.databases.keys().filter_map(|id| Some((*id, self.visible_range(*id, TimeRange::ALL)?)));
+        self.search_empty_in(bitmap(series), visible)
+    }
+
+    /// Prepares to find those that have no row in the given range of their database.
+    pub(crate) fn search_empty_in(
+        &self,
+        series: RoaringBitmap,
+        ranges: impl Iterator<Item = (DatabaseId, TimeRange)>,
+    ) -> EmptySeriesSearch {
+        let hot = series.iter().map(SeriesNumber).filter(|number| self.series.positions.find(*number).is_some());
         EmptySeriesSearch {
-            candidates: bitmap(series) & &*self.live,
-            hot: hot.map(|number| self.series.view(*number)).collect(),
-            databases: visible.map(|(id, range)| (id, (self.sources(id, range), range))).collect(),
+            hot: hot.map(|number| self.series.view(number)).collect(),
+            candidates: series & &*self.live,
+            databases: ranges.map(|(id, range)| (id, (self.sources(id, range), range))).collect(),
         }
     }
 

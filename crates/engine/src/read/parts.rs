@@ -100,7 +100,7 @@ fn growing_lengths(extent: Extent, rows: u64) -> impl Iterator<Item = i64> {
 }
 
 /// Makes a timestamp of the time of a row, or of the time right after one.
-pub(super) fn timestamp(nanos: i64) -> Timestamp {
+pub(crate) fn timestamp(nanos: i64) -> Timestamp {
     Timestamp::default().saturating_add(nanos)
 }
 

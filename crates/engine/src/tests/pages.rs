@@ -6,7 +6,7 @@ use super::*;
 use crate::RowCursor;
 
 /// Returns the points of all pages, and the number of pages.
-fn paged(
+pub(super) fn paged(
     engine: &Engine,
     database: DatabaseId,
     selection: &Selection,

@@ -11,6 +11,7 @@ mod raised;
 mod recovered;
 mod replaced;
 mod restored;
+mod rule_files;
 
 use std::collections::BTreeMap;
 

@@ -57,7 +57,8 @@ pub(super) async fn set_metric_settings(
     request: v1::SetMetricSettingsRequest,
 ) -> Result<v1::SetMetricSettingsReply, FailureWithLeader> {
     let database = request.database.clone();
-    let version = apply(node, &Command::SetMetricSettings(database.clone(), request.into())).await?;
+    let change = request.into_change(node.clock.steady()).map_err(|failure| (failure, None))?;
+    let version = apply(node, &Command::SetMetricSettings(database.clone(), change)).await?;
     let settings = node.catalogue().metric_settings().get(&database).cloned().unwrap_or_default();
     Ok(v1::SetMetricSettingsReply { settings: Some(metric_settings_to_wire((&database, &settings))), version })
 }

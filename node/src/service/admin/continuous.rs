@@ -1,8 +1,9 @@
 //! The service `ContinuousQueries`. The router has checked the caller and the statement, and writes the audit log.
 //!
-//! The lease is in the memory of the catalogue's leader alone, so a new leader may grant it again at once. That wastes
-//! work for a moment, and harms no rollup: docs/internals/design/continuous-queries.md.
+//! It also grants the leases of all jobs. They are in the memory of the catalogue's leader alone, so a new leader may
+//! grant them again at once. That only wastes work for a moment: docs/internals/design/continuous-queries.md.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use meridian_env::Instant;
@@ -17,14 +18,14 @@ use tonic::{Request, Response, Status};
 
 use crate::service::{NodeService, deadline_in, status};
 
-/// Time for which a lease holds. The queries pause for about as long when their router dies.
+/// Time for which a lease holds. A job pauses for about as long when its router dies.
 const LEASE_MS: u32 = 6_000;
 
 type Served<T> = Result<Response<T>, Status>;
 
-/// The lease under which one router runs the continuous queries.
+/// The leases under which one router runs each kind of job.
 #[derive(Default, Debug)]
-pub(crate) struct ContinuousLease(Mutex<Option<LeaseHolder>>);
+pub(crate) struct JobLeases(Mutex<BTreeMap<v1::JobKind, LeaseHolder>>);
 
 #[derive(Clone, Copy, Debug)]
 struct LeaseHolder {
@@ -34,16 +35,16 @@ struct LeaseHolder {
     has_wrong_clock: bool,
 }
 
-impl ContinuousLease {
-    /// Grants or renews the lease, unless another router holds it.
-    fn grant(&self, router: u64, has_wrong_clock: bool, now: Instant) -> bool {
-        let mut holder = self.0.lock();
-        let is_granted = holder.is_none_or(|holder| {
+impl JobLeases {
+    /// Grants or renews a lease, unless another router holds it.
+    fn grant(&self, job: v1::JobKind, router: u64, has_wrong_clock: bool, now: Instant) -> bool {
+        let mut holders = self.0.lock();
+        let is_granted = holders.get(&job).is_none_or(|holder| {
             holder.router == router || holder.until <= now || holder.has_wrong_clock && !has_wrong_clock
         });
         if is_granted {
-            *holder =
-                Some(LeaseHolder { router, until: now + Duration::from_millis(LEASE_MS.into()), has_wrong_clock });
+            let until = now + Duration::from_millis(LEASE_MS.into());
+            holders.insert(job, LeaseHolder { router, until, has_wrong_clock });
         }
         is_granted
     }
@@ -69,7 +70,8 @@ impl ContinuousQueries for NodeService {
         // Windows are given up by this time, so it must not jump.
         let (time, now) = (node.clock.steady().nanos(), node.clock.now().nanos());
         let has_wrong_clock = request.get_ref().time.abs_diff(now) > SESSION_AHEAD_NANOS_MAX.unsigned_abs() / 2;
-        let is_granted = node.continuous_lease.grant(request.get_ref().router, has_wrong_clock, node.env.clock.now());
+        let (router, job) = (request.get_ref().router, v1::JobKind::try_from(request.get_ref().job));
+        let is_granted = job.is_ok_and(|job| node.job_leases.grant(job, router, has_wrong_clock, node.env.clock.now()));
         Ok(Response::new(v1::ContinuousLeaseReply { lease_ms: if is_granted { LEASE_MS } else { 0 }, time }))
     }
 
@@ -99,7 +101,7 @@ mod tests {
 
     #[test]
     fn one_router_holds_the_lease_until_it_is_silent_or_a_better_one_asks() {
-        let (lease, start) = (ContinuousLease::default(), meridian_env::real::clock().now());
+        let (lease, start) = (JobLeases::default(), meridian_env::real::clock().now());
         for (second, router, has_wrong_clock, is_granted) in [
             (0, 1, false, true),
             (1, 2, false, false),
@@ -111,7 +113,12 @@ mod tests {
             (13, 3, true, false),
         ] {
             let now = start + Duration::from_secs(second);
-            assert_eq!(lease.grant(router, has_wrong_clock, now), is_granted, "router {router} at {second} s");
+            assert_eq!(
+                lease.grant(v1::JobKind::Rules, router, has_wrong_clock, now),
+                is_granted,
+                "router {router} at {second} s"
+            );
+            assert!(lease.grant(v1::JobKind::ContinuousQueries, 9, false, now), "each job has its own");
         }
     }
 }

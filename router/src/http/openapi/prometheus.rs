@@ -248,16 +248,43 @@ struct MetricDescription {
     unit: String,
 }
 
-/// A list that is always empty.
-#[derive(ToSchema)]
-pub(in crate::http) struct EmptyList(Vec<Value>);
-
-#[derive(ToSchema)]
-pub(in crate::http) struct RuleGroups {
-    groups: EmptyList,
+/// Filters on rules. Those that end in brackets may be repeated.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(in crate::http) struct RuleSelection {
+    /// `alert` or `record`.
+    #[param(rename = "type")]
+    kind: Option<String>,
+    /// Names of rules.
+    #[param(rename = "rule_name[]")]
+    names: Option<Vec<String>>,
+    /// Names of groups.
+    #[param(rename = "rule_group[]")]
+    groups: Option<Vec<String>>,
+    /// Names of files.
+    #[param(rename = "file[]")]
+    files: Option<Vec<String>>,
+    /// Selectors, of which one must match the labels of a rule.
+    #[param(rename = "match[]")]
+    selectors: Option<Vec<String>>,
+    /// Leaves out the alerts of the rules.
+    exclude_alerts: Option<bool>,
+    /// Groups of one page.
+    group_limit: Option<u32>,
+    /// The `groupNextToken` of the page before.
+    group_next_token: Option<String>,
 }
 
+/// Groups of rules, as Prometheus describes them.
+#[derive(ToSchema)]
+#[schema(rename_all = "camelCase")]
+pub(in crate::http) struct RuleGroups {
+    groups: Vec<Value>,
+    group_next_token: Option<String>,
+}
+
+/// Alerts, as Prometheus describes them.
 #[derive(ToSchema)]
 pub(in crate::http) struct ActiveAlerts {
-    alerts: EmptyList,
+    alerts: Vec<Value>,
 }

@@ -10,7 +10,7 @@ use crate::http::parameters::{FormPairs, KnownParameters, Parameters, form_pairs
 use crate::http::write::bad_request;
 use crate::ignored_input::IgnoredInput;
 
-/// The one parameter that may be repeated.
+/// Like all parameters whose names end in brackets, it may be repeated.
 pub(super) const SELECTORS: &str = "match[]";
 /// Parameters of vmalert and Thanos that cannot change an answer: none comes from a cache, from replicas with labels of
 /// their own, from a part of the shards or from downsampled data, and there is one engine, which adds no analysis.
@@ -31,6 +31,8 @@ pub(super) const REFUSED: [(&str, &str); 6] = [
 pub(super) struct ApiForm<'a> {
     pub(super) parameters: Parameters<'a>,
     pub(super) selectors: Vec<String>,
+    /// Names and values of the other parameters that may be repeated.
+    lists: Vec<(String, String)>,
 }
 
 impl<'a> ApiForm<'a> {
@@ -48,6 +50,8 @@ impl<'a> ApiForm<'a> {
         for mut pairs in [form_pairs(query.as_bytes())?, body] {
             let selectors = pairs.extract_if(.., |(name, _)| name == SELECTORS && used.contains(&SELECTORS));
             form.selectors.extend(selectors.map(|(_, text)| text.into_owned()));
+            let lists = pairs.extract_if(.., |(name, _)| name.ends_with("[]") && used.contains(&&**name));
+            form.lists.extend(lists.map(|(name, value)| (name.into_owned(), value.into_owned())));
             form.parameters = form.parameters.with_pairs(pairs, known)?;
         }
         Ok(form)
@@ -97,6 +101,11 @@ impl<'a> ApiForm<'a> {
 
     pub(super) fn integer(&self, name: &str) -> Result<Option<i64>, Failure> {
         self.parsed(name, "a whole number", |text| text.parse().ok())
+    }
+
+    /// Returns all values of a parameter that may be repeated.
+    pub(super) fn list(&self, name: &str) -> impl Iterator<Item = &String> {
+        self.lists.iter().filter(move |(own, _)| own == name).map(|(_, value)| value)
     }
 
     pub(super) fn text(&self, name: &str) -> Option<&str> {

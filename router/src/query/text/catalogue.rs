@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use meridian_client::Map;
 use meridian_language::{Catalogue, DatabaseEntry, Fields, RunningQuery};
-use meridian_types::{Access, ClusterVersion, ContinuousDefinition, Failure, Policies};
+use meridian_types::{
+    Access, ClusterVersion, ContinuousDefinition, Failure, Policies, Thinning, Timestamp, split_policy,
+};
 use parking_lot::RwLock;
 
 use crate::auth::Caller;
@@ -64,6 +66,15 @@ impl Catalogue for MapCatalogue {
 
     fn serves_promql(&self) -> bool {
         self.map.read().cluster_version() >= ClusterVersion::V0_3
+    }
+
+    fn thinning(&self, database: &str, now: Timestamp) -> Thinning {
+        let map = self.map.read();
+        let settings = map
+            .metric_settings()
+            .get(split_policy(database).0)
+            .or_else(|| map.metric_settings().get(map.policies().owner_of(map.policies().find(database).ok()?)));
+        settings.map(|settings| settings.thinned_at(now)).unwrap_or_default()
     }
 
     fn running_queries(&self) -> Vec<RunningQuery> {

@@ -7,7 +7,7 @@ use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Request, Response};
 use meridian_archive::{HttpBody, HttpPool, ProxySettings, is_base_url};
 use meridian_env::real::HttpsDialer;
-use meridian_env::{Class, Env};
+use meridian_env::{Env, load_https};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -159,9 +159,6 @@ async fn https(env: &Env, url: &str, ca_cert: Option<PathBuf>) -> Result<Option<
     match (url.starts_with("https:"), &ca_cert) {
         (false, None) => Ok(None),
         (false, Some(_)) => Err(CliError::usage("--influxdb-ca-cert needs TLS", "begin the URL with https://")),
-        (true, _) => {
-            let dialer = meridian_env::run(&*env.work, Class::Scan, move || HttpsDialer::new(ca_cert.as_deref())).await;
-            Ok(Some(dialer.map_err(|error| SourceError::Tls(error.to_string()))?))
-        }
+        (true, _) => Ok(Some(load_https(env, ca_cert).await.map_err(|error| SourceError::Tls(error.to_string()))?)),
     }
 }

@@ -1,27 +1,41 @@
 //! Copies measurements slice by slice, and compares their counts. A row that is written twice is stored once, so any
 //! slice may be repeated.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use meridian_proto::v1;
 use meridian_proto::v1::data_client::DataClient;
 use meridian_types::Timestamp;
+use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
+use super::CopyIdentity;
 use super::client::InfluxClient;
 use super::error::{Retries, SourceError};
 use super::measurement::SourceMeasurement;
 use super::reader::MeasurementReader;
 use super::report::{CopyProgress, CountComparison};
 use super::slices::{MINUTE_NANOS, SLICE_VALUES, TimeSlicer};
-use super::state::{CopyCheckpoint, StateFile};
 use super::target::{self, PolicyPlan, cutoff};
 use crate::failure::CliError;
+use crate::import::state::StateFile;
 use crate::server::{RouterChannel, Server, until_settled};
 use crate::write::{Batcher, Uploader, outcome};
 
 /// Rows that expire within this time are not compared: either side may drop them between the two counts.
 const EXPIRY_MARGIN_NANOS: i64 = 10 * MINUTE_NANOS;
+
+/// Progress in one measurement.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct CopyCheckpoint {
+    /// All rows before this time are copied.
+    until_nanos: i64,
+    values: u64,
+}
+
+/// By database id and measurement. A database that is dropped and created again has another id.
+type Checkpoints = BTreeMap<u32, BTreeMap<String, CopyCheckpoint>>;
 
 /// One run of the command.
 pub(super) struct CopyRun<'a> {
@@ -31,7 +45,7 @@ pub(super) struct CopyRun<'a> {
     pub(super) uploader: Uploader,
     pub(super) batch_rows: usize,
     pub(super) range: Range<i64>,
-    pub(super) state: &'a mut StateFile,
+    pub(super) state: &'a mut StateFile<CopyIdentity, Checkpoints>,
     pub(super) progress: CopyProgress,
 }
 
@@ -77,11 +91,12 @@ impl CopyRun<'_> {
             let expired = self.range.start..cutoff(stored.retention, self.now()).min(self.range.end);
             has_expired_rows = has_expired_rows || task.reader.first_time(&expired).await?.is_some();
             let beginning = CopyCheckpoint { until_nanos: self.range.start, values: 0 };
-            let mut reached = self.state.checkpoint(stored.id, &measurement.name).unwrap_or(beginning);
+            let mut reached = self.checkpoint(stored.id, &measurement.name).unwrap_or(beginning);
             let mut slicer = TimeSlicer::new(reached.until_nanos..self.range.end);
             while let Some(slice) = self.copy_slice(task, &mut slicer).await? {
                 reached = CopyCheckpoint { until_nanos: slicer.rest.start, values: reached.values + slice.values };
-                self.state.record(stored.id, &measurement.name, reached).await?;
+                self.state.checkpoints().entry(stored.id).or_default().insert(measurement.name.clone(), reached);
+                self.state.save_if_due().await?;
             }
         }
         if has_expired_rows {
@@ -139,7 +154,7 @@ impl CopyRun<'_> {
         self.progress.begin("comparing", plan, measurement);
         let mut comparison = CountComparison::new(plan, measurement);
         let mut slicer = TimeSlicer::new(self.range.clone());
-        if self.state.checkpoint(stored.id, &measurement.name).is_some_and(|copied| copied.values <= SLICE_VALUES) {
+        if self.checkpoint(stored.id, &measurement.name).is_some_and(|copied| copied.values <= SLICE_VALUES) {
             slicer.extend_to(self.range.end);
         }
         loop {
@@ -175,5 +190,9 @@ impl CopyRun<'_> {
 
     fn now(&self) -> Timestamp {
         self.server.env.clock.wall()
+    }
+
+    fn checkpoint(&mut self, database: u32, measurement: &str) -> Option<CopyCheckpoint> {
+        self.state.checkpoints().get(&database)?.get(measurement).copied()
     }
 }

@@ -41,14 +41,6 @@ pub(super) fn cutoff(retention_nanos: i64, now: Timestamp) -> i64 {
     if retention_nanos == 0 { i64::MIN } else { now.nanos().saturating_sub(retention_nanos) }
 }
 
-/// Returns the id of the cluster. It is empty for a token that may not see it.
-pub(super) async fn cluster_id(server: &Server) -> Result<String, CliError> {
-    match server.ask(server.admin().await?.cluster_status(v1::ClusterStatusRequest {})).await {
-        Err(failure) if failure.code == Code::Forbidden => Ok(String::new()),
-        status => Ok(status?.into_inner().cluster),
-    }
-}
-
 /// Refuses policies that cannot take InfluxDB's rows from `start_nanos` on, and warns of another default.
 pub(super) async fn check(
     server: &Server,

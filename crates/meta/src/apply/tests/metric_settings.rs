@@ -6,7 +6,7 @@ use meridian_types::metrics::{MetricSettings, MetricSettingsChange};
 use super::*;
 use crate::{RestoreStage, RestoreStep};
 
-fn upgraded() -> Catalogue {
+pub(super) fn upgraded() -> Catalogue {
     let mut catalogue = current(1);
     for id in 1..=5 {
         catalogue.apply(&runs(id, ClusterVersion::V0_4));

@@ -1,4 +1,4 @@
-//! Takes and renews the lease from the leader of the catalogue. Each reply also sets the clock by which windows end and
+//! Takes and renews the lease of a job from the leader of the catalogue. Each reply also sets the clock by which windows end and
 //! expire, so that a router's own clock decides neither.
 
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use meridian_proto::v1;
 use meridian_types::{Failure, Timestamp};
 use parking_lot::Mutex;
 
-use super::ContinuousQueries;
+use super::Job;
+use crate::process::Process;
 
 /// Time between two requests, of the holder and of the other routers.
 const ASK_EVERY: Duration = Duration::from_secs(2);
@@ -19,6 +20,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// The lease, while this router holds it.
 #[derive(Debug)]
 pub(super) struct Lease {
+    job: v1::JobKind,
     router_id: u64,
     first_end: Instant,
     pub(super) clock: Arc<LeaderClock>,
@@ -26,7 +28,7 @@ pub(super) struct Lease {
 
 /// The clock of the catalogue's leader. It errs ahead, which is the safe side for retention.
 #[derive(Debug)]
-pub(super) struct LeaderClock(Mutex<ClockReading>);
+pub(crate) struct LeaderClock(Mutex<ClockReading>);
 
 #[derive(Clone, Copy, Debug)]
 struct ClockReading {
@@ -35,33 +37,35 @@ struct ClockReading {
 }
 
 impl Lease {
-    /// Waits until there is a continuous query, and no other router holds the lease.
-    pub(super) async fn acquire(service: &ContinuousQueries, router_id: u64) -> Self {
+    /// Waits until the job has work, and no other router holds the lease.
+    pub(super) async fn acquire<J: Job>(process: &Process, job: &J, router_id: u64) -> Self {
         loop {
-            service.cluster.wait_for_continuous_queries().await;
-            match ask(service, router_id, service.env.clock.now() + ANSWER_MAX).await {
+            job.wait_for_work().await;
+            match ask(process, (J::KIND, router_id), process.env.clock.now() + ANSWER_MAX).await {
                 Ok(Some((first_end, reading))) => {
-                    return Self { router_id, first_end, clock: Arc::new(LeaderClock(Mutex::new(reading))) };
+                    return Self {
+                        job: J::KIND,
+                        router_id,
+                        first_end,
+                        clock: Arc::new(LeaderClock(Mutex::new(reading))),
+                    };
                 }
                 Ok(None) => {}
-                Err(failure) => tracing::debug!(%failure, "the lease of the continuous queries is asked for again"),
+                Err(failure) => tracing::debug!(%failure, "the lease of the {} is asked for again", J::NAME),
             }
-            service.env.clock.sleep(ASK_EVERY).await;
+            process.env.clock.sleep(ASK_EVERY).await;
         }
     }
 
     /// Renews the lease. Returns the reason why it has ended.
-    pub(super) async fn keep(&self, service: &ContinuousQueries) -> String {
+    pub(super) async fn keep(&self, process: &Process) -> String {
         let mut end = self.first_end;
         loop {
-            service.env.clock.sleep(ASK_EVERY).await;
-            if service.cluster.map().continuous_queries().is_empty() {
-                return "no query is left".into();
-            }
-            if service.env.clock.now() >= end {
+            process.env.clock.sleep(ASK_EVERY).await;
+            if process.env.clock.now() >= end {
                 return "it has expired".into();
             }
-            match ask(service, self.router_id, end).await {
+            match ask(process, (self.job, self.router_id), end).await {
                 Ok(Some((next_end, reading))) => (end, *self.clock.0.lock()) = (next_end, reading),
                 Ok(None) => return "another router holds it".into(),
                 Err(failure) => return failure.message,
@@ -71,17 +75,21 @@ impl Lease {
 }
 
 impl LeaderClock {
-    pub(super) fn time_at(&self, now: Instant) -> Timestamp {
+    pub(crate) fn time_at(&self, now: Instant) -> Timestamp {
         let ClockReading { time, asked_at } = *self.0.lock();
         time.saturating_add(now.saturating_duration_since(asked_at).as_nanos().try_into().unwrap_or(i64::MAX))
     }
 }
 
 /// Returns the end of the lease and the leader's time, unless another router holds it.
-async fn ask(service: &ContinuousQueries, id: u64, until: Instant) -> Result<Option<(Instant, ClockReading)>, Failure> {
-    let asked_at = service.env.clock.now();
-    let request = v1::ContinuousLeaseRequest { router: id, time: service.env.clock.wall().nanos() };
-    let reply = service.cluster.lease_continuous_queries(&Context::own(until), request).await?;
+async fn ask(
+    process: &Process,
+    (job, router): (v1::JobKind, u64),
+    until: Instant,
+) -> Result<Option<(Instant, ClockReading)>, Failure> {
+    let asked_at = process.env.clock.now();
+    let request = v1::ContinuousLeaseRequest { router, time: process.env.clock.wall().nanos(), job: job.into() };
+    let reply = process.cluster.lease_continuous_queries(&Context::own(until), request).await?;
     let reading = ClockReading { time: Timestamp::default().saturating_add(reply.time), asked_at };
     Ok((reply.lease_ms > 0).then(|| (asked_at + Duration::from_millis(reply.lease_ms.into()), reading)))
 }

@@ -1,0 +1,91 @@
+//! The state of a group between two evaluations, and across changes of its definition.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use meridian_promql::InstantSample;
+use meridian_types::metrics::is_stale;
+
+use crate::alert::{Notification, SeriesLabels};
+use crate::definition::{ALERT_METRICS, RuleGroup, RuleKind};
+use crate::rule::{RuleState, stale_marker};
+
+/// The query for the alerts that another router has left.
+pub const RESTORING_QUERY: &str = ALERT_METRICS[1];
+
+/// See the module. An evaluation works on a clone, so that it can be given up and repeated.
+#[derive(Clone, Debug)]
+pub struct GroupState {
+    /// The definition.
+    pub group: Arc<RuleGroup>,
+    /// One for each of its rules.
+    pub rules: Vec<RuleState>,
+    /// Series of rules that were removed.
+    orphans: BTreeSet<SeriesLabels>,
+}
+
+impl GroupState {
+    /// Returns the state before the first evaluation.
+    pub fn new(group: Arc<RuleGroup>) -> Self {
+        Self { rules: group.rules.iter().map(RuleState::new).collect(), group, orphans: BTreeSet::new() }
+    }
+
+    /// Takes another definition. A rule keeps its state if it keeps its kind, name and labels.
+    pub fn redefine(&mut self, group: Arc<RuleGroup>) {
+        let mut before = std::mem::take(&mut self.rules);
+        for rule in &group.rules {
+            let same = before.iter().position(|known| {
+                let known = known.rule();
+                (&known.name, &known.labels) == (&rule.name, &rule.labels)
+                    && (known.kind == RuleKind::Recording) == (rule.kind == RuleKind::Recording)
+            });
+            self.rules.push(same.map_or_else(|| RuleState::new(rule), |at| before.remove(at).redefined(rule)));
+        }
+        self.orphans.extend(before.iter().flat_map(|removed| removed.written.iter().cloned()));
+        self.group = group;
+    }
+
+    /// True if an evaluation needs the answer to [`RESTORING_QUERY`].
+    pub fn needs_restoring(&self) -> bool {
+        self.rules.iter().any(|rule| !rule.is_restored)
+    }
+
+    /// True if removed rules have series without a stale marker.
+    pub fn has_orphans(&self) -> bool {
+        !self.orphans.is_empty()
+    }
+
+    /// Takes the stale markers for the series of removed rules. They belong just before the next evaluation, since
+    /// another group may go on with the same series.
+    pub fn take_orphans(&mut self) -> Vec<InstantSample> {
+        std::mem::take(&mut self.orphans).iter().map(stale_marker).collect()
+    }
+
+    /// Removes the stale markers of a rule for series that an earlier rule has just written.
+    pub fn keep_earlier_samples(&self, rule: usize, samples: &mut Vec<InstantSample>) {
+        let is_written = |labels: &SeriesLabels| self.rules[..rule].iter().any(|one| one.written.contains(labels));
+        samples.retain(|sample| !is_stale(sample.value) || !is_written(&sample.labels));
+    }
+
+    /// Returns the alerts to send when the clock shows `now_ms`. `link` gives the URL that shows a query.
+    pub fn notifications(
+        &mut self,
+        now_ms: i64,
+        is_behind: bool,
+        link: impl Fn(&str) -> Option<String>,
+    ) -> Vec<Notification> {
+        let mut all = Vec::new();
+        // A rule that fails keeps its alerts: that is no sign that their cause has gone.
+        for (state, rule) in self.rules.iter_mut().zip(&self.group.rules) {
+            let link = || link(&rule.expr);
+            let alerts = state.alerts.iter_mut();
+            all.extend(
+                alerts.filter_map(|(labels, one)| one.notification(labels, (&self.group, &link), now_ms, is_behind)),
+            );
+        }
+        all
+    }
+}

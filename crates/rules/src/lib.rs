@@ -1,0 +1,21 @@
+//! Prometheus' recording and alerting rules: their files, their templates, and what an evaluation makes of the answers
+//! to their queries. Pure: the router runs the queries, stores the samples and sends the alerts.
+
+mod alert; // the life of one alert
+mod definition; // groups and rules, as they are stored
+mod file; // reads and checks a rule file
+mod group; // the state of a group between evaluations
+mod order; // groups that wait for each other
+mod rule; // one evaluation of one rule
+mod status; // the state of groups, as Prometheus' API shows it
+mod template; // Go's templates, in labels and annotations
+mod yaml; // documents as trees with positions
+
+pub use alert::Notification;
+pub use definition::{LabelSet, Rule, RuleGroup, RuleKind, decode_groups, encode_groups};
+pub use file::{FileDefaults, RuleFileError, parse_rule_file};
+pub use group::{GroupState, RESTORING_QUERY};
+pub use order::dependencies;
+pub use rule::{Evaluation, RuleOutcome, RuleState};
+pub use status::{GroupStatus, RuleFilter, ShownGroup};
+pub use template::TemplateAnswers;

@@ -1,0 +1,220 @@
+//! Evaluates one group for one time, by the same paths as the queries and writes of a client.
+//!
+//! A failure is the rule's own if the database answers a trivial query right after it. Otherwise the whole evaluation
+//! is given up, to be repeated for the same time.
+
+use std::sync::Arc;
+
+use meridian_dialect::samples::SampleBatch;
+use meridian_env::{Backoff, Class, run};
+use meridian_language::{Catalogue, InstantSample, PromqlQuery, PromqlTimes, QueryHandle, QueryRun, SampleSink};
+use meridian_rules::{Evaluation, GroupState, RESTORING_QUERY, RuleOutcome, RuleState, TemplateAnswers};
+use meridian_types::{Failure, Kind, Timestamp};
+use parking_lot::Mutex;
+
+use super::RuleService;
+use crate::auth::{Caller, RequestContext};
+use crate::lookup::database_in;
+use crate::query::{InternalQuery, QuerySummary};
+use crate::write::write_span;
+
+/// Attempts of a query or a write that may succeed later.
+const ATTEMPTS_MAX: u32 = 3;
+const BACKOFF: Backoff = Backoff::from_millis(500, 2_000);
+/// Reads nothing, but asks every shard.
+const PROBE: &str = r#"ALERTS{alertname="",alertstate="none"}"#;
+/// Up to so many series are worked on in place, because passing them to another thread would cost more.
+const INLINE_SERIES_MAX: usize = 16;
+const WRITE_SAMPLES_MAX: usize = 20_000;
+/// Age up to which the series of an alert tells its state, if the interval is not longer.
+const RESTORED_MS_MAX: i64 = 300_000;
+
+/// The database does not answer.
+#[derive(Debug)]
+pub(super) struct Interrupted(pub(super) Failure);
+
+/// The outcome of a query or a write, with the error that its rule shows.
+type Attempted<T> = Result<Result<T, String>, Interrupted>;
+
+/// See the module.
+pub(super) struct GroupRun<'a> {
+    pub(super) service: &'a Arc<RuleService>,
+    pub(super) database: Arc<str>,
+    pub(super) time_ms: i64,
+}
+
+struct RuleQuery {
+    query: PromqlQuery,
+    result: Arc<Mutex<Vec<InstantSample>>>,
+}
+
+impl GroupRun<'_> {
+    /// Returns the next state, once all samples are stored.
+    pub(super) async fn evaluate(&self, mut state: GroupState) -> Result<GroupState, Interrupted> {
+        let Self { service, time_ms, .. } = *self;
+        let mut earlier_alerts = Vec::new();
+        if state.needs_restoring() {
+            let lookback = RESTORED_MS_MAX.max(2 * state.group.interval_ms);
+            let restoring = self.query_once(RESTORING_QUERY, time_ms - 1, Some(lookback)).await;
+            earlier_alerts = restoring.or_else(|failure| interruption(failure).map(|_| Vec::new()))?;
+        }
+        let external_url = service.process.config.alerting.external_url.as_str().into();
+        let evaluation = Evaluation {
+            group: Arc::clone(&state.group),
+            time_ms,
+            earlier_alerts: earlier_alerts.into(),
+            external_url,
+        };
+        // Series that get no marker end after five minutes all the same.
+        drop(self.write(state.take_orphans(), time_ms - 1).await?);
+        // Samples wait until a rule reads them, so that most groups need one write.
+        let (mut unwritten, mut first_unwritten) = (Vec::new(), 0);
+        for index in 0..=state.rules.len() {
+            let (waiting, next) = (&state.rules[first_unwritten..index], state.rules.get(index));
+            if next.is_none_or(|next| waiting.iter().any(|one| next.reads_output_of(one)))
+                || unwritten.len() >= WRITE_SAMPLES_MAX
+            {
+                if let Err(error) = self.write(std::mem::take(&mut unwritten), time_ms).await? {
+                    let writers = state.rules[first_unwritten..index].iter_mut().filter(|rule| rule.size() > 0);
+                    writers.for_each(|rule| _ = rule.error.get_or_insert_with(|| error.clone()));
+                }
+                first_unwritten = index;
+            }
+            let Some(rule) = state.rules.get(index) else { break };
+            let (began_ms, began) = (service.now_ms(), service.process.env.clock.now());
+            match self.evaluate_rule(rule, &evaluation).await? {
+                Ok((next, mut samples)) => {
+                    state.rules[index] = next;
+                    state.keep_earlier_samples(index, &mut samples);
+                    unwritten.append(&mut samples);
+                }
+                Err(error) => state.rules[index].error = Some(error),
+            }
+            state.rules[index].evaluated = Some((began_ms, (service.process.env.clock.now() - began).as_secs_f64()));
+        }
+        Ok(state)
+    }
+
+    async fn evaluate_rule(
+        &self,
+        rule: &RuleState,
+        evaluation: &Evaluation,
+    ) -> Attempted<(RuleState, Vec<InstantSample>)> {
+        let result: Arc<[InstantSample]> = match self.query(&rule.rule().expr).await? {
+            Ok(result) => result.into(),
+            Err(error) => return Ok(Err(error)),
+        };
+        let mut answers = TemplateAnswers::default();
+        loop {
+            let is_quick = result.len() + rule.size() <= INLINE_SERIES_MAX;
+            let (rule, evaluation, result) = (rule.clone(), evaluation.clone(), Arc::clone(&result));
+            let job = move || (rule.evaluate(&evaluation, &result, &mut answers), answers);
+            let outcome;
+            (outcome, answers) =
+                if is_quick { job() } else { run(&*self.service.process.env.work, Class::LongScan, job).await };
+            match outcome {
+                RuleOutcome::Done(next, samples) => return Ok(Ok((next, samples))),
+                RuleOutcome::Failed(error) => return Ok(Err(error)),
+                RuleOutcome::NeedsAnswers => {}
+            }
+            for text in answers.take_missing() {
+                let answer = self.query(&text).await?;
+                answers.add(text, answer);
+            }
+        }
+    }
+
+    async fn query(&self, text: &str) -> Attempted<Vec<InstantSample>> {
+        self.attempts(|| self.query_once(text, self.time_ms, None)).await
+    }
+
+    async fn query_once(&self, text: &str, time_ms: i64, lookback: Option<i64>) -> Result<Vec<InstantSample>, Failure> {
+        let (text, database, times) = (text.to_owned(), self.database.to_string(), PromqlTimes::Instant(Some(time_ms)));
+        let query = PromqlQuery { text, database, times, lookback, ..PromqlQuery::default() };
+        let result = Arc::<Mutex<_>>::default();
+        let query = Arc::new(RuleQuery { query, result: Arc::clone(&result) });
+        self.service.queries.query_internal(self.context(self.service.process.config.query_timeout), query).await?;
+        Ok(std::mem::take(&mut *result.lock()))
+    }
+
+    async fn write(&self, samples: Vec<InstantSample>, time_ms: i64) -> Attempted<()> {
+        let mut outcome = Ok(());
+        for some in samples.chunks(WRITE_SAMPLES_MAX).map(Arc::<[_]>::from) {
+            let refusal = self.attempts(|| self.write_once(Arc::clone(&some), time_ms)).await?;
+            if let Some(reason) = refusal.unwrap_or_else(Some) {
+                outcome = Err(format!("samples of the group were not stored: {reason}"));
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Returns the reason if some samples are refused.
+    async fn write_once(&self, samples: Arc<[InstantSample]>, time_ms: i64) -> Result<Option<String>, Failure> {
+        let (RuleService { process, writes, .. }, database) = (&**self.service, &*self.database);
+        // A write could create a database that was just dropped.
+        database_in(&process.cluster.map(), database)?;
+        let context = self.context(process.config.request_timeout);
+        let writing = writes.write_samples(&context, database, writes.budget.hold(), move |held, _| {
+            let all = samples.iter().map(|one| (&*one.labels, one.value, one.histogram.as_deref()));
+            Ok(SampleBatch::of_instant(time_ms, all, &mut |bytes| held.add(bytes))?)
+        });
+        let written = writes.counted("rules", write_span("rules", &context, database), writing).await;
+        Ok(written.map_err(|failed| failed.failure)?.reasons.into_iter().next())
+    }
+
+    async fn attempts<T, F: Future<Output = Result<T, Failure>>>(&self, call: impl Fn() -> F) -> Attempted<T> {
+        let env = &self.service.process.env;
+        let began = env.clock.now();
+        let mut attempt = 0;
+        loop {
+            let failure = match call().await.map_err(interruption) {
+                Ok(answer) => return Ok(Ok(answer)),
+                Err(Ok(own)) => return Ok(Err(own.message)),
+                Err(Err(Interrupted(failure))) => failure,
+            };
+            self.query_once(PROBE, self.time_ms, None)
+                .await
+                .or_else(|failure| interruption(failure).map(|_| Vec::new()))?;
+            attempt += 1;
+            if attempt == ATTEMPTS_MAX
+                || attempt > 1 && env.clock.now() - began > self.service.process.config.query_timeout
+            {
+                return Ok(Err(failure.message));
+            }
+            env.clock.sleep(BACKOFF.pause_after(&env.rng, attempt - 1, &failure)).await;
+        }
+    }
+
+    fn context(&self, timeout: std::time::Duration) -> RequestContext {
+        self.service.auth.context(Arc::new(Caller::internal()), timeout, None)
+    }
+}
+
+/// Returns a failure that would only come again, and an error for one that may pass.
+fn interruption(failure: Failure) -> Result<Failure, Interrupted> {
+    match failure.kind() {
+        Kind::Retry | Kind::Unknown | Kind::Overloaded => Err(Interrupted(failure)),
+        _ => Ok(failure),
+    }
+}
+
+impl InternalQuery for RuleQuery {
+    fn summary(&self) -> QuerySummary {
+        QuerySummary::new("rules", &self.query.database, &self.query.text, self.query.text.len())
+    }
+
+    fn is_short(&self) -> bool {
+        self.query.is_short()
+    }
+
+    fn start(
+        &self,
+        catalogue: Arc<dyn Catalogue>,
+        now: Timestamp,
+        handle: QueryHandle,
+    ) -> Result<Box<dyn QueryRun>, Failure> {
+        let result = Arc::clone(&self.result);
+        let sink = SampleSink(Box::new(move |samples| *result.lock() = samples));
+        self.query.clone().start_into(Some(sink), catalogue, now, handle)
+    }
+}
