@@ -403,3 +403,25 @@ tests:
         exp_samples:
           - {labels: '{alertname="MeridianContinuousQueryFails", severity="warning", cluster="wrong"}', value: 1}
           - {labels: '{alertname="MeridianContinuousQueryBehind", severity="warning", cluster="slow"}', value: 1}
+
+  - name: rules fail, lag or are skipped and alerts are not delivered, while one cluster has each trouble only once
+    interval: 1m
+    input_series:
+      - {series: 'meridian_router_rules_failing{cluster="wrong", instance="a"}', values: '0x10 1x40'}
+      - {series: 'meridian_router_rules_lag_seconds{cluster="late", instance="b"}', values: '0x10 0+60x40'}
+      - {series: 'meridian_router_rules_skipped_total{cluster="slow", instance="c"}', values: '0x10 1+1x40'}
+      - {series: 'meridian_router_rules_send_errors_total{cluster="away", instance="d"}', values: '0x10 6+6x40'}
+      - {series: 'meridian_router_rules_alerts_dropped_total{cluster="unset", instance="e"}', values: '0x10 1+1x40'}
+      - {series: 'meridian_router_rules_errors_total{cluster="well", instance="f"}', values: '0x22 3x27'}
+      - {series: 'meridian_router_rules_skipped_total{cluster="well", instance="f"}', values: '0x22 3x27'}
+      - {series: 'meridian_router_rules_send_errors_total{cluster="well", instance="f"}', values: '0x22 3x27'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m}
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="MeridianRuleFails", severity="warning", cluster="wrong"}', value: 1}
+          - {labels: '{alertname="MeridianRulesBehind", severity="warning", cluster="late"}', value: 1}
+          - {labels: '{alertname="MeridianRulesBehind", severity="warning", cluster="slow"}', value: 1}
+          - {labels: '{alertname="MeridianAlertsUndelivered", severity="warning", cluster="away"}', value: 1}
+          - {labels: '{alertname="MeridianAlertsUndelivered", severity="warning", cluster="unset"}', value: 1}

@@ -45,6 +45,21 @@ class Chart(unittest.TestCase):
         [router] = templates("--set=nodes.region=rome")["router"]["spec"]["containers"]
         self.assertIn({"name": "MERIDIAN_REGION", "value": "rome"}, router["env"])
 
+    def test_routers_get_the_alertmanagers_and_their_secrets(self) -> None:
+        alertmanager = {"urls": ["https://a:9093", "https://b:9093"], "secret": "login", "caSecret": "ca"}
+        options = set_values("routers", {"alertmanager": alertmanager, "externalUrl": "https://db.example.org"})
+        pod = templates(*options)["router"]["spec"]
+        [router] = pod["containers"]
+        for name, value in [
+            ("ALERTMANAGER", "https://a:9093,https://b:9093"),
+            ("ALERTMANAGER_CREDENTIALS", "/secrets/alertmanager/credentials"),
+            ("ALERTMANAGER_CA_CERT", "/secrets/alertmanager-ca/ca.crt"),
+            ("EXTERNAL_URL", "https://db.example.org"),
+        ]:
+            self.assertIn({"name": f"MERIDIAN_{name}", "value": value}, router["env"])
+        secrets = {volume["name"]: volume["secret"]["secretName"] for volume in pod["volumes"]}
+        self.assertEqual(secrets, {"alertmanager": "login", "alertmanager-ca": "ca"})
+
     def test_every_pod_takes_scheduling_annotations_and_resources(self) -> None:
         values = {**SCHEDULING, "podAnnotations": {"a": "b"}, "cpu": 3, "cpuLimit": 4, "memory": "5Gi"}
         resources = {"requests": {"cpu": 3, "memory": "5Gi"}, "limits": {"cpu": 4, "memory": "5Gi"}}

@@ -67,6 +67,16 @@ routers:
     annotations: {}
   # Sites whose pages may send changes without a token, such as https://app.example.org.
   allowedOrigins: []
+  # Receivers of the alerts of rules that `meridian rules load` has stored. Give all regions the same.
+  alertmanager:
+    # Each gets every alert, so name each pod, such as http://alertmanager-0.alertmanager:9093.
+    urls: []
+    # Secret whose key `credentials` holds USER:PASSWORD or a bearer token for them.
+    secret: ""
+    # Secret whose ca.crt has signed their certificates. Empty: the public CAs.
+    caSecret: ""
+  # URL under which people reach the routers, for the links in alerts.
+  externalUrl: ""
   # Other settings of docs/reference/config.md, such as auto_create_databases: true.
   settings: {}
   nodeSelector: {}

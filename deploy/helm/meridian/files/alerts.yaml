@@ -394,6 +394,42 @@ groups:
           description: Its rollup lacks the newest windows and late rows.
           runbook_url: docs/operating/runbook.md#meridiancontinuousquerybehind
 
+      - alert: MeridianRuleFails
+        expr: |
+          max by (cluster) (meridian_router_rules_failing) > 0
+          or sum by (cluster) (increase(meridian_router_rules_errors_total[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A recording or alerting rule keeps failing
+          description: Its recording has gaps, or its alerts neither begin nor end.
+          runbook_url: docs/operating/runbook.md#meridianrulefails
+
+      - alert: MeridianRulesBehind
+        expr: |
+          max by (cluster) (meridian_router_rules_lag_seconds) > 300
+          or sum by (cluster) (increase(meridian_router_rules_skipped_total[10m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A group of rules is late, or skips evaluations
+          description: Its alerts come late, and its recordings lack samples.
+          runbook_url: docs/operating/runbook.md#meridianrulesbehind
+
+      - alert: MeridianAlertsUndelivered
+        expr: |
+          sum by (cluster) (increase(meridian_router_rules_send_errors_total[5m])) > 0
+          or sum by (cluster) (increase(meridian_router_rules_alerts_dropped_total[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: Alerts of rules do not reach an Alertmanager
+          description: Unless another Alertmanager gets them, nobody is told of them.
+          runbook_url: docs/operating/runbook.md#meridianalertsundelivered
+
       - alert: MeridianResizeUnfinished
         expr: min by (cluster) (meridian_resizes_pending) > 0
         for: 4h

@@ -147,7 +147,8 @@ would not update the files.
     secretName: {{ quote $secret }}
     defaultMode: 288 # 0440
     {{- /* These Secrets may hold a private key too, which the pod must not get. */}}
-    {{- with get (dict "public-ca" "ca.crt" "store-ca" "ca.crt" "admin-token" "token" "token" "token") $folder }}
+    {{- with get (dict "public-ca" "ca.crt" "store-ca" "ca.crt" "admin-token" "token" "token" "token"
+      "alertmanager" "credentials" "alertmanager-ca" "ca.crt") $folder }}
     items:
       - key: {{ . }}
         path: {{ . }}

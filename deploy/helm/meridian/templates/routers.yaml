@@ -1,5 +1,6 @@
 {{- $name := include "meridian.name" . }}
 {{- $security := include "meridian.security" . | fromJson }}
+{{- $alertmanager := .Values.routers.alertmanager | default dict }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -82,6 +83,22 @@ spec:
               value: {{ .Values.nodes.region | quote }}
             - name: MERIDIAN_QUERY_MEMORY_BYTES
               value: {{ div (include "meridian.bytes" .Values.routers.memory) 8 | quote }}
+            {{- with $alertmanager.urls }}
+            - name: MERIDIAN_ALERTMANAGER
+              value: {{ join "," . | quote }}
+            {{- end }}
+            {{- if $alertmanager.secret }}
+            - name: MERIDIAN_ALERTMANAGER_CREDENTIALS
+              value: /secrets/alertmanager/credentials
+            {{- end }}
+            {{- if $alertmanager.caSecret }}
+            - name: MERIDIAN_ALERTMANAGER_CA_CERT
+              value: /secrets/alertmanager-ca/ca.crt
+            {{- end }}
+            {{- with .Values.routers.externalUrl }}
+            - name: MERIDIAN_EXTERNAL_URL
+              value: {{ quote . }}
+            {{- end }}
             {{- with .Values.routers.settings }}
             {{- include "meridian.settings" . | trim | nindent 12 }}
             {{- end }}
@@ -108,7 +125,8 @@ spec:
               port: http
             periodSeconds: 2
             timeoutSeconds: 2
-      {{- with include "meridian.secrets" (dict "certs" $security.secrets.router "public-certs" $security.public.secret) }}
+      {{- with include "meridian.secrets" (dict "certs" $security.secrets.router "public-certs" $security.public.secret
+        "alertmanager" $alertmanager.secret "alertmanager-ca" $alertmanager.caSecret) }}
       {{- trimPrefix "\n" . | nindent 6 }}
       {{- end }}
 ---
