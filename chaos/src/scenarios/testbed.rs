@@ -26,6 +26,8 @@ use crate::time;
 
 /// Host of the clients and the commands.
 pub(crate) const OPERATOR: &str = "operator";
+/// Port on that host to which routers send alerts.
+pub(crate) const ALERTMANAGER_PORT: u16 = 9093;
 /// Longest time for anything that must succeed in a cluster without faults.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 

@@ -4,6 +4,7 @@ mod backup;
 mod changes;
 mod churn;
 mod combined;
+mod metrics;
 mod regions;
 mod replay;
 mod resize;

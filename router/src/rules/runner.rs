@@ -24,6 +24,8 @@ use super::notifier::Notifier;
 
 /// Time between two looks at the map, and between two publications of the status.
 const TICK: Duration = Duration::from_millis(500);
+/// A router that soon loses the lease again must also leave some progress.
+const FIRST_SAVE_AFTER: Duration = Duration::from_secs(5);
 const SAVE_EVERY: Duration = Duration::from_mins(1);
 /// Groups that run at a time, and those of one database. So one that does not answer holds up no other.
 const RUNNING_MAX: usize = 32;
@@ -62,7 +64,7 @@ pub(super) async fn run(service: &Arc<RuleService>, notifier: &Notifier<'_>) {
         is_reading: false,
         jobs: FuturesUnordered::new(),
         publisher: StatusPublisher::default(),
-        next_save: clock.now() + SAVE_EVERY,
+        next_save: clock.now() + FIRST_SAVE_AFTER,
     };
     let mut next_tick = clock.now();
     while runner.rules_version != Some(0) || !runner.groups.is_empty() || !runner.publisher.is_idle() {
@@ -114,7 +116,7 @@ impl Runner<'_> {
         for group in self.groups.values_mut() {
             match group.is_running {
                 true => *running.entry(Arc::clone(&group.database)).or_default() += 1,
-                false => _ = service.process.metrics.rules.skipped.inc_by(group.schedule.limit_backlog(now_ms)),
+                false => group.limit_backlog(now_ms, service),
             }
         }
         let is_due = |group: &TrackedGroup| group.starts_at() <= now_ms;

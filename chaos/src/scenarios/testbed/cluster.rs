@@ -13,7 +13,7 @@ use meridian_trial::{checksums, wait_settled};
 use meridian_types::{ClusterVersion, Code, Failure, NodeId};
 use tonic::transport::Channel;
 
-use super::{PATIENCE, Testbed};
+use super::{ALERTMANAGER_PORT, OPERATOR, PATIENCE, Testbed};
 use crate::checks::Checked;
 use crate::cluster::{SimCluster, settings};
 use crate::scenarios::formation;
@@ -58,7 +58,8 @@ impl<'a> TestCluster<'a> {
         let init = v1::InitClusterRequest { nodes, shards, replication, if_absent: false };
         tracing::info!(name, ?init, %version, "a cluster begins");
         formation::initialize(&bed.env, &cluster.addresses()[0], init).await;
-        let config = settings::router(cluster.addresses(), Duration::from_secs(3));
+        let mut config = settings::router(cluster.addresses(), Duration::from_secs(3));
+        config.alerting.alertmanagers.push(format!("http://{OPERATOR}:{ALERTMANAGER_PORT}"));
         bed.act_on(&cluster.routers, move |machines, router| machines.add_router(router, config.clone())).await;
         cluster.wait_healthy().await?;
         if version < ClusterVersion::NEWEST {

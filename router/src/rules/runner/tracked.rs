@@ -119,6 +119,16 @@ impl TrackedGroup {
         (is_behind, self.last.map_or(i64::MIN, |(_, (began_ms, _))| began_ms))
     }
 
+    /// Gives up the times that cannot be made up for.
+    pub(super) fn limit_backlog(&mut self, now_ms: i64, service: &RuleService) {
+        let skipped = self.schedule.limit_backlog(now_ms);
+        if skipped > 0 {
+            let (database, group) = (&*self.database, &*self.state.group.name);
+            tracing::warn!(database, group, skipped, "evaluations of a group of rules are skipped");
+            service.process.metrics.rules.skipped.inc_by(skipped);
+        }
+    }
+
     pub(super) fn start(&mut self) -> GroupState {
         self.is_running = true;
         self.state.clone()

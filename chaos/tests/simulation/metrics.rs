@@ -1,0 +1,15 @@
+//! Thinning and rules under faults.
+
+use crate::{fresh_seeds, jobs, must_hold, must_repeat};
+
+#[test]
+fn a_seed_holds_and_repeats() {
+    must_repeat("metrics", 1);
+}
+
+#[test]
+#[ignore = "long: .ci/full seeds"]
+fn fresh_seeds_hold_and_repeat() {
+    (1..5).for_each(|seed| must_repeat("metrics", seed));
+    must_hold(&["metrics", "--seeds", &fresh_seeds(500), "--jobs", &jobs()]);
+}
