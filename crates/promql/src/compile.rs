@@ -6,6 +6,7 @@ use std::f64::consts::PI;
 
 use meridian_language_core::{Budget, Catalogue, Fault, Result};
 use meridian_query::{Across, MatchOp, SeriesFunction};
+use meridian_types::metrics::{DELTA, MEASUREMENT, TEMPORALITY_TAG};
 use meridian_types::{Code, Thinning, limits};
 
 use crate::aggregate::Reduction;
@@ -20,7 +21,7 @@ use crate::relabel::{Relabelling, label_name};
 use crate::run::PromqlQuery;
 use crate::samples::SampleReader;
 use crate::scanner::DURATION_MS_MAX;
-use crate::selector::{MetricSource, NAMING_LABELS, Selector, stored_database};
+use crate::selector::{LabelMatcher, MetricSource, NAMING_LABELS, Selector, stored_database};
 use crate::step_scan::StepScan;
 use crate::steps::{EvaluationSteps, SampleWindows};
 use crate::syntax::{Aggregator, BinaryOperation, Expression, ExpressionKind, FixedTime, TimeShift, ValueType};
@@ -47,6 +48,15 @@ pub(super) enum InstructionKind {
     /// Without a function, the samples are the answer.
     Samples(SampleReader, Option<RangeCall>),
     Compute(Computation),
+}
+
+/// A selector, and the function of its windows if it has one.
+#[derive(Clone, Copy)]
+struct SelectorScan<'a> {
+    selector: &'a Selector,
+    call: Option<RangeCall>,
+    /// The result of [`on_shards`].
+    on_shards: Option<(SeriesFunction, f64)>,
 }
 
 /// See the module.
@@ -255,42 +265,72 @@ impl PromqlCompiler<'_> {
                 let lookback = self.query.lookback.filter(|ms| *ms > 0).unwrap_or(LOOKBACK_MS).min(DURATION_MS_MAX);
                 let length = range.as_ref().map_or(Ok(lookback), |range| range.length(self.span))?;
                 let (asked, offset) = self.windows(length, shift, steps)?;
-                let widening = function.and_then(Widening::of).zip(thinned::widened(asked, &self.thinning));
-                let windows = widening.map_or(asked, |(_, windows)| windows);
-                let (database, sources) = self.sources(selector, windows)?;
-                let call = function.map(|function| call(function, windows));
                 let on_shards = on_shards(function, arguments, shift.at.is_none().then_some(offset));
-                let kind = match call.zip(on_shards).filter(|_| !self.query.is_plain) {
-                    Some((call, (function, ahead))) => {
-                        InstructionKind::Scan(StepScan { database, sources, call, function, ahead, aggregation: None })
-                    }
-                    None => InstructionKind::Samples(
-                        SampleReader::new(&database, sources, function.is_some_and(RangeFunction::sees_stale_markers))?,
-                        call,
-                    ),
-                };
-                self.add(Instruction { steps, inputs, kind })?;
-                widening.map_or(Ok(()), |(widening, _)| self.note_widening(widening, (asked, windows), steps, at))
+                let scan = SelectorScan { selector, call: function.map(|function| call(function, asked)), on_shards };
+                match scan.call.zip(thinned::widened(asked, &self.thinning)) {
+                    Some((call, wider)) => self.widened_scan(scan, call, wider, inputs),
+                    None => self.scan(scan, asked, steps, inputs),
+                }
             }
             _ => Err(Fault::at(of.at, "this is no selector and no subquery")),
         }
     }
 
-    /// Says that a selector has read longer windows than were asked for, and scales its result back if it grows with
-    /// them.
-    fn note_widening(
+    fn scan(
         &mut self,
-        widening: Widening,
-        (asked, read): (SampleWindows, SampleWindows),
+        scan: SelectorScan<'_>,
+        windows: SampleWindows,
         steps: EvaluationSteps,
-        at: usize,
+        inputs: usize,
     ) -> Result<()> {
-        self.notes.inform(at, thinned::describe(asked, read));
-        if widening == Widening::Scaled {
-            self.compute(steps, 0, Computation::Constant(asked.length as f64 / read.length as f64))?;
-            self.compute(steps, 2, Computation::Binary(BinaryOperation::plain(Operator::Multiply, at)))?;
+        let (database, sources) = self.sources(scan.selector, windows)?;
+        let call = scan.call.map(|call| RangeCall { windows, ..call });
+        let kind = match call.zip(scan.on_shards).filter(|_| !self.query.is_plain) {
+            Some((call, (function, ahead))) => {
+                InstructionKind::Scan(StepScan { database, sources, call, function, ahead, aggregation: None })
+            }
+            None => {
+                let sees_markers = call.is_some_and(|call| call.function.sees_stale_markers());
+                InstructionKind::Samples(SampleReader::new(&database, sources, sees_markers)?, call)
+            }
+        };
+        self.add(Instruction { steps, inputs, kind })
+    }
+
+    /// Reads `wider` windows than were asked for, unless the function or the metric has no use for them.
+    fn widened_scan(
+        &mut self,
+        scan: SelectorScan<'_>,
+        call: RangeCall,
+        wider: SampleWindows,
+        inputs: usize,
+    ) -> Result<()> {
+        let RangeCall { function, windows: asked, steps, at, .. } = call;
+        let Some(widening) = Widening::of(function).filter(|_| !self.names_line_protocol(scan.selector)) else {
+            return self.scan(scan, asked, steps, inputs);
+        };
+        self.notes.inform(at, thinned::describe(asked, wider));
+        if widening == Widening::Plain {
+            return self.scan(scan, wider, steps, inputs);
         }
-        Ok(())
+        // Deltas are all kept, so their sums stay exact.
+        let [others, deltas] = [MatchOp::NotEq, MatchOp::Eq].map(|op| {
+            let matcher = LabelMatcher::new(TEMPORALITY_TAG, op, DELTA, &mut self.budget)?;
+            Result::Ok(Selector { matchers: [&scan.selector.matchers[..], &[matcher]].concat() })
+        });
+        self.scan(SelectorScan { selector: &others?, ..scan }, wider, steps, inputs)?;
+        self.compute(steps, 0, Computation::Constant(asked.length as f64 / wider.length as f64))?;
+        self.compute(steps, 2, Computation::Binary(BinaryOperation::plain(Operator::Multiply, at)))?;
+        self.scan(SelectorScan { selector: &deltas?, ..scan }, asked, steps, inputs)?;
+        self.compute(steps, 2, Computation::Binary(BinaryOperation::plain(Operator::Or, at)))
+    }
+
+    /// True if a selector has the name of a field of line protocol, which is never thinned.
+    fn names_line_protocol(&self, selector: &Selector) -> bool {
+        let database = selector.name().and_then(|_| stored_database(self.catalogue, &self.query.database).ok());
+        let measurements = database.map(|database| selector.measurements(self.catalogue, &database));
+        let mut others = measurements.iter().flatten().filter(|(name, _)| name != MEASUREMENT);
+        others.any(|(name, fields)| !selector.matching_fields(name, fields).is_empty())
     }
 
     /// Returns the windows, and the offset that they have.
