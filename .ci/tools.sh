@@ -81,8 +81,19 @@ use_seaweedfs() { use_conda seaweedfs 4.18; }
 use_postgresql() { use_system postgresql; }
 use_openssl() { command -v openssl >/dev/null || use_system openssl; }
 use_prometheus() { use_peer prometheus; }
+use_node_exporter() { use_debian prometheus-node-exporter; }
 use_victoria_metrics() { use_peer victoria-metrics; }
 use_node_red() { use_npm node-red node-red@4.1.18 node-red-contrib-influxdb@0.7.0; }
+
+# Debian's build reads its templates from a fixed folder.
+use_alertmanager() {
+    local folder=/usr/share/prometheus/alertmanager name
+    use_debian prometheus-alertmanager
+    for name in default.tmpl email.tmpl; do
+        [ -e "$folder/$name" ] ||
+            install -D -m 644 "$MERIDIAN_TEST_TOOLS/prometheus-alertmanager$folder/$name" "$folder/$name"
+    done
+}
 
 use_javascript_clients() {
     use_npm javascript-clients @influxdata/influxdb-client@1.35.0 @influxdata/influxdb-client-apis@1.35.0 influx@5.12.0
