@@ -314,9 +314,9 @@ impl PromqlCompiler<'_> {
             return self.scan(scan, wider, steps, inputs);
         }
         // Deltas are all kept, so their sums stay exact.
-        let [others, deltas] = [MatchOp::NotEq, MatchOp::Eq].map(|op| {
+        let [others, deltas] = [MatchOp::NotEq, MatchOp::Eq].map(|op| -> Result<Selector> {
             let matcher = LabelMatcher::new(TEMPORALITY_TAG, op, DELTA, &mut self.budget)?;
-            Result::Ok(Selector { matchers: [&scan.selector.matchers[..], &[matcher]].concat() })
+            Ok(Selector { matchers: [&scan.selector.matchers[..], &[matcher]].concat() })
         });
         self.scan(SelectorScan { selector: &others?, ..scan }, wider, steps, inputs)?;
         self.compute(steps, 0, Computation::Constant(asked.length as f64 / wider.length as f64))?;
