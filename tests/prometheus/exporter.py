@@ -3,7 +3,7 @@
 import itertools
 import math
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -47,8 +47,8 @@ def page(scrape: int) -> Iterator[str]:
 
 
 @contextmanager
-def exporter() -> Iterator[str]:
-    """Serves the metrics, and yields the address."""
+def exporter(lines: Callable[[int], Iterator[str]] = page) -> Iterator[str]:
+    """Serves the lines of each scrape, and yields the address."""
     scrapes = itertools.count()
 
     class Handler(BaseHTTPRequestHandler):
@@ -58,7 +58,7 @@ def exporter() -> Iterator[str]:
             # The scraper may have timed out.
             with suppress(ConnectionError):
                 self.end_headers()
-                self.wfile.write("".join(f"{line}\n" for line in page(next(scrapes))).encode())
+                self.wfile.write("".join(f"{line}\n" for line in lines(next(scrapes))).encode())
 
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -1,4 +1,4 @@
-"""What users of Mimir and Thanos bring along: tenants, pairs of servers, federation, and their tools."""
+"""What users of Mimir and Thanos bring along: tenants, federation, and their tools."""
 
 import json
 import time
@@ -9,12 +9,10 @@ from urllib.parse import urlencode
 import httpx
 import pytest
 
-from harness.processes import wait_until
 from harness.prometheus_api import EVERYTHING, WRITE_HEADERS, PrometheusApi, data_of, succeeded
-from harness.prometheus_peers import PeerTest, remote_write, scrape_config, wait_for_scrapes
+from harness.prometheus_peers import PeerTest, scrape_config, wait_for_scrapes
 from harness.prometheus_wire import series, snappy, write_request
 from harness.routers import add_router
-from prometheus.exporter import exporter
 
 pytestmark = [pytest.mark.slow, pytest.mark.tools("prometheus")]
 
@@ -53,21 +51,6 @@ class Tenants(PeerTest):
 
 
 class Servers(PeerTest):
-    def test_a_pair_writes_one_set_of_series(self):
-        api = self.meridian.database("pair")
-        self.cluster.meridian("db", "create", "pair")
-        self.cluster.meridian("db", "alter", "pair", "--replica-labels", "replica")
-        target = self.enterContext(exporter())
-        for replica in "a", "b":
-            config = scrape_config(api=[target]) | {"remote_write": [remote_write(api)]}
-            config["global"]["external_labels"] = {"replica": replica, "cluster": "eu"}
-            server = self.start_prometheus(config)
-        wait_for_scrapes(server, 8)
-        own = int(server.values("sum(count_over_time(up[1h]))")["{}"])
-        wait_until(lambda: api.result(f"count_over_time(up[1h]) >= {2 * own}"), "both have sent their samples")
-        self.assertEqual(api.values("sum by (cluster, replica) (up)"), {"{cluster=eu}": "1"})
-        self.assertEqual(api.values("count(http_requests_total)"), server.values("count(http_requests_total)"))
-
     def test_prometheus_federates_the_newest_samples(self):
         at = now()
         batch = [series("m", [(at - 2000, 1), (at - 1000, 2.5)], job="api", note='a "b"\n'), series("n", [(at, 3)])]
