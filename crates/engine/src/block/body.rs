@@ -17,9 +17,9 @@ use super::dense::NumberKind;
 use super::layout::Slot;
 use super::shared_chunk::SharedChunk;
 use super::statistics::Statistics;
-use super::version3;
 use super::version3::body::EncodedValues;
 use super::version3::shared_times::{SharedTimes, TimesReference};
+use super::{number_lists, version3};
 use crate::chunk::{Chunk, Column};
 use crate::format::FileFormat;
 
@@ -309,6 +309,7 @@ pub(super) fn decode_any(mut body: &[u8]) {
     for kind in [NumberKind::Integer, NumberKind::Float] {
         let _ = kind.decode(body, rows.into());
     }
+    let _ = number_lists::decode(body, rows.into(), &mut Texts::default());
 }
 
 /// The header of a column, with its encoded values.
@@ -379,7 +380,7 @@ fn take_cells(header: &ColumnHeader<'_>, texts: &mut Texts) -> Result<Box<[u64]>
             Ok(bools.into_iter().map(u64::from).collect())
         }
         FieldType::Str => {
-            codec::decode_str(encoding, values, count, texts)?;
+            header.values.decode_texts(count, texts)?;
             Ok(texts.spans.drain(..).map(|span| u64::from(span.start) << 32 | u64::from(span.len)).collect())
         }
     }

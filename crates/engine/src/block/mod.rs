@@ -19,6 +19,7 @@ mod dense;
 mod encoded_chunk;
 mod layout;
 mod meta;
+mod number_lists;
 mod open_chunk;
 mod presence;
 mod read_buffer;

@@ -1,6 +1,7 @@
 //! Tests that blocks return what was written to them, and that all other bytes are an error.
 
 mod damage;
+mod histograms;
 mod shared_times;
 
 use std::collections::BTreeMap;

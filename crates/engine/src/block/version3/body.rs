@@ -3,17 +3,19 @@
 //! Layout: the times as `encoding:u8 length:varint` and their bytes, or a reference to those of another chunk. Then for
 //! each column `number:varint flags:u8 length:varint`, the bitmap, the statistics and the values.
 
-use meridian_frame::codec::{self, Effort, Encoding};
+use meridian_frame::codec::{self, Effort, Encoding, Texts};
 use meridian_types::FieldType;
 
 use crate::block::body::{self, ChunkKind, ColumnHeader, Corruption, SHORT};
 use crate::block::dense::{self, NumberKind};
 use crate::block::statistics::Statistics;
-use crate::block::varint;
+use crate::block::{number_lists, varint};
 use crate::chunk::{Chunk, Column};
 
 /// The stored number of the dense encoding. It follows those of [`Encoding`], and frames never have it.
 const DENSE: u8 = 9;
+/// That of texts which are lists of numbers.
+const NUMBER_LISTS: u8 = 10;
 /// The flags of a column are its type, this bit if a bitmap follows, and its encoding in the upper half.
 const HAS_BITMAP: u8 = 8;
 /// Columns with fewer values have no statistics, which would take more than a bit for each.
@@ -57,6 +59,15 @@ impl<'a> EncodedValues<'a> {
         let malformed = Corruption::Layout("a dense column is malformed");
         (self.encoding == DENSE).then(|| kind.decode(self.bytes, count).ok_or(malformed))
     }
+
+    /// Appends `count` texts.
+    pub(in crate::block) fn decode_texts(self, count: usize, texts: &mut Texts) -> Result<(), Corruption> {
+        match self.encoding {
+            NUMBER_LISTS => number_lists::decode(self.bytes, count, texts)
+                .ok_or(Corruption::Layout("a column of lists of numbers is malformed")),
+            encoding => Ok(codec::decode_str(encoding, self.bytes, count, texts)?),
+        }
+    }
 }
 
 /// Appends times or the numbers of series, with their encoding and length.
@@ -89,7 +100,15 @@ pub(in crate::block) fn put_columns(
         let is_dense = number_kind.is_some_and(|number_kind| {
             replace_by_dense(number_kind, &Vec::from_iter(cells.iter().map(|cell| cell.cast_signed())), &mut values)
         });
-        let encoding = if is_dense { DENSE } else { packed as u8 };
+        let mut encoding = if is_dense { DENSE } else { packed as u8 };
+        // Each later read has to write the digits again, which is only worth it for half of the bytes.
+        if (field_type, may_be_dense) == (FieldType::Str, true)
+            && packed != Encoding::Constant
+            && let Some(lists) = number_lists::encode(cells.iter().map(|cell| chunk.string(*cell)))
+            && lists.len() < values.len() / 2
+        {
+            (encoding, values) = (NUMBER_LISTS, lists);
+        }
         let has_statistics = cells.len() >= STATISTICS_VALUES_MIN && !is_constant(field_type, encoding);
         let statistics = has_statistics.then(|| kind.statistics(field_type, cells)).flatten();
         varint::put(column.number().into(), out);
