@@ -12,6 +12,9 @@ const DEPTH_MAX: usize = 32;
 /// Limit on the nodes and bytes that aliases stand for.
 const ALIASED_SIZE_MAX: usize = 4 << 20;
 
+/// A key of a mapping, and its value.
+pub(crate) type YamlEntry = (Rc<YamlNode>, Rc<YamlNode>);
+
 /// A value, and the line and column at which it begins.
 #[derive(Debug)]
 pub(crate) struct YamlNode {
@@ -30,7 +33,7 @@ pub(crate) enum YamlValue {
     Text(String),
     List(Vec<Rc<YamlNode>>),
     /// Keys are texts, and differ.
-    Map(Vec<(Rc<YamlNode>, Rc<YamlNode>)>),
+    Map(Vec<YamlEntry>),
 }
 
 struct YamlReader<'a> {
@@ -74,7 +77,7 @@ impl YamlNode {
     }
 
     /// Returns the keys and values of a mapping. Null has none.
-    pub(crate) fn entries(&self) -> Result<&[(Rc<Self>, Rc<Self>)], RuleFileError> {
+    pub(crate) fn entries(&self) -> Result<&[YamlEntry], RuleFileError> {
         match &self.value {
             YamlValue::Null => Ok(&[]),
             YamlValue::Map(entries) => Ok(entries),
@@ -143,7 +146,7 @@ impl YamlReader<'_> {
 }
 
 /// Pairs keys with values, and adds the entries of the mappings behind `<<` whose keys are new.
-fn merged(children: &[Rc<YamlNode>]) -> Result<Vec<(Rc<YamlNode>, Rc<YamlNode>)>, RuleFileError> {
+fn merged(children: &[Rc<YamlNode>]) -> Result<Vec<YamlEntry>, RuleFileError> {
     let (mut entries, mut keys, mut bases) = (Vec::new(), BTreeSet::new(), Vec::new());
     for [key, value] in children.as_chunks().0 {
         match (key.text()?, &value.value) {

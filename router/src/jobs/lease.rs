@@ -1,5 +1,5 @@
-//! Takes and renews the lease of a job from the leader of the catalogue. Each reply also sets the clock by which windows end and
-//! expire, so that a router's own clock decides neither.
+//! Takes and renews the lease of a job from the leader of the catalogue. Each reply also sets the clock by which
+//! windows end and expire, so that a router's own clock decides neither.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -60,7 +60,7 @@ impl RuleService {
         let database = match database_in(&map, name) {
             _ if map.rules_version() == 0 => return Ok(Vec::new()),
             _ if name.is_empty() => "",
-            Ok(stored) => &map.policies().owner_of(&stored.name).to_owned(),
+            Ok(stored) => map.policies().owner_of(&stored.name),
             Err(_) => return Ok(Vec::new()),
         };
         let request = v1::ReadRuleFilesRequest { database: database.to_owned(), with_status: true };
