@@ -3,6 +3,7 @@
 
 mod advice; // commands that would work
 mod check; // reads all tables before the first write
+mod counts; // values that the cluster has after a copy
 mod dry_run; // shows the mapping and the first rows
 mod file; // one input and its format
 mod findings; // bad cells, gaps and notes

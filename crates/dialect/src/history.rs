@@ -1,12 +1,11 @@
 //! Turns the history of another server into requests of remote write: a response of remote read, or the lines of
-//! VictoriaMetrics' export. Samples of remote read keep their bytes, so all bits and native histograms stay as they are.
+//! VictoriaMetrics' export. Samples of remote read keep their bytes, so no bit and no native histogram changes.
 
 use std::ops::Range;
 
 use meridian_types::metrics::STALE_MARKER;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use serde::Deserialize;
-use serde_json::value::RawValue;
 
 use crate::labels;
 use crate::line_protocol::clip;
@@ -19,6 +18,8 @@ const SAMPLE_LABEL_BYTES: usize = 64 << 20;
 /// Fields of a series, each with the field of its time.
 const FLOATS: (u64, u64) = (2, 2);
 const HISTOGRAMS: (u64, u64) = (4, 15);
+/// Begins the values in a line of an export. No label contains it, since quotes are escaped there.
+const EXPORT_VALUES: &str = r#""values":["#;
 
 /// Collects samples into requests.
 #[derive(Debug)]
@@ -62,10 +63,8 @@ pub enum HistoryError {
 }
 
 #[derive(Deserialize)]
-struct ExportLine<'a> {
+struct ExportLine {
     metric: std::collections::BTreeMap<String, String>,
-    #[serde(borrow)]
-    values: Vec<&'a RawValue>,
     timestamps: Vec<i64>,
 }
 
@@ -98,8 +97,7 @@ impl<'a> HistoryWriter<'a> {
     /// Takes the lines of `/api/v1/export`.
     pub fn read_export(mut self, export: &[u8]) -> Result<History, HistoryError> {
         for line in export.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty()) {
-            let ExportLine { metric, values, timestamps } =
-                serde_json::from_slice(line).map_err(|error| HistoryError::Export(error.to_string()))?;
+            let (ExportLine { metric, timestamps }, values) = parse_export_line(line)?;
             if values.len() != timestamps.len() {
                 return Err(HistoryError::Export("a series has more or fewer values than times".into()));
             }
@@ -109,7 +107,7 @@ impl<'a> HistoryWriter<'a> {
             let is_last = |row: &usize| timestamps.get(row + 1) != Some(&timestamps[*row]);
             for row in (0..values.len()).filter(is_last).filter(|row| self.times_ms.contains(&timestamps[*row])) {
                 encode_key(1, WireType::SixtyFourBit, &mut messages);
-                messages.extend(exported_value(values[row].get())?.to_le_bytes());
+                messages.extend(exported_value(values[row])?.to_le_bytes());
                 encode_key(2, WireType::Varint, &mut messages);
                 encode_varint(timestamps[row].cast_unsigned(), &mut messages);
                 ends.push(messages.len());
@@ -186,7 +184,18 @@ fn value_of<'l>(mut labels: &'l [u8], name: &str) -> Result<&'l str, WireError> 
     Ok("")
 }
 
-/// VictoriaMetrics stores no NaN but the stale marker, and writes infinities as texts.
+/// Returns a line and the texts of its values. Those are cut out first, because VictoriaMetrics 1.79 writes `+Inf`
+/// without quotes, which is no JSON.
+fn parse_export_line(line: &[u8]) -> Result<(ExportLine, Vec<&str>), HistoryError> {
+    let invalid = |reason: &dyn ToString| HistoryError::Export(reason.to_string());
+    let line = str::from_utf8(line).map_err(|error| invalid(&error))?;
+    let parts = line.split_once(EXPORT_VALUES).and_then(|(before, rest)| Some((before, rest.split_once(']')?)));
+    let (before, (values, after)) = parts.ok_or_else(|| invalid(&"a line has no list of values"))?;
+    let rest = serde_json::from_str(&format!("{before}{EXPORT_VALUES}]{after}")).map_err(|error| invalid(&error))?;
+    Ok((rest, values.split_terminator(',').map(str::trim).collect()))
+}
+
+/// VictoriaMetrics stores no NaN but the stale marker. Its newer versions write infinities as texts.
 fn exported_value(json: &str) -> Result<f64, HistoryError> {
     match json.trim_matches('"') {
         "null" | "NaN" => Ok(STALE_MARKER),
@@ -231,9 +240,10 @@ mod tests {
 
     #[test]
     fn an_export_keeps_markers_and_infinities_and_the_last_of_equal_times() {
-        let line = br#"{"metric":{"__name__":"a"},"values":[1,2.5,null,"-Infinity",7],"timestamps":[1,1,2,3,4]}"#;
-        let history = HistoryWriter::new(0..4, &[]).read_export(line).unwrap();
-        assert_eq!(lines(&history), ["a 2.5 @1", "a stale @2", "a -inf @3"]);
+        let line =
+            br#"{"metric":{"__name__":"a"},"values":[1,2.5,null,"-Infinity",+Inf,7],"timestamps":[1,1,2,3,4,5]}"#;
+        let history = HistoryWriter::new(0..5, &[]).read_export(line).unwrap();
+        assert_eq!(lines(&history), ["a 2.5 @1", "a stale @2", "a -inf @3", "a inf @4"]);
         assert!(HistoryWriter::new(0..4, &[]).read_export(&line[..60]).is_err());
     }
 

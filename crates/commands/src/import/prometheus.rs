@@ -6,6 +6,7 @@ mod copy; // day by day
 mod pieces; // the metrics and times of one request, pure
 mod source; // the other server
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use meridian_promql::LabelSelector;
@@ -21,7 +22,7 @@ use super::state::{StateFile, cluster_id};
 use crate::db::years_as_days;
 use crate::failure::CliError;
 use crate::server::Server;
-use crate::terminal::output;
+use crate::terminal::output::{self, counted};
 
 const NANOS_PER_MS: i64 = 1_000_000;
 /// Samples that would expire within this time are left out, since the cluster may refuse them.
@@ -80,23 +81,30 @@ pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliErr
     let selector = selector.map_err(|failure| {
         CliError::usage(format!("--match: {failure}"), r#"write a selector such as '{job="api"}'"#)
     })?;
+    let mut labels = BTreeSet::new();
+    if let Some((name, _)) = own.label.iter().find(|(name, _)| !labels.insert(name)) {
+        return Err(CliError::usage(format!("--label names {name:?} twice"), "give it one value"));
+    }
     let [start, end] = [&args.copy.start, &args.copy.end].map(|time| time.as_deref().map(years_as_days));
     let range = crate::query::range(start.as_deref().or(Some("1970-01-01")), end.as_deref().or(Some("now")), now)?;
     let [start_ms, end_ms] =
         [range.start(), range.end()].map(|time| (time.nanos() + NANOS_PER_MS - 1).div_euclid(NANOS_PER_MS));
     let target = HistoryTarget::find(server, args.db.clone().unwrap_or_default()).await?;
     let source = PrometheusSource::connect(own, selector, server).await?;
+    if source.hides_histograms().await {
+        output::say("warning: native histograms are not copied, because Prometheus serves them only from 2.44 on");
+    }
     let Some(first_ms) = source.first_day(start_ms..end_ms).await? else {
         let failure = Failure::new(Code::NoMeasurement, format!("{} has no such series in these times", source.url));
         return Err(CliError::with_help(failure, "check --match, --start and --end"));
     };
     let first_ms = target.first_kept(&source, first_ms, now).await?;
     if args.dry_run {
-        let metrics = source.names(first_ms..end_ms).await?.len();
+        let metrics = source.names(first_ms..end_ms).await?.len() as u64;
         let (from, to) = (time(first_ms).to_string(), time(end_ms).to_string());
         return output::print(match args.json {
             true => output::json_line(&json!({"metrics": metrics, "start": from, "end": to, "database": target.name})),
-            false => format!("would copy {metrics} metrics from {from} to {to} into {:?}\n", target.name),
+            false => format!("would copy {} from {from} to {to} into {:?}\n", counted(metrics, "metric"), target.name),
         });
     }
     let identity = HistoryIdentity {

@@ -12,6 +12,7 @@ use super::catalogue::SourcePolicy;
 use super::measurement::{SourceMeasurement, quoted};
 use super::report::warn;
 use crate::failure::CliError;
+use crate::import::counts::sum_columns;
 use crate::import::policies::{PolicySpec, create_missing, kept_for};
 use crate::server::{RouterChannel, Server};
 
@@ -116,23 +117,4 @@ pub(super) async fn counts(
     }
     let labels = measurement.columns.iter().map(|column| format!("count({})", column.name));
     Ok(labels.map(|label| by_label.get(&label).copied().unwrap_or(0)).collect())
-}
-
-async fn sum_columns(
-    server: &Server,
-    data: &mut DataClient<RouterChannel>,
-    select: v1::Select,
-) -> Result<Vec<(String, u64)>, Failure> {
-    let mut replies = server.ask(data.query(server.timed(select))).await?.into_inner();
-    let mut sums = Vec::new();
-    while let Some(reply) = server.ask(replies.message()).await? {
-        sums.extend(reply.header.unwrap_or_default().columns.into_iter().map(|column| (column.name, 0)));
-        for ((_, sum), column) in sums.iter_mut().zip(reply.rows.unwrap_or_default().columns) {
-            *sum += column.u64.iter().sum::<u64>();
-        }
-        if reply.end.is_some() {
-            return Ok(sums);
-        }
-    }
-    Err(Failure::new(Code::Unreachable, "the answer to a count broke off"))
 }

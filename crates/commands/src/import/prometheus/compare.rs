@@ -1,16 +1,20 @@
 //! Compares the samples that were read of each day with those that the cluster has, and reports the copy.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use meridian_promql::LabelSelector;
+use meridian_proto::v1::data_client::DataClient;
 use meridian_proto::{metric_settings_from_wire, v1};
 use meridian_query::MatchOp;
-use meridian_types::{Code, Failure, TimeRange, metrics};
+use meridian_types::{Code, Failure, metrics};
 use serde::Serialize;
 
 use super::copy::{CopyProgress, HistoryCopy};
 use super::time;
 use crate::failure::CliError;
+use crate::import::counts::sum_columns;
+use crate::server::{RouterChannel, until_settled};
 use crate::terminal::output::{counted, grouped};
 
 /// Days that the text names.
@@ -40,21 +44,15 @@ pub(super) async fn compare(
     mut summary: HistorySummary,
 ) -> Result<HistorySummary, CliError> {
     let (server, target) = (copy.server, copy.target);
-    let (mut data, mut matchers) = (server.data().await?, matchers(copy));
+    let data = server.data().await?;
+    let matchers = known_matchers(copy, &data).await;
     let (_, settings) = metric_settings_from_wire(target.settings.clone());
     for (start, read) in progress.days.iter().filter(|(_, read)| **read > 0) {
         let day = copy.day_from(*start);
-        let range = TimeRange::new(time(day.start), time(day.end)).ok().map(Into::into);
-        let stored = loop {
-            let (database, measurement) = (target.name.clone(), metrics::MEASUREMENT.into());
-            let request =
-                v1::CountRequest { database, measurement, matchers: matchers.clone(), range, ..<_>::default() };
-            match server.ask(data.count(server.timed(request))).await {
-                // A count refuses a label that no series has. The selector's last matchers may be on such.
-                Err(failure)
-                    if matches!(failure.code, Code::BadRequest | Code::BadQuery) && matchers.pop().is_some() => {}
-                reply => break reply?.into_inner().rows,
-            }
+        let stored = match count(copy, &data, &matchers, &day).await {
+            // Then no series has a label that the copied ones must have.
+            Err(failure) if failure.code == Code::BadQuery => 0,
+            stored => stored?,
         };
         summary.in_source += read;
         summary.in_cluster += stored;
@@ -71,23 +69,62 @@ pub(super) async fn compare(
     Ok(HistorySummary { refused: progress.refused, reasons: progress.reasons.iter().cloned().collect(), ..summary })
 }
 
-/// Returns the conditions that the copied series fulfil in the cluster.
-fn matchers(copy: &HistoryCopy<'_>) -> Vec<v1::Matcher> {
-    let added = copy.labels.iter().map(|(name, value)| (name.as_str(), MatchOp::Eq, value.as_str()));
+/// Returns the conditions of the copy, without those that a query refuses and every series fulfils.
+async fn known_matchers(copy: &HistoryCopy<'_>, data: &DataClient<RouterChannel>) -> Vec<v1::Matcher> {
+    let (mut known, instant) = (Vec::new(), copy.range.start..copy.range.start + 1);
+    for (matcher, holds_without_label) in matchers(copy) {
+        // A query refuses a label that no series has.
+        let is_refused = |failure: Failure| failure.code == Code::BadQuery;
+        if !holds_without_label
+            || !count(copy, data, std::slice::from_ref(&matcher), &instant).await.is_err_and(is_refused)
+        {
+            known.push(matcher);
+        }
+    }
+    known
+}
+
+/// Counts samples, including stale markers and native histograms.
+async fn count(
+    copy: &HistoryCopy<'_>,
+    data: &DataClient<RouterChannel>,
+    matchers: &[v1::Matcher],
+    range: &Range<i64>,
+) -> Result<u64, Failure> {
+    let select = v1::Select {
+        database: copy.target.name.clone(),
+        measurement: metrics::MEASUREMENT.into(),
+        fields: vec![metrics::VALUE_FIELD.into()],
+        range: Some(v1::TimeRange { start: time(range.start).nanos(), end: time(range.end).nanos() }),
+        matchers: matchers.to_vec(),
+        aggregates: vec![v1::Aggregate::Count.into()],
+        as_stored: true,
+        ..v1::Select::default()
+    };
+    let server = copy.server;
+    let counting = async || sum_columns(server, &mut data.clone(), select.clone()).await;
+    let sums = until_settled(&server.env, server.deadline(), counting).await?;
+    Ok(sums.iter().map(|(_, sum)| sum).sum())
+}
+
+/// Returns the conditions that the copied series fulfil in the cluster, each with true if a missing label does too.
+fn matchers(copy: &HistoryCopy<'_>) -> Vec<(v1::Matcher, bool)> {
+    let added = copy.labels.iter().map(|(name, value)| (name.as_str(), MatchOp::Eq, value.as_str(), false));
     let selected = copy.source.selector.iter().flat_map(LabelSelector::matchers);
-    let selected = selected.map(|(matcher, _)| (matcher.tag(), matcher.op(), matcher.value()));
+    let selected =
+        selected.map(|(matcher, _)| (matcher.tag(), matcher.op(), matcher.value(), matcher.matches_value("")));
     let selected = selected.filter(|(name, ..)| copy.labels.iter().all(|(added, _)| added != name));
     let kept = added
         .chain(selected)
         .filter(|(name, ..)| copy.target.settings.replica_labels.iter().all(|dropped| dropped != name));
-    let matchers = kept.map(|(tag, op, value)| {
+    let matchers = kept.map(|(tag, op, value, holds_without_label)| {
         let op = match op {
             MatchOp::Eq => v1::MatchOp::Eq,
             MatchOp::NotEq => v1::MatchOp::NotEq,
             MatchOp::Re => v1::MatchOp::Re,
             MatchOp::NotRe => v1::MatchOp::NotRe,
         };
-        v1::Matcher { tag: tag.to_owned(), op: op.into(), value: value.to_owned() }
+        (v1::Matcher { tag: tag.to_owned(), op: op.into(), value: value.to_owned() }, holds_without_label)
     });
     matchers.collect()
 }

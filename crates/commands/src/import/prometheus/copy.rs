@@ -106,16 +106,28 @@ impl HistoryCopy<'_> {
 
     async fn copy(
         &self,
-        mut walk: MetricWalk,
+        walk: MetricWalk,
         mut client: PrometheusClient<RouterChannel>,
         count: &Cell<u64>,
     ) -> Result<CopiedMetrics, CliError> {
         let (server, database) = (self.server, &self.target.name);
         let mut copied =
             CopiedMetrics { samples: walk.names.iter().map(|name| (name.clone(), 0)).collect(), ..<_>::default() };
-        while let Some(slice) = walk.slice() {
+        let mut walks = vec![walk];
+        while let Some(walk) = walks.last_mut() {
+            let Some(slice) = walk.slice() else {
+                walks.pop();
+                continue;
+            };
             let history = match self.source.read(&walk.names, slice, self.labels).await {
-                Err(failure) if failure.code == Code::OverLimit && walk.narrow() => continue,
+                Err(failure) if failure.code == Code::OverLimit => {
+                    match walk.split() {
+                        Some(half) => walks.push(half),
+                        None if walk.narrow() => {}
+                        None => return Err(with_help(failure)),
+                    }
+                    continue;
+                }
                 history => history.map_err(with_help)?,
             };
             for body in history.requests {

@@ -66,6 +66,14 @@ impl MetricWalk {
         self.width = (fitting as i64).max(WIDTH_MS_MIN).min(self.ceiling);
     }
 
+    /// Gives up half of the names after a slice was too large, unless it is better to shorten that. Returns their walk.
+    pub(super) fn split(&mut self) -> Option<Self> {
+        (self.names.len() > 1 && self.width <= WIDTH_MS_MIN).then(|| {
+            let names = self.names.split_off(self.names.len() / 2);
+            Self { names, rest: self.rest.clone(), ..*self }
+        })
+    }
+
     /// Halves the slice after it was too large. Returns false if it cannot be shorter.
     pub(super) fn narrow(&mut self) -> bool {
         let width = self.slice().map_or(0, |slice| slice.end - slice.start);

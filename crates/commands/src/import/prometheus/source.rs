@@ -29,6 +29,8 @@ const SILENCE_MAX: Duration = Duration::from_mins(5);
 const ANSWER_BYTES_MAX: usize = 128 << 20;
 /// The first samples are looked for in spans of so many days.
 const SEARCH_DAYS: i64 = 30;
+/// Remote read has native histograms since this version of Prometheus 2.
+const HISTOGRAMS_MINOR_VERSION: u32 = 44;
 const OPERATORS: [MatchOp; 4] = [MatchOp::Eq, MatchOp::NotEq, MatchOp::Re, MatchOp::NotRe];
 
 /// A client of one server.
@@ -90,8 +92,25 @@ impl<'a> PrometheusSource<'a> {
         }
     }
 
+    /// True for a Prometheus that stores native histograms, and silently leaves them out of a remote read.
+    pub(super) async fn hides_histograms(&self) -> bool {
+        let status = async |page: &str, key: &str| {
+            let answer = self.send(&format!("/api/v1/status/{page}"), None).await.unwrap_or_default();
+            let answer: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
+            answer["data"][key].as_str().unwrap_or_default().to_owned()
+        };
+        let version = status("buildinfo", "version").await;
+        let minor = version.strip_prefix("2.").and_then(|rest| rest.split('.').next()?.parse::<u32>().ok());
+        minor.is_some_and(|minor| minor < HISTOGRAMS_MINOR_VERSION)
+            && status("flags", "enable-feature").await.contains("native-histograms")
+    }
+
     /// Returns the start of the first day that has series, as far as that is inside the range.
     pub(super) async fn first_day(&self, mut range: Range<i64>) -> Result<Option<i64>, CliError> {
+        if !self.has_remote_read {
+            // VictoriaMetrics 1.79 lists all its metrics for the first day of 1970.
+            range.start = range.start.max(DAY_MS);
+        }
         for width in [SEARCH_DAYS * DAY_MS, DAY_MS] {
             while !range.is_empty() {
                 let end = (range.start - range.start.rem_euclid(width) + width).min(range.end);
@@ -146,6 +165,9 @@ impl<'a> PrometheusSource<'a> {
         let answer = match self.has_remote_read {
             true => {
                 let matchers = self.matchers(names).into_iter().map(|(name, op, value)| {
+                    // Prometheus reads an equality with one of its external labels as "has no such label".
+                    let is_disguised = op == MatchOp::Eq && name != NAME_TAG && !value.is_empty();
+                    let (op, value) = if is_disguised { (MatchOp::Re, escaped(&value)) } else { (op, value) };
                     let operator = OPERATORS.iter().position(|known| *known == op).unwrap_or_default() as i32;
                     ReadMatcher { operator, name, value }
                 });
