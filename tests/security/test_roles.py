@@ -18,6 +18,7 @@ import pytest
 
 from harness.http_client import send
 from harness.processes import wait_until
+from harness.prometheus_wire import message as protobuf
 from harness.secured import SecuredCluster
 from harness.surface import call, data_messages, surface_methods, surface_routes
 from security.routes import ALL_TIME, DATA, ROUTES, SNAPPY, data_request
@@ -29,7 +30,7 @@ PUBLIC = {"/": 307, "/ui": 307, "/ui/": 200, "/ui/{path}": 200, "/api/openapi.js
 FOR_CLIENTS = """AlterDatabase ApplyPlacement ChangePolicy CreateDatabase CreateToken DrainNode DropDatabase
     DropPlacement ExplainShard ListDatabases ListMoves ListPlacements MoveReplica PlanMoves RaiseVersion RemoveNodes
     RevokeToken SetAuthentication SetLimits StepMove TransferLeader CatalogueVersion DropMeasurement RegisterFields
-    ConfirmTime WithdrawBorder"""
+    ConfirmTime WithdrawBorder SetMetricSettings"""
 FOR_NODES = """ConfirmDropped ConfirmFence ConfirmFormed CountSeries Join ReplaceReplica AuthenticationStatus
     ListTokens"""
 # Certificates that a node admits to the methods of `Admin`, besides those of nodes.
@@ -38,7 +39,10 @@ ADMIN |= {name: {"admin"} for name in ["InitCluster", "InitWithToken", "Checksum
 ADMIN |= {name: {"admin", "r1"} for name in ["NodeStatus", "ClusterStatus"]}
 # The same for the other services, and for methods that differ from their service.
 SERVICES = {"Shards": {"r1"}, "Backups": {"r1"}, "Backups/StepRecovery": set(), "Peer": set(), "Data": set()}
-SERVICES |= {"Shards/Seal": set(), "ContinuousQueries": {"r1"}}
+SERVICES |= {"Shards/Seal": set(), "ContinuousQueries": {"r1"}, "RuleStore": {"r1"}, "Prometheus": set()}
+# The least token for each method of `Prometheus` at a router, and a message that names the database `a`.
+PROMETHEUS = {"WriteSamples": ("write", protobuf("a", SNAPPY)), "ListRules": ("read", protobuf("a"))}
+PROMETHEUS |= {"LoadRules": ("root", protobuf("a")), "DropRules": ("root", protobuf("a", "absent.yml"))}
 # An empty message would turn authentication off.
 ENABLED = b"\x08\x01"
 # Messages that name n1, directly or in a pin. A router would retry an empty one until the timeout.
@@ -127,6 +131,7 @@ class Roles(unittest.TestCase):
                 least = DATA[name] if service == "Data" else "root"
                 message = data_request(self.messages, name) if service == "Data" else FOR_N1.get(name, b"")
                 message = ENABLED if name == "SetAuthentication" else message
+                least, message = PROMETHEUS[name] if service == "Prometheus" else (least, message)
                 weak = {"read", "write", "delete", "other"} - {least} - ({"delete"} if name == "Count" else set())
                 if method == "Admin/ListDatabases":
                     least, weak = "other", set()
@@ -135,7 +140,7 @@ class Roles(unittest.TestCase):
                 for token in weak:
                     self.assertEqual(self.refusal(channel, method, message, token), "PERMISSION_DENIED", token)
                 self.assertIsNone(self.refusal(channel, method, message, least))
-                if service in ("Data", "Admin", "Backups"):
+                if service in ("Data", "Admin", "Backups", "Prometheus"):
                     # The router's answer to a method that its table lacks.
                     _, text = call(channel, f"/meridian.v1.{method}", message, self.bearer("root"))
                     self.assertNotEqual(text, "a router does not serve this method")
@@ -150,6 +155,16 @@ class Roles(unittest.TestCase):
         self.assertEqual(call(channel, export, b"", foreign)[0], "PERMISSION_DENIED")
         for token, code in {"read": 0, "write": 5, "delete": 5, "other": 5}.items():
             self.assertEqual(self.cluster.attempt_as(token, "query", "--db", "a", "--promql", "m_v").returncode, code)
+
+    def test_rules_are_listed_only_to_readers_of_their_database(self):
+        cluster, file = self.cluster, self.cluster.folder / "rules.yml"
+        file.write_text(json.dumps({"groups": [{"name": "g", "rules": [{"record": "r", "expr": "absent_metric"}]}]}))
+        for database in ["a", "hidden"]:
+            cluster.cli("rules", "load", str(file), "--db", database)
+            self.addCleanup(cluster.cli, "rules", "drop", file.name, "--db", database)
+        for token, databases in {"root": {"a", "hidden"}, "read": {"a"}, "other": set()}.items():
+            listed = cluster.attempt_as(token, "rules", "list", "--json").stdout
+            self.assertEqual({name for name in ["a", "hidden"] if f'"{name}"' in listed}, databases, token)
 
     def test_prometheus_api_refuses_in_its_envelope(self) -> None:
         for token, error_type in {"": "unauthorized", "write": "forbidden", "read": "forbidden"}.items():
