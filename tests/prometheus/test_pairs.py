@@ -183,6 +183,18 @@ class Thinning(PeerTest):
                 found = self.api.values(f"sum(increase(orders_total[{window}]))", time=(start + 2 * HOUR) / 1000 - 1)
                 self.assertEqual(found, {"{}": str(total)})
 
+    def test_a_join_follows_a_pod_that_moves(self):
+        api, times = self.meridian.database("moved"), range(THINNED, THINNED + HOUR, 15 * SECOND)
+        batch = [series("cpu", [(at, 2) for at in times], pod="x")]
+        for node, own in ("b", times[:130]), ("a", times[130:]):
+            batch.append(series("pod_info", [(at, 1) for at in own], pod="x", node=node))
+        succeeded(api.write(batch))
+        self.cluster.meridian("db", "alter", "moved", "--thin", RULES)
+        wait_until(lambda: len(api.dump()["cpu{pod=x}"]) == 12, "the samples are thinned")
+        steps = {"start": THINNED / 1000, "end": THINNED / 1000 + 3540, "step": 60}
+        found = api.result("cpu * on (pod) group_left (node) pod_info", **steps)
+        self.assertEqual({one["metric"]["node"]: len(one["values"]) for one in found}, {"b": 33, "a": 27})
+
     def test_late_samples_and_histograms_are_thinned_too(self):
         api = self.meridian.database("late")
         self.cluster.meridian("db", "create", "late")

@@ -1,6 +1,8 @@
 //! Binary operators on vectors. Labels are matched once for each series, and values step by step: two series may have
 //! the same matching labels as long as they take turns.
 
+use std::cmp::Reverse;
+
 use meridian_language_core::{Budget, Fault, Result};
 use meridian_types::Map;
 use meridian_types::metrics::NAME_TAG;
@@ -110,6 +112,14 @@ impl BinaryOperation {
         }
         for group in &mut partners {
             group.sort_by_key(|partner| partner.step);
+            if self.prefers_successor {
+                let life = |partner: &Partner| {
+                    let points = &one.vector[partner.series as usize].points;
+                    (points[points.len() - 1].step(), points[0].step())
+                };
+                group.sort_by_key(|partner| (partner.step, Reverse(life(partner))));
+                group.dedup_by(|other, kept| other.step == kept.step && life(other) < life(kept));
+            }
             if let Some(pair) = group.windows(2).find(|pair| pair[0].step == pair[1].step) {
                 return Err(
                     self.many_to_many(&one.vector[pair[0].series as usize], &one.vector[pair[1].series as usize])

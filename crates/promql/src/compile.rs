@@ -71,6 +71,8 @@ pub(super) struct PromqlCompiler<'a> {
     pub(super) program: Vec<Instruction>,
     pub(super) notes: Annotations,
     pub(super) scans: usize,
+    /// Number of the selectors so far that read longer windows than were asked for.
+    pub(super) widened_scans: usize,
 }
 
 impl PromqlCompiler<'_> {
@@ -92,10 +94,17 @@ impl PromqlCompiler<'_> {
                 self.compute(steps, 2, Computation::Binary(BinaryOperation::plain(Operator::Multiply, expression.at)))
             }
             ExpressionKind::Chain(first, rest) => {
+                let widened_before = self.widened_scans;
                 self.expression(first, steps)?;
                 rest.iter().try_for_each(|(operation, right)| {
                     self.expression(right, steps)?;
-                    self.compute(steps, 2, Computation::Binary(operation.clone()))
+                    let mut operation = operation.clone();
+                    operation.prefers_successor = self.widened_scans > widened_before;
+                    // Like the name, it says how a metric is stored, and not which thing a series is about.
+                    if operation.matching.without {
+                        operation.matching.names.insert(TEMPORALITY_TAG.to_owned());
+                    }
+                    self.compute(steps, 2, Computation::Binary(operation))
                 })
             }
             ExpressionKind::Call { function, arguments, .. } => self.call(expression.at, *function, arguments, steps),
@@ -310,6 +319,7 @@ impl PromqlCompiler<'_> {
             return self.scan(scan, asked, steps, inputs);
         };
         self.notes.inform(at, thinned::describe(asked, wider));
+        self.widened_scans += 1;
         if widening == Widening::Plain {
             return self.scan(scan, wider, steps, inputs);
         }

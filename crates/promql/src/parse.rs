@@ -126,7 +126,7 @@ impl<'a> PromqlParser<'a> {
             return Err(Fault::at(self.scanner.at(), experimental("fill()")));
         }
         let matching = matching.unwrap_or(BinaryOperation::plain(operator, at).matching);
-        Ok(BinaryOperation { operator, at, gives_bool, matching, many, included })
+        Ok(BinaryOperation { operator, at, gives_bool, matching, many, included, prefers_successor: false })
     }
 
     fn grouping(&mut self, by: &str, without: &str) -> Result<Option<Grouping>> {

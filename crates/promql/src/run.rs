@@ -171,6 +171,7 @@ impl PromqlQuery {
             program: Vec::new(),
             notes: Annotations::default(),
             scans: 0,
+            widened_scans: 0,
         };
         compiler.expression(&tree, steps).map_err(|fault| fault.in_text(&self.text))?;
         let PromqlCompiler { program, notes, budget, .. } = compiler;

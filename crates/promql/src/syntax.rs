@@ -92,6 +92,9 @@ pub(super) struct BinaryOperation {
     pub(super) many: Option<OperandSide>,
     /// Labels that the result takes from the other side.
     pub(super) included: BTreeSet<String>,
+    /// True if a series gives way to another one of its match group that outlasts it, or that begins later. Thinned
+    /// series overlap with those that replace them, because they have lost their stale markers.
+    pub(super) prefers_successor: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -168,7 +171,15 @@ impl BinaryOperation {
     /// Returns an operator without modifiers.
     pub(super) fn plain(operator: Operator, at: usize) -> Self {
         let matching = Grouping { names: BTreeSet::new(), without: true };
-        Self { operator, at, gives_bool: false, matching, many: None, included: BTreeSet::new() }
+        Self {
+            operator,
+            at,
+            gives_bool: false,
+            matching,
+            many: None,
+            included: BTreeSet::new(),
+            prefers_successor: false,
+        }
     }
 }
 
