@@ -1,6 +1,7 @@
 """Recording and alerting rules, compared with a real Prometheus and sent to a real Alertmanager."""
 
 import json
+import subprocess
 import tempfile
 import time
 from pathlib import Path
@@ -154,6 +155,51 @@ class Files(RulesTest):
                 with self.assertRaisesRegex(AssertionError, expected):
                     self.cluster.meridian("rules", "load", good, str(path), "--db", "malformed")
         self.assertEqual([rule["name"] for rule in rules_of(ours)], ["kept"])
+
+    def test_files_and_groups_of_the_same_name_are_kept_apart(self):
+        ours = self.database("names")
+        spec = {
+            "groups": [{"name": "api", "evaluation_delay": "1m", "rules": [{"record": "a", "expr": "1", "for": "0s"}]}]
+        }
+        items = [
+            {"kind": "PrometheusRule", "metadata": {"namespace": space, "name": "shop"}, "spec": spec} for space in "ab"
+        ]
+        paths = [Path(tempfile.mkdtemp(dir=self.folder), "alerts.yml") for _ in range(2)]
+        for path, content in zip(paths, [spec, {"kind": "List", "items": items}], strict=True):
+            path.write_text(json.dumps(content))
+        with self.assertRaisesRegex(AssertionError, "--full-names"):
+            self.cluster.meridian("rules", "load", *map(str, paths), "--db", "names")
+        self.cluster.meridian("rules", "load", *map(str, paths), "--db", "names", "--full-names")
+        found = {(group["file"], group["name"]) for group in data_of(ours.get("rules"))["groups"]}
+        self.assertEqual(found, {(str(paths[0]), "api"), (str(paths[1]), "a/shop/api"), (str(paths[1]), "b/shop/api")})
+
+    def test_an_empty_pipe_removes_no_rules(self):
+        ours = self.database("piped")
+        self.load("piped", [{"record": "kept", "expr": "1"}])
+        command = [
+            self.cluster.binary,
+            "rules",
+            "load",
+            "-",
+            "--name=all.yml",
+            "--db=piped",
+            "--server",
+            self.cluster.grpc,
+        ]
+        done = subprocess.run(command, input="", capture_output=True, text=True, timeout=60, check=False)
+        self.assertIn("stdin is empty", done.stderr)
+        self.assertEqual([rule["name"] for rule in rules_of(ours)], ["kept"])
+
+    def test_deltas_match_other_series_and_their_recordings_are_no_deltas(self):
+        ours, now = self.database("deltas"), int(time.time()) * 1000
+        times = range(now - 60_000, now + 120_000, 10_000)
+        orders = series("orders_total", [(at, 20.0) for at in times], job="shop", __temporality__="delta")
+        succeeded(ours.write([orders, series("tills", [(at, 4.0) for at in times], job="shop")]))
+        self.assertEqual(ours.values("rate(orders_total[1m]) / tills"), {"{job=shop}": "0.5"})
+        self.load("deltas", [{"record": "orders:rate", "expr": "rate(orders_total[1m])"}])
+        self.assertEqual(
+            wait_until(lambda: ours.values("orders:rate"), "it is recorded"), {"orders:rate{job=shop}": "2"}
+        )
 
     def test_series_end_when_their_rule_is_replaced_or_dropped(self):
         ours = self.database("replaced")

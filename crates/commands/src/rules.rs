@@ -33,7 +33,7 @@ enum Command {
 }
 
 /// Check rule files and store them: all, or none
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[command(after_help = "\
 A file is known by its name, without its folder. It replaces all groups that were loaded under that
 name before. It may have Prometheus' `groups`, or PrometheusRule resources of Kubernetes.
@@ -51,6 +51,9 @@ struct Load {
     /// Store the one file under this name
     #[arg(long)]
     name: Option<String>,
+    /// Store each file under its path as it is given, with the folders
+    #[arg(long, conflicts_with = "name")]
+    full_names: bool,
     /// Time between two evaluations, for groups that name no `interval`
     #[arg(long, value_name = "SPAN", default_value = "1m", value_parser = crate::positive_duration)]
     interval: Duration,
@@ -105,8 +108,8 @@ pub(crate) async fn run(args: Args, server: &Server) -> Result<(), CliError> {
 }
 
 async fn load(args: Load, server: &Server) -> Result<(), CliError> {
-    let (disk, paths, name) = (Arc::clone(&server.env.disk), args.paths.clone(), args.name.clone());
-    let files = meridian_env::run(&*server.env.work, Class::Scan, move || read_all(&*disk, &paths, name)).await?;
+    let (disk, given) = (Arc::clone(&server.env.disk), args.clone());
+    let files = meridian_env::run(&*server.env.work, Class::Scan, move || read_all(&*disk, &given)).await?;
     let millis = |span: Duration| (span.nanos() / NANOS_PER_MS).unsigned_abs();
     let request = v1::LoadRulesRequest {
         database: args.db.clone(),
@@ -132,20 +135,26 @@ async fn load(args: Load, server: &Server) -> Result<(), CliError> {
 }
 
 /// Returns the text of each file, by the name under which it is stored.
-fn read_all(disk: &dyn Disk, paths: &[PathBuf], name: Option<String>) -> Result<BTreeMap<String, String>, CliError> {
+fn read_all(
+    disk: &dyn Disk,
+    Load { paths, name, full_names, .. }: &Load,
+) -> Result<BTreeMap<String, String>, CliError> {
     if name.is_some() && paths.len() > 1 {
         return Err(CliError::usage("--name is for one file", "load the files one by one"));
     }
     let mut files = BTreeMap::new();
     for path in paths {
-        let own = path.file_name().filter(|own| *own != "-").map(|own| own.to_string_lossy().into_owned());
-        let name = name.clone().or(own);
+        let is_stdin = path.as_os_str() == "-";
+        let own = if *full_names { Some(path.as_os_str()) } else { path.file_name() };
+        let name = name.clone().or_else(|| own.filter(|_| !is_stdin).map(|own| own.to_string_lossy().into_owned()));
         let name = name.ok_or_else(|| CliError::usage("the rules have no file name", "give one by --name NAME"))?;
-        if files.insert(name.clone(), read(disk, path)?).is_some() {
-            return Err(CliError::usage(
-                format!("two files are named {name:?}"),
-                "load one by itself, with --name NAME",
-            ));
+        let text = read(disk, path)?;
+        // The command before it in a pipe may have failed, which must not remove all alerts.
+        if is_stdin && text.trim().is_empty() {
+            return Err(CliError::usage("stdin is empty", "to remove a file's rules, use `meridian rules drop`"));
+        }
+        if files.insert(name.clone(), text).is_some() {
+            return Err(CliError::usage(format!("two files are named {name:?}"), "add --full-names"));
         }
     }
     Ok(files)

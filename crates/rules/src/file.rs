@@ -4,7 +4,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_promql::{metric_names, parse_promql_duration};
 use meridian_types::metrics::NAME_TAG;
@@ -17,7 +17,7 @@ use crate::yaml::{self, YamlNode};
 const INTERVAL_MS_MIN: i64 = 100;
 const SPAN_MS_MAX: i64 = 366 * 86_400_000;
 const NAME_BYTES_MAX: usize = 1 << 10;
-const GROUP_KEYS: [&str; 6] = ["name", "interval", "query_offset", "limit", "labels", "rules"];
+const GROUP_KEYS: [&str; 7] = ["name", "interval", "query_offset", "evaluation_delay", "limit", "labels", "rules"];
 const RECORDING_KEYS: [&str; 3] = ["record", "expr", "labels"];
 const ALERTING_KEYS: [&str; 6] = ["alert", "expr", "for", "keep_firing_for", "labels", "annotations"];
 
@@ -48,18 +48,31 @@ pub fn parse_rule_file(text: &str, defaults: &FileDefaults) -> Checked<Vec<RuleG
     let documents = yaml::documents(text.trim_start_matches('\u{feff}'))?;
     let mut nodes = Vec::new();
     documents.iter().try_for_each(|document| find_groups(document, &mut nodes))?;
-    let (mut groups, mut names) = (Vec::new(), BTreeSet::new());
-    for node in nodes {
-        let group = group(node, defaults)?;
+    let mut groups = nodes.iter().map(|(_, node)| group(node, defaults)).collect::<Checked<Vec<_>>>()?;
+    let mut uses: BTreeMap<String, usize> = BTreeMap::new();
+    groups.iter().for_each(|group| *uses.entry(group.name.clone()).or_default() += 1);
+    let mut names = BTreeSet::new();
+    for (group, (document, node)) in groups.iter_mut().zip(nodes) {
+        // One chart in two namespaces has the same groups twice.
+        if let Some(resource) = resource_name(document).filter(|_| uses[&group.name] > 1) {
+            group.name = format!("{resource}/{}", group.name);
+        }
         if !names.insert(group.name.clone()) {
             return Err(node.error(format!("the file has two groups named {:?}: rename one", group.name)));
         }
-        groups.push(group);
     }
     Ok(groups)
 }
 
-fn find_groups<'a>(document: &'a YamlNode, groups: &mut Vec<&'a YamlNode>) -> Checked<()> {
+/// Returns the namespace and the name of a resource of Kubernetes, as far as it has them.
+fn resource_name(document: &YamlNode) -> Option<String> {
+    let metadata = document.get("metadata")?;
+    let parts = ["namespace", "name"].into_iter().filter_map(|key| metadata.get(key)?.text().ok());
+    Some(Vec::from_iter(parts).join("/")).filter(|name| name_is_valid(name) && name.len() <= NAME_BYTES_MAX)
+}
+
+/// Adds each group, with the resource or the document that it is in.
+fn find_groups<'a>(document: &'a YamlNode, groups: &mut Vec<(&'a YamlNode, &'a YamlNode)>) -> Checked<()> {
     let holder = match document.get("kind").map(|kind| Ok((kind, kind.text()?))).transpose()? {
         None => Some(document),
         Some((_, "PrometheusRule" | "VMRule")) => document.get("spec"),
@@ -71,7 +84,7 @@ fn find_groups<'a>(document: &'a YamlNode, groups: &mut Vec<&'a YamlNode>) -> Ch
     let Some(holder) = holder else { return Ok(()) };
     // Mimir's files have a namespace, for which the name of the file stands here.
     check_keys(holder, "a rule file", &["groups"], &["namespace"])?;
-    groups.extend(items(holder, "groups")?);
+    groups.extend(items(holder, "groups")?.map(|group| (document, group)));
     Ok(())
 }
 
@@ -82,13 +95,16 @@ fn group(node: &YamlNode, defaults: &FileDefaults) -> Checked<RuleGroup> {
         return Err(kind.error("only groups of the type prometheus can be evaluated"));
     }
     let interval_ms = duration(node, "interval")?.filter(|ms| *ms > 0).unwrap_or(defaults.interval_ms);
-    let query_offset_ms = duration(node, "query_offset")?.unwrap_or(defaults.query_offset_ms);
+    // Mimir has the second name, and takes the greater of the two.
+    let offsets = [duration(node, "query_offset")?, duration(node, "evaluation_delay")?];
+    let query_offset_ms = offsets.into_iter().flatten().max().unwrap_or(defaults.query_offset_ms);
     if !(INTERVAL_MS_MIN..=SPAN_MS_MAX).contains(&interval_ms) || !(0..=SPAN_MS_MAX).contains(&query_offset_ms) {
         let at = node.get("interval").unwrap_or(node);
         return Err(at.error(format!("the interval must be {INTERVAL_MS_MIN}ms to 366d, and the offset at most 366d")));
     }
     let limit = node.get("limit").map(|limit| {
-        limit.text()?.parse().map_err(|_| limit.error("invalid limit: use a whole number, or 0 for none"))
+        let number = limit.text()?.parse().map(|number: i64| number.max(0).unsigned_abs());
+        number.map_err(|_| limit.error("invalid limit: use a whole number, or 0 for none"))
     });
     Ok(RuleGroup {
         name: name(node, "name")?,
@@ -104,7 +120,9 @@ fn rule(node: &YamlNode, group: &YamlNode) -> Checked<Rule> {
     node.entries()?;
     let (name, kind) = match (node.get("record"), node.get("alert")) {
         (Some(record), None) => {
-            check_keys(node, "a recording rule", &RECORDING_KEYS, &[])?;
+            // Programs that write rule files put it into every rule.
+            let harmless: &[&str] = if duration(node, "for") == Ok(Some(0)) { &["for"] } else { &[] };
+            check_keys(node, "a recording rule", &RECORDING_KEYS, harmless)?;
             if record.text()?.contains(['{', '}']) {
                 return Err(record.error("the name of a recording has braces: put its labels under `labels`"));
             }

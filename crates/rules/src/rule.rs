@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use meridian_promql::InstantSample;
 use meridian_types::Mutant;
-use meridian_types::metrics::{NAME_TAG, STALE_MARKER};
+use meridian_types::metrics::{NAME_TAG, STALE_MARKER, TEMPORALITY_TAG};
 
 use crate::alert::{Alert, SeriesLabels};
 use crate::definition::{ALERT_METRICS, LabelSet, Rule, RuleGroup, RuleKind};
@@ -136,6 +136,8 @@ impl RuleState {
     fn recorded(&self, sample: &InstantSample) -> InstantSample {
         let Rule { name, labels, .. } = self.rule();
         let added = labels.iter().map(|(name, value)| (name.as_str(), value.as_str())).chain([(NAME_TAG, &**name)]);
+        // The rate of deltas is no delta itself.
+        let added = [(TEMPORALITY_TAG, "")].into_iter().chain(added);
         InstantSample { labels: with_labels(&sample.labels, added), ..sample.clone() }
     }
 
@@ -159,7 +161,10 @@ impl RuleState {
                 }))
             });
             let own = own.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-            let labels = with_labels(&sample.labels, own.chain([(NAME_TAG, ""), (ALERT_NAME, &self.rule().name)]));
+            let labels = with_labels(
+                &sample.labels,
+                own.chain([(NAME_TAG, ""), (TEMPORALITY_TAG, ""), (ALERT_NAME, &self.rule().name)]),
+            );
             let mut alert = before.remove(&labels).filter(Alert::is_active).unwrap_or_else(|| Alert::pending(*time_ms));
             (alert.value, alert.annotations, alert.kept_since) = (sample.value, Arc::new(annotations), None);
             if alerts.insert(Arc::clone(&labels), alert).is_some() {

@@ -100,7 +100,8 @@ impl YamlReader<'_> {
             _ if depth > DEPTH_MAX => return Err(too_deep()),
             Event::Alias { anchor_id, .. } => return self.alias(anchor_id, &span.start).map(Some),
             Event::Scalar { value, style, anchor_id, .. } => {
-                let is_null = matches!(style, ScalarStyle::Plain { .. }) && matches!(&*value, "" | "~" | "null" | "Null" | "NULL");
+                let is_null = matches!(style, ScalarStyle::Plain { .. })
+                    && matches!(&*value, "" | "~" | "null" | "Null" | "NULL");
                 (if is_null { YamlValue::Null } else { YamlValue::Text(value.into_owned()) }, anchor_id)
             }
             Event::SequenceStart { anchor_id, .. } => (YamlValue::List(self.children(depth)?), anchor_id),

@@ -57,7 +57,8 @@ impl RuleService {
             "" => self.process.cluster.refresh(context).await?,
             _ => self.auth.newest_map(context, name, &[Access::Read]).await?,
         };
-        let database = match database_in(&map, name) {
+        let stored = database_in(&map, name);
+        let database = match &stored {
             _ if map.rules_version() == 0 => return Ok(Vec::new()),
             _ if name.is_empty() => "",
             Ok(stored) => map.policies().owner_of(&stored.name),

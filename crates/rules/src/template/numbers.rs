@@ -30,6 +30,9 @@ pub(super) fn printf(format: &str, values: &[TemplateValue]) -> Result<String, S
             number(&mut rest)
         });
         let Some(verb) = rest.chars().next() else { return Ok(out + "%!(NOVERB)") };
+        if matches!(verb, '[' | '*') || verb == 'v' && flags.contains('#') {
+            return Err("%[n], %* and %#v are not supported: write the arguments and widths out".into());
+        }
         rest = &rest[verb.len_utf8()..];
         match (verb != '%').then(|| values.next()) {
             None => out.push('%'),
@@ -64,6 +67,20 @@ impl Conversion<'_> {
             ('e', Float(number)) => self.signed(&with_exponent(&format!("{number:.digits$e}"))),
             ('g' | 'v', Float(number)) => self.signed(&general(*number, self.precision)),
             ('d' | 'v', Integer(number)) => self.signed(&number.to_string()),
+            ('E' | 'G', Float(number)) if number.is_finite() => {
+                Self { verb: self.verb.to_ascii_lowercase(), ..*self }.apply(value).to_uppercase()
+            }
+            ('x' | 'X' | 'o' | 'b', Integer(number)) => {
+                let (sign, size) = (if *number < 0 { "-" } else { "" }, number.unsigned_abs());
+                self.signed(&match self.verb {
+                    'x' => format!("{sign}{size:x}"),
+                    'X' => format!("{sign}{size:X}"),
+                    'o' => format!("{sign}{size:o}"),
+                    _ => format!("{sign}{size:b}"),
+                })
+            }
+            ('x', Text(text)) => self.padded(&String::from_iter(cut(text).bytes().map(|byte| format!("{byte:02x}")))),
+            ('T', _) => self.padded(value.type_name()),
             ('s' | 'v', Text(text)) => self.padded(&cut(text)),
             ('q', Text(text)) => self.padded(&format!("{:?}", cut(text))),
             ('t', Bool(_)) | ('s', Labels(_)) | ('v', _) => self.padded(&value.to_string()),

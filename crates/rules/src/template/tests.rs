@@ -35,6 +35,7 @@ fn templates_expand_as_in_go() {
             2.5,
             "2.50|+002.5|7   |%!d(float64=2.5)|%!s(MISSING)",
         ),
+        (r#"{{ printf "%x %04X %b %G %T" 255 171 -2 $value $value }}"#, 1e-7, "ff 00AB -10 1E-07 float64"),
         (r#"{{ printf "%.4g (%%)" $value "a" }}"#, 12_345.6, "1.235e+04 (%)%!(EXTRA string=a)"),
         (
             "{{ humanize $value }} {{ humanize1024 $value }} {{ humanizeDuration $value }}",
