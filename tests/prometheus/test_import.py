@@ -407,6 +407,11 @@ class FromVictoriaMetrics(ImportTest):
         chosen = [one for one in self.batch if ("job", "web") not in one.labels]
         self.assert_copies(self.source.url, bits(chosen, start, end, site="eu"), *flags)
 
+    def test_one_metric_is_chosen_by_its_name(self):
+        name = next(value for label, value in self.batch[0].labels if label == "__name__")
+        chosen = [one for one in self.batch if ("__name__", name) in one.labels]
+        self.assert_copies(self.source.url, bits(chosen), "--match", f"{{__name__={json.dumps(name)}}}")
+
     def test_the_copy_begins_on_the_first_day_with_samples(self):
         self.cluster.meridian("db", "alter", self.database, "--retention", "7d")
         plan = json.loads(self.attempt(self.source.url, "--dry-run", "--json").stdout)

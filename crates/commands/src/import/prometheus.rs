@@ -24,6 +24,8 @@ use crate::failure::CliError;
 use crate::server::Server;
 use crate::terminal::output::{self, counted};
 
+const HIDDEN_HISTOGRAMS: &str =
+    "warning: native histograms are not copied, because Prometheus serves them only from 2.44 on";
 const NANOS_PER_MS: i64 = 1_000_000;
 /// Samples that would expire within this time are left out, since the cluster may refuse them.
 const EXPIRY_MARGIN_MS: i64 = 600_000;
@@ -91,12 +93,11 @@ pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliErr
         [range.start(), range.end()].map(|time| (time.nanos() + NANOS_PER_MS - 1).div_euclid(NANOS_PER_MS));
     let target = HistoryTarget::find(server, args.db.clone().unwrap_or_default()).await?;
     let source = PrometheusSource::connect(own, selector, server).await?;
-    if source.hides_histograms().await {
-        output::say("warning: native histograms are not copied, because Prometheus serves them only from 2.44 on");
-    }
+    let warning = source.hides_histograms().await.then_some(HIDDEN_HISTOGRAMS);
+    warning.into_iter().for_each(output::say);
     let Some(first_ms) = source.first_day(start_ms..end_ms).await? else {
         let failure = Failure::new(Code::NoMeasurement, format!("{} has no such series in these times", source.url));
-        return Err(CliError::with_help(failure, "check --match, --start and --end"));
+        return Err(CliError::with_help(failure, "check --start, --end and --match, which sees no external labels"));
     };
     let first_ms = target.first_kept(&source, first_ms, now).await?;
     if args.dry_run {
@@ -132,6 +133,7 @@ pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliErr
         range,
     };
     let copied = crate::until_interrupt(async {
+        compare::check_access(&copy).await?;
         let summary = copy.run(&mut state).await?;
         compare::compare(&copy, state.checkpoints(), summary).await
     });
@@ -140,6 +142,8 @@ pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliErr
         Ok(summary) => {
             state.remove().await?;
             output::print(if args.json { output::json_line(&summary) } else { summary.text() })?;
+            // The first one may be hours ago.
+            warning.into_iter().for_each(output::say);
             summary.verdict()
         }
         Err(error) => Err(state.keep_for(error).await),

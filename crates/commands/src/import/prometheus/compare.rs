@@ -69,6 +69,15 @@ pub(super) async fn compare(
     Ok(HistorySummary { refused: progress.refused, reasons: progress.reasons.iter().cloned().collect(), ..summary })
 }
 
+/// Fails if the token may not read, so that this does not come to light only after the copy.
+pub(super) async fn check_access(copy: &HistoryCopy<'_>) -> Result<(), CliError> {
+    let instant = copy.range.start..copy.range.start + 1;
+    match count(copy, &copy.server.data().await?, &[], &instant).await {
+        Err(failure) if failure.code == Code::Forbidden => Err(failure.into()),
+        _ => Ok(()),
+    }
+}
+
 /// Returns the conditions of the copy, without those that a query refuses and every series fulfils.
 async fn known_matchers(copy: &HistoryCopy<'_>, data: &DataClient<RouterChannel>) -> Vec<v1::Matcher> {
     let (mut known, instant) = (Vec::new(), copy.range.start..copy.range.start + 1);

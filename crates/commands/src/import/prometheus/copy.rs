@@ -1,6 +1,7 @@
 //! Copies one day after the other, several metrics at a time. Records only samples that the cluster has answered for.
 
 use std::cell::Cell;
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -72,8 +73,8 @@ impl HistoryCopy<'_> {
             let day = self.day_from(start);
             let names = self.source.names(day.clone()).await?;
             let progress = state.checkpoints();
-            if !progress.days.contains_key(&start) {
-                progress.days.insert(start, 0);
+            if let Entry::Vacant(new_day) = progress.days.entry(start) {
+                new_day.insert(0);
                 progress.done_names.clear();
             }
             let total = names.len().max(1) as i64;

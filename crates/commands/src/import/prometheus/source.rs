@@ -198,7 +198,11 @@ impl<'a> PrometheusSource<'a> {
     /// Returns those of the selector, and one for some names if there are any.
     fn matchers(&self, names: &[String]) -> Vec<(String, MatchOp, String)> {
         let own = self.selector.iter().flat_map(LabelSelector::matchers);
-        let own = own.map(|(matcher, text)| (matcher.tag().to_owned(), matcher.op(), text.to_owned()));
+        let own = own.map(|(matcher, text)| match (matcher.tag(), matcher.op()) {
+            // VictoriaMetrics refuses two equalities for the name.
+            (NAME_TAG, MatchOp::Eq) if !names.is_empty() => (NAME_TAG.to_owned(), MatchOp::Re, escaped(text)),
+            (label, op) => (label.to_owned(), op, text.to_owned()),
+        });
         let named = match names {
             [] => None,
             [name] => Some((MatchOp::Eq, name.clone())),
