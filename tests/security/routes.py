@@ -26,7 +26,7 @@ ROUTES = {
 }
 # An empty message, compressed by snappy.
 SNAPPY = "\0"
-PROMETHEUS_FORMS = {name: "?query=1" for name in ["query", "query_exemplars", "format_query"]}
+PROMETHEUS_FORMS = {name: "?query=1" for name in ["query", "query_exemplars", "format_query", "parse_query"]}
 PROMETHEUS_FORMS |= {"query_range": "?query=m_v&start=0&end=1&step=1", "series": "?match[]=absent"}
 PROMETHEUS_FORMS |= dict.fromkeys(["labels", "label/{label}/values", "metadata"], "")
 PROMETHEUS_FORMS |= dict.fromkeys(["rules", "alerts", "status/buildinfo"], "")
@@ -37,6 +37,11 @@ METRICS_ROUTES = {
         for method in ["GET", "POST"]
     },
     **{("POST", f"/api/v1/{role}"): (role, "", SNAPPY) for role in ["read", "write"]},
+    **{("POST", f"/api/v1/{name}"): ("write", "", SNAPPY) for name in ["push", "receive"]},
+    **{("GET", f"/api/v1/status/{name}"): ("read", "", "") for name in ["config", "flags", "runtimeinfo", "tsdb"]},
+    **{("GET", path): ("", "", "") for path in ["/-/healthy", "/-/ready"]},
+    ("GET", "/api/v1/features"): ("read", "", ""),
+    ("GET", "/federate"): ("read", "?match[]=absent", ""),
     **{("POST", path): ("write", "", "{}") for path in ["/v1/metrics", "/api/v1/otlp/v1/metrics"]},
 }
 ROUTES |= METRICS_ROUTES

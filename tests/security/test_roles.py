@@ -88,7 +88,7 @@ class Roles(unittest.TestCase):
                 if not least:
                     address = self.cluster.nodes["n1"][2] if process == "node" else self.cluster.routers["r1"][0]
                     for headers in [{}, dict(self.bearer("wrong")), dict(self.bearer("other"))]:
-                        answer = send(address, None, (method, path, ""), headers)
+                        answer = send(address, None, (method, path.format(database="a"), ""), headers)
                         self.assertIn(answer.status, (200, 204))
                         self.assertNotIn("hidden", answer.text)
                     continue

@@ -220,11 +220,15 @@ async fn fallback(State(router): Shared, method: Method, uri: Uri) -> Response {
 }
 
 fn nothing_here(rule: Rule, uri: &Uri) -> Response {
-    let message = format!(
-        "{} is not served here, or not by this method: the paths are in docs/reference/http.md, such as \
-         POST /api/v2/write, POST /api/v2/query, GET /query and GET /health",
-        clip(uri.path(), 100)
-    );
+    // The prefix of Mimir and Cortex.
+    let remedy = match uri.path().starts_with("/prometheus/api/") {
+        true => "leave out /prometheus, or put the name of a database after it",
+        false => {
+            "the paths are in docs/reference/http.md, such as POST /api/v2/write, POST /api/v2/query, GET /query \
+                  and GET /health"
+        }
+    };
+    let message = format!("{} is not served here, or not by this method: {remedy}", clip(uri.path(), 100));
     let deletes =
         "series are deleted by InfluxQL: send DELETE FROM \"METRIC\" WHERE \"LABEL\" = 'VALUE' to POST /query?db=NAME";
     let failure = Failure::new(Code::NoSuchPath, if uri.path().ends_with(DELETE_SERIES) { deletes } else { &message });

@@ -61,7 +61,16 @@ impl MetricArgs {
         };
         let reply = server.change(server.admin().await?.set_metric_settings(request), server.deadline()).await;
         let reply = reply.map_err(|failure| about_database(failure, database))?.into_inner();
-        output::say(&describe(&reply.settings.unwrap_or_default()));
+        let settings = reply.settings.unwrap_or_default();
+        output::say(&describe(&settings));
+        if self.thin.is_some() && settings.thinned_earlier.is_some_and(|earlier| !earlier.ends.is_empty()) {
+            output::say(
+                "note: up to the newest stored sample, also one in the future, no interval gets shorter than it was",
+            );
+        }
+        if settings.replica_labels.iter().any(|label| matches!(label.as_str(), "instance" | "job")) {
+            output::say("warning: without the label instance or job, the samples of different targets share a series");
+        }
         Ok(())
     }
 }
