@@ -10,8 +10,8 @@ import pytest
 
 from harness.processes import wait_until
 from harness.prometheus_api import EVERYTHING, PROTOBUF, WRITE_HEADERS, data_of, succeeded
-from harness.prometheus_peers import PeerTest, is_prometheus_3, remote_write
-from harness.prometheus_wire import decode, histogram, read_request, series, snappy
+from harness.prometheus_peers import PeerTest, is_prometheus_3, remote_write, scrape_config
+from harness.prometheus_wire import decode, field, histogram, read_request, series, snappy
 
 pytestmark = [pytest.mark.slow, pytest.mark.tools("prometheus")]
 
@@ -66,6 +66,23 @@ class NativeHistograms(PeerTest):
             queries.append("histogram_quantile(0.99, sum(rate(wait_seconds[10s])))")
         for query in queries:
             self.assert_same_answer(self.meridian, prometheus, query, start=end - 30, end=end, step=3)
+
+    def test_prometheus_federates_them(self):
+        ours = self.meridian.database("federated")
+        # Prometheus 2.42 takes float counts without a zero bucket for a classic histogram. Go's client always has one.
+        batch, zero_threshold = waits(int(time.time() - 45) * 1000), field(5, 2.0**-128)
+        succeeded(ours.write([replace(one, histograms=[one.histograms[-1] + zero_threshold]) for one in batch]))
+        config = scrape_config("1s", federate=[self.cluster.http])
+        page = {"metrics_path": "/prometheus/federated/federate", "params": {"match[]": ["wait_seconds"]}}
+        config["scrape_configs"][0] |= page | {"honor_labels": True}
+        prometheus = self.start_prometheus(config, NATIVE)
+        found = wait_until(lambda: prometheus.result("sum by (pod) (wait_seconds)"), "the histograms are scraped")
+        expected = ours.result("sum by (pod) (wait_seconds)")
+        found, expected = (
+            {one["metric"]["pod"]: rounded(one["histogram"][1]) for one in own} for own in (found, expected)
+        )
+        self.assertEqual(len(expected), 6)
+        self.assertEqual(found, expected)
 
     def test_they_outlast_a_restart_a_backup_and_an_export(self):
         start = int(time.time() - 60) * 1000

@@ -28,7 +28,7 @@ TEMPLATES = [
     "{{ if and (ge $value 0.0) (lt $value 2e9) }}{{ humanizeTimestamp $value }}{{ else }}never{{ end }}",
     '{{ printf "%.2f %g %e %8.3g|%-8.1f|%v %.0f%%" $value $value $value $value $value $value $value }}',
     '{{ printf "%d %s %q %5s" $value $value $labels.instance $labels.n }} {{ print 1 2 "a" 3 }}',
-    '{{ reReplaceAll "(.*):.*" "${1}" $labels.instance | toUpper }} {{ $labels.instance | stripPort }} {{ title `a b` }}',
+    '{{ reReplaceAll "(.*):.*" "${1}" $labels.instance | toUpper }} {{ stripPort $labels.instance }} {{ title `a b` }}',
     '{{ if match "^db" $labels.instance }}yes{{ end }} {{ stripDomain $labels.instance }} {{ "a b&c" | urlquery }}',
     "{{ with printf \"level{n='%s'}\" $labels.n | query }}{{ . | first | value | humanize }}{{ end }}",
     '{{ range $i, $s := query "level < 1" | sortByLabel "n" }}{{ $i }}={{ label "n" $s }},{{ end }}',
