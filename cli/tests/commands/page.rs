@@ -75,12 +75,12 @@ impl Page {
     }
 }
 
-/// Leaves out the sections on tables and on InfluxDB, whose flags are tested in `tests`.
+/// Leaves out the sections on tables and on other servers, whose flags are tested in `tests`.
 fn drawn_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut is_drawn = true;
     text.lines().filter(move |line| {
         if !line.starts_with(' ') && line.ends_with(':') {
-            is_drawn = !line.contains("CSV") && !line.contains("InfluxDB");
+            is_drawn = !["CSV", "InfluxDB", "Prometheus", "Either server"].iter().any(|word| line.contains(word));
         }
         is_drawn
     })
