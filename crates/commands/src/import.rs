@@ -38,8 +38,9 @@ use crate::terminal::output;
 use crate::until_interrupt;
 use crate::write::{self, BATCH_LINES_DEFAULT, Progress, Summary, Uploader};
 
-/// Many rows: several requests at a time, and an exact summary.
+/// The options of the command. Wide because each kind of source has a group of its own.
 #[derive(Debug, clap::Args)]
+#[command(about = "Many rows: several requests at a time, and an exact summary")]
 #[command(after_help = "\
 Files may be gzip or zstd. A folder or a ZIP archive is read with its subfolders, in the order of
 the names, without those that begin with . or _. In CSV, JSON, Parquet and workbooks the time and

@@ -69,8 +69,8 @@ impl Database {
         self.cutoff = self.cutoff.max(Some(cutoff));
     }
 
-    /// Removes all samples of a metric's series but the first of each interval, unless they are deltas. An interval that
-    /// begins before `cutoff` keeps none. `start_of` gives the start of the interval of a time.
+    /// Removes all samples of a metric's series but the first of each interval, unless they are deltas. An interval
+    /// that begins before `cutoff` keeps none. `start_of` gives the start of the interval of a time.
     pub fn thin(&mut self, start_of: impl Fn(i64) -> i64, cutoff: Option<Timestamp>) {
         let mut taken = BTreeSet::new();
         self.rows.retain(|(measurement, key, time), _| {

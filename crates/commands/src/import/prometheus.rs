@@ -79,14 +79,7 @@ struct HistoryTarget {
 /// Runs the command.
 pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliError> {
     let (own, now) = (&args.prometheus, server.env.clock.wall());
-    let selector = own.selector.as_deref().map(LabelSelector::parse).transpose();
-    let selector = selector.map_err(|failure| {
-        CliError::usage(format!("--match: {failure}"), r#"write a selector such as '{job="api"}'"#)
-    })?;
-    let mut labels = BTreeSet::new();
-    if let Some((name, _)) = own.label.iter().find(|(name, _)| !labels.insert(name)) {
-        return Err(CliError::usage(format!("--label names {name:?} twice"), "give it one value"));
-    }
+    let selector = own.checked_selector()?;
     let [start, end] = [&args.copy.start, &args.copy.end].map(|time| time.as_deref().map(years_as_days));
     let range = crate::query::range(start.as_deref().or(Some("1970-01-01")), end.as_deref().or(Some("now")), now)?;
     let [start_ms, end_ms] =
@@ -147,6 +140,19 @@ pub(super) async fn run(args: &ImportArgs, server: &Server) -> Result<(), CliErr
             summary.verdict()
         }
         Err(error) => Err(state.keep_for(error).await),
+    }
+}
+
+impl PrometheusArgs {
+    /// Returns the selector of `--match`, unless that or a label is invalid.
+    fn checked_selector(&self) -> Result<Option<LabelSelector>, CliError> {
+        let mut labels = BTreeSet::new();
+        if let Some((name, _)) = self.label.iter().find(|(name, _)| !labels.insert(name)) {
+            return Err(CliError::usage(format!("--label names {name:?} twice"), "give it one value"));
+        }
+        self.selector.as_deref().map(LabelSelector::parse).transpose().map_err(|failure| {
+            CliError::usage(format!("--match: {failure}"), r#"write a selector such as '{job="api"}'"#)
+        })
     }
 }
 

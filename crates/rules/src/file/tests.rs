@@ -79,7 +79,11 @@ fn aliases_cannot_multiply_a_file() {
 
 proptest! {
     #[test]
-    fn any_change_gives_groups_or_an_error(at in 0..FILE.len(), cut in 0..9_usize, new in "[-:&*<{}\\[\\]'\"|\n a]{0,6}") {
+    fn any_change_gives_groups_or_an_error(
+        at in 0..FILE.len(),
+        cut in 0..9_usize,
+        new in "[-:&*<{}\\[\\]'\"|\n a]{0,6}",
+    ) {
         drop(parse(&[&FILE[..at], &new, FILE.get(at + cut..).unwrap_or("")].concat()));
     }
 }

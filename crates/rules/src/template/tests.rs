@@ -98,8 +98,8 @@ proptest! {
     fn any_words_give_a_text_or_an_error(
         words in prop::collection::vec(prop::sample::select([
             &functions::FUNCTIONS[..],
-            &["}}{{", "}}{{", "|", "(", ")", "$labels", "$value", "$a", ":=", "=", ",", ".", ".Value", "if", "else", "end"],
-            &["range", "with", "-1", "3", "1e308", r#""%08.3é%""#, r#""é""#, "`(`", "-}}{{- "],
+            &["}}{{", "}}{{", "|", "(", ")", "$labels", "$value", "$a", ":=", "=", ",", ".", ".Value"],
+            &["if", "else", "end", "range", "with", "-1", "3", "1e308", r#""%08.3é%""#, r#""é""#, "`(`", "-}}{{- "],
         ].concat()), 0..8),
         value in any::<f64>(),
     ) {
