@@ -10,7 +10,7 @@ fn histograms_come_back_from_a_fraction_of_their_text() {
         counts.iter_mut().for_each(|count| *count += rng.below(4));
         counts.extend((at % 100 == 50).then_some(1));
         let buckets = String::from_iter(counts.iter().map(|count| format!(" {count}")));
-        (at, BTreeMap::from([(column, Value::Str(format!("0 3 1e-9 {:?}{buckets}", at as f64 + 0.25).into()))]))
+        (at, BTreeMap::from([(column, Value::Str(format!("0 3 1e-9 {:?}{buckets}", at as f64 + 0.25)))]))
     };
     let series: Series = Series::from_iter([(7, vec![(0..400).map(row).collect()])]);
     let [(old, _), (new, meta)] = FileFormat::ALL.map(|format| written(format, NUMBER, &series));
