@@ -35,12 +35,12 @@ pub struct RuleGroup {
 pub struct Rule {
     /// The metric that it records, or the name of its alerts.
     pub name: String,
-    /// Its PromQL.
+    /// The expression in PromQL.
     pub expr: String,
     /// Labels that its results get, with those of its group. In an alerting rule they are templates.
     #[serde(default, skip_serializing_if = "is_default")]
     pub labels: LabelSet,
-    /// Its kind.
+    /// Recording or alerting.
     pub kind: RuleKind,
 }
 
@@ -48,7 +48,7 @@ pub struct Rule {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RuleKind {
-    /// Its results are stored.
+    /// A recording rule, whose results are stored.
     Recording,
     /// Each result is an alert.
     Alerting {

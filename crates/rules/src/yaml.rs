@@ -21,9 +21,9 @@ pub(crate) struct YamlNode {
     line: usize,
     column: usize,
     pub(crate) value: YamlValue,
-    /// Its nodes and their bytes, with all that aliases stand for.
+    /// The number of nodes and bytes in it, with aliases expanded.
     size: usize,
-    /// Its levels, with those of aliases.
+    /// The depth of nesting, with aliases expanded.
     height: usize,
 }
 

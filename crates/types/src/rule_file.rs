@@ -14,7 +14,7 @@ pub struct RuleFileName {
 /// The content of a rule file. Stored.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RuleFile {
-    /// Its groups in JSON, as `crates/rules` writes them.
+    /// The groups in JSON, as `crates/rules` writes them.
     pub groups: String,
     /// Time since which the file has these groups.
     pub loaded: crate::Timestamp,

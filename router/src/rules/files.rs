@@ -125,7 +125,7 @@ fn parse_all(request: v1::LoadRulesRequest) -> Result<BTreeMap<String, Vec<RuleG
         return Err(refused("the request has no rule file: give at least one".into()));
     }
     if let Some(name) = request.external_labels.keys().find(|name| !name_is_valid(name)) {
-        return Err(refused(format!("{:?} is no valid name of a label", clip(name, 80))));
+        return Err(refused(format!("{:?} is not a valid label name", clip(name, 80))));
     }
     let millis = |given: u64| i64::try_from(given).unwrap_or(i64::MAX);
     let defaults = FileDefaults {
@@ -136,7 +136,7 @@ fn parse_all(request: v1::LoadRulesRequest) -> Result<BTreeMap<String, Vec<RuleG
     let parse = |(name, text): (String, String)| {
         if !name_is_valid(&name) || name.len() > FILE_NAME_BYTES_MAX {
             return Err(refused(format!(
-                "{:?} is no name of a file: use 1 to {FILE_NAME_BYTES_MAX} bytes",
+                "{:?} is not a valid file name: use 1 to {FILE_NAME_BYTES_MAX} bytes",
                 clip(&name, 80)
             )));
         }

@@ -56,8 +56,8 @@ impl TemplateValue {
         match self {
             Self::Integer(number) => Ok(*number as f64),
             Self::Float(number) => Ok(*number),
-            Self::Text(text) => text.parse().map_err(|_| format!("{text:?} is no number")),
-            _ => Err(format!("a {} is no number", self.type_name())),
+            Self::Text(text) => text.parse().map_err(|_| format!("{text:?} is not a number")),
+            _ => Err(format!("a {} is not a number", self.type_name())),
         }
     }
 
