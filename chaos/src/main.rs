@@ -151,7 +151,7 @@ enum Command {
     Resize(testbed::SeedOptions),
     /// Read with a staleness bound and in sessions, from a far region with readers, under faults
     Regions(testbed::SeedOptions),
-    /// Build copies from the change feed, and rollups by continuous queries, under faults
+    /// Build copies from the change feed, and rollups by continuous queries and tasks, under faults
     Changes(testbed::SeedOptions),
     /// Thin samples and evaluate rules, under faults
     Metrics(testbed::SeedOptions),

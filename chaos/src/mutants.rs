@@ -61,6 +61,7 @@ fn once(seed: u64, seconds: u64, mutant: Mutant, is_planted: bool) -> io::Result
         Mutant::PublishUnsealed | Mutant::RecordSealed => command.arg("resize"),
         Mutant::FreshOnReply | Mutant::CountReaderVote => command.arg("regions"),
         Mutant::PositionEarly | Mutant::SkipResend | Mutant::IgnoreLateRow => command.arg("changes"),
+        Mutant::SkipDependentWindow | Mutant::SkipMissedRuns => command.arg("changes"),
         Mutant::UncoverThinned | Mutant::RestartAlerts => command.arg("metrics"),
         _ => command.args(["run", "--seconds", &seconds.to_string()]),
     };

@@ -404,6 +404,20 @@ tests:
           - {labels: '{alertname="MeridianContinuousQueryFails", severity="warning", cluster="wrong"}', value: 1}
           - {labels: '{alertname="MeridianContinuousQueryBehind", severity="warning", cluster="slow"}', value: 1}
 
+  - name: a task fails and another lags, while one cluster has a single failed run
+    interval: 1m
+    input_series:
+      - {series: 'meridian_router_tasks_failing{cluster="wrong", instance="a"}', values: '0x10 1x40'}
+      - {series: 'meridian_router_tasks_lag_seconds{cluster="slow", instance="b"}', values: '0x10 0+60x40'}
+      - {series: 'meridian_router_tasks_failing{cluster="well", instance="c"}', values: '0x30 1x4 0x15'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m}
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="MeridianTaskFails", severity="warning", cluster="wrong"}', value: 1}
+          - {labels: '{alertname="MeridianTaskBehind", severity="warning", cluster="slow"}', value: 1}
+
   - name: rules fail, lag or are skipped and alerts are not delivered, while one cluster has each trouble only once
     interval: 1m
     input_series:

@@ -70,6 +70,7 @@ pub(crate) async fn data(listener: Box<dyn Listener>, service: NodeService, mut 
         .add_service(service.backups_server())
         .add_service(service.continuous_queries_server())
         .add_service(service.rule_store_server())
+        .add_service(service.task_store_server())
         .add_service(health_service)
         .add_service(v1.expect("the descriptors were made by the build of this binary"))
         .add_service(v1alpha.expect("the descriptors were made by the build of this binary"))

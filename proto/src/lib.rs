@@ -10,6 +10,7 @@ mod metric_settings;
 mod policies;
 mod reads;
 mod status;
+mod tasks;
 mod values; // a message with a codec of our own
 
 /// Generated from `meridian/v1/*.proto`, whose comments document them.

@@ -23,6 +23,7 @@ mod ready; // readiness check
 mod rules; // recording and alerting rules
 mod status; // status of the cluster
 mod tags; // check of tag names
+mod tasks; // Flux tasks
 mod write; // writes
 
 // Their parts.
@@ -178,6 +179,7 @@ async fn serve(
             never = consistency::warn_of_unknown_region(cluster, config) => match never {},
             never = jobs::run(&services, continuous) => match never {},
             never = jobs::run(&services, Arc::clone(&services.rules)) => match never {},
+            never = jobs::run(&services, Arc::clone(&services.tasks)) => match never {},
             never = services.writes.series_cache.evict_idle_forever(&services.env) => match never {},
         }
     };

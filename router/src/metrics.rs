@@ -2,6 +2,7 @@
 
 mod continuous; // metrics of the continuous queries
 mod rules;
+mod tasks;
 
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use crate::consistency::RequestConsistency;
 
 pub(crate) use continuous::ContinuousMetrics;
 pub(crate) use rules::RuleMetrics;
+pub(crate) use tasks::TaskMetrics;
 
 /// The values of the label of `ignored_input`.
 const IGNORING_ENDPOINTS: [&str; 6] = ["write_v1", "write_v2", "influxql", "flux", "buckets", "prometheus_api"];
@@ -44,6 +46,7 @@ pub(crate) struct Metrics {
     pub(crate) panics: Counter,
     pub(crate) continuous: ContinuousMetrics,
     pub(crate) rules: RuleMetrics,
+    pub(crate) tasks: TaskMetrics,
     write_seconds: Histogram,
     query_seconds: Histogram,
     staleness_seconds: Histogram,
@@ -83,6 +86,7 @@ impl Default for Metrics {
             panics: Counter::default(),
             continuous: ContinuousMetrics::default(),
             rules: RuleMetrics::default(),
+            tasks: TaskMetrics::default(),
             write_seconds: seconds(),
             query_seconds: seconds(),
             staleness_seconds: Histogram::new(exponential_buckets(0.125, 2.0, 14)),
@@ -101,6 +105,7 @@ impl Metrics {
         let registry = &mut self.registry;
         self.continuous.register(registry);
         self.rules.register(registry);
+        self.tasks.register(registry);
         registry.register("requests", "Requests by endpoint and outcome", self.requests.clone());
         registry.register("points_written", "Field values acknowledged", self.points_written.clone());
         let replaced = "Field values acknowledged that a later row of their request replaced";

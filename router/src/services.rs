@@ -12,6 +12,7 @@ use crate::query::QueryService;
 use crate::ready::Readiness;
 use crate::rules::{AlertmanagerClient, RuleService};
 use crate::tags::TagChecker;
+use crate::tasks::TaskService;
 use crate::write::WritePath;
 
 /// The services that HTTP and gRPC offer. They have all state and behaviour, and none of them knows this struct.
@@ -25,6 +26,7 @@ pub(crate) struct Services {
     pub(crate) queries: Arc<QueryService>,
     pub(crate) feed: Arc<ChangeFeed>,
     pub(crate) rules: Arc<RuleService>,
+    pub(crate) tasks: Arc<TaskService>,
     pub(crate) readiness: Readiness,
 }
 
@@ -34,11 +36,12 @@ impl Services {
         let catalogue = Arc::new(CatalogueService::new(&process, &auth));
         let tags = Arc::new(TagChecker::new(process.cluster.clone()));
         let writes = Arc::new(WritePath::new(&process, &auth, &catalogue));
-        let deletes = Arc::new(DeletePath::new(&process, &auth, &tags, &writes));
+        let deletes = Arc::new(DeletePath::new(&process, &auth, &tags, &catalogue, &writes));
         let queries = Arc::new(QueryService::new(&process, &auth, tags, &catalogue, &writes, &deletes));
         let feed = Arc::new(ChangeFeed::new(&process, &auth));
         let rules = Arc::new(RuleService::new(&process, &auth, &queries, &writes, alertmanagers));
-        Self { readiness: Readiness::new(&process), process, auth, catalogue, writes, deletes, queries, feed, rules }
+        let (tasks, readiness) = (Arc::new(TaskService::new(&process, &auth, &queries)), Readiness::new(&process));
+        Self { process, auth, catalogue, writes, deletes, queries, feed, rules, tasks, readiness }
     }
 }
 

@@ -111,7 +111,8 @@ class Rollups(RollupCase):
             ("back", "SELECT max(mean) INTO sensors FROM year.sensors GROUP BY time(1d)", "cycle"),
             ("cut", "SELECT max(v) INTO year.m FROM hour.m GROUP BY time(2h)", "retention"),
             ("lost", "SELECT max(v) INTO nowhere.m FROM m GROUP BY time(2h)", "retention policy not found"),
-            ("rate", "SELECT derivative(max(v)) INTO year.m FROM m GROUP BY time(2h)", "across windows"),
+            ("total", "SELECT cumulative_sum(max(v)) INTO year.m FROM m GROUP BY time(2h)", "all earlier windows"),
+            ("rate", "SELECT derivative(max(v)) INTO year.m FROM hour.m GROUP BY time(30m)", "retention"),
             ("long", f"SELECT max(v) INTO year.{'m' * 9_000} FROM m GROUP BY time(2h)", "over the limit"),
         ]:
             self.assertIn(reason, self.refusal(name, select))

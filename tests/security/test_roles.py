@@ -40,6 +40,7 @@ ADMIN |= {name: {"admin", "r1"} for name in ["NodeStatus", "ClusterStatus"]}
 # The same for the other services, and for methods that differ from their service.
 SERVICES = {"Shards": {"r1"}, "Backups": {"r1"}, "Backups/StepRecovery": set(), "Peer": set(), "Data": set()}
 SERVICES |= {"Shards/Seal": set(), "ContinuousQueries": {"r1"}, "RuleStore": {"r1"}, "Prometheus": set()}
+SERVICES |= {"TaskStore": {"r1"}, "Tasks": set()}
 # The least token for each method of `Prometheus` at a router, and a message that names the database `a`.
 PROMETHEUS = {"WriteSamples": ("write", protobuf("a", SNAPPY)), "ListRules": ("read", protobuf("a"))}
 PROMETHEUS |= {"LoadRules": ("root", protobuf("a")), "DropRules": ("root", protobuf("a", "absent.yml"))}
@@ -81,7 +82,8 @@ class Roles(unittest.TestCase):
         self.cluster.cli("db", "create", "doomed")
         ids = self.buckets("root")
         for process, method, path in surface_routes():
-            if method == "GET" and path in PUBLIC:
+            # Tasks go by their owners: see test_tasks.py.
+            if (method == "GET" and path in PUBLIC) or path.startswith("/api/v2/tasks"):
                 continue
             with self.subTest(f"{process} {method} {path}"):
                 least, query, body = ROUTES[method, path]
@@ -133,14 +135,14 @@ class Roles(unittest.TestCase):
                 message = ENABLED if name == "SetAuthentication" else message
                 least, message = PROMETHEUS[name] if service == "Prometheus" else (least, message)
                 weak = {"read", "write", "delete", "other"} - {least} - ({"delete"} if name == "Count" else set())
-                if method == "Admin/ListDatabases":
+                if method in ("Admin/ListDatabases", "Tasks/ListTasks"):
                     least, weak = "other", set()
                 for token in ["", "wrong"]:
                     self.assertEqual(self.refusal(channel, method, message, token), "UNAUTHENTICATED", token)
                 for token in weak:
                     self.assertEqual(self.refusal(channel, method, message, token), "PERMISSION_DENIED", token)
                 self.assertIsNone(self.refusal(channel, method, message, least))
-                if service in ("Data", "Admin", "Backups", "Prometheus"):
+                if service in ("Data", "Admin", "Backups", "Prometheus", "Tasks"):
                     # The router's answer to a method that its table lacks.
                     _, text = call(channel, f"/meridian.v1.{method}", message, self.bearer("root"))
                     self.assertNotEqual(text, "a router does not serve this method")

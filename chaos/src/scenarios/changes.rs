@@ -1,5 +1,6 @@
-//! Simulation of the change feed and of continuous queries. Readers build copies of a database while clients change it
-//! and faults strike. After each round the copies must equal the database, and at the end the rollups their queries.
+//! Simulation of the change feed, of continuous queries and of tasks. Readers build copies of a database while clients
+//! change it and faults strike. After each round the copies must equal the database, and at the end the rollups their
+//! queries.
 
 mod calm; // promises to readers in a cluster without faults
 mod copy; // a database as its events or a query show it
@@ -8,6 +9,7 @@ mod load; // random writes and deletes
 mod readers; // readers that stall, crash and continue
 mod rollups; // continuous queries
 mod situations; // what a sweep must meet
+mod task; // a Flux task beside the continuous queries
 
 use std::time::Duration;
 

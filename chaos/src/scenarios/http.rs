@@ -17,9 +17,20 @@ pub(super) struct HttpResponse {
 
 /// Sends a POST request. Each of `headers` is a line without its end. Returns `None` without a complete response.
 pub(super) async fn post(env: &Env, address: &str, path: &str, headers: &[&str], body: &[u8]) -> Option<HttpResponse> {
+    request(env, address, &format!("POST {path}"), headers, body).await
+}
+
+/// Like [`post`], for any method. `target` has the method and the path.
+pub(super) async fn request(
+    env: &Env,
+    address: &str,
+    target: &str,
+    headers: &[&str],
+    body: &[u8],
+) -> Option<HttpResponse> {
     let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
     let head = format!(
-        "POST {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}Content-Length: {}\r\n\r\n",
+        "{target} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}Content-Length: {}\r\n\r\n",
         body.len()
     );
     let mut response = String::new();

@@ -5,6 +5,7 @@ mod command; // the subcommand of a scenario
 mod coverage; // situations that seeds have met
 mod events; // log events of shards
 mod faults; // draws faults
+mod leases; // the routers that run jobs
 
 use std::cell::RefCell;
 use std::ops::Range;

@@ -12,6 +12,7 @@ mod coverage; // reads by a map from before a resize
 pub(crate) mod delete; // deletes in one shard
 mod distance; // round trips to nodes
 mod follow; // the watch of the catalogue
+mod job_calls; // the call that jobs share
 pub(crate) mod map; // the map of the cluster
 mod names; // lists of names
 mod nodes; // channels to nodes
@@ -27,6 +28,7 @@ mod scope; // staleness bound and session of a request
 pub(crate) mod seal; // writes at the border of a resize
 pub(crate) mod shard_changes; // changes of shards
 pub(crate) mod tags; // tags of a measurement
+mod task_store; // Flux tasks
 pub(crate) mod time; // the time of the cluster
 mod votes; // confirms leaders by a majority
 

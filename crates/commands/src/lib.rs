@@ -25,6 +25,7 @@ mod rules;
 mod schema;
 mod shard;
 mod smoke;
+mod task;
 mod token;
 mod write;
 
@@ -63,6 +64,7 @@ pub enum ClientCommand {
     /// Create, list and drop databases
     Db(db::Args),
     Rules(rules::Args),
+    Task(task::Args),
     /// Say where replicas go, and who leads
     Placement(placement::Args),
     Backup(backup::Args),
@@ -107,6 +109,7 @@ impl ClientCommand {
             Self::Shard(args) => Box::pin(until_interrupt(shard::run(args, server))),
             Self::Db(args) => Box::pin(until_interrupt(db::run(args, server))),
             Self::Rules(args) => Box::pin(until_interrupt(rules::run(args, server))),
+            Self::Task(args) => Box::pin(until_interrupt(task::run(args, server))),
             Self::Placement(args) => Box::pin(until_interrupt(placement::run(args, server))),
             Self::Backup(args) => Box::pin(backup::run(env, args, server)),
             Self::Cert(args) => Box::pin(cert::run(env, args)),

@@ -18,6 +18,7 @@ use meridian_proto::v1::ChangesRequest;
 use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::data_client::DataClient;
 use meridian_proto::v1::prometheus_client::PrometheusClient;
+use meridian_proto::v1::tasks_client::TasksClient;
 use meridian_types::{Code, Failure, limits};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::Status;
@@ -78,6 +79,11 @@ impl Server {
     /// Returns a client of the router's `Prometheus` service, after a check that the router can be reached.
     pub(crate) async fn prometheus(&self) -> Result<PrometheusClient<RouterChannel>, CliError> {
         Ok(PrometheusClient::new(self.channel().await?).max_decoding_message_size(limits::MESSAGE_BYTES_MAX))
+    }
+
+    /// Returns a client of the service for tasks.
+    pub(crate) async fn tasks(&self) -> Result<TasksClient<RouterChannel>, CliError> {
+        Ok(TasksClient::new(self.channel().await?).max_decoding_message_size(limits::MESSAGE_BYTES_MAX))
     }
 
     /// Returns a session for a backup, a restore or a recovery, after a check that the router can be reached.

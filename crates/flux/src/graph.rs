@@ -8,6 +8,7 @@ use meridian_language_core::{Budget, Catalogue, Fault, Name, QueryHandle, Result
 
 use crate::join::JoinSpec;
 use crate::names::Names;
+use crate::output::Output;
 use crate::source::{Shape, Source};
 use crate::steps::TableStep;
 use crate::table::Table;
@@ -39,11 +40,13 @@ pub(crate) enum Node {
     Join([usize; 2], Arc<JoinSpec>),
 }
 
-/// All tables of a program.
+/// All tables of a program. Wide because it also has all that the program may ask about its run.
 #[derive(Clone, Debug)]
 pub(crate) struct Graph {
     /// Time at which the query began, in nanoseconds since 1970.
     pub(crate) now: i64,
+    /// Time of the schedule for which the program has last succeeded, if it runs as a task.
+    pub(crate) last_success: Option<i64>,
     pub(crate) handle: QueryHandle,
     /// Counts what the nodes hold.
     budget: Budget,
@@ -56,6 +59,8 @@ pub(crate) struct Graph {
     nodes: Vec<(Node, usize)>,
     /// Names and nodes of the results.
     pub(crate) results: Vec<(Name, usize)>,
+    /// The nodes that are written. They run after all results, which so never see their points.
+    pub(crate) outputs: Vec<(usize, Arc<Output>)>,
     /// Tables that the program itself looks into, in the order in which it asks for them.
     pub(crate) looked_into: Vec<Arc<Vec<Table>>>,
     asked: usize,
@@ -67,6 +72,7 @@ impl Graph {
     pub(crate) fn new(catalogue: Arc<dyn Catalogue>, now: i64, handle: QueryHandle, is_plain: bool) -> Self {
         Self {
             now,
+            last_success: None,
             budget: Budget::new(&handle),
             handle,
             is_plain,
@@ -74,6 +80,7 @@ impl Graph {
             catalogue,
             nodes: Vec::new(),
             results: Vec::new(),
+            outputs: Vec::new(),
             looked_into: Vec::new(),
             asked: 0,
             wanted: None,
@@ -82,7 +89,7 @@ impl Graph {
 
     /// Returns a copy to which a function for one row may add nodes.
     pub(crate) fn fork(&self, looked_into: Vec<Arc<Vec<Table>>>) -> Self {
-        Self { looked_into, asked: 0, wanted: None, results: Vec::new(), ..self.clone() }
+        Self { looked_into, asked: 0, wanted: None, results: Vec::new(), outputs: Vec::new(), ..self.clone() }
     }
 
     /// True if this fork of a graph has been used.
@@ -165,6 +172,18 @@ impl Graph {
         }
         let node = self.node(tables)?;
         self.results.push((name.into(), node));
+        Ok(())
+    }
+
+    /// Has some tables written.
+    pub(crate) fn add_output(&mut self, tables: &Tables, output: Output) -> Result<()> {
+        if self.outputs.len() >= RESULTS_MAX {
+            return Err(Fault::limit(format!(
+                "the query writes more than {RESULTS_MAX} times: join its tables by union()"
+            )));
+        }
+        let node = self.node(tables)?;
+        self.outputs.push((node, Arc::new(output)));
         Ok(())
     }
 

@@ -13,6 +13,7 @@ mod library; // the functions
 mod names; // lists of measurements, fields and tags
 mod operators; // operators on single values
 mod options; // options that a client sends
+mod output; // the points that to() makes of tables
 mod parse; // text to tree
 mod pipeline; // a node of the graph while it runs
 mod reader; // rows of the shards to tables
@@ -26,6 +27,7 @@ mod steps; // kinds of steps
 mod stream; // chunks, partitions and held bytes
 mod syntax; // the tree
 mod table; // rows of named columns
+mod task; // the options of a task, and its schedule
 mod token; // text to tokens
 mod value; // values of a running program
 mod vector; // functions for rows, on whole columns
@@ -33,3 +35,4 @@ mod vector; // functions for rows, on whole columns
 pub use csv::Dialect;
 pub use row_expression::RowExpression;
 pub use run::FluxQuery;
+pub use task::{TaskOptionChange, TaskOptions};

@@ -11,6 +11,7 @@ mod inputs; // from, range, filter, buckets, …
 mod joins; // join and pivot
 mod json_text; // package experimental/json
 mod numbers; // package math
+mod outputs; // to, wideTo and package tasks
 mod prelude; // functions that are written in Flux
 mod records; // findRecord, array.from, …
 mod rows; // limit, sort, distinct, …
@@ -51,6 +52,7 @@ const PACKAGES: &[(&str, &[&[Builtin]])] = &[
         "",
         &[
             inputs::FUNCTIONS,
+            outputs::FUNCTIONS,
             aggregates::FUNCTIONS,
             rows::FUNCTIONS,
             running::FUNCTIONS,
@@ -65,10 +67,11 @@ const PACKAGES: &[(&str, &[&[Builtin]])] = &[
             prelude::FUNCTIONS,
         ],
     ),
-    ("influxdata/influxdb", &[inputs::FUNCTIONS, prelude::INFLUXDB]),
+    ("influxdata/influxdb", &[inputs::FUNCTIONS, outputs::FUNCTIONS, outputs::INFLUXDB, prelude::INFLUXDB]),
+    ("influxdata/influxdb/tasks", &[outputs::TASKS]),
     ("influxdata/influxdb/schema", &[inputs::SCHEMA, prelude::SCHEMA]),
     ("influxdata/influxdb/v1", &[inputs::SCHEMA, prelude::SCHEMA]),
-    ("experimental", &[groups::EXPERIMENTAL, dates::EXPERIMENTAL]),
+    ("experimental", &[groups::EXPERIMENTAL, dates::EXPERIMENTAL, outputs::EXPERIMENTAL]),
     ("experimental/aggregate", &[prelude::RATE]),
     ("experimental/prometheus", &[prelude::PROMETHEUS]),
     ("experimental/array", &[records::ARRAY, records::CONVERSIONS]),
@@ -380,7 +383,7 @@ mod tests {
             let rows: Vec<_> = rows.map(words).collect();
             let is_inherited = |builtin: &&Builtin| !package.is_empty() && builtin_in_prelude(builtin);
             let shown = lists.iter().copied().flatten().filter(|builtin| !is_inherited(builtin));
-            for builtin in shown.filter(|builtin| builtin.name != "to") {
+            for builtin in shown {
                 let plain = builtin.parameters.iter().map(|parameter| parameter.trim_matches(['<', '?']));
                 let wanted = plain.filter(|parameter| !["tables", "table"].contains(parameter));
                 let wanted: BTreeSet<_> = wanted.chain([builtin.name]).collect();
@@ -394,6 +397,9 @@ mod tests {
 
     /// True for functions that some packages share with those that need no import.
     fn builtin_in_prelude(builtin: &Builtin) -> bool {
-        inputs::FUNCTIONS.iter().any(|own| own.name == builtin.name && own.parameters == builtin.parameters)
+        inputs::FUNCTIONS
+            .iter()
+            .chain(outputs::FUNCTIONS)
+            .any(|own| own.name == builtin.name && own.parameters == builtin.parameters)
     }
 }

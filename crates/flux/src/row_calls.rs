@@ -129,8 +129,9 @@ impl RowCallOperator {
                 self.collector = Some(TableCollector::new(graph, node, &self.held));
                 continue;
             }
-            if !graph.results.is_empty() {
-                return Err(Fault::new("a function for single rows cannot have results: yield them outside").into());
+            if !graph.results.is_empty() || !graph.outputs.is_empty() {
+                let text = "a function for single rows cannot have results: call yield() and to() outside";
+                return Err(Fault::new(text).into());
             }
             pending.add(&result?, self.calls.is_predicate)?;
             if graph.differs_from(&self.graph) {

@@ -123,7 +123,7 @@ fn field_value(value: Value) -> Result<Option<meridian_types::Value>> {
 
 /// Adds the names behind `r.` to `columns`. Refuses other uses of `r`, for which the whole row would be needed.
 fn collect_columns(expression: &Expression, columns: &mut Vec<Name>) -> Result<()> {
-    let mut parts = parts(expression);
+    let mut parts = expression.parts();
     match &expression.form {
         Form::Name(name) if **name == *ROW => {
             return Err(Fault::at(expression.at, "name a column of the row, as in r.value or r[\"a b\"]"));
@@ -144,46 +144,10 @@ fn collect_columns(expression: &Expression, columns: &mut Vec<Name>) -> Result<(
     parts.into_iter().try_for_each(|part| collect_columns(part, columns))
 }
 
-/// Returns the expressions directly inside one, from left to right.
-fn parts(expression: &Expression) -> Vec<&Expression> {
-    match &expression.form {
-        Form::Literal(_) | Form::Pattern(_) | Form::Name(_) => Vec::new(),
-        Form::Text(list) | Form::List(list) => list.iter().collect(),
-        Form::Dict(pairs) => pairs.iter().flat_map(|(key, value)| [key, value]).collect(),
-        Form::Record { base, fields } => {
-            base.as_deref().into_iter().chain(fields.iter().map(|field| &field.1)).collect()
-        }
-        Form::Not(inner) | Form::Exists(inner) | Form::Negative(inner) => vec![inner],
-        Form::Binary(first, others) => [&**first].into_iter().chain(others.iter().map(|other| &other.1)).collect(),
-        Form::If(branches, last) => branches.iter().flat_map(|(test, value)| [test, value]).chain([&**last]).collect(),
-        Form::Function(function) => {
-            let body = function.body.iter().filter_map(|statement| match statement {
-                Statement::Assign { value, .. } | Statement::Value(value) | Statement::Return(value) => Some(value),
-                Statement::Import { .. } => None,
-            });
-            function.parameters.iter().flat_map(|parameter| &parameter.default).chain(body).collect()
-        }
-        Form::Chain(first, steps) => {
-            let mut parts = vec![&**first];
-            for step in steps {
-                match step {
-                    Step::Member(_) => {}
-                    Step::Index(index) => parts.push(index),
-                    Step::Call(_, arguments) => parts.extend(arguments.iter().map(|argument| &argument.1)),
-                    Step::Pipe(function, arguments) => {
-                        parts.extend([function].into_iter().chain(arguments.iter().map(|argument| &argument.1)));
-                    }
-                }
-            }
-            parts
-        }
-    }
-}
-
 /// Returns a value of the expression's type, or null if a call or a column leaves that open. Every number is 1, so an
 /// operator fails only because of types.
 fn example(expression: &Expression, type_of: &dyn Fn(&str) -> Option<FieldType>) -> Result<Value> {
-    let inner = parts(expression).into_iter().map(|part| example(part, type_of)).collect::<Result<Vec<_>>>()?;
+    let inner = expression.parts().into_iter().map(|part| example(part, type_of)).collect::<Result<Vec<_>>>()?;
     let value = match (&expression.form, expression.as_member()) {
         (_, Some((ROW, column))) if **column == *TIME => Value::Scalar(Scalar::Time(0)),
         (_, Some((ROW, column))) => Value::Scalar(scalar(type_of(column).map(example_of_type))),

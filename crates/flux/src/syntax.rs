@@ -47,6 +47,44 @@ impl Expression {
             _ => None,
         }
     }
+
+    /// Returns the expressions directly inside this one, from left to right.
+    pub(crate) fn parts(&self) -> Vec<&Self> {
+        match &self.form {
+            Form::Literal(_) | Form::Pattern(_) | Form::Name(_) => Vec::new(),
+            Form::Text(list) | Form::List(list) => list.iter().collect(),
+            Form::Dict(pairs) => pairs.iter().flat_map(|(key, value)| [key, value]).collect(),
+            Form::Record { base, fields } => {
+                base.as_deref().into_iter().chain(fields.iter().map(|field| &field.1)).collect()
+            }
+            Form::Not(inner) | Form::Exists(inner) | Form::Negative(inner) => vec![inner],
+            Form::Binary(first, others) => [&**first].into_iter().chain(others.iter().map(|other| &other.1)).collect(),
+            Form::If(branches, last) => {
+                branches.iter().flat_map(|(test, value)| [test, value]).chain([&**last]).collect()
+            }
+            Form::Function(function) => {
+                let body = function.body.iter().filter_map(|statement| match statement {
+                    Statement::Assign { value, .. } | Statement::Value(value) | Statement::Return(value) => Some(value),
+                    Statement::Import { .. } => None,
+                });
+                function.parameters.iter().flat_map(|parameter| &parameter.default).chain(body).collect()
+            }
+            Form::Chain(first, steps) => {
+                let mut parts = vec![&**first];
+                for step in steps {
+                    match step {
+                        Step::Member(_) => {}
+                        Step::Index(index) => parts.push(index),
+                        Step::Call(_, arguments) => parts.extend(arguments.iter().map(|argument| &argument.1)),
+                        Step::Pipe(function, arguments) => {
+                            parts.extend([function].into_iter().chain(arguments.iter().map(|argument| &argument.1)));
+                        }
+                    }
+                }
+                parts
+            }
+        }
+    }
 }
 
 /// A form of expression.

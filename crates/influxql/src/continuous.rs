@@ -1,16 +1,18 @@
-//! Continuous queries: statements whose every window depends on its own rows alone, so that any range of windows can
-//! be computed at any time. Knows no schedule: the router decides which windows are due.
+//! Continuous queries: statements whose every window depends on its own rows and those of a few windows before it, so
+//! that any range of windows can be computed at any time. Knows no schedule: the router decides which windows are due.
 
-mod check; // refuses what reads across windows
+mod check; // refuses what cannot be computed window by window
 mod overlap; // refuses cycles, and two queries for one point
+mod trims; // the points of the target that a delete of old rows affects
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_language_core::{Catalogue, Fault, Name, QueryHandle, Result, Scalar, Windows};
 use meridian_types::limits::CONTINUOUS_QUERY_BYTES_MAX;
 use meridian_types::{Access, ContinuousDefinition, Failure, TimeRange, Timestamp};
 
+use self::check::WindowInputs;
 use self::overlap::FieldNames;
 use crate::frame::nominal_nanos;
 use crate::parse::parse;
@@ -18,7 +20,10 @@ use crate::policies::locate;
 use crate::query_run::QueryRun;
 use crate::run::start_statement;
 use crate::select::Context;
-use crate::syntax::{ColumnKind, ContinuousStatement, Expression, Field, Fill, Operator, Select, Source, Statement};
+use crate::syntax::{
+    ColumnKind, Comparison, ContinuousStatement, Expression, Field, Fill, Names, Operator, Select, Source, Statement,
+};
+use crate::times::{self, Times};
 
 /// A continuous query that is valid by itself.
 #[derive(Clone, Debug)]
@@ -28,6 +33,11 @@ pub struct ContinuousQuery {
     windows: Windows,
     /// The fields that it may write.
     fields: Vec<FieldNames>,
+    inputs: WindowInputs,
+    /// Its condition, without time.
+    condition: Option<Expression>,
+    /// The tags by whose values alone its points differ from those of another query.
+    separating_tags: BTreeSet<Name>,
 }
 
 /// A run of a continuous query on a range of time. Its answer is JSON, with one row at most.
@@ -37,6 +47,10 @@ pub enum ContinuousTask {
     FindLastRow(TimeRange),
     /// Computes these whole windows, and writes the values that differ from the target. Answers as `INTO` does.
     Refresh(TimeRange),
+    /// Finds the first row of the sources, likewise.
+    FindFirstRow,
+    /// Answers like `Refresh`, but writes nothing, and counts only the rows that would replace a value by another.
+    Compare(TimeRange),
 }
 
 impl ContinuousQuery {
@@ -47,7 +61,7 @@ impl ContinuousQuery {
 
     /// Checks a statement of a client, and gives each of its measurements a database and a retention policy.
     pub(super) fn new(context: &Context, mut statement: ContinuousStatement) -> Result<Self> {
-        check::select(&statement.select)?;
+        check::statement(&statement)?;
         let own = Arc::clone(&statement.database);
         context.catalogue.authorize(Access::Read, &own, "")?;
         if !context.catalogue.policies().0.contains_key(&*own) {
@@ -69,14 +83,16 @@ impl ContinuousQuery {
         let Some((_, Statement::CreateContinuous(statement))) = parse(text, &BTreeMap::new())?.pop() else {
             return Err(Fault::new("expected CREATE CONTINUOUS QUERY"));
         };
-        let windows = check::select(&statement.select)?;
-        check::names(&statement)?;
+        let (windows, inputs) = check::statement(&statement)?;
         let (database, name) = (statement.database.to_string(), statement.name.to_string());
         Ok(Self {
             definition: ContinuousDefinition { database, name, statement: text.to_owned() },
             fields: FieldNames::of(&statement.select)?,
+            condition: split_time(&statement.select)?.1,
             statement: *statement,
             windows,
+            inputs,
+            separating_tags: BTreeSet::new(),
         })
     }
 
@@ -106,17 +122,51 @@ impl ContinuousQuery {
         [start, self.windows.next(start)].map(|nanos| Timestamp::default().saturating_add(nanos)).into()
     }
 
+    /// Returns the number of earlier windows on whose rows a window depends.
+    pub fn look_back_windows(&self) -> usize {
+        self.inputs.look_back
+    }
+
+    /// Returns the end of the last window that depends on the rows before `end`, which is the border of a window.
+    pub fn dependents_end(&self, end: Timestamp) -> Timestamp {
+        (0..self.inputs.look_back).fold(end, |end, _| self.window_around(end).1)
+    }
+
+    /// True if a run must cover a single window, because its values would otherwise depend on the range.
+    pub fn needs_single_windows(&self) -> bool {
+        self.inputs.needs_single_windows
+    }
+
     /// Returns the time of `RESAMPLE EVERY`.
     pub fn resample_nanos(&self) -> Option<i64> {
         self.statement.resample_every.map(nominal_nanos)
     }
 
     /// Returns what its creator should know.
-    pub(super) fn warning(&self) -> Option<&'static str> {
-        matches!(self.statement.select.fill, Fill::Number(_)).then_some(
-            "a continuous query writes no window without rows, so fill() only fills the missing columns of the others: \
-             use fill() when you read the rollup",
-        )
+    pub(super) fn warnings(&self) -> Vec<&'static str> {
+        let select = &self.statement.select;
+        let numbers = "a continuous query writes no window without rows, so fill() only fills the missing columns of \
+                       the others: use fill() when you read the rollup";
+        let neighbours = "a continuous query writes no window without rows, so fill(previous) and fill(linear) have no \
+                          effect: use them when you read the rollup";
+        let times = "a continuous query covers all time, window by window, so the condition on time has no effect";
+        let joined = "if several measurements have a value for the same point, that of the last name is written: write \
+                      INTO policy.:MEASUREMENT to keep all";
+        let warnings = [
+            (matches!(select.fill, Fill::Number(_)), numbers),
+            (matches!(select.fill, Fill::Previous | Fill::Linear), neighbours),
+            (split_time(select).is_ok_and(|(times, _)| times != Times::default()), times),
+            (self.joins_measurements(), joined),
+        ];
+        warnings.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
+    }
+
+    /// True if it may write several measurements into one.
+    fn joins_measurements(&self) -> bool {
+        let sources = self.statement.select.measurements().into_iter();
+        let names: BTreeSet<Option<&Name>> =
+            sources.map(|source| if let Names::One(name) = &source.name { Some(name) } else { None }).collect();
+        self.statement.target.measurement.is_some() && (names.len() > 1 || names.contains(&None))
     }
 
     /// Starts a run, which begins at `now`.
@@ -127,27 +177,49 @@ impl ContinuousQuery {
         now: Timestamp,
         handle: QueryHandle,
     ) -> Box<dyn QueryRun> {
-        let whole = &self.statement.select;
         let statement = match task {
-            ContinuousTask::FindLastRow(range) => Statement::LastTime(Box::new(Select {
-                fields: vec![Field { expression: Expression::All(Some(ColumnKind::Fields)), alias: None }],
-                sources: whole.measurements().into_iter().cloned().map(Source::MeasurementSource).collect(),
-                condition: Some(within(range, None)),
-                every: None,
-                dimensions: Vec::new(),
-                fill: Fill::None,
-                descending: Some(true),
-                limit: 1,
-                ..whole.clone()
-            })),
-            ContinuousTask::Refresh(range) => {
-                let condition = Some(within(range, whole.condition.clone()));
-                let select = Box::new(Select { condition, skips_empty_windows: true, ..whole.clone() });
-                Statement::Into { select, target: self.statement.target.clone(), compared: Some(range) }
-            }
+            ContinuousTask::FindLastRow(range) => self.find_row(range, true),
+            ContinuousTask::FindFirstRow => self.find_row(TimeRange::ALL, false),
+            ContinuousTask::Refresh(range) => self.compute(range, false),
+            ContinuousTask::Compare(range) => self.compute(range, true),
         };
         start_statement(&self.definition.statement, statement, catalogue, now, handle)
     }
+
+    fn find_row(&self, range: TimeRange, is_last: bool) -> Statement {
+        let whole = &self.statement.select;
+        Statement::LastTime(Box::new(Select {
+            fields: vec![Field { expression: Expression::All(Some(ColumnKind::Fields)), alias: None }],
+            sources: whole.measurements().into_iter().cloned().map(Source::MeasurementSource).collect(),
+            condition: Some(within(range, None)),
+            every: None,
+            dimensions: Vec::new(),
+            fill: Fill::None,
+            descending: Some(is_last),
+            limit: 1,
+            ..whole.clone()
+        }))
+    }
+
+    fn compute(&self, range: TimeRange, is_dry_run: bool) -> Statement {
+        let whole = &self.statement.select;
+        // A transformation reads the first window before the range by itself.
+        let before = |start: Timestamp, _| self.window_around(start.saturating_add(-1)).0;
+        let start = (1..self.inputs.look_back).fold(range.start(), before);
+        let select = Box::new(Select {
+            condition: Some(within(TimeRange::new(start, range.end()).unwrap_or(range), self.condition.clone())),
+            fill: if matches!(whole.fill, Fill::Number(_)) { whole.fill.clone() } else { Fill::None },
+            step_windows_max: Some(self.inputs.step_windows_max),
+            ..whole.clone()
+        });
+        let compared = Some(Comparison { range, joins_measurements: self.joins_measurements(), is_dry_run });
+        Statement::Into { select, target: self.statement.target.clone(), compared }
+    }
+}
+
+/// Returns the range of the condition, and the rest of it. Relative times count from 1970.
+fn split_time(select: &Select) -> Result<(Times, Option<Expression>)> {
+    select.condition.clone().map_or(Ok((Times::default(), None)), |condition| times::split(condition, 0, &select.zone))
 }
 
 fn qualify_sources(context: &Context, own: &str, select: &mut Select) -> Result<()> {

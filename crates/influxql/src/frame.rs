@@ -17,6 +17,8 @@ pub(super) struct TimeFrame {
     /// True if windows without rows get values.
     pub(super) fills_windows: bool,
     pub(super) descending: bool,
+    /// See [`Select::step_windows_max`].
+    pub(super) step_windows_max: Option<usize>,
 }
 
 impl TimeFrame {
@@ -26,8 +28,17 @@ impl TimeFrame {
             times.end.get_or_insert(now.saturating_add(1));
         }
         let descending = select.descending == Some(true);
-        let fills_windows = select.fill != Fill::None && !select.skips_empty_windows;
-        Ok(Self { times, windows: windows.transpose()?, fill: select.fill.clone(), fills_windows, descending })
+        let (fill, step_windows_max) = (select.fill.clone(), select.step_windows_max);
+        let fills_windows = fill != Fill::None && step_windows_max.is_none();
+        Ok(Self { times, windows: windows.transpose()?, fill, fills_windows, descending, step_windows_max })
+    }
+
+    /// True if a transformation must not step from the window that starts at `before` to the one at `time`.
+    pub(super) fn is_too_far(&self, before: i64, time: i64) -> bool {
+        let (Some(windows), Some(count_max)) = (&self.windows, self.step_windows_max) else { return false };
+        // Rounded, because days and months differ in length.
+        let length = nominal_nanos(windows.every).unsigned_abs();
+        time.abs_diff(before).saturating_add(length / 2) / length > count_max as u64
     }
 
     /// Returns the range with the windows that a transformation needs before its first value. These come last in time

@@ -1,28 +1,25 @@
 //! Turns the answer of `SELECT … INTO` into rows to write, a bounded batch at a time. The tags of `GROUP BY` stay
 //! tags, and the columns become fields.
 
+mod joined; // several measurements as one
 mod stored; // the rows that the target has already
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_language_core::{Fault, Kind, Name, Result, Scalar};
-use meridian_types::{Access, TimeRange, Value};
+use meridian_types::{Access, Value};
 
+use self::joined::JoinedMeasurements;
 use self::stored::StoredRows;
 use crate::functions::Function;
 use crate::node::{Node, Operand};
 use crate::policies::locate;
 use crate::prepare::Prepared;
-use crate::query_run::{Change, OutputRow, RunRequest};
+use crate::query_run::{OutputBatches, OutputRow, RunRequest};
 use crate::rows::{Pulled, RowSource, ScannedBatch, SeriesPart};
 use crate::select::{Context, SelectStream};
-use crate::syntax::IntoTarget;
-
-/// Field values from which a batch is written.
-const BATCH_VALUES_MAX: usize = 10_000;
-/// Bytes of names and texts from which a batch is written.
-const BATCH_BYTES_MAX: usize = 2 << 20;
+use crate::syntax::{Comparison, IntoTarget};
 
 /// The target of `INTO`, once it is known to exist.
 #[derive(Debug)]
@@ -32,8 +29,8 @@ pub(super) struct Destination {
     stored_as: String,
     /// `None` for that of each row.
     measurement: Option<Name>,
-    /// The range of all rows, if only those values are written that the target does not have.
-    compared: Option<TimeRange>,
+    /// Set if only those values are written that the target does not have.
+    compared: Option<Comparison>,
 }
 
 /// A `SELECT … INTO` that is being answered.
@@ -46,10 +43,8 @@ pub(super) struct IntoRun {
     /// A part with rows left, and the first of these.
     rest: Option<(SeriesPart, usize)>,
     stored: Option<StoredRows>,
-    batch: Batch,
-    written: u64,
-    /// The number of refused rows, and the reason for the first.
-    refused: Option<(u64, String)>,
+    joined: Option<JoinedMeasurements>,
+    batches: OutputBatches,
 }
 
 /// The meaning of the columns of the answer.
@@ -61,15 +56,8 @@ struct Columns {
     tags: Vec<(Name, usize)>,
 }
 
-#[derive(Default, Debug)]
-struct Batch {
-    rows: Vec<OutputRow>,
-    values: usize,
-    bytes: usize,
-}
-
 impl Destination {
-    pub(super) fn new(context: &Context, target: IntoTarget, compared: Option<TimeRange>) -> Result<Self> {
+    pub(super) fn new(context: &Context, target: IntoTarget, compared: Option<Comparison>) -> Result<Self> {
         let (database, policy) = locate(context, Access::Write, target.database.as_deref(), target.policy.as_deref())?;
         Ok(Self {
             policy: format!("{database}/{}", policy.name),
@@ -86,23 +74,41 @@ impl Destination {
 
 impl IntoRun {
     pub(super) fn new(select: SelectStream, destination: Destination) -> Result<Self> {
+        let joins = destination.compared.is_some_and(|compared| compared.joins_measurements);
         Ok(Self {
             columns: Columns::of(&select.plan.prepared)?,
+            joined: joins.then(|| JoinedMeasurements::new(&select.plan)),
             select: Some(select),
             destination,
             rest: None,
             stored: None,
-            batch: Batch::default(),
-            written: 0,
-            refused: None,
+            batches: OutputBatches::default(),
         })
     }
 
     /// Computes until it needs rows or has some to write. Returns `None` once all are written.
     pub(super) fn advance(&mut self, arrived: &mut Option<ScannedBatch>) -> Result<Option<RunRequest>> {
-        while let Some(select) = self.select.as_mut().filter(|_| !self.batch.is_full()) {
+        loop {
+            if let Some(scan) = self.fill_batch(arrived)? {
+                return Ok(Some(scan));
+            }
+            let write = self.batches.take(&self.destination.policy);
+            if write.is_none() || !self.destination.compared.is_some_and(|compared| compared.is_dry_run) {
+                return Ok(write);
+            }
+        }
+    }
+
+    /// Computes until the batch is full or the answer has ended. Returns a scan if it needs rows before that.
+    fn fill_batch(&mut self, arrived: &mut Option<ScannedBatch>) -> Result<Option<RunRequest>> {
+        let compared = self.destination.compared;
+        while let Some(select) = self.select.as_mut().filter(|_| !self.batches.is_full()) {
             let Some((part, row)) = self.rest.as_mut().filter(|(part, row)| *row < part.len()) else {
-                match select.pull(arrived)? {
+                let pulled = match &mut self.joined {
+                    Some(joined) => joined.pull(select, arrived)?,
+                    None => select.pull(arrived)?,
+                };
+                match pulled {
                     Pulled::Part(part) => self.begin_part(part)?,
                     Pulled::Scan(leaf) => return Ok(Some(RunRequest::Rows(leaf))),
                     Pulled::End => (self.select, self.stored) = (None, None),
@@ -114,23 +120,27 @@ impl IntoRun {
                 return Ok(Some(RunRequest::Rows(leaf)));
             }
             let mut fields = self.columns.fields_of(part.row(*row));
-            fields.retain(|(name, value)| self.stored.as_ref().is_none_or(|stored| !stored.has(name, value)));
+            fields.retain(|(name, value)| {
+                let is_same = self.stored.as_ref().and_then(|stored| stored.equals(name, value));
+                compared.is_none_or(|compared| {
+                    time >= compared.range.start().nanos() && is_same.map_or(!compared.is_dry_run, |is_same| !is_same)
+                })
+            });
             if !fields.is_empty() {
                 let tags = self.columns.tags_of(&select.plan.dimensions, part, *row);
                 let measurement = Arc::clone(self.destination.measurement_of(part));
-                self.batch.push(OutputRow { measurement, tags, time, fields });
+                self.batches.push(OutputRow { measurement, tags, time, fields });
             }
             *row += 1;
         }
-        let Batch { rows, .. } = std::mem::take(&mut self.batch);
-        self.written += rows.len() as u64;
-        let database = self.destination.policy.clone();
-        Ok((!rows.is_empty()).then_some(RunRequest::Change(Change::Write { database, rows })))
+        Ok(None)
     }
 
     fn begin_part(&mut self, part: SeriesPart) -> Result<()> {
         let is_new_source = self.rest.as_ref().is_none_or(|(before, _)| before.key.name != part.key.name);
-        if let (Some(range), Some(select), true) = (self.destination.compared, &self.select, is_new_source) {
+        if let (Some(Comparison { range, .. }), Some(select), true) =
+            (self.destination.compared, &self.select, is_new_source)
+        {
             let measurement = self.destination.measurement_of(&part);
             self.stored = StoredRows::new(&select.plan, &self.destination.stored_as, measurement, range)?;
         }
@@ -140,14 +150,12 @@ impl IntoRun {
 
     /// Notes rows of the last batch that were not stored. The statement goes on, and fails at its end.
     pub(super) fn note_refused(&mut self, rows: u64, reason: String) {
-        self.refused.get_or_insert((0, reason)).0 += rows;
+        self.batches.note_refused(rows, reason);
     }
 
     /// Returns the number of rows that were written, unless some were refused.
     pub(super) fn outcome(&self) -> Result<u64> {
-        let Some((dropped, reason)) = &self.refused else { return Ok(self.written) };
-        let text = format!("partial write: {reason}; written={} dropped={dropped}", self.written - dropped);
-        Err(Fault::with_code(meridian_types::Code::PartlyRefused, &text))
+        self.batches.outcome()
     }
 }
 
@@ -203,17 +211,5 @@ fn field_value(value: &Scalar, column: Kind) -> Option<Value> {
         Scalar::Bool(value) => Some(Value::Bool(*value)),
         Scalar::Text(text) => Some(Value::Str(text.to_string())),
         Scalar::Null | Scalar::Time(_) | Scalar::Span(_) => None,
-    }
-}
-
-impl Batch {
-    fn push(&mut self, row: OutputRow) {
-        self.values += row.fields.len();
-        self.bytes += row.bytes();
-        self.rows.push(row);
-    }
-
-    fn is_full(&self) -> bool {
-        self.values >= BATCH_VALUES_MAX || self.bytes >= BATCH_BYTES_MAX
     }
 }

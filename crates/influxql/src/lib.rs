@@ -37,6 +37,6 @@ mod wildcards; // * and patterns among the columns
 mod write; // JSON, CSV and MessagePack
 
 pub use continuous::{ContinuousQuery, ContinuousTask};
-pub use query_run::{Change, OutputRow, QueryRun, RunRequest, StepLeaf};
+pub use query_run::{Change, OutputBatches, OutputRow, QueryRun, RunRequest, StepLeaf};
 pub use run::InfluxqlQuery;
 pub use write::Format;

@@ -230,7 +230,7 @@ impl Parser {
             inherits_windows: false,
             dimensions,
             fill,
-            skips_empty_windows: false,
+            step_windows_max: None,
             descending,
             limit,
             offset,

@@ -3,11 +3,16 @@
 
 use std::sync::Arc;
 
-use meridian_language_core::{Leaf, NamesLeaf};
+use meridian_language_core::{Fault, Leaf, NamesLeaf};
 use meridian_query::{RowBatch, Selection, SparseSeries, StepQuery, StepSeries};
-use meridian_types::{Failure, PolicyChange, Timestamp, Value};
+use meridian_types::{Code, Failure, PolicyChange, Timestamp, Value};
 
 use crate::ContinuousQuery;
+
+/// Field values from which a batch is written.
+const BATCH_VALUES_MAX: usize = 10_000;
+/// Bytes of names and texts from which a batch is written.
+const BATCH_BYTES_MAX: usize = 2 << 20;
 
 /// The next thing that a query asks of its driver.
 #[derive(Debug)]
@@ -55,7 +60,7 @@ pub enum Change {
     KillQuery(u64),
     /// Deletes rows. Each selection is checked, and comes with the name of its stored database.
     Delete(Vec<(String, Selection)>),
-    /// Stores a batch of the rows of `SELECT … INTO`. A statement may ask for many.
+    /// Stores a batch of the rows of `SELECT … INTO` or of `to()`. A statement may ask for many.
     Write {
         /// The retention policy, as `database/policy`.
         database: String,
@@ -98,6 +103,51 @@ impl OutputRow {
     }
 }
 
+/// Rows that are collected for one [`Change::Write`], and the outcome of the writes so far.
+#[derive(Default, Debug)]
+pub struct OutputBatches {
+    rows: Vec<OutputRow>,
+    values: usize,
+    bytes: usize,
+    written: u64,
+    /// The number of refused rows, and the reason for the first.
+    refused: Option<(u64, String)>,
+}
+
+impl OutputBatches {
+    /// Adds a row to the next batch.
+    pub fn push(&mut self, row: OutputRow) {
+        self.values += row.fields.len();
+        self.bytes += row.bytes();
+        self.rows.push(row);
+    }
+
+    /// True if the batch should be written now.
+    pub fn is_full(&self) -> bool {
+        self.values >= BATCH_VALUES_MAX || self.bytes >= BATCH_BYTES_MAX
+    }
+
+    /// Returns the request that writes the batch into `database/policy`, unless it is empty.
+    pub fn take(&mut self, database: &str) -> Option<RunRequest> {
+        let rows = std::mem::take(&mut self.rows);
+        (self.values, self.bytes) = (0, 0);
+        self.written += rows.len() as u64;
+        (!rows.is_empty()).then(|| RunRequest::Change(Change::Write { database: database.to_owned(), rows }))
+    }
+
+    /// Notes rows of the last batch that were not stored. The query goes on, and fails at its end.
+    pub fn note_refused(&mut self, rows: u64, reason: String) {
+        self.refused.get_or_insert((0, reason)).0 += rows;
+    }
+
+    /// Returns the number of rows that were written, unless some were refused.
+    pub fn outcome(&self) -> meridian_language_core::Result<u64> {
+        let Some((dropped, reason)) = &self.refused else { return Ok(self.written) };
+        let text = format!("partial write: {reason}; written={} dropped={dropped}", self.written - dropped);
+        Err(Fault::with_code(Code::PartlyRefused, &text))
+    }
+}
+
 /// A query that is being answered. Pure: reads no clock and waits for nothing.
 pub trait QueryRun: Send {
     /// Computes until there is something to ask for.
@@ -137,12 +187,12 @@ pub trait QueryRun: Send {
         false
     }
 
-    /// Returns the time that a complete run has found, if its task was to find the last row.
+    /// Returns the time that a complete run has found, if its task was to find the last or the first row.
     fn last_time(&self) -> Option<Timestamp> {
         None
     }
 
-    /// Returns the number of rows that the complete statements with `INTO` have written.
+    /// Returns the number of rows that `to()` and the complete statements with `INTO` have written.
     fn rows_written(&self) -> u64 {
         0
     }

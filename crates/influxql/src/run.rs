@@ -252,7 +252,7 @@ impl InfluxqlRun {
             }
             Statement::CreateContinuous(statement) => {
                 let query = ContinuousQuery::new(&self.context, *statement)?;
-                let warnings = self.warning.as_deref().into_iter().chain(query.warning());
+                let warnings = self.warning.as_deref().into_iter().chain(query.warnings());
                 self.warning = warnings.map(str::to_owned).reduce(|first, second| format!("{first}; {second}"));
                 change(Change::CreateContinuous(Box::new(query)))
             }
@@ -324,7 +324,9 @@ impl InfluxqlRun {
                 }
             },
             StatementRun::LastTime(select, last) => match (select.pull(&mut self.arrived)?, *last) {
-                (Pulled::Part(part), before) => *last = part.times.into_iter().max().max(before),
+                (Pulled::Part(part), before) => {
+                    *last = part.times.into_iter().chain(before).min_by_key(|time| select.plan.frame.flip(*time));
+                }
                 (Pulled::Scan(leaf), _) => return Ok(Some(RunRequest::Rows(Arc::clone(self.asked.insert(leaf))))),
                 (Pulled::End, time) => {
                     self.last_time = time;

@@ -140,6 +140,7 @@ impl SeriesBuilder {
         }
         for (number, (transformation, inner)) in prepared.transformations.iter().enumerate() {
             let value = inner.value(&|operand| self.value(operand));
+            self.transformations[number].forget_if(|before| frame.is_too_far(before, time));
             self.operands[prepared.slot(Operand::Transformed(number))] =
                 transformation.apply(&mut self.transformations[number], time, value)?;
         }

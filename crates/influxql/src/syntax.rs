@@ -14,10 +14,10 @@ pub(crate) enum Statement {
     Into {
         select: Box<Select>,
         target: IntoTarget,
-        /// The range of all its rows, if only those values are written that differ from the target.
-        compared: Option<TimeRange>,
+        /// Set if only those values are written that differ from the target.
+        compared: Option<Comparison>,
     },
-    /// The time of the last row of a `SELECT`. No text stands for it.
+    /// The time of the last row of a descending `SELECT`, or of the first row of another. No text stands for it.
     LastTime(Box<Select>),
     CreateContinuous(Box<ContinuousStatement>),
     DropContinuous {
@@ -39,6 +39,17 @@ pub(crate) enum Statement {
     Refused(&'static str),
 }
 
+/// The way in which a continuous query compares its answer with its target.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Comparison {
+    /// The windows that are written. Earlier ones are only read for them.
+    pub(crate) range: TimeRange,
+    /// True if several measurements may write the same point.
+    pub(crate) joins_measurements: bool,
+    /// True if nothing is written, and the rows are counted that would replace a value by another.
+    pub(crate) is_dry_run: bool,
+}
+
 /// A `SELECT`. Wide because each of its clauses is one field.
 #[derive(Clone, Debug)]
 pub(crate) struct Select {
@@ -51,8 +62,9 @@ pub(crate) struct Select {
     pub(crate) inherits_windows: bool,
     pub(crate) dimensions: Vec<Dimension>,
     pub(crate) fill: Fill,
-    /// True if windows without rows are left out, whatever `fill` says.
-    pub(crate) skips_empty_windows: bool,
+    /// Set for the outermost `SELECT` of a continuous query, whose values must not depend on its range. Windows without
+    /// rows are left out, an integral has the rows of one window, and a transformation steps back so many at most.
+    pub(crate) step_windows_max: Option<usize>,
     /// `None` without `ORDER BY`.
     pub(crate) descending: Option<bool>,
     /// Limits, of which 0 is none.
@@ -75,6 +87,14 @@ impl Select {
         }
         all
     }
+
+    /// True if its series keep this tag.
+    pub(crate) fn groups_by(&self, tag: &str) -> bool {
+        self.dimensions.iter().any(|dimension| match dimension {
+            Dimension::All => true,
+            Dimension::Tags(names) => names.has(tag),
+        })
+    }
 }
 
 /// The measurement that follows `INTO`.
@@ -92,7 +112,7 @@ pub(crate) struct ContinuousStatement {
     pub(crate) name: Name,
     pub(crate) database: Name,
     pub(crate) resample_every: Option<Span>,
-    /// Only listed: every window is repaired, however old it is.
+    /// Says how far a transformation steps back. Every window is repaired, however old it is.
     pub(crate) resample_for: Option<Span>,
     pub(crate) select: Select,
     pub(crate) target: IntoTarget,

@@ -29,6 +29,15 @@ impl Transformation {
         usize::from(self != Self::CumulativeSum)
     }
 
+    /// Returns the number of values before its own on which a result depends. `None` if it depends on all.
+    pub(super) fn steps_back(self) -> Option<usize> {
+        match self {
+            Self::Difference { .. } | Self::Derivative { .. } | Self::Elapsed(_) => Some(1),
+            Self::MovingAverage(count) => Some(count.saturating_sub(1)),
+            Self::CumulativeSum => None,
+        }
+    }
+
     /// Returns the type of the result for values of a type.
     pub(super) fn result_kind(self, input: Kind) -> Kind {
         match self {
@@ -51,6 +60,7 @@ impl Transformation {
                 Some(sum)
             }
             Self::MovingAverage(count) => {
+                state.previous = Some((time, Scalar::Null));
                 let moving = state.moving.get_or_insert_with(|| MovingMean::new(count));
                 moving.push(value.as_float()).then(|| moving.mean().map_or(Scalar::Null, Scalar::Float))
             }
@@ -68,6 +78,13 @@ impl Transformation {
 impl TransformationState {
     pub(super) fn bytes(&self) -> usize {
         self.moving.as_ref().map_or(0, MovingMean::bytes)
+    }
+
+    /// Begins anew if the time of the last value meets a test.
+    pub(super) fn forget_if(&mut self, is_too_old: impl FnOnce(i64) -> bool) {
+        if self.previous.as_ref().is_some_and(|(time, _)| is_too_old(*time)) {
+            *self = Self::default();
+        }
     }
 
     /// Returns the change since the value before, and its nanoseconds. Of several at one time, the first counts.

@@ -31,10 +31,10 @@ pub(super) fn expand(select: &Select, schema: &Schema, dimensions: &[Name], mut 
                 for (column, kind) in schema.fields.iter().filter(|(name, _)| &***name != "time") {
                     let pattern = wildcard_of(&field.expression);
                     if accepts(takes, *kind) && pattern.is_none_or(|names| names.has(column)) {
-                        let prefix = field.alias.as_deref().unwrap_or(name);
+                        let prefix = prefix_of(field.alias.as_deref().unwrap_or(name));
                         budget.hold(prefix.len() + field.expression.terms() * size_of::<Expression>())?;
                         let expression = with_column(&field.expression, column);
-                        fields.push(Field { expression, alias: Some(format!("{prefix}_{column}").into()) });
+                        fields.push(Field { expression, alias: Some(format!("{prefix}{column}").into()) });
                     }
                 }
             }
@@ -61,6 +61,11 @@ pub(super) fn expand(select: &Select, schema: &Schema, dimensions: &[Name], mut 
         check_columns(fields.len())?;
     }
     Ok(fields)
+}
+
+/// Returns the text before the name of each field. With `AS ""`, fields keep their names.
+pub(super) fn prefix_of(alias: &str) -> String {
+    if alias.is_empty() { String::new() } else { format!("{alias}_") }
 }
 
 /// Returns the pattern of a wildcard, unless it is `*`.

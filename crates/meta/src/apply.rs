@@ -106,6 +106,8 @@ impl Catalogue {
             Command::Continuous(change) => self.change_continuous(change),
             Command::SetMetricSettings(database, change) => self.change_metric_settings(database, change),
             Command::RuleFiles(change) => self.change_rule_files(change),
+            Command::ProtectWindows(added) => Ok(self.protect_all_windows(added)),
+            Command::Tasks(change) => self.change_tasks(change),
             Command::RepairCutoffs { now } => Ok(self.repair_cutoffs(*now)),
             Command::WithdrawBorder { placement, epoch } => self.begin_withdrawal(placement, *epoch),
         }

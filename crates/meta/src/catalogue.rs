@@ -20,6 +20,7 @@ use crate::moves::Moves;
 use crate::place::voters;
 use crate::placement::{DroppedShards, PLACEMENT_CATALOGUE, PlacementEpoch, Rules};
 use crate::policies::StoredPolicies;
+use crate::protected_windows::StoredProtectedWindows;
 use crate::readers::Readers;
 use crate::recovery::Recoveries;
 use crate::resize::Resizes;
@@ -27,6 +28,7 @@ use crate::restore::Restores;
 use crate::rule_files::StoredRuleFiles;
 use crate::sections::Section;
 use crate::sites::Sites;
+use crate::tasks::{StoredTaskRuns, StoredTasks};
 
 /// Settings with which the cluster was initialised.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -187,6 +189,9 @@ pub struct Catalogue {
     pub(crate) metric_settings: StoredMetricSettings,
     pub(crate) rule_files: StoredRuleFiles,
     pub(crate) rule_progress: Vec<u8>,
+    pub(crate) protected_windows: StoredProtectedWindows,
+    pub(crate) tasks: StoredTasks,
+    pub(crate) task_runs: StoredTaskRuns,
     /// Sections that the store does not have yet. Not part of the replicated state.
     pub(crate) changed: BTreeSet<Section>,
 }
@@ -234,6 +239,9 @@ impl Default for Catalogue {
             metric_settings: StoredMetricSettings::default(),
             rule_files: StoredRuleFiles::default(),
             rule_progress: Vec::new(),
+            protected_windows: StoredProtectedWindows::default(),
+            tasks: StoredTasks::default(),
+            task_runs: StoredTaskRuns::default(),
             changed: Section::FIXED.into(),
         }
     }
@@ -241,7 +249,7 @@ impl Default for Catalogue {
 
 impl Catalogue {
     /// Returns the number of applied commands that changed something. Equal versions of one cluster have equal
-    /// contents.
+    /// contents, but for the [runs of tasks](Self::task_reports).
     pub fn version(&self) -> u64 {
         self.counters.version
     }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use meridian_types::metrics::MetricSettingsChange;
 use meridian_types::{
-    ClusterVersion, DatabaseId, Duration, EpochId, FieldType, MoveId, NodeId, PolicyChange, ReplicaId, RestoreId,
-    ShardId, Timestamp, Token, TokenHash,
+    ClusterVersion, ContinuousQueryId, DatabaseId, Duration, EpochId, FieldType, MoveId, NodeId, PolicyChange,
+    ProtectedWindows, ReplicaId, RestoreId, ShardId, Timestamp, Token, TokenHash,
 };
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,7 @@ use crate::recovery::RecoveryStep;
 use crate::resize::ResizeStep;
 use crate::restore::{RestoreStage, RestoreStep};
 use crate::rule_files::RuleFileChange;
+use crate::tasks::TaskChange;
 
 /// Identifies a cluster for ever: 128 random bits, drawn by the node that is told to initialise it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -375,6 +376,10 @@ pub enum Command {
     SetMetricSettings(String, MetricSettingsChange),
     /// Loads or drops files of recording and alerting rules, or saves the progress of all.
     RuleFiles(RuleFileChange),
+    /// Adds to the points that continuous queries do not compute again. Idempotent.
+    ProtectWindows(Vec<(ContinuousQueryId, ProtectedWindows)>),
+    /// Changes a Flux task, or records runs.
+    Tasks(TaskChange),
 }
 
 impl Command {
@@ -384,7 +389,11 @@ impl Command {
             Self::Restore(
                 _,
                 RestoreStep::Stage(
-                    RestoreStage::KeptFrom(_) | RestoreStage::MetricSettings(..) | RestoreStage::RuleFile(..),
+                    RestoreStage::KeptFrom(_)
+                    | RestoreStage::MetricSettings(..)
+                    | RestoreStage::RuleFile(..)
+                    | RestoreStage::ProtectedWindows(..)
+                    | RestoreStage::Task(..),
                 ),
             ) => ClusterVersion::V0_4,
             Self::WithdrawBorder { .. } | Self::StepResize { step: ResizeStep::Withdraw(_), .. } => {
@@ -432,6 +441,7 @@ impl Command {
             | Self::ConfirmReader(..)
             | Self::Continuous(_) => ClusterVersion::V0_3,
             Self::RepairCutoffs { .. } | Self::SetMetricSettings(..) | Self::RuleFiles(_) => ClusterVersion::V0_4,
+            Self::ProtectWindows(_) | Self::Tasks(_) => ClusterVersion::V0_4,
         }
     }
 

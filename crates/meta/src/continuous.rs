@@ -126,6 +126,7 @@ impl Catalogue {
             if self.continuous.all.is_empty() {
                 self.continuous_progress.clear();
             }
+            self.drop_protected_windows();
             self.change([Section::ContinuousQueries, Section::ContinuousProgress]);
         }
     }

@@ -21,6 +21,7 @@ mod place; // nodes for the replicas of each shard
 mod placement; // rules for where replicas are
 mod plan; // moves that the cluster makes by itself
 mod policies; // retention policies
+mod protected_windows; // points that continuous queries leave alone
 mod readers; // read-only replicas
 mod recovery; // shards that have lost their majority
 mod reply; // replies and refusals
@@ -31,6 +32,7 @@ mod rule_files; // recording and alerting rules, and their progress
 mod saved; // the catalogue of a backup
 mod sections; // the stored form: whole, or by changes
 mod sites; // places of nodes, and rules, as numbers
+mod tasks; // Flux tasks, and their runs
 mod tokens; // tokens, and the switch that enforces them
 
 pub use catalogue::{Catalogue, Database, Dropped, Formation, Placement, Replica, Shard};
@@ -57,3 +59,4 @@ pub use ring::{VIRTUAL_NODES, slot_table};
 pub use rule_files::{RuleFileChange, RuleFileRefusal};
 pub use saved::{SavedDatabase, SavedPolicy, field_list, is_readable_as};
 pub use sections::Change;
+pub use tasks::{TaskChange, TaskRefusal};

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use meridian_types::metrics::MetricSettings;
 use meridian_types::{
-    ContinuousDefinition, DatabaseId, FieldType, RestoreId, RuleFile, RuleFileName, ShardId, Timestamp, Token,
-    TokenHash,
+    ContinuousDefinition, DatabaseId, FieldType, ProtectedWindows, RestoreId, RuleFile, RuleFileName, ShardId, Task,
+    TaskId, TaskProgress, Timestamp, Token, TokenHash,
 };
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +65,10 @@ pub enum RestoreStage {
     MetricSettings(String, MetricSettings),
     /// A rule file of a staged database. It starts without progress. Since 0.4.
     RuleFile(RuleFileName, RuleFile),
+    /// The protected windows of the staged continuous query with this database and name. Since 0.4.
+    ProtectedWindows((String, String), ProtectedWindows),
+    /// A task, with the time from which it goes on. Since 0.4.
+    Task(TaskId, Box<Task>, TaskProgress),
 }
 
 impl RestoreStage {
@@ -209,7 +213,9 @@ impl Catalogue {
             }
             RestoreStage::MetricSettings(name, _) => return Err(Refused::NoDatabase(name.clone())),
             RestoreStage::RuleFile(name, file) => self.stage_rule_file(id, name, file),
+            RestoreStage::ProtectedWindows(query, windows) => self.stage_protected_windows(id, query, windows),
             _ if restore.name.is_some() => return Err(malformed("only a full restore has this step")),
+            RestoreStage::Task(task_id, task, progress) => self.stage_task(id, *task_id, task, progress),
             RestoreStage::SkipIdsBelow(id) => self.counters.next_database = self.counters.next_database.max(id.0),
             RestoreStage::Placement(placement) => self.stage_placement(restore, placement)?,
             RestoreStage::Epoch(placement, epoch) => self.stage_epoch(restore, placement, epoch)?,
@@ -240,12 +246,16 @@ impl Catalogue {
                 Err(refused) => return Err(refused),
             }
         }
-        restore.continuous_queries.iter().try_for_each(|query| self.create_continuous(query))
+        restore.continuous_queries.iter().try_for_each(|query| self.create_continuous(query))?;
+        self.end_staged_protected_windows(id, true);
+        self.publish_staged_tasks(id)
     }
 
     fn abort_restore(&mut self, id: RestoreId) {
         self.take_staged_metric_settings(id);
         self.take_staged_rule_files(id);
+        self.end_staged_protected_windows(id, false);
+        self.drop_staged_tasks(id);
         match self.end_restore(id, false) {
             Some(restore) if restore.name.is_some() => self.discard_databases(&restore),
             Some(restore) => self.discard_placements(&restore),

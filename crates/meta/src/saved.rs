@@ -101,6 +101,7 @@ impl Catalogue {
         self.last_backup = None;
         self.continuous_progress.clear();
         self.rule_progress.clear();
+        self.forget_task_runs();
         // They name versions.
         self.drains.clear();
         self.encode()

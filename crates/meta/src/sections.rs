@@ -51,6 +51,9 @@ pub(crate) enum Section {
     MetricSettings,
     RuleFiles,
     RuleProgress,
+    ProtectedWindows,
+    Tasks,
+    TaskRuns,
     Field(u64),
 }
 
@@ -68,7 +71,7 @@ impl Section {
     ];
 
     /// Sections that are missing while they are empty. The first version does not know them.
-    const LATER: [Self; 24] = [
+    const LATER: [Self; 27] = [
         Self::KeptFrom,
         Self::Versions,
         Self::Locations,
@@ -93,6 +96,9 @@ impl Section {
         Self::MetricSettings,
         Self::RuleFiles,
         Self::RuleProgress,
+        Self::ProtectedWindows,
+        Self::Tasks,
+        Self::TaskRuns,
     ];
 
     /// Returns the key of the section. Stored: never rename.
@@ -130,6 +136,9 @@ impl Section {
             Self::MetricSettings => b"metric-settings".to_vec(),
             Self::RuleFiles => b"rule-files".to_vec(),
             Self::RuleProgress => b"rule-progress".to_vec(),
+            Self::ProtectedWindows => b"protected-windows".to_vec(),
+            Self::Tasks => b"tasks".to_vec(),
+            Self::TaskRuns => b"task-runs".to_vec(),
             Self::Field(seq) => format!("field/{seq:016x}").into_bytes(),
         }
     }
@@ -202,6 +211,9 @@ impl Catalogue {
             metric_settings: take_later(&mut rest, Section::MetricSettings)?,
             rule_files: take_later(&mut rest, Section::RuleFiles)?,
             rule_progress: take_later(&mut rest, Section::RuleProgress)?,
+            protected_windows: take_later(&mut rest, Section::ProtectedWindows)?,
+            tasks: take_later(&mut rest, Section::Tasks)?,
+            task_runs: take_later(&mut rest, Section::TaskRuns)?,
             changed: BTreeSet::new(),
         };
         let mut records = Vec::new();
@@ -276,6 +288,12 @@ impl Catalogue {
             Section::RuleFiles => codec::encode(&self.rule_files),
             Section::RuleProgress if self.rule_progress.is_empty() => return None,
             Section::RuleProgress => codec::encode(&self.rule_progress),
+            Section::ProtectedWindows if self.protected_windows == Default::default() => return None,
+            Section::ProtectedWindows => codec::encode(&self.protected_windows),
+            Section::Tasks if self.tasks == Default::default() => return None,
+            Section::Tasks => codec::encode(&self.tasks),
+            Section::TaskRuns if self.task_runs == Default::default() => return None,
+            Section::TaskRuns => codec::encode(&self.task_runs),
             Section::Field(seq) => codec::encode(self.fields.get(seq)?),
         })
     }

@@ -167,6 +167,8 @@ codes! {
         `meridian cluster clocks repair`.";
     /// The database has no rule file of this name.
     NoRuleFile = 49, NotFound, "`meridian rules list` shows the names of the files.";
+    /// There is no such task or run, or the task belongs to another token.
+    NoTask = 50, NotFound, "`meridian task list` shows the tasks that this token may see.";
 }
 
 impl Code {

@@ -39,6 +39,10 @@ id!(/// One run of `meridian backup restore`. Drawn at random by the command.
     RestoreId(u64), "");
 id!(/// A continuous query. Assigned by the meta log from 1 on, and never reused.
     ContinuousQueryId(u64), "q");
+id!(/// A Flux task. Drawn by the router that creates it.
+    TaskId(u64), "");
+id!(/// One run of a task, unique within that task.
+    TaskRunId(u64), "");
 id!(/// One version of the table that maps slots to shards.
     EpochId(u32), "e");
 id!(/// Position in one group's Raft log. The first entry has index 0, as openraft counts.

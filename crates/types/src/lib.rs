@@ -18,6 +18,7 @@ mod policies;
 mod request;
 mod rule_file;
 mod series;
+mod task;
 mod thinning;
 mod time;
 mod utc_writer;
@@ -25,13 +26,13 @@ mod value;
 mod version;
 
 pub use access::{ALL_DATABASES, Access, Authentication, CertificateRole, Roles, Token, TokenHash};
-pub use continuous::ContinuousDefinition;
+pub use continuous::{ContinuousDefinition, ProtectedRange, ProtectedWindows};
 pub use database_limits::DatabaseLimits;
 pub use dictionary::{Dictionary, DictionaryCode};
 pub use failure::{Code, Failure, Kind};
 pub use ids::{
     ContinuousQueryId, DatabaseId, EpochId, GroupId, Incarnation, LogIndex, LogPosition, MoveId, NodeId, ReplicaId,
-    RestoreId, SeriesNumber, ShardId, Slot,
+    RestoreId, SeriesNumber, ShardId, Slot, TaskId, TaskRunId,
 };
 pub use map::{Map, MapHasher, Set};
 pub use mutant::Mutant;
@@ -46,6 +47,7 @@ pub use series::{
     DATABASE_NAMES, EncodedTag, IDENTIFIERS, KeyError, SeriesKey, TAG_VALUE_BYTES_OF_0_3_MAX, TAGS_OF_0_3_MAX,
     database_name_is_valid, identifier_is_valid, name_is_valid, policy_database,
 };
+pub use task::{Task, TaskDefinition, TaskProgress, TaskRun, TaskRunStatus, time_ordered_id};
 pub use thinning::{Thinning, ThinningError, ThinningRules};
 pub use time::{Duration, TimeError, TimeRange, Timestamp, parse_duration, parse_time};
 pub use utc_writer::UtcWriter;

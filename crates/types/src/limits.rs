@@ -37,6 +37,20 @@ pub const DATABASES_MAX: usize = 1_000;
 pub const CONTINUOUS_QUERIES_MAX: usize = 500;
 /// Statement of one continuous query, as `SHOW CONTINUOUS QUERIES` lists it.
 pub const CONTINUOUS_QUERY_BYTES_MAX: usize = 8 << 10;
+/// Deletes of old rows that one continuous query remembers. Each takes about 40 bytes beside its names.
+pub const PROTECTED_WINDOWS_BYTES_MAX: usize = 8 << 10;
+/// Flux tasks of one cluster.
+pub const TASKS_MAX: usize = 500;
+/// Script and description of one task.
+pub const TASK_BYTES_MAX: usize = 64 << 10;
+/// Scripts and descriptions of all tasks.
+pub const TASKS_BYTES_MAX: usize = 4 << 20;
+/// Ended runs of its schedule that a task keeps.
+pub const TASK_RUNS_KEPT: usize = 20;
+/// Runs of one task that may wait on request, and ended ones of those that it keeps.
+pub const TASK_MANUAL_RUNS_MAX: usize = 10;
+/// The error that a run keeps.
+pub const TASK_ERROR_BYTES_MAX: usize = 400;
 /// Tokens of one cluster. Every router holds all of them.
 pub const TOKENS_MAX: usize = 1_000;
 /// Database names in the roles of one token.
@@ -166,4 +180,9 @@ const _: () = assert!(SNAPSHOT_PART_BYTES_MAX < MESSAGE_BYTES_MAX);
 const _: () = assert!(
     CONTINUOUS_QUERIES_MAX * 3 * CONTINUOUS_QUERY_BYTES_MAX < MESSAGE_BYTES_MAX,
     "all continuous queries, each with its name beside its statement, fit a message"
+);
+const _: () = assert!(
+    TASKS_BYTES_MAX + TASKS_MAX * (TASK_RUNS_KEPT + 2 * TASK_MANUAL_RUNS_MAX + 1) * (TASK_ERROR_BYTES_MAX + 80)
+        < MESSAGE_BYTES_MAX,
+    "all tasks with their runs fit one message"
 );

@@ -96,6 +96,10 @@ mutants! {
     SkipResend = "skip-resend",
     /// A continuous query ignores rows that arrive after their window has ended.
     IgnoreLateRow = "ignore-late-row",
+    /// A late row has its own window computed again, but not the next one, which looks back at it.
+    SkipDependentWindow = "skip-dependent-window",
+    /// A router that takes over the tasks leaves out the runs that were missed.
+    SkipMissedRuns = "skip-missed-runs",
     /// A delete that ends inside a thinned interval leaves the hidden rows behind it.
     UncoverThinned = "uncover-thinned",
     /// A router that takes over the rules lets their alerts begin anew.

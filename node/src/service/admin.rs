@@ -11,6 +11,7 @@ mod policies; // retention policies and drops
 mod resizes; // resizes and epochs on the wire
 pub(super) mod rule_store; // rule files, and the status of their groups
 mod states; // state of the replicas
+mod task_store; // Flux tasks, and their runs
 mod transfer; // hands over the leadership
 pub(super) mod upgrade; // raises the cluster version
 

@@ -44,6 +44,8 @@ pub(super) fn databases(catalogue: &Catalogue) -> v1::DatabaseList {
         limits: catalogue.limits().iter().map(|(name, record)| limits_to_wire(name, record.limits)).collect(),
         metric_settings: catalogue.metric_settings().iter().map(metric_settings_to_wire).collect(),
         rules_version: catalogue.rules_version(),
+        tasks_version: catalogue.tasks_version(),
+        protected_windows: catalogue.protected_windows().iter().map(|(id, windows)| (*id, windows).into()).collect(),
     }
 }
 

@@ -13,6 +13,7 @@ use meridian_proto::v1::backups_server::BackupsServer;
 use meridian_proto::v1::continuous_queries_server::ContinuousQueriesServer;
 use meridian_proto::v1::rule_store_server::RuleStoreServer;
 use meridian_proto::v1::shards_server::ShardsServer;
+use meridian_proto::v1::task_store_server::TaskStoreServer;
 use meridian_proto::{status_of, v1};
 use meridian_types::{ClusterVersion, Code, Failure, ShardId, limits};
 use parking_lot::Mutex;
@@ -209,6 +210,10 @@ impl NodeService {
 
     pub(crate) fn rule_store_server(&self) -> RuleStoreServer<Self> {
         RuleStoreServer::new(self.clone()).max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn task_store_server(&self) -> TaskStoreServer<Self> {
+        TaskStoreServer::new(self.clone())
     }
 
     pub(crate) fn admin_server(&self) -> AdminServer<Self> {

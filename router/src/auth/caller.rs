@@ -44,6 +44,11 @@ impl Caller {
         Self { peer, token: None, has_admin_certificate: true, consistency: None, foreign_site: None }
     }
 
+    /// Returns the caller of a task, which has the rights of this token for as long as that is valid.
+    pub(crate) fn of_task(owner: Option<TokenHash>) -> Self {
+        Self { token: owner, has_admin_certificate: owner.is_none(), ..Self::internal() }
+    }
+
     /// Refuses a change that any page could have made a browser send.
     pub(super) fn check_site(&self) -> Result<(), Failure> {
         let Some(origin) = &self.foreign_site else { return Ok(()) };

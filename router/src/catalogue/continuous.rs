@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use meridian_client::{Database, Map};
 use meridian_env::{Class, Context, run};
 use meridian_language::ContinuousQuery;
 use meridian_proto::v1;
-use meridian_types::{ClusterVersion, Code, ContinuousDefinition, ContinuousQueryId, Failure};
+use meridian_query::Selection;
+use meridian_types::{
+    ClusterVersion, Code, ContinuousDefinition, ContinuousQueryId, Failure, ProtectedWindows, Timestamp,
+};
 
 use super::{CatalogueService, QueryDatabases};
 use crate::auth::RequestContext;
@@ -38,14 +42,33 @@ impl CatalogueService {
         if map.cluster_version() < ClusterVersion::V0_3 {
             return Err(needs_upgrade("a continuous query"));
         }
-        QueryDatabases::find(&map, query)?;
         let (new, existing) = (Arc::clone(query), Arc::clone(map.continuous_queries()));
-        run(&*self.env.work, Class::LongScan, move || check_new(&new, &existing)).await?;
+        let checked = run(&*self.env.work, Class::LongScan, move || check_new(&new, &existing)).await?;
+        QueryDatabases::find(&map, &checked)?;
         let request = v1::CreateContinuousRequest {
             definition: Some(query.definition().clone().into()),
             checked_against: map.continuous_queries().keys().next_back().map_or(0, |id| id.0),
         };
         self.cluster.create_continuous_query(context, request).await
+    }
+
+    /// Keeps the queries from computing again the windows that a delete of all rows before some time is about to cut.
+    /// A run asks for the newest map before each write, so none that has seen the delete can write them.
+    pub(crate) async fn protect_rollups(
+        &self,
+        context: &Context,
+        database: &Database,
+        delete: &Selection,
+    ) -> Result<(), Failure> {
+        let (map, now) = (self.cluster.map(), self.env.clock.wall());
+        // Clients of InfluxDB 2 must name a start, and name 1970 for all earlier time.
+        let is_trim = delete.range.start() <= Timestamp::default() && delete.range.end() <= now;
+        if !is_trim || map.continuous_queries().is_empty() || map.cluster_version() < ClusterVersion::V0_4 {
+            return Ok(());
+        }
+        let (stored, delete) = (database.name.clone(), delete.clone());
+        let added = run(&*self.env.work, Class::LongScan, move || windows_cut_by(&map, &stored, &delete, now)).await;
+        if added.is_empty() { Ok(()) } else { self.cluster.protect_windows(context, added).await }
     }
 
     /// Drops a query if it exists, and returns once this router knows of that.
@@ -66,14 +89,27 @@ impl CatalogueService {
     }
 }
 
-fn check_new(query: &ContinuousQuery, existing: &Definitions) -> Result<(), Failure> {
+fn windows_cut_by(map: &Map, stored: &str, delete: &Selection, now: Timestamp) -> Vec<v1::ProtectedWindows> {
+    let cut = |(id, definition): (&ContinuousQueryId, &ContinuousDefinition)| {
+        let query = ContinuousQuery::parse(&definition.statement).ok()?;
+        let is_trimmed = |(database, policy)| {
+            map.policies().resolve(database, policy) == Ok(stored)
+                && query.reads((database, policy), delete.measurement.as_deref())
+        };
+        let range = query.cut_by(delete, now).filter(|_| query.source_policies().any(is_trimmed))?;
+        Some((*id, &ProtectedWindows { has_existing: false, ranges: vec![range] }).into())
+    };
+    map.continuous_queries().iter().filter_map(cut).collect()
+}
+
+fn check_new(query: &ContinuousQuery, existing: &Definitions) -> Result<ContinuousQuery, Failure> {
     let ContinuousDefinition { database, name, .. } = query.definition();
     if existing.values().any(|known| known.database == *database && known.name == *name) {
         // The catalogue tells a repetition from another query of this name.
-        return Ok(());
+        return Ok(query.clone());
     }
     let others = Vec::from_iter(existing.values().filter_map(|known| ContinuousQuery::parse(&known.statement).ok()));
-    query.check_beside(&Vec::from_iter(&others))
+    query.clone().beside(&Vec::from_iter(&others))
 }
 
 /// Reads all queries. One that conflicts with an older one is refused: a restore brings queries without that check.
@@ -84,7 +120,7 @@ pub(crate) fn read_all(
     for (id, definition) in definitions {
         let older: Vec<&ContinuousQuery> = all.values().flatten().map(|query| &**query).collect();
         let query = ContinuousQuery::parse(&definition.statement);
-        let query = query.and_then(|query| query.check_beside(&older).map(|()| Arc::new(query)));
+        let query = query.and_then(|query| query.beside(&older).map(Arc::new));
         all.insert(*id, query);
     }
     all

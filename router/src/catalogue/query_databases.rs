@@ -10,49 +10,109 @@ use meridian_types::{Code, DatabaseId, Failure, PolicyError, Timestamp};
 /// Longest time before its expiry at which a window is given up. The clocks of shards may be ahead by as much.
 const EXPIRY_MARGIN_NANOS_MAX: i64 = 60 * 1_000_000_000;
 
+/// Time between two runs of the open window, if its row expires when the window ends.
+const OPEN_WINDOW_RESAMPLE_NANOS: i64 = 60 * 1_000_000_000;
+
 /// The target and the sources of a query, by one map.
 #[derive(Debug)]
-pub(crate) struct QueryDatabases(Vec<Arc<Database>>);
+pub(crate) struct QueryDatabases {
+    sources: Vec<Arc<Database>>,
+    target: Arc<Database>,
+}
 
 impl QueryDatabases {
-    /// Fails if a policy is missing, or would never hold a whole window.
+    /// Fails if a policy is missing or would never hold a whole window, or if another query may write the same points.
     pub(crate) fn find(map: &Map, query: &ContinuousQuery) -> Result<Self, Failure> {
-        let policies = query.source_policies().chain([query.target_policy()]);
-        policies.map(|policy| find_one(map, query, policy)).collect::<Result<_, _>>().map(Self)
+        let mut sources = Vec::new();
+        for policy in query.source_policies() {
+            let source = find_one(map, policy, read_nanos(query).saturating_add(1))?;
+            check_separating_tags(map, query, policy, &source)?;
+            sources.push(source);
+        }
+        Ok(Self { sources, target: find_one(map, query.target_policy(), query.window_nanos())? })
     }
 
     pub(crate) fn ids(&self) -> BTreeSet<DatabaseId> {
-        self.0.iter().map(|database| database.id).collect()
+        self.sources.iter().chain([&self.target]).map(|database| database.id).collect()
     }
 
-    /// Returns the start of the first window that the sources have whole, and whose row the target keeps.
+    /// Returns the time between two runs of the open window, if that is computed at all.
+    pub(crate) fn resample_nanos(&self, query: &ContinuousQuery) -> Option<i64> {
+        let expires_at_end = self.target.retention.nanos() == query.window_nanos();
+        query.resample_nanos().or(expires_at_end.then_some(OPEN_WINDOW_RESAMPLE_NANOS))
+    }
+
+    /// Returns the start of the first window whose rows the sources have whole, and whose row the target keeps.
     pub(crate) fn first_window(&self, query: &ContinuousQuery, now: Timestamp) -> Timestamp {
-        let kept = self.0.iter().map(|database| match database.retention.nanos() {
-            0 => database.kept_from,
-            retention => {
-                let margin = EXPIRY_MARGIN_NANOS_MAX.min((retention - query.window_nanos()) / 4);
-                now.saturating_add(margin - retention).max(database.kept_from)
+        let first_of = |database: &Database, needed_nanos: i64| {
+            let kept = match database.retention.nanos() {
+                0 => database.kept_from,
+                retention => {
+                    let room = if retention > needed_nanos { retention - needed_nanos } else { retention };
+                    now.saturating_add(EXPIRY_MARGIN_NANOS_MAX.min(room / 4) - retention).max(database.kept_from)
+                }
+            };
+            // A window that holds the first instant of all may begin before it.
+            let kept = kept.max(Timestamp::MIN.saturating_add(1));
+            match query.window_around(kept) {
+                (start, _) if start == kept => start,
+                (_, end) => end,
             }
+        };
+        let whole = self.sources.iter().map(|source| first_of(source, read_nanos(query))).max();
+        let whole = whole.map_or(Timestamp::MIN, |start| query.dependents_end(start));
+        whole.max(first_of(&self.target, query.window_nanos()))
+    }
+
+    /// Returns the measurements that the query reads, and of which its target may have points.
+    pub(crate) fn sources_with_points(&self, map: &Map, query: &ContinuousQuery) -> BTreeSet<String> {
+        let stored = query.source_policies().zip(&self.sources).flat_map(|(policy, source)| {
+            let names = map.measurements(source.id).map(|(name, _)| name.as_str());
+            names.filter(move |name| query.reads(policy, Some(name)))
         });
-        // A window that holds the first instant of all may begin before it.
-        let kept = kept.fold(Timestamp::MIN.saturating_add(1), Timestamp::max);
-        match query.window_around(kept) {
-            (start, _) if start == kept => start,
-            (_, end) => end,
-        }
+        // A metric is read by its name, but is no measurement of the map.
+        let all = stored.chain(query.named_sources());
+        all.filter(|name| map.fields(self.target.id, query.target_of(name)).is_some()).map(str::to_owned).collect()
     }
 }
 
-fn find_one(map: &Map, query: &ContinuousQuery, (database, policy): (&str, &str)) -> Result<Arc<Database>, Failure> {
+/// Returns the length of the time whose rows one window depends on.
+fn read_nanos(query: &ContinuousQuery) -> i64 {
+    query.window_nanos().saturating_mul(query.look_back_windows() as i64 + 1)
+}
+
+fn check_separating_tags(
+    map: &Map,
+    query: &ContinuousQuery,
+    policy: (&str, &str),
+    source: &Database,
+) -> Result<(), Failure> {
+    for tag in query.separating_tags() {
+        let mut measurements = map.measurements(source.id);
+        if let Some((name, _)) =
+            measurements.find(|(name, fields)| fields.contains_key(tag) && query.reads(policy, Some(name)))
+        {
+            let text = format!(
+                "{tag:?} is a field of {name:?}, so another continuous query could write the same points: name the \
+                 fields differently by AS"
+            );
+            return Err(Failure::new(Code::BadQuery, text));
+        }
+    }
+    Ok(())
+}
+
+/// Finds a policy, which must keep its rows for at least `nanos`.
+fn find_one(map: &Map, (database, policy): (&str, &str), nanos: i64) -> Result<Arc<Database>, Failure> {
     // Only exact names count. Another spelling could come to mean the policy of another query, and so hide a cycle.
     let known = map.policies().0.get(database).ok_or_else(|| PolicyError::NoDatabase(database.to_owned()))?;
     let stored = known.get(policy).and_then(|policy| map.databases.get(&policy.stored_as));
     let stored = stored.ok_or_else(|| PolicyError::NoPolicy { database: database.into(), policy: policy.into() })?;
-    if (1..=query.window_nanos()).contains(&stored.retention.nanos()) {
-        let window = meridian_types::Duration::from_nanos(query.window_nanos()).unwrap_or_default();
+    if (1..nanos).contains(&stored.retention.nanos()) {
+        let needed = meridian_types::Duration::from_nanos(nanos / 1_000 * 1_000).unwrap_or_default();
         let text = format!(
-            "windows of {window} must be shorter than the retention of {} of policy {policy:?} on {database:?}, or \
-             they expire before they end: use shorter windows, or a longer retention",
+            "a window depends on the rows of {needed}, which must be shorter than the retention of {} of policy \
+             {policy:?} on {database:?}, or they expire before it ends: use shorter windows, or a longer retention",
             stored.retention
         );
         return Err(Failure::new(Code::BadQuery, text));
@@ -95,6 +155,7 @@ mod tests {
             ("time(1d) tz('Europe/Berlin')", ["2d", "0"], None, Ok("2026-03-28T23:00:00Z")),
             ("time(1w)", ["0", "0"], None, Ok("1678-01-06T00:00:00Z")),
             ("time(1h)", ["1h", "0"], None, Err(Code::BadQuery)),
+            ("time(1d)", ["0", "1d"], None, Ok("2026-03-30T00:00:00Z")),
             ("time(1d)", ["0", "2h"], None, Err(Code::BadQuery)),
         ] {
             assert_eq!(first_window(windows, retentions, kept_from), expected.map(String::from), "{windows}");

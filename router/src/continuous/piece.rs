@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use meridian_client::Map;
 use meridian_env::Context;
 use meridian_language::{Catalogue, ContinuousQuery, ContinuousTask, OutputRow, QueryHandle, QueryRun};
-use meridian_types::{ContinuousQueryId, Failure, TimeRange, Timestamp};
+use meridian_query::Selection;
+use meridian_types::{ClusterVersion, Code, ContinuousQueryId, Failure, ProtectedWindows, TimeRange, Timestamp};
 
 use super::ContinuousQueries;
 use super::backlog::Piece;
@@ -40,6 +42,9 @@ impl PieceQuery {
     pub(super) async fn compute(&self, piece: Piece) -> PieceOutcome {
         let Piece { range, windows, .. } = piece;
         let mut end = range.end();
+        if let Err(failure) = Box::pin(self.protect_existing_points()).await {
+            return PieceOutcome { from: self.start_before(end, windows).max(range.start()), written: Err(failure) };
+        }
         if self.start_before(end, windows) > range.start() {
             match self.run(ContinuousTask::FindLastRow(range)).await.map(|outcome| outcome.last_time) {
                 Ok(Some(last)) => end = self.query.window_around(last).1,
@@ -48,9 +53,48 @@ impl PieceQuery {
             }
         }
         let from = self.start_before(end, windows).max(range.start());
-        let refresh = ContinuousTask::Refresh(TimeRange::new(from, end).unwrap_or(range));
-        let written = self.run(refresh).await.map(|outcome| outcome.rows_written);
-        PieceOutcome { from, written }
+        PieceOutcome { from, written: self.refresh(TimeRange::new(from, end).unwrap_or(range)).await }
+    }
+
+    /// Returns the number of rows that differed. A window that fails holds up no other.
+    async fn refresh(&self, range: TimeRange) -> Result<u64, Failure> {
+        let (mut end, mut written, mut refused) = (range.end(), 0, None);
+        loop {
+            let last_start = self.query.window_around(end.saturating_add(-1)).0;
+            let start = if self.query.needs_single_windows() { last_start.max(range.start()) } else { range.start() };
+            let Ok(windows) = TimeRange::new(start, end) else { return refused.map_or(Ok(written), Err) };
+            match self.run(ContinuousTask::Refresh(windows)).await {
+                Ok(outcome) => written += outcome.rows_written,
+                Err(failure) if failure.code == Code::PartlyRefused => refused = Some(failure),
+                Err(failure) => return Err(failure),
+            }
+            end = start;
+        }
+    }
+
+    /// Before the query's first write, looks for points that were computed from more rows than the sources have now.
+    /// An imported rollup has them in the window that the source's retention had cut.
+    async fn protect_existing_points(&self) -> Result<(), Failure> {
+        let ContinuousQueries { cluster, config, env, .. } = &*self.service;
+        let is_done = |map: &Map| map.protected_windows(self.id).is_some_and(|known| known.has_existing);
+        if cluster.map().cluster_version() < ClusterVersion::V0_4 || is_done(&cluster.map()) {
+            return Ok(());
+        }
+        let context = || Context::own(env.clock.now() + config.request_timeout);
+        let (map, mut protected) = (cluster.refresh(&context()).await?, ProtectedWindows::default());
+        for name in QueryDatabases::find(&map, &self.query)?.sources_with_points(&map, &self.query) {
+            let single = Self { query: Arc::new(self.query.restricted_to(&name)), ..self.clone() };
+            let first = single.run(ContinuousTask::FindFirstRow).await?.last_time;
+            let now = self.clock.time_at(env.clock.now());
+            let Some(cut) = first.and_then(|first| self.query.before_first_row(&name, first, now)) else { continue };
+            if single.run(ContinuousTask::Compare(cut.range)).await?.rows_written > 0 {
+                let (query, start) = (self.query.definition(), cut.range.start());
+                tracing::info!(%query, measurement = name, %start, "the oldest window keeps the values that the target has");
+                protected.add(&ProtectedWindows { has_existing: false, ranges: vec![cut] });
+            }
+        }
+        protected.has_existing = true;
+        cluster.protect_windows(&context(), vec![(self.id, &protected).into()]).await
     }
 
     /// Returns the start of the window that is about so many before a border.
@@ -80,8 +124,8 @@ impl InternalQuery for PieceTask {
         Ok(self.0.query.start(self.1, catalogue, now, handle))
     }
 
-    /// Leaves out the rows of windows that a retention may have cut while they were read, and all rows once the query
-    /// is dropped.
+    /// Leaves out the rows of windows that a retention or a delete may have cut, also while they were read, and all
+    /// rows once the query is dropped.
     fn keep_valid<'a>(
         &'a self,
         context: &'a Context,
@@ -94,7 +138,21 @@ impl InternalQuery for PieceTask {
             let first = QueryDatabases::find(&map, query)?.first_window(query, now);
             let exists = map.continuous_queries().contains_key(id);
             rows.retain(|row| exists && row.time >= first.nanos());
+            if let Some(protected) = map.protected_windows(*id) {
+                leave_out(protected, rows);
+            }
             Ok(())
         })
+    }
+}
+
+fn leave_out(protected: &ProtectedWindows, rows: &mut Vec<OutputRow>) {
+    let Some(oldest) = rows.iter().map(|row| row.time).min() else { return };
+    for one in protected.ranges.iter().filter(|one| one.range.end().nanos() > oldest) {
+        let (times, series) = (one.range.start().nanos()..one.range.end().nanos(), Selection::decode(&one.series));
+        rows.retain(|row| {
+            let tag = |name: &str| row.tags.iter().find(|(key, _)| **key == *name).map_or("", |(_, value)| &**value);
+            !times.contains(&row.time) || series.as_ref().is_ok_and(|series| !series.matches(&row.measurement, tag))
+        });
     }
 }

@@ -17,6 +17,7 @@ use meridian_types::{Access, Code, Failure, RequestId, ShardId, Witness};
 use tracing::Instrument;
 
 use crate::auth::{Authorizer, RequestContext};
+use crate::catalogue::CatalogueService;
 use crate::clip::clip;
 use crate::metrics::{Metrics, outcome_of};
 use crate::process::Process;
@@ -46,15 +47,30 @@ pub(crate) struct DeletePath {
     metrics: Arc<Metrics>,
     auth: Arc<Authorizer>,
     tags: Arc<TagChecker>,
+    catalogue: Arc<CatalogueService>,
     sessions: Arc<Sessions>,
     budget: Budget,
 }
 
 impl DeletePath {
-    pub(crate) fn new(process: &Process, auth: &Arc<Authorizer>, tags: &Arc<TagChecker>, writes: &WritePath) -> Self {
+    pub(crate) fn new(
+        process: &Process,
+        auth: &Arc<Authorizer>,
+        tags: &Arc<TagChecker>,
+        catalogue: &Arc<CatalogueService>,
+        writes: &WritePath,
+    ) -> Self {
         let Process { cluster, metrics, .. } = process.clone();
-        let (auth, tags) = (Arc::clone(auth), Arc::clone(tags));
-        Self { cluster, metrics, auth, tags, sessions: Arc::clone(&writes.sessions), budget: writes.budget.clone() }
+        let (auth, tags, catalogue) = (Arc::clone(auth), Arc::clone(tags), Arc::clone(catalogue));
+        Self {
+            cluster,
+            metrics,
+            auth,
+            tags,
+            catalogue,
+            sessions: Arc::clone(&writes.sessions),
+            budget: writes.budget.clone(),
+        }
     }
 
     /// Deletes the selected rows, and counts and logs the request. Returns a witness for each shard that was asked, if
@@ -147,6 +163,7 @@ impl DeletePath {
         let bytes = Bytes::from(selection.encode());
         let mut held = self.budget.hold();
         held.grow_to(bytes.len())?;
+        Box::pin(self.catalogue.protect_rollups(context, database, selection)).await?;
         let mut rounds = DeleteRounds::new(&database.epochs, selection.range, ids);
         while let Some(shards) = rounds.next_shards() {
             check_remembered(ids, self.cluster.map().request_floor(&database.placement))?;

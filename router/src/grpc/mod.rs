@@ -12,6 +12,7 @@ mod otlp; // metrics of OpenTelemetry
 mod panics; // panics of handlers and streams
 mod prometheus; // rule files and samples
 mod roles; // the role of each method, pure
+mod tasks; // the list of the tasks
 mod tokens; // tokens and their switch
 mod transfer; // transfer of leadership
 
@@ -23,6 +24,7 @@ use meridian_proto::v1::admin_server::AdminServer;
 use meridian_proto::v1::backups_server::BackupsServer;
 use meridian_proto::v1::data_server::DataServer;
 use meridian_proto::v1::prometheus_server::PrometheusServer;
+use meridian_proto::v1::tasks_server::TasksServer;
 use meridian_proto::{DESCRIPTORS, status_of};
 use meridian_types::{Failure, limits};
 use tonic::transport::Server;
@@ -84,6 +86,7 @@ pub(crate) async fn serve(router: Arc<Services>, listener: Box<dyn Listener>) ->
         .add_service(data)
         .add_service(backups)
         .add_service(PrometheusServer::new(prometheus::PrometheusService(Arc::clone(&router))))
+        .add_service(TasksServer::new(tasks::TasksService(Arc::clone(&router))))
         .add_service(otlp::OtlpService(Arc::clone(&router)))
         .add_service(AdminServer::new(admin::Admin(router)))
         .serve_with_incoming_shutdown(incoming(listener), stopped)

@@ -29,6 +29,8 @@ use crate::lookup::database_in;
 
 /// Buckets in one answer, if the client names no other number.
 const LIMIT_DEFAULT: usize = 20;
+/// Id of the organisation.
+pub(super) const ORGANISATION: u64 = 1;
 const SECOND_NANOS: i64 = 1_000_000_000;
 /// InfluxDB reads `sortBy`, but does not sort buckets by it.
 const LIST_PARAMETERS: KnownParameters<'_> = KnownParameters {
@@ -90,17 +92,17 @@ impl BucketFilter {
     }
 }
 
-type ReceivedBody = Result<Bytes, BytesRejection>;
+pub(super) type ReceivedBody = Result<Bytes, BytesRejection>;
 
-fn id(number: u64) -> String {
+pub(super) fn id(number: u64) -> String {
     format!("{number:016x}")
 }
 
-fn context(router: &HttpState, caller: Arc<Caller>) -> RequestContext {
+pub(super) fn context(router: &HttpState, caller: Arc<Caller>) -> RequestContext {
     router.auth.context(caller, router.config.request_timeout, None)
 }
 
-fn respond(result: Result<Response, Failure>) -> Response {
+pub(super) fn respond(result: Result<Response, Failure>) -> Response {
     result.unwrap_or_else(|failure| failure_response(&failure))
 }
 

@@ -24,6 +24,7 @@ mod prometheus; // Prometheus' API for queries
 mod remote_write; // POST /api/v1/write
 mod routes; // routes with their roles
 mod status; // GET /api/status
+mod tasks; // /api/v2/tasks
 mod unread_body; // bodies that a handler has not read
 mod write; // POST /api/v2/write and /write
 
@@ -122,6 +123,7 @@ fn routes() -> Routes {
     let influxdb_write = alias(routes!(remote_write::write), "/api/v1/prom/write", "influxdb_remote_write", &database);
     let influxdb_read = alias(routes!(prometheus::read), "/api/v1/prom/read", "influxdb_remote_read", &database);
     let (probe, public) = (Rule::plain(Nothing, Json), Rule::plain(Public, Json));
+    let (task_read, task_change) = (Rule::plain(AnyRole, Json), Rule::plain(Role(Write), Json));
     Routes::default()
         .serve(routes!(write::v2), Rule::change(Role(Write), WriteV2))
         .serve(influxdb_1(routes!(write::v1)), Rule::change(Role(Write), WriteV1))
@@ -135,6 +137,18 @@ fn routes() -> Routes {
         .serve(routes!(buckets::show), Rule::read(AnyRole, Json))
         .serve(routes!(buckets::change, buckets::remove), Rule::change(Admin, Json))
         .serve(routes!(buckets::labels), Rule::read(AnyRole, Json))
+        .serve(routes!(tasks::list), task_read)
+        .serve(routes!(tasks::create), task_change)
+        .serve(routes!(tasks::show), task_read)
+        .serve(routes!(tasks::change, tasks::remove), task_change)
+        .serve(routes!(tasks::labels), task_read)
+        .serve(routes!(tasks::runs::list), task_read)
+        .serve(routes!(tasks::runs::request), task_change)
+        .serve(routes!(tasks::runs::show), task_read)
+        .serve(routes!(tasks::runs::cancel), task_change)
+        .serve(routes!(tasks::runs::retry), task_change)
+        .serve(routes!(tasks::runs::logs), task_read)
+        .serve(routes!(tasks::runs::logs_of_run), task_read)
         .serve(influxdb_write, REMOTE_WRITE)
         .serve(influxdb_read, PROMETHEUS_READ)
         .serve_with_prefix(prometheus_routes())

@@ -44,6 +44,7 @@ pub(super) type DocumentCache = Arc<OnceLock<Bytes>>;
         (name = "Prometheus", description = "PromQL, lists, remote write and remote read."),
         (name = "OpenTelemetry", description = "Metrics by OTLP."),
         (name = "Databases", description = "Databases, also as the buckets of InfluxDB 2."),
+        (name = "Tasks", description = "Flux tasks with their runs, as in InfluxDB 2."),
         (name = "Cluster", description = "Status, probes and metrics."),
         (name = "Console", description = "The web console and this document."),
     ),

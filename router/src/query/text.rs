@@ -234,6 +234,8 @@ impl Query for TextQuery {
                 RunRequest::Rows(leaf) => scans.next_batch(driver, &catalogue.map(), leaf).await,
                 RunRequest::Steps(leaf) => Box::pin(scans.next_series(driver, &catalogue.map(), &leaf)).await,
                 RunRequest::Names(leaves) => driver.names(&catalogue.map(), leaves).await.map(RunInput::Names),
+                // Whoever asks for an explanation does not expect a write.
+                RunRequest::Change(_) if self.explains => Ok(RunInput::Nothing),
                 RunRequest::Change(mut asked) => {
                     driver.check_map().await?;
                     if let (QueryProgram::Internal(query, _), Change::Write { rows, .. }) = (&self.program, &mut asked)

@@ -1,16 +1,15 @@
-//! Continuous queries over a database of their own, in which nothing is deleted. One rolls up the rows, and another its
-//! rollup. Both must end equal to a query of the rows.
+//! Continuous queries over a database of their own, in which nothing is deleted. One rolls up the rows, another its
+//! rollup, and a third looks one window back. All must end equal to a query of the rows.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use meridian_env::sim::START_NANOS;
 use meridian_proto::v1;
-use meridian_trial::real::http_get;
-use meridian_types::{Code, Failure};
 
 use super::load::MINUTE;
-use super::situations::{LEASE_TAKEOVER, ROLLUPS, WRONG_CLOCK};
+use super::situations::{LEASE_TAKEOVER, LOOK_BACK, ROLLUPS, WRONG_CLOCK};
+use super::task::CensusTask;
 use crate::checks::{Checked, violation};
 use crate::cluster::HostFault;
 use crate::scenarios::pods::{Pod, ask_influxql};
@@ -21,6 +20,8 @@ const PLANT: &str = "plant";
 const SENSORS: u64 = 3;
 /// Times before the start at which late rows are.
 const LATE_TIMES: i64 = 4;
+/// Start of a minute that is written once. Late rows come just before it, where shards report another minute as changed.
+const BORDER: i64 = START_NANOS - 11 * MINUTE;
 /// Log messages of the router that runs the queries.
 const LEASE_TAKEN: &str = "this router has taken the lease of the continuous queries";
 const ROWS_WRITTEN: &str = "a continuous query has written rows that differed";
@@ -30,22 +31,24 @@ const RUN_WAIT: Duration = Duration::from_secs(7);
 pub(crate) struct Rollups<'a> {
     bed: &'a Testbed,
     clients: &'a ResizeClients<'a>,
-    /// Policy of both rollups. It may be that of the rows.
+    /// Policy of all rollups. It may be that of the rows.
     policy: &'static str,
+    task: CensusTask<'a>,
 }
 
 impl<'a> Rollups<'a> {
     /// Writes some rows, and then creates the queries.
     pub(crate) async fn create(clients: &'a ResizeClients<'a>) -> Checked<Self> {
         let bed = clients.bed;
-        let rollups = Self { bed, clients, policy: bed.pick(&["autogen", "year"]) };
-        let policy = rollups.policy;
         clients.cluster.create_database(v1::CreateDatabaseRequest { name: PLANT.into(), ..Default::default() }).await?;
-        rollups.write(clients.any_router(), &late_times()).await?;
+        let (policy, task) = (bed.pick(&["autogen", "year"]), CensusTask::create(clients).await?);
+        let rollups = Self { bed, clients, policy, task };
+        rollups.write(clients.any_router(), &[late_times(), vec![BORDER; 6]].concat()).await?;
         rollups.ask(&format!("CREATE RETENTION POLICY year ON {PLANT} DURATION 52w REPLICATION 1")).await?;
         let fine = format!("sum(v) AS total, max(v) AS peak INTO {policy}.fine FROM sensors GROUP BY time(1s), *");
         let coarse = format!("sum(total) AS total INTO {policy}.coarse FROM {policy}.fine GROUP BY time(4s)");
-        for (name, select) in [("fine", fine), ("coarse", coarse)] {
+        let steps = format!("difference(max(v)) AS step INTO {policy}.steps FROM sensors GROUP BY time(1s), *");
+        for (name, select) in [("fine", fine), ("coarse", coarse), ("steps", steps)] {
             rollups.ask(&format!("CREATE CONTINUOUS QUERY {name} ON {PLANT} BEGIN SELECT {select} END")).await?;
         }
         // Within the 30 s by which a request id may be ahead of a router.
@@ -63,7 +66,7 @@ impl<'a> Rollups<'a> {
         for _ in 0..4 {
             bed.sleep_ms(50..700).await;
             let now = self.clients.now();
-            let time = bed.pick(&[bed.pick(&late_times()), now - 5 * SECOND, now, now + SECOND]);
+            let time = bed.pick(&[bed.pick(&late_times()), BORDER - 2, now - 5 * SECOND, now, now + SECOND]);
             self.write(self.clients.any_router(), &[time - bed.pick(&[0, 1]), time]).await?;
         }
         Ok(())
@@ -83,14 +86,14 @@ impl<'a> Rollups<'a> {
             self.bed.sleep_ms(1_500..2_000).await;
         }
         self.bed.count(ROLLUPS);
-        Ok(())
+        Box::pin(self.task.finish()).await
     }
 
     /// Holds the messages of the holder in the middle of a run, until the other router has rolled up newer rows. The
     /// values that the first has computed arrive after these.
     async fn pause_holder(&self) -> Checked {
         let (bed, cluster) = (self.bed, self.clients.cluster);
-        let holder = bed.retry("the lease", async || self.holder().await).await?;
+        let holder = cluster.lease_holder("continuous", &[0, 1]).await?;
         self.write(holder, &late_times()).await?;
         self.wait_for_next(ROWS_WRITTEN, RUN_WAIT).await;
         bed.sleep_ms(0..100).await;
@@ -104,16 +107,6 @@ impl<'a> Rollups<'a> {
         pause.set(bed, false).await;
         bed.sleep_ms(300..400).await;
         Ok(())
-    }
-
-    async fn holder(&self) -> Result<usize, Failure> {
-        for (index, router) in self.clients.cluster.routers.iter().enumerate() {
-            let page = http_get(&self.bed.env, &format!("{router}:8086"), "/metrics").await.unwrap_or_default();
-            if page.lines().any(|line| line.ends_with("continuous_lease 1")) {
-                return Ok(index);
-            }
-        }
-        Err(Failure::new(Code::NotReady, "no router holds it"))
     }
 
     /// Returns false if the message is not logged within the time.
@@ -132,7 +125,7 @@ impl<'a> Rollups<'a> {
     /// Describes a row that only a rollup or only its query has.
     async fn difference(&self) -> Checked<Option<String>> {
         let policy = self.policy;
-        let times = format!("time >= {} AND time < {}", START_NANOS - 10 * MINUTE, self.clients.now() + MINUTE);
+        let times = format!("time >= {} AND time < {}", BORDER - MINUTE, self.clients.now() + MINUTE);
         let pairs = [
             (format!("total FROM {PLANT}.{policy}.coarse"), "sum(v)", "time(4s)"),
             (format!("total, peak FROM {PLANT}.{policy}.fine GROUP BY *"), "sum(v), max(v)", "time(1s), *"),
@@ -149,7 +142,31 @@ impl<'a> Rollups<'a> {
                 return Ok(Some(format!("SELECT {rollup}: only {side} has {row}")));
             }
         }
-        Ok(None)
+        self.difference_of_steps().await
+    }
+
+    /// Likewise for the rollup that looks back. It has a row for each window of `fine` that directly follows another.
+    async fn difference_of_steps(&self) -> Checked<Option<String>> {
+        let peaks = self.values(&format!("SELECT peak FROM {PLANT}.{}.fine GROUP BY *", self.policy)).await?;
+        let stored = self.values(&format!("SELECT step FROM {PLANT}.{}.steps GROUP BY *", self.policy)).await?;
+        let step = |((tags, time), peak): (&(String, i64), &i64)| {
+            Some(((tags.clone(), *time), peak - peaks.get(&(tags.clone(), time - SECOND))?))
+        };
+        let computed: BTreeMap<_, _> = peaks.iter().filter_map(step).collect();
+        if stored == computed && stored.keys().any(|(_, time)| *time == BORDER) {
+            self.bed.count(LOOK_BACK);
+        }
+        Ok((stored != computed).then(|| format!("the differences are {stored:?}, and must be {computed:?}")))
+    }
+
+    /// Returns the values of an answer with one column, by their tags and times.
+    async fn values(&self, text: &str) -> Checked<BTreeMap<(String, i64), i64>> {
+        let parse = |row: &String| {
+            let [tags, time, value] = Vec::from_iter(row.split(','))[..] else { return None };
+            Some(((tags.to_owned(), time.parse().ok()?), value.parse().ok()?))
+        };
+        let rows = self.rows(text).await?;
+        rows.iter().map(|row| parse(row).ok_or_else(|| violation(format!("{text} has the row {row}")))).collect()
     }
 
     /// Returns the lines of an answer, without the name of the measurement.
@@ -164,12 +181,12 @@ impl<'a> Rollups<'a> {
 
     /// Writes new values of some sensors at each time. Any outcome will do, since the query shows what is stored.
     async fn write(&self, router: usize, times: &[i64]) -> Checked {
-        let rows = times.iter().map(|time| self.clients.row(Pod(self.bed.rng.below(SENSORS)), *time));
+        let rows = Vec::from_iter(times.iter().map(|time| self.clients.row(Pod(self.bed.rng.below(SENSORS)), *time)));
         let lines: String =
-            rows.map(|row| format!("sensors,id=s{} v={}i {}\n", row.pod.0, row.value, row.time)).collect();
+            rows.iter().map(|row| format!("sensors,id=s{} v={}i {}\n", row.pod.0, row.value, row.time)).collect();
         match self.clients.post(router, PLANT, &lines, None).await {
             Err(failure) if is_transient(&failure) => Ok(()),
-            outcome => must_succeed("valid lines", outcome),
+            outcome => must_succeed("valid lines", outcome).map(|()| self.task.note_acknowledged(&rows)),
         }
     }
 }

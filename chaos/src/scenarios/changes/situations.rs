@@ -20,6 +20,9 @@ pub(super) const ROUTER_RESTART: &str = "router restart";
 pub(super) const MOVE: &str = "move";
 pub(super) const RESIZE: &str = "resize";
 pub(super) const ROLLUPS: &str = "rollups";
+pub(super) const LOOK_BACK: &str = "difference across a minute";
+pub(super) const TASK: &str = "task without a gap";
+pub(super) const TASK_TAKEOVER: &str = "lease of the tasks taken over";
 pub(super) const WRONG_CLOCK: &str = "wrong router clock";
 pub(super) const LEASE_TAKEOVER: &str = "lease taken from a paused holder";
 
@@ -44,5 +47,5 @@ pub(crate) fn required() -> Vec<&'static str> {
     let readers = [KEPT_UP, STALLED, ONE_MEASUREMENT, CRASH_KEEPING, CRASH_LOSING, READER_PAUSE, COMPLETE_READ, RESENT];
     let requests = [REFUSED_ROW, PARTIAL_ROW, DROP, SLOW_DELETE, PARTIAL_DELETE];
     let faults = [FAILOVER, ROUTER_RESTART, MOVE, RESIZE, ROLLUPS, WRONG_CLOCK, LEASE_TAKEOVER];
-    [&readers[..], &requests, &faults, &LOGGED].concat()
+    [&readers[..], &requests, &faults, &[LOOK_BACK, TASK, TASK_TAKEOVER], &LOGGED].concat()
 }

@@ -6,13 +6,10 @@ use std::collections::BTreeSet;
 use meridian_proto::v1;
 use meridian_proto::v1::prometheus_client::PrometheusClient;
 use meridian_trial::call::call;
-use meridian_trial::real::http_get;
-use meridian_types::{Code, Failure};
 
 use super::alertmanager::AlertLog;
 use super::promql::{QueryTimes, Samples, ask, difference};
 use crate::checks::{Checked, violation};
-use crate::cluster::HostFault;
 use crate::scenarios::testbed::{PATIENCE, TestCluster, Testbed};
 
 const DATABASE: &str = "recorded";
@@ -62,31 +59,8 @@ impl<'a> ClockRules<'a> {
         Ok(Self { bed, cluster, loaded: now(bed) })
     }
 
-    /// Stops or pauses the holder of the lease until the other router has it. One that was paused then goes on.
     pub(super) async fn take_lease_away(&self) -> Checked {
-        let Self { bed, cluster, .. } = *self;
-        let holder = bed.retry("the lease", async || self.holder_among(&[0, 1]).await).await?;
-        let host = cluster.routers[holder].clone();
-        let fault =
-            bed.pick(&[HostFault::PowerLoss(vec![host.clone()]), HostFault::Pause(host, cluster.nodes.clone())]);
-        fault.set(bed, true).await;
-        bed.retry("a takeover", async || self.holder_among(&[1 - holder]).await).await?;
-        bed.count(TAKEOVER);
-        bed.sleep_ms(0..2_000).await;
-        fault.set(bed, false).await;
-        Ok(())
-    }
-
-    async fn holder_among(&self, routers: &[usize]) -> Result<usize, Failure> {
-        for index in routers {
-            let address = format!("{}:8086", self.cluster.routers[*index]);
-            let page = http_get(&self.bed.env, &address, "/metrics").await.unwrap_or_default();
-            if page.lines().any(|line| line.ends_with("rules_lease 1")) {
-                return Ok(*index);
-            }
-        }
-        self.bed.sleep_ms(300..600).await;
-        Err(Failure::new(Code::NotReady, "no router holds it"))
+        self.cluster.take_lease_away("rules").await.map(|()| self.bed.count(TAKEOVER))
     }
 
     /// Waits until the rules have caught up, and compares all that they have stored and sent.

@@ -50,6 +50,9 @@ impl RestorePlan {
         plan.add_metric_settings(saved, options.database.as_ref());
         plan.add_continuous_queries(session, (saved, &target), options.database.as_ref(), now);
         plan.add_rule_files(session, saved, options.database.as_ref(), now);
+        if options.database.is_none() {
+            plan.add_tasks(session, (saved, &target), options.with_tokens);
+        }
         if options.with_tokens {
             plan.add_tokens(session, saved, &target);
         }
@@ -116,13 +119,36 @@ impl RestorePlan {
         choice: Option<&DatabaseChoice>,
         now: Timestamp,
     ) {
-        let all = saved.continuous_queries().values();
+        let all = saved.continuous_queries().iter();
         let alone = self.databases.first().filter(|_| choice.is_some());
-        for query in all.filter(|query| choice.is_none_or(|choice| choice.name == query.database)) {
+        for (id, query) in all.filter(|(_, query)| choice.is_none_or(|choice| choice.name == query.database)) {
             match alone.and_then(|database| continuous::reason_to_leave_out(query, database, saved, target, now)) {
                 Some(reason) => session.notice(format!("left out, because {reason}: {}", query.statement)),
-                None => self.stages.push(RestoreStage::ContinuousQuery(query.clone())),
+                None => {
+                    let name = (query.database.clone(), query.name.clone());
+                    let protected = saved.protected_windows().get(id).cloned();
+                    self.stages.push(RestoreStage::ContinuousQuery(query.clone()));
+                    self.stages.extend(protected.map(|windows| RestoreStage::ProtectedWindows(name, windows)));
+                }
             }
+        }
+    }
+
+    /// Tasks belong to no database, so only a full restore has them.
+    fn add_tasks(&mut self, session: &AdminSession, (saved, target): (&Catalogue, &Catalogue), with_tokens: bool) {
+        for (id, task, progress) in saved.tasks() {
+            let has_token = |hash| {
+                target.authentication().tokens.contains_key(&hash)
+                    || with_tokens && saved.authentication().tokens.contains_key(&hash)
+            };
+            if !task.definition.owner.is_none_or(has_token) {
+                session.notice(format!(
+                    "warning: the cluster will lack the token of task {:?}, whose runs fail while authentication is \
+                     on: restore with --with-tokens, or update the task as an admin",
+                    task.definition.name
+                ));
+            }
+            self.stages.push(RestoreStage::Task(id, Box::new(task.clone()), progress.clone()));
         }
     }
 

@@ -1,16 +1,13 @@
 //! Calls of the service `ContinuousQueries`, for routers. All go to the leader of the catalogue.
 
-use std::sync::Arc;
-
-use futures::FutureExt;
 use meridian_env::{Context, NodeChannel};
 use meridian_proto::v1;
 use meridian_proto::v1::continuous_queries_client::ContinuousQueriesClient as Client;
-use meridian_types::{Failure, GroupId};
+use meridian_types::Failure;
 use tonic::{Response, Status};
 
 use crate::cluster::admin::done_but_not_seen;
-use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+use crate::cluster::{AttemptLimit, Cluster};
 
 impl Cluster {
     /// Resolves once the map has a continuous query. Makes no call.
@@ -42,6 +39,15 @@ impl Cluster {
         let call = |mut client: Client<_>, request| async move { client.drop_query(request).await };
         let reply = self.call_continuous(context, AttemptLimit::UntilDeadline, request, call).await?;
         self.map_at(context, reply.version).await.map(drop).map_err(done_but_not_seen)
+    }
+
+    /// Adds to the points that continuous queries do not compute again, and returns once this process knows.
+    #[doc(hidden)]
+    pub async fn protect_windows(&self, context: &Context, added: Vec<v1::ProtectedWindows>) -> Result<(), Failure> {
+        let call = |mut client: Client<_>, request| async move { client.protect_windows(request).await };
+        let request = v1::ProtectWindowsRequest { added };
+        let reply = self.call_continuous(context, AttemptLimit::Repeatable, request, call).await?;
+        self.map_at(context, reply.version).await.map(drop)
     }
 
     /// Takes or renews the lease under which one router runs the continuous queries, or another job.
@@ -80,12 +86,7 @@ impl Cluster {
         request: R,
         method: fn(Client<NodeChannel>, R) -> F,
     ) -> Result<T, Failure> {
-        let may_apply = patience != AttemptLimit::ShortRead;
-        self.on_leader(context, GroupId::META, patience, |_, address: Arc<str>| {
-            method(self.inner.channels.continuous_queries(&address), request.clone())
-                .map(move |reply| reply.map(Response::into_inner).map_err(|s| FailedAttempt::status(&s, may_apply)))
-                .boxed()
-        })
-        .await
+        let connect = |address: &_| self.inner.channels.continuous_queries(address);
+        self.call_job_service(context, patience, connect, (request, method)).await
     }
 }

@@ -8,8 +8,8 @@ use meridian_proto::{ConvertError, limits_from_wire, metric_settings_from_wire, 
 use meridian_types::metrics::MetricSettings;
 use meridian_types::{
     Authentication, ClusterVersion, ContinuousDefinition, ContinuousQueryId, DatabaseId, DatabaseLimits, Duration,
-    Epoch, EpochId, FieldType, Incarnation, NodeId, Policies, ReplicaId, SeriesKey, ShardId, Slot, SlotTable,
-    TimeRange, Timestamp, slot_of,
+    Epoch, EpochId, FieldType, Incarnation, NodeId, Policies, ProtectedWindows, ReplicaId, SeriesKey, ShardId, Slot,
+    SlotTable, TimeRange, Timestamp, slot_of,
 };
 
 /// Region and addresses of a node. Each address is `host:port`.
@@ -110,6 +110,8 @@ pub struct Map {
     limits: Arc<BTreeMap<String, DatabaseLimits>>,
     metric_settings: Arc<BTreeMap<String, MetricSettings>>,
     rules_version: u64,
+    tasks_version: u64,
+    protected_windows: Arc<BTreeMap<ContinuousQueryId, ProtectedWindows>>,
     authentication: Arc<Authentication>,
     continuous_queries: Arc<BTreeMap<ContinuousQueryId, ContinuousDefinition>>,
     /// Shards by id, also those of resizes that are not published.
@@ -160,6 +162,18 @@ impl Map {
     #[doc(hidden)]
     pub fn rules_version(&self) -> u64 {
         self.rules_version
+    }
+
+    /// Returns a number that grows with each change of the tasks, or 0 while there are none.
+    #[doc(hidden)]
+    pub fn tasks_version(&self) -> u64 {
+        self.tasks_version
+    }
+
+    /// Returns the points that a continuous query does not compute again, if it has any.
+    #[doc(hidden)]
+    pub fn protected_windows(&self, query: ContinuousQueryId) -> Option<&ProtectedWindows> {
+        self.protected_windows.get(&query)
     }
 
     /// Returns the tokens, and whether they are enforced.
@@ -284,7 +298,9 @@ impl Map {
             map.policies = Arc::new(policies_from_wire(list.policies, &list.databases));
             map.limits = Arc::new(list.limits.into_iter().map(limits_from_wire).collect());
             map.metric_settings = Arc::new(list.metric_settings.into_iter().map(metric_settings_from_wire).collect());
-            map.rules_version = list.rules_version;
+            (map.rules_version, map.tasks_version) = (list.rules_version, list.tasks_version);
+            let protected = list.protected_windows.into_iter().map(TryInto::try_into);
+            map.protected_windows = Arc::new(protected.collect::<Result<_, _>>()?);
             let database = |database| {
                 let database = map.with_epochs(database)?;
                 Ok::<_, ConvertError>((database.name.clone(), Arc::new(database)))

@@ -12,6 +12,7 @@ use meridian_proto::v1::backups_client::BackupsClient;
 use meridian_proto::v1::continuous_queries_client::ContinuousQueriesClient;
 use meridian_proto::v1::rule_store_client::RuleStoreClient;
 use meridian_proto::v1::shards_client::ShardsClient;
+use meridian_proto::v1::task_store_client::TaskStoreClient;
 use meridian_types::limits;
 use parking_lot::Mutex;
 use tonic_health::pb::health_client::HealthClient;
@@ -134,6 +135,11 @@ impl Channels {
 
     pub(crate) fn continuous_queries(&self, address: &Arc<str>) -> ContinuousQueriesClient<NodeChannel> {
         ContinuousQueriesClient::new(self.channel(address, Traffic::Calls(0)))
+    }
+
+    pub(crate) fn task_store(&self, address: &Arc<str>) -> TaskStoreClient<NodeChannel> {
+        TaskStoreClient::new(self.channel(address, Traffic::Calls(0)))
+            .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn rule_store(&self, address: &Arc<str>) -> RuleStoreClient<NodeChannel> {

@@ -1,16 +1,13 @@
 //! Calls of the service `RuleStore`, for routers. All go to the leader of the catalogue.
 
-use std::sync::Arc;
-
-use futures::FutureExt;
 use meridian_env::{Context, NodeChannel};
 use meridian_proto::v1;
 use meridian_proto::v1::rule_store_client::RuleStoreClient as Client;
-use meridian_types::{Failure, GroupId};
+use meridian_types::Failure;
 use tonic::{Response, Status};
 
 use crate::cluster::admin::done_but_not_seen;
-use crate::cluster::{AttemptLimit, Cluster, FailedAttempt};
+use crate::cluster::{AttemptLimit, Cluster};
 
 impl Cluster {
     /// Resolves once the map has a rule file. Makes no call.
@@ -66,12 +63,7 @@ impl Cluster {
         request: R,
         method: fn(Client<NodeChannel>, R) -> F,
     ) -> Result<T, Failure> {
-        let may_apply = patience != AttemptLimit::WhileReachable;
-        self.on_leader(context, GroupId::META, patience, |_, address: Arc<str>| {
-            method(self.inner.channels.rule_store(&address), request.clone())
-                .map(move |reply| reply.map(Response::into_inner).map_err(|s| FailedAttempt::status(&s, may_apply)))
-                .boxed()
-        })
-        .await
+        let connect = |address: &_| self.inner.channels.rule_store(address);
+        self.call_job_service(context, patience, connect, (request, method)).await
     }
 }

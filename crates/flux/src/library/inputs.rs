@@ -25,7 +25,6 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     Builtin { name: "filter", parameters: &["<tables", "fn", "onEmpty?"], run: filter },
     Builtin { name: "buckets", parameters: &["host?", "org?", "orgID?", "token?"], run: buckets },
     Builtin { name: "yield", parameters: &["<tables", "name?"], run: add_result },
-    Builtin { name: "to", parameters: &["<tables", "bucket?", "org?"], run: to },
 ];
 
 pub(super) const SCHEMA: &[Builtin] = &[
@@ -67,14 +66,14 @@ fn from(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         return Err(Fault::new("from() reads this cluster only: leave host out"));
     }
     arguments.accept(&["org", "orgID", "token"]);
-    let database = stored_database(machine, arguments)?;
+    let database = stored_database(machine, arguments, Access::Read)?;
     let graph = machine.graph()?;
     let source = Source { is_plain: graph.is_plain, ..Source::new(database) };
     Ok(stored(source))
 }
 
 /// Returns the stored database of `bucketID`, or of `bucket`, which may name a retention policy as `database/policy`.
-fn stored_database(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Name> {
+pub(super) fn stored_database(machine: &mut Machine<'_>, arguments: &Arguments, access: Access) -> Result<Name> {
     if arguments.get("bucketID").is_some() {
         let id = arguments.text("bucketID")?;
         let found = machine
@@ -84,7 +83,7 @@ fn stored_database(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<N
             .into_iter()
             .find(|entry| bucket_id(entry.id).eq_ignore_ascii_case(&id));
         // An id that is not listed counts as a name, so that a refusal does not tell if it exists.
-        authorize(machine, found.as_ref().map_or(&*id, |entry| &entry.name))?;
+        authorize(machine, access, found.as_ref().map_or(&*id, |entry| &entry.name))?;
         return found.map(|entry| entry.name.into()).ok_or_else(|| {
             Fault::with_code(
                 Code::NoDatabase,
@@ -93,7 +92,7 @@ fn stored_database(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<N
         });
     }
     let bucket = arguments.text("bucket")?;
-    authorize(machine, &bucket)?;
+    authorize(machine, access, &bucket)?;
     match machine.graph()?.catalogue.policies().find(&bucket) {
         Ok(stored) => Ok(stored.into()),
         // A missing bucket is an error only if it is read.
@@ -102,9 +101,9 @@ fn stored_database(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<N
     }
 }
 
-fn authorize(machine: &mut Machine<'_>, bucket: &str) -> Result<()> {
+fn authorize(machine: &mut Machine<'_>, access: Access, bucket: &str) -> Result<()> {
     let (database, policy) = split_policy(bucket);
-    Ok(machine.graph()?.catalogue.authorize(Access::Read, database, policy)?)
+    Ok(machine.graph()?.catalogue.authorize(access, database, policy)?)
 }
 
 fn stored(source: Source) -> Value {
@@ -202,10 +201,6 @@ fn add_result(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value>
     Ok(Value::Tables(Tables { is_yielded: true, ..tables.clone() }))
 }
 
-fn to(_: &mut Machine<'_>, _: &Arguments) -> Result<Value> {
-    Err(Fault::new("to() is not supported, because a query writes nothing: write the rows by /api/v2/write"))
-}
-
 /// Returns the id of a database in the form of InfluxDB's.
 pub(crate) fn bucket_id(id: u64) -> String {
     format!("{id:016x}")
@@ -266,7 +261,7 @@ fn names(machine: &mut Machine<'_>, arguments: &Arguments, kind: NamesKind) -> R
         };
         tests.extend(of_function);
     }
-    let database = stored_database(machine, arguments)?;
+    let database = stored_database(machine, arguments, Access::Read)?;
     let names = Names { kind, source: Source { range: Some((start, stop)), tests, ..Source::new(database) } };
     machine.graph()?.tables(Node::Names(Arc::new(names))).map(Value::Tables)
 }

@@ -1,26 +1,68 @@
 //! Refuses a continuous query whose windows could not be computed one by one, or not be repaired by overwriting them.
 
-use std::collections::BTreeSet;
-
 use jiff::tz::TimeZone;
 use meridian_language_core::{Budget, Fault, Fields, Result, Span, Windows};
 
+use super::split_time;
 use crate::condition::{Conditions, check_calls};
+use crate::frame::nominal_nanos;
 use crate::functions::Function;
 use crate::prepare::{Prepared, Schema};
-use crate::syntax::{ContinuousStatement, Fill, Names, Select, Source};
-use crate::times::{self, Times};
+use crate::syntax::{ContinuousStatement, Fill, Select, Source};
+use crate::times::Times;
+use crate::transformation::Transformation;
 use crate::wildcards::{is_wildcard, with_column};
 
+/// Limit on the earlier windows that each window reads.
+const LOOK_BACK_MAX: usize = 1_000;
 const DAY_NANOS: i64 = 86_400 * 1_000_000_000;
 /// The offset of every time zone of today is a multiple of this.
 const ZONE_STEP_NANOS: i64 = 15 * 60 * 1_000_000_000;
 
-/// Checks the outermost `SELECT` with its subqueries, and returns its windows.
-pub(super) fn select(select: &Select) -> Result<Windows> {
+/// The rows on which the values of a window depend.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WindowInputs {
+    /// Windows that a transformation may step back to find the value before.
+    pub(super) step_windows_max: usize,
+    /// Earlier windows that all its steps may reach.
+    pub(super) look_back: usize,
+    /// True if the values also depend on the range of the run.
+    pub(super) needs_single_windows: bool,
+}
+
+/// Checks a statement, and returns its windows with their inputs.
+pub(super) fn statement(statement: &ContinuousStatement) -> Result<(Windows, WindowInputs)> {
+    let ContinuousStatement { name, select, target, resample_for, .. } = statement;
+    if name.is_empty() || target.measurement.as_deref().is_some_and(|name| !meridian_types::name_is_valid(name)) {
+        return Err(Fault::new("a continuous query and its target need names that are not empty"));
+    }
     let (every, offset) = select.every.ok_or_else(|| Fault::new("a continuous query needs GROUP BY time(…)"))?;
     let windows = Windows::new(every, offset, select.zone.clone())?;
-    let prepared = any_level(select, &windows)?;
+    let (prepared, subqueries_look_around) = any_level(select, &windows)?;
+    outermost_columns(&prepared)?;
+    let resampled = resample_for.map_or(1, |span| nominal_nanos(span) / nominal_nanos(every));
+    let step_windows_max = usize::try_from(resampled).unwrap_or(1).max(1);
+    let transformations = || prepared.transformations.iter().map(|(transformation, _)| *transformation);
+    let steps = transformations().try_fold(0, |most, one| Some(one.steps_back()?.max(most))).ok_or_else(|| {
+        Fault::new(
+            "cumulative_sum() depends on all earlier windows: store sum(), and apply it when you read the rollup",
+        )
+    })?;
+    let depth = prepared.aheads.last().copied().unwrap_or(0);
+    let look_back = steps.saturating_mul(depth).saturating_mul(step_windows_max);
+    if look_back > LOOK_BACK_MAX {
+        return Err(Fault::limit(format!(
+            "each window would read the {look_back} before it, over the limit of {LOOK_BACK_MAX}: use a shorter \
+             RESAMPLE FOR, or a shorter moving_average()"
+        )));
+    }
+    // The rounding of a moving average depends on the window at which it has begun.
+    let has_average = transformations().any(|one| matches!(one, Transformation::MovingAverage(_)));
+    let needs_single_windows = subqueries_look_around || has_average;
+    Ok((windows, WindowInputs { step_windows_max, look_back, needs_single_windows }))
+}
+
+fn outermost_columns(prepared: &Prepared) -> Result<()> {
     if let Some(call) = prepared.calls.iter().find(|call| call.function.keeps_time()) {
         return Err(Fault::new(format!(
             "{} keeps the times of its rows, so a continuous query could not replace them after a late row: use max() \
@@ -33,23 +75,6 @@ pub(super) fn select(select: &Select) -> Result<Windows> {
     }
     if prepared.names.iter().any(|name| &**name == "time") {
         return Err(Fault::new("INTO writes no field named time: choose another name by AS"));
-    }
-    Ok(windows)
-}
-
-/// Checks the name of the query and that of its target.
-pub(super) fn names(ContinuousStatement { name, select, target, .. }: &ContinuousStatement) -> Result<()> {
-    if name.is_empty() || target.measurement.as_deref().is_some_and(|name| !meridian_types::name_is_valid(name)) {
-        return Err(Fault::new("a continuous query and its target need names that are not empty"));
-    }
-    let mut sources = BTreeSet::new();
-    for source in select.measurements() {
-        sources.insert(if let Names::One(name) = &source.name { Some(name) } else { None });
-    }
-    if target.measurement.is_some() && (sources.len() > 1 || sources.contains(&None)) {
-        return Err(Fault::new(
-            "several measurements could write the same point of one target: write INTO policy.:MEASUREMENT",
-        ));
     }
     Ok(())
 }
@@ -64,15 +89,12 @@ pub(super) fn columns(select: &Select) -> Result<Prepared> {
     Prepared::new(&select, &Schema::default(), &[], &Budget::default())
 }
 
-/// Checks a `SELECT` or a subquery. `windows` are those of the outermost one.
-fn any_level(select: &Select, windows: &Windows) -> Result<Prepared> {
+/// Checks a `SELECT` or a subquery. `windows` are those of the outermost one. Returns its columns, and true if a value
+/// of one of its subqueries depends on those around it.
+fn any_level(select: &Select, windows: &Windows) -> Result<(Prepared, bool)> {
     clauses(select)?;
     let prepared = columns(select)?;
-    let functions = || prepared.calls.iter().map(|call| call.function);
-    if !prepared.transformations.is_empty() || functions().any(|one| matches!(one, Function::Integral(_))) {
-        return Err(across_windows("a function such as derivative(), difference(), moving_average() or integral()"));
-    }
-    if functions().any(|one| matches!(one, Function::Sample(_))) {
+    if prepared.calls.iter().any(|call| matches!(call.function, Function::Sample(_))) {
         return Err(Fault::new("sample() gives other rows each time, so a continuous query cannot use it"));
     }
     if let Some((every, offset)) = select.every.filter(|_| !prepared.is_raw())
@@ -83,34 +105,34 @@ fn any_level(select: &Select, windows: &Windows) -> Result<Prepared> {
              these, and the same tz()"
         )));
     }
+    let mut looks_around = false;
     for source in &select.sources {
         let Source::Select(inner) = source else { continue };
-        if let Fill::Number(_) = inner.fill {
-            return Err(across_windows("fill() with a number in a subquery"));
+        if split_time(inner)?.0 != Times::default() {
+            return Err(Fault::new("a continuous query covers all time: leave time out of the WHERE of its subquery"));
         }
         let every = inner.every.or(select.every);
-        any_level(&Select { every, inherits_windows: inner.every.is_none(), ..(**inner).clone() }, windows)?;
+        let inner = Select { every, inherits_windows: inner.every.is_none(), ..(**inner).clone() };
+        let (columns, is_nested) = any_level(&inner, windows)?;
+        looks_around |= is_nested
+            || !matches!(inner.fill, Fill::Null | Fill::None)
+            || !columns.transformations.is_empty()
+            || columns.calls.iter().any(|call| matches!(call.function, Function::Integral(_)));
     }
-    Ok(prepared)
+    Ok((prepared, looks_around))
 }
 
 fn clauses(select: &Select) -> Result<()> {
-    match select.fill {
-        Fill::Previous => return Err(across_windows("fill(previous)")),
-        Fill::Linear => return Err(across_windows("fill(linear)")),
-        Fill::Null | Fill::None | Fill::Number(_) => {}
-    }
     if [select.limit, select.offset, select.series_limit, select.series_offset] != [0; 4] {
-        return Err(across_windows("LIMIT, OFFSET, SLIMIT or SOFFSET"));
+        return Err(Fault::new(
+            "LIMIT, OFFSET, SLIMIT and SOFFSET count across windows, which a continuous query cannot: apply them when \
+             you read the rollup",
+        ));
     }
     if select.descending == Some(true) {
         return Err(Fault::new("a continuous query has no order: leave out ORDER BY"));
     }
-    let Some(condition) = select.condition.clone() else { return Ok(()) };
-    let (times, rest) = times::split(condition, 0, &select.zone)?;
-    if times != Times::default() {
-        return Err(Fault::new("a continuous query covers all time, window by window: leave time out of WHERE"));
-    }
+    let (_, rest) = split_time(select)?;
     rest.iter().try_for_each(check_calls)?;
     Conditions::of(rest.as_ref(), &Fields::default()).map(drop)
 }
@@ -129,10 +151,4 @@ fn divide(inner: &Windows, outer: &Windows) -> bool {
     length % step == 0
         && inner.offset.after(0).rem_euclid(step) == outer.offset.after(0).rem_euclid(step)
         && (is_same_zone || inner.zone == TimeZone::UTC && ZONE_STEP_NANOS % step == 0)
-}
-
-fn across_windows(what: &str) -> Fault {
-    Fault::new(format!(
-        "{what} reads across windows, which a continuous query cannot: apply it when you read the rollup"
-    ))
 }

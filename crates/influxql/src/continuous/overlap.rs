@@ -3,12 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use meridian_language_core::{Name, Pattern, Result};
+use meridian_language_core::{Name, Pattern, Result, Scalar};
 use meridian_types::{Code, Failure, metrics};
 
 use super::{ContinuousQuery, check, policy_of};
-use crate::syntax::{Expression, Names, Select};
-use crate::wildcards::{is_wildcard, wildcard_of};
+use crate::syntax::{ColumnKind, Expression, Names, Operator, Select, Source};
+use crate::wildcards::{is_wildcard, prefix_of, wildcard_of};
 
 /// Names of fields that a query may write.
 #[derive(Clone, Debug)]
@@ -18,12 +18,20 @@ pub(super) enum FieldNames {
     Prefixed(String, Option<Names>),
 }
 
+/// A condition that a tag has one of some values, or none of them.
+#[derive(Debug)]
+struct TagCondition<'a> {
+    tag: &'a Name,
+    values: BTreeSet<&'a Name>,
+    is_negated: bool,
+}
+
 impl FieldNames {
     pub(super) fn of(select: &Select) -> Result<Vec<Self>> {
         let named = check::columns(select)?.names.into_iter().filter(|name| !name.is_empty()).map(Self::One);
         let wildcards = select.fields.iter().filter(|field| is_wildcard(&field.expression)).map(|field| {
             let prefix = match &field.expression {
-                Expression::Call(_, function, _) => format!("{}_", field.alias.as_deref().unwrap_or(function)),
+                Expression::Call(_, function, _) => prefix_of(field.alias.as_deref().unwrap_or(function)),
                 _ => String::new(),
             };
             Self::Prefixed(prefix, wildcard_of(&field.expression))
@@ -45,17 +53,95 @@ impl FieldNames {
     }
 }
 
+impl<'a> TagCondition<'a> {
+    /// Returns those that all rows of a condition meet.
+    fn all_of(condition: &'a Expression) -> Vec<Self> {
+        let Expression::Binary(first, others) = condition else { return Vec::new() };
+        let parts = || std::iter::once(&**first).chain(others.iter().map(|(_, other)| other));
+        match others[..] {
+            [(Operator::And, _), ..] => parts().flat_map(Self::all_of).collect(),
+            [(Operator::Or, _), ..] => {
+                let alternatives = parts().map(|part| Self::comparison(part).filter(|one| !one.is_negated));
+                let either = |one: Option<Self>, other: Option<Self>| {
+                    let (mut one, other) = one.zip(other).filter(|(one, other)| one.tag == other.tag)?;
+                    one.values.extend(other.values);
+                    Some(one)
+                };
+                alternatives.reduce(either).flatten().into_iter().collect()
+            }
+            _ => Self::comparison(condition).into_iter().collect(),
+        }
+    }
+
+    fn comparison(condition: &'a Expression) -> Option<Self> {
+        let Expression::Binary(first, others) = condition else { return None };
+        match (&**first, &others[..]) {
+            (
+                Expression::Column(tag, None | Some(ColumnKind::Tags)),
+                [(operator @ (Operator::Eq | Operator::NotEq), Expression::Literal(Scalar::Text(value)))],
+            ) => Some(Self { tag, values: BTreeSet::from([value]), is_negated: *operator == Operator::NotEq }),
+            _ => None,
+        }
+    }
+
+    /// True if no series meets both.
+    fn excludes(&self, other: &Self) -> bool {
+        self.tag == other.tag
+            && match (self.is_negated, other.is_negated) {
+                (false, false) => self.values.is_disjoint(&other.values),
+                (false, true) => self.values.is_subset(&other.values),
+                (true, false) => other.values.is_subset(&self.values),
+                (true, true) => false,
+            }
+    }
+}
+
 impl ContinuousQuery {
     /// Refuses this query beside others, which are free of conflicts among themselves.
     pub fn check_beside(&self, others: &[&Self]) -> Result<(), Failure> {
+        self.clone().beside(others).map(drop)
+    }
+
+    /// Like [`Self::check_beside`]. Returns the query with its [separating tags](Self::separating_tags).
+    pub fn beside(mut self, others: &[&Self]) -> Result<Self, Failure> {
+        let rivals = others.iter().filter(|other| self.may_write_fields_of(other));
+        let tags = rivals.map(|rival| {
+            self.tag_that_separates(rival).ok_or_else(|| {
+                let text = format!(
+                    "the continuous query {} could write the same points: use another measurement or retention policy, \
+                     or name the fields differently by AS",
+                    rival.definition
+                );
+                Failure::new(Code::BadQuery, text)
+            })
+        });
+        self.separating_tags = tags.collect::<Result<_, _>>()?;
+        self.check_cycles(others).map(|()| self)
+    }
+
+    /// Returns the tags by whose values alone its points differ from those of an older query. It must not run if a
+    /// source has a field of such a name, since its condition would then test that field.
+    pub fn separating_tags(&self) -> impl Iterator<Item = &str> {
+        self.separating_tags.iter().map(|tag| &**tag)
+    }
+
+    fn tag_that_separates(&self, other: &Self) -> Option<Name> {
+        let those = other.conditions_on_groups();
+        let mut these = self.conditions_on_groups().into_iter();
+        these.find(|own| those.iter().any(|that| own.excludes(that))).map(|own| Name::clone(own.tag))
+    }
+
+    /// Returns conditions that all its points meet.
+    fn conditions_on_groups(&self) -> Vec<TagCondition<'_>> {
+        let select = &self.statement.select;
+        // Around a subquery, a name may mean one of its columns.
+        let is_direct = select.sources.iter().all(|source| matches!(source, Source::MeasurementSource(_)));
+        let all = self.condition.iter().flat_map(TagCondition::all_of);
+        all.filter(|condition| is_direct && select.groups_by(condition.tag)).collect()
+    }
+
+    fn check_cycles(&self, others: &[&Self]) -> Result<(), Failure> {
         let refusal = |text: String| Err(Failure::new(Code::BadQuery, text));
-        if let Some(rival) = others.iter().find(|other| self.may_write_points_of(other)) {
-            return refusal(format!(
-                "the continuous query {} could write the same points: use another measurement or retention policy, or \
-                 name the fields differently by AS",
-                rival.definition
-            ));
-        }
         if self.feeds(self) {
             return refusal(
                 "the continuous query would read its own rows, which is a cycle: write into another measurement or \
@@ -78,7 +164,7 @@ impl ContinuousQuery {
         Ok(())
     }
 
-    fn may_write_points_of(&self, other: &Self) -> bool {
+    fn may_write_fields_of(&self, other: &Self) -> bool {
         self.target_policy() == other.target_policy()
             && other.written_measurements().iter().any(|names| self.may_write(names))
             && self.fields.iter().any(|own| other.fields.iter().any(|field| own.may_overlap(field)))

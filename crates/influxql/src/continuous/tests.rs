@@ -54,27 +54,20 @@ fn what_cannot_be_computed_window_by_window_is_refused() {
         ("mean(v) FROM m GROUP BY time(1h)", "expected INTO"),
         ("mean(v) INTO t FROM m GROUP BY time(0s)", "longer than nothing"),
         ("average(*) INTO t FROM m GROUP BY time(1h)", "undefined function"),
-        ("derivative(mean(*)) INTO t FROM m GROUP BY time(1h)", "across windows"),
-        ("1 + cumulative_sum(sum(v)) INTO t FROM m GROUP BY time(1h)", "across windows"),
-        ("integral(v) INTO t FROM m GROUP BY time(1h)", "across windows"),
-        ("mean(v) INTO t FROM m GROUP BY time(1h) fill(previous)", "across windows"),
-        ("mean(v) INTO t FROM m GROUP BY time(1h) fill(linear)", "across windows"),
+        ("1 + cumulative_sum(sum(v)) INTO t FROM m GROUP BY time(1h)", "all earlier windows"),
+        ("moving_average(mean(v), 5000) INTO t FROM m GROUP BY time(1h)", "over the limit of 1000"),
         ("mean(v) INTO t FROM m GROUP BY time(1h) LIMIT 1", "across windows"),
         ("mean(v) INTO t FROM m GROUP BY time(1h), * SLIMIT 1", "across windows"),
-        ("mean(d) INTO t FROM (SELECT difference(v) AS d FROM m) GROUP BY time(1h)", "across windows"),
-        ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m GROUP BY time(1m) fill(0)) GROUP BY time(1h)", "across"),
         ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m GROUP BY time(7m)) GROUP BY time(1h)", "lie across"),
         ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m GROUP BY time(1m, 1s)) GROUP BY time(1h)", "lie across"),
         ("sum(x) INTO t FROM (SELECT max(v) AS x FROM m) GROUP BY time(1d) tz('Asia/Tokyo')", "lie across"),
         ("sum(x) INTO t FROM (SELECT max(v) AS x INTO u FROM m) GROUP BY time(1h)", "subquery takes no INTO"),
-        ("mean(v) INTO t FROM m WHERE time > now() - 1d GROUP BY time(1h)", "leave time out"),
+        ("mean(v) INTO t FROM (SELECT v FROM m WHERE time > now() - 1d) GROUP BY time(1h)", "leave time out"),
         ("mean(v) INTO t FROM m WHERE mean(v) > 1 GROUP BY time(1h)", "invalid function call"),
         ("top(v, 3) INTO t FROM m GROUP BY time(1h)", "keeps the times"),
         ("sample(v, 1) INTO t FROM m GROUP BY time(1h)", "other rows each time"),
         ("distinct(v) INTO t FROM m GROUP BY time(1h)", "several values"),
         ("mean(v) AS time INTO t FROM m GROUP BY time(1h)", "no field named time"),
-        ("mean(v) INTO t FROM m, n GROUP BY time(1h)", ":MEASUREMENT"),
-        ("mean(v) INTO t FROM /m/ GROUP BY time(1h)", ":MEASUREMENT"),
         ("mean(v) INTO \"\" FROM m GROUP BY time(1h)", "not empty"),
     ] {
         let message = query(select).expect_err(select).message;
@@ -88,6 +81,61 @@ fn what_cannot_be_computed_window_by_window_is_refused() {
     ] {
         query(select).expect(select);
     }
+}
+
+#[test]
+fn a_query_knows_how_far_it_looks_back_and_warns_of_what_has_no_effect() {
+    for (select, look_back, needs_single_windows, warning) in [
+        ("integral(v) INTO t FROM m GROUP BY time(1h)", 0, false, ""),
+        ("derivative(mean(*)), difference(last(v)) INTO t FROM m GROUP BY time(1h)", 1, false, ""),
+        ("moving_average(mean(v), 4) INTO t FROM m GROUP BY time(1h)", 3, true, ""),
+        ("sum(d) INTO t FROM (SELECT difference(v) AS d FROM m) GROUP BY time(1h)", 0, true, ""),
+        ("mean(v) INTO t FROM m GROUP BY time(1h) fill(linear)", 0, false, "have no effect"),
+        ("mean(v) INTO t FROM m WHERE time > now() - 10m AND a = 'x' GROUP BY time(1h)", 0, false, "on time"),
+        ("mean(v) INTO t FROM /^p/ GROUP BY time(1h)", 0, false, "last name"),
+    ] {
+        let query = ContinuousQuery::parse(&printed(&statement(select))).expect(select);
+        assert_eq!((query.look_back_windows(), query.needs_single_windows()), (look_back, needs_single_windows));
+        let warnings = String::from_iter(query.warnings());
+        assert!(warnings.contains(warning) && warnings.is_empty() == warning.is_empty(), "{select}: {warnings}");
+    }
+}
+
+#[test]
+fn conditions_on_a_tag_of_the_groups_keep_two_queries_apart() {
+    let query = |rest: &str| query(&format!("max(v) INTO d.b.m FROM d.a.m WHERE {rest}, time(1h)")).expect(rest);
+    let older = query("v > 0 AND (kind = 'a' OR kind = 'b') GROUP BY *");
+    for (rest, is_apart) in [
+        ("kind = 'c' GROUP BY kind", true),
+        ("kind != 'a' AND kind = 'c' AND time > 0 GROUP BY /k/", true),
+        ("kind = 'b' GROUP BY *", false),
+        ("kind != 'a' GROUP BY *", false),
+        ("kind = 'c' GROUP BY other", false),
+        ("kind = 'c' OR v > 1 GROUP BY *", false),
+        ("kind::field = 'c' GROUP BY *", false),
+    ] {
+        let tags = query(rest).beside(&[&older]).ok().map(|query| String::from_iter(query.separating_tags()));
+        assert_eq!(tags.as_deref(), is_apart.then_some("kind"), "{rest}");
+    }
+}
+
+#[test]
+fn a_delete_of_old_rows_protects_the_ended_windows_that_depend_on_them() {
+    use meridian_query::{MatchOp, Matcher, Selection};
+    let second = |count: i64| Timestamp::default().saturating_add(count * 1_000_000_000);
+    let matchers = ["a", "b"].map(|tag| Matcher::new(tag, MatchOp::Eq, "x").unwrap());
+    let cut = |select: &str, end| {
+        let delete = Selection::builder(TimeRange::new(Timestamp::MIN, second(end)).unwrap());
+        let delete = delete.measurement(Some("m".into())).matchers(matchers.clone()).build().unwrap();
+        let protected = query(select).unwrap().cut_by(&delete, second(55))?;
+        let Selection { measurement, matchers, .. } = Selection::decode(&protected.series).unwrap();
+        Some((protected.range.end(), measurement.is_some(), matchers.len()))
+    };
+    let sums = "sum(v) INTO y.:MEASUREMENT FROM m GROUP BY time(10s), a";
+    assert_eq!([20, 21, 50].map(|end| cut(sums, end)), [20, 30, 50].map(|end| Some((second(end), true, 1))));
+    assert_eq!(cut(sums, 51), None, "it has emptied the source");
+    let steps = "difference(max(v)) INTO t FROM m GROUP BY time(10s)";
+    assert_eq!([21, 41].map(|end| cut(steps, end)), [40, 50].map(|end| Some((second(end), false, 0))));
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! The area under a curve, window by window. A line between two windows is cut at the end of the earlier one. The areas
-//! are the same for both orders of time.
+//! are the same for both orders of time. A continuous query draws no such line, as in InfluxDB.
 
 use meridian_language_core::Scalar;
 use meridian_query::kernels::Moments;
@@ -39,6 +39,11 @@ impl Integral {
     /// Takes the next row in the order of the answer. Returns the area of a window that is complete.
     pub(super) fn add(&mut self, row: InputRow<'_>, window: i64, frame: &TimeFrame) -> Option<Point> {
         let value = row.value.as_float()?;
+        if frame.step_windows_max.is_some() && self.open.is_some_and(|open| open.window != window) {
+            let area = std::mem::replace(self, Self::new(self.unit)).finish(frame).next();
+            self.add(row, window, frame);
+            return area;
+        }
         self.latest_time = self.latest_time.max(row.time);
         if let Some(open) = self.open.as_mut().filter(|open| open.time == row.time) {
             open.last = value;

@@ -81,10 +81,10 @@ impl StoredRows {
         self.leaf.clone()
     }
 
-    /// True if writing this value would not change the row that was sought last.
-    pub(super) fn has(&self, field: &str, value: &Value) -> bool {
-        let column = self.fields.binary_search_by_key(&field, String::as_str).ok().filter(|_| self.is_found);
-        let stored = column.and_then(|column| self.batch.columns[column].value(self.next_row));
-        stored.is_some_and(|stored| value.as_ref().stored_as(stored.field_type()).to_value() == stored)
+    /// Compares a value with that of the row that was sought last. Returns `None` if the row has none in this field.
+    pub(super) fn equals(&self, field: &str, value: &Value) -> Option<bool> {
+        let column = self.fields.binary_search_by_key(&field, String::as_str).ok().filter(|_| self.is_found)?;
+        let stored = self.batch.columns[column].value(self.next_row)?;
+        Some(value.as_ref().stored_as(stored.field_type()).to_value() == stored)
     }
 }

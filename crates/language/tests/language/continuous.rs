@@ -11,7 +11,7 @@ use proptest::sample::select;
 use super::script::{WAYS, now};
 use super::world::{Way, World};
 
-const SELECTS: [&str; 6] = [
+const SELECTS: [&str; 11] = [
     "mean(v), count(w) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), *",
     "sum(*) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), b",
     "max(v), w INTO answers.autogen.t FROM answers.autogen.m WHERE a != 'x' GROUP BY time(10s, 3s)",
@@ -19,6 +19,11 @@ const SELECTS: [&str; 6] = [
     "min(v) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), a, b tz('Asia/Kolkata')",
     "sum(x) INTO answers.autogen.t FROM (SELECT max(v) AS x FROM answers.autogen.m GROUP BY time(5s), *) \
      GROUP BY time(10s), a",
+    "integral(v), mean(w) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), * fill(linear)",
+    "difference(last(v)), max(w) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(10s), a fill(previous)",
+    "non_negative_derivative(max(*), 1s) INTO answers.autogen.t FROM answers.autogen.m GROUP BY time(5s)",
+    "sum(*) AS \"\" INTO answers.autogen.t FROM answers.autogen./^[mn]$/ GROUP BY time(10s), a",
+    "max(v) INTO answers.autogen.t FROM answers.autogen.m WHERE time > now() - 1s AND a = 'x' GROUP BY time(10s)",
 ];
 
 fn query(select: &str) -> ContinuousQuery {
@@ -43,12 +48,12 @@ fn run(lines: &str, query: &ContinuousQuery, task: ContinuousTask, way: Way) -> 
 
 fn any_line() -> impl Strategy<Value = String> {
     let tags = select(&["", ",a=x", ",a=y", ",b=x", ",a=x,b=y", ",a=xx,b=x"][..]);
-    (tags, select(&["v=", "w=", "w=1,v="][..]), 0..9, 0..90)
-        .prop_map(|(tags, fields, value, second)| format!("m{tags} {fields}{value} {second}\n"))
+    (select(&["m", "m", "m", "n"][..]), tags, select(&["v=", "w=", "w=1,v="][..]), 0..9, 0..90)
+        .prop_map(|(name, tags, fields, value, second)| format!("{name}{tags} {fields}{value} {second}\n"))
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
+    #![proptest_config(ProptestConfig::with_cases(120))]
 
     #[test]
     fn pieces_give_the_rows_of_the_whole_and_a_second_run_writes_none(
@@ -102,4 +107,41 @@ fn the_last_row_is_that_of_any_source() {
         assert!(last(0, 50).contains("[[37000000000]]") && last(0, 30).contains("[[25000000000]]"), "{}", last(0, 50));
         assert!(!last(10, 20).contains("values"));
     }
+}
+
+/// Returns the lines that the windows of the first minute write, each computed by itself.
+fn written(statement: &str, lines: &str) -> String {
+    let query =
+        ContinuousQuery::parse(&format!("CREATE CONTINUOUS QUERY q ON answers {statement} END")).expect("valid");
+    let window = |start| run(lines, &query, ContinuousTask::Refresh(windows(&query, start, start + 10)), WAYS[0]).0;
+    (0..60).step_by(10).flat_map(window).collect()
+}
+
+#[test]
+fn a_window_has_its_own_rows_and_looks_back_as_far_as_it_is_resampled() {
+    let lines = "m v=1 0\nm v=3 5\nm v=7 12\nm v=9 14\nm v=20 40\nm v=22 55\n";
+    let of = |resample: &str, columns: &str, source: &str| {
+        let select = format!("SELECT {columns} AS x INTO answers.autogen.t FROM {source} GROUP BY time(10s)");
+        written(&format!("{resample} BEGIN {select}"), lines)
+    };
+    let raw = "answers.autogen.m";
+    assert_eq!(of("", "integral(v)", raw), "t x=10 0\nt x=16 10\nt x=0 50\n");
+    assert_eq!(of("", "difference(last(v))", raw), "t x=6 10\nt x=2 50\n");
+    assert_eq!(of("RESAMPLE FOR 30s", "difference(last(v))", raw), "t x=6 10\nt x=11 40\nt x=2 50\n");
+    assert_eq!(of("", "moving_average(last(v), 2)", raw), "t x=6 10\nt x=21 50\n");
+    assert_eq!(of("", "sum(d)", &format!("(SELECT difference(v) AS d FROM {raw})")), "t x=2 0\nt x=2 10\n");
+}
+
+#[test]
+fn of_several_measurements_the_last_one_gives_the_value_of_a_point() {
+    let select = "BEGIN SELECT sum(*) AS \"\" INTO answers.autogen.t FROM answers.autogen./^[mn]/ GROUP BY time(10s)";
+    assert_eq!(written(select, "m v=1,w=5 1\nn v=2 2\nm v=3 11\n"), "t v=2,w=5 0\nt v=3 10\n");
+}
+
+#[test]
+fn a_comparison_counts_only_the_values_that_it_would_replace() {
+    let (query, lines) = (query(SELECTS[0]), "m v=1 1\nm v=3 11\nm v=5 21\nt mean=1 0\nt mean=2 10\n");
+    let (written, answer) = run(lines, &query, ContinuousTask::Compare(windows(&query, 0, 30)), WAYS[0]);
+    assert!(written.is_empty() && answer.contains(r#""values":[[0,1]]"#), "{answer}");
+    assert!(run(lines, &query, ContinuousTask::FindFirstRow, WAYS[0]).1.contains("[[1000000000]]"));
 }

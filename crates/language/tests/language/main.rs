@@ -9,6 +9,7 @@ mod influxql_costs; // memory, rows and requests of InfluxQL
 mod influxql_ways; // random InfluxQL, whose answer must not depend on push-down
 mod limits; // short questions that ask for very much
 mod metrics; // metrics as measurements
+mod outputs; // rows that Flux writes
 mod prometheus_api; // lists, metadata and remote read
 mod script; // questions and answers as text
 mod ways; // random questions, whose answer must not depend on push-down

@@ -12,6 +12,7 @@ mod recovered;
 mod replaced;
 mod restored;
 mod rule_files;
+mod tasks;
 
 use std::collections::BTreeMap;
 

@@ -394,6 +394,26 @@ groups:
           description: Its rollup lacks the newest windows and late rows.
           runbook_url: docs/operating/runbook.md#meridiancontinuousquerybehind
 
+      - alert: MeridianTaskFails
+        expr: max by (cluster) (meridian_router_tasks_failing) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: The last run of a Flux task has had an error
+          description: Its rollup lacks the rows of that run.
+          runbook_url: docs/operating/runbook.md#meridiantaskfails
+
+      - alert: MeridianTaskBehind
+        expr: max by (cluster) (meridian_router_tasks_lag_seconds) > 600
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: A Flux task is {{ $value | humanizeDuration }} behind
+          description: Its rollup lacks the newest rows.
+          runbook_url: docs/operating/runbook.md#meridiantaskbehind
+
       - alert: MeridianRuleFails
         expr: |
           max by (cluster) (meridian_router_rules_failing) > 0

@@ -85,12 +85,21 @@ impl ContinuousQueries for NodeService {
     async fn save_progress(&self, request: Request<v1::ContinuousProgress>) -> Served<v1::ContinuousChangeReply> {
         self.change_continuous(ContinuousChange::SaveProgress(request.get_ref().encode_to_vec())).await
     }
+
+    async fn protect_windows(&self, request: Request<v1::ProtectWindowsRequest>) -> Served<v1::ContinuousChangeReply> {
+        let added = request.into_inner().added.into_iter().map(TryInto::try_into).collect::<Result<_, ConvertError>>();
+        self.apply_continuous(Command::ProtectWindows(added.map_err(|error| status((error.into(), None)))?)).await
+    }
 }
 
 impl NodeService {
     async fn change_continuous(&self, change: ContinuousChange) -> Served<v1::ContinuousChangeReply> {
+        self.apply_continuous(Command::Continuous(change)).await
+    }
+
+    async fn apply_continuous(&self, command: Command) -> Served<v1::ContinuousChangeReply> {
         let node = self.node()?;
-        node.command(&Command::Continuous(change), deadline_in(&node.env, 0)).await.map_err(status)?;
+        node.command(&command, deadline_in(&node.env, 0)).await.map_err(status)?;
         Ok(Response::new(v1::ContinuousChangeReply { version: node.catalogue().version() }))
     }
 }

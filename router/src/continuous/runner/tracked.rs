@@ -80,14 +80,18 @@ impl TrackedQuery {
         self.backlog.add(saved.ranges().iter().copied());
     }
 
-    /// Adds the windows that overlap these ranges, which had changed by `time`.
+    /// Adds the windows that depend on these ranges, which had changed by `time`.
     pub(super) fn note_changes(&mut self, ranges: &[TimeRange], time: Timestamp) {
         let Ok(query) = &self.query else { return };
         let first = if Mutant::IgnoreLateRow.is_planted() { time } else { Timestamp::MIN };
         self.backlog.add(ranges.iter().filter(|range| range.end() > first).filter_map(|range| {
             let (start, _) = query.window_around(range.start().max(first));
             let (_, end) = query.window_around(range.end().saturating_add(-1));
-            TimeRange::new(start, end).ok()
+            TimeRange::new(
+                start,
+                if Mutant::SkipDependentWindow.is_planted() { end } else { query.dependents_end(end) },
+            )
+            .ok()
         }));
     }
 
@@ -102,9 +106,9 @@ impl TrackedQuery {
 
     /// Starts the next piece, if one is due.
     pub(super) fn start(&mut self, time: Timestamp, now: Instant) -> Option<(Arc<ContinuousQuery>, Piece)> {
-        let query = self.query.as_ref().ok().filter(|_| self.databases.is_some())?;
+        let (query, databases) = self.query.as_ref().ok().zip(self.databases.as_ref())?;
         let (open_start, open_end) = query.window_around(time);
-        let resample = query.resample_nanos().filter(|_| now >= self.next_resample);
+        let resample = databases.resample_nanos(query).filter(|_| now >= self.next_resample);
         let end = if resample.is_some() { open_end } else { open_start };
         let piece = self.backlog.start(end, query.window_nanos(), now)?;
         if let Some(nanos) = resample.filter(|_| piece.range.end() > open_start) {

@@ -149,7 +149,7 @@ fn no_sender_is_told_to_throw_away_what_may_be_stored_later() {
         let is_final = matches!(code.kind(), Kind::Fix | Kind::Exists)
             || matches!(code, Code::NoDatabase | Code::NoMeasurement | Code::NoSuchPath | Code::NoToken)
             || matches!(code, Code::Unauthenticated | Code::Forbidden | Code::Tls | Code::NoBackup)
-            || *code == Code::NoRuleFile;
+            || matches!(code, Code::NoRuleFile | Code::NoTask);
         for dialect in [Dialect::V1, Dialect::V2] {
             let status = dialect.status(*code).as_u16();
             let goes_on = matches!(status, 400..500) && (dialect == Dialect::V1 || status != 429);

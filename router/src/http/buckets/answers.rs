@@ -6,10 +6,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::requests::Rule;
-use super::{SECOND_NANOS, id};
-
-/// Id of the organisation.
-const ORGANISATION: u64 = 1;
+use super::{ORGANISATION, SECOND_NANOS, id};
 
 /// One retention policy of a database.
 #[derive(Debug, Serialize, ToSchema)]

@@ -1,0 +1,130 @@
+"""Rollups of power and meter readings: the values of InfluxDB's continuous queries, which outlast trimmed raw rows."""
+
+import random
+import tempfile
+import time
+from pathlib import Path
+
+import pytest
+
+from downsampling.test_continuous_queries import DAY, HOUR, PAST, RollupCase
+from harness.http_client import post, query
+from harness.influx_server import influx_server
+
+pytestmark = pytest.mark.slow
+
+MIDNIGHT = PAST - 12 * HOUR
+DAILY = "SELECT sum(kwh) INTO year.meter FROM meter GROUP BY time(1d), *"
+# The clause RESAMPLE, the columns, the source with its condition, and what follows the windows.
+QUERIES = [
+    ("", "mean(w), last(kwh)", "m", ", * fill(linear)"),
+    ("", "max(x)", "(SELECT abs(w - 50) AS x FROM m)", ", id fill(previous)"),
+    ("", "mean(w)", "m WHERE time > now() - 10m AND id = '1'", ""),
+    ("", "integral(w) / 3600 AS wh", "m", ", *"),
+    ("", "difference(last(kwh))", "m", ", *"),
+    ("", "non_negative_derivative(max(w), 1s)", "m", ", *"),
+    ("RESAMPLE FOR 6s", "non_negative_difference(last(kwh))", "m", ", *"),
+    ("", "sum(d)", "(SELECT difference(kwh) AS d FROM m GROUP BY *)", ", *"),
+    ("", "max(w)", "/^m/", ", *"),
+]
+
+
+class Meters(RollupCase):
+    def setUp(self):
+        self.start_cluster()
+        self.prepare()
+
+    def rounded(self, url, statement):
+        found = query(url, statement, db="plant").get("series", [])
+        return [(one.get("tags"), [[round(cell, 9) for cell in row] for row in one["values"]]) for one in found]
+
+    @pytest.mark.tools("influxdb")
+    def test_the_values_are_those_that_influxdb_writes(self):
+        peer = self.enterContext(influx_server(Path(self.enterContext(tempfile.TemporaryDirectory()))))
+        query(peer, "CREATE DATABASE plant; CREATE RETENTION POLICY year ON plant DURATION INF REPLICATION 1")
+        for number, (resample, columns, source, rest) in enumerate(QUERIES):
+            select = f"SELECT {columns} INTO year.t{number} FROM {source} GROUP BY time(2s){rest}"
+            for url in [peer, self.url]:
+                statement = f"CREATE CONTINUOUS QUERY q{number} ON plant {resample} BEGIN {select} END"
+                self.assertNotIn("error", query(url, statement), statement)
+        # InfluxDB computes only the windows that end while it runs, so all rows lie ahead.
+        start, draw, lines = (int(time.time()) + 10) // 2 * 2_000, random.Random(1), []
+        for name, sensor in [("m", 1), ("m", 2), ("more", 3)]:
+            times = [
+                at
+                for window in (0, 1, 2, 4, 5, 8)
+                for at in draw.sample(range(window * 2_000, window * 2_000 + 2_000, 250), 3)
+            ]
+            lines += [f"{name},id={sensor} w={draw.randrange(100)},kwh={at * sensor / 8} {start + at}" for at in times]
+        for url in [peer, self.url]:
+            self.assertEqual(post(f"{url}/write", "\n".join(lines), db="plant", precision="ms")[0], 204)
+        time.sleep(start / 1_000 + 22 - time.time())
+        for number, (_, columns, *_) in enumerate(QUERIES):
+            with self.subTest(columns):
+                statement = f"SELECT * FROM year.t{number} GROUP BY *"
+                expected = self.rounded(peer, statement)
+                self.assertTrue(expected)
+                self.eventually(lambda statement=statement: self.rounded(self.url, statement), expected)
+
+    def test_a_late_reading_corrects_its_hour_and_the_next(self):
+        self.write("\n".join(f"meter kwh={10 * hour} {PAST + hour * HOUR}" for hour in range(3)))
+        self.create("hourly", "SELECT difference(last(kwh)) AS used INTO year.meter FROM meter GROUP BY time(1h)")
+        self.shows([[PAST + HOUR, 10], [PAST + 2 * HOUR, 10]], "SELECT used FROM year.meter")
+        self.settle()
+        self.write(f"meter kwh=17 {PAST + HOUR + 60}")
+        self.shows([[PAST + HOUR, 17], [PAST + 2 * HOUR, 3]], "SELECT used FROM year.meter")
+
+    def write_a_day(self):
+        lines = ["meter,id=a kwh=1", "meter,id=b kwh=1", "room c=20"]
+        self.write("\n".join(f"{line} {MIDNIGHT + hour * HOUR}" for line in lines for hour in range(24)))
+
+    def sums(self):
+        return [row[1] for row in self.rows("SELECT sum FROM year.meter GROUP BY id")]
+
+    def test_trimmed_rows_change_no_rollup_even_after_a_restore(self):
+        self.write_a_day()
+        self.create("daily", DAILY)
+        self.eventually(self.sums, [24, 24])
+        self.ask(f"DELETE FROM autogen.meter WHERE id = 'a' AND time < {MIDNIGHT + 18 * HOUR}s")
+        self.create("rooms", "SELECT mean(c) INTO year.room FROM room GROUP BY time(1d)")
+        self.write(f"meter,id=b kwh=1 {MIDNIGHT + 1}")
+        self.shows([[MIDNIGHT, 20]], "SELECT mean FROM year.room")
+        self.eventually(self.sums, [24, 25])
+        archive = str(Path(self.cluster.folder) / "backups")
+        self.cluster.meridian("backup", "create", archive)
+        self.ask("DROP DATABASE plant")
+        self.cluster.meridian("backup", "restore", archive, "--db", "plant")
+        self.write(f"meter,id=b kwh=1 {MIDNIGHT + 2}")
+        self.eventually(self.sums, [24, 26])
+
+    def test_rows_that_replace_an_emptied_source_are_rolled_up(self):
+        self.write_a_day()
+        self.create("daily", DAILY)
+        self.eventually(self.sums, [24, 24])
+        self.ask("DELETE FROM autogen.meter WHERE time < now()")
+        self.write(f"meter,id=a kwh=5 {MIDNIGHT}")
+        self.eventually(self.sums, [5, 24])
+
+    def test_an_imported_rollup_keeps_the_window_whose_raw_rows_begin_late(self):
+        self.write("\n".join(f"meter kwh=1 {MIDNIGHT - DAY + hour * HOUR}" for hour in range(18, 48)))
+        self.write(f"meter sum=24 {MIDNIGHT - DAY}\nmeter sum=99 {MIDNIGHT}", rp="year")
+        self.create("daily", DAILY)
+        self.shows([[MIDNIGHT - DAY, 24], [MIDNIGHT, 24]], "SELECT sum FROM year.meter")
+        self.settle()
+        self.assertEqual(self.sums(), [24, 24])
+
+    def test_two_queries_share_a_field_by_a_tag_but_not_by_a_field(self):
+        self.write(f'm,kind=a v=1 {PAST}\nm,kind=b v=2 {PAST}\nm,kind=b v=4,state="on" {PAST + 1}')
+        select = "SELECT {}(v) AS v INTO year.{} FROM m WHERE {} GROUP BY time(1h), *"
+        self.create("a", select.format("sum", "m", "kind = 'a'"))
+        self.create("b", select.format("mean", "m", "kind = 'b'"))
+        self.shows([[PAST, "a", 1], [PAST, "b", 3]], "SELECT * FROM year.m")
+        self.create("started", select.format("sum", "n", "state = 'on'"))
+        self.assertIn("is a field", self.refusal("stopped", select.format("sum", "n", "state = 'off'")))
+
+    def test_a_policy_that_keeps_one_window_has_the_open_one(self):
+        self.ask("CREATE RETENTION POLICY today ON plant DURATION 1d REPLICATION 1")
+        self.write(f"meter kwh=3 {int(time.time())}")
+        start = int(time.time()) - 12 * HOUR
+        self.create("today", f"SELECT sum(kwh) INTO today.meter FROM meter GROUP BY time(1d, {start % DAY}s)")
+        self.shows([[start, 3]], "SELECT sum FROM today.meter")
