@@ -59,6 +59,12 @@ use_crate() {
     export PATH="$MERIDIAN_TEST_TOOLS/$1/bin:$PATH"
 }
 
+# use_pypi NAME PACKAGE==VERSION...: makes a Python with only these packages, and puts it on the PATH as NAME-python.
+use_pypi() {
+    install_once "$1" "$(python3 --version) ${*:2}" install_pypi "$1" "${@:2}"
+    export PATH="$MERIDIAN_TEST_TOOLS/$1/programs:$PATH"
+}
+
 # use_influx_inspect: puts this program of InfluxDB 1 on the PATH. Debian has only its source. Needs root the first time.
 use_influx_inspect() {
     install_once influx_inspect any build_influx_inspect
@@ -93,6 +99,27 @@ use_alertmanager() {
         [ -e "$folder/$name" ] ||
             install -D -m 644 "$MERIDIAN_TEST_TOOLS/prometheus-alertmanager$folder/$name" "$folder/$name"
     done
+}
+
+use_pgbouncer() {
+    use_system libc-ares2 libevent-2.1-7
+    use_debian pgbouncer
+    export PATH="$MERIDIAN_TEST_TOOLS/pgbouncer/usr/sbin:$PATH"
+}
+
+# Debian's server is of 2018. chDB is today's engine, without a server.
+use_clickhouse() {
+    use_system clickhouse-common
+    use_debian clickhouse-server
+    export PATH="$MERIDIAN_TEST_TOOLS/clickhouse-server/usr/sbin:$PATH"
+    use_pypi chdb chdb-core==26.9.0
+}
+
+# These are enough for SQL. Flink's other requirements are for functions in Python.
+use_flink() {
+    command -v java >/dev/null || use_system default-jre-headless
+    use_pypi flink apache-flink==2.3.0 apache-flink-libraries==2.3.0 py4j==0.10.9.7 cloudpickle==3.1.1 \
+        python-dateutil==2.9.0.post0 pytz==2026.6 ruamel.yaml==0.18.10 six==1.17.0 typing_extensions==4.16.0
 }
 
 use_javascript_clients() {
@@ -172,6 +199,14 @@ unpack_debian_unstable() (
 
 install_conda() {
     timeout 300 micromamba create --quiet --yes --prefix "$1/env" --override-channels --channel conda-forge "$2"
+}
+
+install_pypi() {
+    python3 -m venv "$1/env" && mkdir -p "$1/programs" &&
+        timeout 600 "$1/env/bin/pip" install --quiet --disable-pip-version-check --no-input --no-compile --no-deps \
+            "${@:3}" &&
+        printf '#!/bin/sh\nexec "%s" "$@"\n' "$1/env/bin/python" >"$1/programs/$2-python" &&
+        chmod +x "$1/programs/$2-python"
 }
 
 install_npm() {

@@ -3,20 +3,23 @@
 import json
 import os
 import random
+import ssl
 import tempfile
+import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
-from harness.feed_copies import Database, RandomChanges, nanoseconds
+from harness.feed_copies import Database, RandomChanges, copy_of, nanoseconds
 from harness.pipelines import Connect, PipelineTest
 from harness.postgres_server import PASSWORD, PostgresServer
 from harness.routers import small_cluster
-from harness.settings import SEED
+from harness.settings import REPOSITORY, SEED
 
 
 class ChangesTest(PipelineTest):
@@ -45,6 +48,15 @@ class ChangesTest(PipelineTest):
     def start(self, file: str) -> Connect:
         return Connect(self, file, "--state", str(self.folder / "state"))
 
+    def recipe(self, name: str, page: str, replacements: dict[str, str]) -> str:
+        """Returns a file of deploy/examples/targets, with the addresses of the test. The page must show the file."""
+        text = (REPOSITORY / "deploy/examples/targets" / name).read_text()
+        self.assertIn(f"\n{text}```", (REPOSITORY / "docs/using" / page).read_text())
+        for old, new in replacements.items():
+            self.assertIn(old, text)
+            text = text.replace(old, new)
+        return text.replace('database = "plant"', f'database = "{self.db.name}"')
+
     def assert_stops(self, run: Connect, code: int, text: str) -> None:
         self.assertEqual(run.process.wait(90), code, run.log())
         self.assertIn(text, run.log())
@@ -72,6 +84,51 @@ class ChangesTest(PipelineTest):
 
 def has_received(run: Connect) -> bool:
     return run.metric("received_total", "copy") > 0
+
+
+class Endpoint(ThreadingHTTPServer):
+    """Takes JSON lines. `statuses` are the answers to the next requests."""
+
+    def __init__(self, test: ChangesTest, certs: Path | None = None) -> None:
+        super().__init__(("127.0.0.1", 0), EndpointHandler)
+        self.events: list[dict[str, Any]] = []
+        self.bodies: list[bytes] = []
+        self.requests: list[EndpointHandler] = []
+        self.statuses: list[int | str] = []
+        self.bytes_max = 1 << 20
+        self.too_large: int | str = 413
+        if certs:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(certs / "tls.crt", certs / "tls.key")
+            self.socket = context.wrap_socket(self.socket, server_side=True)
+        self.address = f"127.0.0.1:{self.server_port}"
+        url = f"https://localhost:{self.server_port}" if certs else f"http://{self.address}"
+        self.target = f'[to.http]\nurl = "{url}/in?site=a"\n'
+        threading.Thread(target=self.serve_forever).start()
+        test.addCleanup(self.server_close)
+        test.addCleanup(self.shutdown)
+
+    def copy(self) -> dict[Any, Any]:
+        return copy_of(list(self.events))
+
+
+class EndpointHandler(BaseHTTPRequestHandler):
+    server: Endpoint
+
+    def do_POST(self) -> None:
+        server, body = self.server, self.rfile.read(int(self.headers["Content-Length"]))
+        server.requests.append(self)
+        usual = server.too_large if len(body) > server.bytes_max else 204
+        status = server.statuses.pop(0) if server.statuses else usual
+        if status == 204:
+            server.bodies.append(body)
+            server.events.extend(json.loads(line) for line in body.splitlines())
+        if status != "hang up":
+            self.send_response(int(status))
+            self.end_headers()
+
+    def log_message(self, *_: Any) -> None:
+        pass
 
 
 def quote(name: str) -> str:

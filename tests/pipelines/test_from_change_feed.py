@@ -4,10 +4,7 @@ import base64
 import json
 import os
 import random
-import ssl
 import tempfile
-import threading
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest import mock
 
 import pytest
@@ -20,7 +17,7 @@ from harness.ports import unused_address
 from harness.postgres_server import PASSWORD
 from harness.routers import small_cluster
 from harness.settings import SEED
-from pipelines.feed_case import ChangesTest, PostgresTest
+from pipelines.feed_case import ChangesTest, Endpoint, PostgresTest
 
 pytestmark = [pytest.mark.slow, pytest.mark.tools("postgresql", "tinyproxy")]
 
@@ -46,41 +43,6 @@ class EdgeSite(ChangesTest):
         central.wait_ready()
         own = {(name, (*tags, ("site", "a")), at): fields for (name, tags, at), fields in self.db.rows().items()}
         self.assert_becomes_equal(run, copy.rows, other_site | own)
-
-
-class Endpoint(ThreadingHTTPServer):
-    """Takes JSON lines. `statuses` are the answers to the next requests."""
-
-    def __init__(self, test, certs=None):
-        super().__init__(("127.0.0.1", 0), EndpointHandler)
-        self.events, self.requests, self.statuses, self.bytes_max = [], [], [], 1 << 20
-        if certs:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(certs / "tls.crt", certs / "tls.key")
-            self.socket = context.wrap_socket(self.socket, server_side=True)
-        url = f"https://localhost:{self.server_port}" if certs else f"http://127.0.0.1:{self.server_port}"
-        self.target = f'[to.http]\nurl = "{url}/in?site=a"\n'
-        threading.Thread(target=self.serve_forever).start()
-        test.addCleanup(self.server_close)
-        test.addCleanup(self.shutdown)
-
-    def copy(self):
-        return copy_of(list(self.events))
-
-
-class EndpointHandler(BaseHTTPRequestHandler):
-    def do_POST(self):
-        server, body = self.server, self.rfile.read(int(self.headers["Content-Length"]))
-        server.requests.append(self)
-        status = server.statuses.pop(0) if server.statuses else 413 if len(body) > server.bytes_max else 204
-        if status == 204:
-            server.events.extend(json.loads(line) for line in body.splitlines())
-        if status != "hang up":
-            self.send_response(status)
-            self.end_headers()
-
-    def log_message(self, *_):
-        pass
 
 
 class HttpTarget(ChangesTest):
@@ -131,6 +93,14 @@ class HttpTarget(ChangesTest):
         run = self.start(self.file(endpoint.target))
         self.assert_becomes_equal(run, endpoint.copy, {key: row for key, row in self.db.rows().items() if key[2] != 7})
         self.assertEqual(run.metric("rejected_total", "copy"), 1)
+
+    def test_a_body_on_which_the_endpoint_hangs_up_is_halved(self):
+        endpoint = Endpoint(self)
+        endpoint.bytes_max, endpoint.too_large = 3_000, "hang up"
+        self.db.write(*(f"m v=1 {at}" for at in range(50)))
+        run = self.start(self.file(endpoint.target))
+        self.assert_becomes_equal(run, endpoint.copy, self.db.rows())
+        self.assertEqual(run.metric("rejected_total", "copy"), 0)
 
     def test_a_refusal_stops_it_and_loses_nothing(self):
         endpoint = Endpoint(self)

@@ -1,11 +1,22 @@
 //! The connection to a Meridian cluster, as source or as target.
 
-use meridian_client::{BearerToken, TlsSettings, connect_any, with_tls};
-use meridian_env::Env;
-use meridian_types::Failure;
-use tonic::transport::Channel;
+use std::time::Duration;
 
+use meridian_client::{BearerToken, ChangeReader, TlsSettings, connect_any, with_tls};
+use meridian_env::{Env, deadline};
+use meridian_proto::v1::admin_client::AdminClient;
+use meridian_proto::v1::data_client::DataClient;
+use meridian_proto::{failure_of, policies_from_wire, v1};
+use meridian_types::{Code, Failure, Kind, limits};
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+use tonic::{Response, Status};
+
+use crate::context::Outage;
 use crate::section::Section;
+
+/// Longest wait for the answer to one call.
+const CALL_MAX: Duration = Duration::from_secs(60);
 
 /// Routers and credentials. Parts that are not given come from the command line.
 #[derive(Clone, Default, Debug)]
@@ -42,13 +53,104 @@ impl ClusterSettings {
         }
     }
 
-    /// Makes a channel, which connects when it is used and again after each failure, and the token for its calls.
-    pub(crate) async fn open(&self, env: &Env) -> Result<(Channel, BearerToken), Failure> {
-        let env = match self.tls.clone().filter(|tls| *tls != TlsSettings::default()) {
+    /// Makes a client of a database. It connects when it is used, and again after each failure.
+    pub(crate) async fn open(&self, database: &str, env: &Env) -> Result<RemoteDatabase, Failure> {
+        let dialing = match self.tls.clone().filter(|tls| *tls != TlsSettings::default()) {
             Some(tls) => with_tls(env, tls).await?,
             None => env.clone(),
         };
-        Ok((connect_any(&env, &self.servers), self.token.clone().unwrap_or_default()))
+        Ok(RemoteDatabase {
+            name: database.to_owned(),
+            channel: connect_any(&dialing, &self.servers),
+            token: self.token.clone().unwrap_or_default(),
+            env: env.clone(),
+        })
+    }
+}
+
+/// A database of a cluster. Clones share the connection.
+#[derive(Clone, Debug)]
+pub(crate) struct RemoteDatabase {
+    /// `NAME` or `NAME/POLICY`.
+    pub(crate) name: String,
+    pub(crate) channel: Channel,
+    pub(crate) token: BearerToken,
+    env: Env,
+}
+
+impl RemoteDatabase {
+    /// Makes a reader of the change feed. It returns each failure at once, so that the caller can log and count it.
+    pub(crate) fn changes(&self, measurement: Option<&str>, after: &str, follow: bool) -> ChangeReader {
+        let request = v1::ChangesRequest {
+            database: self.name.clone(),
+            measurement: measurement.map(str::to_owned),
+            after: after.to_owned(),
+            follow: Some(follow),
+        };
+        let reader = ChangeReader::open_with_token(&self.env, self.channel.clone(), self.token.clone(), request);
+        reader.with_patience(Duration::ZERO)
+    }
+
+    /// Returns the settings of the database's retention policy.
+    pub(crate) async fn settings(&self, outage: &mut Outage) -> Result<v1::Database, Failure> {
+        let client = AdminClient::with_interceptor(self.channel.clone(), self.token.clone());
+        let client = client.max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
+        let list = async || client.clone().list_databases(v1::ListDatabasesRequest {}).await;
+        let v1::ListDatabasesReply { databases, policies, .. } = self.call(outage, list).await?;
+        let policies = policies_from_wire(policies, &databases);
+        let stored_as = policies.find(&self.name).ok();
+        let found = databases.into_iter().find(|database| Some(&*database.name) == stored_as);
+        found.ok_or_else(|| Failure::new(Code::NoDatabase, format!("the database {:?} does not exist", self.name)))
+    }
+
+    /// Returns the names of the measurements. Needs the read role.
+    pub(crate) async fn measurements(&self, outage: &mut Outage) -> Result<Vec<String>, Failure> {
+        let request = v1::SchemaRequest { database: self.name.clone(), ..v1::SchemaRequest::default() };
+        let schema = self.call(outage, async || self.data().schema(request.clone()).await).await?;
+        Ok(schema.measurements.into_iter().map(|measurement| measurement.name).collect())
+    }
+
+    /// Returns a client of the service `Data`.
+    pub(crate) fn data(&self) -> DataClient<InterceptedService<Channel, BearerToken>> {
+        let client = DataClient::with_interceptor(self.channel.clone(), self.token.clone());
+        client.max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
+    }
+
+    /// Repeats a call that changes nothing, until it is answered or refused.
+    pub(crate) async fn call<T>(
+        &self,
+        outage: &mut Outage,
+        call: impl AsyncFn() -> Result<Response<T>, Status>,
+    ) -> Result<T, Failure> {
+        loop {
+            match self.attempt(call()).await {
+                Err(failure) if is_transient(&failure) => outage.pause(format!("{}: {failure}", failure.code)).await,
+                answer => {
+                    outage.end();
+                    return answer;
+                }
+            }
+        }
+    }
+
+    /// Waits for the answer to one call, for a limited time.
+    pub(crate) async fn attempt<T>(
+        &self,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T, Failure> {
+        let clock = &*self.env.clock;
+        match deadline(clock, clock.now() + CALL_MAX, call).await {
+            Ok(answer) => answer.map(Response::into_inner).map_err(|status| failure_of(&status, true)),
+            Err(_) => Err(Failure::new(Code::Unknown, format!("a call was not answered within {CALL_MAX:?}"))),
+        }
+    }
+}
+
+/// True if the same request may succeed later, without anybody changing anything.
+pub(crate) fn is_transient(failure: &Failure) -> bool {
+    match failure.kind() {
+        Kind::Retry | Kind::Overloaded | Kind::Unknown | Kind::Broken => true,
+        Kind::Fix | Kind::NotFound | Kind::Exists | Kind::NotAllowed => false,
     }
 }
 

@@ -37,7 +37,7 @@ impl PipelineContext {
         tracing::warn!(target: "rejected", origin = origin.to_string(), reason = reason.to_string(), "left out");
     }
 
-    /// Logs and counts that a broker has dropped messages before they were read.
+    /// Logs and counts that a source has dropped messages or rows before they were read.
     pub(crate) fn report_gap(&self, why: impl Display) {
         self.metrics.gaps.inc();
         self.metrics.errors.inc();

@@ -35,7 +35,7 @@ const COUNTERS: [Figure<u64>; 6] = [
     ("meridian_connect_deletes", "Deletes that the target has acknowledged", |of| of.metrics.deletes.get()),
     ("meridian_connect_rejected", "Messages and rows that were rejected", |of| of.metrics.rejected.get()),
     ("meridian_connect_errors", "Failures of the source or the target", |of| of.metrics.errors.get()),
-    ("meridian_connect_gaps", "Times that a broker has dropped unread messages", |of| of.metrics.gaps.get()),
+    ("meridian_connect_gaps", "Times that a source has dropped unread input", |of| of.metrics.gaps.get()),
 ];
 
 const GAUGES: [Figure<f64>; 4] = [
@@ -62,7 +62,7 @@ pub(crate) struct PipelineMetrics {
     pub(crate) rejected: Counter,
     /// Failed attempts.
     pub(crate) errors: Counter,
-    /// Times that a broker has dropped messages before they were read.
+    /// Times that a source has dropped messages or rows before they were read.
     pub(crate) gaps: Counter,
     /// 1 until the pipeline ends.
     pub(crate) running: Gauge,

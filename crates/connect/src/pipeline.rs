@@ -10,12 +10,13 @@ use meridian_types::Failure;
 use crate::arguments::Arguments;
 use crate::cluster::ClusterSettings;
 use crate::context::PipelineContext;
-use crate::from::changes::{self, ChangesSettings};
+use crate::from::changes::{ChangesSettings, ChangesSource};
 use crate::ingest::{self, BrokerSettings, IngestSettings};
 use crate::section::{self, Section};
+use crate::to::format::EventFormat;
 use crate::to::http::{HttpTarget, HttpTargetSettings};
 use crate::to::kafka::{KafkaTarget, KafkaTargetSettings};
-use crate::to::meridian::{MeridianTarget, MeridianTargetSettings};
+use crate::to::meridian::{ClusterCopy, MeridianTarget, MeridianTargetSettings};
 use crate::to::postgres::{PostgresTarget, PostgresTargetSettings};
 
 /// A pipeline whose file has no mistake.
@@ -39,6 +40,17 @@ enum TargetSettings {
     Kafka(KafkaTargetSettings),
     Http(HttpTargetSettings),
     Postgres(PostgresTargetSettings),
+}
+
+impl TargetSettings {
+    /// Returns the format in which the target gets changes, or in which a dry run shows them.
+    fn format(&self) -> EventFormat {
+        match self {
+            Self::Kafka(to) => to.format,
+            Self::Http(to) => to.format,
+            Self::Meridian(_) | Self::Postgres(_) => EventFormat::Json(JsonStyle::Nested),
+        }
+    }
 }
 
 /// Reads all files, and returns the mistakes of all. `cluster` is the one of the command line.
@@ -78,7 +90,7 @@ fn read(
 }
 
 fn read_route(file: &mut Section<'_>, cluster: &ClusterSettings) -> Option<Route> {
-    let source = read_one(file, "from", "[from.kafka], [from.mqtt] or [from.changes]", |from| {
+    let mut source = read_one(file, "from", "[from.kafka], [from.mqtt] or [from.changes]", |from| {
         vec![
             from.table("kafka", BrokerSettings::read_kafka).map(SourceSettings::Broker),
             from.table("mqtt", BrokerSettings::read_mqtt).map(SourceSettings::Broker),
@@ -86,11 +98,20 @@ fn read_route(file: &mut Section<'_>, cluster: &ClusterSettings) -> Option<Route
         ]
     });
     let target = read_one(file, "to", "[to.meridian], [to.kafka], [to.http] or [to.postgres]", |to| {
+        let mut table = |key, read: fn(&mut Section<'_>) -> TargetSettings| {
+            to.table(key, |section| {
+                let target = read(section);
+                if let Some(SourceSettings::Changes(source)) = &mut source {
+                    source.selection.read_target(section, target.format());
+                }
+                target
+            })
+        };
         vec![
-            to.table("meridian", MeridianTargetSettings::read).map(TargetSettings::Meridian),
-            to.table("kafka", KafkaTargetSettings::read).map(TargetSettings::Kafka),
-            to.table("http", HttpTargetSettings::read).map(TargetSettings::Http),
-            to.table("postgres", PostgresTargetSettings::read).map(TargetSettings::Postgres),
+            table("meridian", |section| TargetSettings::Meridian(MeridianTargetSettings::read(section))),
+            table("kafka", |section| TargetSettings::Kafka(KafkaTargetSettings::read(section))),
+            table("http", |section| TargetSettings::Http(HttpTargetSettings::read(section))),
+            table("postgres", |section| TargetSettings::Postgres(PostgresTargetSettings::read(section))),
         ]
     });
     match (source, target) {
@@ -179,15 +200,16 @@ impl Pipeline {
             Route::Messages(settings) => return ingest::run(*settings, context).await,
             Route::Changes(route) => *route,
         };
+        let source = ChangesSource::open(source, context).await?;
         match target {
             TargetSettings::Meridian(to) => {
-                changes::run(source, MeridianTarget::open(to, context).await?, context).await
+                source.settings.selection.warn_of_unset_deletes();
+                let target = MeridianTarget::open(to, context).await?;
+                source.run(ClusterCopy { target, source: source.database.clone() }).await
             }
-            TargetSettings::Kafka(to) => changes::run(source, KafkaTarget::open(to, context).await?, context).await,
-            TargetSettings::Http(to) => changes::run(source, HttpTarget::open(to, context).await?, context).await,
-            TargetSettings::Postgres(to) => {
-                changes::run(source, PostgresTarget::open(to, context).await?, context).await
-            }
+            TargetSettings::Kafka(to) => source.run(KafkaTarget::open(to, context).await?).await,
+            TargetSettings::Http(to) => source.run(HttpTarget::open(to, context).await?).await,
+            TargetSettings::Postgres(to) => source.run(PostgresTarget::open(to, context).await?).await,
         }
     }
 
@@ -197,11 +219,6 @@ impl Pipeline {
             Route::Messages(settings) => return ingest::dry_run(*settings, rows, context).await,
             Route::Changes(route) => *route,
         };
-        let style = match target {
-            TargetSettings::Kafka(to) => to.style,
-            TargetSettings::Http(to) => to.style,
-            TargetSettings::Meridian(_) | TargetSettings::Postgres(_) => JsonStyle::Nested,
-        };
-        changes::dry_run(source, rows, style, context).await
+        ChangesSource::open(source, context).await?.dry_run(rows, target.format()).await
     }
 }

@@ -1,20 +1,29 @@
 //! Targets of pipelines. All take the changes of a feed; only Meridian also takes the rows of messages.
 
+pub(crate) mod format; // JSON or line protocol
 pub(crate) mod http;
 pub(crate) mod kafka;
 pub(crate) mod meridian;
 pub(crate) mod postgres;
 
-use meridian_client::{DeletedRows, JsonStyle, WrittenRow, WrittenRows};
+use meridian_client::{DeletedRows, TagCondition, WrittenRow, WrittenRows};
 use meridian_types::Failure;
-
-use crate::section::Section;
 
 /// A write or delete of the feed.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Change {
     Write(WrittenRows),
     Delete(DeletedRows),
+}
+
+/// A row that the target has refused for a cause that its operator can mend: a type conflict, or a limit on series.
+#[derive(Debug)]
+pub(crate) struct RefusedRow<'a> {
+    /// Index of the write among the changes that were applied.
+    pub(crate) change: usize,
+    pub(crate) rows: &'a WrittenRows,
+    pub(crate) row: WrittenRow<'a>,
+    pub(crate) reason: String,
 }
 
 /// A target of the source `changes`. It retries outages and unknown outcomes itself, without limit, with an `Outage`.
@@ -33,14 +42,29 @@ pub(crate) trait ChangeTarget {
         Ok(None)
     }
 
-    /// Applies the changes in their order, and returns when the target has acknowledged all. Counts the rows, deletes
-    /// and rejections. `position` is the latest one among the changes or after them, if there is one.
-    async fn apply(&mut self, changes: &[Change], position: Option<&str>) -> Result<(), Failure>;
+    /// True if the target gets rows in a form that a cluster stores unchanged, so that they may return to the source.
+    fn can_feed_back(&self) -> bool {
+        false
+    }
+
+    /// Applies the changes in their order, and returns when the target has acknowledged or refused all. Counts the
+    /// rows, deletes and rejections. Returns the rows that are neither stored nor rejected. `position` is the latest
+    /// one among the changes or after them, if there is one.
+    async fn apply<'a>(
+        &mut self,
+        changes: &'a [Change],
+        position: Option<&str>,
+    ) -> Result<Vec<RefusedRow<'a>>, Failure>;
 }
 
-/// Reads the key `flat` of a target that sends JSON.
-fn json_style(section: &mut Section<'_>) -> JsonStyle {
-    if section.optional("flat") == Some(true) { JsonStyle::Flat } else { JsonStyle::Nested }
+/// Returns the value of a row's tag, if it has that tag.
+pub(crate) fn tag_value<'a>(row: WrittenRow<'a>, name: &str) -> Option<&'a str> {
+    row.tags().iter().find(|tag| tag.key == name).map(|tag| tag.value.as_str())
+}
+
+/// True if a condition of a delete holds for this value of its tag. A missing tag has the value `""`.
+pub(crate) fn holds(condition: &TagCondition, value: &str) -> bool {
+    (condition.value == value) == condition.is_equal
 }
 
 /// Names the series of a row as line protocol does: `sensors,city=oslo`.
@@ -66,6 +90,6 @@ fn push_escaped(out: &mut String, text: &str, special: &[char]) {
 }
 
 /// Names a row for the log.
-fn row_name(measurement: &str, row: WrittenRow<'_>) -> String {
+pub(crate) fn row_name(measurement: &str, row: WrittenRow<'_>) -> String {
     format!("{} at {}", series_name(measurement, row), row.time())
 }

@@ -1,33 +1,47 @@
 //! The source `[from.changes]`: hands the change feed to a target in batches. Saves a position only after the target
 //! has acknowledged all changes before it.
 
+mod delivery; // the order of reading, applying and saving
+
 mod batch; // events that are applied together
+
+mod selection; // the keys `where` and `deletes`
 
 mod checkpoint; // the saved position
 
-use std::io::{ErrorKind, Write as _};
-use std::time::Duration;
+mod retention; // rows that expire before they are read
 
-use meridian_client::{BearerToken, ChangeReader, JsonStyle, RowJsonWriter};
-use meridian_proto::v1;
+mod kept; // rows that the target refuses for now
+
+mod rejections; // a pipeline that rejects all rows
+
+mod loops; // targets that feed the source
+
+use std::io::{ErrorKind, Write as _};
+
 use meridian_types::{Code, Failure, Kind};
-use tonic::transport::Channel;
 
 use self::batch::BatchReader;
-use self::checkpoint::{Checkpoint, CheckpointFile};
-use crate::cluster::ClusterSettings;
+use self::checkpoint::CheckpointFile;
+use self::delivery::FeedDelivery;
+use self::selection::ChangeSelection;
+use crate::cluster::{ClusterSettings, RemoteDatabase};
 use crate::context::PipelineContext;
 use crate::section::Section;
-use crate::to::{Change, ChangeTarget};
+use crate::to::format::EventFormat;
+use crate::to::{Change, ChangeTarget, row_name};
 
 /// The keys of `[from.changes]`.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(crate) struct ChangesSettings {
     pub(crate) cluster: ClusterSettings,
     pub(crate) database: String,
     measurement: Option<String>,
     /// Place at which the first run begins.
     after: String,
+    pub(crate) selection: ChangeSelection,
+    /// False to reject the rows that the target refuses for now.
+    keeps_refused: bool,
 }
 
 impl ChangesSettings {
@@ -37,19 +51,9 @@ impl ChangesSettings {
             database: section.required("database"),
             measurement: section.optional("measurement"),
             after: section.parsed("after", after).unwrap_or_else(|| "start".to_owned()),
+            selection: ChangeSelection::read(section),
+            keeps_refused: section.optional("keep_refused").unwrap_or(true),
         }
-    }
-
-    fn reader(&self, router: &(Channel, BearerToken), after: &str, follow: bool, to: &PipelineContext) -> BatchReader {
-        let request = v1::ChangesRequest {
-            database: self.database.clone(),
-            measurement: self.measurement.clone(),
-            after: after.to_owned(),
-            follow: Some(follow),
-        };
-        let reader = ChangeReader::open_with_token(&to.env, router.0.clone(), router.1.clone(), request);
-        // Each failure comes back at once, so that it is logged and counted.
-        BatchReader::new(reader.with_patience(Duration::ZERO), to)
     }
 }
 
@@ -60,122 +64,99 @@ fn after(text: &str) -> Result<String, String> {
     }
 }
 
-/// Feeds the target until the pipeline is stopped.
-pub(crate) async fn run(
-    settings: ChangesSettings,
-    mut target: impl ChangeTarget,
-    context: &PipelineContext,
-) -> Result<(), Failure> {
-    let (place, file) = match target.position_place() {
-        Some(place) => (place, None),
-        None => CheckpointFile::lock(context).await.map(|file| (file.place(), Some(file)))?,
-    };
-    let router = settings.cluster.open(&context.env).await?;
-    let feed = FeedRun { settings, router, file, place, context };
-    loop {
-        match feed.deliver(&mut target).await {
-            Err(failure) if failure.kind() == Kind::Retry && feed.file.is_none() => {}
-            ended => return ended,
-        }
-    }
-}
-
-/// A running source.
-struct FeedRun<'a> {
-    settings: ChangesSettings,
-    router: (Channel, BearerToken),
-    /// `None` if the target stores the position.
-    file: Option<CheckpointFile>,
-    /// Place of the saved position, for messages.
-    place: String,
+/// The change feed that a pipeline reads.
+pub(crate) struct ChangesSource<'a> {
+    pub(crate) settings: ChangesSettings,
+    pub(crate) database: RemoteDatabase,
     context: &'a PipelineContext,
 }
 
-impl FeedRun<'_> {
-    /// Delivers the changes after the saved position.
-    async fn deliver(&self, target: &mut impl ChangeTarget) -> Result<(), Failure> {
-        let Self { settings, context, .. } = self;
-        let Some(saved) = until_stopped(context, self.load(target)).await? else { return Ok(()) };
-        let after = saved.as_ref().unwrap_or(&settings.after);
-        tracing::info!(database = settings.database, after, is_saved = saved.is_some(), "reading the change feed");
-        let mut reader = settings.reader(&self.router, after, true, context);
-        // The first position only repeats a saved one. To apply it would end an outage that is not over.
-        let mut is_repeat = saved.is_some();
-        let mut in_file = None;
-        loop {
-            let batch = until_stopped(context, reader.next()).await.map_err(|failure| self.with_remedy(failure))?;
-            let Some(batch) = batch.flatten() else { return Ok(()) };
-            if std::mem::take(&mut is_repeat) && batch.changes.is_empty() {
-                continue;
-            }
-            let checkpoint = batch.position.map(|position| Checkpoint::new(settings, &position).to_text());
-            if !batch.changes.is_empty() || self.file.is_none() {
-                target.apply(&batch.changes, checkpoint.as_deref()).await?;
-            }
-            if let (Some(file), Some(text)) = (&self.file, &checkpoint)
-                && checkpoint != in_file
-            {
-                file.save(text).await?;
-                in_file = checkpoint;
-            }
-            if !batch.is_full {
-                context.metrics.behind_since.set(0.0);
-            }
-        }
-    }
+/// The reason why work on the feed has ended.
+enum Interruption {
+    Stopped,
+    Failed(Failure),
+}
 
-    async fn load(&self, target: &mut impl ChangeTarget) -> Result<Option<String>, Failure> {
-        let text = match &self.file {
-            Some(file) => file.load().await?,
-            None => target.position().await?,
-        };
-        text.map(|text| Checkpoint::position_for(&text, &self.settings, &self.place)).transpose()
-    }
-
-    fn with_remedy(&self, failure: Failure) -> Failure {
-        if failure.code != Code::PositionGone {
-            return failure;
-        }
-        let message = format!(
-            "{failure}. To copy again, empty the target, delete {} and set after = \"start\". To accept a gap, delete \
-             it and set after = \"now\"",
-            self.place
-        );
-        Failure { message, ..failure }
+impl From<Failure> for Interruption {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
     }
 }
 
-/// Prints the first rows after `after` of the file, and the deletes between them. Saves nothing.
-pub(crate) async fn dry_run(
-    settings: ChangesSettings,
-    mut rows: u64,
-    style: JsonStyle,
-    context: &PipelineContext,
-) -> Result<(), Failure> {
-    let router = settings.cluster.open(&context.env).await?;
-    let mut reader = settings.reader(&router, &settings.after, settings.after == "now", context);
-    let mut line = Vec::new();
-    while rows > 0
-        && let Some(batch) = until_stopped(context, reader.next()).await?.flatten()
-    {
-        for change in &batch.changes {
-            match change {
-                Change::Write(written) => {
-                    let mut json = RowJsonWriter::new(written, style);
-                    for row in written.iter().take(usize::try_from(rows).unwrap_or(usize::MAX)) {
-                        json.write(row, &mut line);
-                        rows = if print(&mut line)? { rows.saturating_sub(1) } else { 0 };
-                    }
-                }
-                Change::Delete(deleted) if rows > 0 => {
-                    deleted.write_json(style, &mut line);
-                    print(&mut line)?;
-                }
-                Change::Delete(_) => {}
+impl<'a> ChangesSource<'a> {
+    pub(crate) async fn open(settings: ChangesSettings, context: &'a PipelineContext) -> Result<Self, Failure> {
+        let database = settings.cluster.open(&settings.database, &context.env).await?;
+        Ok(Self { settings, database, context })
+    }
+
+    /// Feeds the target until the pipeline is stopped.
+    pub(crate) async fn run(&self, mut target: impl ChangeTarget) -> Result<(), Failure> {
+        let (place, file) = match target.position_place() {
+            Some(place) => (place, None),
+            None => CheckpointFile::lock(self.context).await.map(|file| (file.place(), Some(file)))?,
+        };
+        loop {
+            let Err(interruption) = FeedDelivery::run(self, &mut target, file.as_ref(), &place).await;
+            match interruption {
+                Interruption::Stopped => return Ok(()),
+                Interruption::Failed(failure) if failure.kind() == Kind::Retry && file.is_none() => {}
+                Interruption::Failed(failure) => return Err(failure),
             }
         }
     }
-    Ok(())
+
+    /// Prints the first rows after `after` of the file, and the deletes between them. Saves nothing.
+    pub(crate) async fn dry_run(&self, rows: u64, format: EventFormat) -> Result<(), Failure> {
+        match self.until_stopped(self.print_rows(rows, format)).await {
+            Ok(()) | Err(Interruption::Stopped) => Ok(()),
+            Err(Interruption::Failed(failure)) => Err(failure),
+        }
+    }
+
+    async fn print_rows(&self, mut rows: u64, format: EventFormat) -> Result<(), Failure> {
+        let ChangesSettings { measurement, after, selection, .. } = &self.settings;
+        let mut reader = self.reader(measurement.as_deref(), after, after == "now");
+        let mut line = Vec::new();
+        while rows > 0
+            && let Some(batch) = reader.next().await?
+        {
+            for change in &selection.select(batch.changes, self.context).changes {
+                match change {
+                    Change::Write(written) => {
+                        let mut encoder = format.encoder(written);
+                        for row in written.iter() {
+                            if rows == 0 {
+                                break;
+                            }
+                            match encoder.write(row, &mut line) {
+                                Ok(()) => rows = if print(&mut line)? { rows - 1 } else { 0 },
+                                Err(why) => self.context.reject(row_name(written.measurement(), row), why),
+                            }
+                        }
+                    }
+                    Change::Delete(deleted) if rows > 0 => {
+                        format.write_delete(deleted, &mut line);
+                        print(&mut line)?;
+                    }
+                    Change::Delete(_) => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn reader(&self, measurement: Option<&str>, after: &str, follow: bool) -> BatchReader {
+        BatchReader::new(self.database.changes(measurement, after, follow), self.context)
+    }
+
+    /// Drops the work if the pipeline is stopped first.
+    async fn until_stopped<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Interruption> {
+        tokio::select! {
+            biased;
+            () = self.context.stopped() => Err(Interruption::Stopped),
+            done = work => Ok(done?),
+        }
+    }
 }
 
 /// Prints a line and empties it. Returns false if the reader has closed the pipe.
@@ -187,17 +168,5 @@ fn print(line: &mut Vec<u8>) -> Result<bool, Failure> {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(Failure::new(Code::Internal, format!("cannot write the output: {error}"))),
-    }
-}
-
-/// Returns `None` if the pipeline is stopped first.
-async fn until_stopped<T>(
-    context: &PipelineContext,
-    work: impl Future<Output = Result<T, Failure>>,
-) -> Result<Option<T>, Failure> {
-    tokio::select! {
-        biased;
-        () = context.stopped() => Ok(None),
-        done = work => done.map(Some),
     }
 }

@@ -1,19 +1,22 @@
-//! The target `[to.http]`: posts the events as JSON lines, one request at a time and in their order.
+//! The target `[to.http]`: posts the events as lines, one request at a time and in their order.
 
 mod settings; // keys of the file
+
+mod answer; // the meaning of a response, pure
 
 use std::ops::Range;
 use std::time::Duration;
 
 use http::header::RETRY_AFTER;
-use http::{Method, Request, StatusCode};
-use meridian_client::{RowJsonWriter, WrittenRow};
+use http::{Method, Request};
+use meridian_client::{WrittenRow, WrittenRows};
 use meridian_env::real::HttpsDialer;
 use meridian_env::{Class, HttpPool, ProxySettings, TransportError, run};
 use meridian_types::{Code, Failure};
 
+use self::answer::Answer;
 pub(crate) use self::settings::HttpTargetSettings;
-use super::{Change, ChangeTarget, row_name};
+use super::{Change, ChangeTarget, RefusedRow, row_name};
 use crate::context::{Outage, PipelineContext};
 
 /// Size at which a request is sent. With its last line, it mostly stays below nginx's default limit of 1 MiB.
@@ -21,8 +24,9 @@ const BODY_BYTES: usize = 512 << 10;
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// Longest pause that `Retry-After` can ask for.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(300);
-/// Characters of an answer that a message quotes.
-const QUOTED_CHARS_MAX: usize = 300;
+/// Failures of one request after which its halves are tried. A proxy may hang up on a body that is too large for it,
+/// and a slow endpoint may time out on it.
+const FAILURES_BEFORE_HALVING: u32 = 3;
 
 /// A client of one endpoint.
 pub(crate) struct HttpTarget {
@@ -34,23 +38,23 @@ pub(crate) struct HttpTarget {
 
 /// Lines that wait to be sent.
 #[derive(Default)]
-struct JsonLines<'a> {
+struct RequestBody<'a> {
     text: Vec<u8>,
-    lines: Vec<JsonLine<'a>>,
+    lines: Vec<BodyLine<'a>>,
 }
 
-struct JsonLine<'a> {
+struct BodyLine<'a> {
     bytes: Range<usize>,
-    /// The measurement and the row, or `None` for a delete.
-    row: Option<(&'a str, WrittenRow<'a>)>,
+    /// The index of the change, its rows, and the row of this line. `None` for a delete.
+    row: Option<(usize, &'a WrittenRows, WrittenRow<'a>)>,
 }
 
-impl<'a> JsonLines<'a> {
+impl<'a> RequestBody<'a> {
     /// Ends the line that was written last.
-    fn end_line(&mut self, row: Option<(&'a str, WrittenRow<'a>)>) {
+    fn end_line(&mut self, row: Option<(usize, &'a WrittenRows, WrittenRow<'a>)>) {
         self.text.push(b'\n');
         let start = self.lines.last().map_or(0, |line| line.bytes.end);
-        self.lines.push(JsonLine { bytes: start..self.text.len(), row });
+        self.lines.push(BodyLine { bytes: start..self.text.len(), row });
     }
 }
 
@@ -66,96 +70,102 @@ impl HttpTarget {
         Ok(Self { settings, context: context.clone(), pool, outage: Outage::new(context, "http") })
     }
 
-    /// Sends the lines. A request that is too large for the endpoint is cut in halves.
-    async fn send(&mut self, JsonLines { text, lines }: JsonLines<'_>) -> Result<(), Failure> {
-        let mut parts = vec![&lines[..]];
+    /// Sends the lines. A request that the endpoint does not take is cut in halves, until the lines to blame are known.
+    async fn send<'a>(&mut self, body: RequestBody<'a>, refused: &mut Vec<RefusedRow<'a>>) -> Result<(), Failure> {
+        let mut parts = vec![&body.lines[..]];
         while let Some(part) = parts.pop() {
             let (Some(first), Some(last)) = (part.first(), part.last()) else { continue };
-            let body = &text[first.bytes.start..last.bytes.end];
-            if self.post(body).await? {
-                let rows = part.iter().filter(|line| line.row.is_some()).count();
-                self.context.metrics.rows.inc_by(rows as u64);
-                self.context.metrics.deletes.inc_by((part.len() - rows) as u64);
-            } else if part.len() > 1 {
-                let (earlier, later) = part.split_at(part.len() / 2);
-                parts.extend([later, earlier]);
-            } else {
-                let why = format!("the endpoint answers 413 to {} bytes: raise its limit", body.len());
-                let Some((measurement, row)) = first.row else {
-                    return Err(Failure::new(Code::OverLimit, format!("a delete cannot be sent: {why}")));
-                };
-                self.context.reject(row_name(measurement, row), why);
+            match self.post(&body.text[first.bytes.start..last.bytes.end], part.len()).await? {
+                Answer::Taken => {
+                    let rows = part.iter().filter(|line| line.row.is_some()).count();
+                    self.context.metrics.rows.inc_by(rows as u64);
+                    self.context.metrics.deletes.inc_by((part.len() - rows) as u64);
+                }
+                Answer::Refused { why, can_be_mended, lines } if part.len() == 1 || lines == Some(part.len()) => {
+                    for line in part {
+                        let Some((change, rows, row)) = line.row else {
+                            let text = format!("a delete cannot be sent: {why}, or set deletes = false");
+                            return Err(Failure::new(Code::OverLimit, text));
+                        };
+                        match can_be_mended {
+                            true => refused.push(RefusedRow { change, rows, row, reason: why.clone() }),
+                            false => self.context.reject(row_name(rows.measurement(), row), &why),
+                        }
+                    }
+                }
+                Answer::Refused { .. } | Answer::Failed { .. } => {
+                    let (earlier, later) = part.split_at(part.len() / 2);
+                    parts.extend([later, earlier]);
+                }
             }
         }
         Ok(())
     }
 
-    /// Posts a body until the endpoint takes or refuses it. Returns false if it is too large.
-    async fn post(&mut self, body: &[u8]) -> Result<bool, Failure> {
+    /// Posts a body until the endpoint takes or refuses it. Gives up on a body of several lines that keeps failing.
+    async fn post(&mut self, body: &[u8], lines: usize) -> Result<Answer, Failure> {
+        let mut failures = 0;
         loop {
-            let mut request = Request::new(String::from_utf8_lossy(body).into_owned());
-            *request.method_mut() = Method::POST;
-            *request.uri_mut() = self.settings.url.clone();
-            *request.headers_mut() = self.settings.headers.clone();
-            let (head, answer) = match self.pool.send(request).await {
-                Ok(response) => response.into_parts(),
-                Err(TransportError::Proxy(why)) => return Err(Failure::new(Code::BadRequest, why)),
-                Err(error) => {
-                    self.outage.pause(error).await;
-                    continue;
-                }
-            };
-            // An answer that is read to its end frees the connection for the next request.
-            let answer: String = answer.beginning(64 << 10).await.trim().chars().take(QUOTED_CHARS_MAX).collect();
-            if head.status.is_success() || head.status == StatusCode::PAYLOAD_TOO_LARGE {
+            let (answer, asked_pause) = self.post_once(body).await?;
+            let Answer::Failed { why, is_rate_limit } = &answer else {
                 self.outage.end();
-                return Ok(head.status.is_success());
+                return Ok(answer);
+            };
+            tokio::join!(self.outage.pause(why.clone()), self.context.env.clock.sleep(asked_pause));
+            failures += u32::from(!is_rate_limit && lines > 1);
+            if failures == FAILURES_BEFORE_HALVING {
+                return Ok(answer);
             }
-            let why = format!("the endpoint answers {}: {answer:?}", head.status);
-            if let Some((code, remedy)) = refusal(head.status) {
-                return Err(Failure::new(code, format!("{why}; {remedy}")));
-            }
-            let seconds = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-            let asked = self.context.env.clock.sleep(Duration::from_secs(seconds.unwrap_or(0)).min(RETRY_AFTER_MAX));
-            tokio::join!(self.outage.pause(why), asked);
         }
+    }
+
+    /// Returns the answer, and the pause that it asks for.
+    async fn post_once(&self, body: &[u8]) -> Result<(Answer, Duration), Failure> {
+        let mut request = Request::new(String::from_utf8_lossy(body).into_owned());
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = self.settings.url.clone();
+        *request.headers_mut() = self.settings.headers.clone();
+        let (head, text) = match self.pool.send(request).await {
+            Ok(response) => response.into_parts(),
+            Err(TransportError::Proxy(why)) => return Err(Failure::new(Code::BadRequest, why)),
+            Err(error) => return Ok((Answer::Failed { why: error.to_string(), is_rate_limit: false }, Duration::ZERO)),
+        };
+        // An answer that is read to its end frees the connection for the next request.
+        let text = text.beginning(64 << 10).await;
+        let seconds = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let asked_pause = Duration::from_secs(seconds.unwrap_or(0)).min(RETRY_AFTER_MAX);
+        Ok((Answer::read(head.status, text.trim(), body.len(), self.settings.format)?, asked_pause))
     }
 }
 
 impl ChangeTarget for HttpTarget {
-    async fn apply(&mut self, changes: &[Change], _: Option<&str>) -> Result<(), Failure> {
-        let mut body = JsonLines::default();
-        for change in changes {
+    fn can_feed_back(&self) -> bool {
+        self.settings.format.is_lines()
+    }
+
+    async fn apply<'a>(&mut self, changes: &'a [Change], _: Option<&str>) -> Result<Vec<RefusedRow<'a>>, Failure> {
+        let (mut body, mut refused) = (RequestBody::default(), Vec::new());
+        for (index, change) in changes.iter().enumerate() {
             match change {
                 Change::Write(rows) => {
-                    let mut json = RowJsonWriter::new(rows, self.settings.style);
+                    let mut encoder = self.settings.format.encoder(rows);
                     for row in rows.iter() {
-                        json.write(row, &mut body.text);
-                        body.end_line(Some((rows.measurement(), row)));
+                        match encoder.write(row, &mut body.text) {
+                            Ok(()) => body.end_line(Some((index, rows, row))),
+                            Err(why) => self.context.reject(row_name(rows.measurement(), row), why),
+                        }
                         if body.text.len() >= BODY_BYTES {
-                            self.send(std::mem::take(&mut body)).await?;
+                            self.send(std::mem::take(&mut body), &mut refused).await?;
                         }
                     }
                 }
                 Change::Delete(deleted) => {
-                    deleted.write_json(self.settings.style, &mut body.text);
+                    self.settings.format.write_delete(deleted, &mut body.text);
                     body.end_line(None);
                 }
             }
         }
-        self.send(body).await
-    }
-}
-
-/// Returns the code and the remedy of a status that a retry would not change. No rows are dropped for one: it mostly
-/// means a wrong setting, and would hit all of them.
-fn refusal(status: StatusCode) -> Option<(Code, &'static str)> {
-    match status.as_u16() {
-        408 | 425 | 429 | 500.. => None,
-        300..=399 => Some((Code::BadRequest, "redirects are not followed: set url to the final address")),
-        401 => Some((Code::Unauthenticated, "check the token or password of [to.http]")),
-        403 => Some((Code::Forbidden, "check the token or password of [to.http]")),
-        404 | 405 => Some((Code::NoSuchPath, "check the url of [to.http]")),
-        _ => Some((Code::BadRequest, "the same lines are sent again when the pipeline is restarted")),
+        self.send(body, &mut refused).await?;
+        Ok(refused)
     }
 }

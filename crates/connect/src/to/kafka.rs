@@ -1,4 +1,4 @@
-//! The target `[to.kafka]`: one record of JSON for each row, keyed by its series.
+//! The target `[to.kafka]`: one record for each row, keyed by its series.
 //!
 //! Kafka orders records only within a partition. A delete has no one series, so each partition gets a copy of it,
 //! which applies to the series of that partition.
@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_client::{DeletedRows, JsonStyle, RowJsonWriter, WrittenRow, WrittenRows};
+use meridian_client::{DeletedRows, WrittenRow, WrittenRows};
 use meridian_env::{Class, deadline, run};
 use meridian_types::{Code, Failure};
 use parking_lot::Mutex;
@@ -15,7 +15,8 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{DeliveryFuture, FutureProducer, FutureRecord, Producer as _};
 use rdkafka::{ClientConfig, ClientContext};
 
-use super::{Change, ChangeTarget, json_style, row_name, series_name};
+use super::format::EventFormat;
+use super::{Change, ChangeTarget, RefusedRow, row_name, series_name};
 use crate::context::{Outage, PipelineContext};
 use crate::kafka::{KafkaConnection, topic_name};
 use crate::section::Section;
@@ -35,7 +36,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 pub(crate) struct KafkaTargetSettings {
     connection: KafkaConnection,
     topic: String,
-    pub(crate) style: JsonStyle,
+    pub(crate) format: EventFormat,
     compression: &'static str,
     message_bytes_max: u64,
 }
@@ -46,7 +47,7 @@ impl KafkaTargetSettings {
         let settings = Self {
             connection: KafkaConnection::read(section),
             topic: section.parsed("topic", topic_name).unwrap_or_default(),
-            style: json_style(section),
+            format: EventFormat::read(section),
             compression: section.choice("compression", &COMPRESSIONS).unwrap_or("lz4"),
             message_bytes_max: section.optional("max_message_bytes").unwrap_or(MESSAGE_BYTES_DEFAULT),
         };
@@ -69,16 +70,38 @@ impl KafkaTargetSettings {
     }
 }
 
-/// Keeps the last error of librdkafka, which retries by itself and tells only this way why records wait.
+/// Keeps the errors of librdkafka, which retries by itself and tells only this way why records wait.
 #[derive(Clone, Default, Debug)]
-struct LastBrokerError(Arc<Mutex<Option<String>>>);
+struct BrokerErrors(Arc<Mutex<BrokerState>>);
 
-impl ClientContext for LastBrokerError {
+#[derive(Default, Debug)]
+struct BrokerState {
+    last_error: Option<String>,
+    /// The reason why a broker has refused the login.
+    denial: Option<String>,
+    /// True once a record is acknowledged.
+    was_accepted: bool,
+}
+
+impl BrokerErrors {
+    /// Returns the reason why the credentials are refused. Those that have worked before are tried again, as by
+    /// `[from.kafka]`: the broker may be at fault.
+    fn denial(&self) -> Option<String> {
+        let state = self.0.lock();
+        state.denial.clone().filter(|_| !state.was_accepted)
+    }
+}
+
+impl ClientContext for BrokerErrors {
     fn error(&self, error: KafkaError, reason: &str) {
-        // This one follows the errors that name a cause.
-        if error.rdkafka_error_code() != Some(RDKafkaErrorCode::AllBrokersDown) {
-            *self.0.lock() = Some(reason.to_owned());
+        let mut state = self.0.lock();
+        match error.rdkafka_error_code() {
+            // This one follows the errors that name a cause.
+            Some(RDKafkaErrorCode::AllBrokersDown) => return,
+            Some(RDKafkaErrorCode::Authentication) => state.denial = Some(reason.to_owned()),
+            _ => {}
         }
+        state.last_error = Some(reason.to_owned());
     }
 }
 
@@ -86,8 +109,8 @@ impl ClientContext for LastBrokerError {
 pub(crate) struct KafkaTarget {
     settings: KafkaTargetSettings,
     context: PipelineContext,
-    producer: FutureProducer<LastBrokerError>,
-    last_error: LastBrokerError,
+    producer: FutureProducer<BrokerErrors>,
+    errors: BrokerErrors,
     /// Records that are not acknowledged, oldest first.
     pending: VecDeque<DeliveryFuture>,
     outage: Outage,
@@ -106,10 +129,10 @@ struct BatchAttempt<'a> {
 
 impl KafkaTarget {
     pub(crate) async fn open(settings: KafkaTargetSettings, context: &PipelineContext) -> Result<Self, Failure> {
-        let last_error = LastBrokerError::default();
-        let producer = producer(&settings, &last_error)?;
+        let errors = BrokerErrors::default();
+        let producer = producer(&settings, &errors)?;
         let outage = Outage::new(context, "kafka");
-        Ok(Self { settings, context: context.clone(), producer, last_error, pending: VecDeque::new(), outage })
+        Ok(Self { settings, context: context.clone(), producer, errors, pending: VecDeque::new(), outage })
     }
 
     async fn send_all<'a>(&mut self, changes: &'a [Change], attempt: &mut BatchAttempt<'a>) -> Result<(), KafkaError> {
@@ -123,14 +146,17 @@ impl KafkaTarget {
     }
 
     async fn send_rows<'a>(&mut self, rows: &'a WrittenRows, attempt: &mut BatchAttempt<'a>) -> Result<(), KafkaError> {
-        let mut json = RowJsonWriter::new(rows, self.settings.style);
+        let mut encoder = self.settings.format.encoder(rows);
         let (mut value, mut key, mut series) = (Vec::new(), String::new(), None);
         for row in rows.iter() {
             if series.replace(row.series()) != Some(row.series()) {
                 key = series_name(rows.measurement(), row);
             }
             value.clear();
-            json.write(row, &mut value);
+            if let Err(why) = encoder.write(row, &mut value) {
+                attempt.rejected.push((rows.measurement(), row, why));
+                continue;
+            }
             let mut refusal = self.send(key.as_bytes(), &value, None).await?;
             if attempt.is_one_by_one {
                 match self.settle().await {
@@ -156,7 +182,7 @@ impl KafkaTarget {
             None => *attempt.partitions.insert(self.count_partitions().await?),
         };
         let mut value = Vec::new();
-        deleted.write_json(self.settings.style, &mut value);
+        self.settings.format.write_delete(deleted, &mut value);
         for partition in 0..partitions {
             // A compacted topic needs a key, and keeps the last record of each.
             self.send(&value, &value, Some(partition)).await?.map_or(Ok(()), Err)?;
@@ -196,14 +222,21 @@ impl KafkaTarget {
         let mut outcome = Ok(());
         while let Some(delivery) = self.pending.front_mut() {
             let Ok(report) = deadline(clock, clock.now() + SILENCE_MAX, delivery).await else {
-                let cause = self.last_error.0.lock().clone();
+                if self.errors.denial().is_some() {
+                    return Err(KafkaError::Global(RDKafkaErrorCode::Authentication));
+                }
+                let cause = self.errors.0.lock().last_error.clone();
                 let cause = cause.unwrap_or_else(|| "the topic may be missing, or have no leader".to_owned());
                 self.outage.note(format!("{:?} takes no records: {cause}", self.settings.topic));
                 continue;
             };
             self.pending.pop_front();
             outcome = outcome.and(match report {
-                Ok(delivered) => delivered.map(drop).map_err(|(error, _)| error),
+                Ok(Ok(_)) => {
+                    self.errors.0.lock().was_accepted = true;
+                    Ok(())
+                }
+                Ok(Err((error, _))) => Err(error),
                 Err(_) => Err(KafkaError::Canceled),
             });
         }
@@ -226,25 +259,35 @@ impl KafkaTarget {
     /// Stops the pipeline, or pauses before the batch is sent again.
     async fn recover(&mut self, error: KafkaError) -> Result<(), Failure> {
         let topic = &self.settings.topic;
-        if is_about_content(&error) {
-            let text = format!("{topic:?} refuses a delete: {error}; raise max_message_bytes, and the topic's limit");
-            return Err(Failure::new(Code::OverLimit, text));
+        if let Some(why) = self.errors.denial() {
+            let text = format!("Kafka: {why}; check the username, the password and the mechanism of [to.kafka]");
+            return Err(Failure::new(Code::Unauthenticated, text));
         }
-        if let Some(RDKafkaErrorCode::TopicAuthorizationFailed | RDKafkaErrorCode::ClusterAuthorizationFailed) =
-            error.rdkafka_error_code()
-        {
-            return Err(Failure::new(Code::Forbidden, format!("{error}: let this user write to the topic {topic:?}")));
+        // After a fatal error, records fail without naming it.
+        let fatal = self.producer.client().fatal_error().map(|(code, _)| code);
+        for cause in error.rdkafka_error_code().into_iter().chain(fatal) {
+            if let Some((code, remedy)) = refusal(cause) {
+                return Err(Failure::new(code, format!("the topic {topic:?} refuses records: {cause}; {remedy}")));
+            }
+        }
+        if is_about_content(&error) {
+            let remedy = "raise max_message_bytes and the topic's limit, or set deletes = false";
+            return Err(Failure::new(Code::OverLimit, format!("{topic:?} refuses a delete: {error}; {remedy}")));
         }
         self.outage.pause(format!("{topic:?} takes no records: {error}")).await;
-        if self.producer.client().fatal_error().is_some() {
-            self.producer = producer(&self.settings, &self.last_error)?;
+        if fatal.is_some() {
+            self.producer = producer(&self.settings, &self.errors)?;
         }
         Ok(())
     }
 }
 
 impl ChangeTarget for KafkaTarget {
-    async fn apply(&mut self, changes: &[Change], _: Option<&str>) -> Result<(), Failure> {
+    fn can_feed_back(&self) -> bool {
+        self.settings.format.is_lines()
+    }
+
+    async fn apply<'a>(&mut self, changes: &'a [Change], _: Option<&str>) -> Result<Vec<RefusedRow<'a>>, Failure> {
         let mut is_one_by_one = false;
         // A failed record leaves a gap in its partition, so the whole batch goes again.
         let attempt = loop {
@@ -257,22 +300,35 @@ impl ChangeTarget for KafkaTarget {
             }
         };
         self.outage.end();
-        self.last_error.0.lock().take();
+        self.errors.0.lock().last_error = None;
         self.context.metrics.rows.inc_by(attempt.rows);
         self.context.metrics.deletes.inc_by(attempt.deletes);
         for (measurement, row, why) in attempt.rejected {
             self.context.reject(row_name(measurement, row), why);
         }
-        Ok(())
+        Ok(Vec::new())
     }
 }
 
-fn producer(
-    settings: &KafkaTargetSettings,
-    errors: &LastBrokerError,
-) -> Result<FutureProducer<LastBrokerError>, Failure> {
+fn producer(settings: &KafkaTargetSettings, errors: &BrokerErrors) -> Result<FutureProducer<BrokerErrors>, Failure> {
     let created = settings.config().create_with_context(errors.clone());
     created.map_err(|error| Failure::new(Code::BadRequest, format!("[to.kafka] cannot be used: {error}")))
+}
+
+/// Returns the code and the remedy of an error that hits all records, and that a retry would not change.
+fn refusal(error: RDKafkaErrorCode) -> Option<(Code, &'static str)> {
+    use RDKafkaErrorCode as Kafka;
+    Some(match error {
+        Kafka::TopicAuthorizationFailed | Kafka::ClusterAuthorizationFailed => {
+            (Code::Forbidden, "let this user write to it")
+        }
+        Kafka::InvalidTopic => (Code::BadRequest, "name another topic"),
+        Kafka::UnsupportedCompressionType => (Code::BadRequest, "set another compression"),
+        Kafka::UnsupportedFeature | Kafka::UnsupportedForMessageFormat | Kafka::UnsupportedVersion => {
+            (Code::BadRequest, "the brokers and the topic must allow idempotent producers")
+        }
+        _ => return None,
+    })
 }
 
 /// True if the same record would be refused again, while others would not.

@@ -3,20 +3,19 @@
 //! A row is rejected only if the cluster refuses it for its content. All other failures are retried or stop the
 //! pipeline, so that no mistake in the setup makes it drop rows.
 
+mod delete; // deletes whose tags the cluster may lack
+
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_client::{BearerToken, DeletedRows, Report, Sessions, TagCondition, Writer, WriterSettings, WrittenRows};
-use meridian_env::deadline;
-use meridian_proto::v1::data_client::DataClient;
-use meridian_proto::{failure_of, v1};
+use meridian_client::{Report, Writer, WriterSettings, WrittenRow, WrittenRows};
 use meridian_types::{Code, DATABASE_NAMES, Failure, Kind, SeriesKey, database_name_is_valid, split_policy};
 use tokio::sync::watch;
-use tonic::transport::Channel;
 
-use super::{Change, ChangeTarget};
-use crate::cluster::ClusterSettings;
+use self::delete::CopiedDelete;
+use super::{Change, ChangeTarget, RefusedRow, row_name};
+use crate::cluster::{ClusterSettings, RemoteDatabase};
 use crate::context::{Outage, PipelineContext};
 use crate::rows::{Row, TagList, with_tags};
 use crate::section::Section;
@@ -27,7 +26,6 @@ const FLUSH_ROWS_MAX: usize = 8_192;
 const PATIENCE: Duration = Duration::from_mins(10);
 /// Pause between reports on a write that takes long.
 const REPORT_EVERY: Duration = Duration::from_secs(3);
-const DELETE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) struct MeridianTargetSettings {
@@ -52,9 +50,8 @@ impl MeridianTargetSettings {
 }
 
 pub(crate) struct MeridianTarget {
-    settings: MeridianTargetSettings,
-    channel: Channel,
-    token: BearerToken,
+    database: RemoteDatabase,
+    tags: TagList,
     /// `None` after a failure that a new session may cure.
     writer: Option<Writer>,
     outage: Outage,
@@ -65,20 +62,25 @@ pub(crate) struct MeridianTarget {
 #[derive(Default, Debug)]
 struct Attempt {
     /// Indexes of the rows that are refused for their content, with the reasons.
-    refused: Vec<(usize, String)>,
+    refused: Vec<(usize, Failure)>,
     /// The first row that must be sent again, and the reason.
     unsettled: Option<(usize, Failure)>,
 }
 
 impl MeridianTarget {
     pub(crate) async fn open(settings: MeridianTargetSettings, context: &PipelineContext) -> Result<Self, Failure> {
-        let (channel, token) = settings.cluster.open(&context.env).await?;
+        let database = settings.cluster.open(&settings.database, &context.env).await?;
         let outage = Outage::new(context, "meridian");
-        Ok(Self { settings, channel, token, writer: None, outage, context: context.clone() })
+        Ok(Self { database, tags: settings.tags, writer: None, outage, context: context.clone() })
     }
 
     /// Stores rows in their order. Returns the indexes of those that the cluster refuses, with the reasons.
     pub(crate) async fn store(&mut self, rows: &[Row]) -> Result<Vec<(usize, String)>, Failure> {
+        let refused = self.store_in_parts(rows).await?;
+        Ok(refused.into_iter().map(|(row, failure)| (row, failure.message)).collect())
+    }
+
+    async fn store_in_parts(&mut self, rows: &[Row]) -> Result<Vec<(usize, Failure)>, Failure> {
         let (mut refused, mut done, mut step) = (Vec::new(), 0, FLUSH_ROWS_MAX);
         while done < rows.len() {
             let part = &rows[done..rows.len().min(done + step)];
@@ -105,15 +107,15 @@ impl MeridianTarget {
                 }
             }
         }
-        refused.sort_unstable();
+        refused.sort_unstable_by_key(|row| row.0);
         Ok(refused)
     }
 
     async fn attempt(&mut self, rows: &[Row]) -> Result<Attempt, Failure> {
         let writer = self.writer.get_or_insert_with(|| {
             let settings = WriterSettings { patience: PATIENCE, ..WriterSettings::default() };
-            let (channel, token) = (self.channel.clone(), self.token.clone());
-            Writer::open_with_token(&self.context.env, channel, token, &self.settings.database, settings)
+            let RemoteDatabase { name, channel, token, .. } = self.database.clone();
+            Writer::open_with_token(&self.context.env, channel, token, &name, settings)
         });
         let retried = writer.retried_failures();
         tokio::select! {
@@ -122,90 +124,80 @@ impl MeridianTarget {
             never = report_delay(retried, &mut self.outage, &self.context) => match never {},
         }
     }
+}
 
-    /// Stores rows of the feed, and logs those that are refused.
-    async fn copy(&mut self, rows: Vec<Row>) -> Result<(), Failure> {
-        for (index, reason) in self.store(&rows).await? {
-            let Row { measurement, key, time, .. } = &rows[index];
-            self.context.reject(format_args!("{measurement} {key:?} {time}"), reason);
-        }
-        Ok(())
+/// A cluster as the target of a change feed.
+pub(crate) struct ClusterCopy {
+    pub(crate) target: MeridianTarget,
+    /// The database whose feed is copied.
+    pub(crate) source: RemoteDatabase,
+}
+
+/// Rows of the feed that wait to be stored.
+#[derive(Default)]
+struct CopiedRows<'a> {
+    rows: Vec<Row>,
+    /// For each row the index of its change, and the row as the feed has it.
+    origins: Vec<(usize, &'a WrittenRows, WrittenRow<'a>)>,
+}
+
+impl ChangeTarget for ClusterCopy {
+    fn can_feed_back(&self) -> bool {
+        true
     }
 
-    /// Adds rows of the feed to `rows`, with the tags of the target.
-    fn convert(&self, written: &WrittenRows, rows: &mut Vec<Row>) {
+    async fn apply<'a>(&mut self, changes: &'a [Change], _: Option<&str>) -> Result<Vec<RefusedRow<'a>>, Failure> {
+        let (mut copied, mut refused) = (CopiedRows::default(), Vec::new());
+        for (index, change) in changes.iter().enumerate() {
+            match change {
+                Change::Write(written) => self.convert(index, written, &mut copied),
+                Change::Delete(deleted) => {
+                    self.copy(std::mem::take(&mut copied), &mut refused).await?;
+                    let MeridianTarget { database, tags, outage, context, .. } = &mut self.target;
+                    CopiedDelete { target: database, source: &self.source, outage, context }.run(deleted, tags).await?;
+                }
+            }
+        }
+        self.copy(copied, &mut refused).await?;
+        Ok(refused)
+    }
+}
+
+impl ClusterCopy {
+    /// Adds rows of the feed to `copied`, with the tags of the target.
+    fn convert<'a>(&self, change: usize, written: &'a WrittenRows, copied: &mut CopiedRows<'a>) {
         let measurement: Arc<str> = written.measurement().into();
         let names: Vec<Arc<str>> = written.fields().iter().map(|field| field.0.as_str().into()).collect();
         let keys = written.series().iter().map(|series| {
             let mut tags: Vec<(&str, &str)> = series.tags.iter().map(|tag| (&*tag.key, &*tag.value)).collect();
-            with_tags(SeriesKey::from_tags(&mut tags).map_err(|error| error.to_string())?, &self.settings.tags)
+            with_tags(SeriesKey::from_tags(&mut tags).map_err(|error| error.to_string())?, &self.target.tags)
         });
         let keys: Vec<_> = keys.collect();
         for row in written.iter() {
             let values = names.iter().zip(row.values());
             let fields = values.filter_map(|(name, value)| Some((Arc::clone(name), value?.to_value()))).collect();
             match keys[row.series()].clone() {
-                Ok(key) => rows.push(Row { measurement: Arc::clone(&measurement), key, time: row.time(), fields }),
-                Err(reason) => self.context.reject(format_args!("{measurement} {}", row.time()), reason),
+                Ok(key) => {
+                    copied.rows.push(Row { measurement: Arc::clone(&measurement), key, time: row.time(), fields });
+                    copied.origins.push((change, written, row));
+                }
+                Err(reason) => self.target.context.reject(row_name(&measurement, row), reason),
             }
         }
     }
 
-    async fn delete(&mut self, deleted: &DeletedRows) -> Result<(), Failure> {
-        let own = self.settings.tags.iter();
-        let own = own.map(|(tag, value)| TagCondition { tag: tag.to_string(), is_equal: true, value: value.clone() });
-        let request = v1::DeleteRequest {
-            database: self.settings.database.clone(),
-            measurement: deleted.measurement.clone(),
-            matchers: deleted.conditions.iter().cloned().chain(own).map(Into::into).collect(),
-            range: Some(deleted.range.into()),
-            ..v1::DeleteRequest::default()
-        };
-        let env = self.context.env.clone();
-        let mut client = DataClient::with_interceptor(self.channel.clone(), self.token.clone());
-        // Attempts share an id, so that a late one cannot delete the rows that follow.
-        let mut pending = Sessions::new(&env).request();
-        loop {
-            let id = Some(pending.id.into());
-            let call = client.delete(v1::DeleteRequest {
-                request: id,
-                pending_from: pending.pending_from(),
-                ..request.clone()
-            });
-            let failure = match deadline(&*env.clock, env.clock.now() + DELETE_MAX, call).await {
-                Ok(Ok(_)) => break,
-                Ok(Err(status)) => failure_of(&status, true),
-                Err(_) => Failure::new(Code::Unknown, format!("a delete was not answered within {DELETE_MAX:?}")),
-            };
+    /// Stores rows. Of those that are refused, it adds the ones that may be taken later to `refused`.
+    async fn copy<'a>(&mut self, copied: CopiedRows<'a>, refused: &mut Vec<RefusedRow<'a>>) -> Result<(), Failure> {
+        for (index, failure) in self.target.store_in_parts(&copied.rows).await? {
+            let (change, rows, row) = copied.origins[index];
             match failure.code {
-                Code::NoMeasurement => break,
-                Code::SessionExpired => pending = Sessions::new(&env).request(),
-                _ if is_denied(&failure) || failure.kind() == Kind::Fix => {
-                    return Err(Failure::new(failure.code, format!("the target refuses a delete: {failure}")));
+                Code::TypeConflict | Code::SeriesLimit => {
+                    refused.push(RefusedRow { change, rows, row, reason: failure.message });
                 }
-                _ => {}
+                _ => self.target.context.reject(row_name(rows.measurement(), row), failure),
             }
-            self.outage.pause(format!("{}: {failure}", failure.code)).await;
         }
-        self.outage.end();
-        self.context.metrics.deletes.inc();
         Ok(())
-    }
-}
-
-impl ChangeTarget for MeridianTarget {
-    async fn apply(&mut self, changes: &[Change], _position: Option<&str>) -> Result<(), Failure> {
-        let mut rows = Vec::new();
-        for change in changes {
-            match change {
-                Change::Write(written) => self.convert(written, &mut rows),
-                Change::Delete(deleted) => {
-                    self.copy(std::mem::take(&mut rows)).await?;
-                    self.delete(deleted).await?;
-                }
-            }
-        }
-        self.copy(rows).await
     }
 }
 
@@ -219,7 +211,7 @@ async fn write(writer: &mut Writer, rows: &[Row]) -> Result<Attempt, Failure> {
         fields.extend(row.fields.iter().map(|(name, value)| (&**name, value.as_ref())));
         match writer.push(&row.measurement, &row.key, row.time, &fields).await {
             Ok(number) => accepted.push((number, index)),
-            Err(failure) if failure.kind() == Kind::Fix => attempt.refused.push((index, failure.message)),
+            Err(failure) if failure.kind() == Kind::Fix => attempt.refused.push((index, failure)),
             Err(failure) => return Err(failure),
         }
     }
@@ -229,7 +221,7 @@ async fn write(writer: &mut Writer, rows: &[Row]) -> Result<Attempt, Failure> {
         for number in &unstored.rows {
             let index = accepted[(number - accepted[0].0) as usize].1;
             if is_final {
-                attempt.refused.push((index, unstored.failure.message.clone()));
+                attempt.refused.push((index, unstored.failure.clone()));
             } else if attempt.unsettled.as_ref().is_none_or(|first| index < first.0) {
                 attempt.unsettled = Some((index, unstored.failure.clone()));
             }

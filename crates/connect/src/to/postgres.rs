@@ -1,5 +1,5 @@
 //! The target `[to.postgres]`: keeps a table for each measurement. The upserts and deletes of a batch, its new tables
-//! and columns, and its position are one transaction.
+//! and columns, and its position are one transaction, unless they concern too many tables.
 
 mod settings; // keys of the file, and the connection
 
@@ -22,8 +22,12 @@ use self::error::PostgresError;
 use self::schema::CopySchema;
 pub(crate) use self::settings::PostgresTargetSettings;
 use self::transaction::{BatchOutcome, BatchTransaction};
-use super::{Change, ChangeTarget};
+use super::{Change, ChangeTarget, RefusedRow};
 use crate::context::{Outage, PipelineContext};
+
+/// Tables that one transaction changes. Each holds several locks until the commit, and by default PostgreSQL has 64
+/// locks for each connection that it allows.
+const TRANSACTION_TABLES_MAX: usize = 100;
 
 /// A copy in one schema of PostgreSQL.
 pub(crate) struct PostgresTarget {
@@ -33,12 +37,15 @@ pub(crate) struct PostgresTarget {
     /// `None` after any failure: a new connection has no transaction that is half done.
     client: Option<Client>,
     outage: Outage,
+    /// Limit on the tables of a transaction. It is halved whenever PostgreSQL runs out of locks.
+    tables_max: usize,
 }
 
 impl PostgresTarget {
     pub(crate) async fn open(settings: PostgresTargetSettings, context: &PipelineContext) -> Result<Self, Failure> {
         let schema = CopySchema::new(&settings.schema, &context.name, context.env.rng.u64().cast_signed());
-        Ok(Self { settings, context: context.clone(), schema, client: None, outage: Outage::new(context, "postgres") })
+        let (outage, tables_max) = (Outage::new(context, "postgres"), TRANSACTION_TABLES_MAX);
+        Ok(Self { settings, context: context.clone(), schema, client: None, outage, tables_max })
     }
 
     /// Connects, and returns the stored position.
@@ -53,11 +60,12 @@ impl PostgresTarget {
 
     async fn commit(&mut self, changes: &[Change], position: Option<&str>) -> Result<BatchOutcome, PostgresError> {
         let client = self.client.take().ok_or_else(|| PostgresError::Outage("there is no connection".into()))?;
-        let outcome = match BatchTransaction::new(&client, &mut self.schema, false).run(changes, position).await {
+        let transaction = BatchTransaction::new(&client, &mut self.schema, self.tables_max, false);
+        let outcome = match transaction.run(changes, position).await {
             Err(PostgresError::Content(_)) => {
                 client.batch_execute("ROLLBACK").await?;
                 self.schema.load_tables(&client).await?;
-                BatchTransaction::new(&client, &mut self.schema, true).run(changes, position).await?
+                BatchTransaction::new(&client, &mut self.schema, self.tables_max, true).run(changes, position).await?
             }
             outcome => outcome?,
         };
@@ -69,6 +77,10 @@ impl PostgresTarget {
     async fn recover(&mut self, error: PostgresError) -> Result<(), Failure> {
         match error {
             PostgresError::Outage(why) => self.outage.pause(why).await,
+            PostgresError::OutOfLocks(why) => {
+                self.tables_max = self.tables_max.div_ceil(2);
+                self.outage.pause(why).await;
+            }
             PostgresError::Content(why) => return Err(Failure::new(Code::BadRequest, why)),
             PostgresError::Refused(failure) => return Err(failure),
         }
@@ -90,7 +102,11 @@ impl ChangeTarget for PostgresTarget {
         }
     }
 
-    async fn apply(&mut self, changes: &[Change], position: Option<&str>) -> Result<(), Failure> {
+    async fn apply<'a>(
+        &mut self,
+        changes: &'a [Change],
+        position: Option<&str>,
+    ) -> Result<Vec<RefusedRow<'a>>, Failure> {
         let outcome = match self.commit(changes, position).await {
             Ok(outcome) => outcome,
             Err(error) => {
@@ -104,6 +120,6 @@ impl ChangeTarget for PostgresTarget {
         for (row, why) in outcome.rejected {
             self.context.reject(row, why);
         }
-        Ok(())
+        Ok(Vec::new())
     }
 }

@@ -23,7 +23,7 @@ pub struct LineProtocolWriter {
 impl TableWriter for LineProtocolWriter {
     fn write(&mut self, rows: &v1::ResultRows) -> Result<Vec<u8>, TableWriteError> {
         let mut out = Vec::new();
-        let heads: Vec<_> = rows.tag_sets.iter().map(|set| self.head(set)).collect();
+        let heads: Vec<_> = rows.tag_sets.iter().map(|set| self.head(&set.tags)).collect();
         let mut columns = ColumnCursor::all(&self.schema, rows);
         for (row, (time, set)) in rows.times.iter().zip(&rows.tags).enumerate() {
             let values = columns.iter_mut().map(|column| column.value(row));
@@ -45,13 +45,26 @@ impl LineProtocolWriter {
         Self { schema: schema.clone(), field_keys }
     }
 
-    fn head(&self, set: &v1::TagSet) -> LinePart {
+    /// Appends the line of one row, which has an optional value for each field of the schema. If line protocol cannot
+    /// hold the row, it appends nothing and returns the reason.
+    pub fn write_row<'a>(
+        &self,
+        out: &mut Vec<u8>,
+        tags: &[v1::Tag],
+        values: impl Iterator<Item = Option<ValueRef<'a>>>,
+        time: i64,
+    ) -> Result<(), String> {
+        let start = out.len();
+        self.push_line(out, &self.head(tags), values, time).inspect_err(|_| out.truncate(start))
+    }
+
+    fn head(&self, tags: &[v1::Tag]) -> LinePart {
         let measurement = &self.schema.measurement;
         if let Some(first @ ('#' | '\t' | '\u{feff}')) = measurement.chars().next() {
             return Err(format!("the measurement begins with {first:?}"));
         }
         let mut head = escape(measurement, b", ")?;
-        for tag in &set.tags {
+        for tag in tags {
             head.push(b',');
             head.extend(escape(&tag.key, b",= ")?);
             head.push(b'=');

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use meridian_client::{Change as FeedEvent, ChangeReader};
 use meridian_env::{Instant, deadline};
-use meridian_types::{Failure, Kind};
+use meridian_types::Failure;
 
+use crate::cluster::is_transient;
 use crate::context::{Outage, PipelineContext};
 use crate::metrics::seconds;
 use crate::to::Change;
@@ -38,33 +39,53 @@ pub(super) struct BatchReader {
     has_begun: bool,
     /// True until a stream has sent its first position, which a router does even if it then fails.
     is_connecting: bool,
+    /// Time from which the reader ends at a position.
+    end: Option<Instant>,
+    /// True if the last event was a position.
+    is_at_position: bool,
 }
 
 impl BatchReader {
     pub(super) fn new(reader: ChangeReader, context: &PipelineContext) -> Self {
         let outage = Outage::new(context, "source");
-        Self { reader, context: context.clone(), outage, has_begun: false, is_connecting: true }
+        let context = context.clone();
+        Self { reader, context, outage, has_begun: false, is_connecting: true, end: None, is_at_position: false }
     }
 
-    /// Returns the next batch, or `None` at the end of a feed that does not follow. If this is cancelled, the changes
-    /// that it has read are lost, and the reader must be dropped.
+    /// Lets a reader that follows the feed end at the first position from this time on.
+    pub(super) fn ending_at(self, end: Instant) -> Self {
+        Self { end: Some(end), ..self }
+    }
+
+    /// Returns the next batch, or `None` at the end. If this is cancelled, the changes that it has read are lost, and
+    /// the reader must be dropped.
     pub(super) async fn next(&mut self) -> Result<Option<ChangeBatch>, Failure> {
-        let Some(first) = self.event().await? else { return Ok(None) };
         let clock = Arc::clone(&self.context.env.clock);
+        let first = match self.end.filter(|_| self.is_at_position) {
+            Some(_) if self.has_ended() => None,
+            Some(end) => deadline(&*clock, end, self.event()).await.unwrap_or(Ok(None))?,
+            None => self.event().await?,
+        };
+        let Some(first) = first else { return Ok(None) };
         let began = clock.now();
         let (mut batch, mut bytes, mut until) = (ChangeBatch::default(), 0, began);
         let mut next = Some(first);
         while let Some(event) = next {
             until = wait_after(&event, began, until);
+            self.is_at_position = matches!(event, FeedEvent::Position(_));
             bytes += self.add(&mut batch, event);
             batch.is_full = bytes >= BATCH_BYTES;
             // The first position is saved by itself. Otherwise `now` would be lost while the target is down.
-            if !std::mem::replace(&mut self.has_begun, true) || batch.is_full {
+            if !std::mem::replace(&mut self.has_begun, true) || batch.is_full || self.has_ended() {
                 break;
             }
             next = deadline(&*clock, until, self.event()).await.unwrap_or(Ok(None))?;
         }
         Ok(Some(batch))
+    }
+
+    fn has_ended(&self) -> bool {
+        self.is_at_position && self.end.is_some_and(|end| self.context.env.clock.now() >= end)
     }
 
     /// Adds and counts an event. Returns its size.
@@ -95,11 +116,9 @@ impl BatchReader {
                     }
                     return Ok(event);
                 }
-                Err(failure) => match failure.kind() {
-                    Kind::Fix | Kind::NotFound | Kind::Exists | Kind::NotAllowed => return Err(failure),
-                    // The reader pauses before its next attempt.
-                    Kind::Retry | Kind::Overloaded | Kind::Unknown | Kind::Broken => self.outage.note(failure),
-                },
+                // The reader pauses before its next attempt.
+                Err(failure) if is_transient(&failure) => self.outage.note(failure),
+                Err(failure) => return Err(failure),
             }
             self.is_connecting = true;
         }

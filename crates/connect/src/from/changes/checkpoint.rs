@@ -1,16 +1,18 @@
 //! The saved position of a pipeline, and its file in `--state`.
 //!
-//! Format: one line of JSON, as in `{"version":1,"database":"plant","measurement":null,"position":"AQgx"}`.
+//! Format: one line of JSON, as in `{"version":1,"database":"plant","measurement":null,"position":"AQgx"}`. The keys
+//! `complete_at` and `kept` may follow. Earlier releases neither write nor read them.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use meridian_env::{Class, Disk, Env, Lock, run};
-use meridian_types::{Code, Failure};
+use meridian_types::{Code, Failure, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::ChangesSettings;
+use super::kept::KeptRows;
 use crate::context::{Outage, PipelineContext};
 
 const VERSION: u32 = 1;
@@ -22,21 +24,26 @@ pub(super) struct Checkpoint {
     version: u32,
     database: String,
     measurement: Option<String>,
-    position: String,
+    pub(super) position: String,
+    /// Time before which every acknowledged change is known to be delivered or kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) complete_at: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) kept: Option<KeptRows>,
 }
 
 impl Checkpoint {
     pub(super) fn new(settings: &ChangesSettings, position: &str) -> Self {
         let (database, measurement) = (settings.database.clone(), settings.measurement.clone());
-        Self { version: VERSION, database, measurement, position: position.to_owned() }
+        Self { version: VERSION, database, measurement, position: position.to_owned(), complete_at: None, kept: None }
     }
 
     pub(super) fn to_text(&self) -> String {
         serde_json::to_string(self).expect("strings and numbers are always JSON")
     }
 
-    /// Returns the position in a checkpoint that was read from `place`, if it is one of this feed.
-    pub(super) fn position_for(text: &str, settings: &ChangesSettings, place: &str) -> Result<String, Failure> {
+    /// Parses a checkpoint that was read from `place`. Fails unless it is one of this feed.
+    pub(super) fn parse(text: &str, settings: &ChangesSettings, place: &str) -> Result<Self, Failure> {
         let saved = serde_json::from_str::<Self>(text).ok();
         let Some(saved) = saved.filter(|saved| saved.version == VERSION && !saved.position.is_empty()) else {
             let text = format!("{place} is damaged or of a newer release: restore it, or delete it to start anew");
@@ -51,7 +58,7 @@ impl Checkpoint {
             );
             return Err(Failure::new(Code::PositionGone, text));
         }
-        Ok(saved.position)
+        Ok(saved)
     }
 }
 
@@ -128,25 +135,28 @@ fn unusable(path: &Path, error: &io::Error) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::ClusterSettings;
 
     const GOLDEN: &str = r#"{"version":1,"database":"plant","measurement":null,"position":"AQgx"}"#;
 
     fn settings(database: &str, measurement: Option<&str>) -> ChangesSettings {
         let (database, measurement) = (database.to_owned(), measurement.map(str::to_owned));
-        ChangesSettings { cluster: ClusterSettings::default(), database, measurement, after: "start".into() }
+        ChangesSettings { database, measurement, ..ChangesSettings::default() }
     }
 
     #[test]
     fn the_format_stays() {
         assert_eq!(Checkpoint::new(&settings("plant", None), "AQgx").to_text(), GOLDEN);
-        assert_eq!(Checkpoint::position_for(GOLDEN, &settings("plant", None), "it"), Ok("AQgx".into()));
+        let kept = r#","complete_at":7,"kept":{"position":"AQgw","complete_at":5,"measurements":["m"]}}"#;
+        for text in [GOLDEN.to_owned(), GOLDEN.replace('}', kept)] {
+            let parsed = Checkpoint::parse(&text, &settings("plant", None), "it").expect("it is of this feed");
+            assert_eq!((&*parsed.position, parsed.to_text()), ("AQgx", text));
+        }
     }
 
     #[test]
     fn a_position_of_another_feed_is_refused() {
         for other in [settings("mill", None), settings("plant", Some("sensors"))] {
-            let failure = Checkpoint::position_for(GOLDEN, &other, "it").expect_err("another feed");
+            let failure = Checkpoint::parse(GOLDEN, &other, "it").expect_err("another feed");
             assert_eq!(failure.code, Code::PositionGone, "{failure}");
         }
     }
@@ -155,7 +165,7 @@ mod tests {
     fn damage_is_never_taken_for_a_first_run() {
         let cut = (0..GOLDEN.len()).map(|bytes| GOLDEN[..bytes].to_owned());
         for text in cut.chain([GOLDEN.replace(":1,", ":2,"), GOLDEN.replace("AQgx", "")]) {
-            assert!(Checkpoint::position_for(&text, &settings("plant", None), "it").is_err(), "{text}");
+            assert!(Checkpoint::parse(&text, &settings("plant", None), "it").is_err(), "{text}");
         }
     }
 }

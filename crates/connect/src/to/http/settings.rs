@@ -6,11 +6,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::header::{AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
-use meridian_client::JsonStyle;
 use meridian_env::is_base_url;
 
 use crate::section::Section;
-use crate::to::json_style;
+use crate::to::format::EventFormat;
 
 /// Headers that describe how a request is sent, which a file cannot change.
 const FIXED_HEADERS: [HeaderName; 4] = [CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, TRANSFER_ENCODING];
@@ -21,7 +20,7 @@ pub(crate) struct HttpTargetSettings {
     pub(super) url: Uri,
     pub(super) headers: HeaderMap,
     pub(super) ca_cert: Option<PathBuf>,
-    pub(crate) style: JsonStyle,
+    pub(crate) format: EventFormat,
 }
 
 impl HttpTargetSettings {
@@ -39,9 +38,20 @@ impl HttpTargetSettings {
                 section.refuse("headers", format!("{name} is also the header of the token"));
             }
         }
-        headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static("application/x-ndjson"));
-        Self { url, headers, ca_cert, style: json_style(section) }
+        let format = EventFormat::read(section);
+        if format.is_lines() && has_other_precision(&url) {
+            section.refuse("url", "times are sent in nanoseconds: leave precision out of the query");
+        }
+        let content_type = if format.is_lines() { "text/plain; charset=utf-8" } else { "application/x-ndjson" };
+        headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static(content_type));
+        Self { url, headers, ca_cert, format }
     }
+}
+
+/// True if the query tells InfluxDB that times are not in nanoseconds.
+fn has_other_precision(url: &Uri) -> bool {
+    let mut units = url.query().unwrap_or_default().split('&').filter_map(|pair| pair.strip_prefix("precision="));
+    units.any(|unit| !["", "n", "ns", "nanosecond"].contains(&unit))
 }
 
 fn url(text: &str) -> Result<Uri, String> {

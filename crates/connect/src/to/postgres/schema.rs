@@ -12,8 +12,14 @@ use super::names::{candidates, quote};
 use super::table::CopyTable;
 
 /// Begins a transaction. One that waits for a lock makes all later readers wait, and so does that of a lost client.
+///
+/// The limits on its time and on the rows that TimescaleDB decompresses are lifted, where the server has them. A delete
+/// cannot be made smaller, so it would fail at each attempt.
 pub(super) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '10s'; \
-    SET LOCAL idle_in_transaction_session_timeout = '2min'";
+    SET LOCAL idle_in_transaction_session_timeout = '2min'; \
+    SELECT set_config(setting, '0', true) FROM unnest(ARRAY['statement_timeout', 'transaction_timeout', \
+        'timescaledb.max_tuples_decompressed_per_dml_transaction']) setting \
+    WHERE current_setting(setting, true) IS NOT NULL";
 /// Lets one pipeline at a time create tables. The key is `meridian` in ASCII.
 const LOCK_NAMES: &str = "SELECT pg_advisory_xact_lock(x'6d6572696469616e'::bigint)";
 

@@ -1,6 +1,9 @@
-//! Applies one batch in one transaction. The writes between two deletes are grouped by their tables.
+//! Applies one batch. The writes between two deletes are grouped by their tables.
+//!
+//! A batch is one transaction, or several if it changes too many tables. The position is in the last one. So after a
+//! failure the whole batch is applied again, which gives the same rows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_client::{DeletedRows, WrittenRow, WrittenRows};
@@ -26,14 +29,17 @@ pub(super) struct BatchOutcome {
 pub(super) struct BatchTransaction<'a> {
     client: &'a Client,
     schema: &'a mut CopySchema,
+    /// Measurements whose tables the open transaction has locked.
+    locked: BTreeSet<String>,
+    tables_max: usize,
     /// True to find and reject the rows that a table cannot hold. That needs a savepoint for each statement.
     isolates_rows: bool,
     outcome: BatchOutcome,
 }
 
 impl<'a> BatchTransaction<'a> {
-    pub(super) fn new(client: &'a Client, schema: &'a mut CopySchema, isolates_rows: bool) -> Self {
-        Self { client, schema, isolates_rows, outcome: BatchOutcome::default() }
+    pub(super) fn new(client: &'a Client, schema: &'a mut CopySchema, tables_max: usize, isolates_rows: bool) -> Self {
+        Self { client, schema, locked: BTreeSet::new(), tables_max, isolates_rows, outcome: BatchOutcome::default() }
     }
 
     /// Applies and commits. After an error, the transaction is still open, and `schema` may have columns of it.
@@ -43,7 +49,6 @@ impl<'a> BatchTransaction<'a> {
         position: Option<&str>,
     ) -> Result<BatchOutcome, PostgresError> {
         self.client.batch_execute(BEGIN).await?;
-        self.schema.store_position(self.client, position).await?;
         let mut writes: BTreeMap<&str, Vec<&WrittenRows>> = BTreeMap::new();
         for change in changes {
             match change {
@@ -56,12 +61,28 @@ impl<'a> BatchTransaction<'a> {
             }
         }
         self.write(writes).await?;
+        self.schema.store_position(self.client, position).await?;
         self.client.batch_execute("COMMIT").await?;
         Ok(self.outcome)
     }
 
+    /// Prepares to change the table of a measurement. Begins another transaction if this one has enough tables.
+    async fn make_room_for(&mut self, measurement: &str) -> Result<(), PostgresError> {
+        if self.locked.len() >= self.tables_max && !self.locked.contains(measurement) {
+            self.client.batch_execute(&format!("COMMIT; {BEGIN}")).await?;
+            self.locked.clear();
+        }
+        if self.locked.is_empty() {
+            // This fails if another process has taken the pipeline over, and keeps others from doing so meanwhile.
+            self.schema.store_position(self.client, None).await?;
+        }
+        self.locked.insert(measurement.to_owned());
+        Ok(())
+    }
+
     async fn write(&mut self, writes: BTreeMap<&str, Vec<&WrittenRows>>) -> Result<(), PostgresError> {
         for (measurement, events) in writes {
+            self.make_room_for(measurement).await?;
             let mut writer = TableWriter {
                 client: self.client,
                 measurement,
@@ -79,12 +100,15 @@ impl<'a> BatchTransaction<'a> {
     }
 
     async fn delete(&mut self, deleted: &DeletedRows) -> Result<(), PostgresError> {
-        let tables: Vec<&CopyTable> = match &deleted.measurement {
-            Some(measurement) => self.schema.tables.get(measurement).into_iter().collect(),
-            None => self.schema.tables.values().collect(),
+        let measurements: Vec<String> = match &deleted.measurement {
+            Some(measurement) => {
+                self.schema.tables.contains_key(measurement).then(|| measurement.clone()).into_iter().collect()
+            }
+            None => self.schema.tables.keys().cloned().collect(),
         };
-        for table in tables {
-            table.delete(self.client, deleted).await?;
+        for measurement in measurements {
+            self.make_room_for(&measurement).await?;
+            self.schema.tables[&measurement].delete(self.client, deleted).await?;
         }
         self.outcome.deletes += 1;
         Ok(())
