@@ -53,9 +53,9 @@ pub struct WriteArgs {
     /// The database
     #[arg(long)]
     db: String,
-    /// Unit of timestamps: ns, us, ms or s
-    #[arg(long, default_value = "ns", value_parser = precision)]
-    precision: Precision,
+    /// Unit of timestamps: ns, us, ms or s [default: ns]
+    #[arg(long, value_parser = precision)]
+    precision: Option<Precision>,
     /// The file, or - for stdin
     #[arg(default_value = "-")]
     file: PathBuf,

@@ -48,7 +48,8 @@ pub(super) struct Params {
 struct WriteTarget {
     /// `database/policy` if a policy is named.
     database: String,
-    precision: Precision,
+    /// `None` if the request gives none.
+    precision: Option<Precision>,
     ignored: IgnoredInput,
 }
 
@@ -139,14 +140,14 @@ fn target(dialect: Dialect, uri: &Uri) -> Result<WriteTarget, Failure> {
     let mut ignored = std::mem::take(&mut parameters.ignored);
     let database = database_name(dialect, &parameters, &mut ignored)?;
     let (precision, units) = match (dialect, parameters.text("precision")) {
-        (_, "") => (Some(Precision::Nanos), ""),
+        (_, "") => return Ok(WriteTarget { database, precision: None, ignored }),
         (Dialect::V1, text) => (Precision::from_v1(text), "n u ms s m h"),
         (Dialect::V2, text) => (Precision::from_v2(text), "ns us ms s"),
     };
     let precision = precision.ok_or_else(|| {
         bad_request(format!("precision {:?} is not known: use one of {units}", clip(parameters.text("precision"), 32)))
     })?;
-    Ok(WriteTarget { database, precision, ignored })
+    Ok(WriteTarget { database, precision: Some(precision), ignored })
 }
 
 /// Each path also takes the parameters of the other. If they contradict its own, they are ignored, as in InfluxDB.
@@ -195,16 +196,16 @@ mod tests {
     use super::*;
     use crate::http::parameters::assert_documented;
 
-    fn read(dialect: Dialect, query: &str) -> Result<(String, Precision), String> {
+    fn read(dialect: Dialect, query: &str) -> Result<(String, Option<Precision>), String> {
         let uri = format!("/?{query}").parse().expect("a URL");
         target(dialect, &uri).map(|target| (target.database, target.precision)).map_err(|failure| failure.message)
     }
 
     #[test]
     fn each_dialect_names_database_and_precision_its_own_way() {
-        assert_eq!(read(Dialect::V1, "bucket=b&db=d&precision="), Ok(("d".into(), Precision::Nanos)));
-        assert_eq!(read(Dialect::V2, "bucket=b&db=d&precision=ms"), Ok(("b".into(), Precision::Millis)));
-        assert_eq!(read(Dialect::V1, "bucket=b&rp=r&precision=m"), Ok(("b/r".into(), Precision::Minutes)));
+        assert_eq!(read(Dialect::V1, "bucket=b&db=d&precision="), Ok(("d".into(), None)));
+        assert_eq!(read(Dialect::V2, "bucket=b&db=d&precision=ms"), Ok(("b".into(), Some(Precision::Millis))));
+        assert_eq!(read(Dialect::V1, "bucket=b&rp=r&precision=m"), Ok(("b/r".into(), Some(Precision::Minutes))));
         let unknown = "precision \"m\" is not known: use one of ns us ms s";
         assert_eq!(read(Dialect::V2, "bucket=b&precision=m"), Err(unknown.into()));
         assert_eq!(read(Dialect::V2, ""), Err("the query names no database: add bucket=NAME".into()));

@@ -38,7 +38,7 @@ pub(crate) struct Rules {
     pub(crate) earliest: Timestamp,
     /// The last time that a row may have.
     pub(crate) latest: Timestamp,
-    /// Arrival of the request. Times are compared with it to detect a wrong precision.
+    /// Arrival of the request. Times are compared with it to detect a missing precision.
     pub(crate) now: Timestamp,
     /// Refuses requests that need more than one frame for a shard.
     pub(crate) one_frame: bool,
@@ -140,7 +140,7 @@ pub(super) fn prepare_together(requests: &[(Rules, Source)], cache: &SeriesCache
 fn read(rules: &Rules, cache: &SeriesCache, source: &Source, batches: &mut ShardBatches) -> Result<Prepared, Failure> {
     let mut rows = Rows::new(rules, cache, source.unit(), batches);
     let all_read = match source {
-        Source::Lines { body, precision } => rows.read_lines(cache, body, *precision),
+        Source::Lines { body, precision } => rows.read_lines(cache, body, precision.unwrap_or(Precision::Nanos)),
         Source::Rows { rows: list, .. } => rows.read_list(list),
         Source::Samples(batch) => rows.read_samples(cache, batch),
     };
@@ -191,7 +191,7 @@ struct Rows<'a> {
     refused: RefusedRows,
     count: u64,
     points: usize,
-    /// Unit of the times, if the client has chosen one.
+    /// Unit of the times. `None` if the client has left it open: only then are they suspected of another one.
     unit: Option<Precision>,
     default_time: Option<Timestamp>,
     last: LastRow,
@@ -396,7 +396,9 @@ impl<'a> Rows<'a> {
     }
 
     fn check_time(&self, time: Timestamp) -> Result<(), RowError> {
-        if let Some(unit) = self.unit.and_then(|unit| unit.meant(time, self.rules.now)) {
+        if self.unit.is_none()
+            && let Some(unit) = Precision::Nanos.meant(time, self.rules.now)
+        {
             return Err(RowError::Unit { time, unit });
         }
         if time > self.rules.latest {

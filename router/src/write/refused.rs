@@ -155,7 +155,7 @@ pub(crate) enum RowError {
          `meridian cluster clocks repair` if it is right"
     )]
     FutureCutoff { time: Timestamp, from: Timestamp, now: Timestamp },
-    /// The time looks like one of today, but in another unit than the request declares.
+    /// The time looks like one of today, but in a larger unit, and the request has no precision.
     #[error("{time}: this looks like {}: send precision={unit}", unit.name())]
     Unit { time: Timestamp, unit: Precision },
     /// The row has no time, but the request has an id and may be retried.

@@ -20,8 +20,8 @@ const LABEL_BYTES_PER_BYTE: usize = 16;
 /// The rows of one request. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
-    /// Line protocol.
-    Lines { body: Bytes, precision: Precision },
+    /// Line protocol. Its times are in nanoseconds, unless the client has given a precision.
+    Lines { body: Bytes, precision: Option<Precision> },
     /// Rows from gRPC, and their size on the wire.
     Rows { rows: Arc<Vec<v1::Row>>, bytes: usize },
     /// Samples of Prometheus or OpenTelemetry.
@@ -71,11 +71,11 @@ impl Source {
         }
     }
 
-    /// Returns the unit of the timestamps, if the client has chosen one.
+    /// Returns the unit of the timestamps. `None` if the client has left it open, and may have meant another one.
     pub(crate) fn unit(&self) -> Option<Precision> {
         match self {
-            Self::Lines { precision, .. } => Some(*precision),
-            Self::Rows { .. } | Self::Samples(_) => None,
+            Self::Lines { precision, .. } => *precision,
+            Self::Rows { .. } | Self::Samples(_) => Some(Precision::Nanos),
         }
     }
 }

@@ -27,8 +27,8 @@ pub(super) struct ImportPlan {
     /// The names of the files in reports. Empty if the command names a single file.
     pub(super) names: Vec<String>,
     pub(super) routing: ExportRouting,
-    /// Unit of the timestamps of line protocol.
-    pub(super) precision: Precision,
+    /// Unit of the timestamps of line protocol, if the command gives one.
+    pub(super) precision: Option<Precision>,
     /// Has only the options until the tables are checked.
     pub(super) tables: CheckedTables,
 }
@@ -58,7 +58,7 @@ impl ImportPlan {
             names: if is_single { Vec::new() } else { files.iter().map(|file| file.name.clone()).collect() },
             files,
             routing: ExportRouting::new(&survey, args.db.as_deref())?,
-            precision: args.precision.unwrap_or(Precision::Nanos),
+            precision: args.precision,
             tables,
         })
     }

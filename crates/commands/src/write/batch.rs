@@ -89,10 +89,10 @@ impl HeadCache for KnownHeads {
     }
 }
 
-/// Refuses a row whose timestamp would be one of today in another unit: then `--precision` is probably wrong.
-pub(super) fn check_unit((_, verdict): &mut Verdict, precision: Precision, now: Timestamp) {
+/// Refuses a row whose timestamp would be one of today in another unit: then `--precision` is probably missing.
+pub(super) fn check_unit((_, verdict): &mut Verdict, now: Timestamp) {
     let time = verdict.as_ref().ok().and_then(|row| Timestamp::new(row.time?).ok());
-    if let Some((time, unit)) = time.and_then(|time| Some((time, precision.meant(time, now)?))) {
+    if let Some((time, unit)) = time.and_then(|time| Some((time, Precision::Nanos.meant(time, now)?))) {
         *verdict = Err(format!("{time}: this looks like {}: use --precision {unit}", unit.name()));
     }
 }

@@ -31,15 +31,16 @@ pub(crate) struct LineReader {
 }
 
 impl LineReader {
-    /// Makes a reader. With `now`, it refuses timestamps that would be of today in another unit.
-    pub(crate) fn new(source: Source, name: String, precision: Precision, now: Option<Timestamp>) -> Self {
+    /// Makes a reader. Without a `precision` it reads nanoseconds, and refuses timestamps that would be near `now` in
+    /// another unit.
+    pub(crate) fn new(source: Source, name: String, precision: Option<Precision>, now: Option<Timestamp>) -> Self {
         let contexts = ContextTracker::default();
         Self {
             source,
             name,
             body: Vec::new(),
-            precision,
-            now,
+            precision: precision.unwrap_or(Precision::Nanos),
+            now: now.filter(|_| precision.is_none()),
             contexts,
             judge: LineJudge::default(),
             lines_before: 0,
@@ -83,7 +84,7 @@ impl PieceReader for LineReader {
         }
         self.lines_before = front.lines_before;
         if let Some(now) = self.now {
-            front.verdicts.iter_mut().for_each(|verdict| batch::check_unit(verdict, self.precision, now));
+            front.verdicts.iter_mut().for_each(|verdict| batch::check_unit(verdict, now));
         }
         self.contexts.split(front.verdicts, directives).map(Some)
     }
@@ -112,7 +113,7 @@ mod tests {
 
     const NOW_SECONDS: i64 = 1_700_000_000;
 
-    fn reader(bytes: impl Into<Vec<u8>>, precision: Precision) -> LineReader {
+    fn reader(bytes: impl Into<Vec<u8>>, precision: Option<Precision>) -> LineReader {
         let source = Source::of_bytes(bytes.into());
         LineReader::new(source, "points".into(), precision, Timestamp::new(NOW_SECONDS * 1_000_000_000).ok())
     }
@@ -122,7 +123,7 @@ mod tests {
         let env = SimHost::new("cli", &Rng::from_seed(1)).env_inline();
         let line = format!("m,host=a f=\"{}\" 1\n", "x".repeat(100));
         let count = 3 * PIECE_BYTES / line.len();
-        let mut batches = read_ahead(&env, reader(line.repeat(count), Precision::Nanos), 1_000);
+        let mut batches = read_ahead(&env, reader(line.repeat(count), None), 1_000);
         let (mut next, mut sizes) = (1, Vec::new());
         while let Some(batch) = batches.recv().await {
             let batch = batch.expect("readable");
@@ -135,18 +136,19 @@ mod tests {
     }
 
     #[test]
-    fn times_of_today_in_another_unit_are_refused() {
-        let [nanos, seconds] = [Precision::Nanos, Precision::Seconds].map(|precision| {
+    fn times_of_today_in_another_unit_are_refused_unless_a_precision_is_given() {
+        let [open, nanos, seconds] = [None, Some(Precision::Nanos), Some(Precision::Seconds)].map(|precision| {
             reader(format!("m f=1 {NOW_SECONDS}\nm f=1\n"), precision).next_piece().unwrap().unwrap().remove(0).verdicts
         });
-        assert!(matches!(&nanos[..], [(1, Err(reason)), (2, Ok(_))] if reason.ends_with("--precision s")), "{nanos:?}");
+        assert!(matches!(&open[..], [(1, Err(reason)), (2, Ok(_))] if reason.ends_with("--precision s")), "{open:?}");
+        assert!(matches!(&nanos[..], [(1, Ok(_)), (2, Ok(_))]), "{nanos:?}");
         assert!(matches!(&seconds[..], [(1, Ok(_)), (2, Ok(_))]), "{seconds:?}");
     }
 
     #[tokio::test]
     async fn what_cannot_be_read_is_named() {
         let env = SimHost::new("cli", &Rng::from_seed(1)).env_inline();
-        let mut batches = read_ahead(&env, reader(b"\x1f\x8bno", Precision::Nanos), 10);
+        let mut batches = read_ahead(&env, reader(b"\x1f\x8bno", None), 10);
         let error = batches.recv().await.expect("an end").expect_err("damaged");
         assert_eq!(error.exit_code(), 3);
         assert!(error.render().contains("cannot read points: it is damaged or cut off gzip"), "{}", error.render());
@@ -156,9 +158,9 @@ mod tests {
     #[test]
     fn a_second_context_without_a_route_is_refused() {
         let one = "# CONTEXT-DATABASE:a\n# CONTEXT-RETENTION-POLICY:p\nm f=1\n";
-        assert!(reader(one.repeat(2), Precision::Nanos).next_piece().is_ok());
+        assert!(reader(one.repeat(2), None).next_piece().is_ok());
         for other in ["# CONTEXT-DATABASE:b\nm f=1", "# CONTEXT-RETENTION-POLICY:q\nm f=1", "CREATE DATABASE b"] {
-            let error = reader(format!("{one}{other}"), Precision::Nanos).next_piece().unwrap_err();
+            let error = reader(format!("{one}{other}"), None).next_piece().unwrap_err();
             assert!(error.render().contains("would be merged"), "{other}");
         }
     }

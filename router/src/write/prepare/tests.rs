@@ -68,7 +68,7 @@ fn time(nanos: i64) -> Timestamp {
 }
 
 fn lines(text: &str) -> Source {
-    Source::Lines { body: Bytes::copy_from_slice(text.as_bytes()), precision: Precision::Nanos }
+    Source::Lines { body: Bytes::copy_from_slice(text.as_bytes()), precision: None }
 }
 
 /// `measurement{tags} field=value.. @time` of every row of every frame, by shard and in the frames' order.
@@ -146,7 +146,7 @@ fn a_row_without_a_time_gets_that_of_its_arrival_in_the_unit_of_the_request() {
     let rules = Rules { now: arrival, latest: arrival, default_time: Some(arrival), ..rules(&[("v", FieldType::F64)]) };
     let given = |precision| {
         let body = Bytes::from_static(b"cpu v=1");
-        rows(&prepare(&rules, &Source::Lines { body, precision }).expect("one good row")).concat()
+        rows(&prepare(&rules, &Source::Lines { body, precision: Some(precision) }).expect("one good row")).concat()
     };
     assert!(given(Precision::Nanos).contains("1700000000123456789"), "{}", given(Precision::Nanos));
     assert!(given(Precision::Millis).contains("1700000000123000000"), "{}", given(Precision::Millis));
@@ -154,7 +154,7 @@ fn a_row_without_a_time_gets_that_of_its_arrival_in_the_unit_of_the_request() {
 }
 
 #[test]
-fn times_of_today_in_another_unit_are_refused_by_line() {
+fn times_of_today_in_another_unit_are_refused_by_line_unless_a_precision_is_given() {
     let now = time(1_767_225_600_000_000_000);
     let rules = Rules { now, latest: now, default_time: Some(now), ..rules(&[("v", FieldType::F64)]) };
     let text = "cpu v=1 1700000000\ncpu v=1 1700000000123\ncpu v=1 5\ncpu v=1\ncpu v=1 1700000000000000000";
@@ -167,6 +167,11 @@ fn times_of_today_in_another_unit_are_refused_by_line() {
         ]
     );
     assert_eq!(rows(&prepared).len(), 3);
+    for precision in [Precision::Nanos, Precision::Micros, Precision::Millis] {
+        let body = Bytes::from_static(b"cpu v=1 1700000000\ncpu v=1 1500000000000");
+        let prepared = prepare(&rules, &Source::Lines { body, precision: Some(precision) }).expect("good rows");
+        assert_eq!((refused(&prepared).len(), rows(&prepared).len()), (0, 2), "{precision}");
+    }
     let row = v1::Row {
         measurement: "cpu".into(),
         time: Some(1_700_000_000),
