@@ -4,6 +4,7 @@
 mod budget;
 mod catalogue;
 mod fault;
+mod holt_winters;
 mod memory_pool;
 mod moving;
 mod pattern;
@@ -16,8 +17,9 @@ pub use catalogue::metric_view::{
 };
 pub use catalogue::{Catalogue, DatabaseEntry, Fields, Leaf, NamesLeaf, NamesOf, RunningQuery};
 pub use fault::{Fault, Result, line_and_column};
+pub use holt_winters::{EvenSeries, Forecast, HoltWinters, ParameterSearch};
 pub use memory_pool::MemoryPool;
 pub use moving::{MovingMean, moving_means};
 pub use pattern::{Pattern, up_to_slash, whole_pattern};
-pub use scalar::{Kind, Name, Scalar, format_float, format_time, looks_like_literal};
+pub use scalar::{Kind, Name, Scalar, format_float, format_time, looks_like_literal, wrapping_unsigned};
 pub use span::{Span, Windows, calendar_windows, nanos_between};

@@ -233,6 +233,11 @@ impl std::fmt::Display for Scalar {
     }
 }
 
+/// Converts a float as InfluxDB does: the fraction is cut off, and a negative number wraps around as an integer does.
+pub fn wrapping_unsigned(value: f64) -> u64 {
+    if value < 0.0 { (value as i64).cast_unsigned() } else { value as u64 }
+}
+
 /// Prints a float without an exponent, and infinities as Go does.
 pub fn format_float(value: f64) -> String {
     match value {
