@@ -16,7 +16,7 @@ use crate::times::Times;
 const WINDOWS_MAX: u64 = 1_000_000;
 
 /// See the module.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct CallResults {
     function: Function,
     /// The range of the call.

@@ -6,6 +6,7 @@ mod continuous; // continuous queries
 mod delete; // DELETE and DROP SERIES
 mod fill; // windows without rows
 mod fold; // functions over rows, window by window
+mod forecast; // holt_winters
 mod frame; // range, windows and order
 mod functions; // the functions over rows
 mod held; // memory of the steps

@@ -3,7 +3,7 @@
 
 use std::cmp::Ordering;
 
-use meridian_language_core::{Fault, Kind, Scalar};
+use meridian_language_core::{Fault, Kind, Scalar, wrapping_unsigned};
 use meridian_types::Code;
 
 use crate::syntax::Operator;
@@ -29,10 +29,22 @@ pub(crate) fn apply(operator: Operator, left: &Scalar, right: &Scalar) -> Scalar
             let result = whole(operator, i128::from(*a), i128::from(*b));
             result.try_into().map_or(Scalar::Float(result as f64), Scalar::UInt)
         }
+        (Scalar::UInt(bits), Scalar::Int(mask)) | (Scalar::Int(mask), Scalar::UInt(bits)) if operator.is_bitwise() => {
+            apply(operator, &Scalar::UInt(*bits), &Scalar::UInt(mask.cast_unsigned()))
+        }
         (a, b) => match (a.as_float(), b.as_float()) {
             (Some(a), Some(b)) => real(operator, a, b),
             _ => Scalar::Null,
         },
+    }
+}
+
+/// Returns the type of the result of [`apply`], unless that overflows.
+pub(crate) fn result_kind(operator: Operator, left: Kind, right: Kind) -> Kind {
+    match (left, right) {
+        (Kind::UInt, Kind::Int) | (Kind::Int, Kind::UInt) if operator.is_bitwise() => Kind::UInt,
+        _ if operator.keeps_type() && left == right => left,
+        _ => Kind::Float,
     }
 }
 
@@ -113,6 +125,14 @@ pub(crate) fn function_of_two(name: &str) -> Option<Operator> {
         "log" => Operator::Logarithm,
         _ => return None,
     })
+}
+
+/// Converts a number as `::unsigned` and the like do. Unlike in [`converted`], a negative float wraps around.
+pub(crate) fn cast(value: &Scalar, kind: Kind) -> Scalar {
+    match (kind, value) {
+        (Kind::UInt, Scalar::Float(value)) => Scalar::UInt(wrapping_unsigned(*value)),
+        _ => converted(value, kind),
+    }
 }
 
 /// Returns a number as one of another type. Fractions are cut off.

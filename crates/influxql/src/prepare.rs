@@ -1,10 +1,15 @@
 //! Prepares the columns of a `SELECT`: expands wildcards, names the columns, and finds the functions in them.
 
+mod schema; // the columns of the sources
+mod types; // arithmetic on values of the wrong type
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_language_core::{Budget, COLUMNS_MAX, Fault, Kind, Name, Result, Scalar};
 
+pub(super) use self::schema::Schema;
+use crate::forecast::ForecastCall;
 use crate::frame::nominal_nanos;
 use crate::functions::Function;
 use crate::math::{self, MathFunction};
@@ -16,32 +21,6 @@ use crate::wildcards::{expand, is_wildcard};
 const SECOND: i64 = 1_000_000_000;
 /// Values of the rows that one step passes to the next at a time.
 const PART_VALUES: usize = 1 << 13;
-
-/// Columns that the sources of a `SELECT` have.
-#[derive(Clone, Default, Debug)]
-pub(super) struct Schema {
-    pub(super) fields: BTreeMap<Name, Kind>,
-    pub(super) tags: BTreeSet<Name>,
-}
-
-impl Schema {
-    /// Adds a field. Of its types in several sources, floats count before integers, and those before the rest.
-    pub(super) fn add_field(&mut self, name: &str, kind: Kind) {
-        const PRECEDENCE: [Kind; 5] = [Kind::Float, Kind::Int, Kind::UInt, Kind::Text, Kind::Bool];
-        match self.fields.get_mut(name) {
-            Some(known) => *known = PRECEDENCE.into_iter().find(|one| one == known || *one == kind).unwrap_or(kind),
-            None => _ = self.fields.insert(name.into(), kind),
-        }
-    }
-
-    fn kind_of(&self, (name, only): &ColumnName) -> Kind {
-        match (only, self.fields.get(name)) {
-            (Some(ColumnKind::Type(kind)), _) | (None | Some(ColumnKind::Fields), Some(kind)) => *kind,
-            _ if self.tags.contains(name) => Kind::Text,
-            _ => Kind::Null,
-        }
-    }
-}
 
 /// The columns of an answer, ready to be computed.
 #[derive(Default, Debug)]
@@ -55,7 +34,9 @@ pub(super) struct Prepared {
     pub(super) outputs: Vec<(Operand, Kind)>,
     /// Columns of the source that are used.
     pub(super) inputs: Vec<ColumnName>,
-    input_kinds: Vec<Kind>,
+    pub(super) input_kinds: Vec<Kind>,
+    /// Numbers of the inputs that are known to be tags.
+    tag_inputs: BTreeSet<usize>,
     pub(super) calls: Vec<Call>,
     /// Each with its argument. Inner ones come first.
     pub(super) transformations: Vec<(Transformation, Node)>,
@@ -105,10 +86,12 @@ impl Prepared {
         }
         prepared.inputs = inputs.into_iter().map(|(input, _)| input).collect();
         prepared.input_kinds = prepared.inputs.iter().map(|input| schema.kind_of(input)).collect();
+        prepared.tag_inputs = (0..prepared.inputs.len()).filter(|at| schema.is_tag(&prepared.inputs[*at])).collect();
         let outputs: BTreeSet<_> = prepared.columns.iter().flat_map(Node::operands).collect();
         prepared.outputs = outputs.into_iter().map(|one| (one, prepared.kind_of(&Node::Operand(one)))).collect();
         prepared.aheads = prepared.calls.iter().map(|call| call.ahead).chain(prepared.is_raw().then_some(0)).collect();
         prepared.check(select)?;
+        types::check(&prepared)?;
         Ok(prepared)
     }
 
@@ -130,6 +113,11 @@ impl Prepared {
 
     pub(super) fn is_one_selector(&self) -> bool {
         matches!(&self.calls[..], [call] if call.function.is_selector())
+    }
+
+    /// True if a column has `holt_winters`, which needs all windows of a group.
+    pub(super) fn has_forecast(&self) -> bool {
+        self.transformations.iter().any(|(transformation, _)| matches!(transformation, Transformation::Forecast(_)))
     }
 
     /// True if the rows of a group must come in the order of the answer.
@@ -167,7 +155,7 @@ impl Prepared {
             Node::OfOne(function, inner) if function.keeps_type() => self.kind_of(inner),
             Node::OfOne(..) => Kind::Float,
             Node::Math(first, others) => others.iter().fold(self.kind_of(first), |left, (operator, other)| {
-                if operator.keeps_type() && self.kind_of(other) == left { left } else { Kind::Float }
+                math::result_kind(*operator, left, self.kind_of(other))
             }),
         }
     }
@@ -178,7 +166,7 @@ impl Prepared {
         }
         let selectors = self.calls.iter().filter(|call| call.function.is_selector()).count();
         let has_inputs = self.has_companions();
-        if has_inputs && selectors < self.calls.len() {
+        if has_inputs && (selectors < self.calls.len() || self.has_forecast()) {
             return Err(Fault::new("mixing aggregate and non-aggregate queries is not supported"));
         }
         if has_inputs && selectors > 1 {
@@ -374,6 +362,10 @@ impl Compiler<'_> {
                 }
                 _ => return Err(Fault::new("moving_average window must be greater than 1: moving_average(field, 3)")),
             },
+            "holt_winters" | "holt_winters_with_fit" => {
+                check_count(name, arguments, 3..=3)?;
+                return ForecastCall::new(name, arguments).map(Transformation::Forecast).map(Some);
+            }
             _ => return Ok(None),
         };
         let most = if matches!(name, "cumulative_sum" | "difference" | "non_negative_difference") { 1 } else { 2 };
@@ -449,10 +441,6 @@ fn function(name: &str, arguments: &[Expression]) -> Result<Function> {
             Some(Expression::Literal(Scalar::Int(count @ 1..))) => (Function::Sample(*count as usize), 2..=2),
             _ => return Err(Fault::new("sample takes a count of at least 1: sample(field, 3)")),
         },
-        "holt_winters" | "holt_winters_with_fit" => {
-            let text = format!("{name}() is not supported: functions are listed in docs/reference/influxql.md");
-            return Err(Fault::new(text));
-        }
         _ => return Err(Fault::new(format!("undefined function {name}()"))),
     };
     check_count(name, arguments, count)?;

@@ -9,7 +9,7 @@ use meridian_query::{Column, RowBatch, Tags};
 use meridian_types::Timestamp;
 
 use self::push_down::{BatchColumn, ScanLayout};
-use crate::math::{converted, difference};
+use crate::math::{cast, difference};
 use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
 use crate::select::SelectPlan;
 use crate::source::Measurement;
@@ -154,7 +154,7 @@ impl BatchReader {
     fn value(&self, column: &BatchColumn, row: usize, tags: usize) -> Scalar {
         match *column {
             BatchColumn::Value(at) => self.cell(at, row),
-            BatchColumn::Converted(at, kind) => converted(&self.cell(at, row), kind),
+            BatchColumn::Converted(at, kind) => cast(&self.cell(at, row), kind),
             BatchColumn::Tag(at) => self.tag_values[tags + at].clone(),
             BatchColumn::Count(at) => match self.cell(at, row) {
                 Scalar::UInt(count @ 1..) => Scalar::Int(count.cast_signed()),

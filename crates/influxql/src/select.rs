@@ -1,6 +1,7 @@
 //! Plans a `SELECT`, and connects its steps: scans and subqueries, their merge, and the series of the answer. Columns
 //! are resolved from the innermost query outwards. Range, groups and order pass inwards.
 
+mod operands; // the columns that arithmetic takes
 mod stream; // the series of the answer, with their limits
 
 use std::collections::BTreeSet;
@@ -58,6 +59,8 @@ pub(super) struct SelectTree {
     /// In the order of their names.
     measurements: Vec<Measurement>,
     subqueries: Vec<SelectTree>,
+    /// True if it computes with a name that may be a tag.
+    has_unknown_operand: bool,
     /// Tags of its own `GROUP BY`, once they are resolved.
     dimensions: Vec<Name>,
     /// Columns, once they are resolved.
@@ -98,7 +101,13 @@ impl Context {
 
 impl SelectTree {
     /// Finds the sources. `budget` counts those of the whole statement.
-    pub(super) fn new(context: &Context, mut select: Select, budget: &mut Budget) -> Result<Self> {
+    pub(super) fn new(context: &Context, select: Select, budget: &mut Budget) -> Result<Self> {
+        Self::nested(context, select, &BTreeSet::new(), budget)
+    }
+
+    /// The same inside of a query that computes with some of the columns.
+    fn nested(context: &Context, mut select: Select, operands: &BTreeSet<Name>, budget: &mut Budget) -> Result<Self> {
+        let mut operands = operands::operand_names(&select.fields, operands);
         let mut times = Times::default();
         if let Some(condition) = select.condition.take() {
             (times, select.condition) = times::split(condition, context.now, &select.zone)?;
@@ -119,12 +128,17 @@ impl SelectTree {
                     if inner.fill == Fill::Null {
                         inner.fill = Fill::None;
                     }
-                    subqueries.push(Self::new(context, *inner, budget)?);
+                    subqueries.push(Self::nested(context, *inner, &operands, budget)?);
                 }
             }
         }
         measurements.sort_by(|a, b| a.name.cmp(&b.name));
+        for measurement in &measurements {
+            budget.check()?;
+            operands.retain(|name| !measurement.fields.contains_key(&**name));
+        }
         Ok(Self {
+            has_unknown_operand: !operands.is_empty(),
             condition,
             select,
             times,
@@ -135,7 +149,7 @@ impl SelectTree {
         })
     }
 
-    /// Returns the lists of tags that wildcards need.
+    /// Returns the lists of tags that wildcards and the check of types need.
     pub(super) fn wanted_tags(&self) -> Result<Vec<NamesLeaf>> {
         let mut leaves = self.with_unknown_tags().map(Measurement::tags_leaf).collect::<Result<Vec<_>>>()?;
         for inner in &self.subqueries {
@@ -148,7 +162,8 @@ impl SelectTree {
         let Select { fields, dimensions, .. } = &self.select;
         let has_wildcard = fields.iter().any(|f| matches!(f.expression, Expression::All(_) | Expression::Pattern(_)))
             || dimensions.iter().any(|dimension| !matches!(dimension, Dimension::Tags(Names::One(_))));
-        self.measurements.iter().filter(move |measurement| has_wildcard && !measurement.fields.is_empty())
+        let needs_tags = has_wildcard || self.has_unknown_operand;
+        self.measurements.iter().filter(move |measurement| needs_tags && !measurement.fields.is_empty())
     }
 
     /// Makes the steps, with the lists of [`SelectTree::wanted_tags`].
@@ -171,9 +186,7 @@ impl SelectTree {
         }
         for inner in &mut self.subqueries {
             inner.resolve(tags, budget)?;
-            for (name, column) in inner.prepared.names.iter().zip(&inner.prepared.columns) {
-                schema.add_field(name, inner.prepared.kind_of(column));
-            }
+            schema.add_columns(&inner.prepared);
             schema.tags.extend(inner.dimensions.iter().cloned());
         }
         let mut dimensions = BTreeSet::new();
@@ -212,7 +225,7 @@ impl SelectTree {
     fn open(&self, context: &Arc<Context>, outer_times: Times, outer: Option<&SelectPlan>) -> Result<SelectStream> {
         // Sources that are too many to be read side by side are read one after the other, and held.
         let is_crowded = self.open_scans() > limits::QUERY_OPEN_SCANS_MAX;
-        let Self { condition, select, times, measurements, subqueries, dimensions, prepared } = self;
+        let Self { condition, select, times, measurements, subqueries, dimensions, prepared, .. } = self;
         let series = taken(select.series_offset, select.series_limit);
         // With the outer tags first, each outer group comes in one piece. SLIMIT counts in the usual order.
         let outer_tags = outer.map_or(&[][..], |outer| &outer.dimensions);
@@ -277,8 +290,11 @@ impl SelectPlan {
     }
 
     /// Returns how many rows may come of so many: each can be of another group, whose empty windows are filled. Wide
-    /// rows count several times.
+    /// rows count several times. A forecast takes long even for few rows.
     pub(super) fn work_for(&self, rows: usize) -> Option<usize> {
+        if self.prepared.has_forecast() {
+            return None;
+        }
         let width = self.prepared.columns.len().div_ceil(32);
         let Some(windows) = &self.frame.windows else { return Some(rows.saturating_mul(width)) };
         let Times { start, end } = self.frame.times;

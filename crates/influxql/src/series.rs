@@ -7,6 +7,7 @@ use meridian_language_core::{Kind, Result, Scalar};
 
 use crate::fill::CallResults;
 use crate::fold::GroupFold;
+use crate::forecast::GroupResults;
 use crate::functions::{Function, Point};
 use crate::held::HeldBytes;
 use crate::math::{converted, is_nan};
@@ -14,7 +15,7 @@ use crate::node::Operand;
 use crate::rows::{GroupKey, SeriesPart};
 use crate::select::SelectPlan;
 use crate::syntax::Fill;
-use crate::transformation::TransformationState;
+use crate::transformation::{Transformation, TransformationState};
 
 /// See the module.
 #[derive(Debug)]
@@ -80,7 +81,14 @@ impl SeriesBuilder {
     /// Notes that the group has no more rows.
     pub(super) fn finish(&mut self) -> Result<()> {
         self.is_finished = true;
-        self.fold.finish(&self.plan, &mut self.results)
+        self.fold.finish(&self.plan, &mut self.results)?;
+        for (number, (transformation, inner)) in self.plan.prepared.transformations.iter().enumerate() {
+            let Transformation::Forecast(call) = transformation else { continue };
+            let group = GroupResults { plan: &self.plan, calls: &self.results, transformations: &self.transformations };
+            self.transformations[number].forecast = call.compute(inner, &group)?;
+            self.held.add(self.transformations[number].bytes(), "holt_winters()")?;
+        }
+        Ok(())
     }
 
     /// Returns some of the rows that are ready, or `None` if there are no more. `wanted` of them are enough.
@@ -90,8 +98,15 @@ impl SeriesBuilder {
         }
         let waiting = self.results.iter().map(|results| results.bytes).sum::<usize>();
         let moving = self.transformations.iter().map(TransformationState::bytes).sum::<usize>();
-        let step = if moving > waiting { "moving_average()" } else { "joining the columns by time" };
-        self.held.set(waiting + moving, step)?;
+        if self.plan.prepared.has_forecast() {
+            self.held.set(waiting + moving, "holt_winters()")?;
+            if !self.is_finished {
+                return Ok(None);
+            }
+        } else {
+            let step = if moving > waiting { "moving_average()" } else { "joining the columns by time" };
+            self.held.set(waiting + moving, step)?;
+        }
         let mut part = None;
         for _ in 0..wanted.min(self.plan.prepared.part_rows()) {
             let Some(place) = self.next_place() else { break };
@@ -118,7 +133,9 @@ impl SeriesBuilder {
 
     /// Returns the flipped time of the next row, if no call can still get a result for it.
     fn next_place(&self) -> Option<i64> {
-        let place = self.results.iter().filter_map(|results| results.next_place(&self.plan.frame)).min()?;
+        let frame = &self.plan.frame;
+        let forecasts = self.transformations.iter().filter_map(|state| Some(frame.flip(state.forecast.front()?.0)));
+        let place = self.results.iter().filter_map(|results| results.next_place(frame)).chain(forecasts).min()?;
         let is_certain = self.is_finished
             || self.plan.prepared.calls.iter().zip(&self.results).all(|(call, results)| {
                 !results.is_empty() || call.is_absent || call.function == Function::Values && place < self.reached

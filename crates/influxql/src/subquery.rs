@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use meridian_language_core::{Kind, Name, Result, Scalar};
 
-use crate::math::{converted, is_number};
+use crate::math::{cast, is_number};
 use crate::node::ColumnName;
 use crate::row_test::RowFilter;
 use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
@@ -31,6 +31,8 @@ pub(super) struct SubquerySource {
 enum InnerColumn {
     Column(usize),
     Converted(usize, Kind),
+    /// The values of a column that are of a type, or numbers like it.
+    Alike(usize, Kind),
     Tag(usize),
     Constant(Scalar),
 }
@@ -56,9 +58,19 @@ impl SubquerySource {
             if call.ahead != ahead {
                 inputs[call.input] = InnerColumn::Constant(Scalar::Null);
             }
+            // If the sources have several types under one name, a function takes the one that has precedence.
+            let kind = outer.prepared.input_kinds[call.input];
             let kind = match inputs[call.input] {
-                InnerColumn::Column(at) => prepared.kind_of(&prepared.columns[at]),
-                InnerColumn::Tag(_) => Kind::Text,
+                InnerColumn::Column(_) if kind == Kind::Null => continue,
+                InnerColumn::Column(at) | InnerColumn::Alike(at, _) => {
+                    inputs[call.input] = InnerColumn::Alike(at, kind);
+                    kind
+                }
+                InnerColumn::Tag(_) if matches!(kind, Kind::Null | Kind::Text) => Kind::Text,
+                InnerColumn::Tag(_) => {
+                    inputs[call.input] = InnerColumn::Constant(Scalar::Null);
+                    continue;
+                }
                 InnerColumn::Converted(..) | InnerColumn::Constant(_) => continue,
             };
             call.function.check_type(&outer.prepared.inputs[call.input].0, kind)?;
@@ -133,14 +145,13 @@ impl InnerNames<'_> {
 
 impl InnerColumn {
     fn value(&self, part: &SeriesPart, row: usize) -> Scalar {
+        let alike = |at: usize, kind: Kind| {
+            Some(&part.row(row)[at]).filter(|value| value.kind() == kind || is_number(value.kind()) && is_number(kind))
+        };
         match self {
             Self::Column(at) => part.row(row)[*at].clone(),
-            Self::Converted(at, kind) => match &part.row(row)[*at] {
-                value if value.kind() == *kind || is_number(value.kind()) && is_number(*kind) => {
-                    converted(value, *kind)
-                }
-                _ => Scalar::Null,
-            },
+            Self::Converted(at, kind) => alike(*at, *kind).map_or(Scalar::Null, |value| cast(value, *kind)),
+            Self::Alike(at, kind) => alike(*at, *kind).cloned().unwrap_or(Scalar::Null),
             Self::Tag(at) => Scalar::Text(Arc::clone(&part.key.tags[*at])),
             Self::Constant(value) => value.clone(),
         }

@@ -266,6 +266,11 @@ impl Operator {
         self.is_arithmetic() && self != Self::Divide
     }
 
+    /// True for `&`, `|` and `^`.
+    pub(crate) fn is_bitwise(self) -> bool {
+        matches!(self, Self::BitAnd | Self::BitOr | Self::BitXor)
+    }
+
     /// True for operators that compute a number.
     pub(crate) fn is_arithmetic(self) -> bool {
         use Operator::{Add, BitAnd, BitOr, BitXor, Divide, Multiply, Remainder, Subtract};

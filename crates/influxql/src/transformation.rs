@@ -1,18 +1,28 @@
 //! Functions that make one series of another, value by value.
 
+use std::collections::VecDeque;
+
 use meridian_language_core::{Kind, MovingMean, Result, Scalar, nanos_between};
 
+use crate::forecast::ForecastCall;
 use crate::math::{apply, difference, sum_out_of_range};
 use crate::syntax::Operator;
 
 /// A function over a series. Units are in nanoseconds.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) enum Transformation {
-    Difference { only_rising: bool },
-    Derivative { unit: i64, only_rising: bool },
+    Difference {
+        only_rising: bool,
+    },
+    Derivative {
+        unit: i64,
+        only_rising: bool,
+    },
     Elapsed(i64),
     MovingAverage(usize),
     CumulativeSum,
+    /// Its results are computed at once, and have times of their own.
+    Forecast(ForecastCall),
 }
 
 /// All that a transformation remembers of a series.
@@ -21,12 +31,14 @@ pub(super) struct TransformationState {
     /// The value before, or the sum so far.
     previous: Option<(i64, Scalar)>,
     moving: Option<MovingMean>,
+    /// The results of a forecast that are left, with their times.
+    pub(super) forecast: VecDeque<(i64, f64)>,
 }
 
 impl Transformation {
     /// Returns how many windows before the range are read for its first value.
     pub(super) fn windows_ahead(self) -> usize {
-        usize::from(self != Self::CumulativeSum)
+        usize::from(!matches!(self, Self::CumulativeSum | Self::Forecast(_)))
     }
 
     /// Returns the number of values before its own on which a result depends. `None` if it depends on all.
@@ -42,7 +54,7 @@ impl Transformation {
     pub(super) fn result_kind(self, input: Kind) -> Kind {
         match self {
             Self::Difference { .. } | Self::CumulativeSum => input,
-            Self::Derivative { .. } | Self::MovingAverage(_) => Kind::Float,
+            Self::Derivative { .. } | Self::MovingAverage(_) | Self::Forecast(_) => Kind::Float,
             Self::Elapsed(_) => Kind::Int,
         }
     }
@@ -50,6 +62,10 @@ impl Transformation {
     /// Takes the next value in the order of the answer. Returns the result at its time, if there is one.
     pub(super) fn apply(self, state: &mut TransformationState, time: i64, value: Scalar) -> Result<Option<Scalar>> {
         Ok(match self {
+            Self::Forecast(_) => {
+                let is_due = state.forecast.front().is_some_and(|(next, _)| *next == time);
+                is_due.then(|| state.forecast.pop_front()).flatten().map(|(_, value)| Scalar::Float(value))
+            }
             _ if value.is_null() => None,
             Self::CumulativeSum => {
                 let sum = match &state.previous {
@@ -77,7 +93,7 @@ impl Transformation {
 
 impl TransformationState {
     pub(super) fn bytes(&self) -> usize {
-        self.moving.as_ref().map_or(0, MovingMean::bytes)
+        self.moving.as_ref().map_or(0, MovingMean::bytes) + self.forecast.capacity() * size_of::<(i64, f64)>()
     }
 
     /// Begins anew if the time of the last value meets a test.

@@ -27,10 +27,10 @@ pub(super) fn expand(select: &Select, schema: &Schema, dimensions: &[Name], mut 
         }
         match &field.expression {
             Expression::Call(_, name, _) => {
-                let takes = innermost(&field.expression);
                 for (column, kind) in schema.fields.iter().filter(|(name, _)| &***name != "time") {
                     let pattern = wildcard_of(&field.expression);
-                    if accepts(takes, *kind) && pattern.is_none_or(|names| names.has(column)) {
+                    if passed_kind(&field.expression, *kind).is_some() && pattern.is_none_or(|names| names.has(column))
+                    {
                         let prefix = prefix_of(field.alias.as_deref().unwrap_or(name));
                         budget.hold(prefix.len() + field.expression.terms() * size_of::<Expression>())?;
                         let expression = with_column(&field.expression, column);
@@ -77,21 +77,19 @@ pub(super) fn wildcard_of(expression: &Expression) -> Option<Names> {
     }
 }
 
-/// Returns the name of the function that takes the columns themselves.
-fn innermost(expression: &Expression) -> &str {
-    match expression {
-        Expression::Call(_, name, arguments) => match arguments.first() {
-            Some(inner @ Expression::Call(..)) => innermost(inner),
-            _ => name,
-        },
-        _ => "",
-    }
+/// Returns the type of a wildcard's column behind the functions around it, or `None` if one of them does not take it.
+/// Only numbers are told from the rest.
+fn passed_kind(expression: &Expression, kind: Kind) -> Option<Kind> {
+    let Expression::Call(_, name, arguments) = expression else { return Some(kind) };
+    let kind = passed_kind(arguments.first()?, kind).filter(|kind| accepts(name, *kind))?;
+    Some(if matches!(&**name, "count" | "elapsed") { Kind::Int } else { kind })
 }
 
 /// True if a wildcard in this function means columns of this type.
 fn accepts(function: &str, kind: Kind) -> bool {
     match kind {
-        Kind::Int | Kind::UInt | Kind::Float | Kind::Null => true,
+        Kind::Null => false,
+        Kind::Int | Kind::UInt | Kind::Float => true,
         _ if function == "sample" => true,
         Kind::Bool => matches!(function, "count" | "first" | "last" | "distinct" | "mode" | "min" | "max" | "elapsed"),
         _ => matches!(function, "count" | "first" | "last" | "distinct" | "mode" | "elapsed"),

@@ -7,6 +7,9 @@ use crate::math;
 use crate::syntax::{ColumnKind, Expression, Operator};
 use crate::token::Token;
 
+/// Limit on a string that is joined from others.
+const JOINED_BYTES_MAX: usize = 1 << 20;
+
 impl Parser {
     /// Parses `::tag`, `::field` or a type.
     pub(super) fn only(&mut self) -> Result<Option<ColumnKind>> {
@@ -57,7 +60,7 @@ impl Parser {
                 self.advance();
                 others.push((operator, self.binary(rank + 1)?));
             }
-            left = match constant(&left, &others) {
+            left = match concatenated(&left, &others)?.or_else(|| constant(&left, &others)) {
                 Some(value) => Expression::Literal(value),
                 None => Expression::Binary(Box::new(left), others),
             };
@@ -136,6 +139,20 @@ impl Parser {
             }
         }
         Ok(arguments)
+    }
+}
+
+/// Joins strings between which there is only `+`.
+fn concatenated(first: &Expression, others: &[(Operator, Expression)]) -> Result<Option<Scalar>> {
+    let parts = std::iter::once((Operator::Add, first)).chain(others.iter().map(|(sign, other)| (*sign, other)));
+    let texts = parts.map(|part| match part {
+        (Operator::Add, Expression::Literal(Scalar::Text(text))) => Some(&**text),
+        _ => None,
+    });
+    let Some(texts) = texts.collect::<Option<Vec<_>>>() else { return Ok(None) };
+    match texts.iter().map(|text| text.len()).sum() {
+        ..=JOINED_BYTES_MAX => Ok(Some(Scalar::text(&texts.concat()))),
+        bytes => Err(Fault::limit(format!("+ makes a string of {bytes} bytes, over the limit of {JOINED_BYTES_MAX}"))),
     }
 }
 
