@@ -1,10 +1,12 @@
 //! The functions of Flux, by package, and the arguments that they are called with.
 
 mod aggregates; // one row of a table: mean, last, quantile, …
+mod bits; // package bitwise
 mod columns; // keep, rename, map, …
 mod convert; // string(), int(), …
 mod csv_text; // package csv
 mod dates; // package date
+mod events; // package contrib/tomhollingworth/events
 mod groups; // group and union
 mod histograms; // histogram and its kin
 mod inputs; // from, range, filter, buckets, …
@@ -16,8 +18,9 @@ mod prelude; // functions that are written in Flux
 mod records; // findRecord, array.from, …
 mod rows; // limit, sort, distinct, …
 mod running; // derivative, fill, stateCount, …
-mod texts;
-mod windows; // window and aggregateWindow // packages strings and regexp
+mod statistics; // covariance and holtWinters
+mod texts; // packages strings and regexp
+mod windows; // window and aggregateWindow
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -56,6 +59,7 @@ const PACKAGES: &[(&str, &[&[Builtin]])] = &[
             aggregates::FUNCTIONS,
             rows::FUNCTIONS,
             running::FUNCTIONS,
+            statistics::FUNCTIONS,
             windows::FUNCTIONS,
             histograms::FUNCTIONS,
             dates::UNIVERSE,
@@ -71,15 +75,18 @@ const PACKAGES: &[(&str, &[&[Builtin]])] = &[
     ("influxdata/influxdb/tasks", &[outputs::TASKS]),
     ("influxdata/influxdb/schema", &[inputs::SCHEMA, prelude::SCHEMA]),
     ("influxdata/influxdb/v1", &[inputs::SCHEMA, prelude::SCHEMA]),
-    ("experimental", &[groups::EXPERIMENTAL, dates::EXPERIMENTAL, outputs::EXPERIMENTAL]),
+    ("experimental", &[groups::EXPERIMENTAL, dates::EXPERIMENTAL, joins::EXPERIMENTAL, outputs::EXPERIMENTAL]),
     ("experimental/aggregate", &[prelude::RATE]),
     ("experimental/prometheus", &[prelude::PROMETHEUS]),
     ("experimental/array", &[records::ARRAY, records::CONVERSIONS]),
+    ("experimental/bitwise", &[bits::FUNCTIONS]),
     ("experimental/date/boundaries", &[dates::BOUNDARIES]),
     ("experimental/table", &[windows::TABLE]),
     ("experimental/json", &[json_text::FUNCTIONS]),
     ("experimental/query", &[prelude::QUERY]),
     ("array", &[records::ARRAY]),
+    ("bitwise", &[bits::FUNCTIONS]),
+    ("contrib/tomhollingworth/events", &[events::FUNCTIONS]),
     ("dict", &[records::DICT]),
     ("csv", &[csv_text::FUNCTIONS]),
     ("date", &[dates::FUNCTIONS]),

@@ -10,7 +10,7 @@ use crate::fold::no_column;
 use crate::row_order::{RowOrder, RowPlace};
 use crate::table::{Column, GroupKey, Table};
 
-/// Parameters of the function `as`. Until it is called, the columns of each input begin with one of them.
+/// Prefixes of the columns of each input, until the function that makes the joined rows is called.
 const SIDES: [&str; 2] = ["l", "r"];
 
 /// Returns the joined rows of some tables of both inputs.
@@ -38,14 +38,14 @@ pub(super) fn joined(spec: &JoinSpec, sides: &[JoinSide; 2], tables: [&[Table]; 
     made.filter_map(|table| table.map(Table::non_empty).transpose()).collect()
 }
 
-/// Takes a result of [`JoinKind::SameKey`] apart into the arguments of the function `as`.
-pub(crate) fn sides_of(table: Table) -> Vec<(Name, Arc<Table>)> {
+/// Takes a result of [`JoinKind::SameKey`] apart into the arguments of that function, which have these names.
+pub(crate) fn sides_of(table: Table, names: [&str; 2]) -> Vec<(Name, Arc<Table>)> {
     let mut sides = SIDES.map(|_| Table::new(Vec::new(), table.rows));
     for column in table.columns {
         let (side, name) = column.name.split_at(1);
         sides[usize::from(side == SIDES[1])].columns.push(Column { name: name.into(), ..column });
     }
-    SIDES.into_iter().map(Name::from).zip(sides.map(Arc::new)).collect()
+    names.into_iter().map(Name::from).zip(sides.map(Arc::new)).collect()
 }
 
 /// Calls `visit` with the rows of both inputs that have equal values, in their order. Null equals nothing.

@@ -1,6 +1,6 @@
 //! Conversions between types, and other functions of single values that need no import.
 
-use meridian_language_core::{Fault, Kind, Result, Scalar, Span};
+use meridian_language_core::{Fault, Kind, Result, Scalar, Span, wrapping_unsigned};
 
 use super::dates::mean_nanos;
 use super::{Arguments, Builtin};
@@ -115,7 +115,7 @@ pub(crate) fn to(kind: Kind, value: &Scalar) -> Result<Scalar> {
         (Kind::UInt, Scalar::Span(span)) => Scalar::UInt(mean_nanos(*span).cast_unsigned()),
         (Kind::Int, Scalar::Bool(value)) => Scalar::Int((*value).into()),
         (Kind::Int, Scalar::Text(text)) => Scalar::Int(text.parse().map_err(|_| fails())?),
-        (Kind::UInt, Scalar::Float(value)) => Scalar::UInt(*value as u64),
+        (Kind::UInt, Scalar::Float(value)) => Scalar::UInt(wrapping_unsigned(*value)),
         (Kind::UInt, Scalar::UInt(value)) => Scalar::UInt(*value),
         (Kind::UInt, Scalar::Int(value) | Scalar::Time(value)) => Scalar::UInt(value.cast_unsigned()),
         (Kind::UInt, Scalar::Bool(value)) => Scalar::UInt((*value).into()),

@@ -44,6 +44,9 @@ pub(super) const JOIN: &[Builtin] = &[
     Builtin { name: "full", parameters: SIDES, run: |m, a| join_by_key(m, a, "full") },
 ];
 
+pub(super) const EXPERIMENTAL: &[Builtin] =
+    &[Builtin { name: "join", parameters: &["left", "right", "fn"], run: join_by_time }];
+
 fn join(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
     let Value::Record(record) = arguments.value("tables")? else {
         return Err(Fault::new("join() takes a record of two streams: join(tables: {a: a, b: b}, on: [\"_time\"])"));
@@ -88,9 +91,25 @@ fn join_by_key(machine: &mut Machine<'_>, arguments: &Arguments, method: &str) -
     };
     let kind = JoinKind::SameKey(["left", "right"].map(|side| method == side || method == "full"));
     let function = machine.for_rows(arguments.function("as")?);
-    let calls = RowCalls { function, is_predicate: false, arguments: sides_of, finish: Box::new(with_same_key) };
-    let inputs = [arguments.tables_in("left")?.clone(), arguments.tables_in("right")?.clone()];
-    add_join(machine, inputs, JoinSpec { on, kind }, Some(calls.step("join")))
+    let finish = Box::new(|input, columns| with_same_key("as", input, columns));
+    let calls = RowCalls { function, is_predicate: false, arguments: |pairs| sides_of(pairs, ["l", "r"]), finish };
+    add_join(machine, both_sides(arguments)?, JoinSpec { on, kind }, Some(calls.step("join")))
+}
+
+/// `experimental.join`, which is an inner `join.time` whose parameters have other names.
+fn join_by_time(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
+    let calls = RowCalls {
+        function: machine.for_rows(arguments.function("fn")?),
+        is_predicate: false,
+        arguments: |pairs| sides_of(pairs, ["left", "right"]),
+        finish: Box::new(|input, columns| with_same_key("fn", input, columns)),
+    };
+    let spec = JoinSpec { on: [vec!["_time".into()], vec!["_time".into()]], kind: JoinKind::SameKey([false; 2]) };
+    add_join(machine, both_sides(arguments)?, spec, Some(calls.step("join")))
+}
+
+fn both_sides(arguments: &Arguments) -> Result<[Tables; 2]> {
+    Ok([arguments.tables_in("left")?.clone(), arguments.tables_in("right")?.clone()])
 }
 
 fn compared_columns(function: &Value) -> Option<[Vec<Name>; 2]> {
@@ -114,11 +133,13 @@ fn add_compared(condition: &Expression, on: &mut [Vec<Name>; 2]) -> Option<()> {
     others.iter().try_for_each(|(operator, other)| add_compared(other, on).filter(|()| *operator == Operator::And))
 }
 
-fn with_same_key(input: Table, columns: Vec<Column>) -> Result<Table> {
+/// Makes a table of the results of a `function`, which must have the key of its input.
+fn with_same_key(function: &str, input: Table, columns: Vec<Column>) -> Result<Table> {
     let mut made = Table::new(columns, input.rows);
     for key in input.key_columns() {
         if !made.column(&key.name).is_some_and(|column| column.values(made.rows).all(|value| value == key.get(0))) {
-            return Err(Fault::new(format!("a join keeps the group key: let \"as\" return {:?} unchanged", key.name)));
+            let name = &key.name;
+            return Err(Fault::new(format!("a join keeps the group key: let {function:?} return {name:?} unchanged")));
         }
         made.set(key);
     }

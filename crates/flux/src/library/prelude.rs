@@ -44,6 +44,15 @@ pub(super) const FUNCTIONS: &[Builtin] = &[
     ranking!("lowestAverage", "mean", "bottom"),
     ranking!("lowestCurrent", "last", "bottom"),
     in_flux!(
+        "cov",
+        ["x", "y", "on", "pearsonr?"],
+        r#"
+        (x, y, on, pearsonr=false) => join(tables: {x, y}, on)
+            |> covariance(columns: ["_value_x", "_value_y"], pearsonr)
+    "#
+    ),
+    in_flux!("pearsonr", ["x", "y", "on"], "(x, y, on) => cov(x, y, on, pearsonr: true)"),
+    in_flux!(
         "stateCount",
         ["<tables", "fn", "column?"],
         r#"(tables=<-, fn, column="stateCount") => stateTracking(tables, fn, countColumn: column)"#

@@ -46,6 +46,7 @@ const COLUMNS: &[&str] = &[
     "difference(last(i))",
     "derivative(mean(f), 1w)",
     "moving_average(sum(f), 2)",
+    "holt_winters(max(f), 2, 9223372036854775807)",
     "pow(f, f)",
     "log(f, 0)",
 ];
@@ -105,6 +106,8 @@ const STEPS: &[&str] = &[
     "elapsed(unit: 1ns)",
     "integral(unit: 1ns)",
     "increase()",
+    "covariance(columns: [\"_value\", \"_value\"], pearsonr: true)",
+    "holtWinters(n: 2, interval: 290y, withFit: true)",
     "sort(desc: true)",
     "limit(n: 9223372036854775807, offset: 9223372036854775807)",
     "tail(n: 0)",

@@ -153,6 +153,24 @@ fn columns_do_not_multiply() {
 }
 
 #[test]
+fn joined_strings_are_bounded() {
+    influxql_says(&format!("SELECT f FROM m WHERE host = {} + '7'", repeated("''", 200_000, "+")), ",7]]");
+    let text = "SELECT f FROM m WHERE s = $p + $p".to_owned();
+    let parameters = [("p".to_owned(), "x".repeat(1 << 20).into())].into();
+    let query = InfluxqlQuery { text, parameters, ..InfluxqlQuery::default() };
+    let refused = query.start(Arc::new(hosts(1)), now(), QueryHandle::default()).map(drop).expect_err("too large");
+    assert_has(&refused.message, "over the limit of 1048576");
+}
+
+#[test]
+fn a_long_season_is_refused_before_its_search() {
+    let select = format!("SELECT holt_winters(count(f), 1, 80000) FROM m WHERE {DAY} GROUP BY time(1s)");
+    influxql_says(&select, MEMORY);
+    let counts = "filter(fn: (r) => r._field == \"s\") |> aggregateWindow(every: 1s, fn: count)";
+    flux_says(&format!("{FROM} |> {counts} |> holtWinters(n: 1, interval: 1s, seasonality: 80000)"), MEMORY);
+}
+
+#[test]
 fn subqueries_are_counted() {
     let inner = format!("SELECT last(s) FROM m WHERE {DAY} GROUP BY time(1s), host fill(previous)");
     influxql_says(&format!("SELECT last FROM ({inner})"), "sorting the rows of a subquery: the query holds more");
