@@ -170,7 +170,7 @@ fn filter(machine: &mut Machine<'_>, arguments: &Arguments) -> Result<Value> {
         _ => false,
     };
     if let (Origin::Source(source), Value::Function(closure)) = (&tables.from, &function)
-        && source.is_open()
+        && (source.is_open() || source.range.is_none())
         && !keeps_empty
     {
         let (tests, is_all) = Test::of(closure, machine);

@@ -90,13 +90,17 @@ pub(super) const INFLUXDB: &[Builtin] = &[in_flux!(
     "cardinality",
     ["bucket", "start", "stop?", "predicate?", "org?", "orgID?", "token?"],
     r#"
-    (bucket, start, stop=now(), predicate=(r) => true, org="", orgID="", token="") => from(bucket: bucket)
-        |> range(start: start, stop: stop)
-        |> filter(fn: predicate)
-        |> count()
-        |> group()
-        |> count()
-        |> keep(columns: ["_value"])
+    (bucket, start, stop=now(), predicate=(r) => true, org="", orgID="", token="") => {
+        series = from(bucket: bucket)
+            |> range(start: start, stop: stop)
+            |> filter(fn: predicate)
+            |> count()
+            |> group()
+            |> count()
+            |> keep(columns: ["_value"])
+        // Without any series there is no table to count.
+        return union(tables: [series, array.from(rows: [{_value: 0}])]) |> sum()
+    }
 "#
 )];
 
