@@ -46,7 +46,7 @@ impl Transformation {
         match self {
             Self::Difference { .. } | Self::Derivative { .. } | Self::Elapsed(_) => Some(1),
             Self::MovingAverage(count) => Some(count.saturating_sub(1)),
-            Self::CumulativeSum => None,
+            Self::CumulativeSum | Self::Forecast(_) => None,
         }
     }
 

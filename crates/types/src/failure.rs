@@ -65,8 +65,8 @@ codes! {
         `meridian db alter --float` makes integers floats.";
     /// A timestamp is out of range.
     TimeOutOfRange = 5, Fix, "Check the precision of your timestamps; the database's `future` bounds how far ahead \
-        they may be, its retention how old. Lines whose number is a time of today in a larger unit are refused; frames \
-        and rows of gRPC carry nanoseconds, and theirs are taken as they are.";
+        they may be, its retention how old. Without a precision, lines whose number is a time of today in a larger \
+        unit than nanoseconds are refused. Frames and rows of gRPC carry nanoseconds, which are taken as they are.";
     /// The query cannot be answered as asked.
     BadQuery = 6, Fix, "Correct the part that the message names; `meridian query --help` has examples.";
     /// An integer sum overflowed.

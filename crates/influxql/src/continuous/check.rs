@@ -94,6 +94,9 @@ pub(super) fn columns(select: &Select) -> Result<Prepared> {
 fn any_level(select: &Select, windows: &Windows) -> Result<(Prepared, bool)> {
     clauses(select)?;
     let prepared = columns(select)?;
+    if prepared.has_forecast() {
+        return Err(Fault::new("holt_winters() needs many windows at once: apply it when you read the rollup"));
+    }
     if prepared.calls.iter().any(|call| matches!(call.function, Function::Sample(_))) {
         return Err(Fault::new("sample() gives other rows each time, so a continuous query cannot use it"));
     }

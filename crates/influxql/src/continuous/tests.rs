@@ -55,6 +55,7 @@ fn what_cannot_be_computed_window_by_window_is_refused() {
         ("mean(v) INTO t FROM m GROUP BY time(0s)", "longer than nothing"),
         ("average(*) INTO t FROM m GROUP BY time(1h)", "undefined function"),
         ("1 + cumulative_sum(sum(v)) INTO t FROM m GROUP BY time(1h)", "all earlier windows"),
+        ("holt_winters(mean(v), 3, 0) INTO t FROM m GROUP BY time(1h)", "many windows at once"),
         ("moving_average(mean(v), 5000) INTO t FROM m GROUP BY time(1h)", "over the limit of 1000"),
         ("mean(v) INTO t FROM m GROUP BY time(1h) LIMIT 1", "across windows"),
         ("mean(v) INTO t FROM m GROUP BY time(1h), * SLIMIT 1", "across windows"),
