@@ -12,6 +12,14 @@ use_python() {
     export PATH="$MERIDIAN_TEST_TOOLS/python/bin:$PATH"
 }
 
+# use_device_libraries: puts `device-python` on the PATH, with the libraries for Avro and Sparkplug. They have a Python of
+# their own, since pysparkplug needs an old paho-mqtt.
+use_device_libraries() {
+    local file=tests/pipelines/requirements.txt
+    install_once device-libraries "$(python3 --version && cat "$file")" install_device_libraries "$file"
+    export PATH="$MERIDIAN_TEST_TOOLS/device-libraries/programs:$PATH"
+}
+
 # use_debian PACKAGE: puts its programs on the PATH. It is only unpacked, since an installed server would start.
 use_debian() {
     install_once "$1" any unpack_debian "$1"
@@ -175,6 +183,12 @@ install_python() {
     python3 -m venv "$folder" &&
         timeout 240 "$folder/bin/pip" install --quiet --disable-pip-version-check --no-input --no-compile \
             "${@/#/--requirement=}"
+}
+
+install_device_libraries() {
+    install_python "$@" && mkdir -p "$1/programs" &&
+        printf '#!/bin/sh\nexec "%s/bin/python" "$@"\n' "$1" >"$1/programs/device-python" &&
+        chmod +x "$1/programs/device-python"
 }
 
 # The package lists of the system may be old or missing, and only root can update them. So this keeps its own.

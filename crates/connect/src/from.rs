@@ -31,22 +31,43 @@ pub(crate) struct Message {
     pub(crate) payload: Bytes,
     /// Size of the whole payload.
     pub(crate) bytes: usize,
-    /// Tags from the topic, or the reason why the message is rejected whatever it holds.
-    pub(crate) tags: Result<TagList, String>,
+    /// Tags from the topic and from Kafka's headers.
+    pub(crate) tags: TagList,
+    /// Key of Kafka's record, if it has one and tags are made of it.
+    pub(crate) key: Option<Box<[u8]>>,
+    /// Reason why the message is rejected whatever it holds.
+    pub(crate) fault: Option<String>,
+    /// True if an MQTT broker has kept the message from before the subscription.
+    pub(crate) is_retained: bool,
+    /// True for the first message of an MQTT connection. Messages with QoS 0 may be missing before it.
+    pub(crate) follows_break: bool,
 }
 
 impl Message {
     /// Makes a message without tags. A payload over `bytes_max` is cut, and the message will be rejected.
-    fn new(topic: Arc<str>, time: Timestamp, payload: &[u8], bytes_max: usize) -> Self {
+    pub(crate) fn new(topic: Arc<str>, time: Timestamp, payload: &[u8], bytes_max: usize) -> Self {
         let bytes = payload.len();
-        let (kept, tags) = match bytes <= bytes_max {
-            true => (payload, Ok(Vec::new())),
-            false => (
-                &payload[..bytes.min(SHOWN_BYTES_MAX)],
-                Err(format!("the message has {bytes} bytes, over the limit of {bytes_max}: raise max_message_bytes")),
-            ),
-        };
-        Self { topic, offset: None, time, payload: Bytes::copy_from_slice(kept), bytes, tags }
+        let fault = (bytes > bytes_max)
+            .then(|| format!("the message has {bytes} bytes, over the limit of {bytes_max}: raise max_message_bytes"));
+        let kept = if fault.is_some() { &payload[..bytes.min(SHOWN_BYTES_MAX)] } else { payload };
+        Self {
+            topic,
+            offset: None,
+            time,
+            payload: Bytes::copy_from_slice(kept),
+            bytes,
+            tags: Vec::new(),
+            key: None,
+            fault,
+            is_retained: false,
+            follows_break: false,
+        }
+    }
+
+    /// Returns the size of the payload, the key and the tags, as far as they are kept.
+    fn held_bytes(&self) -> usize {
+        let tags: usize = self.tags.iter().map(|tag| tag.1.len()).sum();
+        self.payload.len() + self.key.as_ref().map_or(0, |key| key.len()) + tags
     }
 }
 

@@ -1,22 +1,28 @@
 //! Pipelines from a broker into a cluster. One batch at a time is decoded, stored, and then acknowledged. Meanwhile the
 //! broker's client collects the next one, so batches grow with the load.
 
+mod rebirths; // requests to the nodes of Sparkplug
+mod warnings; // signs of a file that does not fit its messages
+
 use std::io::Write as _;
 
 use meridian_types::{Code, Failure};
 
+use self::rebirths::RebirthRequests;
+use self::warnings::BatchWarnings;
 use crate::context::PipelineContext;
 use crate::from::kafka::{KafkaSource, KafkaSourceSettings};
 use crate::from::mqtt::{MqttSource, MqttSourceSettings};
 use crate::from::{Message, MessageSource};
 use crate::metrics;
+use crate::registry::SchemaRegistry;
 use crate::rejected::{Rejection, RejectionSink};
-use crate::rows::{MessageOptions, RowMaker};
+use crate::rows::{MessageOptions, RowBatch, RowMaker, SourceTraits};
 use crate::section::Section;
 use crate::to::meridian::{MeridianTarget, MeridianTargetSettings};
 
 /// The tables that only these pipelines have.
-pub(crate) const TABLES: [&str; 4] = ["json", "check", "set", "rejected"];
+pub(crate) const TABLES: [&str; 7] = ["json", "avro", "sparkplug", "skip", "check", "set", "rejected"];
 
 /// The table `[from.kafka]` or `[from.mqtt]`.
 pub(crate) struct BrokerSettings {
@@ -37,6 +43,14 @@ impl BrokerSettings {
     pub(crate) fn read_mqtt(section: &mut Section<'_>) -> Self {
         Self { broker: Broker::Mqtt(MqttSourceSettings::read(section)), options: MessageOptions::read(section) }
     }
+
+    fn traits(&self) -> SourceTraits {
+        let traits = match &self.broker {
+            Broker::Kafka(kafka) => kafka.traits(),
+            Broker::Mqtt(mqtt) => mqtt.traits(),
+        };
+        SourceTraits { options: self.options, ..traits }
+    }
 }
 
 /// All tables of such a pipeline.
@@ -55,13 +69,9 @@ impl IngestSettings {
         target: Option<MeridianTargetSettings>,
     ) -> Option<Self> {
         let broker = source.as_ref().map(|source| &source.broker);
-        let topic_tags = match broker {
-            Some(Broker::Mqtt(mqtt)) => mqtt.tag_names(),
-            _ => Vec::new(),
-        };
-        let options = source.as_ref().map(|source| source.options).unwrap_or_default();
+        let traits = source.as_ref().map(BrokerSettings::traits).unwrap_or_default();
         let target_tags = target.as_ref().map(|target| target.tags.clone()).unwrap_or_default();
-        let maker = RowMaker::read(file, options, topic_tags, target_tags);
+        let maker = RowMaker::read(file, traits, target_tags);
         let rejected_topic = file.table("rejected", |section| {
             section.require("topic");
             section.parsed("topic", |topic| match broker {
@@ -85,18 +95,59 @@ pub(crate) async fn run(settings: IngestSettings, context: &PipelineContext) -> 
     let IngestSettings { source: BrokerSettings { broker, options }, maker, target, rejected_topic } = settings;
     let target = MeridianTarget::open(target, context).await?;
     let sink = RejectionSink::open(&broker, rejected_topic, context)?;
-    let delivery = Delivery { maker, target, sink, context };
+    let decoding = Decoding::open(maker, context).await?;
+    let mut delivery = Delivery { decoding, target, sink, rebirths: None, warnings: BatchWarnings::default(), context };
     match broker {
-        Broker::Kafka(kafka) => delivery.drain(KafkaSource::join(&kafka, options.bytes_max, context)?).await,
-        Broker::Mqtt(mqtt) => delivery.drain(MqttSource::resume(mqtt, options.bytes_max, context)?).await,
+        Broker::Kafka(kafka) => {
+            let source = tokio::select! {
+                source = KafkaSource::join(&kafka, options.bytes_max, context) => source?,
+                () = context.stopped() => return Ok(()),
+            };
+            delivery.drain(source).await
+        }
+        Broker::Mqtt(mqtt) => {
+            let source = MqttSource::resume(mqtt, options.bytes_max, context).await?;
+            delivery.rebirths = Some(RebirthRequests::new(source.commands()));
+            delivery.drain(source).await
+        }
+    }
+}
+
+/// The maker of rows, and the registry that has the schemas which it needs.
+struct Decoding<'a> {
+    maker: RowMaker,
+    registry: Option<SchemaRegistry>,
+    context: &'a PipelineContext,
+}
+
+impl<'a> Decoding<'a> {
+    async fn open(maker: RowMaker, context: &'a PipelineContext) -> Result<Self, Failure> {
+        let registry = match maker.registry() {
+            Some(settings) => Some(SchemaRegistry::open(settings.clone(), context).await?),
+            None => None,
+        };
+        Ok(Self { maker, registry, context })
+    }
+
+    /// Waits while the registry is down.
+    async fn make(&mut self, messages: &[Message]) -> Result<RowBatch, Failure> {
+        if let Some(registry) = &mut self.registry {
+            for id in self.maker.missing_schemas(messages) {
+                self.maker.add_schema(id, registry.schema(id).await?);
+            }
+        }
+        Ok(self.maker.make(messages, self.context.env.clock.wall()))
     }
 }
 
 /// The way of messages into the cluster.
 struct Delivery<'a> {
-    maker: RowMaker,
+    decoding: Decoding<'a>,
     target: MeridianTarget,
     sink: RejectionSink,
+    /// Only for MQTT.
+    rebirths: Option<RebirthRequests>,
+    warnings: BatchWarnings,
     context: &'a PipelineContext,
 }
 
@@ -120,12 +171,18 @@ impl Delivery<'_> {
 
     /// Returns when each row of the messages is stored or rejected.
     async fn deliver(&mut self, messages: &[Message]) -> Result<(), Failure> {
-        let mut batch = self.maker.make(messages, self.context.env.clock.wall());
-        for (row, reason) in self.target.store(&batch.rows).await? {
+        let mut batch = self.decoding.make(messages).await?;
+        if let Some(rebirths) = &mut self.rebirths {
+            rebirths.send(std::mem::take(&mut batch.rebirth_topics), &*self.context.env.clock);
+        }
+        let refused = self.target.store(&batch.rows).await?;
+        let stored = batch.rows.len() - refused.len();
+        for (row, reason) in refused {
             batch.rejections.push(Rejection { part: batch.parts[row].clone(), reason });
         }
-        self.sink.take(messages, &batch.rejections).await;
-        Ok(())
+        self.warnings.observe(&batch, stored, self.context);
+        self.context.metrics.messages.skipped.inc_by(batch.skipped);
+        self.sink.take(messages, &batch.rejections).await
     }
 }
 
@@ -144,26 +201,27 @@ async fn next_batch(
 /// Prints the first rows, and logs the rejections before them. A pipeline that runs meanwhile is not disturbed.
 pub(crate) async fn dry_run(settings: IngestSettings, rows: u64, context: &PipelineContext) -> Result<(), Failure> {
     let IngestSettings { source: BrokerSettings { broker, options }, maker, .. } = settings;
+    let decoding = Decoding::open(maker, context).await?;
     match broker {
         Broker::Kafka(kafka) => tokio::select! {
             source = KafkaSource::peek(&kafka, options.bytes_max, context) => {
-                print(source?, &maker, rows, context).await
+                print(source?, decoding, rows, context).await
             }
             () = context.stopped() => Ok(()),
         },
-        Broker::Mqtt(mqtt) => print(MqttSource::peek(mqtt, options.bytes_max, context)?, &maker, rows, context).await,
+        Broker::Mqtt(mqtt) => print(MqttSource::peek(mqtt, options.bytes_max, context)?, decoding, rows, context).await,
     }
 }
 
 async fn print(
     mut source: impl MessageSource,
-    maker: &RowMaker,
+    mut decoding: Decoding<'_>,
     mut rows: u64,
     context: &PipelineContext,
 ) -> Result<(), Failure> {
     'printing: while let Some(messages) = next_batch(&mut source, context).await? {
         for message in messages.chunks(1) {
-            let batch = maker.make(message, context.env.clock.wall());
+            let batch = decoding.make(message).await?;
             batch.rejections.iter().for_each(|rejection| rejection.log(message, context));
             for row in &batch.rows {
                 rows -= 1;

@@ -11,6 +11,7 @@ mod supervisor; // runs all pipelines until they end
 mod context;
 mod from;
 mod ingest; // from messages to stored rows
+mod registry; // schemas of Avro
 mod rejected;
 mod rows; // decodes, checks and completes rows
 mod to;

@@ -49,6 +49,27 @@ const GAUGES: [Figure<f64>; 4] = [
     ("meridian_connect_lag_seconds", "Age of the oldest input that is read and not delivered", lag_seconds),
 ];
 
+/// Figures that only pipelines from a broker change.
+const MESSAGE_COUNTERS: [Figure<u64>; 2] = [
+    ("meridian_connect_skipped", "Messages and rows that were dropped on purpose", |of| {
+        of.metrics.messages.skipped.get()
+    }),
+    ("meridian_connect_replaced", "Rows that have replaced values of the same batch", |of| {
+        of.metrics.messages.replaced.get()
+    }),
+];
+
+/// Figures of the messages of a broker.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct MessageMetrics {
+    /// Messages and rows that are dropped on purpose.
+    pub(crate) skipped: Counter,
+    /// Rows that have the series, the time and a field of an earlier row of their batch.
+    pub(crate) replaced: Counter,
+    /// 1 while the pipeline rejects all its input.
+    pub(crate) rejects_all: Gauge,
+}
+
 /// Counters and gauges of one pipeline. Clones share them.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct PipelineMetrics {
@@ -60,6 +81,7 @@ pub(crate) struct PipelineMetrics {
     pub(crate) deletes: Counter,
     /// Messages and rows that are left out for good.
     pub(crate) rejected: Counter,
+    pub(crate) messages: MessageMetrics,
     /// Failed attempts.
     pub(crate) errors: Counter,
     /// Times that a source has dropped messages or rows before they were read.
@@ -124,7 +146,7 @@ struct PipelineList {
 
 impl Collector for PipelineList {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        for (name, help, value) in COUNTERS {
+        for (name, help, value) in COUNTERS.into_iter().chain(MESSAGE_COUNTERS) {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
             for pipeline in self.pipelines.iter() {
                 let labels = [("pipeline", pipeline.name.as_str())];
@@ -163,11 +185,12 @@ async fn page(State(list): State<PipelineList>, headers: HeaderMap) -> impl Into
     ([(header::CONTENT_TYPE, page.content_type)], page.text)
 }
 
-/// Answers 200 while all pipelines run and none has an outage.
+/// Answers 200 while all pipelines run, and none has an outage or rejects all its input.
 async fn ready(State(list): State<PipelineList>) -> (StatusCode, String) {
     let troubles = list.pipelines.iter().filter_map(|PipelineContext { name, metrics, .. }| {
         match (metrics.running.get(), metrics.outages.get()) {
             (0, _) => Some(format!("{name} is not running\n")),
+            (_, 0) if metrics.messages.rejects_all.get() > 0 => Some(format!("{name} rejects all its messages\n")),
             (_, 0) => None,
             _ => Some(format!("{name} has an outage\n")),
         }

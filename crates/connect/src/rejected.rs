@@ -18,6 +18,8 @@ const CHUNK: usize = 100;
 const LOGGED_BYTES_MAX: usize = 200;
 /// A reason may quote a long name.
 const REASON_BYTES_MAX: usize = 2_000;
+/// Part of the message, the reason and the topic that a shortened rejection keeps.
+const SHORT_BYTES_MAX: usize = 200;
 
 /// A message, a line or an element of an array that is not stored.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,15 +39,16 @@ impl Rejection {
         &self.reason[..self.reason.floor_char_boundary(REASON_BYTES_MAX)]
     }
 
-    /// Returns the JSON object that is published.
-    fn to_json(&self, messages: &[Message], pipeline: &str) -> String {
+    /// Returns the JSON object that is published, with at most `bytes_max` of each text.
+    fn to_json(&self, messages: &[Message], pipeline: &str, bytes_max: usize) -> String {
         let message = &messages[self.part.message];
-        let (topic, time) = (&*message.topic, message.time.to_string());
-        let mut object = json!({ "pipeline": pipeline, "reason": self.reason(), "topic": topic, "time": time });
+        let [topic, reason] = [&message.topic, self.reason()].map(|text| &text[..text.floor_char_boundary(bytes_max)]);
+        let time = message.time.to_string();
+        let mut object = json!({ "pipeline": pipeline, "reason": reason, "topic": topic, "time": time });
         if let Some((partition, offset)) = message.offset {
             (object["partition"], object["offset"]) = (partition.into(), offset.into());
         }
-        let shown = clip(&message.payload[self.part.span.clone()], SHOWN_BYTES_MAX);
+        let shown = clip(&message.payload[self.part.span.clone()], bytes_max);
         match std::str::from_utf8(shown) {
             Ok(text) => object["message"] = text.into(),
             Err(_) => object["message_base64"] = base64::engine::general_purpose::STANDARD.encode(shown).into(),
@@ -55,6 +58,12 @@ impl Rejection {
         }
         object.to_string()
     }
+}
+
+/// A rejection as it is published: in full, and shortened for a broker that does not take that size.
+pub(crate) struct RejectionText {
+    pub(crate) full: String,
+    pub(crate) short: String,
 }
 
 /// Returns at most `max` bytes. Text is not cut inside a character.
@@ -91,16 +100,21 @@ impl RejectionSink {
         Ok(Self { publisher, context: context.clone() })
     }
 
-    /// Logs and publishes rejections. Returns when the broker has acknowledged all, however long that takes.
-    pub(crate) async fn take(&mut self, messages: &[Message], rejections: &[Rejection]) {
+    /// Logs and publishes rejections. Returns when the broker has acknowledged all that it can take, however long it
+    /// is down. Fails if it refuses the pipeline the right to publish.
+    pub(crate) async fn take(&mut self, messages: &[Message], rejections: &[Rejection]) -> Result<(), Failure> {
         for chunk in rejections.chunks(CHUNK) {
             chunk.iter().for_each(|rejection| rejection.log(messages, &self.context));
             let Some(publisher) = &mut self.publisher else { continue };
-            let payloads = chunk.iter().map(|rejection| rejection.to_json(messages, &self.context.name)).collect();
+            let texts = chunk.iter().map(|rejection| {
+                let text = |bytes_max| rejection.to_json(messages, &self.context.name, bytes_max);
+                RejectionText { full: text(SHOWN_BYTES_MAX), short: text(SHORT_BYTES_MAX) }
+            });
             match publisher {
-                Publisher::Kafka(kafka) => kafka.publish(payloads).await,
-                Publisher::Mqtt(mqtt) => mqtt.publish(payloads).await,
+                Publisher::Kafka(kafka) => kafka.publish(texts.collect()).await?,
+                Publisher::Mqtt(mqtt) => mqtt.publish(texts.collect()).await?,
             }
         }
+        Ok(())
     }
 }

@@ -1,7 +1,14 @@
-//! Makes rows of messages: decodes them, adds tags, checks them and computes fields. Pure. A bad row affects no other.
+//! Makes rows of messages: decodes them, adds tags, checks them and computes fields. Reads no clock and waits for
+//! nothing. A bad row affects no other.
 
-mod json; // the table [json]
+mod format; // the tables [json], [avro] and [sparkplug]
+mod maker; // the way of a message through all of these
+mod mapping; // the keys that [json] and [avro] share
 mod rules; // the tables [check] and [set]
+mod skips; // the table [skip]
+
+mod binary; // names the format of a message that is not text
+mod replaced; // finds rows that overwrite each other
 #[cfg(test)]
 mod tests;
 
@@ -9,13 +16,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_dialect::line_protocol::{Lines, NoHeadCache, Precision, raw_lines};
-use meridian_tabular::{JsonDecoder, MessageRow};
+use meridian_dialect::line_protocol::Precision;
+use meridian_tabular::MessagePath;
 use meridian_types::{FieldType, SeriesKey, Timestamp, Value, limits};
 use serde_json::json;
 
-use self::rules::RowRules;
-use crate::from::Message;
+pub(crate) use self::maker::RowMaker;
+pub(crate) use self::replaced::replacing_rows;
 use crate::rejected::Rejection;
 use crate::section::Section;
 
@@ -91,15 +98,21 @@ pub(crate) struct RowBatch {
     /// One for each row.
     pub(crate) parts: Vec<MessagePart>,
     pub(crate) rejections: Vec<Rejection>,
+    /// Number of the messages and rows that are dropped on purpose.
+    pub(crate) skipped: u64,
+    /// Command topics of the Sparkplug nodes whose births were needed and are not known.
+    pub(crate) rebirth_topics: Vec<String>,
 }
 
 impl RowBatch {
-    fn add(&mut self, part: MessagePart, row: Result<Row, String>) {
+    /// Adds a row, or `None` for one that is skipped, or the reason why it is rejected.
+    fn add(&mut self, part: MessagePart, row: Result<Option<Row>, String>) {
         match row {
-            Ok(row) => {
+            Ok(Some(row)) => {
                 self.rows.push(row);
                 self.parts.push(part);
             }
+            Ok(None) => self.skipped += 1,
             Err(reason) => self.rejections.push(Rejection { part, reason }),
         }
     }
@@ -126,111 +139,15 @@ impl MessageOptions {
 /// Names that the expressions of a pipeline may read, with their types where those are known.
 type ColumnTypes = BTreeMap<Arc<str>, Option<FieldType>>;
 
-/// Everything that a pipeline does to a message before it is stored.
-#[derive(Debug)]
-pub(crate) struct RowMaker {
-    /// Measurement and decoder of JSON. Without them, messages are line protocol.
-    json: Option<(Arc<str>, JsonDecoder)>,
-    /// Unit of times that are numbers.
-    time_unit: Option<Precision>,
-    target_tags: TagList,
-    rules: RowRules,
-}
-
-impl RowMaker {
-    /// Reads `[json]`, `[check]` and `[set]`.
-    pub(crate) fn read(
-        file: &mut Section<'_>,
-        options: MessageOptions,
-        topic_tags: Vec<Arc<str>>,
-        target_tags: TagList,
-    ) -> Self {
-        let mut tags = topic_tags;
-        for (name, _) in &target_tags {
-            if tags.contains(name) {
-                file.refuse("to", format!("the tag {name:?} is taken from the topic too: keep one of them"));
-            }
-            tags.push(Arc::clone(name));
-        }
-        let json = file.table("json", |section| json::read(section, &tags));
-        if json.is_some() && options.precision.is_some() {
-            file.refuse("json", "the source has a precision, which is for line protocol: use time_unit here");
-        }
-        let mut columns = ColumnTypes::new();
-        if let Some(json) = &json {
-            tags.extend(json.mapping.tags.iter().map(|tag| Arc::clone(&tag.0)));
-            columns.extend(json.mapping.fields.iter().map(|field| (Arc::clone(&field.0), Some(field.2))));
-        }
-        // After a mistake in [json], a name that it lacks may be no mistake of its own.
-        let rules = RowRules::read(file, &tags, columns, json.as_ref().is_some_and(|json| json.is_complete));
-        let time_unit = json.as_ref().map_or(options.precision.or(Some(Precision::Nanos)), |json| json.time_unit);
-        Self {
-            json: json.map(|json| (json.measurement, JsonDecoder::new(json.mapping))),
-            time_unit,
-            target_tags,
-            rules,
-        }
-    }
-
-    pub(crate) fn make(&self, messages: &[Message], now: Timestamp) -> RowBatch {
-        let mut batch = RowBatch::default();
-        batch.rows.reserve(messages.len());
-        for (index, message) in messages.iter().enumerate() {
-            let part = |span| MessagePart { message: index, span };
-            match (&message.tags, &self.json) {
-                (Err(reason), _) => batch.add(part(0..message.payload.len()), Err(reason.clone())),
-                _ if message.payload.trim_ascii().is_empty() => {
-                    batch.add(part(0..message.payload.len()), Err("the message is empty".to_owned()));
-                }
-                (Ok(_), Some((measurement, decoder))) => decoder.decode(&message.payload, |element| {
-                    let row = element.row.and_then(|row| self.complete(Arc::clone(measurement), row, message, now));
-                    batch.add(part(element.span), row);
-                }),
-                (Ok(_), None) => self.read_lines(message, now, |span, row| batch.add(part(span), row)),
-            }
-        }
-        batch
-    }
-
-    fn read_lines(&self, message: &Message, now: Timestamp, mut take: impl FnMut(Range<usize>, Result<Row, String>)) {
-        let mut lines = Lines::new(&message.payload, self.time_unit.unwrap_or(Precision::Nanos));
-        let mut spans = raw_lines(&message.payload)
-            .scan(0, |start, line| Some((line.number, std::mem::replace(start, line.end)..line.end)));
-        while let Some(line) = lines.next(&mut NoHeadCache) {
-            let number = line.as_ref().map_or_else(|bad| bad.number, |line| line.number);
-            let span = spans.find(|line| line.0 == number).map_or(0..message.payload.len(), |line| line.1);
-            let row = match line {
-                Ok(line) => {
-                    let fields = line.fields.iter().map(|(name, value)| (Arc::from(*name), value.to_value())).collect();
-                    let row = MessageRow { key: line.series.key, time: line.time, fields };
-                    self.complete(line.series.measurement.into(), row, message, now)
-                }
-                Err(bad) if message.payload.trim_ascii_start().starts_with(b"{") => {
-                    Err(format!("{bad}; for messages in JSON, add the table [json]"))
-                }
-                Err(bad) => Err(bad.to_string()),
-            };
-            take(span, row);
-        }
-    }
-
-    fn complete(
-        &self,
-        measurement: Arc<str>,
-        row: MessageRow,
-        message: &Message,
-        now: Timestamp,
-    ) -> Result<Row, String> {
-        if let Some((time, unit)) = row.time.zip(self.time_unit)
-            && let Some(meant) = unit.meant(time, now)
-        {
-            let key = if self.json.is_some() { "time_unit" } else { "precision" };
-            return Err(format!(
-                "the time would be {time}, and seems to be in {}: set {key} = \"{meant}\"",
-                meant.name()
-            ));
-        }
-        let key = with_tags(with_tags(row.key, message.tags.as_deref().unwrap_or_default())?, &self.target_tags)?;
-        self.rules.apply(Row { measurement, key, time: row.time.unwrap_or(message.time), fields: row.fields }, now)
-    }
+/// The facts of a source that decide how its messages become rows.
+#[derive(Default, Debug)]
+pub(crate) struct SourceTraits {
+    pub(crate) options: MessageOptions,
+    /// Names of all tags that come from the topic, the key and the headers.
+    pub(crate) tag_names: Vec<Arc<str>>,
+    /// Tags from the key, with their places in it.
+    pub(crate) key_tags: Vec<(Arc<str>, MessagePath)>,
+    pub(crate) skips_retained: bool,
+    /// Reason why the source cannot bring Sparkplug's messages.
+    pub(crate) sparkplug_obstacle: Option<&'static str>,
 }

@@ -64,6 +64,11 @@ impl RowExpression {
         self.columns.iter().map(|name| &**name).filter(|name| *name != TIME)
     }
 
+    /// True if the expression reads `_time`.
+    pub fn reads_time(&self) -> bool {
+        self.columns.iter().any(|name| **name == *TIME)
+    }
+
     /// Returns the type of the result, as far as operators and the types of the columns tell it. Fails for an operator
     /// that cannot take its operands, and for a result that no field can hold.
     pub fn result_type(&self, type_of: &dyn Fn(&str) -> Option<FieldType>) -> Result<Option<FieldType>, Failure> {

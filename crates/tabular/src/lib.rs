@@ -1,12 +1,12 @@
-//! Reads and writes rows as files: CSV, annotated CSV, JSON, Parquet and workbooks. Also reads the JSON messages of
+//! Reads and writes rows as files: CSV, annotated CSV, JSON, Parquet and workbooks. Also makes rows of the messages of
 //! pipelines. Opens no file and knows no cluster: the caller hands in the bytes.
 
 mod archive; // ZIP
 mod choice; // flags that a refusal suggests
 mod format;
-mod json_message; // rows of one message of a broker
 mod layout; // the folders and columns of an export
 mod mapping; // the role of each column of an import
+mod message; // rows of one message of a broker
 mod options;
 mod parquet;
 mod reader;
@@ -22,12 +22,15 @@ pub use self::parquet::{ParquetReader, ParquetWriter};
 pub use archive::{ZipMember, ZipReader, check_unpacked_size};
 pub use choice::FlagChoice;
 pub use format::{FileFormat, ForeignFormat, without_packing};
-pub use json_message::{DecodedElement, JsonDecoder, JsonMapping, JsonPath, MessageRow};
 pub use layout::{
     CsvSchema, FolderNames, INCOMPLETE_FILE, SCHEMA_FILE, SUCCESS_FILE, TIME_LABEL, TableSchema, TableWriteError,
     TableWriter, partition_name,
 };
 pub use mapping::{ColumnMapping, ColumnRole, MappedColumn};
+pub use message::{
+    Datum, DecodedElement, FieldMapping, MessageDecoder, MessageMapping, MessageNode, MessagePath, MessageRow,
+    MessageZone, NodeStep, TimeMapping,
+};
 pub use options::{AmbiguousTime, DateOrder, DecimalMark, ImportOptions, TextOptions, TimeOptions};
 pub use reader::{BadCell, NumberedRow, RowReader, RowVerdict, TableReadError, TableRow};
 pub use series_times::SeriesTimes;

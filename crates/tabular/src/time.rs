@@ -65,11 +65,18 @@ pub(crate) fn looks_like_time(text: &str) -> bool {
     spelled.is_some_and(|spelled| DATE_ORDERS.iter().any(|order| spelled.civil(*order).is_some()))
 }
 
-/// Reads a time that has no column to decide its reading, by a pattern of `strptime` if there is one. Without a zone it
-/// is UTC. Returns nanoseconds since 1970.
-pub(crate) fn parse_single_time(text: &str, format: Option<&str>) -> Result<i64, String> {
-    let options = TimeOptions { format: format.map(str::to_owned), ..TimeOptions::default() };
-    let parser = TimeParser::new(&options).map_err(|error| error.to_string())?;
+/// The zone of times that have none, and an instant in nanoseconds. Where a change of the clocks gives a time two
+/// readings, the one that is nearer to this instant counts.
+pub(crate) type LocalClock<'a> = (&'a TimeZone, i64);
+
+/// Reads a time that has no column to decide its reading, by a pattern of `strptime` if there is one. Without a zone
+/// and a `clock` it is UTC. Returns nanoseconds since 1970.
+pub(crate) fn parse_single_time(
+    text: &str,
+    format: Option<&str>,
+    clock: Option<LocalClock<'_>>,
+) -> Result<i64, String> {
+    let parser = TimeParser::for_single_time(format, clock)?;
     let spelled = parser.spelled(text).ok_or_else(|| parser.unreadable(text))?;
     match (spelled.date, &spelled.zone) {
         (SpelledDate::Unordered { .. }, _) => {
@@ -81,9 +88,23 @@ pub(crate) fn parse_single_time(text: &str, format: Option<&str>) -> Result<i64,
         _ => {}
     }
     let civil = spelled.civil(DateOrder::DayFirst).ok_or_else(|| parser.unreadable(text))?;
-    match parser.resolve(civil, &spelled.zone, text)? {
-        ParsedTime::Exact(nanos) => Ok(nanos),
-        ParsedTime::Ambiguous(_) => Err(format!("{} is not a single instant", excerpt(text))),
+    single_instant(parser.resolve(civil, &spelled.zone, text)?, clock, text)
+}
+
+/// Converts a local time that is counted in nanoseconds as if it were UTC.
+pub(crate) fn single_local_time(nanos: i64, clock: LocalClock<'_>) -> Result<i64, String> {
+    let as_utc = jiff::Timestamp::from_nanosecond(nanos.into()).map_err(|error| error.to_string())?;
+    let (parser, text) = (TimeParser::for_single_time(None, Some(clock))?, "with its offset");
+    single_instant(parser.resolve(Offset::UTC.to_datetime(as_utc), &SpelledZone::Local, text)?, Some(clock), text)
+}
+
+fn single_instant(time: ParsedTime, clock: Option<LocalClock<'_>>, text: &str) -> Result<i64, String> {
+    match (time, clock) {
+        (ParsedTime::Exact(nanos), _) => Ok(nanos),
+        (ParsedTime::Ambiguous(time), Some((_, near))) => {
+            Ok(if time.earlier.abs_diff(near) <= time.later.abs_diff(near) { time.earlier } else { time.later })
+        }
+        (ParsedTime::Ambiguous(_), None) => Err(format!("{} is not a single instant", excerpt(text))),
     }
 }
 
@@ -119,6 +140,12 @@ impl TimeParser {
             last_century_from: None,
             first_unreadable: None,
         })
+    }
+
+    fn for_single_time(format: Option<&str>, clock: Option<LocalClock<'_>>) -> Result<Self, String> {
+        let options = TimeOptions { format: format.map(str::to_owned), ..TimeOptions::default() };
+        let parser = Self::new(&options).map_err(|error| error.to_string())?;
+        Ok(Self { zone: clock.map_or(TimeZone::UTC, |clock| clock.0.clone()), ..parser })
     }
 
     /// Takes numbers for nanoseconds unless their magnitude says otherwise, as the formats of InfluxDB ask.

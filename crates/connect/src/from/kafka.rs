@@ -6,6 +6,8 @@
 mod events; // callbacks of librdkafka
 mod offsets; // lag, and where partitions begin
 mod publisher; // the topic of [rejected]
+mod record; // makes messages of records
+mod topics; // names and patterns
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,19 +15,21 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use meridian_env::{Instant, TaskSet, deadline};
-use meridian_types::{Code, Failure, Timestamp};
+use meridian_types::{Code, Failure};
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::message::BorrowedMessage;
-use rdkafka::{Message as _, Offset, TopicPartitionList};
+use rdkafka::{Offset, TopicPartitionList};
 use tokio::sync::Notify;
 
 use self::events::ConsumerEvents;
 pub(crate) use self::publisher::KafkaPublisher;
+use self::record::{RecordReader, RecordTags};
+use self::topics::KafkaTopics;
 use super::{BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, Message, MessageSource};
 use crate::context::PipelineContext;
 use crate::kafka::{KafkaConnection, topic_name};
+use crate::rows::SourceTraits;
 use crate::section::Section;
 
 /// Shortest time between two batches that are not full. Larger batches cost both sides less.
@@ -54,22 +58,36 @@ type GroupConsumer = BaseConsumer<ConsumerEvents>;
 #[derive(Debug)]
 pub(crate) struct KafkaSourceSettings {
     connection: KafkaConnection,
-    topics: Vec<String>,
+    topics: KafkaTopics,
     group: String,
+    /// True if a new group leaves out the messages that are there already.
+    starts_at_newest: bool,
+    tags: RecordTags,
 }
 
 impl KafkaSourceSettings {
     pub(crate) fn read(section: &mut Section<'_>) -> Self {
-        let mut topics = section.required_list("topics");
-        topics.iter().filter_map(|topic| topic_name(topic).err()).for_each(|why| section.refuse("topics", why));
-        topics.sort_unstable();
-        topics.dedup();
-        Self { topics, group: section.required("group"), connection: KafkaConnection::read(section) }
+        Self {
+            topics: KafkaTopics::read(section),
+            group: section.required("group"),
+            starts_at_newest: section.choice("start", &[("oldest", false), ("newest", true)]).unwrap_or(false),
+            tags: RecordTags::read(section),
+            connection: KafkaConnection::read(section),
+        }
+    }
+
+    pub(crate) fn traits(&self) -> SourceTraits {
+        SourceTraits {
+            tag_names: self.tags.names(),
+            key_tags: self.tags.of_key.clone(),
+            sparkplug_obstacle: Some("its topics name the nodes, so it needs [from.mqtt]"),
+            ..SourceTraits::default()
+        }
     }
 
     /// Checks the topic of `[rejected]`.
     pub(crate) fn rejected_topic(&self, topic: &str) -> Result<String, String> {
-        match self.topics.iter().any(|own| own == topic) {
+        match self.topics.contains(topic) {
             true => Err(format!("the pipeline reads {topic:?}, so it would reject its own rejections")),
             false => topic_name(topic),
         }
@@ -82,8 +100,7 @@ pub(crate) struct KafkaSource {
     consumer: Arc<GroupConsumer>,
     /// Signalled when the consumer's queue is no longer empty.
     has_events: Arc<Notify>,
-    topics: Vec<Arc<str>>,
-    bytes_max: usize,
+    records: RecordReader,
     /// Messages that are polled and not handed over.
     polled: Vec<Message>,
     polled_bytes: usize,
@@ -93,14 +110,16 @@ pub(crate) struct KafkaSource {
 
 impl KafkaSource {
     /// Joins the group.
-    pub(crate) fn join(
+    pub(crate) async fn join(
         settings: &KafkaSourceSettings,
         bytes_max: usize,
         context: &PipelineContext,
     ) -> Result<Self, Failure> {
         let mut source = Self::new(settings, bytes_max, true, context)?;
-        let topics: Vec<&str> = settings.topics.iter().map(String::as_str).collect();
-        source.consumer.subscribe(&topics).map_err(refused)?;
+        if settings.starts_at_newest {
+            source.ask(settings, offsets::start_new_group_at_the_end).await?;
+        }
+        source.consumer.subscribe(&settings.topics.subscription()).map_err(refused)?;
         source.tasks.spawn(offsets::measure_lag(Arc::clone(&source.consumer), settings.topics.clone()));
         Ok(source)
     }
@@ -112,13 +131,25 @@ impl KafkaSource {
         context: &PipelineContext,
     ) -> Result<Self, Failure> {
         let mut source = Self::new(settings, bytes_max, false, context)?;
+        let question = if settings.starts_at_newest { offsets::partitions_from_newest } else { offsets::partitions };
+        let partitions = source.ask(settings, question).await?;
+        source.consumer.assign(&partitions).map_err(refused)?;
+        Ok(source)
+    }
+
+    /// Asks the brokers about the topics until they answer. Fails if they refuse the client.
+    async fn ask<T: Send + 'static>(
+        &mut self,
+        settings: &KafkaSourceSettings,
+        question: fn(&GroupConsumer, &KafkaTopics) -> Result<T, String>,
+    ) -> Result<T, Failure> {
         loop {
             let topics = settings.topics.clone();
-            let found = offsets::ask(&source.consumer, move |consumer| offsets::partitions(consumer, &topics)).await;
-            source.poll()?;
-            let pause = match found {
-                Ok(partitions) => return source.consumer.assign(&partitions).map_err(refused).map(|()| source),
-                Err(why) => source.consumer.context().outage.lock().pause(why),
+            let answer = offsets::ask(&self.consumer, move |consumer| question(consumer, &topics)).await;
+            self.poll()?;
+            let pause = match answer {
+                Ok(answer) => return Ok(answer),
+                Err(why) => self.consumer.context().outage.lock().pause(why),
             };
             pause.await;
         }
@@ -142,8 +173,7 @@ impl KafkaSource {
             tasks: TaskSet::new(&context.env),
             consumer: Arc::new(consumer),
             has_events,
-            topics: settings.topics.iter().map(|topic| topic.as_str().into()).collect(),
-            bytes_max,
+            records: RecordReader::new(settings.tags.clone(), bytes_max, &context.env),
             polled: Vec::new(),
             polled_bytes: 0,
             last_batch: context.env.clock.now(),
@@ -162,8 +192,8 @@ impl KafkaSource {
             let handled = events.handled.load(Ordering::Relaxed);
             match self.consumer.poll(Duration::ZERO) {
                 Some(Ok(record)) => {
-                    let message = self.message(&record);
-                    self.polled_bytes += message.payload.len();
+                    let message = self.records.message(&record);
+                    self.polled_bytes += message.held_bytes();
                     self.polled.push(message);
                     events.unacknowledged.fetch_add(1, Ordering::Relaxed);
                 }
@@ -180,17 +210,6 @@ impl KafkaSource {
                 return Ok(());
             }
         }
-    }
-
-    fn message(&self, record: &BorrowedMessage<'_>) -> Message {
-        let name = record.topic();
-        let topic = self.topics.iter().find(|topic| ***topic == *name).map_or_else(|| name.into(), Arc::clone);
-        let time = match record.timestamp().to_millis() {
-            Some(millis) => Timestamp::default().saturating_add(millis.saturating_mul(1_000_000)),
-            None => self.context.env.clock.wall(),
-        };
-        let message = Message::new(topic, time, record.payload().unwrap_or_default(), self.bytes_max);
-        Message { offset: Some((record.partition(), record.offset())), ..message }
     }
 }
 
@@ -226,7 +245,13 @@ impl MessageSource for KafkaSource {
 
     fn acknowledge(&mut self, messages: &[Message]) {
         let mut next = BTreeMap::new();
-        for (topic, (partition, offset)) in messages.iter().filter_map(|one| Some((&*one.topic, one.offset?))) {
+        // The messages of a partition come in runs, and only the last one of a run counts.
+        let partition = |message: &Message| message.offset.map(|offset| offset.0);
+        let runs =
+            messages.chunk_by(|one, two| Arc::ptr_eq(&one.topic, &two.topic) && partition(one) == partition(two));
+        for (topic, (partition, offset)) in
+            runs.filter_map(<[_]>::last).filter_map(|one| Some((&*one.topic, one.offset?)))
+        {
             next.insert((partition, topic), offset + 1);
         }
         let mut offsets = TopicPartitionList::new();

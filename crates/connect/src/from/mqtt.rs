@@ -4,23 +4,26 @@
 
 mod connection; // address and credentials
 mod publisher; // the topic of [rejected]
+mod session; // the note that a session exists
 mod subscriber; // the task that talks to the broker
 mod topic; // filters that make tags
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_env::deadline;
 use meridian_types::{Code, Failure};
-use tokio::sync::{mpsc, oneshot};
+use rumqttc::{AsyncClient, QoS};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use self::connection::MqttConnection;
 pub(crate) use self::publisher::MqttPublisher;
+use self::session::SessionNote;
 use self::subscriber::{Receipt, Subscriber};
 use self::topic::TopicPattern;
 use super::{BATCH_BYTES_MAX, BATCH_MESSAGES_MAX, Message, MessageSource};
 use crate::context::PipelineContext;
+use crate::rows::SourceTraits;
 use crate::section::Section;
 
 /// Longest wait for the last acknowledgements to leave.
@@ -33,6 +36,8 @@ pub(crate) struct MqttSourceSettings {
     connection: MqttConnection,
     topics: Vec<TopicPattern>,
     client_id: String,
+    /// False if the messages that the broker has retained are skipped.
+    takes_retained: bool,
 }
 
 impl MqttSourceSettings {
@@ -46,15 +51,21 @@ impl MqttSourceSettings {
         if client_id.len() > NAME_BYTES_MAX || client_id.trim() != client_id {
             section.refuse("client_id", format!("use up to {NAME_BYTES_MAX} bytes, without blanks around them"));
         }
-        Self { connection: MqttConnection::read(section), topics, client_id }
+        let takes_retained = section.optional("retained").unwrap_or(true);
+        Self { connection: MqttConnection::read(section), topics, client_id, takes_retained }
     }
 
-    /// Returns the names of the tags that topics make.
-    pub(crate) fn tag_names(&self) -> Vec<Arc<str>> {
-        let mut names: Vec<_> = self.topics.iter().flat_map(TopicPattern::tag_names).cloned().collect();
-        names.sort_unstable();
-        names.dedup();
-        names
+    pub(crate) fn traits(&self) -> SourceTraits {
+        let mut tag_names: Vec<_> = self.topics.iter().flat_map(TopicPattern::tag_names).cloned().collect();
+        tag_names.sort_unstable();
+        tag_names.dedup();
+        let is_shared = self.topics.iter().any(TopicPattern::is_shared);
+        SourceTraits {
+            tag_names,
+            skips_retained: !self.takes_retained,
+            sparkplug_obstacle: is_shared.then_some("a shared subscription would bring a birth to only one process"),
+            ..SourceTraits::default()
+        }
     }
 
     /// Checks the topic of `[rejected]`.
@@ -73,7 +84,20 @@ impl MqttSourceSettings {
     }
 }
 
+/// Publishes on the connection of a subscriber, whichever that is at the moment.
+pub(crate) struct MqttCommands(watch::Receiver<Option<AsyncClient>>);
+
+impl MqttCommands {
+    /// Publishes with QoS 0. Without a connection, the command is lost.
+    pub(crate) fn send(&self, topic: &str, payload: Vec<u8>) {
+        if let Some(client) = &*self.0.borrow() {
+            drop(client.try_publish(topic, QoS::AtMostOnce, false, payload));
+        }
+    }
+}
+
 pub(crate) struct MqttSource {
+    client: watch::Receiver<Option<AsyncClient>>,
     arrivals: mpsc::UnboundedReceiver<(Message, Receipt)>,
     /// One for each message of the last batch.
     receipts: Vec<Receipt>,
@@ -85,14 +109,15 @@ pub(crate) struct MqttSource {
 
 impl MqttSource {
     /// Resumes the session of the client id, or begins it.
-    pub(crate) fn resume(
+    pub(crate) async fn resume(
         settings: MqttSourceSettings,
         bytes_max: usize,
         context: &PipelineContext,
     ) -> Result<Self, Failure> {
         let mut options = settings.connection.options(&settings.client_id)?;
         options.set_clean_session(false).set_manual_acks(true);
-        Ok(Self::start(Subscriber::new(options, settings.topics, bytes_max, context), context))
+        let note = SessionNote::load(&options, context).await;
+        Ok(Self::start(Subscriber::new(options, settings.topics, bytes_max, note, context), context))
     }
 
     /// Subscribes as another client, without a persistent session, and without taking a share of the messages.
@@ -107,13 +132,18 @@ impl MqttSource {
             context.env.rng.below(1 << 16)
         ))?;
         let topics = settings.topics.into_iter().map(TopicPattern::unshared).collect();
-        Ok(Self::start(Subscriber::new(options, topics, bytes_max, context), context))
+        Ok(Self::start(Subscriber::new(options, topics, bytes_max, None, context), context))
+    }
+
+    pub(crate) fn commands(&self) -> MqttCommands {
+        MqttCommands(self.client.clone())
     }
 
     fn start(subscriber: Subscriber, context: &PipelineContext) -> Self {
         let ((sender, arrivals), (stay, leave)) = (mpsc::unbounded_channel(), oneshot::channel());
-        let task = context.env.spawn(subscriber.run(sender, leave));
-        Self { arrivals, receipts: Vec::new(), stay, task, context: context.clone() }
+        let (connected, client) = watch::channel(None);
+        let task = context.env.spawn(subscriber.run(sender, connected, leave));
+        Self { client, arrivals, receipts: Vec::new(), stay, task, context: context.clone() }
     }
 }
 

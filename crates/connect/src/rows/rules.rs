@@ -8,7 +8,7 @@ use meridian_types::{FieldType, Timestamp, Value, ValueRef, name_is_valid};
 use super::{ColumnTypes, Row};
 use crate::section::Section;
 
-const MEASUREMENT: &str = "_measurement";
+pub(super) const MEASUREMENT: &str = "_measurement";
 
 /// Named expressions, each list in the order of the file.
 #[derive(Debug)]
@@ -23,11 +23,7 @@ impl RowRules {
         let mut columns = fields;
         columns.extend(tags.iter().cloned().chain([MEASUREMENT.into()]).map(|name| (name, Some(FieldType::Str))));
         let checks = file.entries("check", |section, name| {
-            let expression = section.parsed(name, |text| match compile(text, &columns, is_complete)? {
-                (expression, None | Some(FieldType::Bool)) => Ok(expression),
-                (_, Some(other)) => Err(format!("a check gives true or false, and this has the type {other}")),
-            });
-            Some((name.to_owned(), expression?))
+            Some((name.to_owned(), section.parsed(name, |text| condition("check", text, &columns, is_complete))?))
         });
         let sets = file.entries("set", |section, name| {
             if !name_is_valid(name) || [MEASUREMENT, "_time"].contains(&name) || tags.iter().any(|tag| **tag == *name) {
@@ -69,6 +65,19 @@ impl RowRules {
     }
 }
 
+/// Parses an expression that must give true or false. `noun` is its name in a mistake.
+pub(super) fn condition(
+    noun: &str,
+    text: &str,
+    columns: &ColumnTypes,
+    is_complete: bool,
+) -> Result<RowExpression, String> {
+    match compile(text, columns, is_complete)? {
+        (expression, None | Some(FieldType::Bool)) => Ok(expression),
+        (_, Some(other)) => Err(format!("a {noun} gives true or false, and this has the type {other}")),
+    }
+}
+
 /// Returns an expression and, if that can be told, the type of its result.
 fn compile(text: &str, columns: &ColumnTypes, is_complete: bool) -> Result<(RowExpression, Option<FieldType>), String> {
     let expression = RowExpression::parse(text).map_err(|failure| failure.message)?;
@@ -80,7 +89,7 @@ fn compile(text: &str, columns: &ColumnTypes, is_complete: bool) -> Result<(RowE
     Ok((expression, result_type))
 }
 
-fn column<'a>(row: &'a Row, name: &str) -> Option<ValueRef<'a>> {
+pub(super) fn column<'a>(row: &'a Row, name: &str) -> Option<ValueRef<'a>> {
     match row.fields.iter().find(|field| *field.0 == *name) {
         Some((_, value)) => Some(value.as_ref()),
         None if name == MEASUREMENT => Some(ValueRef::Str(&row.measurement)),

@@ -1,24 +1,74 @@
 //! Tests the way from messages to rows.
 
 use super::*;
+use crate::from::Message;
 use crate::section::read_file;
 
 /// 2026-01-01T00:00:00Z
 const NOW: i64 = 1_767_225_600_000_000_000;
 
+/// Returns the batch of a message from the topic `t`.
+fn batch(file: &str, payload: &[u8], (source_tags, target_tags): (TagList, TagList)) -> RowBatch {
+    let tag_names = source_tags.iter().map(|tag| Arc::clone(&tag.0)).collect();
+    let source = SourceTraits { tag_names, ..SourceTraits::default() };
+    let maker = read_file(file, "".as_ref(), |file| RowMaker::read(file, source, target_tags));
+    let now = Timestamp::new(NOW).expect("in range");
+    let message = Message { tags: source_tags, ..Message::new("t".into(), now, payload, usize::MAX) };
+    maker.expect("no mistake").make(&[message], now)
+}
+
 /// Returns the rows of a message from the topic of `oslo`, and then its rejected parts with their reasons.
 fn made(file: &str, payload: &str) -> Vec<String> {
-    let maker = read_file(file, "".as_ref(), |file| {
-        RowMaker::read(file, MessageOptions::default(), vec!["city".into()], vec![("site".into(), "a".into())])
-    });
-    let now = Timestamp::new(NOW).expect("in range");
-    let (bytes, tags) = (payload.len(), Ok(vec![("city".into(), "oslo".into())]));
-    let message =
-        Message { topic: "t".into(), offset: None, time: now, payload: payload.to_owned().into(), bytes, tags };
-    let batch = maker.expect("no mistake").make(&[message], now);
+    let tags = (vec![("city".into(), "oslo".into())], vec![("site".into(), "a".into())]);
+    let batch = batch(file, payload.as_bytes(), tags);
     let rejections =
         batch.rejections.iter().map(|one| format!("{} <- {}", one.reason, &payload[one.part.span.clone()]));
     batch.rows.iter().map(Row::to_json).chain(rejections).collect()
+}
+
+/// In `testdata/messages.txt`, lines with `| ` are a file and those with `> ` are messages. Their outcomes follow them.
+#[test]
+fn messages_give_their_rows() {
+    let expected = include_str!("../../testdata/messages.txt");
+    let cases = expected.split("\n\n").map(|case| {
+        let file: Vec<&str> = case.lines().filter_map(|line| line.strip_prefix("| ")).collect();
+        let mut lines: Vec<String> = case.lines().filter(|line| line.starts_with(['#', '|'])).map(Into::into).collect();
+        for line in case.lines().filter(|line| line.starts_with('>')) {
+            let batch = batch(&file.join("\n"), line[1..].trim_start().as_bytes(), Default::default());
+            lines.push(line.to_owned());
+            lines.extend(batch.rows.iter().map(|row| {
+                let time = if row.time.nanos() == NOW { "now".to_owned() } else { row.time.to_string() };
+                let fields: Vec<_> = row.fields.iter().map(|(name, value)| format!("{name}={value:?}")).collect();
+                format!("{} {:?} {} {time}", row.measurement, row.key, fields.join(" "))
+            }));
+            lines.extend((0..batch.skipped).map(|_| "skipped".to_owned()));
+            lines.extend(batch.rejections.iter().map(|rejection| format!("rejected: {}", rejection.reason)));
+        }
+        lines.join("\n") + "\n"
+    });
+    let found = cases.collect::<Vec<_>>().join("\n");
+    assert!(found == expected, "{found}");
+}
+
+#[test]
+fn a_binary_message_is_rejected_once_with_its_format() {
+    for file in ["", "json.measurement = 'm'"] {
+        for (payload, name) in
+            [(&b"\0\0\0\0\x07\nm v=1\n"[..], "[avro]"), (b"\x08\x80\n\x12", "protobuf"), (b"\x1f\x8b\n", "gzip")]
+        {
+            let batch = batch(file, payload, Default::default());
+            let reasons: Vec<_> = batch.rejections.iter().map(|rejection| &rejection.reason).collect();
+            assert!(batch.rows.is_empty() && matches!(reasons[..], [reason] if reason.contains(name)), "{reasons:?}");
+        }
+    }
+}
+
+#[test]
+fn only_a_row_with_the_series_the_time_and_a_field_of_another_replaces_it() {
+    let lines = "m v=1 5\nn v=2 5\nm,t=a v=3 5\nm v=4 6\nm w=5 5\nm x=6,v=6 5\nm,t=a v=7 5\nm w=8 5";
+    let rows = batch("", lines.as_bytes(), Default::default()).rows;
+    let values: Vec<_> = replacing_rows(&rows).iter().map(|row| row.fields[0].1.clone()).collect();
+    assert_eq!(values, [6.0, 8.0, 7.0].map(Value::F64));
 }
 
 fn row(fields: &str) -> String {
@@ -60,7 +110,7 @@ fn lines_are_rejected_one_by_one() {
 
 #[test]
 fn usual_slips_are_named() {
-    assert_eq!(made("", " \n"), ["the message is empty <-  \n"]);
+    assert!(made("", " \n")[0].starts_with("the message is empty: to drop such messages"));
     assert!(made("", r#"{"v": 1}"#)[0].contains("add the table [json]"));
     assert!(made("", "m v=1 1767225600")[0].contains("set precision = \"s\""));
 }

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use rdkafka::consumer::Consumer as _;
+use rdkafka::consumer::{CommitMode, Consumer as _};
 use rdkafka::error::{KafkaResult, RDKafkaErrorCode};
 use rdkafka::{Offset, TopicPartitionList};
 
 use super::GroupConsumer;
+use super::topics::KafkaTopics;
 
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 const LAG_EVERY: Duration = Duration::from_secs(2);
@@ -32,25 +33,78 @@ pub(super) async fn ask<T: Send + 'static>(
     answer.await.map_err(|error| error.to_string())?
 }
 
-/// Returns all partitions of the topics, each at the offset of the group.
-pub(super) fn partitions(consumer: &GroupConsumer, topics: &[String]) -> Result<TopicPartitionList, String> {
-    let mut list = TopicPartitionList::new();
-    for name in topics {
-        let metadata = consumer.fetch_metadata(Some(name), ANSWER_MAX).map_err(|error| error.to_string())?;
-        for topic in metadata.topics() {
-            if let Some(error) = topic.error() {
-                return Err(format!("topic {name:?}: {}", RDKafkaErrorCode::from(error)));
+/// Returns all partitions of the topics, each at the offset of the group. Fails if a topic is missing.
+pub(super) fn partitions(consumer: &GroupConsumer, topics: &KafkaTopics) -> Result<TopicPartitionList, String> {
+    let (list, missing) = existing_partitions(consumer, topics)?;
+    missing.map_or(Ok(list), Err)
+}
+
+/// Does the same, but for a new group each partition is at its end.
+pub(super) fn partitions_from_newest(
+    consumer: &GroupConsumer,
+    topics: &KafkaTopics,
+) -> Result<TopicPartitionList, String> {
+    let list = partitions(consumer, topics)?;
+    Ok(ends_for_new_group(consumer, &list).map_err(|error| error.to_string())?.unwrap_or(list))
+}
+
+/// Commits the end of each partition, if the group has no offset at all. librdkafka's own setting for this would also
+/// skip messages after a restart, in new partitions, and after an offset has expired.
+pub(super) fn start_new_group_at_the_end(consumer: &GroupConsumer, topics: &KafkaTopics) -> Result<(), String> {
+    let (list, _) = existing_partitions(consumer, topics)?;
+    let Some(ends) = ends_for_new_group(consumer, &list).map_err(|error| error.to_string())? else { return Ok(()) };
+    consumer.commit(&ends, CommitMode::Sync).map_err(|error| error.to_string())?;
+    tracing::info!("the group is new, and begins behind the newest messages");
+    Ok(())
+}
+
+/// Returns the end of each partition, or `None` if the group has an offset for one of them.
+fn ends_for_new_group(
+    consumer: &GroupConsumer,
+    partitions: &TopicPartitionList,
+) -> KafkaResult<Option<TopicPartitionList>> {
+    let is_new = partitions.count() > 0
+        && numbers(&consumer.committed_offsets(partitions.clone(), ANSWER_MAX)?).iter().all(Option::is_none);
+    if !is_new {
+        return Ok(None);
+    }
+    let mut asked = partitions.clone();
+    asked.set_all_offsets(Offset::End)?;
+    let ends = consumer.offsets_for_times(asked, ANSWER_MAX)?;
+    ends.elements().iter().try_for_each(|partition| partition.error())?;
+    Ok(Some(ends))
+}
+
+/// Returns the partitions of the topics that exist, and a remark if one does not.
+fn existing_partitions(
+    consumer: &GroupConsumer,
+    topics: &KafkaTopics,
+) -> Result<(TopicPartitionList, Option<String>), String> {
+    let (mut list, mut missing) = (TopicPartitionList::new(), None);
+    // A pattern needs the list of all topics.
+    let named = topics.names.iter().map(|name| Some(name.as_str()));
+    for asked in named.chain(topics.has_patterns().then_some(None)) {
+        let metadata = consumer.fetch_metadata(asked, ANSWER_MAX).map_err(|error| error.to_string())?;
+        for topic in metadata.topics().iter().filter(|topic| asked.is_some() || topics.has_by_pattern(topic.name())) {
+            let name = topic.name();
+            if let Some(error) = topic.error().map(RDKafkaErrorCode::from) {
+                let why = format!("topic {name:?}: {error}");
+                if !matches!(error, RDKafkaErrorCode::UnknownTopicOrPartition | RDKafkaErrorCode::UnknownTopic) {
+                    return Err(why);
+                }
+                missing = Some(why);
             }
             for partition in topic.partitions() {
                 list.add_partition_offset(name, partition.id(), Offset::Stored).map_err(|error| error.to_string())?;
             }
         }
     }
-    Ok(list)
+    let missing = missing.or_else(|| (list.count() == 0).then(|| "no topic matches the pattern".to_owned()));
+    Ok((list, missing))
 }
 
 /// Keeps the metric of the lag current. Its answers also tell when an outage of Kafka is over.
-pub(super) async fn measure_lag(consumer: Arc<GroupConsumer>, topics: Vec<String>) {
+pub(super) async fn measure_lag(consumer: Arc<GroupConsumer>, topics: KafkaTopics) {
     let events = consumer.context();
     loop {
         events.context.env.clock.sleep(LAG_EVERY).await;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use meridian_types::Failure;
-use rumqttc::{AsyncClient, EventLoop, MqttOptions};
+use meridian_types::{Code, Failure};
+use rumqttc::{AsyncClient, ConnectReturnCode, ConnectionError, EventLoop, MqttOptions};
 
 use crate::broker_tls::BrokerTls;
 use crate::cluster::is_address;
@@ -68,6 +68,15 @@ pub(super) fn client(options: &MqttOptions) -> (AsyncClient, EventLoop) {
     (client, events)
 }
 
+/// Returns the failure for an error by which a broker refuses the client.
+pub(super) fn denial(options: &MqttOptions, error: &ConnectionError) -> Option<Failure> {
+    let ConnectionError::ConnectionRefused(code) = error else { return None };
+    let ((host, port), id) = (options.broker_address(), options.client_id());
+    let why =
+        format!("{host}:{port} refuses the connection of {id:?} ({code:?}): check username, password and client_id");
+    (*code != ConnectReturnCode::ServiceUnavailable).then(|| Failure::new(Code::Forbidden, why))
+}
+
 /// Returns true if the URL asks for TLS, and its host and port.
 fn parse_url(url: &str) -> Result<(bool, (String, u16)), String> {
     if url.contains('@') {
@@ -78,6 +87,7 @@ fn parse_url(url: &str) -> Result<(bool, (String, u16)), String> {
     let (is_encrypted, default_port) = match &*scheme.to_ascii_lowercase() {
         "mqtt" | "tcp" => (false, 1883),
         "mqtts" | "ssl" | "tls" => (true, 8883),
+        "ws" | "wss" => return Err("MQTT over WebSocket is not supported: use the broker's port for TCP".to_owned()),
         _ => return Err(bad()),
     };
     let rest = rest.strip_suffix('/').unwrap_or(rest);

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use meridian_types::{Code, Failure, Timestamp};
 use rumqttc::{
-    AsyncClient, ConnectReturnCode, ConnectionError, Event, EventLoop, MqttOptions, Packet, Publish, QoS, SubAck,
-    SubscribeFilter, SubscribeReasonCode,
+    AsyncClient, ConnectionError, Event, EventLoop, MqttOptions, Packet, Publish, QoS, SubAck, SubscribeFilter,
+    SubscribeReasonCode,
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use super::connection;
+use super::session::SessionNote;
 use super::topic::TopicPattern;
 use crate::context::{Outage, PipelineContext};
 use crate::from::Message;
@@ -45,6 +46,8 @@ pub(super) struct Subscriber {
     /// True once a connection was accepted, and once the subscription was.
     was_accepted: bool,
     is_subscribed: bool,
+    session_note: Option<SessionNote>,
+    has_warned_of_qos_0: bool,
     last_arrival: Timestamp,
     outage: Outage,
     context: PipelineContext,
@@ -55,6 +58,7 @@ impl Subscriber {
         options: MqttOptions,
         topics: Vec<TopicPattern>,
         bytes_max: usize,
+        session_note: Option<SessionNote>,
         context: &PipelineContext,
     ) -> Self {
         Self {
@@ -64,16 +68,25 @@ impl Subscriber {
             room: Arc::new(Semaphore::new(QUEUED_BYTES_MAX)),
             was_accepted: false,
             is_subscribed: false,
+            session_note,
+            has_warned_of_qos_0: false,
             last_arrival: Timestamp::MIN,
             outage: Outage::new(context, "mqtt"),
             context: context.clone(),
         }
     }
 
-    /// Connects again and again, until `leave` resolves or the broker refuses the client.
-    pub(super) async fn run(mut self, arrivals: Arrivals, mut leave: oneshot::Receiver<()>) -> Result<(), Failure> {
+    /// Connects again and again, until `leave` resolves or the broker refuses the client. `connected` gets the client
+    /// of each connection.
+    pub(super) async fn run(
+        mut self,
+        arrivals: Arrivals,
+        connected: watch::Sender<Option<AsyncClient>>,
+        mut leave: oneshot::Receiver<()>,
+    ) -> Result<(), Failure> {
         loop {
             let (client, events) = connection::client(&self.options);
+            connected.send_replace(Some(client.clone()));
             let error = {
                 let mut served = std::pin::pin!(self.serve(&client, events, &arrivals));
                 tokio::select! {
@@ -87,13 +100,8 @@ impl Subscriber {
             };
             let (host, port) = self.options.broker_address();
             // Credentials that have worked before are tried again: the broker may be at fault.
-            if let ConnectionError::ConnectionRefused(code) = error
-                && code != ConnectReturnCode::ServiceUnavailable
-                && !self.was_accepted
-            {
-                let why =
-                    format!("{host}:{port} refuses the connection ({code:?}): check username, password and client_id");
-                return Err(Failure::new(Code::Forbidden, why));
+            if let Some(failure) = connection::denial(&self.options, &error).filter(|_| !self.was_accepted) {
+                return Err(failure);
             }
             tokio::select! {
                 () = self.outage.pause(format!("{host}:{port}: {error}")) => {}
@@ -109,7 +117,7 @@ impl Subscriber {
         mut events: EventLoop,
         arrivals: &Arrivals,
     ) -> Result<ConnectionError, Failure> {
-        let mut ended = None;
+        let (mut ended, mut is_first) = (None, true);
         loop {
             let event = match ended {
                 // Messages that were read just before the end still count: with QoS 0 they do not come again.
@@ -118,17 +126,25 @@ impl Subscriber {
                 None => events.poll().await.map_err(|error| ended = Some(error)).ok(),
             };
             match event {
-                Some(Event::Incoming(Packet::ConnAck(accepted))) => self.connected(client, accepted.session_present),
+                Some(Event::Incoming(Packet::ConnAck(accepted))) => {
+                    self.connected(client, accepted.session_present).await
+                }
                 Some(Event::Incoming(Packet::SubAck(answer))) => self.subscribed(&answer)?,
-                Some(Event::Incoming(Packet::Publish(publish))) => self.queue(client, publish, arrivals).await,
+                Some(Event::Incoming(Packet::Publish(publish))) => {
+                    self.queue(client, publish, std::mem::take(&mut is_first), arrivals).await
+                }
                 _ => {}
             }
         }
     }
 
-    fn connected(&mut self, client: &AsyncClient, has_session: bool) {
+    async fn connected(&mut self, client: &AsyncClient, has_session: bool) {
         self.outage.end();
         self.was_accepted = true;
+        let had_session = match &mut self.session_note {
+            Some(note) => note.set().await,
+            None => false,
+        };
         match (has_session, self.is_subscribed) {
             // To subscribe again would repeat the retained messages.
             (true, true) => return,
@@ -136,6 +152,9 @@ impl Subscriber {
             (false, true) => {
                 self.context.report_gap("the broker has lost the session, and the messages that it kept for it")
             }
+            (false, false) if had_session => self.context.report_gap(
+                "the broker has lost the session since the pipeline last ran, and the messages that it kept for it",
+            ),
             (false, false) if self.options.clean_session() => {}
             (false, false) => {
                 tracing::warn!("the broker has no session for this client_id: earlier messages are not delivered")
@@ -167,18 +186,28 @@ impl Subscriber {
         Ok(())
     }
 
-    async fn queue(&mut self, client: &AsyncClient, mut publish: Publish, arrivals: &Arrivals) {
+    async fn queue(&mut self, client: &AsyncClient, mut publish: Publish, is_first: bool, arrivals: &Arrivals) {
         // Messages without a time must not overwrite each other.
         self.last_arrival = self.context.env.clock.wall().max(self.last_arrival.saturating_add(1));
         let (topic, payload) = (std::mem::take(&mut publish.topic), std::mem::take(&mut publish.payload));
         let mut message = Message::new(topic.into(), self.last_arrival, &payload, self.bytes_max);
         drop(payload);
-        message.tags = message.tags.and_then(|_| {
-            let tags = self.topics.iter().find_map(|pattern| pattern.tags_of(&message.topic));
-            tags.ok_or_else(|| {
-                "the session has an old subscription to this topic: change client_id to end it".to_owned()
-            })
-        });
+        (message.is_retained, message.follows_break) = (publish.retain, is_first);
+        match self.topics.iter().find_map(|pattern| pattern.tags_of(&message.topic)) {
+            Some(tags) => message.tags = tags,
+            None => {
+                let why = "the session has an old subscription to this topic: change client_id to end it";
+                message.fault.get_or_insert_with(|| why.to_owned());
+            }
+        }
+        let has_session = !self.options.clean_session();
+        if publish.qos == QoS::AtMostOnce && has_session && !std::mem::replace(&mut self.has_warned_of_qos_0, true) {
+            tracing::warn!(
+                topic = &*message.topic,
+                "a message has QoS 0. Most brokers drop such messages while the pipeline is stopped, and no gap is \
+                 counted: publish with QoS 1, or give Mosquitto `queue_qos0_messages true`"
+            );
+        }
         let bytes = MESSAGE_OVERHEAD_BYTES + message.topic.len() + message.payload.len();
         if let Ok(room) = Arc::clone(&self.room).acquire_many_owned(bytes as u32).await {
             // If the pipeline is stopping, the message is not acknowledged, and comes again.

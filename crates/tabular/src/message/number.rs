@@ -12,7 +12,9 @@ pub(super) struct WholePart {
 /// Returns a number such as `-1.5e3`, times ten to the power of `scale`. Returns `None` for any other text.
 pub(super) fn scaled(text: &str, scale: u32) -> Option<WholePart> {
     if let Ok(whole) = text.parse::<i64>() {
-        return Some(WholePart { whole: i128::from(whole).saturating_mul(power_of_ten(scale.into())), is_exact: true });
+        let whole = i128::from(whole);
+        let whole = if scale == 0 { whole } else { whole.saturating_mul(power_of_ten(scale.into())) };
+        return Some(WholePart { whole, is_exact: true });
     }
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let unsigned = mantissa.strip_prefix('-').unwrap_or(mantissa);

@@ -1,0 +1,333 @@
+//! The way of a message to its rows: `[skip]`, the decoder of its format, the tags, and then `[check]` and `[set]`.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use meridian_connect::avro::{AvroNode, AvroSchema, split_schema_id};
+use meridian_connect::sparkplug::{self, SparkplugDecoder};
+use meridian_dialect::line_protocol::{Lines, NoHeadCache, Precision, raw_lines};
+use meridian_tabular::{DecodedElement, MessageDecoder, MessageMapping, MessageRow};
+use meridian_types::{FieldType, SeriesKey, Timestamp, Value};
+
+use super::format::FormatSettings;
+use super::mapping::Measurement;
+use super::rules::RowRules;
+use super::skips::{SkipRules, SkipView, Stage};
+use super::{ColumnTypes, MessagePart, Row, RowBatch, SourceTraits, TagList, binary, with_tags};
+use crate::from::Message;
+use crate::registry::RegistrySettings;
+use crate::section::Section;
+
+/// Number of schemas above which all are dropped, and fetched again when they are needed.
+const SCHEMAS_MAX: usize = 1_000;
+
+/// Everything that a pipeline does to a message before it is stored.
+#[derive(Debug)]
+pub(crate) struct RowMaker {
+    format: Format,
+    /// Schemas of Avro by their ids, or the reason why the messages with an id are rejected.
+    schemas: BTreeMap<u32, Result<AvroSchema, String>>,
+    /// Reads the tags in the keys of Kafka.
+    keys: Option<MessageDecoder>,
+    skips_retained: bool,
+    finisher: RowFinisher,
+}
+
+#[derive(Debug)]
+enum Format {
+    Lines(Precision),
+    Json(MessageDecoder),
+    Avro(MessageDecoder, Box<RegistrySettings>),
+    Sparkplug { decoder: SparkplugDecoder, asks_for_births: bool },
+}
+
+/// The steps that are the same for all formats.
+#[derive(Debug)]
+struct RowFinisher {
+    measurement: Measurement,
+    /// Unit of times that are numbers, and the key of the file that sets it.
+    time_unit: Option<(Precision, &'static str)>,
+    target_tags: TagList,
+    skips: SkipRules,
+    rules: RowRules,
+}
+
+impl RowMaker {
+    /// Reads the table of the format, `[skip]`, `[check]` and `[set]`.
+    pub(crate) fn read(file: &mut Section<'_>, source: SourceTraits, target_tags: TagList) -> Self {
+        let mut tags = source.tag_names.clone();
+        for (name, _) in &target_tags {
+            if tags.contains(name) {
+                file.refuse("to", format!("the tag {name:?} is taken from the source too: keep one of them"));
+            }
+            tags.push(Arc::clone(name));
+        }
+        let mut settings = FormatSettings::read(file, &source, &tags);
+        let precision = source.options.precision.unwrap_or(Precision::Nanos);
+        let mut columns = ColumnTypes::new();
+        let (measurement, time_unit, is_complete, mapping) = match &mut settings {
+            FormatSettings::Lines => (Measurement::InMessage, Some((precision, "precision")), false, None),
+            FormatSettings::Sparkplug(own) => {
+                tags.extend(sparkplug::TAGS.map(Arc::from));
+                (own.measurement.clone(), None, false, None)
+            }
+            FormatSettings::Mapped(own, _) => {
+                tags.extend(own.mapping.tags.iter().map(|tag| Arc::clone(&tag.0)));
+                columns.extend(own.mapping.fields.iter().map(|field| (Arc::clone(&field.name), field.field_type)));
+                let time_unit = own.time_unit.map(|unit| (unit, "time_unit"));
+                (own.measurement.clone(), time_unit, own.is_complete, Some(&mut own.mapping))
+            }
+        };
+        tags.retain(|tag| !matches!(&measurement, Measurement::Tag(name) if name == tag));
+        columns.extend(tags.iter().map(|tag| (Arc::clone(tag), Some(FieldType::Str))));
+        let skips = SkipRules::read(file, &source.tag_names, (&columns, is_complete), mapping);
+        let rules = RowRules::read(file, &tags, columns, is_complete);
+        let format = match settings {
+            FormatSettings::Lines => Format::Lines(precision),
+            FormatSettings::Mapped(own, None) => Format::Json(MessageDecoder::new(own.mapping)),
+            FormatSettings::Mapped(own, Some(registry)) => Format::Avro(MessageDecoder::new(own.mapping), registry),
+            FormatSettings::Sparkplug(own) => {
+                Format::Sparkplug { decoder: SparkplugDecoder::new(own.ignored), asks_for_births: own.asks_for_births }
+            }
+        };
+        let keys = Some(source.key_tags).filter(|tags| !tags.is_empty());
+        Self {
+            format,
+            schemas: BTreeMap::new(),
+            keys: keys.map(|tags| MessageDecoder::new(MessageMapping { tags, ..MessageMapping::default() })),
+            skips_retained: source.skips_retained,
+            finisher: RowFinisher { measurement, time_unit, target_tags, skips, rules },
+        }
+    }
+
+    /// Returns the registry, if the messages are Avro.
+    pub(crate) fn registry(&self) -> Option<&RegistrySettings> {
+        if let Format::Avro(_, registry) = &self.format { Some(registry) } else { None }
+    }
+
+    /// Returns the ids of the schemas that must be added before these messages are made into rows.
+    pub(crate) fn missing_schemas(&mut self, messages: &[Message]) -> BTreeSet<u32> {
+        // An id that the registry did not know may have been given out since.
+        let is_full = self.schemas.len() > SCHEMAS_MAX;
+        self.schemas.retain(|_, schema| schema.is_ok() && !is_full);
+        let parts = messages.iter().flat_map(|message| [&*message.payload, message.key.as_deref().unwrap_or_default()]);
+        parts.filter_map(split_schema_id).map(|split| split.0).filter(|id| !self.schemas.contains_key(id)).collect()
+    }
+
+    pub(crate) fn add_schema(&mut self, id: u32, schema: Result<AvroSchema, String>) {
+        self.schemas.insert(id, schema);
+    }
+
+    pub(crate) fn make(&mut self, messages: &[Message], now: Timestamp) -> RowBatch {
+        let mut batch = RowBatch::default();
+        batch.rows.reserve(messages.len());
+        batch.parts.reserve(messages.len());
+        for (index, message) in messages.iter().enumerate() {
+            let (tags, key_fault) = match self.source_tags(message) {
+                Ok(tags) => (tags, None),
+                Err(why) => (Cow::Borrowed(&message.tags), Some(format!("the key: {why}"))),
+            };
+            let view = SkipView { message, tags: &tags, probes: &[], row: None, now };
+            let is_admitted = self.admits(view, key_fault);
+            if let Format::Sparkplug { decoder, .. } = &mut self.format {
+                if message.follows_break {
+                    decoder.forget_births();
+                }
+                if is_admitted != Ok(true) {
+                    decoder.pass_over(&message.topic);
+                }
+            }
+            let mut output = MessageOutput { finisher: &self.finisher, view, index, batch: &mut batch };
+            match (is_admitted, &mut self.format) {
+                (Ok(false), _) => output.add_whole(Ok(None)),
+                (Err(reason), _) => output.add_whole(Err(reason)),
+                (Ok(true), Format::Lines(precision)) => output.read_lines(*precision),
+                (Ok(true), Format::Json(decoder)) => {
+                    decoder.decode_json(&message.payload, message.time, |element| output.add_element(element, decoder));
+                }
+                (Ok(true), Format::Avro(decoder, _)) => match avro_root(&self.schemas, &message.payload) {
+                    Ok(root) => {
+                        decoder.decode(&message.payload, root, message.time, |one| output.add_element(one, decoder));
+                    }
+                    Err(reason) => output.add_whole(Err(reason)),
+                },
+                (Ok(true), Format::Sparkplug { decoder, asks_for_births }) => {
+                    output.read_sparkplug(decoder, *asks_for_births);
+                }
+            }
+        }
+        batch
+    }
+
+    /// Returns false for a message that is skipped as a whole, and the reason for one that is rejected as a whole.
+    fn admits(&self, view: SkipView<'_>, key_fault: Option<String>) -> Result<bool, String> {
+        let Message { topic, payload, fault, is_retained, .. } = view.message;
+        if *is_retained && self.skips_retained || self.finisher.skips.apply(Stage::Message, view)? {
+            return Ok(false);
+        }
+        if let Some(reason) = fault.clone().or(key_fault) {
+            return Err(reason);
+        }
+        match &self.format {
+            // An empty message is valid protobuf.
+            Format::Sparkplug { .. } => Ok(true),
+            _ if payload.trim_ascii().is_empty() => {
+                Err("the message is empty: to drop such messages, add empty = 'r._message == \"\"' to [skip]".into())
+            }
+            Format::Avro(..) => Ok(true),
+            Format::Lines(_) | Format::Json(_) => {
+                binary::refusal(topic, payload).map_or(Ok(true), |why| Err(why.into()))
+            }
+        }
+    }
+
+    /// Returns the tags from the topic, the headers and the key. In a pipeline for Avro, the key may be Avro too.
+    fn source_tags<'m>(&self, message: &'m Message) -> Result<Cow<'m, TagList>, String> {
+        let Some((decoder, key)) = self.keys.as_ref().zip(message.key.as_deref()) else {
+            return Ok(Cow::Borrowed(&message.tags));
+        };
+        let mut found = Vec::with_capacity(1);
+        match self.format {
+            Format::Avro(..) if split_schema_id(key).is_some() => {
+                decoder.decode(key, avro_root(&self.schemas, key)?, message.time, |element| found.push(element.row));
+            }
+            _ => decoder.decode_json(key, message.time, |element| found.push(element.row)),
+        }
+        let Ok([row]) = <[_; 1]>::try_from(found) else { return Err("it is an array, and not an object".to_owned()) };
+        let series = row?.key;
+        let own =
+            decoder.mapping().tags.iter().map(|(name, _)| (name, series.tag(name))).filter(|tag| !tag.1.is_empty());
+        let own = own.map(|(name, value)| (Arc::clone(name), value.to_owned()));
+        Ok(Cow::Owned(message.tags.iter().cloned().chain(own).collect()))
+    }
+}
+
+fn avro_root<'a>(
+    schemas: &'a BTreeMap<u32, Result<AvroSchema, String>>,
+    message: &'a [u8],
+) -> Result<AvroNode<'a>, String> {
+    let Some((id, value)) = split_schema_id(message) else {
+        let hint = if message.trim_ascii_start().starts_with(b"{") { "; it seems to be JSON" } else { "" };
+        return Err(format!("the message does not begin with a zero byte and the id of its schema{hint}"));
+    };
+    match schemas.get(&id) {
+        Some(Ok(schema)) => schema.root(value),
+        Some(Err(why)) => Err(format!("schema {id}: {why}")),
+        None => Err(format!("schema {id} was not fetched")),
+    }
+}
+
+/// Adds the outcomes of one message to a batch.
+struct MessageOutput<'a> {
+    finisher: &'a RowFinisher,
+    view: SkipView<'a>,
+    /// Index of the message.
+    index: usize,
+    batch: &'a mut RowBatch,
+}
+
+impl MessageOutput<'_> {
+    fn add(&mut self, span: Range<usize>, row: Result<Option<Row>, String>) {
+        self.batch.add(MessagePart { message: self.index, span }, row);
+    }
+
+    fn add_whole(&mut self, row: Result<Option<Row>, String>) {
+        self.add(0..self.view.message.payload.len(), row);
+    }
+
+    fn add_element(&mut self, DecodedElement { span, probes, row }: DecodedElement, decoder: &MessageDecoder) {
+        let view = SkipView { probes: &probes, ..self.view };
+        let is_skipped = if probes.is_empty() { Ok(false) } else { self.finisher.skips.apply(Stage::Keys, view) };
+        let row = is_skipped.and_then(|is_skipped| match is_skipped {
+            true => Ok(None),
+            false => self.finisher.finish(row?, view, || decoder.no_field_reason()),
+        });
+        self.add(span, row);
+    }
+
+    fn read_lines(&mut self, precision: Precision) {
+        let payload = &self.view.message.payload;
+        let mut lines = Lines::new(payload, precision);
+        let mut spans =
+            raw_lines(payload).scan(0, |start, line| Some((line.number, std::mem::replace(start, line.end)..line.end)));
+        while let Some(line) = lines.next(&mut NoHeadCache) {
+            let number = line.as_ref().map_or_else(|bad| bad.number, |line| line.number);
+            let span = spans.find(|line| line.0 == number).map_or(0..payload.len(), |line| line.1);
+            let row = match line {
+                Ok(line) => {
+                    let fields: Vec<(Arc<str>, Value)> =
+                        line.fields.iter().map(|(name, value)| (Arc::from(*name), value.to_value())).collect();
+                    let (measurement, key) = (Some(line.series.measurement.into()), line.series.key);
+                    let row = MessageRow { measurement, key, time: line.time, fields, has_nan: false };
+                    self.finisher.finish(row, self.view, no_field)
+                }
+                Err(bad) if payload.trim_ascii_start().starts_with(b"{") => {
+                    Err(format!("{bad}; for messages in JSON, add the table [json]"))
+                }
+                Err(bad) => Err(bad.to_string()),
+            };
+            self.add(span, row);
+        }
+    }
+
+    fn read_sparkplug(&mut self, decoder: &mut SparkplugDecoder, asks_for_births: bool) {
+        let reading = decoder.decode(&self.view.message.topic, &self.view.message.payload);
+        self.batch.rebirth_topics.extend(reading.rebirth_topic.filter(|_| asks_for_births));
+        match reading.fault {
+            Some(fault) => self.add_whole(Err(fault)),
+            None if reading.rows.is_empty() => self.add_whole(Ok(None)),
+            None => {}
+        }
+        for row in reading.rows {
+            self.add_whole(self.finisher.finish(row, self.view, no_field));
+        }
+    }
+}
+
+fn no_field() -> String {
+    "the row has no field".to_owned()
+}
+
+impl RowFinisher {
+    /// Returns the row as it is stored, or `None` if it is skipped.
+    fn finish(
+        &self,
+        decoded: MessageRow,
+        view: SkipView<'_>,
+        no_field_reason: impl FnOnce() -> String,
+    ) -> Result<Option<Row>, String> {
+        let mut key = with_tags(with_tags(decoded.key, view.tags)?, &self.target_tags)?;
+        let measurement = match &self.measurement {
+            Measurement::Fixed(name) => Arc::clone(name),
+            Measurement::Tag(name) => take_tag(&mut key, name)?,
+            Measurement::InMessage => decoded.measurement.ok_or("the row has no measurement")?,
+        };
+        let row = Row { measurement, key, time: decoded.time.unwrap_or(view.message.time), fields: decoded.fields };
+        if self.skips.apply(Stage::Row, SkipView { row: Some(&row), ..view })? {
+            return Ok(None);
+        }
+        if row.fields.is_empty() {
+            return if decoded.has_nan { Ok(None) } else { Err(no_field_reason()) };
+        }
+        if let Some((time, (unit, key))) = decoded.time.zip(self.time_unit)
+            && let Some(meant) = unit.meant(time, view.now)
+        {
+            let name = meant.name();
+            return Err(format!("the time would be {time}, and seems to be in {name}: set {key} = \"{meant}\""));
+        }
+        self.rules.apply(row, view.now).map(Some)
+    }
+}
+
+/// Removes a tag from the key, and returns its value.
+fn take_tag(key: &mut SeriesKey, name: &str) -> Result<Arc<str>, String> {
+    let value = match key.tag(name) {
+        "" => return Err(format!("the row has no tag {name:?}, which names its measurement")),
+        value => Arc::from(value),
+    };
+    let rest = SeriesKey::from_tags(&mut key.tags().filter(|tag| tag.0 != name).collect::<Vec<_>>());
+    *key = rest.map_err(|error| error.to_string())?;
+    Ok(value)
+}
