@@ -1,6 +1,7 @@
-//! Measures `meridian connect` on messages from Kafka: its CPU time against a Python script, and its latency.
+//! Measures `meridian connect` on messages from Kafka: its CPU time for JSON against a Python script and against Avro,
+//! and its latency.
 //!
-//! The broker, the producer and that script are in `benches/peers/kafka.py`.
+//! The broker, the schema registry, the producer and that script are in `benches/peers/kafka.py`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,6 +23,7 @@ use crate::servers::{DATABASE, Talk, path};
 const PEER: &str = include_str!("../../peers/kafka.py");
 /// Each reader has a topic and a measurement of this name.
 const OURS: &str = "connect";
+const AVRO: &str = "avro";
 const THEIRS: &str = "script";
 /// One message of each sensor, with which a reader joins its group before it is measured.
 const FIRST_MESSAGES: u64 = 1_000;
@@ -31,19 +33,23 @@ const LOCATIONS: u64 = 100;
 const POLL_PAUSE: Duration = Duration::from_millis(5);
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// Measures both bars of `connect`. Its binary must be beside `program`.
+/// Measures the bars of `connect`. Its binary must be beside `program`.
 pub(super) async fn connect(env: &Env, args: &Args, program: &Path, effort: &Effort) -> ClusterResult<Vec<Figure>> {
     let kafka = MockKafka::start(env, &args.python).await?;
     let cluster = ProcessCluster::start(env, program, &args.bench.parent(), false).await?;
     let mut script = kafka.command("consume", THEIRS);
     script.args([&format!("http://{}", cluster.http), DATABASE]);
-    let readers = [(OURS, start_pipeline(&cluster, program, &kafka)?), (THEIRS, Process::start(script)?)];
+    let readers = [
+        (OURS, start_pipeline(&cluster, program, &kafka, OURS)?),
+        (AVRO, start_pipeline(&cluster, program, &kafka, AVRO)?),
+        (THEIRS, Process::start(script)?),
+    ];
     let mut stored = FIRST_MESSAGES;
     for (topic, _) in &readers {
         kafka.produce(topic, FIRST_MESSAGES, 0).await?;
         wait_until_stored(&cluster, topic, stored).await?;
     }
-    let mut cpu_seconds = [0.0; 2];
+    let mut cpu_seconds = [0.0; 3];
     for _ in 0..effort.runs {
         stored += effort.kafka_messages;
         for ((topic, process), seconds) in readers.iter().zip(&mut cpu_seconds) {
@@ -54,29 +60,40 @@ pub(super) async fn connect(env: &Env, args: &Args, program: &Path, effort: &Eff
         }
     }
     let messages = stored - FIRST_MESSAGES;
-    let [ours, theirs] = cpu_seconds.map(|seconds| seconds * 1e6 / messages as f64);
+    let [ours, avro, theirs] = cpu_seconds.map(|seconds| seconds * 1e6 / messages as f64);
     let detail = format!("µs of CPU a message: {ours:.2} by {theirs:.2}, {messages} messages each");
+    let avro_detail = format!("µs of CPU a message: {avro:.2} by {ours:.2}, {messages} messages each");
     let paced = MESSAGES_PER_SECOND * effort.client_seconds;
     let latency = latency(&cluster, &kafka, paced).await?;
     wait_until_stored(&cluster, OURS, stored + paced).await?;
-    Ok(vec![Figure::new("connect_cpu_ratio", ours / theirs, detail), latency])
+    Ok(vec![
+        Figure::new("connect_cpu_ratio", ours / theirs, detail),
+        Figure::new("connect_avro_cpu_ratio", avro / ours, avro_detail),
+        latency,
+    ])
 }
 
-fn start_pipeline(cluster: &ProcessCluster, program: &Path, kafka: &MockKafka<'_>) -> ClusterResult<Process> {
+fn start_pipeline(
+    cluster: &ProcessCluster,
+    program: &Path,
+    kafka: &MockKafka<'_>,
+    topic: &str,
+) -> ClusterResult<Process> {
+    let format = if topic == AVRO { format!("[avro]\nregistry = \"{}\"", kafka.registry) } else { "[json]".to_owned() };
     let text = format!(
-        r#"from.kafka = {{ brokers = ["{}"], topics = ["{OURS}"], group = "{OURS}" }}
+        r#"from.kafka = {{ brokers = ["{}"], topics = ["{topic}"], group = "{topic}" }}
         check.range = "r.value >= -50.0 and r.value <= 100.0"
         set.level = 'if r.quality >= 95 then "excellent" else "good"'
         to.meridian.database = "{DATABASE}"
-        [json]
-        measurement = "{OURS}"
+        {format}
+        measurement = "{topic}"
         time = "timestamp"
         time_unit = "ns"
         tags = ["sensor_type", "location"]
         fields = {{ value = "float", quality = "integer" }}"#,
         kafka.address
     );
-    let file = cluster.dir().join("sensors.toml");
+    let file = cluster.dir().join(format!("{topic}.toml"));
     cluster.env.disk.open(&file, Open::Create)?.write_at(text.as_bytes(), 0)?;
     let binary = program.with_file_name("meridian-connect");
     let mut command = Command::new(&binary);
@@ -127,11 +144,13 @@ async fn watch(cluster: &ProcessCluster, rows: u64) -> ClusterResult<Vec<f64>> {
     Ok(ages_ms.into_values().collect())
 }
 
-/// librdkafka's mock of a broker, in a process of Python.
+/// librdkafka's mock of a broker, and a mock of a schema registry, in a process of Python.
 struct MockKafka<'a> {
     env: &'a Env,
     python: &'a Path,
     address: String,
+    /// URL of the registry.
+    registry: String,
     _process: Process,
 }
 
@@ -139,13 +158,16 @@ impl<'a> MockKafka<'a> {
     async fn start(env: &'a Env, python: &'a Path) -> ClusterResult<Self> {
         let (printed, stdout) = std::io::pipe()?;
         let mut command = Command::new(python);
-        command.args(["-c", PEER, "broker", OURS, THEIRS]).stdin(Stdio::null()).stdout(stdout);
+        command.args(["-c", PEER, "broker", OURS, AVRO, THEIRS]).stdin(Stdio::null()).stdout(stdout);
         let process = Process::start(command).map_err(|error| format!("{}: {error}", python.display()))?;
         let mut lines = BufReader::new(Receiver::from_owned_fd(printed.into())?).lines();
-        let Ok(Ok(Some(address))) = deadline(&*env.clock, env.clock.now() + WAIT_MAX, lines.next_line()).await else {
-            return Err("the broker has not started: --python needs confluent-kafka and influxdb-client".into());
+        let Ok(Ok(Some(line))) = deadline(&*env.clock, env.clock.now() + WAIT_MAX, lines.next_line()).await else {
+            return Err(
+                "the broker has not started: --python needs confluent-kafka, fastavro and influxdb-client".into()
+            );
         };
-        Ok(Self { env, python, address, _process: process })
+        let (address, registry) = line.split_once(' ').ok_or("the broker has printed no URL of a registry")?;
+        Ok(Self { env, python, address: address.to_owned(), registry: registry.to_owned(), _process: process })
     }
 
     /// Produces so many messages a second, or as fast as it can for 0. Returns the rate that it has reached.

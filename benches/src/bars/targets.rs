@@ -7,7 +7,7 @@ use super::measure::Measure;
 use super::table::{Bar, Rule};
 
 /// All bars, in the order of the report.
-pub(crate) const BARS: [Bar; 77] = [
+pub(crate) const BARS: [Bar; 78] = [
     Bar {
         key: "lines_cpu_ratio",
         name: "line protocol: CPU by VictoriaMetrics'",
@@ -380,6 +380,7 @@ pub(crate) const BARS: [Bar; 77] = [
         command: "bars --only rollups",
     },
     CONNECT,
+    Bar { key: "connect_avro_cpu_ratio", name: "Kafka message in Avro: CPU by JSON's", bar: 1.0, aim: 0.9, ..CONNECT },
     Bar { key: "connect_p99_ms", name: "Kafka to visible at 10,000/s: p99 in ms", bar: 100.0, aim: 50.0, ..CONNECT },
     BASELINE,
     Bar { key: "baseline_lines_cpu_ratio", name: "the same, lines of 10,000 rows a request", ..BASELINE },
