@@ -68,7 +68,13 @@ impl RowMaker {
         let precision = source.options.precision.unwrap_or(Precision::Nanos);
         let mut columns = ColumnTypes::new();
         let (measurement, time_unit, is_complete, mapping) = match &mut settings {
-            FormatSettings::Lines => (Measurement::InMessage, Some((precision, "precision")), false, None),
+            // A precision that is given is trusted, as it is in a write.
+            FormatSettings::Lines => (
+                Measurement::InMessage,
+                source.options.precision.is_none().then_some((precision, "precision")),
+                false,
+                None,
+            ),
             FormatSettings::Sparkplug(own) => {
                 tags.extend(sparkplug::TAGS.map(Arc::from));
                 (own.measurement.clone(), None, false, None)
