@@ -277,7 +277,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_name_reads_back_and_any_cron_is_read_or_refused(name in "[a${}\"\\\\\né]{1,8}", cron in "[-*/,?0-9LW#@ ]{0,20}") {
+        fn any_name_reads_back_and_any_cron_is_read_or_refused(
+            name in "[a${}\"\\\\\né]{1,8}",
+            cron in "[-*/,?0-9LW#@ ]{0,20}",
+        ) {
             let change = TaskOptionChange { name: Some(name.clone()), ..<_>::default() };
             let script = change.apply(EXAMPLE).unwrap();
             prop_assert_eq!(TaskOptions::read(&script).unwrap().name, name);

@@ -89,7 +89,7 @@ impl PieceQuery {
             let Some(cut) = first.and_then(|first| self.query.before_first_row(&name, first, now)) else { continue };
             if single.run(ContinuousTask::Compare(cut.range)).await?.rows_written > 0 {
                 let (query, start) = (self.query.definition(), cut.range.start());
-                tracing::info!(%query, measurement = name, %start, "the oldest window keeps the values that the target has");
+                tracing::info!(%query, measurement = name, %start, "the target keeps its oldest window");
                 protected.add(&ProtectedWindows { has_existing: false, ranges: vec![cut] });
             }
         }

@@ -20,7 +20,7 @@ const PLANT: &str = "plant";
 const SENSORS: u64 = 3;
 /// Times before the start at which late rows are.
 const LATE_TIMES: i64 = 4;
-/// Start of a minute that is written once. Late rows come just before it, where shards report another minute as changed.
+/// Start of a minute that is written once. Late rows come just before it, so shards report another minute as changed.
 const BORDER: i64 = START_NANOS - 11 * MINUTE;
 /// Log messages of the router that runs the queries.
 const LEASE_TAKEN: &str = "this router has taken the lease of the continuous queries";

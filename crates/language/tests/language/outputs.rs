@@ -39,7 +39,8 @@ fn columns_become_tags_and_fields() {
         (r#"all |> to(bucket: "answers")"#, "m v=5 10; m,a=x v=1 10; m,a=x v=3 20; m,a=x w=2i 10"),
         (r#"wide |> influxdb.wideTo(bucket: "answers")"#, "m v=5 10; m,a=x v=1,w=2i 10; m,a=x v=3 20"),
         (
-            r#"v |> aggregateWindow(every: 20s, fn: sum) |> set(key: "b", value: "y") |> to(bucket: "answers/autogen")"#,
+            r#"v |> aggregateWindow(every: 20s, fn: sum) |> set(key: "b", value: "y")
+                |> to(bucket: "answers/autogen")"#,
             "m,a=x,b=y v=1 20; m,a=x,b=y v=3 40; m,b=y v=5 20",
         ),
         (

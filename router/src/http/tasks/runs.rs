@@ -116,7 +116,10 @@ pub(in crate::http) async fn request(
 /// Returns a run.
 #[utoipa::path(
     get, path = "/api/v2/tasks/{id}/runs/{run}", operation_id = "task_run", tag = "Tasks",
-    params(("id" = String, Path, description = "The id of the task."), ("run" = String, Path, description = "That of the run.")),
+    params(
+        ("id" = String, Path, description = "The id of the task."),
+        ("run" = String, Path, description = "The id of the run."),
+    ),
     responses((status = 200, description = "The run.", body = RunAnswer), ErrorsV2),
 )]
 pub(in crate::http) async fn show(State(router): Shared, Extension(caller): Peer, path: RunPath) -> Response {
@@ -128,7 +131,10 @@ pub(in crate::http) async fn show(State(router): Shared, Extension(caller): Peer
 /// Stops a run that has not ended. The rows that it has written stay.
 #[utoipa::path(
     delete, path = "/api/v2/tasks/{id}/runs/{run}", operation_id = "task_run", tag = "Tasks",
-    params(("id" = String, Path, description = "The id of the task."), ("run" = String, Path, description = "That of the run.")),
+    params(
+        ("id" = String, Path, description = "The id of the task."),
+        ("run" = String, Path, description = "The id of the run."),
+    ),
     responses((status = 204, description = "The run has ended."), ErrorsV2),
 )]
 pub(in crate::http) async fn cancel(
@@ -145,7 +151,10 @@ pub(in crate::http) async fn cancel(
 /// Has a task run again for the time of one of its runs.
 #[utoipa::path(
     post, path = "/api/v2/tasks/{id}/runs/{run}/retry", operation_id = "task_retry", tag = "Tasks",
-    params(("id" = String, Path, description = "The id of the task."), ("run" = String, Path, description = "That of the run.")),
+    params(
+        ("id" = String, Path, description = "The id of the task."),
+        ("run" = String, Path, description = "The id of the run."),
+    ),
     responses((status = 200, description = "The new run waits for its turn.", body = RunAnswer), ErrorsV2),
 )]
 pub(in crate::http) async fn retry(State(router): Shared, Extension(caller): Peer, path: RunPath) -> Response {
@@ -174,7 +183,10 @@ pub(in crate::http) async fn logs(
 /// Returns the log of a run.
 #[utoipa::path(
     get, path = "/api/v2/tasks/{id}/runs/{run}/logs", operation_id = "task_run_logs", tag = "Tasks",
-    params(("id" = String, Path, description = "The id of the task."), ("run" = String, Path, description = "That of the run.")),
+    params(
+        ("id" = String, Path, description = "The id of the task."),
+        ("run" = String, Path, description = "The id of the run."),
+    ),
     responses((status = 200, description = "The events.", body = RunLog), ErrorsV2),
 )]
 pub(in crate::http) async fn logs_of_run(State(router): Shared, Extension(caller): Peer, path: RunPath) -> Response {
