@@ -90,6 +90,11 @@ class Recipes(MessageCase):
         fields = {"switch:0_output": True, "switch:0_apower": 8.5, "switch:0_aenergy_total": 3.25}
         self.assertEqual(self.stored("shelly"), [fields | {"device": "pump", "time": NEW_YEAR + SECOND // 4}])
 
+    def test_shelly_on_batteries_sends_its_uptime(self):
+        message = {"method": "NotifyFullStatus", "params": {"ts": 1.33, "smoke:0": {"alarm": True}}}
+        self.run_recipe("shelly", [("hall/events/rpc", message)], rows=1, skipped=0)
+        self.assertGreater(self.stored("shelly")[0]["time"], NEW_YEAR)
+
     def test_shelly_of_the_first_generation(self):
         messages = [("shellies/plug/relay/0/power", "12.30"), ("shellies/plug/relay/0/command", "toggle")]
         self.run_recipe("shelly-gen1", [*messages, ("shellies/door/sensor/state", "open")], rows=2, skipped=1)

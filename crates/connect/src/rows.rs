@@ -2,6 +2,7 @@
 //! nothing. A bad row affects no other.
 
 mod format; // the tables [json], [avro] and [sparkplug]
+mod json_slips; // what devices send in place of JSON
 mod maker; // the way of a message through all of these
 mod mapping; // the keys that [json] and [avro] share
 mod rules; // the tables [check] and [set]
@@ -18,7 +19,7 @@ use std::sync::Arc;
 
 use meridian_dialect::line_protocol::Precision;
 use meridian_tabular::MessagePath;
-use meridian_types::{FieldType, SeriesKey, Timestamp, Value, limits};
+use meridian_types::{FieldType, SeriesKey, Timestamp, Value, limits, parse_time};
 use serde_json::json;
 
 pub(crate) use self::maker::RowMaker;
@@ -100,6 +101,8 @@ pub(crate) struct RowBatch {
     pub(crate) rejections: Vec<Rejection>,
     /// Number of the messages and rows that are dropped on purpose.
     pub(crate) skipped: u64,
+    /// The time and the tags that the file names, and that the first row lacks.
+    pub(crate) absent_keys: Vec<Arc<str>>,
     /// Command topics of the Sparkplug nodes whose births were needed and are not known.
     pub(crate) rebirth_topics: Vec<String>,
 }
@@ -124,6 +127,8 @@ pub(crate) struct MessageOptions {
     pub(crate) bytes_max: usize,
     /// Unit of the times in line protocol.
     precision: Option<Precision>,
+    /// Earlier times are those of a device whose clock is not set.
+    clock_set_after: Option<Timestamp>,
 }
 
 impl MessageOptions {
@@ -132,7 +137,9 @@ impl MessageOptions {
         if !(1..=limits::REQUEST_BYTES_MAX).contains(&bytes_max) {
             section.refuse("max_message_bytes", format!("{bytes_max} is not from 1 to {}", limits::REQUEST_BYTES_MAX));
         }
-        Self { bytes_max, precision: section.choice("precision", &TIME_UNITS) }
+        let precision = section.choice("precision", &TIME_UNITS);
+        let time = |text: &str| parse_time(text, Timestamp::default()).map_err(|error| error.to_string());
+        Self { bytes_max, precision, clock_set_after: section.parsed("clock_set_after", time) }
     }
 }
 

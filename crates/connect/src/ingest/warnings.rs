@@ -1,6 +1,8 @@
-//! Watches batches for signs that a file does not fit its messages: rows that replace each other, and input that is all
-//! rejected.
+//! Watches batches for signs that a file does not fit its messages: keys that they lack, rows that replace each
+//! other, and input that is all rejected.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_env::Instant;
@@ -19,12 +21,20 @@ pub(super) struct BatchWarnings {
     /// Rejections since the last batch of which a row was stored.
     rejections: usize,
     last_warning: Option<Instant>,
+    /// The keys of whose absence it has warned.
+    absent_keys: BTreeSet<Arc<str>>,
 }
 
 impl BatchWarnings {
     /// `stored` is the number of the batch's rows that the cluster has taken.
     pub(super) fn observe(&mut self, batch: &RowBatch, stored: usize, context: &PipelineContext) {
         self.count_replaced(&batch.rows, context);
+        for key in batch.absent_keys.iter().filter(|key| stored > 0 && self.absent_keys.insert(Arc::clone(key))) {
+            tracing::warn!(
+                key = &**key,
+                "a row is stored without this time or tag: check its spelling and letter case"
+            );
+        }
         self.has_stored |= stored > 0;
         self.rejections = if stored > 0 { 0 } else { self.rejections + batch.rejections.len() };
         let rejects_all = self.rejections >= if self.has_stored { REJECTIONS_MAX } else { 1 };

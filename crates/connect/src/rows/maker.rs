@@ -12,6 +12,7 @@ use meridian_tabular::{DecodedElement, MessageDecoder, MessageMapping, MessageRo
 use meridian_types::{FieldType, SeriesKey, Timestamp, Value};
 
 use super::format::FormatSettings;
+use super::json_slips;
 use super::mapping::Measurement;
 use super::rules::RowRules;
 use super::skips::{SkipRules, SkipView, Stage};
@@ -49,6 +50,7 @@ struct RowFinisher {
     measurement: Measurement,
     /// Unit of times that are numbers, and the key of the file that sets it.
     time_unit: Option<(Precision, &'static str)>,
+    clock_set_after: Option<Timestamp>,
     target_tags: TagList,
     skips: SkipRules,
     rules: RowRules,
@@ -104,7 +106,14 @@ impl RowMaker {
             schemas: BTreeMap::new(),
             keys: keys.map(|tags| MessageDecoder::new(MessageMapping { tags, ..MessageMapping::default() })),
             skips_retained: source.skips_retained,
-            finisher: RowFinisher { measurement, time_unit, target_tags, skips, rules },
+            finisher: RowFinisher {
+                measurement,
+                time_unit,
+                clock_set_after: source.options.clock_set_after,
+                target_tags,
+                skips,
+                rules,
+            },
         }
     }
 
@@ -150,9 +159,7 @@ impl RowMaker {
                 (Ok(false), _) => output.add_whole(Ok(None)),
                 (Err(reason), _) => output.add_whole(Err(reason)),
                 (Ok(true), Format::Lines(precision)) => output.read_lines(*precision),
-                (Ok(true), Format::Json(decoder)) => {
-                    decoder.decode_json(&message.payload, message.time, |element| output.add_element(element, decoder));
-                }
+                (Ok(true), Format::Json(decoder)) => output.read_json(decoder),
                 (Ok(true), Format::Avro(decoder, _)) => match avro_root(&self.schemas, &message.payload) {
                     Ok(root) => {
                         decoder.decode(&message.payload, root, message.time, |one| output.add_element(one, decoder));
@@ -244,6 +251,9 @@ impl MessageOutput<'_> {
     }
 
     fn add_element(&mut self, DecodedElement { span, probes, row }: DecodedElement, decoder: &MessageDecoder) {
+        if let (Ok(row), true) = (&row, self.batch.rows.is_empty()) {
+            self.batch.absent_keys = absent_keys(decoder.mapping(), row);
+        }
         let view = SkipView { probes: &probes, ..self.view };
         let is_skipped = if probes.is_empty() { Ok(false) } else { self.finisher.skips.apply(Stage::Keys, view) };
         let row = is_skipped.and_then(|is_skipped| match is_skipped {
@@ -251,6 +261,23 @@ impl MessageOutput<'_> {
             false => self.finisher.finish(row?, view, || decoder.no_field_reason()),
         });
         self.add(span, row);
+    }
+
+    fn read_json(&mut self, decoder: &MessageDecoder) {
+        let Message { payload, time, .. } = self.view.message;
+        let (rows, rejections, skipped) = (self.batch.rows.len(), self.batch.rejections.len(), self.batch.skipped);
+        decoder.decode_json(payload, *time, |element| self.add_element(element, decoder));
+        // Valid messages do not pay for the search.
+        if self.batch.rejections.len() > rejections
+            && let Some(mended) = json_slips::mended(payload)
+        {
+            self.batch.rows.truncate(rows);
+            self.batch.parts.truncate(rows);
+            self.batch.rejections.truncate(rejections);
+            self.batch.skipped = skipped;
+            let whole = |element| DecodedElement { span: 0..payload.len(), ..element };
+            decoder.decode_json(&mended, *time, |element| self.add_element(whole(element), decoder));
+        }
     }
 
     fn read_lines(&mut self, precision: Precision) {
@@ -292,6 +319,11 @@ impl MessageOutput<'_> {
     }
 }
 
+fn absent_keys(mapping: &MessageMapping, row: &MessageRow) -> Vec<Arc<str>> {
+    let tags = mapping.tags.iter().map(|(name, _)| name).filter(|name| row.key.tag(name).is_empty());
+    tags.cloned().chain((mapping.time.is_some() && row.time.is_none()).then(|| "time".into())).collect()
+}
+
 fn no_field() -> String {
     "the row has no field".to_owned()
 }
@@ -310,7 +342,8 @@ impl RowFinisher {
             Measurement::Tag(name) => take_tag(&mut key, name)?,
             Measurement::InMessage => decoded.measurement.ok_or("the row has no measurement")?,
         };
-        let row = Row { measurement, key, time: decoded.time.unwrap_or(view.message.time), fields: decoded.fields };
+        let own_time = decoded.time.filter(|time| Some(*time) >= self.clock_set_after);
+        let row = Row { measurement, key, time: own_time.unwrap_or(view.message.time), fields: decoded.fields };
         if self.skips.apply(Stage::Row, SkipView { row: Some(&row), ..view })? {
             return Ok(None);
         }

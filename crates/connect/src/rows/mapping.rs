@@ -138,7 +138,10 @@ fn read_time(section: &mut Section<'_>, places: Places<'_>) -> (Option<TimeMappi
     let unit = section.choice("time_unit", &TIME_UNITS);
     let format = section.parsed("time_format", |format| match format.contains('%') {
         true => Ok(format.to_owned()),
-        false => Err(format!("{format:?} is no pattern of strptime, such as \"%d.%m.%Y %H:%M:%S\"")),
+        false if format.starts_with("unix") => {
+            Err("for a number since 1970, set time_unit to s, ms, us or ns".to_owned())
+        }
+        false => Err(format!("{format:?} is not a pattern of strptime, such as \"%d.%m.%Y %H:%M:%S\"")),
     });
     let zone = section.parsed("timezone", MessageZone::parse);
     let keys = ["time_unit", "time_format", "timezone"];

@@ -114,3 +114,18 @@ fn usual_slips_are_named() {
     assert!(made("", r#"{"v": 1}"#)[0].contains("add the table [json]"));
     assert!(made("", "m v=1 1767225600")[0].contains("set precision = \"s\""));
 }
+
+#[test]
+fn a_failed_sensor_costs_only_its_own_fields() {
+    let file = r#"json = { measurement = "m" }"#;
+    let found = made(file, "{\"a\":1.5e-1,\"b\":nan,\"c\":{\"d\":-Infinity},\"s\":\"\\\" nan\"}\0");
+    assert_eq!(found, [row(r#""a":0.15,"s":"\" nan""#)]);
+    assert!(made(file, r#"{"a":nan,"b":none}"#)[0].starts_with("invalid JSON"));
+}
+
+#[test]
+fn a_time_and_a_tag_that_a_row_lacks_are_noted() {
+    let file = r#"json = { measurement = "m", time = "timestamp", tags = ["deviceid", "kind"] }"#;
+    let batch = batch(file, br#"{"Timestamp":1,"deviceId":"a","kind":"b"}"#, <_>::default());
+    assert_eq!(batch.absent_keys, ["deviceid", "time"].map(Arc::from));
+}

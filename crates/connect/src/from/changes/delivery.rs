@@ -234,7 +234,8 @@ fn with_remedy(failure: Failure, place: &str) -> Failure {
         return failure;
     }
     let message = format!(
-        "{failure}. To copy again, empty the target, delete {place} and set after = \"start\". To accept a gap, delete \
+        "{failure}. To copy again, delete {place} and set after = \"start\". Rows that were deleted at the source \
+         meanwhile then stay at the target, unless you remove this source's rows there first. To accept a gap, delete \
          it and set after = \"now\""
     );
     Failure { message, ..failure }
