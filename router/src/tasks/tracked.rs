@@ -1,7 +1,7 @@
 //! One task in the runner: its next run, and the outcome of each. Pure: callers pass the time.
 //!
 //! A task has one run at a time, in the order of their times. A run that the cluster could not serve is tried again
-//! until it ends otherwise, so that an outage leaves no gap.
+//! until it ends otherwise, so that an outage leaves no gap. Neither does a token that has expired.
 
 use std::sync::Arc;
 
@@ -99,18 +99,27 @@ impl TrackedTask {
         let failures = std::mem::take(&mut self.failures);
         self.ready_at = now;
         let ended = |status| TaskRun { status, finished_at: Some(time), error: String::new(), ..run.clone() };
-        let is_wanted = self.definition.is_active || run.requested_at.is_some();
         let next = match outcome {
             Ok(rows) => TaskRun { rows_written: *rows, ..ended(TaskRunStatus::Success) },
-            Err(failure) if is_wanted && matches!(failure.kind(), Kind::Retry | Kind::Unknown | Kind::Overloaded) => {
-                (self.failures, self.ready_at) = (failures.saturating_add(1), now + RETRY_BACKOFF.pause(rng, failures));
-                TaskRun { error: described("the run is tried again: ", failure), ..run.clone() }
+            Err(failure) => {
+                let lacks_token = failure.code == Code::Unauthenticated;
+                let may_pass = matches!(failure.kind(), Kind::Retry | Kind::Unknown | Kind::Overloaded);
+                let is_repeated = match run.requested_at {
+                    Some(_) => may_pass,
+                    None => self.definition.is_active && (may_pass || lacks_token),
+                };
+                let start = match (lacks_token, is_repeated) {
+                    (true, _) => "the task's token is no longer valid, so let an admin send its script again: ",
+                    (false, true) => "the run is tried again: ",
+                    (false, false) => "",
+                };
+                if is_repeated {
+                    self.failures = failures.saturating_add(1);
+                    self.ready_at = now + RETRY_BACKOFF.pause(rng, failures);
+                }
+                let state = if is_repeated { run.clone() } else { ended(TaskRunStatus::Failed) };
+                TaskRun { error: described(start, failure), ..state }
             }
-            Err(failure) if failure.code == Code::Unauthenticated => {
-                let remedy = "the task's token is no longer valid, so let an admin send its script again: ";
-                TaskRun { error: described(remedy, failure), ..ended(TaskRunStatus::Failed) }
-            }
-            Err(failure) => TaskRun { error: described("", failure), ..ended(TaskRunStatus::Failed) },
         };
         self.record(next);
     }
@@ -159,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn missed_times_run_in_order_and_only_an_outage_repeats_one() {
+    fn missed_times_run_in_order_and_only_an_outage_or_an_invalid_token_repeats_one() {
         let flux = "option task = {name: \"t\", every: 10s, offset: 3s}".to_owned();
         let (options, progress) =
             (TaskOptions::read(&flux), TaskProgress { latest_completed: at(5), ..<_>::default() });
@@ -169,7 +178,7 @@ mod tests {
         let mut now = meridian_env::real::clock().now();
         let mut task = TrackedTask::new(ParsedTask { id: TaskId(1), task, progress, options }, now);
         let mut runs = Vec::new();
-        for code in [None, Some(Code::NoLeader), Some(Code::Unknown), Some(Code::BadQuery), None] {
+        for code in [None, Some(Code::NoLeader), Some(Code::Unauthenticated), Some(Code::BadQuery), None] {
             assert!(task.is_due(at(42), now));
             runs.extend(task.start(at(42), AbortHandle::new_pair().0));
             task.finish(
