@@ -143,7 +143,7 @@ impl RestorePlan {
             };
             if !task.definition.owner.is_none_or(has_token) {
                 session.notice(format!(
-                    "warning: the cluster will lack the token of task {:?}, whose runs fail while authentication is \
+                    "warning: the cluster will lack the token of task {:?}, which then waits while authentication is \
                      on: restore with --with-tokens, or update the task as an admin",
                     task.definition.name
                 ));
