@@ -1,5 +1,7 @@
 //! Reads that wait for a thread while their node loses the leadership.
 
+use std::time::Duration;
+
 use futures::TryStreamExt;
 use meridian_client::connect;
 use meridian_env::{Class, Env, deadline, real};
@@ -54,6 +56,8 @@ async fn a_deposed_leader_refuses_its_waiting_reads_and_the_client_asks_the_new_
     let nodes = three(&env, dir.path()).await;
     let table = TestTable::create(&env, &nodes[0], "db").await;
     table.cluster.transfer_leader(&context(&env), table.shards[0], NodeId(1)).await.expect("the first node leads");
+    // A node that has just started takes its shards back, unless it has seen itself lead them. It looks every 250 ms.
+    env.clock.sleep(Duration::from_secs(1)).await;
     table.write(0, 0..HOSTS, 0..1).await.expect("stored");
     assert_eq!(read_failures(&env, &table, &nodes[0].at.data).await, [None; KINDS_OF_READ]);
 
