@@ -1,5 +1,5 @@
-//! Records the log events of the product that name a shard or a placement, and those of writes, feeds and continuous
-//! queries in routers. A scenario aims its faults by them, and shows what it has covered.
+//! Records the log events of the product that name a shard or a placement, and those of writes, feeds, leases and
+//! continuous queries in routers. A scenario aims its faults by them, and shows what it has covered.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -18,7 +18,8 @@ use crate::checks::{Checked, violation};
 /// Fields by which events name their shard.
 const SHARD_FIELDS: [&str; 2] = ["shard", "group"];
 /// Modules of which all events are recorded.
-const ROUTER_TARGETS: [&str; 3] = ["meridian_router::write", "meridian_router::changes", "meridian_router::continuous"];
+const ROUTER_TARGETS: [&str; 4] =
+    ["meridian_router::write", "meridian_router::changes", "meridian_router::continuous", "meridian_router::jobs"];
 
 /// The events of all hosts, in their order. Clones share the list.
 #[derive(Clone, Default)]
