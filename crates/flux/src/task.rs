@@ -17,7 +17,7 @@ const EXAMPLE: &str = "option task = {name: \"hourly\", every: 1h}";
 /// The options of a task whose script is valid.
 #[derive(Clone, Debug)]
 pub struct TaskOptions {
-    /// Its name, which is not empty.
+    /// Name of the task. Never empty.
     pub name: String,
     /// The interval as it is written, unless it has `cron`.
     pub every: Option<String>,
@@ -52,7 +52,7 @@ struct OptionRecord<'t> {
 
 struct Property {
     key: String,
-    /// Its bytes, up to the comma or brace that follows.
+    /// Byte range in the script, up to the comma or brace that follows.
     place: Range<usize>,
     value: Vec<(usize, Token)>,
 }

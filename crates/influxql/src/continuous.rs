@@ -34,7 +34,7 @@ pub struct ContinuousQuery {
     /// The fields that it may write.
     fields: Vec<FieldNames>,
     inputs: WindowInputs,
-    /// Its condition, without time.
+    /// The WHERE clause, without its conditions on time.
     condition: Option<Expression>,
     /// The tags by whose values alone its points differ from those of another query.
     separating_tags: BTreeSet<Name>,

@@ -21,7 +21,7 @@ pub(super) enum Transformation {
     Elapsed(i64),
     MovingAverage(usize),
     CumulativeSum,
-    /// Its results are computed at once, and have times of their own.
+    /// A forecast, whose results are computed at once and have times of their own.
     Forecast(ForecastCall),
 }
 

@@ -19,7 +19,7 @@ pub enum TaskChange {
     Put {
         /// The task.
         id: TaskId,
-        /// Its next definition.
+        /// New definition of the task.
         definition: TaskDefinition,
         /// The revision that it must have, or 0 if it must be new.
         replaces: u64,

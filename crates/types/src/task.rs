@@ -26,7 +26,7 @@ pub struct TaskDefinition {
 /// A task. Stored.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Task {
-    /// Its script and settings.
+    /// Script and settings of the task.
     pub definition: TaskDefinition,
     /// Counts its definitions from 1 on.
     pub revision: u64,
@@ -56,7 +56,7 @@ pub enum TaskRunStatus {
 pub struct TaskRun {
     /// Ascends with the time of the schedule, or of the request.
     pub id: TaskRunId,
-    /// Its state.
+    /// Status of the run.
     pub status: TaskRunStatus,
     /// The `now()` of the script.
     pub scheduled_for: Timestamp,

@@ -192,7 +192,7 @@ fn check_names(section: &Section<'_>, mapping: &MessageMapping, other_tags: &[Ar
     let own = tags.iter().map(|tag| ("tags", &tag.0)).chain(fields.iter().map(|field| ("fields", &field.name)));
     for (key, name) in own {
         if !name_is_valid(name) {
-            section.refuse(key, format!("{name:?} is no name: use 1 to {} bytes", limits::NAME_BYTES_MAX));
+            section.refuse(key, format!("{name:?} is not a name: use 1 to {} bytes", limits::NAME_BYTES_MAX));
         } else if names.contains(name) {
             section.refuse(key, format!("{name:?} is the name of a tag or field already"));
         }

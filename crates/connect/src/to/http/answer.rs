@@ -12,7 +12,7 @@ use crate::to::format::EventFormat;
 const QUOTED_CHARS_MAX: usize = 300;
 /// InfluxDB's words for lines that it refuses.
 const BAD_LINES: [&str; 3] = ["partial write", "unable to parse", "field type conflict"];
-/// Its words for the causes that an operator can mend.
+/// Phrases in a refusal that name a cause which an operator can fix.
 const MENDABLE: [&str; 2] = ["field type conflict", "limit exceeded"];
 
 /// The outcome of a request after which the pipeline goes on.
