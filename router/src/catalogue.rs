@@ -45,6 +45,7 @@ impl CatalogueService {
         let metric_settings =
             map.metric_settings().iter().filter(|(database, _)| self.auth.lists(caller, map, database));
         Ok(v1::ListDatabasesReply {
+            cluster: map.cluster.clone(),
             metric_settings: metric_settings.map(metric_settings_to_wire).collect(),
             databases: databases.map(|database| database_to_proto(database)).collect(),
             policies,

@@ -271,3 +271,32 @@ class Loops(EdgeTest):
         self.db.write("m v=1 2")
         self.assert_becomes_equal(run, self.copy.rows, self.db.rows())
         self.assertEqual(run.stop(), 0)
+
+
+class Restores(EdgeTest):
+    def test_a_restored_centre_gets_the_rows_since_its_backup_again(self):
+        archive = str(self.folder / "backups")
+        self.db.write("m v=1 1")
+        run = self.start(self.upload("deletes = false"))
+        self.assert_becomes_equal(run, self.times, [1])
+        self.central.meridian("backup", "create", archive)
+        self.db.write("m v=1 2")
+        self.assert_becomes_equal(run, self.times, [1, 2])
+        self.copy.influxql(f'DROP DATABASE "{self.copy.name}"')
+        self.central.meridian("backup", "restore", archive, "--db", self.copy.name)
+        self.db.write("m v=1 3")
+        self.assert_becomes_equal(run, self.times, [1, 2, 3])
+        self.assertIn("the target was restored or replaced", run.log())
+
+    def test_a_new_cluster_gets_the_rows_since_the_pipeline_began(self):
+        self.db.write("m v=1 1")
+        run = self.start(self.upload('deletes = false\nafter = "now"'))
+        run.until((self.folder / "state/copy.position").exists)
+        self.db.write("m v=1 2")
+        self.assert_becomes_equal(run, self.times, [2])
+        run.kill()
+        self.central = small_cluster(self.enterContext(tempfile.TemporaryDirectory()))
+        self.addCleanup(self.central.stop)
+        self.copy = Database(self.central.http, self.db.name)
+        run = self.start(self.upload('deletes = false\nafter = "now"'))
+        self.assert_becomes_equal(run, self.times, [2])

@@ -8,6 +8,7 @@ use meridian_proto::v1::admin_client::AdminClient;
 use meridian_proto::v1::data_client::DataClient;
 use meridian_proto::{failure_of, policies_from_wire, v1};
 use meridian_types::{Code, Failure, Kind, limits};
+use serde::{Deserialize, Serialize};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
@@ -68,6 +69,22 @@ impl ClusterSettings {
     }
 }
 
+/// Tells a database from an earlier one of its name. A restore makes a new cluster or a new database.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct DatabaseIdentity {
+    /// Empty for a release before 0.4.
+    cluster: String,
+    database: u32,
+}
+
+impl DatabaseIdentity {
+    /// True if it is known not to be the earlier one.
+    pub(crate) fn replaces(&self, earlier: &Self) -> bool {
+        let knows_clusters = !self.cluster.is_empty() && !earlier.cluster.is_empty();
+        self.database != earlier.database || knows_clusters && self.cluster != earlier.cluster
+    }
+}
+
 /// A database of a cluster. Clones share the connection.
 #[derive(Clone, Debug)]
 pub(crate) struct RemoteDatabase {
@@ -93,13 +110,24 @@ impl RemoteDatabase {
 
     /// Returns the settings of the database's retention policy.
     pub(crate) async fn settings(&self, outage: &mut Outage) -> Result<v1::Database, Failure> {
+        self.find_in(self.call(outage, async || self.list().await).await?)
+    }
+
+    /// Asks once for the ids of the cluster and the database.
+    pub(crate) async fn identity(&self) -> Result<DatabaseIdentity, Failure> {
+        let mut list = self.attempt(self.list()).await?;
+        Ok(DatabaseIdentity { cluster: std::mem::take(&mut list.cluster), database: self.find_in(list)?.id })
+    }
+
+    async fn list(&self) -> Result<Response<v1::ListDatabasesReply>, Status> {
         let client = AdminClient::with_interceptor(self.channel.clone(), self.token.clone());
-        let client = client.max_decoding_message_size(limits::MESSAGE_BYTES_MAX);
-        let list = async || client.clone().list_databases(v1::ListDatabasesRequest {}).await;
-        let v1::ListDatabasesReply { databases, policies, .. } = self.call(outage, list).await?;
-        let policies = policies_from_wire(policies, &databases);
+        client.max_decoding_message_size(limits::MESSAGE_BYTES_MAX).list_databases(v1::ListDatabasesRequest {}).await
+    }
+
+    fn find_in(&self, list: v1::ListDatabasesReply) -> Result<v1::Database, Failure> {
+        let policies = policies_from_wire(list.policies, &list.databases);
         let stored_as = policies.find(&self.name).ok();
-        let found = databases.into_iter().find(|database| Some(&*database.name) == stored_as);
+        let found = list.databases.into_iter().find(|database| Some(&*database.name) == stored_as);
         found.ok_or_else(|| Failure::new(Code::NoDatabase, format!("the database {:?} does not exist", self.name)))
     }
 

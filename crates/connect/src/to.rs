@@ -9,6 +9,8 @@ pub(crate) mod postgres;
 use meridian_client::{DeletedRows, TagCondition, WrittenRow, WrittenRows};
 use meridian_types::Failure;
 
+use crate::cluster::RemoteDatabase;
+
 /// A write or delete of the feed.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Change {
@@ -40,6 +42,11 @@ pub(crate) trait ChangeTarget {
     /// Returns the position that the target has stored with its data.
     async fn position(&mut self) -> Result<Option<String>, Failure> {
         Ok(None)
+    }
+
+    /// Returns the database that gets the rows, if the target is a cluster.
+    fn database(&self) -> Option<&RemoteDatabase> {
+        None
     }
 
     /// True if the target gets rows in a form that a cluster stores unchanged, so that they may return to the source.

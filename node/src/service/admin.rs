@@ -246,9 +246,10 @@ impl Admin for NodeService {
     ) -> Result<Response<v1::ListDatabasesReply>, Status> {
         let node = self.node()?;
         node.read_meta(deadline_in(&node.env, 0)).await.map_err(status)?;
-        let v1::DatabaseList { databases, policies, limits, metric_settings, .. } =
-            convert::databases(&node.catalogue());
-        Ok(Response::new(v1::ListDatabasesReply { databases, policies, limits, metric_settings }))
+        let catalogue = node.catalogue();
+        let v1::DatabaseList { databases, policies, limits, metric_settings, .. } = convert::databases(&catalogue);
+        let cluster = catalogue.cluster().map(|id| id.to_string()).unwrap_or_default();
+        Ok(Response::new(v1::ListDatabasesReply { databases, policies, limits, metric_settings, cluster }))
     }
 
     async fn register_fields(

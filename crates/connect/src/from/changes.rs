@@ -74,6 +74,8 @@ pub(crate) struct ChangesSource<'a> {
 /// The reason why work on the feed has ended.
 enum Interruption {
     Stopped,
+    /// The saved position has moved back.
+    Rewound,
     Failed(Failure),
 }
 
@@ -99,6 +101,7 @@ impl<'a> ChangesSource<'a> {
             let Err(interruption) = FeedDelivery::run(self, &mut target, file.as_ref(), &place).await;
             match interruption {
                 Interruption::Stopped => return Ok(()),
+                Interruption::Rewound => {}
                 Interruption::Failed(failure) if failure.kind() == Kind::Retry && file.is_none() => {}
                 Interruption::Failed(failure) => return Err(failure),
             }
@@ -108,7 +111,7 @@ impl<'a> ChangesSource<'a> {
     /// Prints the first rows after `after` of the file, and the deletes between them. Saves nothing.
     pub(crate) async fn dry_run(&self, rows: u64, format: EventFormat) -> Result<(), Failure> {
         match self.until_stopped(self.print_rows(rows, format)).await {
-            Ok(()) | Err(Interruption::Stopped) => Ok(()),
+            Ok(()) | Err(Interruption::Stopped | Interruption::Rewound) => Ok(()),
             Err(Interruption::Failed(failure)) => Err(failure),
         }
     }

@@ -142,6 +142,10 @@ struct CopiedRows<'a> {
 }
 
 impl ChangeTarget for ClusterCopy {
+    fn database(&self) -> Option<&RemoteDatabase> {
+        Some(&self.target.database)
+    }
+
     fn can_feed_back(&self) -> bool {
         true
     }

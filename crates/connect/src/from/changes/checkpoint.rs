@@ -1,7 +1,7 @@
 //! The saved position of a pipeline, and its file in `--state`.
 //!
 //! Format: one line of JSON, as in `{"version":1,"database":"plant","measurement":null,"position":"AQgx"}`. The keys
-//! `complete_at` and `kept` may follow. Earlier releases neither write nor read them.
+//! `complete_at`, `kept`, `first_position` and `target` may follow. Earlier releases neither write nor read them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ChangesSettings;
 use super::kept::KeptRows;
+use crate::cluster::DatabaseIdentity;
 use crate::context::{Outage, PipelineContext};
 
 const VERSION: u32 = 1;
@@ -30,12 +31,35 @@ pub(super) struct Checkpoint {
     pub(super) complete_at: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) kept: Option<KeptRows>,
+    /// Position at which a pipeline with `after = "now"` began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_position: Option<String>,
+    /// The database that has the delivered rows, if the target is a cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) target: Option<DatabaseIdentity>,
 }
 
 impl Checkpoint {
     pub(super) fn new(settings: &ChangesSettings, position: &str) -> Self {
         let (database, measurement) = (settings.database.clone(), settings.measurement.clone());
-        Self { version: VERSION, database, measurement, position: position.to_owned(), complete_at: None, kept: None }
+        let position = position.to_owned();
+        let (complete_at, kept, first_position, target) = (None, None, None, None);
+        Self { version: VERSION, database, measurement, position, complete_at, kept, first_position, target }
+    }
+
+    /// Moves on to a position that the feed has sent. Only the first one says what `now` has meant.
+    pub(super) fn advance(&mut self, position: String) {
+        if self.position == "now" {
+            self.first_position = Some(position.clone());
+        }
+        self.position = position;
+    }
+
+    /// Goes back to where the pipeline began, so that all rows are delivered again.
+    pub(super) fn rewind(&mut self, settings: &ChangesSettings) {
+        let configured = if settings.after == "now" { "start" } else { &settings.after };
+        self.position = self.first_position.clone().unwrap_or_else(|| configured.to_owned());
+        self.kept = None;
     }
 
     pub(super) fn to_text(&self) -> String {
@@ -150,6 +174,18 @@ mod tests {
         for text in [GOLDEN.to_owned(), GOLDEN.replace('}', kept)] {
             let parsed = Checkpoint::parse(&text, &settings("plant", None), "it").expect("it is of this feed");
             assert_eq!((&*parsed.position, parsed.to_text()), ("AQgx", text));
+        }
+    }
+
+    #[test]
+    fn a_rewind_goes_back_to_where_the_pipeline_began() {
+        for (after, expected) in [("start", "start"), ("now", "AQgx"), ("AQgw", "AQgw")] {
+            let settings = ChangesSettings { after: after.to_owned(), ..settings("plant", None) };
+            let mut checkpoint = Checkpoint::new(&settings, after);
+            checkpoint.advance("AQgx".to_owned());
+            checkpoint.advance("AQgy".to_owned());
+            checkpoint.rewind(&settings);
+            assert_eq!(checkpoint.position, expected);
         }
     }
 

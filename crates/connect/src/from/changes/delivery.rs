@@ -5,7 +5,9 @@
 //! while.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
+use meridian_env::Instant;
 use meridian_types::{Code, Failure, TimeRange, Timestamp};
 
 use super::batch::BatchReader;
@@ -18,6 +20,8 @@ use super::selection::SelectedChanges;
 use super::{ChangesSource, Interruption};
 use crate::context::Outage;
 use crate::to::{Change, ChangeTarget, row_name};
+
+const IDENTITY_CHECK_EVERY: Duration = Duration::from_secs(10);
 
 /// A running source.
 pub(super) struct FeedDelivery<'a, T> {
@@ -33,6 +37,8 @@ pub(super) struct FeedDelivery<'a, T> {
     probes: RefusalProbes,
     loops: LoopDetector<'a>,
     rejections: RejectionStreak<'a>,
+    /// Time from which the target is asked again whether it is the same database.
+    identity_due: Instant,
 }
 
 impl<'a, T: ChangeTarget> FeedDelivery<'a, T> {
@@ -57,7 +63,9 @@ impl<'a, T: ChangeTarget> FeedDelivery<'a, T> {
         tracing::info!(database = settings.database, after, is_saved, "reading the change feed");
         let (probes, loops) = (RefusalProbes::new(context), LoopDetector::new(database, context));
         let rejections = RejectionStreak::new(context);
-        let mut delivery = Self { source, target, file, place, checkpoint, saved, probes, loops, rejections };
+        let identity_due = context.env.clock.now();
+        let mut delivery =
+            Self { source, target, file, place, checkpoint, saved, probes, loops, rejections, identity_due };
         loop {
             delivery.round().await?;
         }
@@ -90,6 +98,7 @@ impl<'a, T: ChangeTarget> FeedDelivery<'a, T> {
         while let Some(batch) =
             self.source.until_stopped(async { reader.next().await.map_err(|gone| with_remedy(gone, place)) }).await?
         {
+            self.check_identity().await?;
             if std::mem::take(&mut is_repeat) && batch.changes.is_empty() {
                 continue;
             }
@@ -110,11 +119,31 @@ impl<'a, T: ChangeTarget> FeedDelivery<'a, T> {
         Ok(())
     }
 
+    /// Rewinds if the target was restored, or dropped and made anew. To notice that late loses nothing, so a target
+    /// that does not answer is left to the next write, which reports it.
+    async fn check_identity(&mut self) -> Result<(), Interruption> {
+        let ChangesSource { settings, context, .. } = self.source;
+        let Some(database) = self.target.database().filter(|_| context.env.clock.now() >= self.identity_due) else {
+            return Ok(());
+        };
+        let Ok(found) = self.source.until_stopped(async { Ok(database.identity().await) }).await? else {
+            return Ok(());
+        };
+        self.identity_due = context.env.clock.now() + IDENTITY_CHECK_EVERY;
+        if !self.checkpoint.target.replace(found.clone()).is_some_and(|earlier| found.replaces(&earlier)) {
+            return Ok(());
+        }
+        tracing::warn!(database = database.name, "the target was restored or replaced: sending all rows again");
+        self.checkpoint.rewind(settings);
+        self.save().await?;
+        Err(Interruption::Rewound)
+    }
+
     /// Applies changes, and saves the position that follows them, if there is one.
     async fn apply(&mut self, selected: &SelectedChanges, position: Option<String>) -> Result<(), Failure> {
         if self.file.is_none() {
             // Such a target refuses no row for now, so the checkpoint is known beforehand.
-            let has_position = position.map(|position| self.checkpoint.position = position).is_some();
+            let has_position = position.map(|position| self.checkpoint.advance(position)).is_some();
             let text = has_position.then(|| self.checkpoint.to_text());
             self.target.apply(&selected.changes, text.as_deref()).await?;
             self.saved = text.or(self.saved.take());
@@ -122,7 +151,7 @@ impl<'a, T: ChangeTarget> FeedDelivery<'a, T> {
         }
         self.apply_and_keep(selected).await?;
         let Some(position) = position else { return Ok(()) };
-        self.checkpoint.position = position;
+        self.checkpoint.advance(position);
         self.save().await
     }
 
