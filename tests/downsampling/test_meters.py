@@ -105,6 +105,25 @@ class Meters(RollupCase):
         self.write(f"meter,id=a kwh=5 {MIDNIGHT}")
         self.eventually(self.sums, [5, 24])
 
+    def test_a_query_that_is_created_again_keeps_what_a_trim_by_tag_has_cut(self):
+        days = range(MIDNIGHT - DAY, MIDNIGHT + DAY, HOUR)
+        self.write("\n".join(f"meter,id={name} kwh=1 {at}" for name in "ab" for at in days))
+        total = "SELECT sum(kwh) INTO year.total FROM meter GROUP BY time(1d)"
+        totals = [[MIDNIGHT - DAY, 48], [MIDNIGHT, 48]]
+        self.create("daily", DAILY)
+        self.create("total", total)
+        self.eventually(self.sums, [24, 24, 24, 24])
+        self.shows(totals, "SELECT sum FROM year.total")
+        self.ask(f"DELETE FROM autogen.meter WHERE id = 'a' AND time < {MIDNIGHT + 18 * HOUR}s")
+        self.ask("DROP CONTINUOUS QUERY daily ON plant; DROP CONTINUOUS QUERY total ON plant")
+        self.create("daily", DAILY)
+        self.create("total", total)
+        self.settle()
+        self.write(f"meter,id=b kwh=1 {MIDNIGHT + 1}")
+        self.eventually(self.sums, [24, 24, 24, 25])
+        self.settle()
+        self.shows(totals, "SELECT sum FROM year.total")
+
     def test_an_imported_rollup_keeps_the_window_whose_raw_rows_begin_late(self):
         self.write("\n".join(f"meter kwh=1 {MIDNIGHT - DAY + hour * HOUR}" for hour in range(18, 48)))
         self.write(f"meter sum=24 {MIDNIGHT - DAY}\nmeter sum=99 {MIDNIGHT}", rp="year")

@@ -14,6 +14,7 @@ use meridian_types::{Access, ContinuousDefinition, Failure, TimeRange, Timestamp
 
 use self::check::WindowInputs;
 use self::overlap::FieldNames;
+pub use self::trims::SeriesStarts;
 use crate::frame::nominal_nanos;
 use crate::parse::parse;
 use crate::policies::locate;
@@ -21,7 +22,8 @@ use crate::query_run::QueryRun;
 use crate::run::start_statement;
 use crate::select::Context;
 use crate::syntax::{
-    ColumnKind, Comparison, ContinuousStatement, Expression, Field, Fill, Names, Operator, Select, Source, Statement,
+    ColumnKind, Comparison, ContinuousStatement, Dimension, Expression, Field, Fill, Names, Operator, Select, Source,
+    Statement,
 };
 use crate::times::{self, Times};
 
@@ -47,9 +49,9 @@ pub enum ContinuousTask {
     FindLastRow(TimeRange),
     /// Computes these whole windows, and writes the values that differ from the target. Answers as `INTO` does.
     Refresh(TimeRange),
-    /// Finds the first row of the sources, likewise.
-    FindFirstRow,
-    /// Answers like `Refresh`, but writes nothing, and counts only the rows that would replace a value by another.
+    /// Finds the first row of each series of the sources.
+    FindFirstRows,
+    /// Computes like `Refresh`, but writes nothing. Finds the rows that would replace a value by another.
     Compare(TimeRange),
 }
 
@@ -179,7 +181,7 @@ impl ContinuousQuery {
     ) -> Box<dyn QueryRun> {
         let statement = match task {
             ContinuousTask::FindLastRow(range) => self.find_row(range, true),
-            ContinuousTask::FindFirstRow => self.find_row(TimeRange::ALL, false),
+            ContinuousTask::FindFirstRows => self.find_row(TimeRange::ALL, false),
             ContinuousTask::Refresh(range) => self.compute(range, false),
             ContinuousTask::Compare(range) => self.compute(range, true),
         };
@@ -188,12 +190,12 @@ impl ContinuousQuery {
 
     fn find_row(&self, range: TimeRange, is_last: bool) -> Statement {
         let whole = &self.statement.select;
-        Statement::LastTime(Box::new(Select {
+        Statement::Find(Box::new(Select {
             fields: vec![Field { expression: Expression::All(Some(ColumnKind::Fields)), alias: None }],
             sources: whole.measurements().into_iter().cloned().map(Source::MeasurementSource).collect(),
             condition: Some(within(range, None)),
             every: None,
-            dimensions: Vec::new(),
+            dimensions: if is_last { Vec::new() } else { vec![Dimension::All] },
             fill: Fill::None,
             descending: Some(is_last),
             limit: 1,

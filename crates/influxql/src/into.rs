@@ -16,7 +16,7 @@ use crate::functions::Function;
 use crate::node::{Node, Operand};
 use crate::policies::locate;
 use crate::prepare::Prepared;
-use crate::query_run::{OutputBatches, OutputRow, RunRequest};
+use crate::query_run::{FoundRow, OutputBatches, OutputRow, RunRequest};
 use crate::rows::{Pulled, RowSource, ScannedBatch, SeriesPart};
 use crate::select::{Context, SelectStream};
 use crate::syntax::{Comparison, IntoTarget};
@@ -45,6 +45,8 @@ pub(super) struct IntoRun {
     stored: Option<StoredRows>,
     joined: Option<JoinedMeasurements>,
     batches: OutputBatches,
+    /// The rows that a dry run would have written.
+    differing: Vec<FoundRow>,
 }
 
 /// The meaning of the columns of the answer.
@@ -83,20 +85,13 @@ impl IntoRun {
             rest: None,
             stored: None,
             batches: OutputBatches::default(),
+            differing: Vec::new(),
         })
     }
 
     /// Computes until it needs rows or has some to write. Returns `None` once all are written.
     pub(super) fn advance(&mut self, arrived: &mut Option<ScannedBatch>) -> Result<Option<RunRequest>> {
-        loop {
-            if let Some(scan) = self.fill_batch(arrived)? {
-                return Ok(Some(scan));
-            }
-            let write = self.batches.take(&self.destination.policy);
-            if write.is_none() || !self.destination.compared.is_some_and(|compared| compared.is_dry_run) {
-                return Ok(write);
-            }
-        }
+        Ok(self.fill_batch(arrived)?.or_else(|| self.batches.take(&self.destination.policy)))
     }
 
     /// Computes until the batch is full or the answer has ended. Returns a scan if it needs rows before that.
@@ -128,8 +123,12 @@ impl IntoRun {
             });
             if !fields.is_empty() {
                 let tags = self.columns.tags_of(&select.plan.dimensions, part, *row);
-                let measurement = Arc::clone(self.destination.measurement_of(part));
-                self.batches.push(OutputRow { measurement, tags, time, fields });
+                if compared.is_some_and(|compared| compared.is_dry_run) {
+                    self.differing.push(FoundRow::new(tags, time));
+                } else {
+                    let measurement = Arc::clone(self.destination.measurement_of(part));
+                    self.batches.push(OutputRow { measurement, tags, time, fields });
+                }
             }
             *row += 1;
         }
@@ -151,6 +150,10 @@ impl IntoRun {
     /// Notes rows of the last batch that were not stored. The statement goes on, and fails at its end.
     pub(super) fn note_refused(&mut self, rows: u64, reason: String) {
         self.batches.note_refused(rows, reason);
+    }
+
+    pub(super) fn take_differing(&mut self) -> Vec<FoundRow> {
+        std::mem::take(&mut self.differing)
     }
 
     /// Returns the number of rows that were written, unless some were refused.

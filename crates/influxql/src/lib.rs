@@ -37,7 +37,7 @@ mod transformation; // functions over series
 mod wildcards; // * and patterns among the columns
 mod write; // JSON, CSV and MessagePack
 
-pub use continuous::{ContinuousQuery, ContinuousTask};
-pub use query_run::{Change, OutputBatches, OutputRow, QueryRun, RunRequest, StepLeaf};
+pub use continuous::{ContinuousQuery, ContinuousTask, SeriesStarts};
+pub use query_run::{Change, FoundRow, OutputBatches, OutputRow, QueryRun, RunRequest, StepLeaf};
 pub use run::InfluxqlQuery;
 pub use write::Format;

@@ -78,6 +78,22 @@ pub enum Change {
     },
 }
 
+/// The series and the time of a row that a continuous query has looked for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FoundRow {
+    /// Names and values of the tags, of which none is empty.
+    pub tags: Vec<(Arc<str>, Arc<str>)>,
+    /// Time of the row.
+    pub time: Timestamp,
+}
+
+impl FoundRow {
+    pub(crate) fn new(mut tags: Vec<(Arc<str>, Arc<str>)>, nanos: i64) -> Self {
+        tags.retain(|(_, value)| !value.is_empty());
+        Self { tags, time: Timestamp::default().saturating_add(nanos) }
+    }
+}
+
 /// A row that a query writes.
 #[derive(Clone, PartialEq, Debug)]
 pub struct OutputRow {
@@ -187,9 +203,14 @@ pub trait QueryRun: Send {
         false
     }
 
-    /// Returns the time that a complete run has found, if its task was to find the last or the first row.
+    /// Returns the time that a complete run has found, if its task was to find the last row.
     fn last_time(&self) -> Option<Timestamp> {
         None
+    }
+
+    /// Returns the rows that a complete run has found, if its task was to find some or to compare them.
+    fn take_found(&mut self) -> Vec<FoundRow> {
+        Vec::new()
     }
 
     /// Returns the number of rows that `to()` and the complete statements with `INTO` have written.

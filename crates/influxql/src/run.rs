@@ -21,7 +21,7 @@ use crate::into::{Destination, IntoRun};
 use crate::metrics;
 use crate::parse::parse;
 use crate::policies::{PolicyScope, stored_databases};
-use crate::query_run::{Change, QueryRun, RunRequest};
+use crate::query_run::{Change, FoundRow, QueryRun, RunRequest};
 use crate::rows::{GroupKey, Pulled, RowSource, ScannedBatch, SeriesPart};
 use crate::select::{Context, SelectStream, SelectTree};
 use crate::show::ShowRun;
@@ -85,7 +85,7 @@ struct InfluxqlRun {
     /// True if the last part was full before all rows at hand were used.
     has_rows_left: bool,
     is_done: bool,
-    last_time: Option<i64>,
+    found: Vec<FoundRow>,
     rows_written: u64,
 }
 
@@ -98,8 +98,8 @@ enum StatementRun {
     Unresolved(Box<SelectTree>, SelectOutput),
     Select(Box<SelectStream>),
     Into(Box<IntoRun>),
-    /// A `SELECT`, with the latest time of its rows so far.
-    LastTime(Box<SelectStream>, Option<i64>),
+    /// A `SELECT` whose rows are found, and not answered.
+    Find(Box<SelectStream>),
     Show(Box<ShowRun>),
     Delete(Box<DeletePlanner>),
     /// A change, until it is handed out.
@@ -113,7 +113,7 @@ enum StatementRun {
 enum SelectOutput {
     Answer,
     Into(Destination),
-    LastTime,
+    Find,
 }
 
 impl InfluxqlQuery {
@@ -207,7 +207,7 @@ impl InfluxqlRun {
             arrived: None,
             has_rows_left: false,
             is_done: false,
-            last_time: None,
+            found: Vec::new(),
             rows_written: 0,
         }
     }
@@ -242,7 +242,7 @@ impl InfluxqlRun {
         let change = |change| Ok(StatementRun::Change(Some(change)));
         match statement {
             Statement::Select(select) => self.plan_select(*select, SelectOutput::Answer),
-            Statement::LastTime(select) => self.plan_select(*select, SelectOutput::LastTime),
+            Statement::Find(select) => self.plan_select(*select, SelectOutput::Find),
             Statement::Into { mut select, target, compared } => {
                 // As in InfluxDB, not even a count of 0 is written.
                 if select.fill == Fill::Null {
@@ -320,18 +320,17 @@ impl InfluxqlRun {
                 None => {
                     let written = into.outcome()?;
                     self.rows_written += written;
+                    self.found = into.take_differing();
                     self.answer_with(Some(0), &[("written", Scalar::Int(written.cast_signed()))]);
                 }
             },
-            StatementRun::LastTime(select, last) => match (select.pull(&mut self.arrived)?, *last) {
-                (Pulled::Part(part), before) => {
-                    *last = part.times.into_iter().chain(before).min_by_key(|time| select.plan.frame.flip(*time));
+            StatementRun::Find(select) => match select.pull(&mut self.arrived)? {
+                Pulled::Part(part) => {
+                    let tags = || select.plan.dimensions.iter().cloned().zip(part.key.tags.iter().cloned()).collect();
+                    self.found.extend(part.times.iter().map(|time| FoundRow::new(tags(), *time)));
                 }
-                (Pulled::Scan(leaf), _) => return Ok(Some(RunRequest::Rows(Arc::clone(self.asked.insert(leaf))))),
-                (Pulled::End, time) => {
-                    self.last_time = time;
-                    self.answer_with(time, &[]);
-                }
+                Pulled::Scan(leaf) => return Ok(Some(RunRequest::Rows(Arc::clone(self.asked.insert(leaf))))),
+                Pulled::End => self.answer_with(self.last_time().map(Timestamp::nanos), &[]),
             },
             StatementRun::Show(show) => {
                 let columns = show.columns().iter().map(|column| (*column).into()).collect();
@@ -365,7 +364,7 @@ impl InfluxqlRun {
             self.current = match output {
                 SelectOutput::Answer => StatementRun::Select(Box::new(select)),
                 SelectOutput::Into(destination) => StatementRun::Into(Box::new(IntoRun::new(select, destination)?)),
-                SelectOutput::LastTime => StatementRun::LastTime(Box::new(select), None),
+                SelectOutput::Find => StatementRun::Find(Box::new(select)),
             };
         }
         Ok(())
@@ -391,7 +390,7 @@ impl InfluxqlRun {
 }
 
 fn is_change(statement: &Statement) -> bool {
-    !matches!(statement, Statement::Select(_) | Statement::LastTime(_) | Statement::Show(_) | Statement::Refused(_))
+    !matches!(statement, Statement::Select(_) | Statement::Find(_) | Statement::Show(_) | Statement::Refused(_))
 }
 
 fn is_removal(statement: &Statement) -> bool {
@@ -462,7 +461,11 @@ impl QueryRun for InfluxqlRun {
     }
 
     fn last_time(&self) -> Option<Timestamp> {
-        self.last_time.map(|nanos| Timestamp::default().saturating_add(nanos))
+        self.found.iter().map(|row| row.time).max()
+    }
+
+    fn take_found(&mut self) -> Vec<FoundRow> {
+        std::mem::take(&mut self.found)
     }
 
     fn rows_written(&self) -> u64 {

@@ -17,8 +17,8 @@ pub(crate) enum Statement {
         /// Set if only those values are written that differ from the target.
         compared: Option<Comparison>,
     },
-    /// The time of the last row of a descending `SELECT`, or of the first row of another. No text stands for it.
-    LastTime(Box<Select>),
+    /// A `SELECT` whose rows go to the router. It answers with their latest time. No text stands for it.
+    Find(Box<Select>),
     CreateContinuous(Box<ContinuousStatement>),
     DropContinuous {
         database: Name,
@@ -46,7 +46,7 @@ pub(crate) struct Comparison {
     pub(crate) range: TimeRange,
     /// True if several measurements may write the same point.
     pub(crate) joins_measurements: bool,
-    /// True if nothing is written, and the rows are counted that would replace a value by another.
+    /// True if nothing is written, and the rows are found that would replace a value by another.
     pub(crate) is_dry_run: bool,
 }
 

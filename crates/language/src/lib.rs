@@ -5,8 +5,8 @@
 //! own, and this one names all that a driver needs of them.
 
 pub use meridian_flux::{Dialect, FluxQuery, RowExpression, TaskOptionChange, TaskOptions};
-pub use meridian_influxql::{Change, OutputRow, QueryRun, RunRequest, StepLeaf};
-pub use meridian_influxql::{ContinuousQuery, ContinuousTask, Format, InfluxqlQuery};
+pub use meridian_influxql::{Change, FoundRow, OutputRow, QueryRun, RunRequest, StepLeaf};
+pub use meridian_influxql::{ContinuousQuery, ContinuousTask, Format, InfluxqlQuery, SeriesStarts};
 pub use meridian_language_core::{
     Catalogue, DatabaseEntry, Fields, Leaf, MemoryPool, NamesLeaf, NamesOf, QueryHandle, RunningQuery,
     calendar_windows, fields_with_metric, may_be_metric, metric_plan,

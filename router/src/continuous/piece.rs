@@ -73,7 +73,8 @@ impl PieceQuery {
     }
 
     /// Before the query's first write, looks for points that were computed from more rows than the sources have now.
-    /// An imported rollup has them in the window that the source's retention had cut.
+    /// An imported rollup has them in the window that the source's retention had cut, and that of a dropped query
+    /// where a delete has trimmed some series.
     async fn protect_existing_points(&self) -> Result<(), Failure> {
         let ContinuousQueries { cluster, config, env, .. } = &*self.service;
         let is_done = |map: &Map| map.protected_windows(self.id).is_some_and(|known| known.has_existing);
@@ -84,12 +85,12 @@ impl PieceQuery {
         let (map, mut protected) = (cluster.refresh(&context()).await?, ProtectedWindows::default());
         for name in QueryDatabases::find(&map, &self.query)?.sources_with_points(&map, &self.query) {
             let single = Self { query: Arc::new(self.query.restricted_to(&name)), ..self.clone() };
-            let first = single.run(ContinuousTask::FindFirstRow).await?.last_time;
-            let now = self.clock.time_at(env.clock.now());
-            let Some(cut) = first.and_then(|first| self.query.before_first_row(&name, first, now)) else { continue };
-            if single.run(ContinuousTask::Compare(cut.range)).await?.rows_written > 0 {
-                let (query, start) = (self.query.definition(), cut.range.start());
-                tracing::info!(%query, measurement = name, %start, "the target keeps its oldest window");
+            let first_rows = single.run(ContinuousTask::FindFirstRows).await?.found;
+            for starts in self.query.series_starts(&first_rows, self.clock.time_at(env.clock.now())) {
+                let differing = single.run(ContinuousTask::Compare(starts.range)).await?.found;
+                let Some(cut) = self.query.trimmed_points(&name, &starts, &differing) else { continue };
+                let (query, start, end) = (self.query.definition(), cut.range.start(), cut.range.end());
+                tracing::info!(%query, measurement = name, %start, %end, "the target keeps windows that lack rows");
                 protected.add(&ProtectedWindows { has_existing: false, ranges: vec![cut] });
             }
         }

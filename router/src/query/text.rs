@@ -14,8 +14,8 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use meridian_env::Context;
 use meridian_language::{
-    Catalogue, Change, FluxQuery, InfluxqlQuery, OutputRow, PrometheusRequest, PromqlQuery, QueryHandle, QueryRun,
-    RunRequest,
+    Catalogue, Change, FluxQuery, FoundRow, InfluxqlQuery, OutputRow, PrometheusRequest, PromqlQuery, QueryHandle,
+    QueryRun, RunRequest,
 };
 use meridian_query::{RowBatch, SparseSeries};
 use meridian_types::{Failure, Timestamp};
@@ -78,10 +78,11 @@ pub(crate) trait InternalQuery: Send + Sync {
 }
 
 /// The result of an [`InternalQuery`].
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Default, Debug)]
 pub(crate) struct InternalOutcome {
     /// Time of the last row, if the query looks for that and there is one.
     pub(crate) last_time: Option<Timestamp>,
+    pub(crate) found: Vec<FoundRow>,
     pub(crate) rows_written: u64,
 }
 
@@ -203,7 +204,7 @@ impl QueryService {
         let query = TextQuery { program: QueryProgram::Internal(query, Arc::clone(&outcome)), explains: false };
         // No part of its answer is sent, so the reply comes only at the end.
         self.query_text(context, query).await?;
-        Ok(*outcome.lock())
+        Ok(std::mem::take(&mut *outcome.lock()))
     }
 }
 
@@ -256,7 +257,8 @@ impl Query for TextQuery {
             input = served.unwrap_or_else(RunInput::Failed);
         }
         if let QueryProgram::Internal(_, outcome) = &self.program {
-            *outcome.lock() = InternalOutcome { last_time: run.last_time(), rows_written: run.rows_written() };
+            let (last_time, rows_written) = (run.last_time(), run.rows_written());
+            *outcome.lock() = InternalOutcome { last_time, found: run.take_found(), rows_written };
         }
         match scans.explanation() {
             Some(text) => driver.send(text.into()).await,

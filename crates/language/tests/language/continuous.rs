@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_language::{ContinuousQuery, ContinuousTask, QueryHandle};
+use meridian_language::{ContinuousQuery, ContinuousTask, FoundRow, QueryHandle};
+use meridian_query::Selection;
 use meridian_types::{TimeRange, Timestamp};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -139,9 +140,24 @@ fn of_several_measurements_the_last_one_gives_the_value_of_a_point() {
 }
 
 #[test]
-fn a_comparison_counts_only_the_values_that_it_would_replace() {
+fn a_comparison_writes_nothing() {
     let (query, lines) = (query(SELECTS[0]), "m v=1 1\nm v=3 11\nm v=5 21\nt mean=1 0\nt mean=2 10\n");
-    let (written, answer) = run(lines, &query, ContinuousTask::Compare(windows(&query, 0, 30)), WAYS[0]);
-    assert!(written.is_empty() && answer.contains(r#""values":[[0,1]]"#), "{answer}");
-    assert!(run(lines, &query, ContinuousTask::FindFirstRow, WAYS[0]).1.contains("[[1000000000]]"));
+    assert!(run(lines, &query, ContinuousTask::Compare(windows(&query, 0, 30)), WAYS[0]).0.is_empty());
+}
+
+#[test]
+fn a_trimmed_series_protects_its_group_from_the_oldest_window_on() {
+    let row = |tags: &[(&str, &str)], second: i64| FoundRow {
+        tags: tags.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect(),
+        time: Timestamp::new(second * 1_000_000_000).unwrap(),
+    };
+    let query = query(SELECTS[1]);
+    let first_rows = [row(&[("a", "x"), ("b", "x")], 0), row(&[("a", "y"), ("b", "x")], 45), row(&[("b", "y")], 0)];
+    let starts = query.series_starts(&first_rows, now());
+    assert_eq!(Vec::from_iter(starts.iter().map(|one| one.range)), [windows(&query, 30, 40), windows(&query, 40, 50)]);
+    assert_eq!(query.trimmed_points("m", &starts[1], &[row(&[("b", "y")], 40)]), None);
+    let cut = query.trimmed_points("m", &starts[1], &[row(&[("b", "x")], 40)]).unwrap();
+    assert_eq!(cut.range, windows(&query, 0, 50));
+    let series = Selection::decode(&cut.series).unwrap();
+    assert_eq!([series.matches("t", |_| "x"), series.matches("t", |_| "y")], [true, false]);
 }
